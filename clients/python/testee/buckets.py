@@ -36,6 +36,11 @@ async def typed(client: Any, request: Json) -> Json:
             return await _order(client, request["bucket"], key, request["action"])
         case "get":
             return {"value": await awaited(bucket.get(key))}
+        case "move":
+            source, target = await awaited(bucket.get_together(map(_text, request["keys"])))
+            move = bucket.transaction().check_unchanged(source, target)
+            move.delete(source.key).put(target.key, source.value)
+            return {"applied": [bool(await awaited(move.commit())) for _ in range(2)]}
         case "getMany":
             return {"values": await awaited(bucket.get_many(map(_text, request["keys"])))}
         case "put":

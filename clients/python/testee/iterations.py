@@ -53,6 +53,7 @@ def scan(client: Any, request: Json) -> Iteration:
 
 def watch(client: Any, request: Json) -> Iteration:
     options = _range(request) | {
+        "report_expiry": request.get("reportExpiry", False),
         "include_current": request.get("includeCurrent", False),
         "resume_token": request.get("resumeToken"),
     }

@@ -9,7 +9,7 @@ import kindred
 from testee import codec
 from testee.codec import Json
 
-WRITES = frozenset({"compareAndSet", "compareAndDelete", "lock", "unlock"})
+WRITES = frozenset({"compareAndSet", "compareAndDelete", "lock", "unlock", "transact", "attach"})
 
 
 def compare(client: Any, request: Json) -> Any:

@@ -18,7 +18,7 @@ from typing import Any
 import kindred
 from kindred import resolvers
 from kindred._placement import token_of
-from testee import adding, buckets, codec, iterations, linearizable
+from testee import adding, buckets, codec, iterations, linearizable, transactions
 from testee.awaiting import awaited, finished, listed
 from testee.codec import Json
 
@@ -71,6 +71,9 @@ class Testee:
             "compareAndDelete": self._compare,
             "lock": self._lock,
             "unlock": self._unlock,
+            "attach": self._attach,
+            "transact": self._with_client(self._transact),
+            "getTogether": self._with_client(transactions.get_together),
             "held": self._held,
             "lost": self._lost,
             "session": self._session,
@@ -239,6 +242,14 @@ class Testee:
     async def _unlock(self, request: Json, _: object) -> Json:
         await awaited(self._locks[request["lock"]].release())
         return {}
+
+    async def _attach(self, request: Json, _: object) -> Json:
+        lock = self._locks[request["lock"]]
+        await awaited(lock.put(codec.to_bytes(request["key"]), codec.value(request["value"])))
+        return {}
+
+    async def _transact(self, client: Any, request: Json) -> Json:
+        return await transactions.transact(client, request, self._locks.get(request.get("lock", "")))
 
     async def _held(self, request: Json, _: object) -> Json:
         return {"held": self._locks[request["lock"]].held}

@@ -3,6 +3,7 @@
 import { checkOptions, described, shapes } from './check-options.ts';
 import type { Client } from './client.ts';
 import { type Codec, jsonCodec } from './codec.ts';
+import type { Condition } from './condition.ts';
 import type { DeletePrefixOptions } from './delete-prefix.ts';
 import { ConflictError, InvalidArgument, KindredError, ownDetail } from './error.ts';
 import type { KeyState } from './found-key.ts';
@@ -10,6 +11,7 @@ import { rejectRounding } from './json.ts';
 import type { CallOptions, Expiry, Key, ReadOptions, WriteOptions } from './options.ts';
 import { jsonSetUnion, lastWriter, type Resolver } from './resolver.ts';
 import type { ScanOptions } from './scan.ts';
+import type { Transaction } from './transaction.ts';
 import {
   type AsyncResolver,
   type AsyncUpdateOptions,
@@ -51,7 +53,18 @@ export interface BucketListOptions
   extends Level,
     Pick<ScanOptions, 'limit' | 'reverse' | 'signal' | 'timeoutMs'> {}
 export interface BucketWatchOptions
-  extends Pick<WatchOptions, 'consistency' | 'includeCurrent' | 'resumeToken' | 'signal' | 'timeoutMs'> {}
+  extends Pick<
+    WatchOptions,
+    'consistency' | 'includeCurrent' | 'reportExpiry' | 'resumeToken' | 'signal' | 'timeoutMs'
+  > {}
+
+/** The value of a key at the time of a read. */
+export interface BucketSnapshot<T> {
+  /** Undefined if the key is absent. */
+  readonly value: T | undefined;
+  /** A condition for `Transaction.check`. It is true as long as the key stays in this state. */
+  readonly unchanged: Condition;
+}
 
 /** A key, decoded as UTF-8, and its value. */
 export interface BucketEntry<T> {
@@ -80,12 +93,16 @@ export type BucketChange<T> = T | typeof deletion | undefined;
 
 /** The operations that a typed bucket needs in addition to the client's public methods. */
 export interface BucketCalls {
-  readonly client: Pick<Client, 'get' | 'put' | 'delete' | 'batchGet' | 'scanValues' | 'watch'>;
+  readonly client: Pick<
+    Client,
+    'get' | 'put' | 'delete' | 'batchGet' | 'getTogether' | 'scanValues' | 'watch'
+  >;
   /** The client's resolver for the bucket. */
   readonly resolver: Resolver | undefined;
   /** Updates a key. Unless `options` sets an expiration time, an existing key keeps the one that it has. */
   update(key: Key, change: UpdateFunction, options: AsyncUpdateOptions): Promise<UpdateResult>;
   deletePrefix(prefix: Key, options: DeletePrefixOptions): Promise<number>;
+  transaction<T>(encode: (key: Key, value: T) => Value): Transaction<T>;
 }
 
 /** Overrides the client's read defaults, which could hide siblings or omit the data. */
@@ -150,6 +167,26 @@ export class Bucket<T> {
       throw error;
     }
     return values;
+  }
+
+  /** Reads 1 to 100 keys of a linearizable bucket as they were at a single instant. */
+  async getTogether<const Keys extends readonly Key[]>(
+    keys: Keys,
+    options: CallOptions = {},
+  ): Promise<{ [At in keyof Keys]: BucketSnapshot<T> }> {
+    const states = await this.#calls.client.getTogether(this.name, keys, options);
+    const snapshots = states.map(
+      async (read, at): Promise<BucketSnapshot<T>> => ({
+        value: await this.#valueOf(keys[at] ?? '', read),
+        unchanged: read.state === 'found' ? { revision: read.revision } : 'absent',
+      }),
+    );
+    return (await Promise.all(snapshots)) as { [At in keyof Keys]: BucketSnapshot<T> };
+  }
+
+  /** Starts building a transaction that encodes its values with the bucket's codec. The bucket must be linearizable. */
+  transaction(): Transaction<T> {
+    return this.#calls.transaction((key, value: T) => this.encode(key, value));
   }
 
   /** Overwrites the key's value and its expiration time. To change a value based on its current contents, use {@link update}. */

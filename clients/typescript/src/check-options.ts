@@ -79,7 +79,13 @@ const update = { ...call, read: { nested: read }, write: { nested: levels }, upd
 const dataType = { ...levels, ...call, path: strings, ttlMs: milliseconds, read: { nested: levels } };
 const range = { prefix: bytes, start: bytes, end: bytes };
 const scan = { ...call, ...levels, limit: number, reverse: boolean, resumeToken: string };
-const watch = { ...call, consistency: string, includeCurrent: boolean, resumeToken: string };
+const watch = {
+  ...call,
+  consistency: string,
+  includeCurrent: boolean,
+  reportExpiry: boolean,
+  resumeToken: string,
+};
 
 type ShapeName =
   | 'client'
@@ -90,6 +96,9 @@ type ShapeName =
   | 'touch'
   | 'compareAndSet'
   | 'compareAndDelete'
+  | 'commit'
+  | 'expiry'
+  | 'field'
   | 'levels'
   | 'batchWrite'
   | 'putItem'
@@ -142,6 +151,9 @@ export const shapes: Readonly<Record<ShapeName, Shape>> = {
   touch: { ...write, ...moment, never: boolean, context, ...call },
   compareAndSet: { requestId, returnCurrent: boolean, ...expiry, ...call },
   compareAndDelete: { requestId, returnCurrent: boolean, ...call },
+  commit: { requestId, ...call },
+  expiry,
+  field: { path: strings },
   levels: { ...levels, ...call },
   batchWrite: { ...write, ...call },
   putItem: { ...item, value: anything, ...expiry },

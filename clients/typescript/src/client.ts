@@ -22,7 +22,7 @@ import { type BucketSettings, ensureBucket } from './ensure-bucket.ts';
 import { settingsFromEnvironment } from './environment.ts';
 import { InvalidArgument } from './error.ts';
 import { prepared, throwIfClosed } from './failure.ts';
-import type { FoundKey } from './found-key.ts';
+import type { FoundKey, KeyState } from './found-key.ts';
 import { bucketOf } from './group.ts';
 import { KeyCalls } from './key-calls.ts';
 import { LinearizableBuckets } from './linearizable-buckets.ts';
@@ -71,6 +71,7 @@ import { Session, type SessionOptions } from './session.ts';
 import { StartQueue } from './start-queue.ts';
 import { type Topology, topologyOf, watchTopology } from './topology.ts';
 import { type TraceContext, traceHeaders } from './trace-context.ts';
+import { getTogether, Transaction } from './transaction.ts';
 import {
   type AsyncUpdateOptions,
   type UpdateFunction,
@@ -80,7 +81,7 @@ import {
 } from './update.ts';
 import { UpdateLevels } from './update-levels.ts';
 import { type ParsedUrl, parseUrl } from './url.ts';
-import type { ValueLike } from './value.ts';
+import { Value, type ValueLike } from './value.ts';
 import { Watch, type WatchOptions } from './watch.ts';
 
 /** Options for a {@link Client}. */
@@ -204,6 +205,7 @@ export class Client {
     return new Bucket(
       {
         client: this,
+        transaction: (encode) => new Transaction(this.#streamCalls, name, encode),
         resolver: this.#resolvers.get(prepared(false, () => bucketOf(name))),
         update: (key, change, update) => this.#update(name, key, change, update, true),
         deletePrefix: (prefix, call) => deletePrefix(this.#streamCalls, name, prefix, call),
@@ -286,6 +288,16 @@ export class Client {
     return this.#keyCalls.run('delete', bucket, key, requestId, options, build, (response, progress) =>
       compareResultOf(response, condition, progress),
     );
+  }
+
+  /** Starts building a transaction, which checks and changes several keys of a linearizable bucket atomically. */
+  transaction(bucket: string): Transaction<ValueLike> {
+    return new Transaction(this.#streamCalls, bucket, (_, value) => Value.of(value));
+  }
+
+  /** Reads 1 to 100 keys of a linearizable bucket as they were at a single instant. A counter has the state `merged`. */
+  getTogether(bucket: string, keys: readonly Key[], options: CallOptions = {}): Promise<KeyState[]> {
+    return getTogether(this.#streamCalls, bucket, keys, options);
   }
 
   /**

@@ -241,7 +241,7 @@ export class Extremum {
   }
 }
 
-function integerOf(value: number | bigint): bigint {
+export function integerOf(value: number | bigint): bigint {
   if (typeof value !== 'number' && typeof value !== 'bigint')
     throw new TypeError(`the amount must be a number or a bigint, but got ${described(value)}`);
   if (typeof value === 'number' && !Number.isSafeInteger(value))

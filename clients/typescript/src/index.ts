@@ -16,6 +16,7 @@ export {
   type BucketOptions,
   type BucketPutOptions,
   type BucketReadOptions,
+  type BucketSnapshot,
   type BucketUpdateOptions,
   type BucketWatch,
   type BucketWatchOptions,
@@ -102,6 +103,7 @@ export type {
 } from './session.ts';
 export type { Node, NodeState, Topology } from './topology.ts';
 export type { TraceContext } from './trace-context.ts';
+export type { CommitOptions, CounterBound, Transaction, TransactionResult } from './transaction.ts';
 export {
   type Change,
   deletion,

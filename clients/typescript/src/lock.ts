@@ -6,6 +6,9 @@ import type { Client } from './client.ts';
 import { type CompareResult, exact } from './condition.ts';
 import { InvalidArgument, KindredError, ownDetail } from './error.ts';
 import { acquireLease, type HolderWrite, Lease, type LeaseKey } from './lease.ts';
+import { type Key, wireKey } from './options.ts';
+import { Attachments, type CommitOptions } from './transaction.ts';
+import type { ValueLike } from './value.ts';
 import { resolvedOrAborted } from './waiting.ts';
 
 /** Options for acquiring a lock. */
@@ -23,7 +26,7 @@ export interface LockOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-export type LockClient = Pick<Client, 'putIfAbsent' | 'touch' | 'delete'>;
+export type LockClient = Pick<Client, 'putIfAbsent' | 'touch' | 'delete' | 'transaction'>;
 
 const TTL_MS_DEFAULT = 10_000;
 /** How long a failed acquisition waits for its cleanup, in case the program closes the client next. */
@@ -37,6 +40,8 @@ export class Lock {
   readonly name: string;
   /** The fencing token, which is greater than that of every previous holder. */
   readonly token: number;
+  /** Used by `Transaction.attachTo`. */
+  readonly attachments: Attachments;
   readonly #key: LockKey;
   readonly #lease: Lease;
   readonly #ended = new AbortController();
@@ -46,6 +51,7 @@ export class Lock {
   constructor(key: LockKey, lease: Lease) {
     this.name = key.name;
     this.token = key.lastPut.revision;
+    this.attachments = new Attachments({ key: wireKey(key.bucket, key.name), revision: this.token });
     this.#key = key;
     this.#lease = lease;
     void lease.keep(this.signal).then(() => this.#ended.abort(new Error(`the lock "${key.name}" was lost`)));
@@ -61,10 +67,29 @@ export class Lock {
     return !this.signal.aborted && performance.now() < this.#lease.expiresAtMs;
   }
 
+  /**
+   * Stores a value in the lock's bucket and attaches the key to the lock. The key vanishes when the lock is released or expires. If
+   * that has already happened, throws KindredError with the reason CONFLICT.
+   */
+  async put(key: Key, value: ValueLike, options: CommitOptions = {}): Promise<void> {
+    const { client, bucket } = this.#key;
+    const { applied } = await client.transaction(bucket).attachTo(this).put(key, value).commit(options);
+    if (applied) return;
+    throw new KindredError(`the lock "${this.name}" is no longer held`, {
+      code: 'FAILED_PRECONDITION',
+      outcome: 'NOT_APPLIED',
+      safeToRetry: true,
+      attempts: 1,
+      endpoint: undefined,
+      detail: ownDetail('CONFLICT', {}),
+      requestId: undefined,
+    });
+  }
+
   /** Releases the lock. It is safe to call this after the lock was lost. If the call fails, the lock expires after `ttlMs`. */
   release(): Promise<void> {
     this.#ended.abort();
-    this.#released ??= this.#key.release();
+    this.#released ??= this.#key.release().then(() => this.attachments.read());
     return this.#released;
   }
 
@@ -114,8 +139,8 @@ class LockKey implements LeaseKey<KindredError> {
   lastPut!: CompareResult;
   /** The error from a put that may have been applied. The retry reuses the request ID from this error. */
   uncertainPut: KindredError | undefined;
-  readonly #client: LockClient;
-  readonly #bucket: string;
+  readonly client: LockClient;
+  readonly bucket: string;
   readonly #holder: string;
   readonly #call: LockCall;
 
@@ -125,8 +150,8 @@ class LockKey implements LeaseKey<KindredError> {
     call: LockCall,
   ) {
     this.name = lock.name;
-    this.#client = client;
-    this.#bucket = lock.bucket;
+    this.client = client;
+    this.bucket = lock.bucket;
     this.#holder = lock.holder;
     this.#call = call;
   }
@@ -135,10 +160,10 @@ class LockKey implements LeaseKey<KindredError> {
     if (!isRetry) this.uncertainPut = undefined;
     const options = { ...this.#call, returnCurrent: true, requestId: this.uncertainPut?.requestId };
     try {
-      this.lastPut = await this.#client.putIfAbsent(this.#bucket, this.name, this.#holder, options);
+      this.lastPut = await this.client.putIfAbsent(this.bucket, this.name, this.#holder, options);
     } catch (error) {
       if (error instanceof KindredError && this.isUncertain(error)) this.uncertainPut = error;
-      throw explained(error, this.#bucket);
+      throw explained(error, this.bucket);
     }
     if (!this.lastPut.applied) {
       this.uncertainPut = undefined;
@@ -150,7 +175,7 @@ class LockKey implements LeaseKey<KindredError> {
   async touch(renewal?: Pick<LockCall, 'timeoutMs' | 'signal'>): Promise<HolderWrite> {
     const options = { ...exact, ...this.#call, ...renewal, context: this.lastPut.context };
     try {
-      return (await this.#client.touch(this.#bucket, this.name, options)).applied ? 'done' : 'refused';
+      return (await this.client.touch(this.bucket, this.name, options)).applied ? 'done' : 'refused';
     } catch (error) {
       if (isOver(error)) return 'refused';
       if (renewal === undefined) throw error;
@@ -162,7 +187,7 @@ class LockKey implements LeaseKey<KindredError> {
   async release(): Promise<void> {
     const options = { ...exact, context: this.lastPut.context, timeoutMs: this.#call.timeoutMs };
     try {
-      await this.#client.delete(this.#bucket, this.name, options);
+      await this.client.delete(this.bucket, this.name, options);
     } catch (error) {
       if (!isOver(error)) throw error;
     }
@@ -173,7 +198,7 @@ class LockKey implements LeaseKey<KindredError> {
     try {
       if (this.uncertainPut !== undefined) {
         const options = { ...this.#call, signal: undefined, requestId: this.uncertainPut.requestId };
-        this.lastPut = await this.#client.putIfAbsent(this.#bucket, this.name, this.#holder, options);
+        this.lastPut = await this.client.putIfAbsent(this.bucket, this.name, this.#holder, options);
       }
       if (this.lastPut?.applied) await this.release();
     } catch (error) {

@@ -1,5 +1,5 @@
 import { checkOptions, shapes } from './check-options.ts';
-import { InvalidArgument } from './error.ts';
+import { InvalidArgument, KindredError } from './error.ts';
 import { prepared } from './failure.ts';
 import {
   FoundKey,
@@ -23,6 +23,11 @@ export interface WatchOptions extends KeyRange, StreamOptions {
   readonly consistency?: ConsistencyLevel | undefined;
   /** Delivers the current state of every key at the start and after each gap. Default: false. */
   readonly includeCurrent?: boolean | undefined;
+  /**
+   * Reports a key as absent as soon as it expires or its lease ends. This implies `includeCurrent`, and the watch reports a gap
+   * whenever it reconnects. Default: false.
+   */
+  readonly reportExpiry?: boolean | undefined;
   /** Delivers each value without its `data` bytes. */
   readonly omitData?: boolean | undefined;
   /** Resumes an earlier watch of the same keys. Pass that watch's {@link Watch.resumeToken}. Default: start from now. */
@@ -75,11 +80,12 @@ export class Watch implements AsyncIterable<WatchEvent> {
     checkOptions(options, shapes.watch, false);
     this.#calls = calls;
     this.#options = options;
-    const { resumeToken, includeCurrent = false, omitData = false } = options;
+    const { resumeToken, reportExpiry, includeCurrent = false, omitData = false } = options;
     this.#request = prepared(false, () => ({
       target: targetOf(bucket, options),
       resumeToken: tokenBytes(resumeToken),
-      includeCurrent,
+      includeCurrent: reportExpiry || includeCurrent,
+      reportExpiry,
       omitData,
       consistency: options.consistency && wireLevel('consistency', options.consistency),
     }));
@@ -105,7 +111,8 @@ export class Watch implements AsyncIterable<WatchEvent> {
       ({ watch }, call) => watch.watch(this.#request, call),
       this.#calls.watchQueue,
     );
-    for await (const { gap, changes, synced, resumeToken, completeUntil } of messages) {
+    for await (const { gap, changes, synced, resumeToken, completeUntil, reportExpiry } of messages) {
+      if (this.#request.reportExpiry && !reportExpiry) throw expiryUnsupported();
       if (gap) yield { kind: 'gap' };
       for (const change of changes) yield new KeyChange(change);
       if (synced) yield { kind: 'synced' };
@@ -121,4 +128,16 @@ function targetOf(bucket: string, { key, ...range }: WatchOptions): WatchRequest
   if (range.prefix !== undefined || range.start !== undefined || range.end !== undefined)
     throw new InvalidArgument('target', 'set a key or a range, not both');
   return { $case: 'key', value: wireKey(bucket, key) };
+}
+
+function expiryUnsupported(): KindredError {
+  return new KindredError('the node cannot report expiry; upgrade it to release 0.4.0 or later', {
+    code: 'UNIMPLEMENTED',
+    outcome: 'NONE',
+    safeToRetry: true,
+    attempts: 1,
+    endpoint: undefined,
+    detail: undefined,
+    requestId: undefined,
+  });
 }

@@ -46,6 +46,10 @@ class ScriptedClient implements LockClient {
     return { applied: await this.onTouch(), context, report };
   }
 
+  transaction(): never {
+    throw new Error('these tests attach no keys');
+  }
+
   async delete(...[, , options]: Parameters<LockClient['delete']>): Promise<WriteResult> {
     this.released.push(options?.context);
     return written;

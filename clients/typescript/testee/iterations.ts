@@ -24,9 +24,9 @@ export class Iterations {
   }
 
   watch(client: Client, request: Json): Json {
-    const { bucket = 'default', key, includeCurrent, resumeToken, watch } = request;
+    const { bucket = 'default', key, includeCurrent, reportExpiry, resumeToken, watch } = request;
     const target = key === undefined ? rangeOf(request) : { key: bytes(key) };
-    const changes = client.watch(bucket, { ...target, includeCurrent, resumeToken });
+    const changes = client.watch(bucket, { ...target, includeCurrent, reportExpiry, resumeToken });
     this.#begin(watch, changes, (event: WatchEvent) =>
       event.kind === 'change' ? { kind: 'change', ...keyJson(event.key, event.state) } : event,
     );
@@ -72,6 +72,18 @@ export class Iterations {
 export async function count(client: Client, request: Json, signal: AbortSignal): Promise<Json> {
   const { bucket = 'default', read } = request;
   return { count: String(await client.count(bucket, { ...rangeOf(request), ...readOptions(read), signal })) };
+}
+
+export async function getTogether(client: Client, { bucket, keys }: Json): Promise<Json> {
+  const states = await client.getTogether(
+    bucket,
+    keys.map(({ key }: Json) => bytes(key)),
+  );
+  return {
+    results: states.map((read) =>
+      read.state === 'merged' ? { count: read.merged.count } : getResultJson({ ...read, report: noReport }),
+    ),
+  };
 }
 
 function rangeOf({ prefix, start, end }: Json): Readonly<Record<string, Uint8Array | undefined>> {

@@ -54,6 +54,28 @@ export class Locks {
     return {};
   }
 
+  async attach(request: Json): Promise<Json> {
+    await this.#named(request).put(bytes(request['key']), value(request['value']));
+    return {};
+  }
+
+  async transact(client: Client, request: Json, signal: AbortSignal): Promise<Json> {
+    const transaction = client.transaction(request['bucket']);
+    if (request['lock'] !== undefined) transaction.attachTo(this.#named(request));
+    for (const action of request['actions']) {
+      const { op, number, path } = action;
+      const key = bytes(action.key ?? '');
+      if (op === 'check') transaction.check(key, conditionOf(action.condition));
+      else if (op === 'atLeast') transaction.check(key, { atLeast: BigInt(number), path });
+      else if (op === 'put') transaction.put(key, value(action.value), expiry(action));
+      else if (op === 'delete') transaction.delete(key);
+      else if (op === 'add') transaction.add(key, BigInt(number), { path });
+      else transaction.within(action.bucket);
+    }
+    const result = await transaction.commit({ requestId: writeOptions(request['write']).requestId, signal });
+    return { ...result, failedCheck: result.failedCheck ?? -1 };
+  }
+
   held(request: Json): Json {
     return { held: this.#named(request).isHeld };
   }

@@ -13,7 +13,7 @@ import {
   type WriteResult,
 } from '../src/index.ts';
 import { Adding } from './adding.ts';
-import { count, Iterations } from './iterations.ts';
+import { count, getTogether, Iterations } from './iterations.ts';
 import {
   bytes,
   causality,
@@ -82,6 +82,9 @@ export class Testee {
     compareAndDelete: (request, signal) => compareAndDelete(this.#client(request), request, signal),
     lock: (request, signal) => this.#locks.take(this.#client(request), request, signal),
     unlock: (request) => this.#locks.release(request),
+    attach: (request) => this.#locks.attach(request),
+    transact: (request, signal) => this.#locks.transact(this.#client(request), request, signal),
+    getTogether: (request) => getTogether(this.#client(request), request),
     held: (request) => this.#locks.held(request),
     lost: (request) => this.#locks.lost(request),
     session: (request) => this.#session(request),

@@ -14,6 +14,13 @@ export async function typed(client: Client, request: Json, signal: AbortSignal):
       return order(client, request);
     case 'get':
       return { value: (await bucket.get(bytes(key), { signal })) ?? null };
+    case 'move': {
+      const [from, to] = keys.map(bytes);
+      const [source, target] = await bucket.getTogether([from, to]);
+      const move = bucket.transaction().check(from, source.unchanged).check(to, target.unchanged);
+      move.delete(from).put(to, source.value ?? []);
+      return { applied: [(await move.commit()).applied, (await move.commit()).applied] };
+    }
     case 'getMany':
       return { values: (await bucket.getMany(keys.map(bytes), { signal })).map((one) => one ?? null) };
     case 'put':

@@ -63,6 +63,7 @@ from kindred.options import (
 from kindred.pipeline import Pipeline
 from kindred.resolvers import Resolver
 from kindred.scan import AsyncScan, Scan, ScanProgress
+from kindred.transaction import AsyncTransaction, Snapshot, Transaction, TransactionResult
 from kindred.values import (
     Absent,
     Conflict,
@@ -104,6 +105,7 @@ __all__ = [
     "AsyncScan",
     "AsyncSession",
     "AsyncSharedSet",
+    "AsyncTransaction",
     "AsyncWatch",
     "BatchError",
     "BatchItem",
@@ -168,9 +170,12 @@ __all__ = [
     "ScanProgress",
     "Session",
     "SharedSet",
+    "Snapshot",
     "Synced",
     "Tls",
     "TouchResult",
+    "Transaction",
+    "TransactionResult",
     "UpdateResult",
     "Value",
     "ValueChanged",

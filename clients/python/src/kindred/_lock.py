@@ -10,7 +10,8 @@ from __future__ import annotations
 import itertools
 import os
 import socket
-from dataclasses import dataclass, replace
+from collections.abc import Iterable
+from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from typing import Any, cast
 
@@ -32,6 +33,10 @@ from kindred.values import Context, Found
 # expiring.
 _TOUCH_AFTER = 0.3
 
+# How many attached keys a lock remembers, and the server's limit on the keys in one read of them.
+_ATTACHED_KEYS_MAX = 1_000
+_READ_KEYS_MAX = 100
+
 # These reasons mean that another client has written the key, so the lock is lost.
 _OVER = frozenset({Reason.CONFLICT, Reason.REQUEST_FORGOTTEN})
 
@@ -52,10 +57,34 @@ class Holding:
     Until then, no other client can hold the lock.
     """
     released: bool = False
+    attached: set[bytes] = field(default_factory=set)
+    """The serialized keys that may be attached to the lock."""
 
     @property
     def held(self) -> bool:
         return not self.released and self.operations.clock() < self.until
+
+    def lease_for(self, mutations: Iterable[kv_pb2.Mutation]) -> kv_pb2.Lease:
+        """Returns the lease for a transaction, and remembers the keys that the transaction attaches."""
+        for mutation in mutations:
+            if mutation.HasField("put") and len(self.attached) < _ATTACHED_KEYS_MAX:
+                self.attached.add(mutation.put.key.SerializeToString())
+        return kv_pb2.Lease(
+            key=_wire.key_message(self.bucket, _wire.key_bytes(self.name)), revision=self.token
+        )
+
+    def ended(self) -> KindredError:
+        detail = types_pb2.ErrorDetail(
+            reason=types_pb2.ERROR_REASON_CONFLICT,
+            write_outcome=types_pb2.WRITE_OUTCOME_NOT_APPLIED,
+            safe_to_retry=True,
+        )
+        return KindredError(
+            f'the lock "{self.name}" is no longer held',
+            code=grpc.StatusCode.FAILED_PRECONDITION,
+            outcome=Outcome.NOT_APPLIED,
+            detail=_wire.error_detail(detail),
+        )
 
 
 class Cleanup:
@@ -235,6 +264,14 @@ def release(holding: Holding) -> Steps[None]:
     except KindredError as error:
         if error.reason not in _OVER:
             raise
+    # Reading the attached keys makes watches report their deletion immediately.
+    keys = [types_pb2.Key.FromString(key) for key in holding.attached.copy()]
+    try:
+        for start in range(0, len(keys), _READ_KEYS_MAX):
+            request = kv_pb2.TransactGetRequest(keys=keys[start : start + _READ_KEYS_MAX])
+            yield from holding.operations.read("TransactGet", request)
+    except KindredError as error:
+        log.warning('Watches may not see the keys of "%s" vanish until its TTL ends: %s', holding.name, error)
 
 
 def _touch(holding: Holding, operations: Operations) -> Steps[bool]:

@@ -246,6 +246,9 @@ class Operations:
             yield from self.fetch_placement(bucket)
         return self.placements.replica_ids(bucket, _wire.key_bytes(key))
 
+    def transact(self, request: kv_pb2.TransactRequest) -> Steps[kv_pb2.TransactResponse]:
+        return self._unary("Transact", request, "", None, request.options.request_id)
+
     def read(self, method: str, request: Any) -> Steps[Any]:
         """Makes a read-only call that any node can serve."""
         return self._unary(method, request, "", None)

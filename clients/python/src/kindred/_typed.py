@@ -20,7 +20,8 @@ from kindred._update import Verdict
 from kindred.errors import ConflictError, DecodeError, InvalidRequestError, InvalidTypeError, KindredError
 from kindred.options import Blind
 from kindred.resolvers import json_set_union, last_writer
-from kindred.values import Conflict, GetResult, KeyState, Merged, Value, Version
+from kindred.transaction import Snapshot, get_together, key_list
+from kindred.values import Conflict, Found, GetResult, KeyState, Merged, Value, Version
 from kindred.watch import Changed, Gap, Synced, WatchEvent
 
 V = TypeVar("V")
@@ -99,12 +100,18 @@ class TypedOperations(Generic[V]):
 
     def get_many(self, keys: Iterable[str | bytes]) -> Iterator[tuple[list[bytes], Batch[GetResult]]]:
         """Splits the keys into batches. Pass the keys and items of each batch to `in_order`."""
-        if isinstance(keys, str | bytes):
-            raise wrong_type("keys", "a list of keys", keys)
-        names = [key_bytes(key) for key in keys]
+        names = [key_bytes(key) for key in key_list(keys)]
         for start in range(0, len(names), _BATCH_KEYS_MAX):
             part = names[start : start + _BATCH_KEYS_MAX]
             yield part, _batch.batch_get(self.operations, [(self.name, key) for key in part], None)
+
+    def get_together(self, keys: Iterable[str | bytes]) -> Steps[list[Snapshot[V]]]:
+        names = key_list(keys)
+        states = yield from get_together(self.operations, self.name, names)
+        return [
+            Snapshot(key, self._value(key, state), state.revision if isinstance(state, Found) else None)
+            for key, state in zip(names, states, strict=True)
+        ]
 
     def in_order(self, keys: Sequence[bytes], items: Iterable[BatchItem[GetResult]]) -> list[V | None]:
         values: list[V | None] = [None] * len(keys)

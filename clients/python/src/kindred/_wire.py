@@ -172,13 +172,14 @@ def set_causality(
 
 
 def set_condition(
-    message: kv_pb2.PutRequest | kv_pb2.DeleteRequest, options: CompareAndDeleteOptions
+    message: kv_pb2.PutRequest | kv_pb2.DeleteRequest | kv_pb2.Check, options: CompareAndDeleteOptions
 ) -> None:
     absent, present = options.get("absent", False), options.get("present", False)
     revision, data = options.get("revision"), options.get("data")
     if absent + present + (revision is not None) + (data is not None) != 1:
         raise InvalidRequestError("specify exactly one of absent, present, revision and data")
-    message.return_current = options.get("return_current", False)
+    if not isinstance(message, kv_pb2.Check):
+        message.return_current = options.get("return_current", False)
     if absent:
         message.condition.absent = True
     elif present:

@@ -13,6 +13,7 @@ from kindred._typed import BucketEvent, TypedOperations, V, key_bytes
 from kindred.errors import KindredError
 from kindred.options import Consistency
 from kindred.scan import STATES, AsyncScan, scan_request
+from kindred.transaction import AsyncTransaction, Snapshot
 from kindred.values import KeyState
 from kindred.watch import AsyncWatch, watch_request
 
@@ -35,6 +36,14 @@ class AsyncBucket(Generic[V]):
         for part, batch in self._typed.get_many(keys):
             values += self._typed.in_order(part, [item async for item in self._connections.run_batch(batch)])
         return values
+
+    async def get_together(self, keys: Iterable[str | bytes]) -> builtins.list[Snapshot[V]]:
+        """Reads 1 to 100 keys of a linearizable bucket as they were at a single instant."""
+        return await self._connections.run(self._typed.get_together(keys))
+
+    def transaction(self) -> AsyncTransaction[V]:
+        """Starts building a transaction that encodes its values with the bucket's codec."""
+        return AsyncTransaction(self._typed.operations, self.name, self._typed.encode, self._connections)
 
     async def put(self, key: str | bytes, value: V, *, ttl: timedelta | float | None = None) -> None:
         """See `Bucket.put`."""
@@ -78,12 +87,18 @@ class AsyncBucket(Generic[V]):
         prefix: str | bytes = "",
         *,
         include_current: bool = False,
+        report_expiry: bool = False,
         consistency: Consistency | None = None,
     ) -> AsyncGenerator[BucketEvent[V], None]:
         """See `Bucket.watch`."""
         request = watch_request(
             self.name,
-            {"prefix": key_bytes(prefix), "include_current": include_current, "consistency": consistency},
+            {
+                "prefix": key_bytes(prefix),
+                "include_current": include_current,
+                "report_expiry": report_expiry,
+                "consistency": consistency,
+            },
         )
         watch = AsyncWatch(self._typed.operations, request, self._connections)
         async with aclosing(self._connections.run_stream(watch)) as events:

@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, TypeAlias, cast, overload
 
-from kindred import _admin, _batch, _lock, _update
+from kindred import _admin, _batch, _lock, _update, _wire
 from kindred._asyncio import Connections
 from kindred._base import BaseClient
 from kindred._batch import BatchItem, Mutation
@@ -47,6 +47,7 @@ from kindred.options import (
 )
 from kindred.resolvers import Resolver
 from kindred.scan import COUNT, KEYS, STATES, AsyncScan, scan_request
+from kindred.transaction import AsyncTransaction, get_together
 from kindred.values import (
     Context,
     GetResult,
@@ -275,6 +276,17 @@ class AsyncClient(BaseClient):
         """
         steps = self._operations.compare_and_delete(bucket, key, options)
         return await self._connections.run(steps)
+
+    def transaction(self, bucket: str) -> AsyncTransaction[ValueLike]:
+        """Starts building a transaction, which changes several keys of a linearizable bucket atomically::
+
+        await client.transaction("bank").check_at_least("ann", 30).add("ann", -30).add("ben", 30).commit()
+        """
+        return AsyncTransaction(self._operations, bucket, _wire.value_of, self._connections)
+
+    async def get_together(self, bucket: str, keys: Iterable[str | bytes]) -> list[KeyState]:
+        """Reads 1 to 100 keys of a linearizable bucket at a single instant. A counter is `Merged`."""
+        return await self._connections.run(get_together(self._operations, bucket, keys))
 
     async def lock(
         self,

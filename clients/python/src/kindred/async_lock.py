@@ -9,6 +9,8 @@ from typing import TYPE_CHECKING
 from kindred import _lock
 from kindred._asyncio import Connections
 from kindred._lock import Holding
+from kindred.transaction import attach
+from kindred.values import ValueLike
 
 if TYPE_CHECKING:
     from typing_extensions import Self
@@ -34,6 +36,14 @@ class AsyncLock:
     def held(self) -> bool:
         """True if no other client can hold the lock at this moment."""
         return self._holding.held and not self.lost.is_set()
+
+    async def put(self, key: str | bytes, value: ValueLike) -> None:
+        """Stores a value in the lock's bucket and attaches the key to the lock.
+
+        The key vanishes when the lock is released or expires. If that has already happened, this method
+        raises a `KindredError` with the reason CONFLICT.
+        """
+        await self._connections.run(attach(self, key, value))
 
     async def release(self) -> None:
         """Releases the lock. This is safe even if the lock was lost.

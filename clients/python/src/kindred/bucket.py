@@ -12,6 +12,7 @@ from kindred._typed import BucketEvent, TypedOperations, V, key_bytes
 from kindred.errors import KindredError
 from kindred.options import Consistency
 from kindred.scan import STATES, Scan, scan_request
+from kindred.transaction import Snapshot, Transaction
 from kindred.values import KeyState
 from kindred.watch import Watch, watch_request
 
@@ -41,6 +42,16 @@ class Bucket(Generic[V]):
         for part, batch in self._typed.get_many(keys):
             values += self._typed.in_order(part, self._connections.run_batch(batch, self._cancellation))
         return values
+
+    def get_together(self, keys: Iterable[str | bytes]) -> builtins.list[Snapshot[V]]:
+        """Reads 1 to 100 keys of a linearizable bucket as they were at a single instant."""
+        return self._connections.run(self._typed.get_together(keys), self._cancellation)
+
+    def transaction(self) -> Transaction[V]:
+        """Starts building a transaction that encodes its values with the bucket's codec."""
+        return Transaction(
+            self._typed.operations, self.name, self._typed.encode, self._connections, self._cancellation
+        )
 
     def put(self, key: str | bytes, value: V, *, ttl: timedelta | float | None = None) -> None:
         """Overwrites a key. `ttl` is a timedelta or a number of seconds, and defaults to the bucket's TTL."""
@@ -94,6 +105,7 @@ class Bucket(Generic[V]):
         prefix: str | bytes = "",
         *,
         include_current: bool = False,
+        report_expiry: bool = False,
         consistency: Consistency | None = None,
     ) -> Generator[BucketEvent[V], None, None]:
         """Yields a `ValueChanged` for each change under a prefix, as well as `Gap` and `Synced` notices.
@@ -102,7 +114,12 @@ class Bucket(Generic[V]):
         """
         request = watch_request(
             self.name,
-            {"prefix": key_bytes(prefix), "include_current": include_current, "consistency": consistency},
+            {
+                "prefix": key_bytes(prefix),
+                "include_current": include_current,
+                "report_expiry": report_expiry,
+                "consistency": consistency,
+            },
         )
         for event in Watch(self._typed.operations, request, self._connections, self._cancellation):
             yield self._typed.event(event)

@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, cast, overload
 
-from kindred import _admin, _batch, _lock, _update
+from kindred import _admin, _batch, _lock, _update, _wire
 from kindred._base import BaseClient
 from kindred._batch import BatchItem, Mutation
 from kindred._blocking import Cancellation, Connections
@@ -41,6 +41,7 @@ from kindred.pipeline import Pipeline
 from kindred.resolvers import Resolver
 from kindred.scan import COUNT, KEYS, STATES, Scan, scan_request
 from kindred.session import Session as Session
+from kindred.transaction import Transaction, get_together
 from kindred.values import (
     Context,
     GetResult,
@@ -280,6 +281,17 @@ class Client(BaseClient):
         """
         steps = self._operations.compare_and_delete(bucket, key, options)
         return self._connections.run(steps, self._cancellation)
+
+    def transaction(self, bucket: str) -> Transaction[ValueLike]:
+        """Starts building a transaction, which changes several keys of a linearizable bucket atomically::
+
+        client.transaction("bank").check_at_least("ann", 30).add("ann", -30).add("ben", 30).commit()
+        """
+        return Transaction(self._operations, bucket, _wire.value_of, self._connections, self._cancellation)
+
+    def get_together(self, bucket: str, keys: Iterable[str | bytes]) -> list[KeyState]:
+        """Reads 1 to 100 keys of a linearizable bucket at a single instant. A counter is `Merged`."""
+        return self._connections.run(get_together(self._operations, bucket, keys), self._cancellation)
 
     def lock(
         self,

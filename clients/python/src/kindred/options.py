@@ -160,6 +160,11 @@ class WatchOptions(RangeOptions, total=False):
     """Watches a single key. Can't be combined with a range."""
     include_current: bool
     """Delivers the current state of the keys at the start and after every gap."""
+    report_expiry: bool
+    """Reports a key as absent as soon as it expires or its lease ends.
+
+    This implies `include_current`, and the watch reports a gap whenever it reconnects.
+    """
     omit_data: bool
     """Omits the data of values."""
     consistency: Consistency | None

@@ -7,11 +7,13 @@ from dataclasses import dataclass
 from datetime import datetime, timezone
 from typing import TypeAlias
 
+import grpc
+
 from kindred import _asyncio, _blocking, _wire
 from kindred._checks import check_options, wrong_type
 from kindred._operations import Operations
 from kindred._streams import ResumedStream, key_range, token_bytes
-from kindred.errors import InvalidRequestError
+from kindred.errors import InvalidRequestError, KindredError
 from kindred.options import Consistency, WatchOptions
 from kindred.v1 import types_pb2, watch_pb2
 from kindred.values import KeyState
@@ -66,7 +68,8 @@ def watch_request(bucket: str, options: WatchOptions) -> watch_pb2.WatchRequest:
         key=None if key is None else _wire.key_message(bucket, _wire.key_bytes(key)),
         range=key_range(bucket, options) if key is None else None,
         resume_token=token_bytes(options.get("resume_token")),
-        include_current=options.get("include_current", False),
+        include_current=options.get("report_expiry") or options.get("include_current", False),
+        report_expiry=options.get("report_expiry") or None,
         omit_data=options.get("omit_data", False),
     )
 
@@ -89,6 +92,11 @@ class BaseWatch(ResumedStream[WatchEvent]):
         return self._operations.endpoints.pick_least_loaded(load, self._tried)
 
     def _items_of(self, message: watch_pb2.WatchResponse) -> Iterable[WatchEvent]:
+        if self._request.report_expiry and not message.report_expiry:
+            raise KindredError(
+                "the node cannot report expiry; upgrade it to release 0.4.0 or later",
+                code=grpc.StatusCode.UNIMPLEMENTED,
+            )
         if message.gap:
             yield Gap()
         for change in message.changes:
