@@ -78,6 +78,9 @@ tests:
       - { series: 'kindred_node_state{job="kindred", instance="a", peer="b"}', values: '2x30' }
       - { series: 'kindred_comparison_age_seconds{job="kindred", instance="a", peer="b"}', values: '0+60x30' }
       - { series: 'kindred_clock_skew_seconds{job="kindred", instance="a", peer="b"}', values: '-3x30' }
+      - { series: 'kindred_disk_slow{job="kindred", instance="a"}', values: '1x30' }
+      - { series: 'kindred_disk_slow{job="kindred", instance="b"}', values: '0x30' }
+      - { series: 'kindred_peer_slow{job="kindred", instance="a", peer="b"}', values: '1x30' }
       - { series: 'kindred_certificate_days_left{job="kindred", instance="a", certificate="node"}', values: '6x30' }
       - { series: 'kindred_certificate_days_left{job="kindred", instance="a", certificate="authority"}', values: '8x30' }
       - { series: 'kindred_jwt_keys{job="kindred", instance="a"}', values: '0x30' }
@@ -98,6 +101,8 @@ tests:
           - { labels: '{alertname="KindredHintsFillUp", instance="a"}', value: 1 }
           - { labels: '{alertname="KindredBucketFillsUp", instance="a"}', value: 1 }
           - { labels: '{alertname="KindredNotCompared", instance="a"}', value: 1 }
+          - { labels: '{alertname="KindredDiskSlow", instance="a"}', value: 1 }
+          - { labels: '{alertname="KindredNodeSlow"}', value: 1 }
           - { labels: '{alertname="KindredClocksDiffer", instance="a"}', value: 1 }
           - { labels: '{alertname="KindredCertificateExpires", instance="a"}', value: 1 }
           - { labels: '{alertname="KindredJwtKeysMissing", instance="a"}', value: 1 }

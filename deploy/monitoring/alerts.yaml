@@ -160,6 +160,27 @@ groups:
             The tombstones use disk space until a replica that has been down for a long time receives them. Restart that node, with an
             empty disk if necessary, or replace it.
 
+      - alert: KindredDiskSlow
+        expr: kindred_disk_slow == 1
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is slow or hung."
+          description: >-
+            Requests use the other replicas, so a second slow or failed node would affect clients. Check the disk's health and I/O limits,
+            and replace it if it doesn't recover.
+
+      - alert: KindredNodeSlow
+        expr: max by (job, peer) (kindred_peer_slow) == 1
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.peer }} is slow to respond."
+          description: >-
+            Requests use the other replicas. Check whether the node is short of CPU or memory, and whether its network drops packets.
+
       - alert: KindredClocksDiffer
         expr: abs(kindred_clock_skew_seconds) > 1
         for: 10m

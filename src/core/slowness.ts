@@ -25,6 +25,8 @@ export interface Slowness {
 export const slowDiskMs = 100;
 /** A peer is stalled if it leaves a probe unanswered for this long. */
 export const stalledPeerMs = 250;
+/** A disk or a peer is hung after this long. Only then is it worth a costly step, such as moving a watch. */
+export const hungMs = 2_000;
 /** A node works around its own disk only if another replica is this many times faster. */
 export const slowerFactor = 4;
 

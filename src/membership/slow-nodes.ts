@@ -7,6 +7,7 @@ import type { NodeId } from '../core/identity.ts';
 import { RenewedSet } from '../core/renewed-map.ts';
 import {
   type DiskLoad,
+  hungMs,
   type SlowCause,
   type Slowness,
   SlowPeriod,
@@ -48,6 +49,7 @@ export class SlowNodes implements Slowness {
   /** The peers that were stalled at the last sample. */
   readonly #stalled = new WeakSet<PeerLinks>();
   #sampledMs = 0;
+  #wasPaused = false;
 
   constructor(dependencies: SlowNodesDependencies, acceptablePauseMs: number) {
     this.#deps = dependencies;
@@ -83,6 +85,16 @@ export class SlowNodes implements Slowness {
     return links !== undefined && this.#stalled.has(links) && links.data.pace.hasUnanswered;
   }
 
+  /** Returns true if a node, which may be this one, has been frozen or unable to commit for seconds. */
+  isHung(node: NodeId): boolean {
+    const { self, disk, clock, links } = this.#deps;
+    // After a pause of this process, every wait looks long.
+    if (clock.monotonicMs() - this.#sampledMs > sampleGapMsMax || this.#wasPaused) return false;
+    const pace = links.get(node)?.data.pace;
+    const peerMs = (pace?.stalledMs(this.#sampledMs) ?? 0) + (pace?.diskDelayMs(this.#sampledMs) ?? 0);
+    return (node === self ? disk.delayMs : peerMs) >= hungMs * this.#tolerance;
+  }
+
   /** Calls `onStalled` at every sample while the peer is stalled, until the returned function is called. */
   watch(node: NodeId, onStalled: () => void): () => void {
     const waiter = { node, onStalled };
@@ -99,9 +111,9 @@ export class SlowNodes implements Slowness {
   /** Must be called every 100 ms. */
   sample(nowMs: number): void {
     const { disk, links, isRemote, onChange } = this.#deps;
-    const wasPaused = nowMs - this.#sampledMs > sampleGapMsMax;
+    this.#wasPaused = nowMs - this.#sampledMs > sampleGapMsMax;
     this.#sampledMs = nowMs;
-    if (wasPaused) return;
+    if (this.#wasPaused) return;
     const awaited = new Set<NodeId>();
     for (const { node } of this.#waiters) awaited.add(node);
     let hasChanged = this.#own.observe(this.#isSlowDisk(disk.delayMs) ? 'disk' : undefined, nowMs);
@@ -116,7 +128,7 @@ export class SlowNodes implements Slowness {
     const { data, background } = peer;
     const hasSlowDisk = this.#isSlowDisk(data.pace.diskDelayMs(nowMs));
     const isExpected = hasSlowDisk || background.callsInFlight > 0;
-    if (isAwaited || isExpected || data.pace.hasUnanswered) probeIfQuiet(data, nowMs, isExpected);
+    if (isAwaited || isExpected || data.pace.hasRecentCall(nowMs)) probeIfQuiet(data, nowMs, isExpected);
 
     if (data.pace.stalledMs(nowMs) < stalledPeerMs * this.#tolerance) this.#stalled.delete(peer);
     else if (!this.#stalled.has(peer)) {

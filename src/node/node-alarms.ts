@@ -6,6 +6,7 @@ import { type Alarm, sentenceOf } from '../core/alarm.ts';
 import type { NodeId } from '../core/identity.ts';
 import { membershipAlarms } from './membership-alarms.ts';
 import { regionAlarms } from './region-status.ts';
+import { stuckMapReason } from './stuck-map.ts';
 import type { NodeParts } from './wiring/wiring.ts';
 
 /** An alarm is raised when hints use more than this fraction of their limit. */
@@ -36,7 +37,7 @@ export function alarmsOf(
   ];
 }
 
-function unreadyAlarm({ store, emptyStore }: NodeParts, summary: string): Alarm {
+function unreadyAlarm({ store, layout, emptyStore }: NodeParts, summary: string): Alarm {
   const alarm = { summary, problem: sentenceOf(summary) };
   if (store.failure !== undefined) {
     return {
@@ -52,6 +53,8 @@ function unreadyAlarm({ store, emptyStore }: NodeParts, summary: string): Alarm 
         'Start those nodes or restore the network to them. Until the store has synced, it rejects reads of multi-region buckets. To serve reads in a new cluster before all regions have started, disable anti_entropy.sync_empty_store.',
     };
   }
+  if (summary === stuckMapReason(layout, store.load))
+    return { ...alarm, remedy: 'Repair or replace the disk. Until then, clients must use other nodes.' };
   // `unreadyReason` starts with a number only if partitions lack a quorum.
   if (/^\d/.test(summary)) {
     return {

@@ -22,6 +22,7 @@ import type { NodeOverrides, OpenClientPort } from './node-overrides.ts';
 import { readDisk, readGauges, snapshotOf } from './node-view.ts';
 import { unreadyReason } from './readiness.ts';
 import { ServiceRunner, stopFoundation } from './service-runner.ts';
+import { stuckMapReason } from './stuck-map.ts';
 import { type NodeHttpApi, wireHttpApi } from './wiring/wire-http-api.ts';
 import { wireServices } from './wiring/wire-services.ts';
 import { type NodeParts, wireNode } from './wiring/wiring.ts';
@@ -148,7 +149,11 @@ export class Node {
     if (this.#stopped !== undefined) return 'the node is shutting down';
     const { store, layout, peers, emptyStore } = this.#parts;
     if (this.#server === undefined) return 'the node is waiting for a response from its peers';
-    return unreadyReason({ store, layout, isUp: (node) => peers.isUp(node) }) ?? emptyStore.unreadyReason;
+    return (
+      unreadyReason({ store, layout, isUp: (node) => peers.isUp(node) }) ??
+      stuckMapReason(layout, store.load) ??
+      emptyStore.unreadyReason
+    );
   }
 
   /** The gauges and alarms that the diagnostic service shows. */

@@ -32,7 +32,7 @@ export async function openStore(
       clusterId: config.cluster.id,
       nodeId: config.node,
       partitionCount: config.cluster.partitions,
-      commit: { backlogBytesMax: config.peers.queueBytesMax },
+      commit: { backlogBytesMax: planMemory(config.memory.budgetBytes).peerQueueBytes },
       hintBytesMax: config.hints.bytesMax,
       decideLayout: (written) => layout.decide(written),
       ...(overrides.newestFormat !== undefined && { newestFormat: overrides.newestFormat }),

@@ -7,6 +7,8 @@
 const quietMsMax = 25;
 /** A measurement is ignored after this time. */
 const freshMs = 1_000;
+/** A peer needs this long to notice that a call is waiting for a hung disk. */
+const followUpMs = 500;
 
 export class PeerPace {
   /** True if a call has been sent since the last response. */
@@ -15,11 +17,18 @@ export class PeerPace {
   #probedMs: number | undefined;
   #slowestProbeMs = 0;
   #heardMs = 0;
+  #calledMs = 0;
   #diskDelayMs = 0;
 
   sent(nowMs: number): void {
     this.hasUnanswered = true;
     this.#quietSinceMs ??= nowMs;
+    if (this.#probedMs === undefined) this.#calledMs = nowMs;
+  }
+
+  /** Returns true if a recent call may still be pending. Older calls don't count, because a watch keeps one open all the time. */
+  hasRecentCall(nowMs: number): boolean {
+    return this.hasUnanswered || nowMs - this.#calledMs < followUpMs;
   }
 
   /** Records a response or a disconnect. `isAwaited` is true if other calls are still pending. */
