@@ -132,7 +132,7 @@ class PresentedCaller implements CallerRights {
     return known.kind === 'known' && known.rights.allow(verb, target);
   }
 
-  begin(bucket: string): Failure | undefined {
+  begin(bucket: string, keys = 1): Failure | undefined {
     const table = this.#isTrusted ? undefined : this.#control.table;
     if (table === undefined) return undefined;
     const identity = this.#nameIn(table);
@@ -145,7 +145,7 @@ class PresentedCaller implements CallerRights {
       const problem = `the quota of ${name} is used up on this node; the request was not executed`;
       return { kind: 'overloaded', retryAfterMs, problem };
     }
-    for (const { name } of users) quotas.begun(name);
+    for (const { name } of users) quotas.begun(name, keys);
     dependencies.observer.operationStarted(identity);
     return undefined;
   }

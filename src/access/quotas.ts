@@ -38,8 +38,8 @@ export class Quotas {
     );
   }
 
-  begun(user: string): void {
-    this.#uses.get(user)?.operations?.use(1);
+  begun(user: string, operations = 1): void {
+    this.#uses.get(user)?.operations?.use(operations);
   }
 
   moved(user: string, bytes: number): void {

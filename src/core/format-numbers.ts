@@ -28,6 +28,8 @@ export const groupsFormat = 8;
 export const valueFilesFormat = 9;
 /** With a map. Adds regions. Earlier releases would ignore them, and would place keys on other replicas. */
 export const regionsFormat = 10;
+/** Negotiated. Adds the intents, leases and status records of transactions. */
+export const transactionsFormat = 11;
 
 /** The newest format that this release reads. */
-export const newestFormat = 10;
+export const newestFormat = 11;

@@ -72,6 +72,11 @@ export class Admission {
     return true;
   }
 
+  /** Counts work that continues after the response to its request. Call `leave(0)` when the work ends. */
+  extend(): void {
+    this.#requests++;
+  }
+
   leave(bytes: number): void {
     assert(this.#requests > 0, 'leave must be called once per admitted request');
     this.#requests--;

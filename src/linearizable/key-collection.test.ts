@@ -15,7 +15,14 @@ async function endsAfterLook(changed: ChangedValue): Promise<readonly string[]> 
   env.advance(2 * hourMs);
   const { owners } = parts;
   const collection = new KeyCollection(
-    { env, self: nodeId('n1'), owners, leaders, layout: { step: undefined } },
+    {
+      env,
+      self: nodeId('n1'),
+      owners,
+      leaders,
+      layout: { step: undefined },
+      blocked: { serve: () => expect.unreachable() },
+    },
     { graceMs: hourMs },
   );
   await collection.collect({ ...coordinator.keyOf(recordKey, stableOwnerClass(3)), bucket }, true);

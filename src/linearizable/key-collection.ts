@@ -1,18 +1,20 @@
 /** Collects tombstones, and deletes expired values that no client has read. Runs on the current or preferred leader. */
 
 import type { ClusterLayout } from '../config/cluster-layout.ts';
+import { OperationError } from '../core/coordinator/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { stableClassOf } from '../core/layout/owner-class.ts';
 import type { Asking } from '../core/linearizable/key-agreement.ts';
 import { collectDeletion, isCollectable } from '../core/linearizable/key-maintenance.ts';
-import { readRequest } from '../core/linearizable/key-request.ts';
+import { type KeyRequest, readRequest } from '../core/linearizable/key-request.ts';
 import { Leadership, type LedKey } from '../core/linearizable/leadership.ts';
 import type { LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
 import type { AskedKey } from '../core/linearizable/owner-query.ts';
-import { serveRequest } from '../core/linearizable/serve-request.ts';
+import { type BlockedRequest, type ServedRequest, serveRequest } from '../core/linearizable/serve-request.ts';
 import type { Env } from '../env/env.ts';
 import { drainTimeoutMs, type Leaders } from './leaders.ts';
+import type { BlockedRequests } from './transaction/blocked-requests.ts';
 import type { VotingOwners } from './voting-owners.ts';
 
 export interface KeyCollectionDependencies {
@@ -20,6 +22,7 @@ export interface KeyCollectionDependencies {
   readonly self: NodeId;
   readonly owners: Pick<VotingOwners, 'replicasOf'>;
   readonly leaders: Leaders;
+  readonly blocked: Pick<BlockedRequests, 'serve'>;
   readonly layout: Pick<ClusterLayout, 'step'>;
 }
 
@@ -47,7 +50,7 @@ export class KeyCollection {
     { recordKey, partition, bucket }: Omit<AskedKey, 'ownerClass'> & { readonly bucket: Bucket },
     isForgettable: boolean,
   ): Promise<void> {
-    const { env, self, owners, leaders, layout } = this.#deps;
+    const { env, self, owners, leaders, layout, blocked } = this.#deps;
     const ownerClass = stableClassOf(bucket);
     const key = { recordKey, partition, ownerClass };
     const place = leaders.of(key);
@@ -60,21 +63,29 @@ export class KeyCollection {
       if (!isForgettable || layout.step !== undefined) return false;
       const isLater = isCollectable(deletion, lead);
       // Start a new ballot only to collect a tombstone, not for a live value with a TTL.
-      isOfThisRound = !isLater && deletion.value === undefined;
+      isOfThisRound = !isLater && deletion.value === undefined && deletion.intent === undefined;
       return isLater;
     };
-    function* collectKey(led: Leadership, ledKey: LedKey): Asking<boolean> {
-      // Read the key first, because a read replaces an expired value with a tombstone.
-      const { kind } = yield* serveRequest(
-        led,
-        ledKey,
-        readRequest,
-        leaders.clockOf(key),
-        leaders.historyOf(key),
-      );
-      return kind === 'unchanged' && (yield* collectDeletion(led, ledKey, mayCollect));
+    function* collectKey(
+      ledKey: LedKey,
+      led: Leadership,
+      request: KeyRequest,
+    ): Asking<ServedRequest | BlockedRequest> {
+      // Read the key first, because a read replaces the value with a tombstone if it has expired or its lease has ended.
+      const served = yield* serveRequest(led, ledKey, request, leaders.clockOf(key), leaders.historyOf(key));
+      if (served.kind === 'unchanged') yield* collectDeletion(led, ledKey, mayCollect);
+      return served;
     }
-    await place.execute(lead, key, collectKey, env.clock.monotonicMs() + collectMsMax);
+    const deadlineMs = env.clock.monotonicMs() + collectMsMax;
+    const run = (request: KeyRequest): Promise<ServedRequest | BlockedRequest> =>
+      place.execute(lead, key, (led, ledKey) => collectKey(ledKey, led, request), deadlineMs);
+    try {
+      if ((await run(readRequest)).kind === 'blocked')
+        await blocked.serve({ bucket, deadlineMs }, key, readRequest, run);
+    } catch (error) {
+      // If the key's lease is unavailable, the next pass tries again.
+      if (!(error instanceof OperationError)) throw error;
+    }
     if (isOfThisRound && place.ageMs > this.#roundMsMin)
       await place.stepDownWhenIdle('renewed', drainTimeoutMs);
   }

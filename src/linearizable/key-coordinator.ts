@@ -13,16 +13,22 @@ import { type Hash64, partitionOf, tokenOf } from '../core/layout/token.ts';
 import { expires, mayHaveExpired } from '../core/linearizable/expiry.ts';
 import type { Asking, ReportedCorruption } from '../core/linearizable/key-agreement.ts';
 import { repairRecord } from '../core/linearizable/key-maintenance.ts';
+import type { KeyRequest } from '../core/linearizable/key-request.ts';
 import {
   type KnownLeader,
   Leadership,
   type LedKey,
   NotLeadingError,
 } from '../core/linearizable/leadership.ts';
-import type { LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
+import { dependsOnOtherKey, type LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
 import { isMajority } from '../core/linearizable/owner-groups.ts';
 import type { AskedKey } from '../core/linearizable/owner-query.ts';
-import { type ServedRequest, serveRequest } from '../core/linearizable/serve-request.ts';
+import {
+  type BlockedRequest,
+  notSent,
+  type ServedRequest,
+  serveRequest,
+} from '../core/linearizable/serve-request.ts';
 import { sleep } from '../env/async.ts';
 import { Backoff } from '../env/backoff.ts';
 import { Deadlines } from '../env/deadlines.ts';
@@ -40,12 +46,14 @@ import { type LeaderRoute, LeaderRoutes } from './leader-routes.ts';
 import type { Leaders } from './leaders.ts';
 import type { PartitionLeadParts, RequestProgress } from './partition-lead.ts';
 import { type QuorumReadParts, readQuorum } from './quorum-read.ts';
+import type { BlockedRequests } from './transaction/blocked-requests.ts';
 
 export interface KeyCoordinatorDependencies extends QuorumReadParts {
   readonly env: Env;
   readonly hash64: Hash64;
   readonly partitions: number;
   readonly leaders: Leaders;
+  readonly blocked: Pick<BlockedRequests, 'serve'>;
   readonly records: Pick<PartitionLeadParts['records'], 'ageMs'>;
 }
 
@@ -180,8 +188,9 @@ export class KeyCoordinator implements KeyOperations {
     const key = this.keyOf(operation.recordKey, stableClassOf(operation.bucket));
     const read = await readQuorum(this.#deps, key, operation.seenRevision, operation.span);
     if (read === undefined) return undefined;
-    // Skip the expiry check for reads that only look up a request ID. Their caller has already contacted the leader.
+    // Skip these checks for reads that only look up a request ID. Their caller has already contacted the leader.
     const isLookup = operation.seenRevision !== undefined || operation.isRepaired === true;
+    if (!isLookup && dependsOnOtherKey(read.state)) return undefined;
     if (!isLookup && this.#mayHaveExpired(key, read.state)) return undefined;
     return { kind: 'unchanged', state: read.state, report: this.#reportOf(read.acked) };
   }
@@ -229,7 +238,8 @@ export class KeyCoordinator implements KeyOperations {
       }
       const { replaces, relay } = route;
       const encoded = operation.encodeForwarded();
-      const call = { operation: encoded, key: nothing, damagedStore: 0, damage: 0, replaces, relay };
+      const stepKey = request.step === undefined ? nothing : key.recordKey;
+      const call = { operation: encoded, key: stepKey, damagedStore: 0, damage: 0, replaces, relay };
       const led = await this.#askLeader(key, route, call, deadlineMs, operation);
       switch (led.kind) {
         case 'led':
@@ -265,11 +275,20 @@ export class KeyCoordinator implements KeyOperations {
       partition.readyNow ?? (await endAfter(span?.child('find leader'), partition.ready(replaces)));
     if (!(lead instanceof Leadership)) return { kind: 'not-leading', leader: lead };
     const progress: RequestProgress = { acked: 0, hasReachedMajority: false, span };
-    const serve = (round: Leadership, ledKey: LedKey): Asking<ServedRequest> =>
-      serveRequest(round, ledKey, request, leaders.clockOf(key), leaders.historyOf(key));
-    let served: ServedRequest;
+    const run = (asked: KeyRequest): Promise<ServedRequest | BlockedRequest> => {
+      const serve = (round: Leadership, ledKey: LedKey): Asking<ServedRequest | BlockedRequest> =>
+        serveRequest(round, ledKey, asked, leaders.clockOf(key), leaders.historyOf(key));
+      return partition.execute(lead, key, serve, deadlineMs, progress);
+    };
+    let served: ServedRequest | BlockedRequest;
     try {
-      served = await partition.execute(lead, key, serve, deadlineMs, progress);
+      served = await run(request);
+      if (served.kind === 'blocked') {
+        // The term can end while the request waits.
+        const rerun: typeof run = (asked) =>
+          partition.present === lead ? run(asked) : Promise.resolve(notSent);
+        served = await this.#deps.blocked.serve(operation, key, request, rerun);
+      }
     } catch (error) {
       storageFailed(error);
     }

@@ -20,7 +20,7 @@ export interface KeyOperation {
   readonly deadlineMs: number;
   /** Set for a write that a client can abandon. */
   readonly gate?: StartGate | undefined;
-  /** Encodes the operation as `kindred.v1.Operation`, for forwarding to the leader. */
+  /** Encodes the operation as `kindred.v1.Operation`, or a transaction's step as `KeyStep`, for forwarding to the leader. */
   readonly encodeForwarded: () => Uint8Array;
   /** Set if a peer forwarded the operation, and undefined if it came directly from a client. */
   readonly passedOn: PassedOn | undefined;
@@ -58,7 +58,7 @@ export type KeyResult =
     }
   /** The operation was a read, or a write that could not be applied. `state` is the key's current state. */
   | { readonly kind: 'unchanged'; readonly state: LinearizableRecord; readonly report: KeyReport }
-  /** Another node executed the operation. `result` is its encoded `kindred.v1.OperationResult`, which may be an error. */
+  /** Another node executed the operation. `result` is its encoded `OperationResult` or `KeyStepResult`, which may be an error. */
   | { readonly kind: 'forwarded'; readonly result: Uint8Array };
 
 export interface KeyOperations {

@@ -11,6 +11,8 @@ const never = (): never => expect.unreachable();
 
 function handlers(records: OwnRecords, isCopying: boolean): LinearizableCalls {
   return linearizableHandlers({
+    steps: { serve: never },
+    planOf: never,
     env: new FakeEnv(),
     layout: { partitions: 8, classNumbers: [stableOwnerClass(3)], bucketOf: () => putOperation.bucket },
     records,

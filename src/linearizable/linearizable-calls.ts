@@ -3,6 +3,7 @@
 import type { ClusterLayout } from '../config/cluster-layout.ts';
 import { MalformedError } from '../core/binary.ts';
 import type { PartitionId } from '../core/identity.ts';
+import type { Bucket } from '../core/layout/bucket.ts';
 import { copiesMax, type OwnerClass, stableClassOf } from '../core/layout/owner-class.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
 import { idLength } from '../core/linearizable/applied-requests.ts';
@@ -28,6 +29,7 @@ import type { KeyCoordinator } from './key-coordinator.ts';
 import type { KeyMaintenance } from './key-maintenance.ts';
 import type { PassedOn } from './key-operation.ts';
 import { leaderOf } from './peer-owner.ts';
+import type { KeyPlan, KeySteps } from './transaction/key-steps.ts';
 
 export interface LinearizableCallsDependencies {
   readonly env: Pick<Env, 'clock'>;
@@ -39,6 +41,9 @@ export interface LinearizableCallsDependencies {
   readonly storeRebuild: { readonly isCopying: boolean };
   readonly keyCoordinator: Pick<KeyCoordinator, 'keyOf' | 'relayTargetOf'>;
   readonly keyMaintenance: Pick<KeyMaintenance, 'lead'>;
+  readonly steps: Pick<KeySteps, 'serve'>;
+  /** Decodes `LockKey.plan`. */
+  readonly planOf: (bytes: Uint8Array) => KeyPlan;
   /** See `KeyValueService.executeOperation`. */
   readonly executeOperation: (
     bytes: Uint8Array,
@@ -65,12 +70,13 @@ const emptyResponse: OwnerAnswer = {
 
 export function linearizableHandlers(deps: LinearizableCallsDependencies): LinearizableCalls {
   const { env, layout, records, keyCoordinator, keyMaintenance, executeOperation } = deps;
-  const placeOf = (recordKey: Uint8Array): AskedKey => {
+  const bucketOf = (recordKey: Uint8Array): Bucket => {
     const bucket = layout.bucketOf(recordKey);
-    if (bucket?.conflictPolicy === 'linearizable')
-      return keyCoordinator.keyOf(recordKey, stableClassOf(bucket));
+    if (bucket?.conflictPolicy === 'linearizable') return bucket;
     throw new MalformedError(`unknown linearizable bucket ${JSON.stringify(bucketNameOf(recordKey))}`);
   };
+  const placeOf = (recordKey: Uint8Array): AskedKey =>
+    keyCoordinator.keyOf(recordKey, stableClassOf(bucketOf(recordKey)));
   return {
     askOwner: (call) => {
       const isReader = call.step === AskOwner_Step.STEP_SHOW && call.round === 0;
@@ -97,7 +103,13 @@ export function linearizableHandlers(deps: LinearizableCallsDependencies): Linea
       }
       const timeoutMs = deadlineMs - env.clock.monotonicMs();
       try {
-        return led(await executeOperation(operation, timeoutMs, placedBy, { replaces, relay }, span));
+        const passedOn = { replaces, relay };
+        if (call.key.length === 0)
+          return led(await executeOperation(operation, timeoutMs, placedBy, passedOn, span));
+        const recordKey = new Uint8Array(call.key);
+        // Leave time for the result to reach the sender before its timeout.
+        const scope = { bucket: bucketOf(recordKey), deadlineMs: deadlineMs - timeoutMs * 0.05, span };
+        return led(await deps.steps.serve({ ...scope, recordKey, passedOn }, operation, deps.planOf));
       } catch (error) {
         if (!(error instanceof NotLeadingError)) throw error;
         return notLed(error.leader);

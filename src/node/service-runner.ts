@@ -28,6 +28,7 @@ export class ServiceRunner {
       parts.reconfiguration,
       parts.waitingNodes,
       parts.leaders,
+      parts.blocked,
       parts.changePart,
       parts.droppedBuckets,
       parts.storeRebuild,

@@ -20,6 +20,32 @@ export class LinearizableMetrics extends MetricSet {
     'kindred_contended_requests_total',
     'Requests for a linearizable key that reached the leader while at least 16 other requests for the same key were pending.',
   );
+  readonly #transactionsTotal = this.counter(
+    'kindred_transactions_total',
+    'Transactions that this node coordinated to a final outcome. `outcome` is `applied`, `check-failed`, `lease-ended` or `replayed`.',
+    'outcome',
+  );
+  readonly #transactionRestartsTotal = this.counter(
+    'kindred_transaction_restarts_total',
+    'Number of times that this node restarted a transaction, usually because it conflicted with another transaction.',
+  );
+  readonly #locksRecoveredTotal = this.counter(
+    'kindred_transaction_locks_recovered_total',
+    'Keys that this node unlocked because their transaction took too long or blocked an older one. `outcome` is `committed` or `aborted`.',
+    'outcome',
+  );
+
+  transactionEnded(outcome: string): void {
+    this.#transactionsTotal.with(outcome).add();
+  }
+
+  transactionRestarted(): void {
+    this.#transactionRestartsTotal.with().add();
+  }
+
+  intentRecovered(outcome: 'committed' | 'aborted'): void {
+    this.#locksRecoveredTotal.with(outcome).add();
+  }
 
   taken(): void {
     this.#leadsTakenTotal.with().add();

@@ -17,6 +17,7 @@ import {
 } from '../core/linearizable/linearizable-record-codec.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
 import { type Death, deathOfEncoded } from '../core/repair/tombstone.ts';
+import { isStatusKey } from '../core/transaction/status-key.ts';
 import { type BackgroundService, TaskGroup } from '../env/background-service.ts';
 import type { Clock, Env } from '../env/env.ts';
 import type { Logger } from '../observe/log.ts';
@@ -210,7 +211,8 @@ class CountedBucket {
 }
 
 function sizeOf(recordKey: Uint8Array, record: Uint8Array): number {
-  return recordKey.length + record.length;
+  // Clients can't delete status records, so those must not fill a quota.
+  return isStatusKey(recordKey) ? 0 : recordKey.length + record.length;
 }
 
 /** A sum of record sizes that excludes deleted records, and drops each expiring record shortly after it expires. */
@@ -259,8 +261,11 @@ class ExpiringBytes {
 function expiryOf(record: Uint8Array): Expiry | undefined {
   if (!isLinearizableRecord(record)) return deathOfEncoded(record);
   if (!mayGo(record)) return undefined;
-  const { value, writtenAt, expiresAt = writtenAt } = decodeLinearizableRecord(record);
-  return { expiresAtMicros: value === undefined ? 0 : expiresAt, ttlMicros: expiresAt - writtenAt };
+  const { value, writtenAt, expiresAt } = decodeLinearizableRecord(record);
+  if (value === undefined) return { expiresAtMicros: 0, ttlMicros: 0 };
+  return expiresAt === undefined
+    ? undefined
+    : { expiresAtMicros: expiresAt, ttlMicros: expiresAt - writtenAt };
 }
 
 function slotEndOf({ expiresAtMicros, ttlMicros }: Expiry): number {

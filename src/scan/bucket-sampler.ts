@@ -10,6 +10,7 @@ import type { OwnerClass } from '../core/layout/owner-class.ts';
 import { recordKeysOf } from '../core/layout/record-key.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
 import { isLiveRecord } from '../core/scan/live-record.ts';
+import { isStatusKey } from '../core/transaction/status-key.ts';
 import { type BackgroundService, TaskGroup } from '../env/background-service.ts';
 import type { Env } from '../env/env.ts';
 import type { BucketSample, BucketUsage } from '../gen/kindred/v1/diagnostic.ts';
@@ -140,7 +141,7 @@ class Tally {
       const bytes = recordKey.length + (read.kind === 'found' ? read.record.length : 0);
       readBytes += bytes;
       this.cost += Math.max(recordCostMin, bytes);
-      if (read.kind !== 'found' || !this.#isLive(read.record)) continue;
+      if (read.kind !== 'found' || isStatusKey(recordKey) || !this.#isLive(read.record)) continue;
       this.keys++;
       this.bytes += bytes;
     }

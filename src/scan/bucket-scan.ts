@@ -10,6 +10,7 @@ import { partitionOf, tokenOf } from '../core/layout/token.ts';
 import { type OwnerGroups, scanQuorums } from '../core/linearizable/owner-groups.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
 import { isWithinKeyGroup } from '../core/scan/key-range.ts';
+import type { Slowness } from '../core/slowness.ts';
 import type { Env } from '../env/env.ts';
 import type { PeerLink } from '../peer-link/peer-link.ts';
 import { GatheredPages } from './gathered-pages.ts';
@@ -22,6 +23,7 @@ export interface BucketScanDependencies {
   readonly env: Env;
   readonly layout: ClusterLayout;
   readonly peers: {
+    readonly slow: Pick<Slowness, 'penaltyMs'>;
     isUp(node: NodeId): boolean;
     latencyMs(node: NodeId): number;
     background(node: NodeId): PeerLink;
@@ -46,7 +48,8 @@ export function bucketScan(deps: BucketScanDependencies): ScanBucket {
     others.set(link, client);
     return client;
   };
-  const costMs = (node: NodeId): number => (node === self.id ? -1 : peers.latencyMs(node));
+  const costMs = (node: NodeId): number =>
+    node === self.id ? peers.slow.penaltyMs(node) - 1 : peers.latencyMs(node);
   const nearest = (nodes: readonly NodeId[]): NodeId[] =>
     nodes.filter((node) => peers.isUp(node)).sort((a, b) => costMs(a) - costMs(b));
   return (bucket, strength, options) => {

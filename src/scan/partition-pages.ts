@@ -5,10 +5,12 @@ import type { ReplicaFailureReason } from '../core/coordinator/failure.ts';
 import type { PartitionId } from '../core/identity.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
 import type { Hash64 } from '../core/layout/token.ts';
+import { isDependentRecord } from '../core/linearizable/linearizable-record-codec.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
 import type { ListedPage, ListedRecord } from '../core/scan/joined-pages.ts';
 import type { RecordRange } from '../core/scan/key-range.ts';
 import { isLiveRecord } from '../core/scan/live-record.ts';
+import { isStatusKey } from '../core/transaction/status-key.ts';
 import { Semaphore } from '../env/async.ts';
 import type { Env } from '../env/env.ts';
 import { digestName64 } from '../env/xxhash.ts';
@@ -244,9 +246,13 @@ class PagesInProgress {
     this.#through = key;
     this.readRecords++;
     this.readBytes += key.length + (read.kind === 'found' ? read.record.length : 0);
+    if (read.kind === 'found' && isStatusKey(key)) return;
     const isLive = this.#isLive(read);
     const { content, withDeleted } = this.#request;
     if (isLive === undefined) this.#list({ key, digest: undefined, isLive: false, record: undefined });
+    // Only the leader knows the state of a locked or attached key. Omitting the digest makes the scan read the key.
+    else if (read.kind === 'found' && isDependentRecord(read.record))
+      this.#list({ key, digest: undefined, isLive: true, record: undefined });
     else if (read.kind === 'found' && (isLive || withDeleted)) {
       const record = content === 'records' ? read.record : undefined;
       this.#list({ key, digest: content === 'digests' ? digestName64(read.record) : '', isLive, record });

@@ -31,6 +31,7 @@ import {
   type RecordRange,
   rangeThrough,
 } from '../core/scan/key-range.ts';
+import { isStatusKey } from '../core/transaction/status-key.ts';
 import { sleep } from '../env/async.ts';
 import type { Env } from '../env/env.ts';
 import { digestName64 } from '../env/xxhash.ts';
@@ -228,6 +229,8 @@ export class PartitionScan<Read> {
     const found: (FoundKey<Read> | undefined)[] = [];
     const differing: { readonly at: number; readonly recordKey: Uint8Array }[] = [];
     for (const joined of records) {
+      // A replica lists a status record only if the record is corrupt.
+      if (joined.kind === 'differ' && isStatusKey(joined.key)) continue;
       if (joined.kind === 'equal') {
         const { key: recordKey, record, isLive } = joined.record;
         if (isLive || withDeleted) found.push({ kind: 'held', recordKey, record });
@@ -282,7 +285,7 @@ export class PartitionScan<Read> {
  * from the page, even though the replica's Merkle root may include it.
  */
 function hasCorruptRecord({ records }: PartitionPage): boolean {
-  return records.some(({ digest }) => digest === undefined);
+  return records.some(({ digest, isLive }) => digest === undefined && !isLive);
 }
 
 function bytesOf({ records }: PartitionPage): number {

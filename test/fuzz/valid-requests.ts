@@ -159,6 +159,14 @@ function partialOf(method: string, random: SeededRandom, contexts: readonly Uint
       return { records: several(random, () => exportedRecordOf(random)) };
     case 'GetWriteOutcome':
       return { key: keyOf(random), requestId: requestId(random), options: readOptions(random, contexts) };
+    case 'Transact':
+      return {
+        checks: several(random, () => ({ key: keyOf(random), test: { $case: 'atLeast', value: {} } })),
+        mutations: several(random, () => ({ op: { $case: 'delete', value: { key: keyOf(random) } } })),
+        lease: random.pick([undefined, { key: keyOf(random), revision: random.below(2) }]),
+      };
+    case 'TransactGet':
+      return { keys: several(random, () => keyOf(random)) };
     case 'GetBucket':
       return { name: random.pick(['', 'default', 'nobody']) };
     case 'ListBuckets':

@@ -48,6 +48,8 @@ const methods: Readonly<Record<string, readonly [takes: string, request?: object
     'delete',
     { operations: [{ id: 1, op: { $case: 'delete', value: { key } } }] },
   ],
+  'KeyValueService/Transact': ['write', { mutations: [{ op: { $case: 'put', value: { key, value } } }] }],
+  'KeyValueService/TransactGet': ['read', { keys: [key] }],
   'KeyValueService/Scan': ['read', { range: { bucket: '' } }],
   'KeyValueService/GetWriteOutcome': ['any', { key, requestId: Buffer.alloc(16, 1) }],
   'WatchService/Watch': ['read', { target: { $case: 'key', value: key } }],

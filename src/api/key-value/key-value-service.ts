@@ -5,9 +5,14 @@ import type { DeadlineOptions } from '../../grpc-server/deadline.ts';
 import { encodeMessage } from '../../grpc-server/encode-message.ts';
 import { type Call, type Handlers, type Service, service } from '../../grpc-server/service.ts';
 import type { PassedOn } from '../../linearizable/key-operation.ts';
+import type { KeyPlan } from '../../linearizable/transaction/key-steps.ts';
 import type { Span, Tracer } from '../../observe/tracing/span.ts';
 import { scan, scanPermission } from '../scan/scan.ts';
 import type { ScanDependencies, ScanningNode } from '../scan/scan-stream.ts';
+import { decodePlan } from '../transaction/key-plan.ts';
+import { transact } from '../transaction/transact.ts';
+import { transactGet } from '../transaction/transact-get.ts';
+import type { TransactionDependencies } from '../transaction/transaction-call.ts';
 import { batchGet, batchWrite, type MutationName } from './batch.ts';
 import { deletion } from './delete.ts';
 import { type ForwardedName, ForwardedOperations } from './forwarded-operation.ts';
@@ -42,7 +47,7 @@ export interface KeyValueOptions extends DeadlineOptions {
   readonly pipelineOperationsMax: number;
 }
 
-export interface KeyValueDependencies extends Omit<OperationDependencies, 'limits'> {
+export interface KeyValueDependencies extends Omit<TransactionDependencies, 'limits'> {
   /** The admission control of the server that hosts this service. */
   readonly admission: Admission;
   readonly scans: ScanDependencies;
@@ -56,6 +61,8 @@ export interface KeyValueService {
   readonly operations: Pick<ForwardedOperations, 'execute'>;
   /** The dependencies that operations need, exposed for services that implement their own operations. */
   readonly node: ScanningNode;
+  /** Decodes the part of a transaction that its coordinator has sent to this node as a key's leader. */
+  readonly planOf: (bytes: Uint8Array) => KeyPlan;
   /**
    * Runs a forwarded `kindred.v1.Operation` and returns a `kindred.v1.OperationResult`, which includes any
    * failure. `placedBy` is the sender's map version. `leads` is set if the sender expects this node to be the
@@ -84,6 +91,7 @@ export function keyValueService(
   return {
     operations: forwardedOperations,
     node,
+    planOf: (bytes) => decodePlan(bytes, node),
     service: service(
       KeyValueServiceDefinition,
       {
@@ -97,6 +105,8 @@ export function keyValueService(
           });
           call.listen(pipeline);
         },
+        transact: (request, call) => transact(request, call, node),
+        transactGet: (request, call) => transactGet(request, call, node),
         scan: (request, call) => scan(request, call, node),
       },
       { ...eachOperation, scan: scanPermission },
@@ -107,6 +117,7 @@ export function keyValueService(
           ...writes.map(({ name }) => KeyValueServiceDefinition.methods[name].name),
           'BatchWrite',
           'Pipeline',
+          'Transact',
         ],
       },
     ),

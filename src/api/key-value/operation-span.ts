@@ -29,13 +29,7 @@ export function endOperationSpan(
     'db.collection.name': bucket,
     'kindred.consistency': level || undefined,
   });
-  if (span.recordsKeys && key !== undefined) {
-    const name = splitRecordKey(key.recordKey);
-    span.set({
-      'kindred.key': textOf(name.groupKey ?? name.key),
-      'kindred.group': name.group && textOf(name.group),
-    });
-  }
+  if (key !== undefined) describeKey(span, key.recordKey);
   if ('failure' in result) {
     const { code, detail } = result.failure;
     span.set({ 'db.response.status_code': codeText(code), ...failureAttributes(detail) });
@@ -45,6 +39,16 @@ export function endOperationSpan(
   const { applied } = result.response as { readonly applied?: boolean };
   if (isWrite) span.set({ 'kindred.write.outcome': applied === false ? 'not_applied' : 'applied' });
   span.end();
+}
+
+/** Adds a key to the span, if the operator allows it. */
+export function describeKey(span: Span, recordKey: Uint8Array): void {
+  if (!span.recordsKeys) return;
+  const name = splitRecordKey(recordKey);
+  span.set({
+    'kindred.key': textOf(name.groupKey ?? name.key),
+    'kindred.group': name.group && textOf(name.group),
+  });
 }
 
 /** Attributes must be valid UTF-8, so other keys are written in hexadecimal. */

@@ -20,7 +20,6 @@ import type { ContextTokens } from '../../core/causality/record-codec.ts';
 import { inRegion, type Strength } from '../../core/coordinator/consistency-level.ts';
 import { OperationError, prefixed } from '../../core/coordinator/failure.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
-import { bucketNameLengthMax, groupLengthMax } from '../../core/layout/record-key.ts';
 import type { KeyRequest } from '../../core/linearizable/key-request.ts';
 import type { HotSpots } from '../../core/traffic/hot-spots.ts';
 import type { Env } from '../../env/env.ts';
@@ -47,6 +46,7 @@ import type { KeyOperation, KeyOperations, PassedOn } from '../../linearizable/k
 import type { Metrics } from '../../observe/metrics.ts';
 import type { Span } from '../../observe/tracing/span.ts';
 import { movedBytes } from '../admin/moved-bytes.ts';
+import { auditWrite } from './audit-write.ts';
 import { type NamedKey, namedKey } from './named-key.ts';
 import { type EndedOperation, endOperationSpan } from './operation-span.ts';
 import { durabilityOf, fallbackOf, handoffOf, strengthOf, strengthText } from './request-options.ts';
@@ -55,10 +55,10 @@ import { WriteStart, type WriteStartDependencies } from './write-start.ts';
 
 type Methods = KeyValueServiceDefinition['methods'];
 
-/** The name of an operation's RPC, which is also its field name in batch and pipeline messages. */
+/** The name of a single-key operation's RPC, which is also its field name in batch and pipeline messages. */
 export type OperationName = {
   [Name in keyof Methods]: Methods[Name]['responseStream'] extends true ? never : Name;
-}[keyof Methods];
+}[Exclude<keyof Methods, 'transact' | 'transactGet'>];
 export type RequestOf<Name extends OperationName> = ReturnType<Methods[Name]['requestType']['decode']>;
 export type ResponseOf<Name extends OperationName> = ReturnType<Methods[Name]['responseType']['decode']>;
 
@@ -155,6 +155,7 @@ export interface OperationDependencies extends WriteStartDependencies {
     | 'siblingsPerRead'
     | 'valueBytes'
     | 'replayedWrites'
+    | 'linearizable'
     | 'lateWrites'
     | 'writeOutcomeUnknown'
   >;
@@ -424,15 +425,7 @@ export class OperationRun<Name extends OperationName> {
     // Only the node that received the client's call logs the write.
     if (this.#operation.kind !== 'write' || this.how.caller.kind === 'node') return;
     const identity = this.#rights?.describe().identity ?? '';
-    // Truncate the bucket name, because an invalid name can be very long.
-    const bucket = this.#bucketName.slice(0, bucketNameLengthMax);
-    const text = (bytes: Uint8Array | undefined, lengthMax: number): string =>
-      Buffer.from(bytes?.subarray(0, lengthMax) ?? []).toString();
-    const { key: plainKey, group, groupKey } = this.#request.key ?? {};
-    const hasGroup = group !== undefined && group.length > 0;
-    const key = text(hasGroup ? groupKey : plainKey, this.node.limits.keyBytesMax);
-    const where = hasGroup ? { bucket, group: text(group, groupLengthMax) } : { bucket };
-    this.node.audit?.record({ event: 'write', method, identity, ...where, key, code });
+    auditWrite(this.node, this.#request.key, { method, identity, code });
   }
 }
 

@@ -112,7 +112,7 @@ function changeOf(
   }
 }
 
-function pathOf(names: readonly string[], field: string): Path {
+export function pathOf(names: readonly string[], field: string): Path {
   if (names.length > namesMax) throw tooLarge(field, names.length, namesMax, 'names');
   return names.map((name, depth) => {
     const bytes = new TextEncoder().encode(name);

@@ -63,7 +63,7 @@ export const update: ClientOperation<'update'> = {
 };
 
 /** Returns a checksum of the changes, used to verify that a retry matches the original request. */
-function fingerprintOf({ changes }: UpdateRequest): number {
+export function fingerprintOf({ changes }: UpdateRequest): number {
   const body = {
     key: undefined,
     changes: changes.map(withSortedMetadata),

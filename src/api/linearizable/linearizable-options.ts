@@ -45,7 +45,7 @@ export function checkReadOptions(
   tokens.decode(options.minContext, recordKey, 'options.min_context');
 }
 
-function checkWriteOptions(options: WriteOptions | undefined): void {
+export function checkWriteOptions(options: WriteOptions | undefined): void {
   if (options === undefined) return;
   const { strength, durability, handoff } = options;
   checkStrength(strength);
@@ -133,7 +133,7 @@ export function writeChoices(
   return isRejected ? choose({ kind: 'absent' }, 'reject') : choose(undefined, undefined);
 }
 
-function conditionOf({ test }: WireCondition, valueBytesMax: number): Condition {
+export function conditionOf({ test }: WireCondition, valueBytesMax: number): Condition {
   switch (test?.$case) {
     case 'absent':
     case 'present':

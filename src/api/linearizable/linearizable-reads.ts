@@ -46,19 +46,19 @@ export async function getLinearizable(
 
 export function stateResponse(
   state: LinearizableRecord,
-  { acked, coordinator, layoutVersion }: KeyReport,
+  read: KeyReport | undefined,
   omitData: boolean,
   { recordKey }: NamedKey,
   { tokens }: Pick<OperationDependencies, 'tokens'>,
 ): GetResponse {
-  const report = {
+  const report = read && {
     achieved: ConsistencyLevel.CONSISTENCY_LEVEL_LINEARIZABLE,
-    replicasAsked: acked,
-    replicasAnswered: acked,
-    replicasAgreed: acked,
+    replicasAsked: read.acked,
+    replicasAnswered: read.acked,
+    replicasAgreed: read.acked,
     repairStarted: false,
-    coordinator,
-    topologyEpoch: layoutVersion,
+    coordinator: read.coordinator,
+    topologyEpoch: read.layoutVersion,
   };
   // The leader has already checked expiration. Checking again with the local clock could give a different result.
   const view = { recordKey, nowMicros: 0, onConflict: 'return-all', omitData } as const;

@@ -1,15 +1,13 @@
 /** Implements Update for linearizable buckets. The leader applies changes serially, so counters are exact. */
 
-import { bytesInPlaceMax } from '../../core/causality/record-growth.ts';
-import { grouped, invalid, OperationError } from '../../core/coordinator/failure.ts';
-import { type ContentChange, encodeContent, updateContent } from '../../core/linearizable/key-content.ts';
+import { invalid, OperationError } from '../../core/coordinator/failure.ts';
+import type { ContentChange } from '../../core/linearizable/key-content.ts';
 import type { ChangedValue, KeyRequest } from '../../core/linearizable/key-request.ts';
 import {
   contextOfRevision,
   dotOfRevision,
   type LinearizableRecord,
 } from '../../core/linearizable/linearizable-record.ts';
-import type { TotalRejection } from '../../core/linearizable/running-totals.ts';
 import { shownRecord } from '../../core/linearizable/shown-record.ts';
 import type { UpdateRequest, UpdateResponse } from '../../gen/kindred/v1/kv.ts';
 import { responseValue } from '../key-value/merged-value.ts';
@@ -17,16 +15,9 @@ import type { NamedKey } from '../key-value/named-key.ts';
 import type { OperationRun } from '../key-value/operation.ts';
 import type { WireExpiry } from '../key-value/request-options.ts';
 import { writerIdOf } from '../key-value/update-changes.ts';
-import { expiresAt, writeChoices } from './linearizable-options.ts';
-import { rejection, reportMessage, typeMismatch } from './linearizable-writes.ts';
-
-type Rejection =
-  | TotalRejection['kind']
-  | 'counted-before'
-  | 'type-mismatch'
-  | 'too-many-members'
-  | 'too-many-bytes'
-  | 'bucket-full';
+import { type UncountedTotal, updatedValue } from './key-changes.ts';
+import { writeChoices } from './linearizable-options.ts';
+import { rejection, reportMessage } from './linearizable-writes.ts';
 
 export async function updateLinearizable(
   { context, options }: UpdateRequest,
@@ -39,7 +30,7 @@ export async function updateLinearizable(
   run: OperationRun<'update'>,
 ): Promise<UpdateResponse> {
   const { node, how } = run;
-  const { tokens, metrics, membersMax, limits } = node;
+  const { tokens, metrics } = node;
   const { changes } = asked;
   const causality = { $case: 'context', value: context } as const;
   const choices = writeChoices({ causality, options }, key, {
@@ -48,29 +39,15 @@ export async function updateLinearizable(
     body: asked.fingerprint,
   });
   const condition = choices.from === 'context' ? choices.condition : undefined;
-  let rejected: Rejection | undefined;
+  let rejected: OperationError | UncountedTotal | undefined;
   let made: LinearizableRecord | undefined;
   const change = (state: LinearizableRecord, stamp: number, nowMicros: number): ChangedValue | undefined => {
-    const updated = updateContent(state, changes, membersMax, stamp);
-    rejected = updated.kind === 'updated' ? undefined : updated.kind;
-    if (updated.kind !== 'updated') return undefined;
-    const value = updated.content && encodeContent(updated.content);
-    const grows = updated.grows || (value?.length ?? 0) > (state.value?.length ?? 0) + bytesInPlaceMax;
-    // The size includes the internal state of running totals. A record above the limit might be too large to send to a peer.
-    if (grows && (value?.length ?? 0) > limits.recordBytesMax) {
-      rejected = 'too-many-bytes';
+    const changed = updatedValue(state, asked, { bucket: key.bucket, stamp, nowMicros }, node);
+    if (typeof changed === 'string' || changed instanceof OperationError) {
+      rejected = changed;
       return undefined;
     }
-    if (grows && node.storedBytes.isFull(key.bucket.name)) {
-      rejected = 'bucket-full';
-      return undefined;
-    }
-    // An update sets the expiration time only when it creates the value. After that, only Touch can change it.
-    const changed = {
-      value,
-      expiresAt:
-        state.value === undefined ? expiresAt(asked.ttl, key.bucket, state, nowMicros) : state.expiresAt,
-    };
+    rejected = undefined;
     made = { ...state, ...changed };
     return changed;
   };
@@ -114,24 +91,8 @@ export async function updateLinearizable(
         'the running total differs from the one sent earlier with this sequence number; use the next sequence number',
         'request-id-reused',
       );
-    case 'type-mismatch':
-      throw typeMismatch(state);
-    case 'too-many-members':
-      throw invalid(
-        'record',
-        'the value would have more members and fields than data_types.members_max allows; split it across several keys',
-        'too-large',
-      );
-    case 'too-many-bytes':
-      throw invalid(
-        'record',
-        `the value would exceed ${grouped(limits.recordBytesMax)} bytes; split it across several keys`,
-        'too-large',
-      );
-    case 'bucket-full':
-      throw new OperationError({ kind: rejected, bucket: key.bucket.name });
-    case undefined:
-      throw rejection('conflict', state);
+    default:
+      throw rejected ?? rejection('conflict', state);
   }
 }
 

@@ -1,5 +1,5 @@
-import { OperationError } from '../../core/coordinator/failure.ts';
-import { decodeContent, encodeContent } from '../../core/linearizable/key-content.ts';
+import { invalid, OperationError } from '../../core/coordinator/failure.ts';
+import { encodeContent } from '../../core/linearizable/key-content.ts';
 import type { ChangedValue } from '../../core/linearizable/key-request.ts';
 import {
   contextOfRevision,
@@ -21,6 +21,7 @@ import type { NamedKey } from '../key-value/named-key.ts';
 import { hasRequestId, type OperationRun } from '../key-value/operation.ts';
 import { expiryOf } from '../key-value/request-options.ts';
 import { encodeValue } from '../key-value/stored-value.ts';
+import { putRejection, putValue } from './key-changes.ts';
 import { bodySum, expiresAt, type WriteChoices, writeChoices } from './linearizable-options.ts';
 import { stateResponse } from './linearizable-reads.ts';
 
@@ -39,13 +40,10 @@ export async function putLinearizable(
   const body = hasRequestId(request) ? bodySum('put', encoded) : 0;
   const choices = writeChoices(request, key, { tokens: node.tokens, isRetry: how.isRetry, body });
   const content = encodeContent({ kind: 'plain', value: encoded });
-  let isMerged = false;
-  let isRejected = false;
+  let error: OperationError | undefined;
   const change = (state: LinearizableRecord, _stamp: number, nowMicros: number): ChangedValue | undefined => {
-    isMerged = state.value !== undefined && decodeContent(state.value).kind === 'merged';
-    isRejected = content.length > (state.value?.length ?? 0) && node.storedBytes.isFull(key.bucket.name);
-    if (isMerged || isRejected) return undefined;
-    return { value: content, expiresAt: expiresAt(request.expiry, key.bucket, state, nowMicros) };
+    error = putRejection(state, content, key.bucket, node);
+    return error === undefined ? putValue(state, content, request.expiry, key.bucket, nowMicros) : undefined;
   };
   const { condition, mark, isRetry } = choices;
   const result = await node.keyOperations.execute(
@@ -53,9 +51,7 @@ export async function putLinearizable(
   );
   if (result.kind === 'forwarded') return run.forwarded(result);
   node.metrics.valueBytes.observe(value.data.length);
-  if (isMerged && result.kind === 'unchanged') throw typeMismatch(result.state);
-  if (isRejected && result.kind === 'unchanged')
-    throw new OperationError({ kind: 'bucket-full', bucket: key.bucket.name });
+  if (error !== undefined && result.kind === 'unchanged') throw error;
   return writeResponse(result, choices, request.returnCurrent === true, key, run);
 }
 
@@ -90,7 +86,7 @@ export async function touchLinearizable(
   const condition = choices.from === 'context' ? choices.condition : undefined;
   const change = (state: LinearizableRecord, _stamp: number, nowMicros: number): ChangedValue | undefined => {
     const { value } = state;
-    if (value === undefined) return undefined;
+    if (value === undefined || state.lease !== undefined) return undefined;
     const asked = expiresAt(expiry, key.bucket, state, nowMicros);
     return { value, expiresAt: later(state.expiresAt, asked), keepsRevision: true };
   };
@@ -98,6 +94,11 @@ export async function touchLinearizable(
   if (result.kind === 'forwarded') return run.forwarded(result);
   if (result.kind === 'unchanged') {
     const { state } = result;
+    if (state.lease !== undefined)
+      throw invalid(
+        'key',
+        'is attached to a lease, so it has no TTL of its own; touch the lease key instead',
+      );
     if (state.value !== undefined) throw rejection('conflict', state);
     const seen = tokens.encode(contextOfRevision(state.revision), key.recordKey);
     return { applied: false, context: seen, report: undefined };
@@ -181,12 +182,4 @@ export function rejection(kind: 'key-exists' | 'conflict', state: LinearizableRe
       ? 'the key has changed since the context was read'
       : 'the key already exists, and the blind write mode is REJECT';
   return new OperationError({ kind, record: shownRecord(state), problem });
-}
-
-export function typeMismatch(state: LinearizableRecord): OperationError {
-  const isMerged = state.value !== undefined && decodeContent(state.value).kind === 'merged';
-  const problem = isMerged
-    ? 'the key holds a CRDT value, which only Update can change; delete the key before you use Put'
-    : 'the key holds a plain value, which Update cannot change; delete the key before you use Update';
-  return new OperationError({ kind: 'type-mismatch', record: shownRecord(state), problem });
 }

@@ -28,8 +28,8 @@ export interface CallerRights {
   allows(verb: Verb | 'any', target: Target): boolean;
   /** Like `allows`, but also returns false in `report` mode if the caller lacks the permission. */
   holds(verb: Verb | 'any', target: Target): boolean;
-  /** Starts an operation in the bucket, or returns a failure if a quota is exhausted. */
-  begin(bucket: string): Failure | undefined;
+  /** Starts an operation in the bucket, or returns a failure if a quota is exhausted. Each key counts as one operation. */
+  begin(bucket: string, keys?: number): Failure | undefined;
   /** True if this caller's bytes must be counted for quota enforcement. */
   readonly isCounted: boolean;
   /** Charges the bytes of an operation's keys and values to the quotas. */

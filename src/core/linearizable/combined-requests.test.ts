@@ -4,7 +4,7 @@ import type { Asking, OwnersCall } from './key-agreement.ts';
 import type { KeyRequest } from './key-request.ts';
 import { Leadership } from './leadership.ts';
 import type { LinearizableRecord } from './linearizable-record.ts';
-import { type ServedRequest, serveRequest } from './serve-request.ts';
+import { type BlockedRequest, type ServedRequest, serveRequest } from './serve-request.ts';
 import { stampOf } from './stamp.ts';
 
 /** Adds one byte. */
@@ -21,9 +21,9 @@ class HotKey {
   readonly lead = new Leadership(2, [[1, 2, 3]], { requestsMax: 4 });
   history = emptyHistory;
   readonly writes: LinearizableRecord[] = [];
-  readonly served: ServedRequest[] = [];
-  readonly #writers: Asking<ServedRequest>[] = [];
-  #waiting: Asking<ServedRequest>[] = [];
+  readonly served: (ServedRequest | BlockedRequest)[] = [];
+  readonly #writers: Asking<ServedRequest | BlockedRequest>[] = [];
+  #waiting: Asking<ServedRequest | BlockedRequest>[] = [];
 
   begin(request: KeyRequest): void {
     const key = this.lead.use('k', () => undefined);
@@ -38,7 +38,7 @@ class HotKey {
   respondToWrite(shown: readonly [] | undefined): void {
     const waiting = this.#waiting;
     this.#waiting = [];
-    this.#goOn(this.#writers.shift() as Asking<ServedRequest>, shown);
+    this.#goOn(this.#writers.shift() as Asking<ServedRequest | BlockedRequest>, shown);
     for (const steps of waiting) this.#goOn(steps, []);
   }
 
@@ -46,7 +46,7 @@ class HotKey {
     for (const steps of this.#waiting.splice(0)) this.#goOn(steps, undefined);
   }
 
-  #goOn(steps: Asking<ServedRequest>, shown: readonly [] | undefined): void {
+  #goOn(steps: Asking<ServedRequest | BlockedRequest>, shown: readonly [] | undefined): void {
     const step = steps.next(shown);
     if (step.done === true) {
       this.served.push(step.value);

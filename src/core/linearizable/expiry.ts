@@ -25,6 +25,9 @@ export const leaseMicrosMax = 3_600_000_000;
 /** `onCurrentClock` leaves the expiration time unchanged if the adjustment would be smaller than this. */
 const toleranceMicros = 100_000;
 
+/** The rounding error of a record's measured age. */
+const ageErrorMicros = 3_000;
+
 type Expiring = LinearizableRecord & { readonly expiresAt: number };
 
 export function expires(record: LinearizableRecord): record is Expiring {
@@ -51,6 +54,20 @@ export function remainingMicros(
 export function onCurrentClock(record: Expiring, nowMicros: number, remaining: number): LinearizableRecord {
   const expiresAt = nowMicros + remaining;
   return Math.abs(expiresAt - record.expiresAt) < toleranceMicros ? record : { ...record, expiresAt };
+}
+
+/**
+ * Prepares a record to be stored again without extending its life. A replica restarts the age of every record that it stores, so
+ * the new record's lifetime must be what remains of the old one's.
+ */
+export function withRemainingLifetime(record: LinearizableRecord, clock: ExpiryClock): LinearizableRecord {
+  if (!expires(record)) return record;
+  const nowMicros = clock.wallMicros();
+  const measured =
+    nowMicros + Math.max(0, Math.ceil(remainingMicros(record, nowMicros, clock.ageMs(record))));
+  // Prefer the stored time if both clocks agree. Otherwise, rounding errors would keep a frequently locked key alive.
+  const expiresAt = Math.abs(measured - record.expiresAt) <= ageErrorMicros ? record.expiresAt : measured;
+  return { ...record, writtenAt: nowMicros, expiresAt };
 }
 
 /**

@@ -14,10 +14,10 @@ import { roundOf } from './stamp.ts';
 
 /**
  * A tombstone can be collected only in a later ballot than the one in which it was written. By then, acceptors reject any delayed
- * write from before the deletion, so the key can't reappear.
+ * write from before the deletion, so the key can't reappear. A locked key is never collected, because its intent may hold a value.
  */
-export function isCollectable({ stamp, value }: LinearizableRecord, { round }: Leadership): boolean {
-  return stamp !== 0 && value === undefined && roundOf(stamp) < round;
+export function isCollectable({ stamp, value, intent }: LinearizableRecord, { round }: Leadership): boolean {
+  return stamp !== 0 && value === undefined && intent === undefined && roundOf(stamp) < round;
 }
 
 /**

@@ -1,3 +1,5 @@
+import type { TransactionStep } from '../transaction/intent.ts';
+import type { CheckedLease, Lease } from '../transaction/lease.ts';
 import { findRequest, type RequestFingerprint, withRequest } from './applied-requests.ts';
 import type { LinearizableRecord } from './linearizable-record.ts';
 import type { RecalledRequest } from './request-history.ts';
@@ -19,6 +21,8 @@ export interface ChangedValue {
   readonly expiresAt: number | undefined;
   /** True if only the expiration time changes, so readers keep seeing the same revision. */
   readonly keepsRevision?: boolean;
+  /** The lease that the new value is attached to. */
+  readonly lease?: Lease | undefined;
 }
 
 export interface KeyRequest {
@@ -36,6 +40,10 @@ export interface KeyRequest {
   readonly isRetry: boolean;
   /** True if the request may wait to be committed in a batch with other requests. */
   readonly joins?: boolean;
+  /** Set instead of `change` for a step of a transaction. Steps are idempotent, so they are routed and resent like reads. */
+  readonly step?: TransactionStep | undefined;
+  /** The state of the key's lease, which was read after this request arrived. */
+  readonly checkedLease?: CheckedLease | undefined;
 }
 
 export const readRequest: KeyRequest = {
@@ -92,7 +100,7 @@ export function decideRequest(
   const stamp = nextStamp();
   const changed = change(state, stamp, nowMicros);
   if (changed === undefined) return { kind: 'unchanged' };
-  const { value, expiresAt, keepsRevision } = changed;
+  const { value, expiresAt, keepsRevision, lease } = changed;
   const kept = mark && withRequest(state.requests, mark, stamp, requestsMax);
   const record = {
     stamp,
@@ -103,7 +111,7 @@ export function decideRequest(
     forgotten: kept?.forgotten ?? state.forgotten,
     value,
   };
-  return { kind: 'write', record };
+  return { kind: 'write', record: lease === undefined ? record : { ...record, lease } };
 }
 
 /**
@@ -118,7 +126,7 @@ export function revisionUnder(stamp: number, { revision }: LinearizableRecord): 
   return Math.min(stamp, revision);
 }
 
-function holds(condition: Condition, { stamp, revision, value }: LinearizableRecord): boolean {
+export function holds(condition: Condition, { stamp, revision, value }: LinearizableRecord): boolean {
   switch (condition.kind) {
     case 'absent':
       return value === undefined;
@@ -126,8 +134,9 @@ function holds(condition: Condition, { stamp, revision, value }: LinearizableRec
       return value !== undefined;
     case 'revision':
       if (condition.hasValue === true && value === undefined) return false;
-      // Revision 0 in a condition means "never written". That condition must still hold after a restore raises the revision floor.
-      if (stamp === 0 && condition.revision === 0) return isRevisionFloor(revision);
+      // Revision 0 in a condition means "never written". That condition must still hold after a restore raises the revision floor,
+      // and after a transaction has locked the key without writing it.
+      if (condition.revision === 0) return isRevisionFloor(revision);
       // A key without a record reports the revision floor as its revision, and the floor may differ between acceptors. Any expected
       // revision at or above the floor therefore matches.
       return stamp === 0 ? condition.revision >= revision : condition.revision === revision;

@@ -81,7 +81,7 @@ test('linearizable and ordinary records cannot be decoded as each other', () => 
   const bytes = encodeLinearizableRecord(value, crc32);
   expect(isLinearizableRecord(bytes)).toBe(true);
   expect(() => decodeRecord(bytes, crc32)).toThrow('record format 5');
-  for (const format of [1, 2, 3, 4, 6]) {
+  for (const format of [1, 2, 3, 4, 7]) {
     const other = bytes.slice();
     other[0] = format;
     expect(isLinearizableRecord(other)).toBe(false);

@@ -12,15 +12,33 @@
  *     u8 requests, then 20 bytes for each    see applied-requests.ts
  *     [the value]                            up to the checksum; absent for a tombstone
  *     u32 CRC-32 of everything before it
+ *
+ * Format 6 is used only for a record with a lease or an intent, and must never change either. It adds the flags 4 (lease), 8 (intent)
+ * and 16 (the staged value expires). The lease and the intent follow the requests. See transaction/intent-codec.ts.
  */
 
-import { ByteReader, ByteWriter, type Crc32, MalformedError, varintLength } from '../binary.ts';
+import {
+  ByteMeter,
+  ByteReader,
+  type ByteSink,
+  ByteWriter,
+  type Crc32,
+  MalformedError,
+  varintLength,
+} from '../binary.ts';
+import { readIntent, readLease, writeIntent, writeLease } from '../transaction/intent-codec.ts';
 import { readRequests, writeRequests } from './applied-requests.ts';
-import type { LinearizableRecord } from './linearizable-record.ts';
+import { dependsOnOtherKey, type LinearizableRecord } from './linearizable-record.ts';
 
-const format = 5;
+const plainFormat = 5;
+const dependentFormat = 6;
 const flagDeletion = 1;
 const flagExpiry = 2;
+const flagLease = 4;
+const flagIntent = 8;
+const flagStagedExpiry = 16;
+const plainFlagsMax = 3;
+const dependentFlagsMax = 31;
 const crcLength = 4;
 /** The combined length of the format, version number, revision, flags and request count. */
 const fixedLength = 1 + 8 + 8 + 1 + 1;
@@ -30,27 +48,54 @@ export function encodeLinearizableRecord(record: LinearizableRecord, crc32: Crc3
   const { stamp, revision, writtenAt, expiresAt, forgotten, requests, value } = record;
   const times = varintLength(writtenAt) + (expiresAt === undefined ? 0 : varintLength(expiresAt));
   const variable = times + varintLength(forgotten) + requests.length + (value?.length ?? 0);
-  const writer = new ByteWriter(fixedLength + variable + crcLength);
-  writer.u8(format);
-  writer.u8((value === undefined ? flagDeletion : 0) | (expiresAt === undefined ? 0 : flagExpiry));
+  const isDependent = dependsOnOtherKey(record);
+  const dependencies = isDependent ? writeDependencies(new ByteMeter(), record).length : 0;
+  const writer = new ByteWriter(fixedLength + variable + dependencies + crcLength);
+  writer.u8(isDependent ? dependentFormat : plainFormat);
+  writer.u8(flagsOf(record));
   writer.u64(stamp);
   writer.u64(revision);
   writer.varint(writtenAt);
   if (expiresAt !== undefined) writer.varint(expiresAt);
   writer.varint(forgotten);
   writeRequests(writer, requests);
+  if (isDependent) writeDependencies(writer, record);
   if (value !== undefined) writer.raw(value);
   writer.u32(crc32(writer.bytes.subarray(0, writer.length)));
   return writer.bytes;
 }
 
-export function isLinearizableRecord(bytes: Uint8Array): boolean {
-  return bytes[0] === format;
+function flagsOf({ value, expiresAt, lease, intent }: LinearizableRecord): number {
+  return (
+    (value === undefined ? flagDeletion : 0) |
+    (expiresAt === undefined ? 0 : flagExpiry) |
+    (lease === undefined ? 0 : flagLease) |
+    (intent === undefined ? 0 : flagIntent) |
+    (intent?.staged?.expiresAt === undefined ? 0 : flagStagedExpiry)
+  );
 }
 
-/** Returns true if the record can eventually be collected, because it is a tombstone or has an expiration time. */
+function writeDependencies<Sink extends ByteSink>(sink: Sink, { lease, intent }: LinearizableRecord): Sink {
+  if (lease !== undefined) writeLease(sink, lease);
+  if (intent !== undefined) writeIntent(sink, intent);
+  return sink;
+}
+
+export function isLinearizableRecord(bytes: Uint8Array): boolean {
+  return bytes[0] === plainFormat || bytes[0] === dependentFormat;
+}
+
+/** Like `dependsOnOtherKey`, but for an encoded record from any kind of bucket. */
+export function isDependentRecord(bytes: Uint8Array): boolean {
+  return bytes[0] === dependentFormat;
+}
+
+/**
+ * Returns true if the record can eventually be collected, because it is a tombstone or has an expiration time or a lease. A store
+ * tracks the age of only these records.
+ */
 export function mayGo(bytes: Uint8Array): boolean {
-  return ((bytes[1] as number) & (flagDeletion | flagExpiry)) !== 0;
+  return ((bytes[1] as number) & (flagDeletion | flagExpiry | flagLease | flagStagedExpiry)) !== 0;
 }
 
 /**
@@ -60,18 +105,24 @@ export function mayGo(bytes: Uint8Array): boolean {
 export function decodeLinearizableRecord(bytes: Uint8Array, crc32?: Crc32): LinearizableRecord {
   const reader = openRecord(bytes, crc32);
   const flags = reader.u8();
-  if (flags > (flagDeletion | flagExpiry)) throw new MalformedError(`invalid record flags ${flags}`);
+  const isDependent = isDependentRecord(bytes);
+  if (flags > dependentFlagsMax || isDependent !== flags > plainFlagsMax)
+    throw new MalformedError(`invalid record flags ${flags}`);
   const stamp = reader.u53();
   const revision = reader.u53();
   const writtenAt = reader.varint();
   const expiresAt = flags & flagExpiry ? reader.varint() : undefined;
   const forgotten = reader.varint();
   const requests = readRequests(reader);
+  const lease = flags & flagLease ? readLease(reader) : undefined;
+  const intent = flags & flagIntent ? readIntent(reader) : undefined;
   const rest = reader.view(reader.remaining);
   const isDeletion = (flags & flagDeletion) !== 0;
   if (isDeletion && rest.length > 0) throw new MalformedError('tombstone has a value');
   if (revision > stamp || stamp === 0) throw new MalformedError('invalid revision or version number');
-  return { stamp, revision, writtenAt, expiresAt, requests, forgotten, value: isDeletion ? undefined : rest };
+  const value = isDeletion ? undefined : rest;
+  const record = { stamp, revision, writtenAt, expiresAt, requests, forgotten, value };
+  return isDependent ? { ...record, lease, intent } : record;
 }
 
 /** Reads only the version number, for callers that store the record without decoding it. Throws MalformedError. */

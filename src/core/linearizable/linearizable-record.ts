@@ -3,6 +3,8 @@
 import { type Actor, type Dot, emptyClock, type VectorClock } from '../causality/clocks.ts';
 import type { CausalContext } from '../causality/record.ts';
 import { revisionReplica } from '../identity.ts';
+import type { Intent } from '../transaction/intent.ts';
+import type { Lease } from '../transaction/lease.ts';
 import { noRequests } from './applied-requests.ts';
 
 export interface LinearizableRecord {
@@ -23,6 +25,10 @@ export interface LinearizableRecord {
   readonly forgotten: number;
   /** The opaque encoded value, or `undefined` for a tombstone. */
   readonly value: Uint8Array | undefined;
+  /** The lease that the value is attached to. An attached value has no expiration time of its own. */
+  readonly lease?: Lease | undefined;
+  /** Set while a transaction has locked the key. The other fields then describe the state before that transaction. */
+  readonly intent?: Intent | undefined;
 }
 
 /**
@@ -39,6 +45,11 @@ export function absentSince(floor: number): LinearizableRecord {
     forgotten: floor,
     value: undefined,
   };
+}
+
+/** Returns true if the key's state depends on a status record or a lease key, which only the key's leader may consult. */
+export function dependsOnOtherKey({ intent, lease }: LinearizableRecord): boolean {
+  return intent !== undefined || lease !== undefined;
 }
 
 /** Revisions are represented as dots of this single writer, so that clients and tools can use one context format for all keys. */

@@ -5,7 +5,7 @@ import type { OwnersCall, ShownState } from './key-agreement.ts';
 import type { KeyRequest } from './key-request.ts';
 import { Leadership, type LedKey } from './leadership.ts';
 import { absentSince, type LinearizableRecord } from './linearizable-record.ts';
-import { type ServedRequest, serveRequest } from './serve-request.ts';
+import { type BlockedRequest, type ServedRequest, serveRequest } from './serve-request.ts';
 import { stampOf } from './stamp.ts';
 
 const groups = [[1, 2, 3]];
@@ -36,7 +36,7 @@ function play(
     nowMicros = 50,
     ageMs,
   }: { readonly own?: LinearizableRecord; readonly nowMicros?: number; readonly ageMs?: number } = {},
-): { readonly asked: readonly OwnersCall[]; readonly served: ServedRequest } {
+): { readonly asked: readonly OwnersCall[]; readonly served: ServedRequest | BlockedRequest } {
   const key: LedKey = lead.use('k', () => own);
   const steps = serveRequest(lead, key, request, clockAt(nowMicros, ageMs), emptyHistory);
   const asked: OwnersCall[] = [];

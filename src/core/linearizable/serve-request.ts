@@ -1,3 +1,5 @@
+import { mustWait } from '../transaction/intent.ts';
+import { hasEnded, needsLeaseCheck, withLeaseExpiry } from '../transaction/lease.ts';
 import { type ExpiryClock, expires, onCurrentClock, remainingMicros } from './expiry.ts';
 import { type Asking, latestState, settle, writeRecord } from './key-agreement.ts';
 import { decideRequest, type KeyRequest, type RequestRules, type WaitingRequest } from './key-request.ts';
@@ -9,14 +11,20 @@ import { isConclusive } from './request-history.ts';
 export type ServedRequest =
   /** `isReplayed` is true if an earlier attempt applied the write. */
   | { readonly kind: 'written'; readonly revision: number; readonly isReplayed: boolean }
-  /** Nothing was written, because the request was a read or its condition was false. `state` is the key's current state. */
+  /** The request was a read or a step of a transaction, or its condition was false. `state` is the key's current state. */
   | { readonly kind: 'unchanged'; readonly state: LinearizableRecord }
   /** See `RequestDecision`. */
   | { readonly kind: 'forgotten' | 'id-reused' }
   /** If `isSent` is true, the write may still take effect. */
   | { readonly kind: 'failed'; readonly isSent: boolean };
 
-const notSent: ServedRequest = { kind: 'failed', isSent: false };
+/** The request did nothing, because the key is locked or its lease must be checked first. `state` may be uncommitted. */
+export interface BlockedRequest {
+  readonly kind: 'blocked';
+  readonly state: LinearizableRecord;
+}
+
+export const notSent: ServedRequest = { kind: 'failed', isSent: false };
 const uncertain: ServedRequest = { kind: 'failed', isSent: true };
 
 export function* serveRequest(
@@ -25,7 +33,7 @@ export function* serveRequest(
   request: KeyRequest,
   clock: ExpiryClock,
   history: OwnHistory,
-): Asking<ServedRequest> {
+): Asking<ServedRequest | BlockedRequest> {
   // If the key has to be read from the acceptors anyway, their responses also confirm that this node is still the leader.
   const isConfirmed = key.latest === undefined;
   if ((yield* latestState(lead, key)) === undefined) return notSent;
@@ -45,15 +53,23 @@ export function* serveRequest(
   }
   // Other requests may have written the key while this one waited.
   const latest = key.latest as LinearizableRecord;
+  if (mustWait(latest, request) || needsLeaseCheck(latest, request))
+    return { kind: 'blocked', state: latest };
   // There is no `yield` between here and the write, so no two writes build on the same state.
   const nowMicros = clock.wallMicros();
   let state = latest;
   let current = latest;
-  if (expires(latest)) {
+  // A locked value must not vanish, because its transaction has already checked it.
+  const isLocked = latest.intent !== undefined;
+  if (!isLocked && hasEnded(latest, request)) current = state = deleteExpired(lead, key, latest, nowMicros);
+  else if (!isLocked && expires(latest)) {
     const remaining = remainingMicros(latest, nowMicros, clock.ageMs(latest));
     if (remaining > 0) current = onCurrentClock(latest, nowMicros, remaining);
     else current = state = deleteExpired(lead, key, latest, nowMicros);
   }
+  const stepped = request.step?.apply(state, clock, lead);
+  if (stepped !== undefined)
+    return (yield* writeRecord(key, stepped)) ? { kind: 'unchanged', state: stepped } : uncertain;
   const rules: RequestRules = {
     nowMicros,
     requestsMax,
@@ -81,7 +97,7 @@ export function* serveRequest(
       if (how === undefined) return notSent;
       // Confirm leadership before responding, because a newer leader may have written the key.
       if (!isConfirmed && how === 'held' && (yield { kind: 'confirm' }) === undefined) return notSent;
-      return { kind: 'unchanged', state };
+      return { kind: 'unchanged', state: withLeaseExpiry(state, request) };
     }
     case 'forgotten':
     case 'id-reused':
@@ -107,6 +123,7 @@ function deleteExpired(
     writtenAt: nowMicros,
     expiresAt: undefined,
     value: undefined,
+    lease: undefined,
   };
   key.latest = deletion;
   return deletion;
@@ -149,7 +166,8 @@ function* waitForTurn(lead: Leadership, key: LedKey, request: KeyRequest): Askin
  * stays in the queue and is later executed individually to determine its result.
  */
 function withWaiting(key: LedKey, record: LinearizableRecord, rules: RequestRules): LinearizableRecord {
-  if (key.waiting.length === 0) return record;
+  // The waiting requests haven't checked the lease, which may have ended before they arrived.
+  if (key.waiting.length === 0 || record.lease !== undefined) return record;
   let latest = record;
   const made = new Map<WaitingRequest, LinearizableRecord>();
   for (const waiting of key.waiting) {

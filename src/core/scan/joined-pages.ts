@@ -10,7 +10,10 @@ import { compareBytes } from '../bytes.ts';
 
 export interface ListedRecord {
   readonly key: Uint8Array;
-  /** Equal records have equal digests. Undefined for a corrupt record, which is never considered equal to another record. */
+  /**
+   * Equal records have equal digests. Undefined if the key must be read, because the record is corrupt or depends on another key.
+   * `isLive` is false in the first case and true in the second.
+   */
   readonly digest: string | undefined;
   /** True if a read from this replica would currently find a value. */
   readonly isLive: boolean;

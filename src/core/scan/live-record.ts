@@ -3,12 +3,14 @@
 import { isLive, type VersionedRecord } from '../causality/record.ts';
 import { decodeRecord } from '../causality/record-codec.ts';
 import { isLiveState } from '../crdt/typed-state.ts';
-import { isLinearizableRecord } from '../linearizable/linearizable-record-codec.ts';
+import { isDependentRecord, isLinearizableRecord } from '../linearizable/linearizable-record-codec.ts';
 import { decodeShownRecord } from '../linearizable/shown-record.ts';
 import { deathOfEncoded } from '../repair/tombstone.ts';
 
-/** Returns true if a read would find a value. The caller must have verified the checksum. Throws MalformedError. */
+/** Returns true if a read may find a value. The caller must have verified the checksum. Throws MalformedError. */
 export function isLiveRecord(bytes: Uint8Array, nowMicros: number): boolean {
+  // A committed insert looks like a tombstone until its intent is resolved.
+  if (isDependentRecord(bytes)) return true;
   if (isLinearizableRecord(bytes)) return hasLiveValue(decodeShownRecord(bytes), nowMicros);
   const death = deathOfEncoded(bytes);
   if (death === undefined) return true;

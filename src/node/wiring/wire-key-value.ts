@@ -10,14 +10,17 @@ import type { ReplicaParts } from './wire-replica.ts';
 
 export function wireKeyValue(
   { env, metrics, layout, admission, access, tracer, background }: Foundation,
-  parts: Pick<KeyValueDependencies, 'keyOperations' | 'tokens' | 'scans' | 'hotSpots' | 'reportIncident'> & {
+  parts: Pick<
+    KeyValueDependencies,
+    'keyOperations' | 'transactions' | 'tokens' | 'scans' | 'hotSpots' | 'reportIncident'
+  > & {
     readonly replica: ReplicaParts;
     readonly coordinator: Coordinator;
   },
   { dataTypes: { membersMax }, limits, timeouts }: Config,
 ): KeyValueService {
   const { replica, coordinator: coordination, ...services } = parts;
-  const { dataTypes, groups, storedBytes } = replica;
+  const { dataTypes, groups, intents, storedBytes } = replica;
   const node = { env, metrics, admission, audit: access.audit, coordination, membersMax, ...services };
   return keyValueService(
     {
@@ -27,6 +30,7 @@ export function wireKeyValue(
       arrivedMs: () => background.arrivedMs,
       dataTypes,
       groups,
+      intents,
       storedBytes,
       buckets: layout.buckets,
       layoutVersion: () => layout.version,

@@ -10,8 +10,12 @@ import { type LinearizableCalls, linearizableHandlers } from '../../linearizable
 import { OwnerClient } from '../../linearizable/owner-client.ts';
 import { PartitionRegions } from '../../linearizable/partition-regions.ts';
 import type { StoreRebuild } from '../../linearizable/store-rebuild.ts';
+import { BlockedRequests } from '../../linearizable/transaction/blocked-requests.ts';
+import { KeySteps } from '../../linearizable/transaction/key-steps.ts';
+import { TransactionCoordinator } from '../../linearizable/transaction/transaction-coordinator.ts';
 import { VotingOwners } from '../../linearizable/voting-owners.ts';
 import type { Peers } from '../../membership/peers.ts';
+import { logFailure } from '../../storage/log-failure.ts';
 import type { Foundation } from '../foundation.ts';
 import type { ReplicaParts } from './wire-replica.ts';
 
@@ -20,12 +24,15 @@ export interface LinearizableParts {
   readonly leaders: Leaders;
   readonly keyMaintenance: KeyMaintenance;
   readonly keyCollection: KeyCollection;
+  readonly steps: KeySteps;
+  readonly blocked: BlockedRequests;
+  readonly transactions: TransactionCoordinator;
 }
 
 type Rebuilt = { readonly storeRebuild: Pick<StoreRebuild, 'isCopying'> };
 
 export function wireLinearizable(
-  { env, log, layout, keyHash64, background, metrics }: Foundation,
+  { env, log, layout, keyHash64, background, metrics, admission }: Foundation,
   { replica, peers, storeRebuild }: { readonly replica: ReplicaParts; readonly peers: Peers } & Rebuilt,
   options: { readonly startedAtMicros: number; readonly heartbeatMs: number; readonly graceMs: number },
 ): LinearizableParts {
@@ -52,13 +59,33 @@ export function wireLinearizable(
     onUnsettled: (key) => keyMaintenance.later(key.recordKey, key.ownerClass),
   });
   const { partitions } = layout;
-  const keyCoordinator = new KeyCoordinator({ ...shared, client, leaders, partitions, hash64: keyHash64 });
+  const steps: KeySteps = new KeySteps({
+    env,
+    keyOperations: { execute: (operation) => keyCoordinator.execute(operation) },
+    onUnlocked: (recordKey) => blocked.unlocked(recordKey),
+  });
+  const resolving = {
+    env,
+    steps,
+    metrics: metrics.linearizable,
+    onError: logFailure(log, 'cleanup of a transaction'),
+  };
+  const blocked = new BlockedRequests({ ...resolving, regions });
+  const transactions = new TransactionCoordinator({ ...resolving, admission });
+  const keyCoordinator = new KeyCoordinator({
+    ...shared,
+    client,
+    leaders,
+    blocked,
+    partitions,
+    hash64: keyHash64,
+  });
   const throttle = background.throttle('urgent');
   const keyMaintenance: KeyMaintenance = new KeyMaintenance({ ...shared, log, keyCoordinator, throttle });
-  const keyCollection = new KeyCollection({ ...shared, leaders }, options);
+  const keyCollection = new KeyCollection({ ...shared, leaders, blocked }, options);
   layout.onChange((map, before) => leaders.forgetBuckets(bucketsToForget(map, before)));
   disk.records.onCorrupt((recordKey) => keyMaintenance.foundCorrupt(recordKey));
-  return { keyCoordinator, leaders, keyMaintenance, keyCollection };
+  return { keyCoordinator, leaders, keyMaintenance, keyCollection, steps, blocked, transactions };
 }
 
 /** The handlers for this node's acceptor and leader roles. */
@@ -66,8 +93,8 @@ export function linearizableCalls(
   { env, layout }: Foundation,
   { store, acceptor: records }: ReplicaParts,
   parts: LinearizableParts & Rebuilt,
-  { executeOperation }: Pick<KeyValueService, 'executeOperation'>,
+  { executeOperation, planOf }: Pick<KeyValueService, 'executeOperation' | 'planOf'>,
 ): LinearizableCalls {
   const { replicaId } = store.identity;
-  return linearizableHandlers({ ...parts, env, layout, records, store: replicaId, executeOperation });
+  return linearizableHandlers({ ...parts, env, layout, records, store: replicaId, executeOperation, planOf });
 }

@@ -33,7 +33,7 @@ export function wirePeers(
   options: PeersOptions,
 ): Peers {
   const { env, log, layout, admission, background, security } = foundation;
-  const { store, clock, closing, dataTypes, groups } = replica;
+  const { store, clock, closing, dataTypes, groups, intents } = replica;
   const { identity } = store;
   const exchangeLog = replica.gc.exchanges;
   const { startedAtMicros: generation, onNewerMap, onJoining } = options;
@@ -84,7 +84,7 @@ export function wirePeers(
       peers,
       gossip: peers.gossip,
       closing,
-      onDemand: [dataTypes, groups],
+      onDemand: [dataTypes, groups, intents],
       foundingFormat: (isLayoutAccepted) => foundingFormatOf(layout.map, isLayoutAccepted),
     },
     { generation, forcedFormat: options.newestFormat },

@@ -3,7 +3,7 @@
 import type { Config } from '../../config/config.ts';
 import { HybridClock } from '../../core/causality/clocks.ts';
 import { RequestMemory } from '../../core/causality/request-memory.ts';
-import { dataTypesFormat, groupsFormat } from '../../core/format-numbers.ts';
+import { dataTypesFormat, groupsFormat, transactionsFormat } from '../../core/format-numbers.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { nameOf } from '../../env/key-name.ts';
 import { FormatOnDemand } from '../../membership/format-on-demand.ts';
@@ -43,6 +43,8 @@ export interface ReplicaParts extends RegionState {
   readonly dataTypes: FormatOnDemand;
   /** The storage format that key groups need. */
   readonly groups: FormatOnDemand;
+  /** The storage format that transactions and leases need. */
+  readonly intents: FormatOnDemand;
   readonly events: RecordEvents;
 }
 
@@ -162,9 +164,13 @@ function requestMemory({ env }: Foundation): RequestMemory {
   );
 }
 
-function onDemandFormats({ env }: Foundation, store: DataStore): Pick<ReplicaParts, 'dataTypes' | 'groups'> {
+function onDemandFormats(
+  { env }: Foundation,
+  store: DataStore,
+): Pick<ReplicaParts, 'dataTypes' | 'groups' | 'intents'> {
   const writable = (): number => store.identity.writtenFormat;
   const dataTypes = new FormatOnDemand({ env, format: dataTypesFormat, writable });
   const groups = new FormatOnDemand({ env, format: groupsFormat, writable });
-  return { dataTypes, groups };
+  const intents = new FormatOnDemand({ env, format: transactionsFormat, writable });
+  return { dataTypes, groups, intents };
 }

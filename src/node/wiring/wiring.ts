@@ -132,11 +132,11 @@ export async function wireNode(
   changing = wireReconfiguration(foundation, rebalancing, config);
   const reportIncident = incidentsOf(foundation);
   const tokens = new ContextTokens(new TextEncoder().encode(config.cluster.id), digest64, crc32);
-  const { keyCoordinator: keyOperations } = paxos;
+  const { keyCoordinator: keyOperations, transactions } = paxos;
   const services = { replica, keyOperations, tokens };
   const { scans, scanCalls } = wireScan(foundation, { replica, peers }, config);
   const hotSpots = new HotSpots(env.clock.monotonicMs());
-  const served = { ...services, coordinator, scans, hotSpots, reportIncident };
+  const served = { ...services, transactions, coordinator, scans, hotSpots, reportIncident };
   const keyValue = wireKeyValue(foundation, served, config);
   const { watches, calls: watchCalls } = wireWatches(
     foundation,

@@ -2,7 +2,11 @@
 
 import { newestOf, stateOf } from '../../../src/core/linearizable/key-agreement.ts';
 import type { KeyRequest } from '../../../src/core/linearizable/key-request.ts';
-import { type ServedRequest, serveRequest } from '../../../src/core/linearizable/serve-request.ts';
+import {
+  type BlockedRequest,
+  type ServedRequest,
+  serveRequest,
+} from '../../../src/core/linearizable/serve-request.ts';
 import type { History } from './history.ts';
 import { askOwners, lead } from './leader.ts';
 import type { Client, ClientOperation, OperationResult, Seen } from './operations.ts';
@@ -229,9 +233,11 @@ function requestOf(
 function resultOf(
   world: World,
   { kind, write }: ClientOperation,
-  served: ServedRequest,
+  served: ServedRequest | BlockedRequest,
 ): OperationResult | undefined {
   switch (served.kind) {
+    case 'blocked':
+      throw new Error('this model has no transactions');
     case 'written':
       world.lineage.acknowledged(write, served.revision);
       return { kind: 'answered', isApplied: true, state: { write, revision: served.revision } };

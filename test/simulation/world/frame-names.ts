@@ -16,6 +16,7 @@ import {
   type ReplicaCall,
   type ReplicaReply,
 } from '../../../src/gen/kindred/peer/v1/peer.ts';
+import { KeyStep } from '../../../src/gen/kindred/peer/v1/transaction.ts';
 import { Operation } from '../../../src/gen/kindred/v1/kv.ts';
 import { textOfKey } from '../../workload/key-text.ts';
 
@@ -175,7 +176,8 @@ function verbOf(call: ReplicaCall['call']): string {
     case 'askOwner':
       return ownerSteps[call.value.step] ?? 'acceptor request';
     case 'leadKey': {
-      const { operation } = call.value;
+      const { operation, key } = call.value;
+      if (operation.length > 0 && key.length > 0) return `step ${KeyStep.decode(operation).step?.$case}`;
       return operation.length === 0 ? 'tend' : `lead ${Operation.decode(operation).op?.$case ?? 'nothing'}`;
     }
     case 'followChanges':
@@ -194,7 +196,7 @@ const ownerSteps: Readonly<Record<number, string>> = {
 
 function keyOf(call: ReplicaCall['call']): string | undefined {
   if (call === undefined) return undefined;
-  if (call.$case === 'forwarded' || (call.$case === 'leadKey' && call.value.operation.length > 0)) {
+  if (call.$case === 'forwarded' || (call.$case === 'leadKey' && call.value.key.length === 0)) {
     const key = Operation.decode(call.value.operation).op?.value.key;
     return key === undefined ? undefined : `${key.bucket === '' ? 'default' : key.bucket}/${utf8(key.key)}`;
   }

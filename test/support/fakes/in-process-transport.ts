@@ -38,7 +38,7 @@ import { contextTokens } from '../context-tokens.ts';
 import { requestLimits } from '../grpc/request-limits.ts';
 import { MemoryCoordination } from '../services/memory-coordination.ts';
 import { memoryScans } from '../services/memory-scans.ts';
-import { noKeyOperations } from './no-key-operations.ts';
+import { noKeyOperations, noTransactions } from './no-key-operations.ts';
 import type { SeededRandom } from './seeded-random.ts';
 
 export interface InProcessStoreOptions {
@@ -68,6 +68,7 @@ export class InProcessStore {
         env,
         coordination: this.coordination,
         keyOperations: noKeyOperations,
+        ...noTransactions,
         membersMax: 1_000,
         hybridClock: new HybridClock(() => env.clock.wallMicros(), 0),
         arrivedMs: () => env.clock.monotonicMs(),

@@ -1,5 +1,11 @@
+import type { TransactionDependencies } from '../../../src/api/transaction/transaction-call.ts';
 import type { KeyOperations } from '../../../src/linearizable/key-operation.ts';
 
-export const noKeyOperations: KeyOperations = {
-  execute: () => Promise.reject(new Error('this test has no linearizable bucket')),
+const unexpected = (): Promise<never> => Promise.reject(new Error('this test has no linearizable bucket'));
+
+export const noKeyOperations: KeyOperations = { execute: unexpected };
+
+export const noTransactions: Pick<TransactionDependencies, 'transactions' | 'intents'> = {
+  transactions: { execute: unexpected, read: unexpected },
+  intents: { isOpen: false, open: unexpected },
 };

@@ -37,7 +37,7 @@ import { Metrics } from '../../../src/observe/metrics.ts';
 import type { Tracer } from '../../../src/observe/tracing/span.ts';
 import type { Gate } from '../../../src/tls/gate.ts';
 import { contextTokens } from '../context-tokens.ts';
-import { noKeyOperations } from '../fakes/no-key-operations.ts';
+import { noKeyOperations, noTransactions } from '../fakes/no-key-operations.ts';
 import { MemoryCoordination } from '../services/memory-coordination.ts';
 import { memoryScans } from '../services/memory-scans.ts';
 import { requestLimits } from './request-limits.ts';
@@ -125,6 +125,7 @@ export async function startClientPort(options: ClientPortOptions = {}): Promise<
       env,
       coordination,
       keyOperations: options.keyOperations ?? noKeyOperations,
+      ...noTransactions,
       membersMax: 1_000,
       hybridClock: new HybridClock(() => env.clock.wallMicros(), 0),
       arrivedMs: () => env.clock.monotonicMs(),

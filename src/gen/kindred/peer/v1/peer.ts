@@ -614,9 +614,15 @@ export function askOwner_StepToJSON(object: AskOwner_Step): string {
 
 /** Asks the receiver to act as the leader of a linearizable key, if it is the leader or can become the leader. */
 export interface LeadKey {
-  /** An encoded kindred.v1.Operation. If it's empty, `key` is set instead. */
+  /**
+   * An encoded kindred.v1.Operation if `key` is empty. Otherwise, an encoded KeyStep for that key, which is sent only
+   * after the cluster has adopted storage format 11, and whose result is a KeyStepResult.
+   */
   operation: Uint8Array;
-  /** The encoded (bucket, key) of a record to rewrite because it is missing or corrupt on a replica. */
+  /**
+   * The encoded (bucket, key) of a record. If `operation` is empty, the leader rewrites the record because it is
+   * missing or corrupt on a replica.
+   */
   key: Uint8Array;
   /** The ballot of a leader that the sender considers dead, or 0 for none. */
   replaces: number;

@@ -1,0 +1,253 @@
+/**
+ * Validates the checks and mutations of a transaction, and turns them into a plan for each key. The coordinator does this before it
+ * locks anything, and each leader repeats it for its own key. Invalid requests throw an OperationError that names the field.
+ */
+
+import { assert } from '../../core/assert.ts';
+import { equalBytes, mapKeyOf } from '../../core/bytes.ts';
+import { invalid, OperationError, prefixed } from '../../core/coordinator/failure.ts';
+import { isSameField, type Path, valuesOf } from '../../core/crdt/fields.ts';
+import type { Bucket } from '../../core/layout/bucket.ts';
+import { decodeContent, encodeContent } from '../../core/linearizable/key-content.ts';
+import { type ChangedValue, holds } from '../../core/linearizable/key-request.ts';
+import type { LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
+import type { Lease } from '../../core/transaction/lease.ts';
+import {
+  type Check,
+  type Mutation,
+  type PutRequest,
+  TransactRequest,
+  type UpdateRequest,
+} from '../../gen/kindred/v1/kv.ts';
+import { ItemStatus, type Key } from '../../gen/kindred/v1/types.ts';
+import { encodeMessage } from '../../grpc-server/encode-message.ts';
+import { itemStatusOf } from '../../grpc-server/status.ts';
+import type { Evaluation, KeyPlan } from '../../linearizable/transaction/key-steps.ts';
+import type { TransactionKey } from '../../linearizable/transaction/transaction-coordinator.ts';
+import { type NamedKey, namedKey } from '../key-value/named-key.ts';
+import type { OperationDependencies } from '../key-value/operation.ts';
+import { expiryOf } from '../key-value/request-options.ts';
+import { checkValue, encodeValue } from '../key-value/stored-value.ts';
+import { changesOf, pathOf } from '../key-value/update-changes.ts';
+import { putRejection, putValue, updatedValue } from '../linearizable/key-changes.ts';
+import { conditionOf } from '../linearizable/linearizable-options.ts';
+
+type Test = (state: LinearizableRecord) => boolean;
+type Change = (state: LinearizableRecord, stamp: number, nowMicros: number) => ChangedValue | OperationError;
+
+export interface PlannedTransaction {
+  /** The mutated keys in the order of their mutations, and then the keys that are only checked. */
+  readonly keys: readonly (TransactionKey & NamedKey)[];
+  readonly lease: Lease | undefined;
+}
+
+interface Draft extends NamedKey {
+  readonly checks: number[];
+  readonly tests: Test[];
+  readonly mutation?: Mutation;
+  readonly change?: Change;
+}
+
+export function planTransaction(request: TransactRequest, node: OperationDependencies): PlannedTransaction {
+  const keyOf = keysOfOneBucket(node);
+  const lease = request.lease && {
+    recordKey: within('lease.', () => keyOf(request.lease?.key)).recordKey,
+    revision: request.lease.revision,
+  };
+  if (lease?.revision === 0)
+    throw invalid('lease.revision', 'is required; pass the revision of the lease key');
+  const drafts = new Map<string, Draft>();
+  for (const [at, mutation] of request.mutations.entries()) {
+    const { op } = mutation;
+    if (op === undefined)
+      throw invalid(`mutations[${at}].op`, 'is required; set one of put, delete or update');
+    within(`mutations[${at}].${op.$case}.`, () => {
+      const key = keyOf(op.value.key);
+      const name = mapKeyOf(key.recordKey);
+      if (drafts.has(name)) throw invalid('key', 'is written twice; use at most one mutation for each key');
+      if (lease !== undefined && equalBytes(lease.recordKey, key.recordKey))
+        throw invalid(
+          'key',
+          'is the lease key, and writing it would end the lease; check its revision instead of setting a lease',
+        );
+      drafts.set(name, {
+        ...key,
+        checks: [],
+        tests: [],
+        mutation,
+        change: changeOf(op, key.bucket, lease, node),
+      });
+    });
+  }
+  for (const [at, check] of request.checks.entries()) {
+    within(`checks[${at}].`, () => {
+      const key = keyOf(check.key);
+      const name = mapKeyOf(key.recordKey);
+      const draft: Draft = drafts.get(name) ?? { ...key, checks: [], tests: [] };
+      draft.checks.push(at);
+      draft.tests.push(testOf(check, key.bucket));
+      drafts.set(name, draft);
+    });
+  }
+  return {
+    keys: [...drafts.values()].map((draft) => ({ ...draft, plan: planOf(draft, request, node) })),
+    lease,
+  };
+}
+
+/** Decodes the result of `KeyPlan.encode`. If this node has stricter limits than the coordinator, the plan rejects the mutation. */
+export function decodePlan(bytes: Uint8Array, node: OperationDependencies): KeyPlan {
+  try {
+    const [key] = planTransaction(TransactRequest.decode(bytes), node).keys;
+    assert(key !== undefined, 'a plan has a check or a mutation');
+    return key.plan;
+  } catch (error) {
+    if (!(error instanceof OperationError)) throw error;
+    return { encode: () => bytes, evaluate: () => rejected(error, node) };
+  }
+}
+
+/** Returns a function that validates keys, and requires that they are all in the same linearizable bucket. */
+export function keysOfOneBucket({
+  buckets,
+  limits,
+}: OperationDependencies): (key: Key | undefined) => NamedKey {
+  let first: string | undefined;
+  return (key) => {
+    const named = namedKey(key, buckets, limits);
+    const { name, conflictPolicy } = named.bucket;
+    first ??= name;
+    if (name !== first)
+      throw invalid(
+        'key.bucket',
+        `must be "${first}", because all keys of a transaction must be in the same bucket`,
+      );
+    if (conflictPolicy === 'linearizable') return named;
+    throw invalid(
+      'key.bucket',
+      `"${name}" is not linearizable; transactions require a bucket with conflict_policy linearizable`,
+    );
+  };
+}
+
+/** Adds the path of a list item to the field of any error that `validate` throws. */
+export function within<Result>(prefix: string, validate: () => Result): Result {
+  try {
+    return validate();
+  } catch (error) {
+    throw prefixed(error, prefix);
+  }
+}
+
+function planOf(
+  { bucket, checks, tests, mutation, change }: Draft,
+  request: TransactRequest,
+  node: OperationDependencies,
+): KeyPlan {
+  const mustBeAbsent =
+    bucket.blindWrite === 'reject' && tests.length === 0 && mutation?.op?.$case !== 'update';
+  return {
+    encode: () =>
+      encodeMessage(TransactRequest, {
+        checks: checks.map((at) => request.checks[at] as Check),
+        mutations: mutation === undefined ? [] : [mutation],
+        options: undefined,
+        lease: request.lease,
+      }),
+    evaluate(state, stamp, nowMicros) {
+      const failedCheck = tests.findIndex((passes) => !passes(state));
+      if (failedCheck >= 0) return { failedCheck };
+      if (change === undefined) return {};
+      if (mustBeAbsent && state.value !== undefined)
+        return rejected(
+          invalid('key', 'already exists, and its bucket rejects blind writes; add a check for this key'),
+          node,
+        );
+      const changed = change(state, stamp, nowMicros);
+      return changed instanceof OperationError ? rejected(changed, node) : { changed };
+    },
+  };
+}
+
+function rejected({ failure }: OperationError, { layoutVersion }: OperationDependencies): Evaluation {
+  const attempt = { kind: 'write', hasRequestId: true, isRetry: false, encodeContext: undefined } as const;
+  return {
+    rejection: encodeMessage(
+      ItemStatus,
+      itemStatusOf(failure, { ...attempt, layoutVersion: layoutVersion() }),
+    ),
+  };
+}
+
+function testOf({ test }: Check, { valueBytesMax }: Bucket): Test {
+  if (test === undefined) throw invalid('test', 'is required; set condition or at_least');
+  if (test.$case === 'condition') {
+    const condition = conditionOf(test.value, valueBytesMax);
+    return (state) => holds(condition, state);
+  }
+  const path = pathOf(test.value.path, 'at_least.path');
+  const bound = BigInt(test.value.value);
+  return (state) => countOf(state, path) >= bound;
+}
+
+function countOf({ value }: LinearizableRecord, path: Path): bigint {
+  const content = value && decodeContent(value);
+  if (content?.kind !== 'merged') return 0n;
+  const [counter] = valuesOf(content.fields.filter((field) => isSameField(field, { path, type: 'count' })));
+  return counter?.type === 'count' ? counter.value : 0n;
+}
+
+function changeOf(
+  op: NonNullable<Mutation['op']>,
+  bucket: Bucket,
+  lease: Lease | undefined,
+  node: OperationDependencies,
+): Change {
+  forbid('options', op.value.options !== undefined, 'set the options on the transaction');
+  if (op.$case === 'update') return updateOf(op.value, bucket, node);
+  const { causality, condition, returnCurrent } = op.value;
+  forbid('condition', condition !== undefined, 'add a check');
+  forbid('context', causality?.$case === 'context' && causality.value.length > 0, 'check the revision');
+  forbid('blind', causality?.$case === 'blind' && causality.value !== 0, 'add a check');
+  forbid('return_current', returnCurrent === true, 'call TransactGet');
+  if (op.$case === 'put') return putOf(op.value, bucket, lease, node);
+  forbid('keeps_later', op.value.keepsLater === true, 'check the revision');
+  return () => ({ value: undefined, expiresAt: undefined });
+}
+
+function putOf(
+  { value, expiry }: PutRequest,
+  bucket: Bucket,
+  lease: Lease | undefined,
+  node: OperationDependencies,
+): Change {
+  if (value === undefined) throw invalid('value', 'is required; to store zero bytes, send an empty Value');
+  checkValue(value, bucket.valueBytesMax, node.limits);
+  if (lease !== undefined && expiry !== undefined)
+    throw invalid('expiry', 'cannot be combined with a lease, because the value expires with the lease');
+  expiryOf(expiry, bucket, node.env.clock.wallMicros());
+  const content = encodeContent({ kind: 'plain', value: encodeValue(value) });
+  return (state, _stamp, nowMicros) =>
+    putRejection(state, content, bucket, node) ??
+    (lease === undefined
+      ? putValue(state, content, expiry, bucket, nowMicros)
+      : { value: content, expiresAt: undefined, lease });
+}
+
+function updateOf(request: UpdateRequest, bucket: Bucket, node: OperationDependencies): Change {
+  forbid('context', request.context.length > 0, 'check the revision');
+  const total = request.changes.findIndex(({ change }) => change?.$case === 'runningTotal');
+  forbid(`changes[${total}].running_total`, total >= 0, 'use count');
+  const changes = changesOf(request.changes, bucket, node.limits);
+  const ttl = request.ttl && ({ $case: 'ttl', value: request.ttl } as const);
+  expiryOf(ttl, bucket, node.env.clock.wallMicros());
+  return (state, stamp, nowMicros) => {
+    const changed = updatedValue(state, { changes, ttl }, { bucket, stamp, nowMicros }, node);
+    assert(typeof changed !== 'string', 'a transaction has no running totals');
+    return changed;
+  };
+}
+
+function forbid(field: string, isSet: boolean, remedy: string): void {
+  if (isSet) throw invalid(field, `is not allowed in a transaction; ${remedy} instead`);
+}

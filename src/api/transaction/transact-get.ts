@@ -1,0 +1,106 @@
+/**
+ * Reads several keys at a single instant. If two consecutive passes return the same revisions, all keys had those revisions between
+ * the passes (Afek et al., 1993). Keys that keep changing are locked instead.
+ */
+
+import { mapKeyOf } from '../../core/bytes.ts';
+import { invalid, OperationError, tooLarge } from '../../core/coordinator/failure.ts';
+import { splitRecordKey } from '../../core/layout/record-key.ts';
+import { readRequest } from '../../core/linearizable/key-request.ts';
+import { forEachConcurrently } from '../../env/async.ts';
+import type { GetResponse, TransactGetRequest, TransactGetResponse } from '../../gen/kindred/v1/kv.ts';
+import type { Call } from '../../grpc-server/service.ts';
+import type { StepScope } from '../../linearizable/transaction/key-steps.ts';
+import { endAfter } from '../../observe/tracing/span.ts';
+import { movedBytes } from '../admin/moved-bytes.ts';
+import type { NamedKey } from '../key-value/named-key.ts';
+import { decodeResult, encodeOperation } from '../key-value/operation.ts';
+import { stateResponse } from '../linearizable/linearizable-reads.ts';
+import { keysOfOneBucket, within } from './key-plan.ts';
+import {
+  TransactionCall,
+  type TransactionDependencies,
+  transactionBytesMax,
+  transactionKeysMax,
+} from './transaction-call.ts';
+
+const passesMax = 3;
+/** Limits the memory that a read uses before it turns out to be too large. */
+const readsMax = 32;
+
+export function transactGet(
+  request: TransactGetRequest,
+  call: Call,
+  node: TransactionDependencies,
+): Promise<TransactGetResponse> {
+  const served = new TransactionCall('TransactGet', call, node);
+  return served.run(false, async () => {
+    const { length } = request.keys;
+    if (length === 0) throw invalid('keys', `must not be empty; provide 1 to ${transactionKeysMax} keys`);
+    if (length > transactionKeysMax) throw tooLarge('keys', length, transactionKeysMax, 'items');
+    served.authorize(request.keys.map((key) => ({ verb: 'read', key })));
+    const keyOf = keysOfOneBucket(node);
+    const asked = request.keys.map((key, at) => within(`keys[${at}]`, () => keyOf(key)));
+    const distinct = new Map(asked.map((key) => [mapKeyOf(key.recordKey), key]));
+    const [names, keys] = [[...distinct.keys()], [...distinct.values()]];
+    const scope = { bucket: served.begin(keys), deadlineMs: call.deadlineMs, span: served.span };
+    const found = await readTogether(keys, scope, served, node);
+    const results = asked.map(({ recordKey }) => found[names.indexOf(mapKeyOf(recordKey))] as GetResponse);
+    const bytes = results.reduce(addBytes, 0);
+    call.rights?.moved(scope.bucket.name, call.requestBytes + bytes);
+    return { results };
+  });
+}
+
+async function readTogether(
+  keys: readonly NamedKey[],
+  scope: StepScope,
+  served: TransactionCall,
+  node: TransactionDependencies,
+): Promise<readonly GetResponse[]> {
+  let before: readonly GetResponse[] = [];
+  // Locks need a storage format that prevents a downgrade, and a read must not enable it.
+  for (let pass = 0; pass < passesMax || !node.intents.isOpen; pass++) {
+    if (node.env.clock.monotonicMs() >= scope.deadlineMs)
+      throw new OperationError({ kind: 'expired', outcome: 'not-a-write' });
+    const found: GetResponse[] = [];
+    let bytes = 0;
+    await forEachConcurrently(keys.entries(), Math.min(readsMax, keys.length), async ([at, key]) => {
+      const span = served.keySpan('read key', key.recordKey);
+      const response = await endAfter(span, readKey(key, { ...scope, span }, node));
+      found[at] = response;
+      bytes = addBytes(bytes, response);
+    });
+    if (keys.length === 1 || found.every(({ revision }, at) => revision === before[at]?.revision))
+      return found;
+    before = found;
+  }
+  const states = await node.transactions.read(
+    scope,
+    keys.map(({ recordKey }) => recordKey),
+  );
+  return states.map((state, at) => ({
+    ...stateResponse(state, undefined, false, keys[at] as NamedKey, node),
+    report: before[at]?.report,
+  }));
+}
+
+async function readKey(key: NamedKey, scope: StepScope, node: TransactionDependencies): Promise<GetResponse> {
+  const { recordKey } = key;
+  const result = await node.keyOperations.execute({
+    ...scope,
+    recordKey,
+    request: readRequest,
+    encodeForwarded: () => encodeOperation('get', { key: splitRecordKey(recordKey), options: undefined }),
+    passedOn: undefined,
+  });
+  if (result.kind === 'forwarded') return decodeResult('get', result.result);
+  if (result.kind === 'written') throw new Error('assertion failed: a read returned a write result');
+  return stateResponse(result.state, result.report, false, key, node);
+}
+
+function addBytes(bytes: number, response: GetResponse): number {
+  const total = bytes + movedBytes({}, response);
+  if (total <= transactionBytesMax) return total;
+  throw invalid('keys', 'their values total more than 4 MiB; read fewer keys together', 'too-large');
+}

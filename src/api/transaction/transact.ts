@@ -1,0 +1,141 @@
+import { invalid, OperationError, tooLarge } from '../../core/coordinator/failure.ts';
+import type { RequestFingerprint } from '../../core/linearizable/applied-requests.ts';
+import { outcomes } from '../../core/transaction/status-record.ts';
+import { crc32 } from '../../env/crc32.ts';
+import { digest64 } from '../../env/xxhash.ts';
+import { type Mutation, TransactRequest, type TransactResponse } from '../../gen/kindred/v1/kv.ts';
+import { ItemStatus, type Value } from '../../gen/kindred/v1/types.ts';
+import { encodeMessage } from '../../grpc-server/encode-message.ts';
+import type { Call } from '../../grpc-server/service.ts';
+import { itemStatusOf, StatusError } from '../../grpc-server/status.ts';
+import type { TransactionResult } from '../../linearizable/transaction/transaction-coordinator.ts';
+import { hasRequestId } from '../key-value/operation.ts';
+import { requestIdOf } from '../key-value/request-options.ts';
+import { encodeValue } from '../key-value/stored-value.ts';
+import { fingerprintOf } from '../key-value/update.ts';
+import { WriteStart } from '../key-value/write-start.ts';
+import { bodySum, checkWriteOptions } from '../linearizable/linearizable-options.ts';
+import { type PlannedTransaction, planTransaction } from './key-plan.ts';
+import {
+  type KeyAccess,
+  TransactionCall,
+  type TransactionDependencies,
+  transactionBytesMax,
+  transactionKeysMax,
+} from './transaction-call.ts';
+
+export function transact(
+  request: TransactRequest,
+  call: Call,
+  node: TransactionDependencies,
+): Promise<TransactResponse> {
+  const served = new TransactionCall('Transact', call, node);
+  return served.run(hasRequestId(request), async () => {
+    const { deadlineMs, requestBytes } = call;
+    checkSize(request, requestBytes);
+    served.authorize(accessesOf(request));
+    checkWriteOptions(request.options);
+    const planned = planTransaction(request, node);
+    const { length } = planned.keys;
+    if (length > transactionKeysMax) throw tooLarge('transaction', length, transactionKeysMax, 'keys');
+    const fingerprint = requestFingerprint(request, planned, node);
+    if (call.isRetry && !hasRequestId(request)) throw new OperationError({ kind: 'retried-without-id' });
+    const bucket = served.begin(planned.keys);
+    const gate = new WriteStart(node, { call, deadlineMs }, served.startedMs, request.options);
+    // The request must be valid before this point, because the cluster can't be downgraded afterward.
+    if (!node.intents.isOpen) await node.intents.open(deadlineMs);
+    const result = await node.transactions.execute(
+      {
+        ...planned,
+        bucket,
+        deadlineMs,
+        gate,
+        span: served.span,
+        spanOf: (recordKey) => served.keySpan('lock key', recordKey),
+      },
+      fingerprint,
+    );
+    call.rights?.moved(bucket.name, requestBytes);
+    return responseOf(result, request, node);
+  });
+}
+
+function checkSize({ checks, mutations }: TransactRequest, bytes: number): void {
+  if (checks.length + mutations.length === 0)
+    throw invalid('mutations', 'must not be empty unless the transaction has a check');
+  if (checks.length > transactionKeysMax)
+    throw tooLarge('checks', checks.length, transactionKeysMax, 'items');
+  if (mutations.length > transactionKeysMax)
+    throw tooLarge('mutations', mutations.length, transactionKeysMax, 'items');
+  if (bytes > transactionBytesMax) throw tooLarge('transaction', bytes, transactionBytesMax);
+}
+
+function accessesOf({ checks, mutations, lease }: TransactRequest): readonly KeyAccess[] {
+  const reads = lease === undefined ? checks : [...checks, lease];
+  return [
+    ...reads.map(({ key }): KeyAccess => ({ verb: 'read', key })),
+    ...mutations.map(
+      ({ op }): KeyAccess => ({ verb: op?.$case === 'delete' ? 'delete' : 'write', key: op?.value.key }),
+    ),
+  ];
+}
+
+/** Receipts store the checksum, so its definition must not change. It doesn't depend on the order in which metadata was sent. */
+function requestFingerprint(
+  request: TransactRequest,
+  { keys }: PlannedTransaction,
+  { env }: TransactionDependencies,
+): RequestFingerprint {
+  const requestId = requestIdOf(request.options?.requestId, 'options.request_id');
+  if (requestId === undefined)
+    return { id: digest64(Buffer.from(`${env.random.id53()}.${env.random.id53()}`)), body: 0 };
+  let body = crc32(Buffer.from(request.mutations.map(mutationSum).join()));
+  for (const { recordKey } of keys) body = crc32(recordKey, body);
+  const conditions = encodeMessage(TransactRequest, { ...request, mutations: [], options: undefined });
+  return { id: digest64(requestId), body: conditions.length === 0 ? body : crc32(conditions, body) };
+}
+
+function mutationSum({ op }: Mutation): number {
+  if (op?.$case === 'update') return fingerprintOf(op.value);
+  return op?.$case === 'put' ? bodySum('put', encodeValue(op.value.value as Value)) : bodySum('delete');
+}
+
+function responseOf(
+  result: TransactionResult,
+  request: TransactRequest,
+  node: TransactionDependencies,
+): TransactResponse {
+  if (result.kind === 'unknown') throw unknownOutcome(hasRequestId(request), node.layoutVersion());
+  if (result.kind === 'rejected') {
+    const status = ItemStatus.decode(result.rejection);
+    throw new StatusError({ ...status, message: `mutations[${result.at}]: ${status.message}` });
+  }
+  const { outcome, stamps } = result;
+  const applied = outcome === outcomes.applied;
+  const replayed = stamps === undefined;
+  const name = ['applied', 'lease-ended'][outcome] ?? 'check-failed';
+  node.metrics.linearizable.transactionEnded(replayed ? 'replayed' : name);
+  if (replayed) node.metrics.replayedWrites.add();
+  return {
+    applied,
+    failedCheck: outcome >= outcomes.checkFailed ? outcome - outcomes.checkFailed : undefined,
+    revisions: applied && !replayed ? stamps.slice(0, request.mutations.length) : [],
+    replayed,
+  };
+}
+
+/** The usual advice for an unknown outcome doesn't apply, because GetWriteOutcome can't find a transaction. */
+function unknownOutcome(hasId: boolean, layoutVersion: number): StatusError {
+  const attempt = {
+    kind: 'write',
+    hasRequestId: hasId,
+    isRetry: false,
+    layoutVersion,
+    encodeContext: undefined,
+  } as const;
+  const remedy = hasId
+    ? 'resend it with the same request_id'
+    : 'read its keys before you retry. To make retries safe, set a request_id';
+  const message = `the commit was not confirmed in time. The transaction may have been applied: ${remedy}`;
+  return new StatusError({ ...itemStatusOf({ kind: 'expired', outcome: 'unknown' }, attempt), message });
+}

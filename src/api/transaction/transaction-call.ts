@@ -1,0 +1,120 @@
+/** Applies permissions, quotas, metrics, auditing and tracing to every key of a call. `OperationRun` does this for a single key. */
+
+import { keyTarget, type Verb } from '../../core/access/permission.ts';
+import { OperationError } from '../../core/coordinator/failure.ts';
+import { nameOf } from '../../env/key-name.ts';
+import type { ItemStatus, Key } from '../../gen/kindred/v1/types.ts';
+import type { Call } from '../../grpc-server/service.ts';
+import { itemStatusOfError, reasonText, StatusError } from '../../grpc-server/status.ts';
+import { codeText } from '../../grpc-server/status-code.ts';
+import type { TransactionCoordinator } from '../../linearizable/transaction/transaction-coordinator.ts';
+import type { Span } from '../../observe/tracing/span.ts';
+import { auditWrite } from '../key-value/audit-write.ts';
+import type { NamedKey } from '../key-value/named-key.ts';
+import { isOutcomeUnknown, type OperationDependencies } from '../key-value/operation.ts';
+import { describeKey, endOperationSpan } from '../key-value/operation-span.ts';
+
+export interface TransactionDependencies extends OperationDependencies {
+  readonly transactions: Pick<TransactionCoordinator, 'execute' | 'read'>;
+  /** `open` enables transactions. It rejects with OperationError if any member of the cluster can't store them yet. */
+  readonly intents: { readonly isOpen: boolean; open(deadlineMs: number): Promise<void> };
+}
+
+export interface KeyAccess {
+  readonly verb: Verb;
+  readonly key: Key | undefined;
+}
+
+export const transactionKeysMax = 100;
+export const transactionBytesMax: number = 4 * 2 ** 20;
+const level = 'LINEARIZABLE';
+
+export class TransactionCall {
+  readonly span: Span | undefined;
+  readonly startedMs: number;
+  readonly #method: 'Transact' | 'TransactGet';
+  readonly #kind: 'read' | 'write';
+  readonly #call: Call;
+  readonly #node: OperationDependencies;
+  #accesses: readonly KeyAccess[] = [];
+  #keys: readonly NamedKey[] = [];
+
+  constructor(method: 'Transact' | 'TransactGet', call: Call, node: OperationDependencies) {
+    this.#method = method;
+    this.#kind = method === 'Transact' ? 'write' : 'read';
+    this.#call = call;
+    this.#node = node;
+    this.startedMs = node.env.clock.monotonicMs();
+    this.span = call.span?.child(method);
+  }
+
+  /** Records the result of `work`. Rejects only with StatusError. */
+  async run<Response extends object>(
+    hasRequestId: boolean,
+    work: () => Promise<Response>,
+  ): Promise<Response> {
+    try {
+      const response = await work();
+      this.#ended({ response });
+      return response;
+    } catch (error) {
+      const { layoutVersion, reportIncident, metrics } = this.#node;
+      const attempt = {
+        kind: this.#kind,
+        hasRequestId,
+        isRetry: this.#call.isRetry,
+        layoutVersion: layoutVersion(),
+        encodeContext: undefined,
+      };
+      const failure = itemStatusOfError(error, attempt, reportIncident);
+      if (isOutcomeUnknown(failure)) metrics.writeOutcomeUnknown.add();
+      this.#ended({ failure });
+      throw new StatusError(failure);
+    }
+  }
+
+  /** Throws OperationError if a permission is missing. Call it before validating the keys, which reveals whether a bucket exists. */
+  authorize(accesses: readonly KeyAccess[]): void {
+    this.#accesses = accesses;
+    for (const { verb, key } of accesses) {
+      const rejection = this.#call.rights?.refusal(verb, keyTarget(key));
+      if (rejection !== undefined) throw new OperationError(rejection);
+    }
+  }
+
+  /** Charges one operation for each key, and returns the bucket. Throws OperationError if a quota is used up. */
+  begin(keys: readonly NamedKey[]): NamedKey['bucket'] {
+    this.#keys = keys;
+    const { bucket } = keys[0] as NamedKey;
+    const rejection = this.#call.rights?.begin(bucket.name, keys.length);
+    if (rejection !== undefined) throw new OperationError(rejection);
+    return bucket;
+  }
+
+  keySpan(name: string, recordKey: Uint8Array): Span | undefined {
+    const span = this.span?.child(name);
+    if (span !== undefined) describeKey(span, recordKey);
+    return span;
+  }
+
+  #ended(result: { readonly response: object } | { readonly failure: ItemStatus }): void {
+    const { metrics, env, audit, hotSpots } = this.#node;
+    const method = this.#method;
+    const failure = 'failure' in result ? result.failure : undefined;
+    const [code, reason] = [codeText(failure?.code ?? 0), reasonText(failure?.detail?.reason ?? 0)];
+    const nowMs = env.clock.monotonicMs();
+    const seconds = (nowMs - this.startedMs) / 1000;
+    const [first] = this.#keys;
+    metrics.requestEnded(method, first?.bucket.name ?? '', level, code, reason, seconds);
+    metrics.clientOperations.ended(method, code, reason, seconds);
+    const identity = this.#call.rights?.describe().identity ?? '';
+    for (const { verb, key } of this.#accesses)
+      if (audit?.writes === true && verb !== 'read') auditWrite(this.#node, key, { method, identity, code });
+    for (const { recordKey } of this.#keys)
+      if (hotSpots?.isNext() === true)
+        hotSpots.add(nameOf(recordKey), this.#kind, identity || (this.#call.address ?? ''), nowMs);
+    if (this.span === undefined) return;
+    this.span.set({ 'db.operation.batch.size': this.#keys.length });
+    endOperationSpan(this.span, { method, isWrite: this.#kind === 'write', key: first, level }, result);
+  }
+}

@@ -1,0 +1,233 @@
+/** Sends the steps of transactions to the leaders of their keys, and executes the steps for keys that this node leads. */
+
+import { MalformedError } from '../../core/binary.ts';
+import { OperationError } from '../../core/coordinator/failure.ts';
+import { type ExpiryClock, withRemainingLifetime } from '../../core/linearizable/expiry.ts';
+import { type ChangedValue, readRequest } from '../../core/linearizable/key-request.ts';
+import { absentSince, type LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
+import {
+  type Attempt,
+  type Stamps,
+  type TransactionStep,
+  withoutIntent,
+} from '../../core/transaction/intent.ts';
+import type { Lease } from '../../core/transaction/lease.ts';
+import { decodeStatus, encodeStatus } from '../../core/transaction/status-codec.ts';
+import { statusKeyOf } from '../../core/transaction/status-key.ts';
+import {
+  committed,
+  fenced,
+  forgotten,
+  type ProcessTime,
+  type Status,
+} from '../../core/transaction/status-record.ts';
+import { sleep } from '../../env/async.ts';
+import type { Env } from '../../env/env.ts';
+import { KeyStep, KeyStepResult } from '../../gen/kindred/peer/v1/transaction.ts';
+import type { KeyOperation, KeyOperations } from '../key-operation.ts';
+
+/** What a transaction does with one key. */
+export interface KeyPlan {
+  /** Encodes the plan as `LockKey.plan`. */
+  encode(): Uint8Array;
+  /** `stamp` and `nowMicros` are the revision and timestamp that a new value would have. */
+  evaluate(state: LinearizableRecord, stamp: number, nowMicros: number): Evaluation;
+}
+
+/** At most one field is set. None is set if the key passes its checks and has no mutation. */
+export interface Evaluation extends Pick<KeyStepResult, 'failedCheck' | 'rejection'> {
+  readonly changed?: ChangedValue;
+}
+
+export type StepScope = Pick<KeyOperation, 'bucket' | 'deadlineMs' | 'span'>;
+type StepTarget = StepScope & Pick<KeyOperation, 'recordKey' | 'passedOn'>;
+type Step = NonNullable<KeyStep['step']>;
+
+export interface KeyStepsDependencies {
+  readonly env: Pick<Env, 'clock' | 'timers' | 'random'>;
+  readonly keyOperations: KeyOperations;
+  /** Called when this node, as the key's leader, removes an intent. */
+  readonly onUnlocked: (recordKey: Uint8Array) => void;
+}
+
+const nothing = new Uint8Array(0);
+const resendMs = 20;
+const readStep: Step = { $case: 'read', value: true };
+
+/** The plan of a locking read. */
+export const readPlan: KeyPlan = { encode: () => nothing, evaluate: () => ({}) };
+
+/** Each step is resent until it succeeds. It rejects with OperationError if its key is unavailable or its deadline passes. */
+export class KeySteps {
+  readonly #deps: KeyStepsDependencies;
+  #process: number | undefined;
+
+  constructor(dependencies: KeyStepsDependencies) {
+    this.#deps = dependencies;
+  }
+
+  /** Reads a lease key. The read ignores any lease that this key is attached to, so it can't wait for itself. */
+  async readLease(scope: StepScope, { recordKey }: Lease, attempt?: Attempt): Promise<LinearizableRecord> {
+    return stateOf(await this.#send(scope, recordKey, { attempt, step: readStep, wantsValue: false }));
+  }
+
+  /** Reads or changes a status record, and returns its committed state. */
+  async status(scope: StepScope, slot: number, attempt?: Attempt, step: Step = readStep): Promise<Status> {
+    const recordKey = statusKeyOf(scope.bucket.name, slot);
+    return decodeStatus((await this.#send(scope, recordKey, { attempt, step, wantsValue: true })).value);
+  }
+
+  async forget(scope: StepScope, attempt: Attempt): Promise<void> {
+    const step = { $case: 'forget', value: true } as const;
+    await this.#send(scope, statusKeyOf(scope.bucket.name, attempt.slot), {
+      attempt,
+      step,
+      wantsValue: false,
+    });
+  }
+
+  lock(
+    scope: StepScope,
+    recordKey: Uint8Array,
+    attempt: Attempt,
+    plan: KeyPlan,
+    endedLease: Lease | undefined,
+  ): Promise<KeyStepResult> {
+    const step = { $case: 'lock', value: { plan: nothing, endedLease } } as const;
+    return this.#send(scope, recordKey, { attempt, step, wantsValue: plan === readPlan }, plan);
+  }
+
+  /** Applies the attempt's intent if its version number is `stamp`, and otherwise discards it. */
+  async resolve(scope: StepScope, recordKey: Uint8Array, attempt: Attempt, stamp: number): Promise<void> {
+    await this.#send(scope, recordKey, {
+      attempt,
+      step: { $case: 'resolve', value: stamp },
+      wantsValue: false,
+    });
+  }
+
+  /** Executes a peer's encoded `KeyStep`, and returns the encoded result. Rejects with NotLeadingError or MalformedError. */
+  async serve(
+    target: StepTarget,
+    bytes: Uint8Array,
+    planOf: (bytes: Uint8Array) => KeyPlan,
+  ): Promise<Uint8Array> {
+    const message = KeyStep.decode(bytes);
+    const plan = message.step?.$case === 'lock' ? message.step.value.plan : nothing;
+    let result: KeyStepResult;
+    try {
+      result = await this.#execute(target, message, plan.length === 0 ? readPlan : planOf(plan));
+    } catch (error) {
+      if (!(error instanceof OperationError)) throw error;
+      result = KeyStepResult.create({ isUnknown: true });
+    }
+    return KeyStepResult.encode(result).finish();
+  }
+
+  async #send(
+    { bucket, deadlineMs, span }: StepScope,
+    recordKey: Uint8Array,
+    message: KeyStep,
+    plan: KeyPlan = readPlan,
+  ): Promise<KeyStepResult> {
+    // The loop ends because `#execute` rejects after the deadline.
+    for (;;) {
+      const result = await this.#execute(
+        { bucket, deadlineMs, span, recordKey, passedOn: undefined },
+        message,
+        plan,
+      );
+      if (!result.isUnknown) return result;
+      await sleep(this.#deps.env.timers, resendMs);
+    }
+  }
+
+  async #execute(target: StepTarget, message: KeyStep, plan: KeyPlan): Promise<KeyStepResult> {
+    const { step, attempt, wantsValue } = message;
+    if (step === undefined || (attempt === undefined && step.$case !== 'read'))
+      throw new MalformedError('a transaction step needs a kind and an attempt');
+    let evaluation: Evaluation = {};
+    const apply: TransactionStep['apply'] = (state, clock, stamps) => {
+      if (attempt === undefined || step.$case === 'read') return undefined;
+      if (step.$case !== 'lock') return this.#decide(target, step, attempt, { state, clock, stamps });
+      const current = withRemainingLifetime(state, clock);
+      const [stamp, writtenAt] = [stamps.nextStamp(), clock.wallMicros()];
+      evaluation = plan.evaluate(current, stamp, writtenAt);
+      // A duplicate must not replace the intent, because the coordinator may already have committed it.
+      if (state.intent !== undefined) return undefined;
+      const staged = evaluation.changed && { ...evaluation.changed, writtenAt };
+      return { ...current, stamp, intent: { attempt, stamp, staged } };
+    };
+    const lock = step.$case === 'lock' ? step.value : undefined;
+    const checkedLease = lock?.endedLease && { ...lock.endedLease, isAlive: false };
+    const result = await this.#deps.keyOperations.execute({
+      ...target,
+      request: { ...readRequest, step: { kind: step.$case, attempt, apply }, checkedLease },
+      isLeaderNeeded: step.$case !== 'read',
+      encodeForwarded: () => {
+        const sent: Step =
+          lock === undefined ? step : { $case: 'lock', value: { ...lock, plan: plan.encode() } };
+        return KeyStep.encode({ ...message, step: sent }).finish();
+      },
+    });
+    if (result.kind === 'forwarded') return KeyStepResult.decode(result.result);
+    if (result.kind === 'written') throw new Error('assertion failed: a step returned a write result');
+    return resultOf(result.state, evaluation, wantsValue);
+  }
+
+  #decide(
+    { recordKey }: StepTarget,
+    step: Exclude<Step, { readonly $case: 'read' | 'lock' }>,
+    attempt: Attempt,
+    {
+      state,
+      clock,
+      stamps,
+    }: { readonly state: LinearizableRecord; readonly clock: ExpiryClock; readonly stamps: Stamps },
+  ): LinearizableRecord | undefined {
+    if (step.$case === 'resolve') {
+      const record = withoutIntent(state, { attempt, committed: step.value }, clock, stamps);
+      if (record !== undefined) this.#deps.onUnlocked(recordKey);
+      return record;
+    }
+    const before = decodeStatus(state.value);
+    const status =
+      step.$case === 'commit'
+        ? committed(before, attempt, step.value, this.#time())
+        : (step.$case === 'fence' ? fenced : forgotten)(before, attempt);
+    if (status === undefined) return undefined;
+    const stamp = stamps.nextStamp();
+    return { ...state, stamp, revision: stamp, writtenAt: clock.wallMicros(), value: encodeStatus(status) };
+  }
+
+  #time(): ProcessTime {
+    const { clock, random } = this.#deps.env;
+    this.#process ??= random.id53();
+    return { process: this.#process, ms: Math.floor(clock.monotonicMs()) };
+  }
+}
+
+function resultOf(
+  { revision, value, writtenAt, expiresAt, lease, intent }: LinearizableRecord,
+  { changed, failedCheck, rejection }: Evaluation,
+  wantsValue: boolean,
+): KeyStepResult {
+  // An earlier copy of the lock request may have staged nothing, for example because the bucket was full at the time.
+  const isUnusable = intent === undefined || (changed !== undefined && intent.staged === undefined);
+  return {
+    isUnknown: false,
+    revision,
+    value: wantsValue ? value : value && nothing,
+    writtenAt: wantsValue ? writtenAt : 0,
+    expiresAt,
+    lease,
+    intentStamp: isUnusable ? 0 : intent.stamp,
+    failedCheck,
+    rejection,
+  };
+}
+
+/** Returns the part of the key's record that a result includes. */
+export function stateOf({ revision, value, writtenAt, expiresAt, lease }: KeyStepResult): LinearizableRecord {
+  return { ...absentSince(revision), value, writtenAt, expiresAt, lease };
+}

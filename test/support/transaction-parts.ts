@@ -1,0 +1,56 @@
+/** Builds the checks and mutations of transactions in a bucket named `bank`. */
+
+import {
+  Check,
+  type Condition,
+  type DeepPartial,
+  Mutation,
+  type PutRequest,
+} from '../../src/gen/kindred/v1/kv.ts';
+import type { Key } from '../../src/gen/kindred/v1/types.ts';
+
+export const bank = { name: 'bank', conflict_policy: 'linearizable' } as const;
+
+export function key(name: string): Key {
+  return { bucket: bank.name, key: Buffer.from(name) };
+}
+
+export function put(name: string, text: string, more?: DeepPartial<PutRequest>): Mutation {
+  return Mutation.create({
+    op: { $case: 'put', value: { key: key(name), value: { data: Buffer.from(text) }, ...more } },
+  });
+}
+
+export function remove(name: string): Mutation {
+  return Mutation.create({ op: { $case: 'delete', value: { key: key(name) } } });
+}
+
+export function add(name: string, amount: number): Mutation {
+  const changes = [{ change: { $case: 'count', value: String(amount) } } as const];
+  return Mutation.create({ op: { $case: 'update', value: { key: key(name), changes } } });
+}
+
+/** A number requires that revision. */
+export function check(name: string, expected: 'absent' | 'present' | number): Check {
+  const test: Condition['test'] =
+    typeof expected === 'number' ? { $case: 'revision', value: expected } : { $case: expected, value: true };
+  return { key: key(name), test: { $case: 'condition', value: { test } } };
+}
+
+export function atLeast(name: string, bound: number): Check {
+  return Check.create({ key: key(name), test: { $case: 'atLeast', value: { value: String(bound) } } });
+}
+
+export function transfer(
+  from: string,
+  to: string,
+  amount: number,
+): { checks: Check[]; mutations: Mutation[] } {
+  return { checks: [atLeast(from, amount)], mutations: [add(from, -amount), add(to, amount)] };
+}
+
+export function withId(number: number): { options: { requestId: Uint8Array } } {
+  const requestId = Buffer.alloc(16);
+  requestId.writeUInt32BE(number);
+  return { options: { requestId } };
+}
