@@ -12,9 +12,12 @@ export type MeasureSpace = () => Promise<Space | undefined>;
 
 /** Resolves with `undefined` if the directory is gone, or if its file system reports no size. */
 export async function measureSpace(path: string): Promise<Space | undefined> {
-  const stats = await statfs(path).catch(() => undefined);
-  if (stats === undefined || stats.blocks === 0) return undefined;
-  return { free: stats.bavail * stats.bsize, size: stats.blocks * stats.bsize };
+  try {
+    const { bavail, blocks, bsize } = await statfs(path);
+    return blocks === 0 ? undefined : { free: bavail * bsize, size: blocks * bsize };
+  } catch {
+    return undefined;
+  }
 }
 
 export class DiskSpace {

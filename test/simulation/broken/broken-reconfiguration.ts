@@ -70,7 +70,7 @@ export const brokenReconfiguration: readonly BrokenVersion[] = [
     patches: [
       {
         file: part,
-        was: 'const end = await antiEntropy.compare({ ...options, peer, replication: ownerClass, keys });',
+        was: 'const end = await antiEntropy.compare({ ...options, peer, replication: ownerClass, keys, mayLack });',
         becomes: "const end: ExchangeEnd = { kind: 'equal' };",
       },
     ],
