@@ -4,7 +4,7 @@
 <module name="Checker">
   <property name="severity" value="error"/>
   <module name="FileLength">
-    <property name="max" value="600"/>
+    <property name="max" value="620"/>
   </module>
   <module name="TreeWalker">
     <module name="MissingJavadocType">

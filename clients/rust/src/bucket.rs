@@ -226,7 +226,7 @@ impl<T: 'static> Bucket<T> {
     }
 
     /// Encodes a value that was computed from the `stored` values, and keeps their unknown fields.
-    fn encode(&self, key: &[u8], value: &T, stored: &[&Value]) -> Result<Value, Error> {
+    pub(crate) fn encode(&self, key: &[u8], value: &T, stored: &[&Value]) -> Result<Value, Error> {
         let stored = if self.is_json { stored } else { &[] };
         let encoded = self
             .codec

@@ -56,7 +56,20 @@ impl<T: 'static> Bucket<T> {
         }
     }
 
-    fn entry(&self, Entry { key, state, .. }: Entry) -> Result<(Bytes, Option<T>), Error> {
+    /// Works like [`watch`](Self::watch), but delivers the current values first, and reports a key as deleted when it
+    /// [expires](crate::Watch::report_expiry).
+    pub fn watch_with_expiry(&self, prefix: impl AsRef<[u8]>) -> BucketEvents<T> {
+        let watch = self.client.watch(&self.name).prefix(prefix);
+        BucketEvents {
+            bucket: self.clone(),
+            events: watch.report_expiry().events(),
+        }
+    }
+
+    pub(crate) fn entry(
+        &self,
+        Entry { key, state, .. }: Entry,
+    ) -> Result<(Bytes, Option<T>), Error> {
         match state {
             KeyState::Plain(found) => self.value_of(&key, found).map(|value| (key, value)),
             KeyState::Merged(_) => {

@@ -339,6 +339,12 @@ impl Error {
         }))
     }
 
+    pub(crate) fn lock_lost(message: String) -> Self {
+        let mut error = Self::local(Kind::Write, Code::FailedPrecondition, message);
+        error.0.reason = ErrorReason::Conflict;
+        error
+    }
+
     /// Creates the error for a lock that another client still holds after `tries` attempts. `context` covers the value
     /// that the holder stored in the lock's key.
     pub(crate) fn lock_held(message: String, context: &Context, tries: u32) -> Self {

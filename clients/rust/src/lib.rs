@@ -78,6 +78,7 @@ mod exact;
 mod failover_policy;
 mod field;
 mod finite;
+mod lease;
 mod lock;
 mod no_connection;
 mod operation;
@@ -101,6 +102,7 @@ pub mod testing;
 #[cfg(test)]
 mod tests;
 mod trace;
+mod transaction;
 mod unknown_fields;
 mod update;
 mod update_reads;
@@ -141,6 +143,7 @@ pub use session::Session;
 pub use tonic::Code;
 #[cfg(feature = "tls")]
 pub use tonic::transport::{Certificate, ClientTlsConfig, Identity};
+pub use transaction::{Snapshot, Transaction, TransactionResult};
 pub use update::{Change, Update, Updated};
 pub use value::Value;
 pub use version::{Context, Dot, Stamp, VectorClock, Version};

@@ -12,10 +12,11 @@ use tonic::Code;
 
 use crate::backoff::Backoff;
 use crate::error::{Error, Kind, Outcome};
+use crate::lease::Lease;
 use crate::operation::{Expiry, OperationFuture};
 use crate::{
     Client, Compared, Condition, ConsistencyLevel, Context, Durability, ErrorReason, GetResult,
-    Handoff, PutResult, WriteOptions,
+    Handoff, PutResult, Value, WriteOptions, request,
 };
 
 /// A request to acquire a lock, created by [`Client::lock`]. Use `.await` to run it. It fails with
@@ -213,8 +214,10 @@ impl Acquire {
                 return Ok(None);
             }
         }
+        let revision = taken.revision.unwrap_or_default();
         Ok(Some(Lock {
-            token: taken.revision.unwrap_or_default(),
+            token: revision,
+            lease: Arc::new(Lease::new(request::key(&self.bucket, &self.name), revision)),
             renewer: tokio::spawn(renew(Arc::clone(&held))).abort_handle(),
             unclaimed: Some(Handle::current()),
             held,
@@ -265,6 +268,7 @@ impl IntoFuture for Acquire {
 pub struct Lock {
     held: Arc<Held>,
     token: u64,
+    pub(crate) lease: Arc<Lease>,
     renewer: AbortHandle,
     /// The runtime that releases the lock if it is dropped before the caller receives it.
     unclaimed: Option<Handle>,
@@ -293,6 +297,20 @@ impl Lock {
         let _ = state.wait_for(Option::is_none).await;
     }
 
+    /// Stores a value in the lock's bucket and attaches the key to the lock. The key vanishes when the lock is released
+    /// or expires. If that has already happened, this method fails with [`ErrorReason::Conflict`].
+    pub async fn put(&self, key: impl AsRef<[u8]>, value: impl Into<Value>) -> Result<(), Error> {
+        let transaction = self.held.client.transaction(&self.held.bucket);
+        let put = transaction.attach_to(self).put(key, value);
+        if put.commit().await?.applied {
+            return Ok(());
+        }
+        let name = String::from_utf8_lossy(&self.held.name);
+        Err(Error::lock_lost(format!(
+            "the lock {name:?} is no longer held"
+        )))
+    }
+
     /// Releases the lock. This is safe to call if the lock was lost. If the release fails, the lock expires after its
     /// [TTL](Acquire::ttl).
     pub async fn release(&self) -> Result<(), Error> {
@@ -307,7 +325,9 @@ impl Lock {
             .scope(Arc::clone(&self.held).delete());
         tokio::spawn(release)
             .await
-            .unwrap_or_else(|_| Err(task_ended()))
+            .unwrap_or_else(|_| Err(task_ended()))?;
+        self.lease.read_attached(&self.held.client).await;
+        Ok(())
     }
 }
 

@@ -1,15 +1,17 @@
 //! Watches of a key, a range, a group or a bucket.
 
 use std::fmt;
+use std::future::poll_fn;
 use std::pin::Pin;
-use std::task::{Context as TaskContext, Poll};
+use std::task::{Context as TaskContext, Poll, ready};
 use std::time::SystemTime;
 
 use bytes::Bytes;
 use futures_core::Stream;
-use tonic::{Status, Streaming};
+use tonic::{Code, Status, Streaming};
 
 use crate::connection::{MESSAGE_BYTES_MAX, Transport};
+use crate::error::Kind;
 use crate::proto::watch_request::Target;
 use crate::proto::watch_service_client::WatchServiceClient;
 use crate::proto::{WatchRequest, WatchResponse};
@@ -106,6 +108,13 @@ impl Watch {
         self
     }
 
+    /// Reports a key as absent as soon as it expires or its lease ends. This implies
+    /// [`include_current`](Self::include_current), and the watch reports a gap whenever it reconnects.
+    pub fn report_expiry(mut self) -> Self {
+        self.request.report_expiry = Some(true);
+        self.include_current()
+    }
+
     /// Omits each value's data from the events.
     pub fn omit_data(mut self) -> Self {
         self.request.omit_data = true;
@@ -127,7 +136,13 @@ impl Watch {
 
     /// Returns the events. The watch starts when they are first polled.
     pub fn events(self) -> WatchEvents {
+        let split = if self.request.report_expiry() {
+            split_expiring
+        } else {
+            split
+        };
         WatchEvents {
+            has_failed: false,
             begun_at: self.request.resume_token.clone(),
             items: Items::of(self.client, self.request, split),
         }
@@ -150,7 +165,15 @@ impl fmt::Debug for Watch {
     }
 }
 
-fn split(message: &mut WatchResponse) -> Vec<WatchEvent> {
+fn split_expiring(message: &mut WatchResponse) -> Vec<Result<WatchEvent, Error>> {
+    if message.report_expiry() {
+        return split(message);
+    }
+    let problem = "the node can't report expiry: upgrade it to release 0.4.0 or later";
+    vec![Err(Error::local(Kind::Read, Code::Unimplemented, problem))]
+}
+
+fn split(message: &mut WatchResponse) -> Vec<Result<WatchEvent, Error>> {
     let changes = std::mem::take(&mut message.changes).into_iter();
     let gap = message.gap.then_some(WatchEvent::Gap);
     let synced = message.synced.then_some(WatchEvent::Synced);
@@ -162,6 +185,7 @@ fn split(message: &mut WatchResponse) -> Vec<WatchEvent> {
             })
         }))
         .chain(synced)
+        .map(Ok)
         .collect()
 }
 
@@ -187,14 +211,15 @@ impl Resumable for WatchRequest {
 /// A [`Stream`] of watch events that ends only after an error. Dropping it ends the watch.
 #[must_use = "a watch does nothing until its events are polled"]
 pub struct WatchEvents {
-    items: Items<WatchResponse, WatchEvent>,
+    items: Items<WatchResponse, Result<WatchEvent, Error>>,
+    has_failed: bool,
     begun_at: Bytes,
 }
 
 impl WatchEvents {
     /// Returns the next event. Returns `None` only after an error.
     pub async fn next(&mut self) -> Option<Result<WatchEvent, Error>> {
-        self.items.next().await
+        poll_fn(|task| Pin::new(&mut *self).poll_next(task)).await
     }
 
     /// Returns a token for [`Watch::resume`] that works on any node.
@@ -221,7 +246,12 @@ impl Stream for WatchEvents {
     type Item = Result<WatchEvent, Error>;
 
     fn poll_next(mut self: Pin<&mut Self>, task: &mut TaskContext<'_>) -> Poll<Option<Self::Item>> {
-        self.items.poll_next(task)
+        if self.has_failed {
+            return Poll::Ready(None);
+        }
+        let event = ready!(self.items.poll_next(task)).map(|event| event?);
+        self.has_failed = matches!(event, Some(Err(_)));
+        Poll::Ready(event)
     }
 }
 

@@ -173,6 +173,9 @@ fn watch(client: &Client, request: &Json) -> Result<Watch> {
     if request["key"].is_string() {
         watch = watch.key(json::bytes(request, "key")?);
     }
+    if request["reportExpiry"] == true {
+        watch = watch.report_expiry();
+    }
     if request["includeCurrent"] == true {
         watch = watch.include_current();
     }

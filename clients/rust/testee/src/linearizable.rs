@@ -39,7 +39,7 @@ pub(crate) async fn compare(client: &Client, request: &Json) -> Result {
     Ok(compared_json(&compared))
 }
 
-fn condition(json: &Json) -> Result<Condition> {
+pub(crate) fn condition(json: &Json) -> Result<Condition> {
     if json["absent"] == true {
         return Ok(Condition::Absent);
     }
@@ -90,8 +90,12 @@ fn milliseconds(request: &Json, field: &str) -> Option<Duration> {
     request[field].as_u64().map(Duration::from_millis)
 }
 
-pub(crate) async fn on_lock(lock: &Lock, op: &str) -> Result {
-    match op {
+pub(crate) async fn on_lock(lock: &Lock, request: &Json) -> Result {
+    match text(request, "op") {
+        "attach" => {
+            let (key, value) = (bytes(request, "key")?, json::value(&request["value"])?);
+            lock.put(key, value).await?;
+        }
         "unlock" => lock.release().await?,
         "held" => return Ok(json!({ "held": lock.is_held() })),
         // Responds when the holder learns that the lock is lost.

@@ -9,6 +9,7 @@ mod linearizable;
 mod merge;
 mod operations;
 mod tls;
+mod transactions;
 mod typed;
 mod update;
 

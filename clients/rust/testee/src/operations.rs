@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use crate::adding::Adder;
 use crate::iterations::Iterations;
 use crate::json::{self, Failure, bytes, text};
-use crate::{connect, linearizable, merge, typed, update};
+use crate::{connect, linearizable, merge, transactions, typed, update};
 
 pub(crate) type Result<T = Json> = std::result::Result<T, Failure>;
 
@@ -66,9 +66,14 @@ impl Testee {
                 name(&self.locks, request, "lock", Arc::new(lock));
                 Ok(json!({ "token": token }))
             }
-            op @ ("unlock" | "held" | "lost") => {
-                linearizable::on_lock(&*find(&self.locks, request, "lock")?, op).await
+            "unlock" | "held" | "lost" | "attach" => {
+                linearizable::on_lock(&*find(&self.locks, request, "lock")?, request).await
             }
+            "transact" => {
+                let lock = find(&self.locks, request, "lock").ok();
+                transactions::transact(&self.client(request)?, lock.as_deref(), request).await
+            }
+            "getTogether" => transactions::get_together(&self.client(request)?, request).await,
             "beginAdding" => {
                 let adder = Adder::begin(&self.client(request)?, request)?;
                 name(&self.adders, request, "adder", Arc::new(adder));

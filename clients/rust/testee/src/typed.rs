@@ -19,6 +19,7 @@ pub(crate) async fn execute(client: &Client, request: &Json) -> Result {
     Ok(match text(request, "method") {
         "order" => order(client, request).await?,
         "get" => json!({ "value": bucket.get(key).await? }),
+        "move" => crate::transactions::move_value(&bucket, &request["keys"]).await?,
         "getMany" => {
             let keys = request["keys"].as_array().into_iter().flatten();
             let keys = keys.map(|key| bytes(&json!({ "key": key }), "key"));

@@ -1,10 +1,15 @@
 package io.kindred.client;
 
 import io.grpc.Context;
+import io.grpc.Status;
+import io.kindred.v1.Lease;
 import java.time.Duration;
+import java.util.List;
+import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
+import java.util.concurrent.ConcurrentHashMap;
 
 /**
  * A lock that is held until it is closed or lost.
@@ -20,6 +25,12 @@ public final class HeldLock implements AutoCloseable {
   private static final Set<ErrorReason> OVER =
       Set.of(ErrorReason.CONFLICT, ErrorReason.REQUEST_FORGOTTEN);
 
+  /** How many attached keys a lock remembers. */
+  private static final int ATTACHED_KEYS_MAX = 1000;
+
+  /** The server's limit on the keys in one consistent read. */
+  private static final int READ_KEYS_MAX = 100;
+
   private final KindredAsyncClient client;
   private final Engine engine;
   private final Key key;
@@ -34,6 +45,7 @@ public final class HeldLock implements AutoCloseable {
   private final Duration interval;
 
   private final CompletableFuture<Void> ended = new CompletableFuture<>();
+  private final Set<Key> attached = ConcurrentHashMap.newKeySet();
   private volatile long untilNanos;
 
   HeldLock(
@@ -84,6 +96,35 @@ public final class HeldLock implements AutoCloseable {
   }
 
   /**
+   * Stores a value and attaches its key to the lock. The key vanishes when the lock is released or
+   * expires. For an asynchronous write, use {@link Transaction#attachTo}.
+   *
+   * @param name a key in the lock's bucket
+   * @param value the value to store
+   * @throws KindredException with {@link ErrorReason#CONFLICT} if the lock is no longer held
+   */
+  public void put(Key name, Value value) {
+    if (client.transaction().attachTo(this).put(name, value).commit().applied()) {
+      return;
+    }
+    var detail =
+        io.kindred.v1.ErrorDetail.newBuilder()
+            .setReason(io.kindred.v1.ErrorReason.ERROR_REASON_CONFLICT)
+            .setWriteOutcome(io.kindred.v1.WriteOutcome.WRITE_OUTCOME_NOT_APPLIED)
+            .setSafeToRetry(true)
+            .build();
+    throw new KindredException(
+        "the lock " + key + " is no longer held",
+        Status.Code.FAILED_PRECONDITION,
+        WriteOutcome.NOT_APPLIED,
+        Optional.of(Responses.detail(detail)),
+        Optional.empty(),
+        1,
+        "",
+        null);
+  }
+
+  /**
    * Releases the lock. This is safe even if the lock was lost, and works even if the thread is
    * interrupted or its gRPC context is canceled. If the release fails, the lock expires after its
    * {@linkplain KindredLock#withTtl TTL}.
@@ -111,7 +152,31 @@ public final class HeldLock implements AutoCloseable {
                 throw new CompletionException(cause(error));
               }
               return null;
-            });
+            })
+        .thenCompose(released -> readAttached(List.copyOf(attached)));
+  }
+
+  /** Returns the lease for a transaction, and remembers the keys that the transaction attaches. */
+  Lease leaseFor(List<io.kindred.v1.Mutation> mutations) {
+    for (io.kindred.v1.Mutation mutation : mutations) {
+      if (mutation.hasPut() && attached.size() < ATTACHED_KEYS_MAX) {
+        attached.add(Responses.key(mutation.getPut().getKey()));
+      }
+    }
+    return Lease.newBuilder().setKey(Requests.key(key)).setRevision(token).build();
+  }
+
+  /** Reads the keys of a released lock, which makes watches report their deletion immediately. */
+  private CompletableFuture<Void> readAttached(List<Key> keys) {
+    if (keys.isEmpty()) {
+      return CompletableFuture.completedFuture(null);
+    }
+    int count = Math.min(keys.size(), READ_KEYS_MAX);
+    return Blocking.begin(
+            Context.current().fork(), () -> client.getTogether(keys.subList(0, count)))
+        .thenCompose(read -> readAttached(keys.subList(count, keys.size())))
+        // The keys are already gone, and watches still report that within the lock's TTL.
+        .exceptionally(error -> null);
   }
 
   /** Renews the lease periodically until the lock is closed or lost. */

@@ -2,6 +2,7 @@ package io.kindred.client;
 
 import io.kindred.v1.GetWriteOutcomeRequest;
 import io.kindred.v1.KeyValueServiceGrpc;
+import io.kindred.v1.TransactGetRequest;
 import java.util.ArrayList;
 import java.util.Collections;
 import java.util.Comparator;
@@ -10,6 +11,7 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
+import java.util.stream.IntStream;
 
 /**
  * An asynchronous Kindred client whose operations return futures.
@@ -326,6 +328,33 @@ public final class KindredAsyncClient implements AutoCloseable {
    */
   public AsyncConditionalWrites when(Condition condition) {
     return new AsyncConditionalWrites(engine, condition);
+  }
+
+  /**
+   * Starts building a transaction, which changes several keys of a linearizable bucket atomically.
+   *
+   * @return an empty transaction
+   */
+  public Transaction<Key, Value> transaction() {
+    return new Transaction<>(engine, key -> key, value -> value);
+  }
+
+  /**
+   * Reads several keys as they were at a single instant.
+   *
+   * @param keys 1 to 100 keys of one linearizable bucket
+   * @return one element per key, in the same order
+   */
+  public CompletableFuture<List<KeyState>> getTogether(List<Key> keys) {
+    List<io.kindred.v1.Key> named = keys.stream().map(Requests::key).toList();
+    return engine.read(
+        KeyValueServiceGrpc.getTransactGetMethod(),
+        TransactGetRequest.newBuilder().addAllKeys(named).build(),
+        Optional.empty(),
+        response ->
+            IntStream.range(0, named.size())
+                .mapToObj(at -> KeyState.of(named.get(at), response.getResults(at)))
+                .toList());
   }
 
   /**

@@ -374,6 +374,25 @@ public final class KindredClient implements AutoCloseable {
   }
 
   /**
+   * Starts building a transaction, which changes several keys of a linearizable bucket atomically.
+   *
+   * @return an empty transaction
+   */
+  public Transaction<Key, Value> transaction() {
+    return async.transaction();
+  }
+
+  /**
+   * Reads several keys as they were at a single instant.
+   *
+   * @param keys 1 to 100 keys of one linearizable bucket
+   * @return one element per key, in the same order
+   */
+  public List<KeyState> getTogether(List<Key> keys) {
+    return Blocking.call(() -> async.getTogether(keys));
+  }
+
+  /**
    * Returns a distributed lock that is backed by a key in a linearizable bucket.
    *
    * @param key the lock's key

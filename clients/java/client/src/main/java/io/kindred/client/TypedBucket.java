@@ -122,6 +122,35 @@ public final class TypedBucket<T> {
   }
 
   /**
+   * Reads several keys as they were at a single instant.
+   *
+   * @param keys 1 to 100 keys of one linearizable bucket
+   * @return one element per key, in the same order
+   */
+  public List<Snapshot<T>> getTogether(List<String> keys) {
+    return client.getTogether(keys.stream().map(this::key).toList()).stream()
+        .map(this::snapshotOf)
+        .toList();
+  }
+
+  private Snapshot<T> snapshotOf(KeyState state) {
+    return new Snapshot<>(
+        valueOf(state),
+        state.result().orElse(null) instanceof GetResult.Found found
+            ? Condition.revision(found.revision().orElseThrow())
+            : Condition.absent());
+  }
+
+  /**
+   * Starts building a transaction, which changes several keys of a linearizable bucket atomically.
+   *
+   * @return an empty transaction
+   */
+  public Transaction<String, T> transaction() {
+    return new Transaction<>(client.async().engine(), this::key, this::encode);
+  }
+
+  /**
    * Overwrites a key. The value gets the bucket's default TTL, if there is one.
    *
    * @param key the key
@@ -290,6 +319,19 @@ public final class TypedBucket<T> {
   public TypedIteration<TypedEvent<T>> watch(String prefix, Consistency level) {
     return new TypedIteration<>(
         client.watch(KeyRange.prefix(name, prefix)).at(level),
+        event -> Optional.of(eventOf(event)));
+  }
+
+  /**
+   * Like {@link #watch(String)}, but delivers the current values first, and reports a key as
+   * deleted when it expires. See {@link Watch#reportingExpiry}.
+   *
+   * @param prefix the prefix, or empty for all keys
+   * @return the events, which continue until you close the iteration
+   */
+  public TypedIteration<TypedEvent<T>> watchWithExpiry(String prefix) {
+    return new TypedIteration<>(
+        client.watch(KeyRange.prefix(name, prefix)).reportingExpiry(),
         event -> Optional.of(eventOf(event)));
   }
 

@@ -1,6 +1,7 @@
 package io.kindred.client;
 
 import io.grpc.CallOptions;
+import io.grpc.Status;
 import io.grpc.stub.ClientCalls;
 import io.kindred.v1.WatchRequest;
 import io.kindred.v1.WatchResponse;
@@ -45,6 +46,18 @@ public final class Watch extends ResumedIteration<WatchResponse, WatchEvent> {
    */
   public Watch includingCurrent() {
     return new Watch(engine, request.toBuilder().setIncludeCurrent(true).build());
+  }
+
+  /**
+   * Returns a copy of this watch that reports a key as absent as soon as it expires or its lease
+   * ends. This implies {@link #includingCurrent}, and the watch reports a gap whenever it
+   * reconnects.
+   *
+   * @return a new watch
+   */
+  public Watch reportingExpiry() {
+    return new Watch(
+        engine, request.toBuilder().setIncludeCurrent(true).setReportExpiry(true).build());
   }
 
   /**
@@ -111,6 +124,13 @@ public final class Watch extends ResumedIteration<WatchResponse, WatchEvent> {
 
   @Override
   List<WatchEvent> itemsOf(WatchResponse message) {
+    if (request.getReportExpiry() && !message.getReportExpiry()) {
+      close();
+      throw new KindredException(
+          "the node cannot report expiry: upgrade it to release 0.4.0 or later",
+          Status.Code.UNIMPLEMENTED,
+          WriteOutcome.NONE);
+    }
     List<WatchEvent> events = new ArrayList<>();
     if (message.getGap()) {
       events.add(new WatchEvent.Gap());

@@ -125,7 +125,7 @@ final class Arguments {
     return id.isPresent() ? writes.named(id.get()) : writes;
   }
 
-  private static Condition condition(JsonObject condition) {
+  static Condition condition(JsonObject condition) {
     if (condition.has("absent")) {
       return Condition.absent();
     }

@@ -55,6 +55,7 @@ final class Buckets {
       case "get" -> json.add("value", value(bucket.get(key)));
       case "getMany" ->
           json.add("values", Json.array(bucket.getMany(keys(request)), Buckets::value));
+      case "move" -> json.add("applied", Transactions.move(bucket, keys(request)));
       case "put" -> put(bucket, key, request);
       case "delete" -> bucket.delete(key);
       case "update" ->

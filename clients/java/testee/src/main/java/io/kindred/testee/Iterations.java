@@ -67,6 +67,7 @@ final class Iterations {
     Watch watch =
         request.has("key") ? client.watch(Arguments.key(request)) : client.watch(range(request));
     watch = request.has("includeCurrent") ? watch.includingCurrent() : watch;
+    watch = request.has("reportExpiry") ? watch.reportingExpiry() : watch;
     watch = request.has("resumeToken") ? watch.from(Json.text(request, "resumeToken")) : watch;
     begin("watch", request, watch, Iterations::event, watch::resumeToken, watch::close);
     return new JsonObject();

@@ -29,11 +29,16 @@ final class Locks {
     return json;
   }
 
+  Optional<HeldLock> named(JsonObject request) {
+    return Optional.ofNullable(locks.get(Json.text(request, "lock")));
+  }
+
   JsonObject run(String op, JsonObject request) {
     HeldLock lock = locks.get(Json.text(request, "lock"));
     JsonObject json = new JsonObject();
     switch (op) {
       case "unlock" -> lock.close();
+      case "attach" -> lock.put(Arguments.key(request), Arguments.value(request));
       case "held" -> json.addProperty("held", lock.isHeld());
       // Blocks until the holder is notified that the lock is lost.
       case "lost" -> lock.lost().join();

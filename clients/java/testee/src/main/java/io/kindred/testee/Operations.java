@@ -82,7 +82,9 @@ final class Operations {
           Results.conditional(
               Arguments.when(client(request), request).delete(Arguments.key(request)));
       case "lock" -> locks.acquire(client(request), request);
-      case "unlock", "held", "lost" -> locks.run(op, request);
+      case "unlock", "held", "lost", "attach" -> locks.run(op, request);
+      case "transact" -> Transactions.transact(client(request), locks.named(request), request);
+      case "getTogether" -> Transactions.getTogether(client(request), request);
       case "merge" -> Merges.run(client(request), request);
       case "beginAdding" -> {
         Adder adder = new Adder(client(request), Arguments.key(request));

@@ -1,0 +1,177 @@
+package io.kindred.client;
+
+import io.kindred.v1.Change;
+import io.kindred.v1.CounterBound;
+import io.kindred.v1.KeyValueServiceGrpc;
+import io.kindred.v1.TransactRequest;
+import java.util.List;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.Function;
+import java.util.function.UnaryOperator;
+
+/**
+ * Checks and changes up to 100 keys of one linearizable bucket atomically.
+ *
+ * <pre>{@code
+ * client.transaction().checkAtLeast(ann, 30).add(ann, -30).add(ben, 30).commit().applied();
+ * }</pre>
+ *
+ * <p>The checks see the keys as they were before any of the writes, and each key can be written
+ * once. Nothing is sent until you commit. This class is not thread-safe.
+ *
+ * @param <K> the key type
+ * @param <V> the value type
+ */
+public final class Transaction<K, V> {
+
+  private final Engine engine;
+  private final Function<K, Key> keyOf;
+  private final Function<V, Value> encode;
+  private final TransactRequest.Builder request = TransactRequest.newBuilder();
+  private WriteOptions options = AsyncConditionalWrites.EXACT;
+  private Optional<HeldLock> lock = Optional.empty();
+
+  Transaction(Engine engine, Function<K, Key> keyOf, Function<V, Value> encode) {
+    this.engine = engine;
+    this.keyOf = keyOf;
+    this.encode = encode;
+  }
+
+  /**
+   * Requires that a key meets a condition.
+   *
+   * @param key the key
+   * @param condition the condition
+   * @return this transaction
+   */
+  public Transaction<K, V> check(K key, Condition condition) {
+    request.addChecksBuilder().setKey(key(key)).setCondition(Requests.condition(condition));
+    return this;
+  }
+
+  /**
+   * Requires that a counter has reached a number. A missing counter counts as zero.
+   *
+   * @param key the key
+   * @param number the lowest value that passes the check
+   * @param path the counter's field in a map, or nothing for the key's top-level value
+   * @return this transaction
+   */
+  public Transaction<K, V> checkAtLeast(K key, long number, String... path) {
+    CounterBound.Builder bound =
+        CounterBound.newBuilder().addAllPath(List.of(path)).setValue(number);
+    request.addChecksBuilder().setKey(key(key)).setAtLeast(bound);
+    return this;
+  }
+
+  /**
+   * Stores a value.
+   *
+   * @param key the key
+   * @param value the value to store
+   * @return this transaction
+   */
+  public Transaction<K, V> put(K key, V value) {
+    return put(key, value, PutOptions.DEFAULT);
+  }
+
+  /**
+   * Stores a value that expires.
+   *
+   * @param key the key
+   * @param value the value to store
+   * @param expiry a TTL, an absolute time, or {@link Expiry#keep()}
+   * @return this transaction
+   */
+  public Transaction<K, V> put(K key, V value, Expiry expiry) {
+    return put(key, value, PutOptions.DEFAULT.withExpiry(expiry));
+  }
+
+  private Transaction<K, V> put(K key, V value, PutOptions put) {
+    var message = Requests.put(keyOf.apply(key), encode.apply(value), put, options);
+    request.addMutationsBuilder().setPut(message.toBuilder().clearOptions());
+    return this;
+  }
+
+  /**
+   * Deletes a key.
+   *
+   * @param key the key
+   * @return this transaction
+   */
+  public Transaction<K, V> delete(K key) {
+    request.addMutationsBuilder().getDeleteBuilder().setKey(key(key));
+    return this;
+  }
+
+  /**
+   * Adds to a counter.
+   *
+   * @param key the key
+   * @param amount the amount, which can be negative
+   * @param path the counter's field in a map, or nothing for the key's top-level value
+   * @return this transaction
+   */
+  public Transaction<K, V> add(K key, long amount, String... path) {
+    Change.Builder change = Change.newBuilder().addAllPath(List.of(path)).setCount(amount);
+    request.addMutationsBuilder().getUpdateBuilder().setKey(key(key)).addChanges(change);
+    return this;
+  }
+
+  /**
+   * Requires that a lock is still held, and attaches every put to it. See {@link HeldLock#put}.
+   *
+   * @param held a lock in the same bucket
+   * @return this transaction
+   */
+  public Transaction<K, V> attachTo(HeldLock held) {
+    lock = Optional.of(held);
+    return this;
+  }
+
+  /**
+   * Sets the request ID. If the outcome of a commit is unknown, pass {@link
+   * KindredException#requestId()} and commit again within 10 minutes.
+   *
+   * @param id an ID that is unique to this transaction and the same for all of its retries
+   * @return this transaction
+   */
+  public Transaction<K, V> named(RequestId id) {
+    options = options.toBuilder().requestId(id).build();
+    return this;
+  }
+
+  /**
+   * Runs the transaction. A failed check does not cause an exception.
+   *
+   * @return whether the transaction was applied
+   * @throws KindredException if the operation fails
+   */
+  public TransactionResult commit() {
+    return Blocking.call(this::commitAsync);
+  }
+
+  /**
+   * Runs the transaction asynchronously. See {@link #commit()}.
+   *
+   * @return whether the transaction was applied
+   */
+  public CompletableFuture<TransactionResult> commitAsync() {
+    WriteOptions write = options.identified();
+    lock.ifPresent(held -> request.setLease(held.leaseFor(request.getMutationsList())));
+    return new UnaryOperation<>(
+            engine,
+            KeyValueServiceGrpc.getTransactMethod(),
+            request.setOptions(Requests.write(write)).build(),
+            UnaryOperator.identity(),
+            Optional.empty(),
+            engine.newWrite(write.requestId().orElseThrow()),
+            TransactionResult::of)
+        .start();
+  }
+
+  private io.kindred.v1.Key key(K key) {
+    return Requests.key(keyOf.apply(key));
+  }
+}

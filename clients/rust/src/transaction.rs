@@ -1,0 +1,318 @@
+//! Transactions and consistent reads, which require a linearizable bucket.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::connection::Connection;
+use crate::error::{Error, Kind};
+use crate::lease::Lease;
+use crate::operation::wire_duration;
+use crate::proto::{self, check::Test, mutation::Op, put_request};
+use crate::{
+    Bucket, Client, Condition, Entry, GetResult, KeyState, Lock, RequestId, Value, request, retry,
+};
+
+/// Checks and changes up to 100 keys atomically. Created by [`Client::transaction`] or [`Bucket::transaction`].
+///
+/// The checks see the keys as they were before any of the writes, and each key can be written once.
+#[derive(Clone, Debug)]
+#[must_use = "a transaction does nothing until it is committed"]
+pub struct Transaction<B = ()> {
+    client: Client,
+    /// The typed bucket that encodes the values, if there is one.
+    bucket: B,
+    place: String,
+    request: proto::TransactRequest,
+    id: Option<RequestId>,
+    lease: Option<Arc<Lease>>,
+    /// The first value that couldn't be encoded.
+    invalid: Option<Error>,
+}
+
+/// The outcome of a transaction. It is final, whether or not the transaction was applied.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+#[must_use = "a check may have failed"]
+pub struct TransactionResult {
+    /// False if a check failed or the lease has ended, in which case nothing was written.
+    pub applied: bool,
+    /// The index of the first check that failed, if there is one.
+    pub failed_check: Option<usize>,
+    /// The new revision of each written key, in order. It is empty if `replayed` is true.
+    pub revisions: Vec<u64>,
+    /// True if this is the outcome of an earlier attempt with the same request ID.
+    pub replayed: bool,
+}
+
+/// The value of a key at the time of a read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Snapshot<T> {
+    /// The value, or `None` if the key is absent.
+    pub value: Option<T>,
+    /// A condition for [`Transaction::check`]. It is true as long as the key stays in this state.
+    pub unchanged: Condition,
+}
+
+impl Client {
+    /// Starts building a transaction in a linearizable bucket.
+    ///
+    /// ```no_run
+    /// # async fn example(client: kindred_client::Client) -> Result<(), kindred_client::Error> {
+    /// let transfer = client.transaction("bank").check_at_least("ann", 30).add("ann", -30).add("ben", 30);
+    /// println!("paid: {}", transfer.commit().await?.applied);
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn transaction(&self, bucket: impl Into<String>) -> Transaction {
+        Transaction::new(self.clone(), (), bucket.into())
+    }
+
+    /// Reads 1 to 100 keys of a linearizable bucket as they were at a single instant.
+    pub async fn get_together<K: AsRef<[u8]>>(
+        &self,
+        bucket: impl Into<String>,
+        keys: impl IntoIterator<Item = K>,
+    ) -> Result<Vec<Entry>, Error> {
+        let bucket = bucket.into();
+        let keys: Vec<_> = keys
+            .into_iter()
+            .map(|key| request::key(&bucket, key))
+            .collect();
+        self.transact_get(&keys).await
+    }
+
+    pub(crate) async fn transact_get(&self, keys: &[proto::Key]) -> Result<Vec<Entry>, Error> {
+        let request = proto::TransactGetRequest { keys: keys.into() };
+        let send = |connection: Connection, request| async move {
+            connection.stub().transact_get(request).await
+        };
+        let results = self.call_any(Kind::Read, request, send).await?.results;
+        Ok(keys
+            .iter()
+            .zip(results)
+            .map(|(key, state)| Entry::of(Some(key.clone()), Some(state)))
+            .collect())
+    }
+
+    /// Makes a call that any node can serve, with retries.
+    async fn call_any<M, R, F>(
+        &self,
+        kind: Kind,
+        message: M,
+        send: impl Fn(Connection, tonic::Request<M>) -> F + Sync,
+    ) -> Result<R, Error>
+    where
+        M: Clone + Sync,
+        F: Future<Output = Result<tonic::Response<R>, tonic::Status>> + Send,
+    {
+        let (budget, trace) = (self.inner.budget(), self.inner.trace());
+        retry::run(
+            kind,
+            budget,
+            &self.inner.endpoints,
+            None,
+            |connection, left, _| {
+                let mut request = trace.request(message.clone());
+                request.set_timeout(left);
+                let call = send(connection.clone(), request);
+                async move { retry::once(kind, &connection, budget.deadline, call).await }
+            },
+        )
+        .await
+    }
+}
+
+impl<T: 'static> Bucket<T> {
+    /// Starts building a transaction that encodes its values with the bucket's codec.
+    pub fn transaction(&self) -> Transaction<Self> {
+        Transaction::new(self.client.clone(), self.clone(), self.name.clone())
+    }
+
+    /// Reads 1 to 100 keys of a linearizable bucket as they were at a single instant.
+    pub async fn get_together<K: AsRef<[u8]>>(
+        &self,
+        keys: impl IntoIterator<Item = K>,
+    ) -> Result<Vec<Snapshot<T>>, Error> {
+        let entries = self.client.get_together(&self.name, keys).await?;
+        let snapshots = entries.into_iter().map(|entry| {
+            let revision = match &entry.state {
+                KeyState::Plain(GetResult::Found(found)) => found.revision,
+                _ => None,
+            };
+            Ok(Snapshot {
+                value: self.entry(entry)?.1,
+                unchanged: revision.map_or(Condition::Absent, Condition::Revision),
+            })
+        });
+        snapshots.collect()
+    }
+}
+
+impl Transaction {
+    /// Stores a value.
+    pub fn put(self, key: impl AsRef<[u8]>, value: impl Into<Value>) -> Self {
+        self.store(key, Ok(value.into()), None)
+    }
+
+    /// Stores a value that expires after `ttl`.
+    pub fn put_with_ttl(
+        self,
+        key: impl AsRef<[u8]>,
+        value: impl Into<Value>,
+        ttl: Duration,
+    ) -> Self {
+        self.store(key, Ok(value.into()), Some(ttl))
+    }
+}
+
+impl<T: 'static> Transaction<Bucket<T>> {
+    /// Stores a value. If it can't be encoded, the commit fails.
+    pub fn put(self, key: impl AsRef<[u8]>, value: &T) -> Self {
+        let encoded = self.bucket.encode(key.as_ref(), value, &[]);
+        self.store(key, encoded, None)
+    }
+
+    /// Stores a value that expires after `ttl`.
+    pub fn put_with_ttl(self, key: impl AsRef<[u8]>, value: &T, ttl: Duration) -> Self {
+        let encoded = self.bucket.encode(key.as_ref(), value, &[]);
+        self.store(key, encoded, Some(ttl))
+    }
+}
+
+impl<B> Transaction<B> {
+    fn new(client: Client, bucket: B, place: String) -> Self {
+        Self {
+            client,
+            bucket,
+            place,
+            request: proto::TransactRequest::default(),
+            id: None,
+            lease: None,
+            invalid: None,
+        }
+    }
+
+    /// Requires that a key meets a condition.
+    pub fn check(self, key: impl AsRef<[u8]>, condition: Condition) -> Self {
+        self.require(key, Test::Condition(condition.into()))
+    }
+
+    /// Requires that a counter is at least `value`. A missing counter counts as zero.
+    pub fn check_at_least(self, key: impl AsRef<[u8]>, value: i64) -> Self {
+        self.check_field_at_least(key, &[], value)
+    }
+
+    /// Works like [`check_at_least`](Self::check_at_least) for a field of a map.
+    pub fn check_field_at_least(self, key: impl AsRef<[u8]>, path: &[&str], value: i64) -> Self {
+        let path = path.iter().map(|&name| name.into()).collect();
+        self.require(key, Test::AtLeast(proto::CounterBound { path, value }))
+    }
+
+    /// Deletes a key.
+    pub fn delete(self, key: impl AsRef<[u8]>) -> Self {
+        let key = Some(request::key(&self.place, key));
+        self.write(Op::Delete(proto::DeleteRequest {
+            key,
+            ..Default::default()
+        }))
+    }
+
+    /// Adds to a counter.
+    pub fn add(self, key: impl AsRef<[u8]>, amount: i64) -> Self {
+        self.add_to_field(key, &[], amount)
+    }
+
+    /// Works like [`add`](Self::add) for a field of a map.
+    pub fn add_to_field(self, key: impl AsRef<[u8]>, path: &[&str], amount: i64) -> Self {
+        let key = Some(request::key(&self.place, key));
+        let changes = vec![proto::Change {
+            path: path.iter().map(|&name| name.into()).collect(),
+            change: Some(proto::change::Change::Count(amount)),
+        }];
+        self.write(Op::Update(proto::UpdateRequest {
+            key,
+            changes,
+            ..Default::default()
+        }))
+    }
+
+    /// Makes the following checks and writes refer to another part of the same bucket. Pass `bucket/group` for a key
+    /// group, or the bucket's name for its ungrouped keys.
+    pub fn within(mut self, place: impl Into<String>) -> Self {
+        self.place = place.into();
+        self
+    }
+
+    /// Requires that a lock in the same bucket is still held, and attaches every put to it. See [`Lock::put`].
+    pub fn attach_to(mut self, lock: &Lock) -> Self {
+        self.lease = Some(Arc::clone(&lock.lease));
+        self
+    }
+
+    /// Sets the request ID. By default, each commit has a random ID. If the outcome of a commit is unknown, pass
+    /// [`Error::request_id`] and commit again within 10 minutes.
+    pub fn request_id(mut self, id: impl Into<RequestId>) -> Self {
+        self.id = Some(id.into());
+        self
+    }
+
+    /// Runs the transaction. A failed check isn't an error, so look at [`TransactionResult::applied`].
+    pub async fn commit(&self) -> Result<TransactionResult, Error> {
+        if let Some(error) = &self.invalid {
+            return Err(error.clone());
+        }
+        let id = self.id.unwrap_or_else(RequestId::random);
+        let mut request = self.request.clone();
+        request.options.get_or_insert_default().request_id = id.into();
+        request.lease = self
+            .lease
+            .as_ref()
+            .map(|lease| lease.attach(&request.mutations));
+        let send = |connection: Connection, request| async move {
+            connection.stub().transact(request).await
+        };
+        let response = self.client.call_any(Kind::Write, request, send).await;
+        let response = response.map_err(|error| error.of(Some(id)))?;
+        Ok(TransactionResult {
+            applied: response.applied,
+            failed_check: response.failed_check.map(|index| index as usize),
+            revisions: response.revisions,
+            replayed: response.replayed,
+        })
+    }
+
+    fn require(mut self, key: impl AsRef<[u8]>, test: Test) -> Self {
+        let (key, test) = (Some(request::key(&self.place, key)), Some(test));
+        self.request.checks.push(proto::Check { key, test });
+        self
+    }
+
+    fn store(
+        mut self,
+        key: impl AsRef<[u8]>,
+        value: Result<Value, Error>,
+        ttl: Option<Duration>,
+    ) -> Self {
+        let key = Some(request::key(&self.place, key));
+        match value {
+            Ok(value) => self.write(Op::Put(proto::PutRequest {
+                key,
+                value: Some(value.into()),
+                expiry: ttl.map(|ttl| put_request::Expiry::Ttl(wire_duration(ttl))),
+                ..Default::default()
+            })),
+            Err(error) => {
+                self.invalid.get_or_insert(error);
+                self
+            }
+        }
+    }
+
+    fn write(mut self, op: Op) -> Self {
+        self.request
+            .mutations
+            .push(proto::Mutation { op: Some(op) });
+        self
+    }
+}
