@@ -26,7 +26,9 @@ export interface RecordTrackers {
 
 export class RecordEvents implements RecordChanges {
   /** Receives each new version. The change feed sets this only while it keeps a log, so that other writes stay cheap. */
-  watcher: ((place: RecordPlace) => void) | undefined;
+  watcher:
+    | ((place: RecordPlace, before: Uint8Array | 'damaged' | undefined, after: Uint8Array) => void)
+    | undefined;
   readonly #trackers: () => RecordTrackers;
 
   /** `trackers` is a function because the trackers depend on the replica, which depends on this object. */
@@ -47,7 +49,7 @@ export class RecordEvents implements RecordChanges {
     lateWrites.changed(place);
     storedBytes.changed(place, before, after);
     // Watches don't report garbage collection, or writes that leave the record unchanged.
-    if (after !== undefined && after !== before) this.watcher?.(place);
+    if (after !== undefined && after !== before) this.watcher?.(place, before, after);
   }
 
   isWalked(partition: PartitionId): boolean {

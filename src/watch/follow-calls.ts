@@ -4,6 +4,7 @@ import { MalformedError } from '../core/binary.ts';
 import type { ConsistencyLevel, Strength } from '../core/coordinator/consistency-level.ts';
 import type { NodeId } from '../core/identity.ts';
 import { type RecordRange, rangeAfter } from '../core/scan/key-range.ts';
+import { isStatusKey } from '../core/transaction/status-key.ts';
 import type { WatchedKeys } from '../core/watch/watched-keys.ts';
 import type { Env } from '../env/env.ts';
 import {
@@ -187,6 +188,7 @@ async function listRecords(
     const isBegun = partition === from && after.length > 0;
     const range = isBegun ? rangeAfter(keys.range, after) : keys.range;
     for await (const recordKey of records.keysIn(partition, range)) {
+      if (isStatusKey(recordKey)) continue;
       // Read the record again, because it may have changed since the iteration started.
       const record = shown(recordKey);
       if (typeof record === 'string') continue;

@@ -60,6 +60,7 @@ function watching(execute: KeyOperations['execute']) {
       env,
       buckets,
       keyOperations: { execute },
+      coordination: { read: () => Promise.reject(new Error('the bucket is linearizable')) },
       tokens: contextTokens('test'),
       watchTokens: new StreamTokens(watchTokenForm, Buffer.from('test'), digest64, crc32),
       watch: scriptedReplicas(env, {

@@ -8,15 +8,14 @@ import { quorumLevelOf, responsesNeeded, type Strength } from '../../core/coordi
 import { invalid, OperationError } from '../../core/coordinator/failure.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { splitRecordKey } from '../../core/layout/record-key.ts';
-import { readRequest } from '../../core/linearizable/key-request.ts';
 import type { WatchTokens } from '../../core/watch/resume-point.ts';
 import type { WatchedKeys } from '../../core/watch/watched-keys.ts';
-import { sleep } from '../../env/async.ts';
+import { Semaphore, sleep } from '../../env/async.ts';
 import { crc32 } from '../../env/crc32.ts';
 import type { Env } from '../../env/env.ts';
 import type { RangeEntry } from '../../gen/kindred/peer/v1/peer.ts';
 import { type GetResponse, GetResponse_State } from '../../gen/kindred/v1/kv.ts';
-import { ErrorDetail, ErrorReason, ReadOptions } from '../../gen/kindred/v1/types.ts';
+import { ErrorDetail, ErrorReason } from '../../gen/kindred/v1/types.ts';
 import {
   KeyChange,
   type WatchRequest,
@@ -31,11 +30,12 @@ import type { KeyOperations } from '../../linearizable/key-operation.ts';
 import { runWatch } from '../../watch/watch-run.ts';
 import type { WatchDependencies, WatchMessage } from '../../watch/watcher.ts';
 import { type KeyLimits, namedKey } from '../key-value/named-key.ts';
-import { decodeResult, encodeOperation } from '../key-value/operation.ts';
+import type { OperationDependencies } from '../key-value/operation.ts';
 import { getResponseOf } from '../key-value/read-response.ts';
 import { levelOf } from '../key-value/request-options.ts';
-import { stateResponse } from '../linearizable/linearizable-reads.ts';
 import { namedRange } from '../scan/named-range.ts';
+import { ExpiryEvents } from './expiry-events.ts';
+import { isReadFailure, readFromLeader } from './watched-reads.ts';
 
 export interface WatchServiceDependencies {
   readonly env: Env;
@@ -44,6 +44,7 @@ export interface WatchServiceDependencies {
   readonly tokens: ContextTokens;
   readonly watchTokens: WatchTokens;
   readonly keyOperations: KeyOperations;
+  readonly coordination: Pick<OperationDependencies['coordination'], 'read'>;
 }
 
 export interface WatchServiceOptions extends KeyLimits {
@@ -69,6 +70,7 @@ const attempt = {
 
 export function watchService(dependencies: WatchServiceDependencies, options: WatchServiceOptions): Service {
   let ranges = 0;
+  const expiringKeys = { count: 0 };
   return service(
     WatchServiceDefinition,
     {
@@ -81,7 +83,7 @@ export function watchService(dependencies: WatchServiceDependencies, options: Wa
         }
         if (isRange) ranges++;
         try {
-          await new ClientWatch(dependencies, options, request, target, call).run();
+          await new ClientWatch(dependencies, options, request, target, call).run(expiringKeys);
         } finally {
           if (isRange) ranges--;
         }
@@ -159,6 +161,7 @@ function scopeOf(from: Uint8Array, to: Uint8Array): Uint8Array {
 type Known = Pick<WatchResponse, 'completeUntil' | 'resumeToken'>;
 
 interface SizedChange {
+  readonly key: Uint8Array;
   readonly change: KeyChange;
   readonly bytes: number;
 }
@@ -189,33 +192,89 @@ class ClientWatch {
     this.#known = { completeUntil: undefined, resumeToken: request.resumeToken };
   }
 
-  async run(): Promise<void> {
-    const { watch, watchTokens } = this.#deps;
-    const { resumeToken, includeCurrent } = this.#request;
+  async run(expiringKeys: { count: number }): Promise<void> {
+    const { env, watch, watchTokens } = this.#deps;
+    const { resumeToken, includeCurrent, reportExpiry } = this.#request;
     const strength = syncedLevelOf(this.#request, this.#target.bucket, watch.layout.regionOf?.(watch.self));
     const resume =
       resumeToken.length === 0 ? undefined : watchTokens.decode(resumeToken, this.#scope, 'resume_token');
     const client = new AbortController();
     if (this.#call.cancelled) client.abort();
     this.#call.onCancel(() => client.abort());
-    const watcher = { signal: client.signal, notify: (message: WatchMessage) => this.#notify(message) };
-    await runWatch(
-      watch,
-      { keys: this.#target.keys, isCurrentWanted: includeCurrent, strength, resume },
-      watcher,
-    );
+    const request = { keys: this.#target.keys, isCurrentWanted: includeCurrent, strength, resume };
+    const { signal } = client;
+    if (reportExpiry !== true)
+      return await runWatch(watch, request, { signal, notify: (message) => this.#notify(message) });
+    if (!includeCurrent) throw invalid('report_expiry', 'requires include_current; set both');
+    const sending = new Semaphore(1);
+    const failed = Promise.withResolvers<never>();
+    const expiry = new ExpiryEvents({
+      env,
+      total: expiringKeys,
+      read: (recordKey) => this.#readExpiring(recordKey, strength),
+      send: (recordKey, state, isCurrent) =>
+        sending.run(async () => {
+          if (isCurrent()) await this.#send([changeOf(recordKey, state)]);
+        }),
+      onError: failed.reject,
+    });
+    const notify = (message: WatchMessage): Promise<void> => sending.run(() => this.#notify(message, expiry));
+    // The timers of the previous stream are gone, so a resumed watch must list the keys again.
+    const unsynced = resume && { ...resume, isSynced: false };
+    try {
+      await Promise.race([
+        runWatch(watch, { ...request, resume: unsynced }, { signal, notify }),
+        failed.promise,
+      ]);
+    } finally {
+      expiry.stop();
+      client.abort();
+    }
   }
 
-  async #notify(message: WatchMessage): Promise<void> {
+  #send(changes: KeyChange[], gap = false, synced = false): Promise<void> | undefined {
+    return this.#call.send({
+      changes,
+      gap,
+      synced,
+      reportExpiry: this.#request.reportExpiry,
+      ...this.#known,
+    });
+  }
+
+  async #readExpiring(recordKey: Uint8Array, strength: Strength): Promise<GetResponse> {
+    const { env, coordination, tokens } = this.#deps;
+    const key = { bucket: this.#bucket, recordKey };
+    const deadlineMs = env.clock.monotonicMs() + this.#options.requestMs;
+    if (isLinearizable(key.bucket)) return await readFromLeader(this.#deps, key, true, deadlineMs);
+    const view = {
+      recordKey,
+      nowMicros: env.clock.wallMicros(),
+      onConflict: 'return-all',
+      omitData: true,
+    } as const;
+    const { record } = await coordination.read({
+      ...key,
+      strength,
+      fallback: [],
+      minContext: undefined,
+      deadlineMs,
+    });
+    return getResponseOf(record, undefined, view, tokens);
+  }
+
+  async #notify(message: WatchMessage, expiry?: ExpiryEvents): Promise<void> {
     const { entries, isListed, isReplayed, isGap: gap, isSynced: synced, knownUntil, point } = message;
+    if (gap) expiry?.clear();
     let changes: KeyChange[] = [];
     let length = 0;
     for await (const read of this.#changesOf(entries))
-      for (const { change, bytes } of read) {
+      for (const { key, change, bytes } of read) {
         if (isListed && change.state?.state === GetResponse_State.STATE_ABSENT) continue;
+        if (change.state !== undefined) expiry?.sent(key, change.state);
         if (length > 0 && length + bytes > partBytes) {
           // This is only part of the batch. Send the previous token, so that a client that resumes here gets the whole batch again.
-          await this.#call.send({ changes, gap: false, synced: false, ...this.#known });
+          await this.#send(changes);
           changes = [];
           length = 0;
         }
@@ -226,7 +285,7 @@ class ClientWatch {
       completeUntil: knownUntil === 0 ? undefined : timestampOf(knownUntil),
       resumeToken: this.#deps.watchTokens.encode(point, this.#scope),
     };
-    await this.#call.send({ changes, gap, synced, ...this.#known });
+    await this.#send(changes, gap, synced);
   }
 
   /**
@@ -245,6 +304,7 @@ class ClientWatch {
   async *#changesOf(entries: readonly RangeEntry[]): AsyncGenerator<readonly SizedChange[], void, undefined> {
     if (!isLinearizable(this.#bucket)) {
       yield entries.map(({ key, record }) => ({
+        key,
         change: changeOf(key, this.#stateOf(key, record)),
         bytes: key.length + record.length,
       }));
@@ -257,8 +317,9 @@ class ClientWatch {
       const states = await Promise.all(keys.map((key) => this.#readFromLeader(key)));
       const read = states.flatMap((state, at) => {
         if (state === undefined) return [];
-        const change = changeOf(keys[at] as Uint8Array, state);
-        return [{ change, bytes: encodeMessage(KeyChange, change).length }];
+        const key = keys[at] as Uint8Array;
+        const change = changeOf(key, state);
+        return [{ key, change, bytes: encodeMessage(KeyChange, change).length }];
       });
       yield read;
       const length = read.reduce((sum, { bytes }) => sum + bytes, 0);
@@ -289,29 +350,14 @@ class ClientWatch {
    * client has disconnected. Throws StatusError or OperationError if the key can't be read.
    */
   async #readFromLeader(recordKey: Uint8Array): Promise<GetResponse | undefined> {
-    const { env, keyOperations, tokens } = this.#deps;
-    const { omitData } = this.#request;
-    const options = omitData ? ReadOptions.create({ omitData }) : undefined;
-    const value = { key: splitRecordKey(recordKey), options };
+    const { env } = this.#deps;
     const untilMs = env.clock.monotonicMs() + this.#options.requestMs;
     while (!this.#call.cancelled) {
       const bucket = this.#bucket;
       try {
-        const result = await keyOperations.execute({
-          bucket,
-          recordKey,
-          request: readRequest,
-          deadlineMs: untilMs,
-          encodeForwarded: () => encodeOperation('get', value),
-          passedOn: undefined,
-          isLeaderNeeded: true,
-        });
-        if (result.kind === 'forwarded') return decodeResult('get', result.result);
-        if (result.kind === 'written') throw new Error('assertion failed: a read returned a write result');
-        return stateResponse(result.state, result.report, omitData, { bucket, recordKey }, { tokens });
+        return await readFromLeader(this.#deps, { bucket, recordKey }, this.#request.omitData, untilMs);
       } catch (error) {
-        // Too few replicas are up, or the leader has just changed.
-        if (!(error instanceof OperationError || error instanceof StatusError)) throw error;
+        if (!isReadFailure(error)) throw error;
         if (env.clock.monotonicMs() + retryMs >= untilMs) throw unreadable(error);
         await sleep(env.timers, retryMs);
       }

@@ -1,6 +1,7 @@
 /** Builds the change feed that other nodes follow, and the watch service for clients. */
 
 import { type WatchServiceDependencies, watchService } from '../../api/watch/watch-service.ts';
+import { readFromLeader, unlessFailed } from '../../api/watch/watched-reads.ts';
 import type { Config } from '../../config/config.ts';
 import type { NodeId } from '../../core/identity.ts';
 import { StreamTokens } from '../../core/scan/stream-tokens.ts';
@@ -12,6 +13,7 @@ import type { Peers } from '../../membership/peers.ts';
 import type { AntiEntropy } from '../../repair/anti-entropy/anti-entropy.ts';
 import { noCounts } from '../../repair/anti-entropy/exchange-run.ts';
 import { ChangeFeed, showRecords } from '../../watch/change-feed.ts';
+import { ChangeFilter } from '../../watch/change-filter.ts';
 import { askReplica, type FollowCalls, followCalls } from '../../watch/follow-calls.ts';
 import { FollowedShares, watchedLayout } from '../../watch/followed-share.ts';
 import { SettledChanges } from '../../watch/settled-changes.ts';
@@ -27,8 +29,24 @@ export interface FollowedRecords {
 export function wireChangeFeed(
   { env, layout }: Foundation,
   { replica, records, clock, events, store }: ReplicaParts,
-  { watch }: Config,
+  node: Pick<WatchServiceDependencies, 'keyOperations' | 'tokens'> & {
+    readonly reportIncident: (error: unknown) => void;
+  },
+  { watch, timeouts }: Config,
 ): FollowedRecords {
+  const filter = new ChangeFilter({
+    timers: env.timers,
+    log: (place) => feed.changed(place),
+    async read(recordKey) {
+      const bucket = layout.bucketOf(recordKey);
+      if (bucket?.conflictPolicy !== 'linearizable') return true;
+      const deadlineMs = env.clock.monotonicMs() + timeouts.requestMs;
+      return (
+        (await unlessFailed(readFromLeader(node, { bucket, recordKey }, true, deadlineMs))) !== undefined
+      );
+    },
+    onError: node.reportIncident,
+  });
   const feed: ChangeFeed = new ChangeFeed(
     {
       env,
@@ -38,7 +56,8 @@ export function wireChangeFeed(
       written: () => store.written(),
       nextName: () => clock.tick(0),
       onKept: (isKept) => {
-        events.watcher = isKept ? (place) => feed.changed(place) : undefined;
+        events.watcher = isKept ? filter.changed : undefined;
+        filter.clear();
       },
     },
     watch,
@@ -49,7 +68,7 @@ export function wireChangeFeed(
 
 export function wireWatches(
   { env, layout, metrics, log }: Foundation,
-  parts: Pick<WatchServiceDependencies, 'keyOperations' | 'tokens'> & {
+  parts: Pick<WatchServiceDependencies, 'keyOperations' | 'tokens' | 'coordination'> & {
     readonly replica: ReplicaParts;
     readonly peers: Peers;
     readonly antiEntropy: AntiEntropy;

@@ -123,16 +123,16 @@ export async function wireNode(
         ? paxos.keyMaintenance.later(recordKey, stableClassOf(bucket))
         : coordinator.repairLater(bucket, recordKey),
   };
-  const changes = wireChangeFeed(foundation, replica, config);
+  const reportIncident = incidentsOf(foundation);
+  const tokens = new ContextTokens(new TextEncoder().encode(config.cluster.id), digest64, crc32);
+  const { keyCoordinator: keyOperations, transactions } = paxos;
+  const changes = wireChangeFeed(foundation, replica, { keyOperations, tokens, reportIncident }, config);
   const hooks = { coordinator: repairs, onEqual: changes.onEqual, passOn: relay.passOn };
   const comparing = { replica, peers, storeRebuild, startedAtMicros, ...hooks };
   const antiEntropy: AntiEntropyParts = wireAntiEntropy(foundation, comparing, config);
   const isLevel = (): boolean => antiEntropy.storeCatchUp.isLevel;
   const rebalancing = { ...antiEntropy, replica, peers, copyPartitions, copyHistories, replay, isLevel };
   changing = wireReconfiguration(foundation, rebalancing, config);
-  const reportIncident = incidentsOf(foundation);
-  const tokens = new ContextTokens(new TextEncoder().encode(config.cluster.id), digest64, crc32);
-  const { keyCoordinator: keyOperations, transactions } = paxos;
   const services = { replica, keyOperations, tokens };
   const { scans, scanCalls } = wireScan(foundation, { replica, peers }, config);
   const hotSpots = new HotSpots(env.clock.monotonicMs());
@@ -140,7 +140,7 @@ export async function wireNode(
   const keyValue = wireKeyValue(foundation, served, config);
   const { watches, calls: watchCalls } = wireWatches(
     foundation,
-    { ...services, peers, changes, antiEntropy: antiEntropy.antiEntropy },
+    { ...services, peers, changes, coordination: coordinator, antiEntropy: antiEntropy.antiEntropy },
     config,
   );
   const peerCalls = {

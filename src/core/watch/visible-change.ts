@@ -1,0 +1,29 @@
+/** Hides the bookkeeping of transactions from watches. Locking and unlocking a key rewrite its record without changing its value. */
+
+import {
+  decodeLinearizableRecord,
+  isDependentRecord,
+  isLinearizableRecord,
+} from '../linearizable/linearizable-record-codec.ts';
+import { isStatusKey } from '../transaction/status-key.ts';
+
+/** Returns false if a client can't tell the two records apart. */
+export function isVisibleChange(
+  recordKey: Uint8Array,
+  before: Uint8Array | 'damaged' | undefined,
+  after: Uint8Array,
+): boolean {
+  if (!isLinearizableRecord(after)) return true;
+  if (isStatusKey(recordKey)) return false;
+  if (before === 'damaged' || (before !== undefined && !isLinearizableRecord(before))) return true;
+  const next = decodeLinearizableRecord(after);
+  // Locking a key that has no record creates a tombstone without a write time.
+  if (before === undefined) return next.value !== undefined || next.writtenAt !== 0;
+  const previous = decodeLinearizableRecord(before);
+  return previous.revision !== next.revision || previous.expiresAt !== next.expiresAt;
+}
+
+/** Returns true if a transaction has locked the record in order to write it. */
+export function hasStagedWrite(record: Uint8Array): boolean {
+  return isDependentRecord(record) && decodeLinearizableRecord(record).intent?.staged !== undefined;
+}

@@ -1,0 +1,49 @@
+/**
+ * Decides which writes enter the change log. A transaction's write enters it when the intent is resolved. If the coordinator dies
+ * after the commit, only a read resolves the intent, so this class reads any key that stays locked.
+ */
+
+import { hasStagedWrite, isVisibleChange } from '../core/watch/visible-change.ts';
+import type { Timers } from '../env/env.ts';
+import type { ChangedPlace } from './change-feed.ts';
+import { KeyTimers } from './key-timers.ts';
+
+export interface ChangeFilterDependencies {
+  readonly timers: Timers;
+  readonly log: (place: ChangedPlace) => void;
+  /** Reads a key through its leader. Resolves with false if the read should be retried. */
+  readonly read: (recordKey: Uint8Array) => Promise<boolean>;
+  readonly onError: (error: unknown) => void;
+}
+
+const lockedMsMax = 1_000;
+
+export class ChangeFilter {
+  readonly #deps: ChangeFilterDependencies;
+  readonly #locked: KeyTimers;
+
+  constructor(dependencies: ChangeFilterDependencies) {
+    this.#deps = dependencies;
+    this.#locked = new KeyTimers(dependencies.timers, dependencies.onError);
+  }
+
+  readonly changed = (
+    place: ChangedPlace,
+    before: Uint8Array | 'damaged' | undefined,
+    after: Uint8Array,
+  ): void => {
+    const { log, read } = this.#deps;
+    if (isVisibleChange(place.recordKey, before, after)) log(place);
+    if (hasStagedWrite(after)) {
+      const recordKey = new Uint8Array(place.recordKey);
+      this.#locked.set(recordKey, lockedMsMax, async () =>
+        (await read(recordKey)) ? undefined : lockedMsMax,
+      );
+    } else this.#locked.delete(place.recordKey);
+  };
+
+  /** Call this when the change log stops. */
+  clear(): void {
+    this.#locked.clear();
+  }
+}
