@@ -32,6 +32,7 @@ const commands = {
   delete: writes,
   touch: writes,
   update: async () => (await import('./commands/update.ts')).addUpdateCommand,
+  transact: async () => (await import('./commands/transact.ts')).addTransactCommand,
   resolve: async () => (await import('./commands/resolve.ts')).addResolveCommand,
   scan: scans,
   count: scans,

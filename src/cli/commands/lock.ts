@@ -4,12 +4,13 @@
  */
 
 import { randomBytes } from 'node:crypto';
-import type { Command } from 'commander';
+import { type Command, Option } from 'commander';
 import { acquireLease, Lease } from '../../../clients/typescript/src/lease.ts';
 import { CallFailure } from '../client/failure.ts';
-import { addConnectionOptions, type ConnectionFlags, keyOf } from '../client/request-options.ts';
+import { addConnectionOptions, type ConnectionFlags, collect, keyOf } from '../client/request-options.ts';
+import { AttachedKeys } from '../lock/attached-keys.ts';
 import { runWhileHeld } from '../lock/lock-job.ts';
-import { LockKey } from '../lock/lock-key.ts';
+import { GRACE, LockKey } from '../lock/lock-key.ts';
 import { Watchdog } from '../lock/lock-watchdog.ts';
 import { parseDurationMs } from '../output/duration-text.ts';
 import { clusterCommand } from '../output/suggested-command.ts';
@@ -20,6 +21,7 @@ interface LockFlags extends ConnectionFlags {
   readonly bucket: string;
   readonly ttl: string;
   readonly wait?: string;
+  readonly attach: readonly string[];
 }
 
 /** The minimum for `--ttl`. On a busy machine, a shorter lease could expire before it is renewed. */
@@ -40,6 +42,11 @@ export function addLockCommand(program: Command, context: CommandContext): void 
       )
       .option('-b, --bucket <name>', 'linearizable bucket that stores the lock', 'locks')
       .option('--ttl <duration>', 'time until the lock expires if this process dies', '10s')
+      .addOption(
+        new Option('--attach <key=value>', 'store a key that vanishes together with the lock; repeatable')
+          .argParser(collect)
+          .default([], 'none'),
+      )
       .option('--wait <duration>', 'how long to wait for the lock; 0 tries once (default: no limit)'),
   ).action(clientAction(context, runLock));
 }
@@ -49,7 +56,9 @@ async function runLock(run: CommandRun<LockFlags>, name: string, words: string[]
   run.whenUnknown = `run the command again; if the lock was acquired, it expires after ${flags.ttl}`;
   const ttlMs = ttlMsOf(flags);
   const waitMs = waitMsOf(flags);
-  const lock = new LockKey(client, keyOf(name, flags), ttlMs);
+  const attached = flags.attach.length === 0 ? undefined : new AttachedKeys(client, flags.attach, flags);
+  const key = keyOf(name, flags);
+  const lock = new LockKey(client, key, ttlMs);
   // This environment variable marks the job's processes. Its name is unique, so that nested locks don't overwrite each other's
   // marker.
   const watchdog = new Watchdog(`KINDRED_LOCK_JOB_${randomBytes(8).toString('hex')}`);
@@ -66,11 +75,29 @@ async function runLock(run: CommandRun<LockFlags>, name: string, words: string[]
         throw explained(error, flags);
       },
     );
-    if (!(lease instanceof Lease)) throw lease.failure ?? heldBy(name, lock.holder);
-    return await runWhileHeld(lock, lease, watchdog, words, terminal);
+    if (!(lease instanceof Lease))
+      throw lease.failure ?? notHeld(`the lock ${name} is held by ${lock.holder}`);
+    if (attached !== undefined)
+      await whileRenewing(lock, lease, attached.store({ key, revision: lock.token }));
+    const code = await runWhileHeld(lock, lease, watchdog, words, terminal);
+    await attached?.read(terminal);
+    return code;
   } finally {
     watchdog.close();
     lock.close();
+  }
+}
+
+/** Renews the lease until the attached keys are stored. If that fails, releases the lock and throws CallFailure. */
+async function whileRenewing(lock: LockKey, lease: Lease, storing: Promise<boolean>): Promise<void> {
+  const stored = new AbortController();
+  const isKept = lease.keep(stored.signal, 2 * GRACE * lease.ttlMs).then(() => stored.signal.aborted);
+  try {
+    if (!(await storing.finally(() => stored.abort())) || !(await isKept))
+      throw notHeld('the lock was lost before the command started');
+  } catch (error) {
+    await lock.release();
+    throw error;
   }
 }
 
@@ -85,9 +112,9 @@ function waitMsOf({ wait }: LockFlags): number {
   return /^0(ms|s)?$/.test(wait) ? 0 : parseDurationMs(wait, '--wait');
 }
 
-function heldBy(name: string, holder: string): CallFailure {
+function notHeld(message: string): CallFailure {
   return new CallFailure({
-    message: `the lock ${name} is held by ${holder}`,
+    message,
     code: 'FAILED_PRECONDITION',
     reason: '',
     outcome: 'not-applied',

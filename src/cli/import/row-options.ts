@@ -81,7 +81,7 @@ function parseDelimiter(text: string): string {
   return delimiter;
 }
 
-function parseEncoding(name: string): string {
+export function parseEncoding(name: string): string {
   try {
     return new TextDecoder(name).encoding;
   } catch {

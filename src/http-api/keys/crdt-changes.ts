@@ -30,7 +30,7 @@ function integer(min: bigint, max: bigint, description: string) {
     .openapi({ description });
 }
 
-const signed = (description: string) => integer(-(2n ** 63n), 2n ** 63n - 1n, description);
+export const signed = (description: string) => integer(-(2n ** 63n), 2n ** 63n - 1n, description);
 
 const members = z
   .array(z.unknown(), 'must be an array')
@@ -118,7 +118,7 @@ function collect(json: unknown, path: string[], at: readonly string[], changes: 
   if (changes.length === before) throw invalid(at.join('.'), 'must contain a change, such as {"count": 1}');
 }
 
-function bytesOfJson(json: z.output<typeof bytesSchema>): Uint8Array {
+export function bytesOfJson(json: z.output<typeof bytesSchema>): Uint8Array {
   return typeof json === 'string' ? Buffer.from(json) : Buffer.from(json.base64, 'base64');
 }
 

@@ -12,11 +12,12 @@ import { listKeys } from './list-keys.ts';
 import { openApiDocument } from './openapi-document.ts';
 import { dataHeaders, httpErrorOf, sendJson } from './responses.ts';
 import type { Route } from './route.ts';
+import { transact } from './transact.ts';
 import { tokenText } from './url-bytes.ts';
 import { watchKeys } from './watch-keys.ts';
 import { deleteKey, putKey, updateKey } from './write-key.ts';
 
-const routes: readonly Route[] = [getKey, putKey, updateKey, deleteKey, listKeys, watchKeys];
+const routes: readonly Route[] = [getKey, putKey, updateKey, deleteKey, listKeys, watchKeys, transact];
 let document: object | undefined;
 
 type Handler = Pick<Route, 'rpc' | 'serve'>;
@@ -47,7 +48,7 @@ for (const path of resources.keys())
   router.add('ALL', path.replace('{bucket}', ':bucket').replace('{key}', ':key{.*}'), path);
 
 /** Most clients shorten `/v1/buckets/../keys` to `/v1/keys`, so such a path refers to the bucket named `..`. */
-const shortenedPrefix = /^\/v1\/(?=keys|watch)/;
+const shortenedPrefix = /^\/v1\/(?=keys|watch|transaction)/;
 
 function matchOf(path: string): [template: string, params: Record<string, string>] | undefined {
   const match =

@@ -69,6 +69,7 @@ const httpNames: ReadonlyMap<string, string> = new Map(
     context: 'Kindred-Context',
     conflicts_only: 'conflicts',
     consistency: 'level',
+    report_expiry: 'report-expiry',
     resume_token: 'resume',
   }),
 );

@@ -19,7 +19,8 @@ export function validate<Schema extends z.ZodType>(
   const [name = ''] = issue.keys;
   const known = Object.keys(schema.shape as object);
   const suggestion = name.length > 64 ? undefined : nearest(name.toLowerCase(), known);
-  const advice = suggestion === undefined ? `use ${known.join(', ')}` : `did you mean "${suggestion}"?`;
+  const choices = known.length === 0 ? 'remove it' : `use ${known.join(', ')}`;
+  const advice = suggestion === undefined ? choices : `did you mean "${suggestion}"?`;
   const [where, kind] = path.length === 0 ? ['query', 'parameter'] : [field, 'member'];
   throw invalid(where, `has an unknown ${kind} ${quoted(name)}; ${advice}`);
 }

@@ -41,6 +41,9 @@ const query = {
     .openapi({ description: 'Watches this key instead of a range.' }),
   ...rangeQuery,
   'include-current': flag('Sends the current state of all watched keys at the start and after every gap.'),
+  'report-expiry': flag(
+    'Reports a key as absent as soon as it expires or its lease ends. It implies `include-current`, and a resumed watch starts with a gap.',
+  ),
   level: choice(
     levels,
     "The level of the reads that the `synced` event refers to. A local level never waits for another region. Default: the bucket's setting.",
@@ -72,7 +75,8 @@ export const watchKeys: Route = route(
       target: targetOf(bucket, query),
       // EventSource reconnects to its original URL, so the header is more recent than the parameter.
       resumeToken: headers['Last-Event-ID'] ?? query.resume ?? noBytes,
-      includeCurrent: query['include-current'] ?? false,
+      includeCurrent: query['include-current'] === true || query['report-expiry'] === true,
+      reportExpiry: query['report-expiry'],
       omitData: false,
       consistency: query.level,
     });

@@ -42,7 +42,7 @@ const conditionalHeaders = { ...writeHeaders, ...conditionHeaders };
 
 const conflict = problem('The state of the key prevents the write. See `reason`.', 'Kindred-Context');
 const conditionFailed = problem('The condition is false, so nothing was written.', 'Kindred-Context');
-const bodyProblems = {
+export const bodyProblems = {
   408: problem('The body did not arrive in time.'),
   415: problem('The body has a `Content-Encoding` other than gzip.'),
 };
@@ -171,20 +171,20 @@ export const updateKey: Route = route(
       ttl: query.ttl,
       options: writeOptionsOf(query, headers),
       // The content type is ignored, so that `curl -d` works.
-      changes: changesOf(jsonOf(await exchange.body())),
+      changes: changesOf(jsonOf(await exchange.body(), 'changes such as {"count": 1}')),
     });
     if (value === undefined) exchange.response.writeHead(204, keyHeaders(context)).end();
     else sendJson(exchange.response, 200, keyHeaders(context), crdtJson(value));
   },
 );
 
-function jsonOf(body: Buffer): unknown {
+export function jsonOf(body: Buffer, example: string): unknown {
   const text = boundedJsonText(body);
   try {
     return JSON.parse(text);
   } catch {
     // The parser's message quotes the body, which may contain a secret.
-    throw invalid('body', 'is not valid JSON; send changes such as {"count": 1}');
+    throw invalid('body', `is not valid JSON; send ${example}`);
   }
 }
 
