@@ -27,7 +27,11 @@ async function compile(): Promise<void> {
   const [licence = ''] = /^(?:\/\/.*\n)+/.exec(bundledSource) ?? [];
   await build({
     cwd: root,
-    input: ['./src/main.ts', './src/cli/lock/lock-watchdog-process.ts'],
+    input: [
+      './src/main.ts',
+      './src/cli/lock/lock-watchdog-process.ts',
+      './src/storage/engines/rocksdb/rocksdb-worker.ts',
+    ],
     platform: 'node',
     external: (id, _importer, isResolved) => !isResolved && !/^[./]/.test(id) && id !== bundledPackage,
     output: {

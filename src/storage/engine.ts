@@ -56,6 +56,10 @@ export interface StaleReadRepair {
 
 export interface StorageEngine {
   readonly kind: EngineKind;
+  /** The library behind an `lsm` engine. */
+  readonly library?: 'leveldb' | 'rocksdb' | undefined;
+  /** Resolves if the engine stops, for example because it found a corrupt table. Absent if only a write can stop the engine. */
+  readonly failed?: Promise<EngineError> | undefined;
   /** Absent if the engine has no directory. */
   readonly mark?: DirectoryMark;
   /**
@@ -67,6 +71,11 @@ export interface StorageEngine {
   readonly staleReadRepair?: StaleReadRepair | undefined;
   /** Returns the latest value of the key, or `undefined`. The caller owns the returned bytes. Throws EngineError. */
   get(key: Uint8Array): Uint8Array | undefined;
+  /**
+   * Reads a key into the caches on another thread, so that a `get` soon afterward doesn't wait for the disk. Returns `undefined` if
+   * there is nothing to wait for. It never fails, and it has no effect on the result of any read.
+   */
+  prefetch?(key: Uint8Array): Promise<void> | undefined;
   /**
    * Applies the operations atomically and in order. With `sync`, it resolves after the fsync. Without `sync`, it resolves once the
    * write would survive a process crash. Concurrent writes may be applied in either order. The bytes must not change until the call
@@ -104,6 +113,8 @@ export interface StorageEngine {
    * engine has no value files.
    */
   purgeValues?(isGone: (key: Uint8Array) => boolean, signal: AbortSignal): Promise<void>;
+  /** Returns the memory that the indexes and filters of tables use in addition to `EngineMemory`, as far as the engine knows. */
+  indexBytes?(): number;
   /** Returns the approximate size on disk (or in memory). */
   sizeBytes(): Promise<number>;
   /** Makes all previous writes durable, including unsynced ones. Rejects with EngineError. */
@@ -126,7 +137,8 @@ export interface EngineOptions {
   /**
    * The integrity check to run at startup. `full` (the default) verifies every file at about 300 MB/s and refuses to open a corrupt
    * store. `quick` verifies only the logs, and is meant for stores that are too large for a full check. Corruption elsewhere then
-   * appears as missing or corrupt records, and may crash the process with the B-tree engine.
+   * appears as missing or corrupt records, and may crash the process with the B-tree engine. RocksDB verifies every block that it
+   * reads, so with `full` it checks most of a large store in the background.
    */
   readonly integrityCheck?: 'full' | 'quick';
   /** If omitted, the engine uses sizes that suit a large machine. */

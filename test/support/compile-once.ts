@@ -18,7 +18,7 @@ const folder = join(root, 'node_modules/.cache/kindred');
 const bundledProgram = join(folder, 'bin/kindred.js');
 
 /** These packages load native code from their own folders. */
-const nativePackages = ['classic-level', 'lmdb', '@node-rs/crc32'];
+const nativePackages = ['@harperfast/rocksdb-js', 'classic-level', 'lmdb', '@node-rs/crc32'];
 
 export default async function compileOnce(project: TestProject): Promise<void> {
   // Vitest calls this function once for each project that starts nodes.
@@ -31,7 +31,11 @@ export default async function compileOnce(project: TestProject): Promise<void> {
 async function compile(): Promise<void> {
   const { output } = await build({
     cwd: root,
-    input: ['./src/main.ts', './src/cli/lock/lock-watchdog-process.ts'],
+    input: [
+      './src/main.ts',
+      './src/cli/lock/lock-watchdog-process.ts',
+      './src/storage/engines/rocksdb/rocksdb-worker.ts',
+    ],
     platform: 'node',
     external: nativePackages,
     write: false,

@@ -17,6 +17,7 @@ import type {
   StorageEngine,
 } from '../engine.ts';
 import { engineError, FailStop } from '../engines/engine-failure.ts';
+import { pooledRead } from '../engines/pooled-read.ts';
 import { ValueCollection, type ValueMove } from './value-collection.ts';
 import { type FoundValue, ValueFiles } from './value-files.ts';
 import { encodePointer, isSamePointer, placeIn } from './value-place.ts';
@@ -57,6 +58,8 @@ export async function withLargeValues(lsm: Lsm, options: LargeValueOptions): Pro
 
 class LargeValueEngine implements StorageEngine {
   readonly kind: EngineKind;
+  readonly library: StorageEngine['library'];
+  readonly failed: StorageEngine['failed'];
   readonly tailDropped: boolean;
   readonly staleReadRepair: StaleReadRepair | undefined;
   readonly mark?: DirectoryMark;
@@ -77,6 +80,8 @@ class LargeValueEngine implements StorageEngine {
 
   constructor(lsm: Lsm, files: ValueFiles, options: OpenedOptions) {
     this.kind = lsm.kind;
+    this.library = lsm.library;
+    this.failed = lsm.failed;
     this.tailDropped = lsm.tailDropped;
     this.staleReadRepair = lsm.staleReadRepair;
     if (lsm.mark !== undefined) this.mark = lsm.mark;
@@ -109,6 +114,24 @@ class LargeValueEngine implements StorageEngine {
     this.#state.check();
     const value = this.#lsm.get(key);
     return value === undefined ? undefined : this.#resolved(key, value);
+  }
+
+  prefetch(key: Uint8Array): Promise<void> | undefined {
+    if (this.#lsm.prefetch === undefined) return undefined;
+    const pointer = this.#lsm.prefetch(key);
+    if (this.#files.newest === 0) return pointer;
+    return pointer === undefined ? this.#prefetchValue(key) : pointer.then(() => this.#prefetchValue(key));
+  }
+
+  #prefetchValue(key: Uint8Array): Promise<void> | undefined {
+    try {
+      const value = this.#lsm.get(key);
+      const place = value && placeIn(key, value);
+      return place && pooledRead(() => this.#files.prefetch(place));
+    } catch {
+      // The get that follows reports the error.
+      return undefined;
+    }
   }
 
   #resolved(key: Uint8Array, value: Uint8Array): Uint8Array {
@@ -232,6 +255,10 @@ class LargeValueEngine implements StorageEngine {
     } catch (cause) {
       throw this.#state.fail(cause, 'writing to');
     }
+  }
+
+  indexBytes(): number {
+    return this.#lsm.indexBytes?.() ?? 0;
   }
 
   async sizeBytes(): Promise<number> {

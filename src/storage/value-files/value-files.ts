@@ -141,6 +141,12 @@ export class ValueFiles {
     return bytes;
   }
 
+  /** Reads a value into the page cache. It opens the file again, because a shared descriptor could be closed during the read. */
+  async prefetch({ file, offset, length }: ValuePlace): Promise<void> {
+    const handle = await open(this.#pathOf(file), 'r');
+    await handle.read(Buffer.allocUnsafe(length), 0, length, offset).finally(() => handle.close());
+  }
+
   /** Returns `undefined` if the file doesn't exist. */
   #descriptorOf(file: number): number | undefined {
     const known = this.#open.get(file);

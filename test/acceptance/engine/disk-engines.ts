@@ -17,6 +17,8 @@ export interface DiskEngine extends TestedEngine {
   readonly isCommitPage: (file: string, offset: number) => boolean;
   /** True if a block that goes bad under a running engine may crash the process. See docs/internals/storage-format.md. */
   readonly mayCrashOnBadBlock: boolean;
+  /** False if only the startup check notices a block of zeros. LevelDB, for example, reads it as a valid empty block. */
+  readonly detectsZeroedBlock: boolean;
 }
 
 const lsm: DiskEngine = {
@@ -25,6 +27,15 @@ const lsm: DiskEngine = {
   open: openEngine,
   isCommitPage: (file) => file.endsWith('.log'),
   mayCrashOnBadBlock: false,
+  detectsZeroedBlock: true,
+};
+
+const leveldb: DiskEngine = {
+  ...lsm,
+  name: 'LevelDB',
+  open: (options) => (options.kind === 'lsm' ? openLsmEngine(options) : openEngine(options)),
+  detectsZeroedBlock: false,
+  tags: ['slow'],
 };
 
 /** LMDB uses the operating system's page size. */
@@ -32,13 +43,15 @@ const btreePageBytes = process.platform === 'darwin' && process.arch === 'arm64'
 
 export const diskEngines: readonly DiskEngine[] = [
   lsm,
-  { ...lsm, name: 'lsm with all values in separate files', open: openWithValueFiles, tags: ['slow'] },
+  leveldb,
+  { ...leveldb, name: 'LevelDB with all values in separate files', open: openWithValueFiles },
   {
     name: 'btree',
     kind: 'btree',
     open: openEngine,
     isCommitPage: (file, offset) => file.endsWith('data.mdb') && offset < 2 * btreePageBytes,
     mayCrashOnBadBlock: true,
+    detectsZeroedBlock: false,
     tags: ['slow'],
   },
 ];

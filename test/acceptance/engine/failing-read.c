@@ -44,6 +44,8 @@ int open64(const char *path, int flags, ...) {
   return (flags & O_ACCMODE) == O_RDONLY && fails(path) ? -1 : REAL(open64)(path, flags, mode);
 }
 
+int open(const char *path, int flags, ...) __attribute__((alias("open64")));
+
 FILE *fopen64(const char *path, const char *mode) {
   return mode[0] == 'r' && fails(path) ? NULL : REAL(fopen64)(path, mode);
 }
@@ -58,6 +60,10 @@ ssize_t read(int descriptor, void *into, size_t length) {
 
 ssize_t pread64(int descriptor, void *into, size_t length, off64_t offset) {
   return descriptor_fails(descriptor) ? -1 : REAL(pread64)(descriptor, into, length, offset);
+}
+
+ssize_t pread(int descriptor, void *into, size_t length, off_t offset) {
+  return pread64(descriptor, into, length, offset);
 }
 
 size_t fread_unlocked(void *into, size_t size, size_t count, FILE *file) {

@@ -52,8 +52,7 @@ export function readFaultTests(tested: DiskEngine): void {
     const { files, random, read } = await startReader(tested);
     let detected = 0;
     for (let round = 0; round < badBlockCount; round++) {
-      // Zeros are left out, because LevelDB reads them as a valid empty block. Only its startup check verifies block checksums.
-      const overwrite = badBlock([0xff])(files, random);
+      const overwrite = badBlock(tested.detectsZeroedBlock ? [0, 0xff] : [0xff])(files, random);
       const where = `${overwrite.file} at ${overwrite.offset}`;
       const report = await read({ kind: 'overwrite-open', ...overwrite });
       if ('signal' in report) expect(tested.mayCrashOnBadBlock, `${report.signal} for ${where}`).toBe(true);

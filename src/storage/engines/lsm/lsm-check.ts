@@ -33,11 +33,7 @@ export async function checkLsmFiles(
     await rm(join(folder, 'CURRENT'), { force: true });
     return { tables: [], isNew: true, tailDropped: false, logs: [] };
   }
-  if (!names.has('CURRENT')) throw corruptError(folder, 'data files exist but the CURRENT file is missing');
-  const current = /^(MANIFEST-\d+)\n$/.exec(await readFile(join(folder, 'CURRENT'), 'latin1'))?.[1];
-  if (current === undefined || !names.has(current))
-    throw corruptError(folder, 'CURRENT does not point to an existing manifest');
-
+  const current = await currentManifest(folder, names);
   const manifest = readLog(await readFile(join(folder, current)));
   const live = manifest.state === 'damaged' ? undefined : liveFilesIn(manifest.entries);
   if (live === undefined) throw corruptError(folder, `${current} has unreadable entries`);
@@ -81,11 +77,20 @@ export async function checkLsmFiles(
   return { tables: [...live.tables.values()], isNew: false, tailDropped, logs };
 }
 
+/** Returns the name of the manifest. `names` lists the folder's files. Throws EngineError `damaged`. */
+export async function currentManifest(folder: string, names: ReadonlySet<string>): Promise<string> {
+  if (!names.has('CURRENT')) throw corruptError(folder, 'data files exist but the CURRENT file is missing');
+  const current = /^(MANIFEST-\d+)\n$/.exec(await readFile(join(folder, 'CURRENT'), 'latin1'))?.[1];
+  if (current === undefined || !names.has(current))
+    throw corruptError(folder, 'CURRENT does not point to an existing manifest');
+  return current;
+}
+
 /**
  * Returns true if the folder is empty or was left by an interrupted first start. LevelDB's first manifest is never synced and refers
  * to a log that never exists. LevelDB replaces that manifest before it accepts a write.
  */
-async function isNeverOpened(folder: string, names: ReadonlySet<string>): Promise<boolean> {
+export async function isNeverOpened(folder: string, names: ReadonlySet<string>): Promise<boolean> {
   for (const name of names)
     if (/\.(log|ldb|sst)$/.test(name) && (await stat(join(folder, name))).size > 0) return false;
   return !names.has('CURRENT') || (await readFile(join(folder, 'CURRENT'), 'latin1')) === 'MANIFEST-000001\n';

@@ -1,6 +1,6 @@
 /**
- * The LSM engine: LevelDB through classic-level (O'Neil et al. 1996; https://github.com/google/leveldb). It is the default engine.
- * A write is a single append, which suits group commit, and reads of recent data do not touch the disk.
+ * The LSM engine of data directories that releases before 0.4.0 created, until they are migrated: LevelDB through classic-level
+ * (O'Neil et al. 1996; https://github.com/google/leveldb).
  */
 
 import { readdir, rm } from 'node:fs/promises';
@@ -124,6 +124,7 @@ async function openLevel(options: LsmOptions, valueFolder: string): Promise<LsmE
 
 class LsmEngine implements StorageEngine {
   readonly kind = 'lsm';
+  readonly library = 'leveldb';
   readonly mark: DirectoryMark;
   readonly tailDropped: boolean;
   readonly staleReadRepair: StaleReadRepair | undefined;

@@ -1,0 +1,73 @@
+/**
+ * Verifies RocksDB's manifest and logs before the database is opened. RocksDB silently ignores a missing log, and everything that
+ * follows a corrupt entry. It checks the presence and the size of its tables itself. The files have LevelDB's log format.
+ */
+
+import { readdir, readFile, rm, truncate, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { corruptError } from '../engine-failure.ts';
+import { currentManifest, isNeverOpened } from '../lsm/lsm-check.ts';
+import { readLog } from '../lsm/lsm-log.ts';
+import { Reader } from '../lsm/lsm-table.ts';
+
+/** If a manifest edit sets the oldest log that is still needed, it starts with this tag. Format: rocksdb db/version_edit.cc. */
+const logNumberTag = 2;
+
+const minimalOptions = `[Version]
+rocksdb_version=11.13.2
+options_file_version=1.1
+[DBOptions]
+[CFOptions "default"]
+compression=kLZ4Compression
+`;
+
+/** Removes the torn end of any file, and reports whether there was one. Throws EngineError `damaged` if other data is missing. */
+export async function checkRocksFiles(folder: string): Promise<{ readonly tailDropped: boolean }> {
+  const names = new Set(await readdir(folder));
+  const logs = [...names].filter((name) => /^\d+\.log$/.test(name));
+  if (await isNeverOpened(folder, names)) {
+    // RocksDB doesn't create a database in a folder that has logs, even empty ones.
+    for (const name of [...logs, 'CURRENT']) await rm(join(folder, name), { force: true });
+    return { tailDropped: false };
+  }
+  const current = await currentManifest(folder, names);
+  const manifest = readLog(await readFile(join(folder, current)));
+  if (manifest.state === 'damaged') throw corruptError(folder, `${current} has unreadable entries`);
+
+  // After a flush, the manifest has the exact number of the oldest log. Until then, it has only a lower bound, and the log is the one
+  // that RocksDB created just before the manifest. This check also fails if the manifest has lost the edit of a completed flush.
+  const oldest = manifest.entries.reduce((number, edit) => Math.max(number, logNumberIn(edit)), 0);
+  const live = logs.filter((name) => numberOf(name) >= oldest);
+  if (!live.some((name) => numberOf(name) <= Math.max(oldest, numberOf(current))))
+    throw corruptError(folder, `the log that ${current} refers to is missing`);
+
+  const torn = new Map<string, number>(manifest.state === 'whole' ? [] : [[current, manifest.end]]);
+  for (const name of live) {
+    const { state, end } = readLog(await readFile(join(folder, name)));
+    if (state === 'damaged')
+      throw corruptError(join(folder, name), 'entries in the middle of the log are unreadable');
+    if (state !== 'whole') torn.set(name, end);
+  }
+  // RocksDB would reject a torn manifest, and would discard all logs after a torn one.
+  for (const [name, end] of torn) await truncate(join(folder, name), end);
+  await resetOptions(folder, names);
+  return { tailDropped: torn.size > 0 };
+}
+
+/**
+ * The binding doesn't open a database without a readable options file, although it uses only the file's compression setting. The
+ * file has no checksum, and an interrupted first start can leave none, so every start replaces it.
+ */
+async function resetOptions(folder: string, names: ReadonlySet<string>): Promise<void> {
+  for (const name of names) if (name.startsWith('OPTIONS-')) await rm(join(folder, name));
+  await writeFile(join(folder, 'OPTIONS-000001'), minimalOptions);
+}
+
+function logNumberIn(edit: Uint8Array): number {
+  const reader = new Reader(edit);
+  return reader.varint() === logNumberTag ? (reader.varint() ?? 0) : 0;
+}
+
+function numberOf(name: string): number {
+  return Number(/\d+/.exec(name)?.[0]);
+}

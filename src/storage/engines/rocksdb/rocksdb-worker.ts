@@ -1,0 +1,150 @@
+/**
+ * The program of the storage thread, which commits batches and runs iterators for storage-thread.ts. Cursors run in short slices,
+ * one for each turn of the event loop, so a batch waits for at most one slice.
+ */
+
+import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
+import { Transaction } from '@harperfast/rocksdb-js';
+import { Semaphore, yieldToEventLoop } from '../../../env/async.ts';
+import { systemEnv } from '../../../env/system-env.ts';
+import type { KeyRange } from '../../engine.ts';
+import { FieldReader, FieldWriter } from './packed-fields.ts';
+import { type DatabaseSettings, openDatabase } from './rocksdb-binding.ts';
+import { Cursor, type EntryVisitor } from './rocksdb-cursor.ts';
+import type { CursorStart, Page, ThreadCall, ThreadReply, ThreadRequest } from './storage-thread.ts';
+
+type Call<Kind> = Extract<ThreadCall, { readonly kind: Kind }>;
+
+const sliceMs = 0.5;
+const pageBytesMax = 256 * 1024;
+const commitAttemptsMax = 8;
+const noValue = new Uint8Array(0);
+
+const { clock, timers } = systemEnv();
+const port = parentPort as MessagePort;
+const database = openDatabase(workerData as DatabaseSettings);
+const cursors = new Map<number, Cursor>();
+const turns = new Semaphore(1);
+const fields = new FieldWriter();
+let batchBuffer: ArrayBufferLike = new ArrayBuffer(0);
+/** The most recent sync of the log that ran on the thread pool. */
+let syncing: Promise<void> | undefined;
+
+port.on('message', async ({ id, call }: ThreadRequest) => {
+  try {
+    const page = await handle(call);
+    port.postMessage({ id, page } satisfies ThreadReply, page && [page.fields]);
+  } catch (error) {
+    port.postMessage({ id, error: (error as Error).message } satisfies ThreadReply);
+  }
+});
+
+async function handle(call: ThreadCall): Promise<Page | undefined> {
+  switch (call.kind) {
+    case 'ready':
+      return;
+    case 'write':
+      await write(call);
+      return;
+    case 'page':
+      return await nextPage(call);
+    case 'release':
+      release(call.cursor);
+      return;
+    case 'close':
+      await turns.run(async () => {
+        for (const cursor of cursors.keys()) release(cursor);
+        database.close();
+      });
+      return;
+  }
+}
+
+async function write({ buffer, length, sync }: Call<'write'>): Promise<void> {
+  batchBuffer = buffer ?? batchBuffer;
+  commit(batchBuffer, length);
+  if (!sync) return;
+  // Syncing on this thread saves two thread hops, but it would hold up the cursors.
+  if (cursors.size === 0) return database.syncWalSync();
+  syncing = database.syncWal();
+  await syncing;
+}
+
+/** Atomically applies packed pairs of a key and a value. An absent value deletes its key. */
+function commit(buffer: ArrayBufferLike, length: number): void {
+  for (let attempt = 1; length > 0; attempt++) {
+    const transaction = new Transaction(database.store, { disableSnapshot: true });
+    for (const batch = new FieldReader(buffer, length); !batch.atEnd; ) {
+      const key = batch.take();
+      const value = batch.takeOptional();
+      if (value === undefined) transaction.removeSync(key);
+      else transaction.putSync(key, value);
+    }
+    try {
+      transaction.commitSync();
+      return;
+    } catch (error) {
+      // RocksDB can't check for conflicts if a flush discards the write buffer at this moment. It has then written nothing.
+      if ((error as { code?: string }).code !== 'ERR_TRY_AGAIN' || attempt === commitAttemptsMax) throw error;
+      transaction.abort();
+    }
+  }
+}
+
+async function nextPage(call: Call<'page'>): Promise<Page> {
+  if (call.start !== undefined) {
+    cursors.set(call.cursor, new Cursor(database, rangesOf(call.start)));
+    // The snapshot may contain a batch that isn't durable yet.
+    await syncing;
+  }
+  return await turns.run(async () => {
+    await yieldToEventLoop(timers);
+    const cursor = cursors.get(call.cursor);
+    if (cursor === undefined) throw new Error('the cursor is closed');
+    const page = runSlice(cursor, call);
+    if (page.isLast) release(call.cursor);
+    return page;
+  });
+}
+
+function runSlice(cursor: Cursor, { action, entriesMax }: Call<'page'>): Page {
+  const ranges: number[] = [];
+  const visit: EntryVisitor = ({ key, value = noValue }, at) => {
+    if (action === 'verify') fields.clear();
+    fields.add(key);
+    fields.add(action === 'remove' ? undefined : value);
+    ranges.push(at);
+  };
+  fields.clear();
+  let endMs: number | undefined;
+  while (!cursor.isDone && ranges.length < entriesMax && fields.length < pageBytesMax) {
+    cursor.step(visit);
+    const nowMs = clock.monotonicMs();
+    // The first step doesn't count. Otherwise, a slice on a slow disk would end right after its seek.
+    endMs ??= nowMs + sliceMs;
+    if (nowMs > endMs) break;
+  }
+  const count = ranges.length;
+  if (action === 'remove') {
+    commit(fields.buffer, fields.length);
+    fields.clear();
+  }
+  return {
+    fields: fields.copy().buffer,
+    ranges: action === 'read' ? ranges : [],
+    count,
+    isLast: cursor.isDone,
+  };
+}
+
+function rangesOf({ bounds, reverse, keysOnly }: CursorStart): readonly KeyRange[] {
+  const ranges: KeyRange[] = [];
+  for (const reader = new FieldReader(bounds); !reader.atEnd; )
+    ranges.push({ from: reader.take(), to: reader.take(), reverse, keysOnly });
+  return ranges;
+}
+
+function release(cursor: number): void {
+  cursors.get(cursor)?.close();
+  cursors.delete(cursor);
+}

@@ -1,0 +1,302 @@
+/**
+ * The LSM engine of new data directories: RocksDB (Dong et al., ACM TOS 2021) through @harperfast/rocksdb-js. Gets run on the main
+ * thread, and batches and iterators run on the storage thread. ADR 30 lists what this engine adds to the binding.
+ */
+
+import { statfs } from 'node:fs/promises';
+import { join } from 'node:path';
+import type { RocksDatabase, Transaction } from '@harperfast/rocksdb-js';
+import { planStorageDescriptors } from '../../../config/descriptor-budget.ts';
+import { copyBytes } from '../../../core/byte-slab.ts';
+import { Semaphore } from '../../../env/async.ts';
+import { descriptorLimit } from '../../../env/descriptor-limit.ts';
+import { directorySizeBytes, syncDirectory } from '../../data-directory/directories.ts';
+import { type DirectoryLock, lockDirectory } from '../../data-directory/directory-lock.ts';
+import { readDirectoryMark } from '../../data-directory/directory-marker.ts';
+import { makeDirectory } from '../../data-directory/make-directory.ts';
+import {
+  type DirectoryMark,
+  EngineError,
+  type EngineMemory,
+  type EngineOperation,
+  type EngineOptions,
+  type EntryBlock,
+  type KeyRange,
+  type StorageEngine,
+} from '../../engine.ts';
+import { withLargeValues } from '../../value-files/large-value-engine.ts';
+import { corruptError, engineError, FailStop } from '../engine-failure.ts';
+import { pooledRead } from '../pooled-read.ts';
+import { FieldReader } from './packed-fields.ts';
+import { boundOf, type DatabaseSettings, isInMemory, openDatabase, takeSnapshot } from './rocksdb-binding.ts';
+import { checkRocksFiles } from './rocksdb-check.ts';
+import { type Page, StorageThread } from './storage-thread.ts';
+import { TableScrubber } from './table-scrubber.ts';
+
+type RocksOptions = Omit<EngineOptions, 'kind'>;
+type Entry = readonly [Uint8Array, Uint8Array];
+
+const defaultMemory: EngineMemory = { blockCacheBytes: 8 * 2 ** 20, writeBufferBytes: 16 * 2 ** 20 };
+/**
+ * The binding would put values of this size into blob files, and would then rewrite a quarter of those files in every compaction.
+ * It has no option that changes this, so the engine stores such values in value files.
+ */
+const blobBytesMin = 2_048;
+/** RocksDB allocates the disk space of a whole write buffer for each log, so a tiny disk needs a small buffer. */
+const writeBufferDiskShareMax = 1 / 64;
+const firstPageEntries = 256;
+
+/** Verifies and opens the RocksDB database in `path`/rocksdb, along with its value files. Throws EngineError. */
+export async function openRocksEngine(options: RocksOptions): Promise<StorageEngine> {
+  const folder = join(options.path, 'rocksdb');
+  const valueFolder = join(folder, 'values');
+  const lock = await lockDirectory(options.path);
+  let thread: StorageThread | undefined;
+  let rocks: RocksEngine | undefined;
+  try {
+    makeDirectory(valueFolder);
+    await syncDirectory(options.path);
+    const { tailDropped } = await checkRocksFiles(folder);
+    const mark = await readDirectoryMark(options.path);
+    const settings = await settingsOf(folder, options);
+    thread = await StorageThread.start(settings);
+    rocks = new RocksEngine({ database: openDatabase(settings), thread, lock, folder, mark, tailDropped });
+    if (options.integrityCheck !== 'quick') await rocks.scrub(options.timers);
+    const engine = await withLargeValues(rocks, {
+      folder: valueFolder,
+      valueBytesMin: blobBytesMin,
+      timers: options.timers,
+    });
+    engine.enableValueFiles?.();
+    return engine;
+  } catch (cause) {
+    // Report the original error, not a follow-on error from closing or unlocking.
+    await (rocks?.close() ?? thread?.stop())?.catch(() => undefined);
+    if (rocks === undefined) await lock.release().catch(() => undefined);
+    throw rocksError(cause, 'opening the store in', folder);
+  }
+}
+
+async function settingsOf(
+  folder: string,
+  { memory = defaultMemory, random }: RocksOptions,
+): Promise<DatabaseSettings> {
+  const disk = await statfs(folder);
+  // Some file systems report no size.
+  const diskBytes = disk.blocks * disk.bsize || Number.POSITIVE_INFINITY;
+  const averageBytes = Math.min(memory.writeBufferBytes, diskBytes * writeBufferDiskShareMax);
+  return {
+    folder,
+    blockCacheBytes: memory.blockCacheBytes,
+    // The size is randomized, so that the replicas of a key don't flush and compact at the same time.
+    writeBufferBytes: Math.round((0.5 + (random?.fraction() ?? 0.5)) * averageBytes),
+    openTablesMax: planStorageDescriptors(descriptorLimit()).tables,
+  };
+}
+
+interface RocksParts {
+  readonly database: RocksDatabase;
+  readonly thread: StorageThread;
+  readonly lock: DirectoryLock;
+  readonly folder: string;
+  readonly mark: DirectoryMark;
+  readonly tailDropped: boolean;
+}
+
+class RocksEngine implements StorageEngine {
+  readonly kind = 'lsm';
+  readonly library = 'rocksdb';
+  readonly mark: DirectoryMark;
+  readonly tailDropped: boolean;
+  readonly #database: RocksDatabase;
+  readonly #thread: StorageThread;
+  readonly #lock: DirectoryLock;
+  readonly #folder: string;
+  readonly #state: FailStop;
+  readonly #writes = new Semaphore(1);
+  readonly #compactions = new Semaphore(1);
+  readonly #failure = Promise.withResolvers<EngineError>();
+  #writeFailure: EngineError | undefined;
+  /** RocksDB shows a batch before its log is synced. While a synced write is in flight, gets read this earlier snapshot. */
+  #beforeWrite: Transaction | undefined;
+  #scrubber: TableScrubber | undefined;
+
+  constructor(parts: RocksParts) {
+    this.mark = parts.mark;
+    this.tailDropped = parts.tailDropped;
+    this.#database = parts.database;
+    this.#thread = parts.thread;
+    this.#lock = parts.lock;
+    this.#folder = parts.folder;
+    this.#state = new FailStop(parts.folder);
+  }
+
+  get failed(): Promise<EngineError> {
+    return this.#failure.promise;
+  }
+
+  /** Verifies the first tables now, and the rest in the background. From now on, any corrupt block stops the engine. */
+  async scrub(timers: RocksOptions['timers']): Promise<void> {
+    this.#scrubber = new TableScrubber(this.#thread);
+    await this.#scrubber.verifyFirst();
+    if (timers !== undefined) this.#scrubber.start(timers, (cause) => this.#fail(cause, 'verifying'));
+  }
+
+  get(key: Uint8Array): Uint8Array | undefined {
+    this.#state.check();
+    try {
+      const value: Uint8Array | undefined = (this.#beforeWrite ?? this.#database).getSync(key);
+      return value === undefined ? undefined : copyBytes(value);
+    } catch (cause) {
+      throw this.#readError(cause);
+    }
+  }
+
+  prefetch(key: Uint8Array): Promise<void> | undefined {
+    try {
+      if (isInMemory(this.#database, key)) return undefined;
+    } catch {
+      // The get that follows reports the error.
+      return undefined;
+    }
+    return pooledRead(async () => await this.#database.getBinary(key));
+  }
+
+  async write(operations: readonly EngineOperation[], { sync }: { readonly sync: boolean }): Promise<void> {
+    this.#state.check();
+    await this.#writes.run(async () => {
+      if (this.#writeFailure !== undefined) throw this.#writeFailure;
+      try {
+        if (sync) this.#beforeWrite = takeSnapshot(this.#database);
+        await this.#thread.write(operations, sync);
+      } catch (cause) {
+        throw this.#fail(cause, 'writing to');
+      } finally {
+        this.#beforeWrite?.abort();
+        this.#beforeWrite = undefined;
+      }
+    });
+  }
+
+  /** The binding has no range deletion, so the storage thread deletes each key. */
+  async removeRange({ from, to }: Pick<KeyRange, 'from' | 'to'>): Promise<void> {
+    this.#state.check();
+    let removed = 0;
+    try {
+      for await (const { count } of this.#thread.pages('remove', [{ from, to, keysOnly: true }])) {
+        this.#state.check();
+        removed += count;
+      }
+    } catch (cause) {
+      throw this.#fail(cause, 'writing to');
+    }
+    // Gets may be reading a snapshot that still has the keys.
+    if (removed > 0) await this.#writesDone();
+  }
+
+  reclaim({ from, to }: Pick<KeyRange, 'from' | 'to'>): Promise<void> {
+    return this.#compactions.run(async () => {
+      this.#state.check();
+      try {
+        await this.#database.compact({ start: boundOf(from), end: boundOf(to), bottommost: true });
+      } catch (cause) {
+        throw this.#readError(cause, 'compacting');
+      }
+    });
+  }
+
+  async *entries(range: KeyRange): AsyncIterable<Entry> {
+    for await (const { fields } of this.#pages([range], firstPageEntries)) {
+      for (const reader = new FieldReader(fields); !reader.atEnd; ) {
+        yield [reader.take(), reader.take()];
+        this.#state.check();
+      }
+    }
+  }
+
+  async *blocks(ranges: readonly KeyRange[], expected: number): AsyncIterable<readonly EntryBlock[]> {
+    for await (const page of this.#pages(ranges, expected)) if (page.count > 0) yield blocksOf(page);
+  }
+
+  async *#pages(ranges: readonly KeyRange[], expected: number): AsyncIterable<Page> {
+    this.#state.check();
+    try {
+      for await (const page of this.#thread.pages('read', ranges, expected)) {
+        this.#state.check();
+        yield page;
+      }
+    } catch (cause) {
+      throw this.#readError(cause);
+    }
+  }
+
+  indexBytes(): number {
+    if (!this.#database.isOpen()) return 0;
+    return this.#database.getDBIntProperty('rocksdb.estimate-table-readers-mem') ?? 0;
+  }
+
+  async sizeBytes(): Promise<number> {
+    this.#state.check();
+    return await directorySizeBytes(this.#folder);
+  }
+
+  flush(): Promise<void> {
+    return this.write([], { sync: true });
+  }
+
+  async close(): Promise<void> {
+    if (!this.#state.close()) return;
+    this.#scrubber?.stop();
+    await this.#writesDone();
+    try {
+      try {
+        this.#database.close();
+      } finally {
+        // Closing the last handle writes a table, so the storage thread closes its handle last.
+        await this.#thread.stop();
+      }
+    } catch (cause) {
+      throw rocksError(cause, 'closing', this.#folder);
+    } finally {
+      await this.#lock.release();
+    }
+  }
+
+  #writesDone(): Promise<void> {
+    return this.#writes.run(async () => {});
+  }
+
+  /** A corrupt block can't be repaired, because its keys are unknown. Only with the `quick` check does the engine keep running. */
+  #readError(cause: unknown, doing = 'reading from'): EngineError {
+    this.#state.check();
+    const error = rocksError(cause, doing, this.#folder);
+    return error.code === 'damaged' && this.#scrubber !== undefined ? this.#fail(error, doing) : error;
+  }
+
+  #fail(cause: unknown, doing: string): EngineError {
+    const error = this.#state.fail(rocksError(cause, doing, this.#folder), doing);
+    this.#writeFailure = error;
+    if (error.code !== 'closed') this.#failure.resolve(error);
+    return error;
+  }
+}
+
+function blocksOf({ fields, ranges }: Page): readonly EntryBlock[] {
+  const blocks: { readonly at: number; readonly entries: Entry[] }[] = [];
+  const reader = new FieldReader(fields);
+  for (const at of ranges) {
+    if (blocks.at(-1)?.at !== at) blocks.push({ at, entries: [] });
+    blocks.at(-1)?.entries.push([reader.take(), reader.take()]);
+  }
+  return blocks;
+}
+
+/** RocksDB reports a missing table as an I/O error, and some I/O errors at startup as corruption. */
+function rocksError(cause: unknown, doing: string, folder: string): EngineError {
+  if (cause instanceof EngineError) return cause;
+  const text = (cause as Error).message;
+  const isIoError = text.includes('IO error');
+  if (isIoError ? /\.sst: No such file/.test(text) : /corrupt/i.test(text)) return corruptError(folder, text);
+  const error = engineError(cause, doing, folder);
+  return error.code === 'damaged' ? engineError(cause, doing, folder, 'io-error') : error;
+}
