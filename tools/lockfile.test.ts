@@ -38,3 +38,8 @@ test('rejects a registry URL', () => {
   });
   expect(checkLockfile(text).kind).toBe('failed');
 });
+
+test('rejects a RocksDB binary that npm would skip under Node.js 20', () => {
+  const text = lock({ 'node_modules/@harperfast/rocksdb-js-darwin-x64': { engines: { node: '>=22' } } });
+  expect(checkLockfile(text)).toEqual({ kind: 'failed', output: expect.stringContaining('"engines"') });
+});

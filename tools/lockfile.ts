@@ -7,8 +7,15 @@ import type { Outcome } from './outcome.ts';
 interface LockedPackage {
   readonly resolved?: string;
   readonly link?: boolean;
+  readonly engines?: object;
   readonly optionalDependencies?: Readonly<Record<string, string>>;
 }
+
+/**
+ * npm silently skips an optional package whose `engines` field excludes the running Node.js. A checkout may be installed by Node.js 20
+ * and then runs on its own newer version, so the lockfile omits that field for RocksDB's binaries.
+ */
+const rocksDbBinaries = 'node_modules/@harperfast/rocksdb-js-';
 
 export function checkLockfile(text: string): Outcome {
   const { packages } = JSON.parse(text) as { packages: Readonly<Record<string, LockedPackage>> };
@@ -17,6 +24,8 @@ export function checkLockfile(text: string): Outcome {
     if (entry.resolved !== undefined && entry.link !== true) {
       faults.push(`${path} has a registry URL: run npm install with omit-lockfile-registry-resolved=true`);
     }
+    if (path.startsWith(rocksDbBinaries) && entry.engines !== undefined)
+      faults.push(`${path} would be skipped under Node.js 20: delete its "engines" field from the lockfile`);
     for (const name of Object.keys(entry.optionalDependencies ?? {})) {
       if (lockedPath(packages, path, name) === undefined)
         faults.push(`${path} may need ${name}, which is not in the lockfile`);
