@@ -26,11 +26,14 @@ export class DiskBypass {
   /** Returns the replicas in this region that would coordinate a write much faster than this node, best first. */
   fasterReplicas(placed: Placed, strength: Strength): readonly NodeId[] {
     const { self, slow, lists } = this.#deps;
-    if (slow.penaltyMs(self) === 0) return none;
-    const ranked = lists.up(coordinatorsOf(placed, strength));
-    return ranked
-      .slice(0, Math.max(0, ranked.indexOf(self)))
-      .filter((node) => placed.regionOf?.(node) === placed.region && !slow.isStalled(node));
+    const ownMs = slow.penaltyMs(self);
+    if (ownMs === 0) return none;
+    // Leave the usual latency out of the comparison. Only reads measure it, so it may date from the node's start.
+    const isFaster = (node: NodeId): boolean =>
+      node !== self && slow.penaltyMs(node) < ownMs && !slow.isStalled(node);
+    return lists
+      .up(coordinatorsOf(placed, strength))
+      .filter((node) => placed.regionOf?.(node) === placed.region && isFaster(node));
   }
 
   /** Records that a write has finished without the local disk. */

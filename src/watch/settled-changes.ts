@@ -33,6 +33,8 @@ export interface SettledChangesDependencies {
   readonly feed: ChangeFeed;
   readonly layout: WatchedLayout;
   readonly isUp: (node: NodeId) => boolean;
+  /** See `SlowNodes.penaltyMs`. */
+  readonly penaltyMs?: (node: NodeId) => number;
   /** Flushes all queued writes to the disk. Rejects with EngineError. */
   readonly flush: () => Promise<void>;
   /** Runs anti-entropy with a peer, for the given keys or for all shared partitions. Rejects with EngineError. */
@@ -130,13 +132,13 @@ export class SettledChanges {
     groups: readonly ResponseGroup[],
     holds: (node: NodeId) => boolean,
   ): Generator<NodeId> {
-    const { layout, self, isUp } = this.#deps;
+    const { layout, self, isUp, penaltyMs = () => 0 } = this.#deps;
     const region = layout.regionOf?.(self);
     const distance = (node: NodeId): number => Number(layout.regionOf?.(node) !== region);
     const isNeeded = (node: NodeId): boolean =>
       region === undefined ||
       groups.some((group) => group.nodes.includes(node) && countIn(group, holds) < group.responses);
-    for (const node of [...others].sort((a, b) => distance(a) - distance(b)))
+    for (const node of [...others].sort((a, b) => distance(a) - distance(b) || penaltyMs(a) - penaltyMs(b)))
       if (isUp(node) && isNeeded(node)) yield node;
   }
 

@@ -18,6 +18,8 @@ import type { WatchDependencies, Watcher, WatchMessage, WatchRequest } from './w
 
 export interface WatchRoundDependencies extends WatchDependencies {
   readonly plans: FollowedPlans;
+  /** Returns true if the watch should move away from this replica. */
+  readonly isAvoided: (node: NodeId) => boolean;
 }
 
 export interface RoundStart {
@@ -315,7 +317,8 @@ export class WatchRound {
   }
 
   #poll(): void {
-    const { env, ask } = this.#deps;
+    const { env, ask, isAvoided } = this.#deps;
+    if (this.#plan.list.some(isAvoided)) this.end({});
     const nowMs = env.clock.monotonicMs();
     if (nowMs - this.#keptAtMs >= keepEveryMs) {
       this.#keptAtMs = nowMs;

@@ -19,7 +19,7 @@ export async function runWatch(
   request: WatchRequest,
   watcher: Watcher,
 ): Promise<void> {
-  const { env, onGap } = dependencies;
+  const { env, onGap, isHung = () => false } = dependencies;
   const plans = new FollowedPlans(dependencies, request.keys);
   const { signal } = watcher;
   const gone = new Promise<void>((resolve) => signal.addEventListener('abort', () => resolve()));
@@ -28,8 +28,12 @@ export async function runWatch(
   const syncing = new Set<NodeId>();
   /** For each node, the latest position that the node has reported as no longer available in its log. */
   const lost = new Map<NodeId, LogPlace>();
-  const canFollow = (node: NodeId): boolean =>
+  const isUsable = (node: NodeId): boolean =>
     dependencies.isUp(node) && !unable.has(node) && !syncing.has(node);
+  // A hung replica reports no changes, although writes succeed without it. It is followed only as a last resort.
+  const isAvoided = (node: NodeId): boolean =>
+    isHung(node) && plans.choose((other) => isUsable(other) && !isHung(other)) !== undefined;
+  const canFollow = (node: NodeId): boolean => isUsable(node) && !isAvoided(node);
   const canResume = (place: LogPlace): boolean => {
     const known = lost.get(place.node);
     return canFollow(place.node) && (known === undefined || isLater(place, known));
@@ -52,7 +56,11 @@ export async function runWatch(
       continue;
     }
     if (plan === undefined) throw new OperationError({ kind: 'not-enough-replicas', required: 1, alive: 0 });
-    const round = new WatchRound({ ...dependencies, plans }, request, watcher, { plan, point, isGap });
+    const round = new WatchRound({ ...dependencies, plans, isAvoided }, request, watcher, {
+      plan,
+      point,
+      isGap,
+    });
     try {
       const ended = await Promise.race([round.run(), gone]);
       if (ended?.unable !== undefined) unable.add(ended.unable);

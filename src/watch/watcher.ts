@@ -42,6 +42,8 @@ export interface WatchDependencies {
   readonly self: NodeId;
   readonly layout: WatchedLayout;
   readonly isUp: (node: NodeId) => boolean;
+  /** Returns true if a node, which may be this one, is up but has been frozen or unable to write for a while. */
+  readonly isHung?: (node: NodeId) => boolean;
   /** Calls a replica, which may be this node. Never rejects. */
   readonly ask: (node: NodeId, query: FollowChanges) => Promise<ReplicaResponse>;
   readonly onGap: () => void;

@@ -136,6 +136,8 @@ export interface OperationDependencies extends WriteStartDependencies {
   /** Set by `forTransfer`. */
   readonly isTransfer?: boolean;
   readonly tokens: ContextTokens;
+  /** Returns the reason that this node can't serve any key, if there is one. */
+  readonly stuckReason?: () => string | undefined;
   /** Returns the current map version, for error details. */
   readonly layoutVersion: () => number;
   /** Returns this node's region, or `undefined` if the cluster has no regions. */
@@ -343,11 +345,14 @@ export class OperationRun<Name extends OperationName> {
     return new WriteStart(this.node, this.how, this.#startedMs, options);
   }
 
-  /** Throws if the deadline has already passed, so that the operation never starts. */
+  /** Throws if the deadline has already passed or can't be met, so that the operation never starts. */
   #checkTime(): void {
-    if (this.how.deadlineMs > this.#startedMs) return;
+    const problem = this.node.stuckReason?.();
+    if (problem === undefined && this.how.deadlineMs > this.#startedMs) return;
     const outcome = this.#operation.kind === 'write' ? 'not-applied' : 'not-a-write';
-    throw new OperationError({ kind: 'expired', outcome });
+    throw new OperationError(
+      problem === undefined ? { kind: 'expired', outcome } : { kind: 'storage-failed', outcome, problem },
+    );
   }
 
   /** Encodes the request for forwarding, and sets `options.retry` if the client's gRPC library retried the call. */

@@ -6,6 +6,7 @@ import {
 import type { Config } from '../../config/config.ts';
 import type { Coordinator } from '../../coordinator/coordinator.ts';
 import type { Foundation } from '../foundation.ts';
+import { stuckMapReason } from '../stuck-map.ts';
 import type { ReplicaParts } from './wire-replica.ts';
 
 export function wireKeyValue(
@@ -26,6 +27,7 @@ export function wireKeyValue(
     {
       ...node,
       tracer,
+      stuckReason: () => stuckMapReason(layout, replica.store.load),
       hybridClock: replica.clock,
       arrivedMs: () => background.arrivedMs,
       dataTypes,

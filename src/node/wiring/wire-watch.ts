@@ -83,6 +83,7 @@ export function wireWatches(
   const settled = new SettledChanges({
     ...shared,
     log,
+    penaltyMs: (node) => peers.slow.penaltyMs(node),
     flush: () => replica.store.flush(),
     compare: (peer, replication, keys) =>
       keys === undefined
@@ -96,6 +97,7 @@ export function wireWatches(
   const watch: WatchDependencies = {
     ...shared,
     ask: (node, query) => askReplica(follow, node, query),
+    isHung: (node) => peers.slow.isHung(node),
     onGap: () => metrics.watchGaps.add(),
   };
   const watchTokens = new StreamTokens(watchTokenForm, new TextEncoder().encode(cluster.id), digest64, crc32);

@@ -4,6 +4,7 @@ import { expect, test } from 'vitest';
 import { LongRunning_State } from '../../../src/gen/kindred/v1/operation.ts';
 import { SlowCause } from '../../../src/gen/kindred/v1/topology.ts';
 import { Durability } from '../../../src/gen/kindred/v1/types.ts';
+import { OpenWatch, rangeOf } from './harness/open-watch.ts';
 import { at, collect, increment, keyOf, names, ttl } from './harness/requests.ts';
 import { locks } from './harness/settings.ts';
 import { SimulatedCluster } from './harness/simulated-cluster.ts';
@@ -91,6 +92,20 @@ test.each(Object.entries(faults))('a node serves every kind of call despite %s',
   expect(await cluster.get('n3', 'counter')).toEqual(['24']);
 });
 
+test.each(Object.entries(faults))('old and new watches report changes despite %s', async (_, begin) => {
+  const cluster = await SimulatedCluster.start({ nodes: 4 });
+  const open = () => OpenWatch.synced(cluster.node('n1'), rangeOf('default'));
+  const watch = await open();
+  await cluster.advance(15_000);
+  begin(cluster);
+  await each((key) => resentPut(cluster.node('n1'), key));
+  await watch.reports(Object.fromEntries(keys.map((key) => [key, 'v'])));
+  expect(watch.hasGap).toBe(false);
+  const later = await open();
+  await cluster.put('n1', 'later', 'v');
+  await later.reports({ later: 'v' });
+});
+
 test('a write that bypasses a hung disk is synced elsewhere, and its node still reads it at ONE', async () => {
   const cluster = await SimulatedCluster.start();
   await cluster.put('n1', 'k', 'old');
@@ -120,11 +135,13 @@ test('a hung disk is reported, its queue stays bounded, and the node catches up 
   for (const key of written) await cluster.put('n1', key, 'v');
   n1.disk.hold();
   const large = 'x'.repeat(200_000);
-  for (let round = 0; round < 6; round++) {
+  const queuedBytes: number[] = [];
+  for (let round = 0; round < 5; round++) {
     for (const key of written) await cluster.put('n1', key, large);
-    await cluster.advance(1_000);
+    await cluster.advance(3_000);
+    queuedBytes.push(n1.server.parts.store.queuedBytes);
   }
-  expect(n1.server.parts.store.queuedBytes).toBeLessThan(9 * 2 ** 20);
+  expect((queuedBytes[4] as number) - (queuedBytes[3] as number)).toBeLessThan(large.length);
   expect(n1.server.parts.store.load.isBacklogged).toBe(true);
   expect(n1.alarms).toContain('the disk is slow');
   expect(await n1.metrics()).toContain('kindred_disk_slow 1');
