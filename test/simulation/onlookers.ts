@@ -1,6 +1,6 @@
 /**
- * Runs the clients that work alongside the main workload: watchers, scanners, exporters, range deleters, lock holders, resenders, a
- * restorer and the monitors of regions.
+ * Runs the clients that work alongside the main workload: watchers, scanners, exporters, range deleters, lock holders, resenders,
+ * transactors, a restorer and the monitors of regions.
  */
 
 import type { RunHistory, Violation } from '../checkers/history.ts';
@@ -11,6 +11,7 @@ import { RegionMonitors } from './region-monitors.ts';
 import { Resenders } from './resenders.ts';
 import { Restorer } from './restorer.ts';
 import { Scanners } from './scanners.ts';
+import { Transactors } from './transactors.ts';
 import { Watchers, type WatchersDependencies } from './watchers.ts';
 
 export class Onlookers {
@@ -20,6 +21,7 @@ export class Onlookers {
   readonly #rangeDeleters: RangeDeleters;
   readonly #lockHolders: LockHolders;
   readonly #resenders: Resenders;
+  readonly #transactors: Transactors;
   readonly #restorer: Restorer;
   readonly #regionMonitors: RegionMonitors;
 
@@ -30,6 +32,7 @@ export class Onlookers {
     this.#rangeDeleters = new RangeDeleters(dependencies);
     this.#lockHolders = new LockHolders(dependencies);
     this.#resenders = new Resenders(dependencies);
+    this.#transactors = new Transactors(dependencies);
     this.#restorer = new Restorer(dependencies);
     this.#regionMonitors = new RegionMonitors(dependencies);
   }
@@ -41,6 +44,7 @@ export class Onlookers {
     this.#rangeDeleters.start();
     this.#lockHolders.start();
     this.#resenders.start();
+    this.#transactors.start();
     this.#restorer.start();
     this.#regionMonitors.start();
   }
@@ -53,6 +57,7 @@ export class Onlookers {
     await this.#rangeDeleters.stop();
     await this.#lockHolders.stop();
     await this.#resenders.stop();
+    await this.#transactors.stop();
     await this.#restorer.stop();
     await this.#regionMonitors.stop();
   }
@@ -66,6 +71,7 @@ export class Onlookers {
       ...(await this.#rangeDeleters.end()),
       ...this.#lockHolders.end(),
       ...this.#resenders.end(),
+      ...this.#transactors.end(),
       ...this.#restorer.end(),
       ...this.#regionMonitors.end(history),
     ];

@@ -54,3 +54,11 @@ export function withId(number: number): { options: { requestId: Uint8Array } } {
   requestId.writeUInt32BE(number);
   return { options: { requestId } };
 }
+
+/** The request IDs that `withId` makes from these numbers all use status record 0. */
+export const collidingIds: readonly number[] = [
+  46829, 138109, 159625, 175240, 216587, 248371, 265834, 376071, 398671, 424601, 568762, 769907, 779116,
+  1262644, 1531088, 1718456, 1735838, 1833596, 1922402, 2077220, 2143512, 2196648, 2262365, 2272709, 2299228,
+  2343116, 2385133, 2420036, 2472391, 2584626, 2658705, 2720349, 2728287, 2743984, 2755750, 2870332, 3051331,
+  3098623, 3133798, 3196323, 3298055, 3389033, 3396464, 3430119, 3556492, 3625350, 3737239, 3771836,
+];

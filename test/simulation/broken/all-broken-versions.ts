@@ -11,6 +11,7 @@ import { brokenRegions } from './broken-regions.ts';
 import { brokenRepair } from './broken-repair.ts';
 import { brokenScans } from './broken-scans.ts';
 import { brokenStorage } from './broken-storage.ts';
+import { brokenTransactions } from './broken-transactions.ts';
 import type { BrokenVersion } from './broken-version.ts';
 import { brokenWatches } from './broken-watches.ts';
 
@@ -23,6 +24,7 @@ export const allBrokenVersions: readonly BrokenVersion[] = [
   ...brokenAddresses,
   ...brokenDataTypes,
   ...brokenLinearizable,
+  ...brokenTransactions,
   ...brokenHistory,
   ...brokenScans,
   ...brokenWatches,

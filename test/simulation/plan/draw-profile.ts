@@ -40,6 +40,8 @@ const shares: Readonly<Record<PlanProfile, number>> = {
   'clock-steps': 0,
   // From seed 1,000 on, a third of the other seeds have slow nodes too.
   'slow-nodes': 0,
+  // From seed 1,000 on, a fifth of the other seeds have transactions too.
+  transactions: 0,
   regions: 0,
 };
 /** The percentage of all seeds that have membership changes. */

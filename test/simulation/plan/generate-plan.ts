@@ -26,6 +26,7 @@ import type {
   SeedPlan,
 } from './seed-plan.ts';
 import { slowNodesPlanOf, withSlowNodes } from './slow-nodes.ts';
+import { transactionsPlanOf, withTransactors } from './transaction-clients.ts';
 import { watchStoryOf, withWatchStory } from './watch-stories.ts';
 import { withRangeDeleters, withScanners, withWatchers } from './whole-bucket-clients.ts';
 
@@ -140,6 +141,7 @@ const rarePathMax: Readonly<Record<Exclude<RarePath, LaterPath>, number>> = {
 export function planOf(seed: number, about?: PlanProfile): SeedPlan {
   if (about === 'regions') return regionsPlanOf(seed, (base) => planOf(seed, base));
   if (about === 'slow-nodes') return slowNodesPlanOf(seed, (base) => planOf(seed, base));
+  if (about === 'transactions') return transactionsPlanOf(seed, stories, planOf);
   if (about === 'everything') {
     const random = new SeededRandom(seed + everythingStream);
     const plan = planOf(seed, random.pick(stories.filter((story) => story !== 'deletes')));
@@ -232,7 +234,7 @@ export function planOf(seed: number, about?: PlanProfile): SeedPlan {
   const closing = withClosedEpochs(new SeededRandom(seed + closingStream), plan);
   const mayStep = about === undefined && !isQuiet && seed >= firstSeedWithUpdates;
   const stepping = withClockSteps(withSharedReads(mayHaveUpdaters(closing)), mayStep ? 10 : 0);
-  return withSlowNodes(stepping, mayStep ? 33 : 0);
+  return withTransactors(withSlowNodes(stepping, mayStep ? 33 : 0), mayStep ? 20 : 0);
 }
 
 /** Adds CRDT clients to `updates` seeds and to half of the later seeds. Earlier releases don't support them. */
@@ -285,6 +287,7 @@ function drawFaultsOf(
     case 'exports':
     case 'range-deletes':
     case 'locks':
+    case 'transactions':
     case 'restores':
     case 'everything':
       return drawFaults(random, field);

@@ -106,6 +106,7 @@ const planProfile = z.enum([
   'addresses',
   'clock-steps',
   'slow-nodes',
+  'transactions',
   'regions',
 ]);
 
@@ -187,6 +188,7 @@ const plan = z.strictObject({
   scanners: z.number().int().min(1).max(9).optional(),
   exporters: z.number().int().min(1).max(9).optional(),
   lockHolders: z.number().int().min(1).max(9).optional(),
+  transactors: z.number().int().min(1).max(9).optional(),
   resenders: z.number().int().min(1).max(9).optional(),
   restores: z.boolean().optional(),
   rangeDeleters: z.number().int().min(1).max(9).optional(),

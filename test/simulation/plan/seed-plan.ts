@@ -35,6 +35,8 @@ export interface SeedPlan {
   readonly lockHolders?: number | undefined;
   /** The number of clients that abandon slow writes and resend them. */
   readonly resenders?: number | undefined;
+  /** The number of clients that run transactions. */
+  readonly transactors?: number | undefined;
   /** True if an operator restores backups of a linearizable bucket. */
   readonly restores?: boolean | undefined;
   readonly reconfiguration?: ReconfigurationPlan | undefined;
@@ -149,6 +151,7 @@ export type PlanProfile =
   | 'addresses'
   | 'clock-steps'
   | 'slow-nodes'
+  | 'transactions'
   | 'regions';
 
 export interface RepairPlan {

@@ -47,6 +47,10 @@ import {
   ScanResponse,
   TouchRequest,
   TouchResponse,
+  TransactGetRequest,
+  TransactGetResponse,
+  TransactRequest,
+  TransactResponse,
   UpdateRequest,
   UpdateResponse,
 } from '../../../src/gen/kindred/v1/kv.ts';
@@ -140,6 +144,14 @@ export class ClientConnection implements ClientTransport {
 
   update(request: UpdateRequest, options: CallOptions): Promise<CallResult<UpdateResponse>> {
     return this.#unary('Update', UpdateRequest, request, UpdateResponse, options);
+  }
+
+  transact(request: TransactRequest, options: CallOptions): Promise<CallResult<TransactResponse>> {
+    return this.#unary('Transact', TransactRequest, request, TransactResponse, options);
+  }
+
+  transactGet(request: TransactGetRequest, options: CallOptions): Promise<CallResult<TransactGetResponse>> {
+    return this.#unary('TransactGet', TransactGetRequest, request, TransactGetResponse, options);
   }
 
   writeOutcome(

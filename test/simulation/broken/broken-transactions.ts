@@ -1,0 +1,120 @@
+/** Bugs in transactions and leases. `test/model/transactions` plants the first seven too. */
+
+import type { BrokenVersion } from './broken-version.ts';
+
+const blocked = 'src/linearizable/transaction/blocked-requests.ts';
+const coordinator = 'src/linearizable/transaction/transaction-coordinator.ts';
+
+const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
+  {
+    name: 'keys-recovered-separately',
+    bug: 'a leader recovers a locked key from its own record, without the decision of its transaction',
+    repeats: 'batches that are sent in one message but recovered key by key',
+    patches: [{ file: blocked, was: 'committedStamp(status, attempt, recordKey);', becomes: '0;' }],
+  },
+  {
+    name: 'abort-without-fence',
+    bug: 'a waiter discards an intent without preventing its transaction from committing',
+    repeats: 'two-phase commit in which a participant aborts after a timeout',
+    patches: [
+      {
+        file: blocked,
+        was: "attempt.slot, attempt, { $case: 'fence', value: true })",
+        becomes: 'attempt.slot)',
+      },
+    ],
+  },
+  {
+    name: 'read-ignores-intent',
+    bug: 'a read returns the old value of a locked key',
+    repeats: 'stale reads between a commit and its cleanup',
+    patches: [
+      {
+        file: 'src/linearizable/key-coordinator.ts',
+        was: 'dependsOnOtherKey(read.state)',
+        becomes: 'read.state.lease !== undefined',
+      },
+    ],
+  },
+  {
+    name: 'failed-check-not-recorded',
+    bug: 'a failed transaction leaves no receipt, so another copy of its request can succeed',
+    repeats: 'idempotency keys that are stored only on success',
+    patches: [
+      {
+        file: coordinator,
+        was: 'let status: Status;',
+        becomes: "if (outcome !== outcomes.applied) return { kind: 'decided', outcome, stamps }; let status;",
+      },
+    ],
+  },
+  {
+    name: 'decision-dropped-early',
+    bug: 'a decision is removed before its intents are resolved',
+    repeats: 'transaction records that are garbage-collected too soon',
+    patches: [
+      {
+        file: coordinator,
+        was: 'await this.#resolve(scope, attempt, intents);',
+        becomes:
+          'await this.#deps.steps.forget(scope, attempt); await this.#resolve(scope, attempt, intents);',
+      },
+    ],
+  },
+  {
+    name: 'lease-checked-before-locking',
+    bug: 'a transaction checks its lease before it locks its keys',
+    repeats: 'races between the time of check and the time of use',
+    patches: [
+      {
+        file: coordinator,
+        was: 'const locking = keys.map(',
+        becomes:
+          'transaction.early = await this.#readLeases(transaction, attempt, []); const locking = keys.map(',
+      },
+      {
+        file: coordinator,
+        was: 'new Map(await Promise.all(reads));',
+        becomes: 'new Map([...(await Promise.all(reads)), ...(locks.length > 0 ? transaction.early : [])]);',
+      },
+    ],
+  },
+  {
+    name: 'locking-read-not-verified',
+    bug: 'a locking read does not check that it still holds its locks',
+    repeats: 'read skew after a lock is broken',
+    patches: [
+      {
+        file: coordinator,
+        was: '(await steps.status(scope, slot)).sequence === attempt.base',
+        becomes: 'true',
+      },
+    ],
+  },
+  {
+    name: 'receipts-age-by-wall-clock',
+    bug: 'a forward step of the wall clock evicts recent receipts',
+    repeats: 'deduplication windows that are measured with timestamps',
+    caughtBy: 'test/simulation/scenarios/transaction-faults.test.ts',
+    patches: [
+      {
+        file: 'src/linearizable/transaction/key-steps.ts',
+        was: 'Math.floor(clock.monotonicMs())',
+        becomes: 'Math.floor(clock.wallMicros() / 1_000)',
+      },
+    ],
+  },
+  {
+    name: 'scan-ignores-intent',
+    bug: 'a scan returns the stored value of a key that is locked or attached to a lease',
+    repeats: 'range reads that bypass locks',
+    patches: [
+      { file: 'src/scan/partition-pages.ts', was: 'isDependentRecord(read.record)', becomes: 'false' },
+    ],
+  },
+];
+
+export const brokenTransactions: readonly BrokenVersion[] = bugs.map((bug) => ({
+  ...bug,
+  profile: 'transactions',
+}));
