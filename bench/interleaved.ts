@@ -38,7 +38,8 @@ export async function interleaved(
     runs.push({ row, cluster, rounds: [] });
   }
   // Kindred and Cassandra need a JIT warm-up. etcd is compiled ahead of time.
-  for (const { row, cluster } of runs) await prime(row, cluster, options);
+  for (const { row, cluster } of runs)
+    if (!session.quick || row.system !== 'cassandra') await prime(row, cluster, options);
   for (let round = 1; round <= options.rounds; round++) {
     for (const { row, cluster, rounds } of runs) {
       const figures = await load(cluster, row.spec, options);
@@ -58,10 +59,12 @@ interface Priming {
 /** Cassandra needs longer, because a JVM compiles hot code late and in two tiers, and four JVMs share the cores. */
 const primings: Readonly<Partial<Record<SystemName, Priming>>> = {
   kindred: { windowMs: 500, timesMax: 1 },
-  cassandra: { windowMs: 5_000, timesMax: 12 },
+  cassandra: { windowMs: 5_000, timesMax: 48 },
 };
-/** A speedup of this factor over the previous run means that code is still being compiled. */
-const fasterByAtLeast = 1.1;
+/** A speedup of this factor over the best run so far means that code is still being compiled. */
+const fasterByAtLeast = 1.03;
+/** A JVM's rate rises in steps, so one run without a gain doesn't show that it is warm. Later loads share most code with the first. */
+const runsWithoutGain = { first: 5, later: 2 } as const;
 const primed = new WeakMap<Cluster, Set<string>>();
 
 /** Warms up the cluster once for each kind of operation. */
@@ -77,10 +80,12 @@ async function prime(row: LoadRow, cluster: Cluster, { warmUpMs }: LoadTimes): P
   if (before.has(kind)) return;
   before.add(kind);
   let best = 0;
-  for (let time = 1; time <= timesMax; time++) {
+  const wanted = before.size === 1 ? runsWithoutGain.first : runsWithoutGain.later;
+  for (let time = 1, without = 0; time <= timesMax && without < wanted; time++) {
     const { perSecond } = await load(cluster, row.spec, { warmUpMs, windowMs });
-    if (perSecond < best * fasterByAtLeast) return;
-    best = perSecond;
+    if (timesMax > 1) notify(`warming up ${system} ${row.name}: ${whole(perSecond)}/s`);
+    if (perSecond < best * fasterByAtLeast) without++;
+    else [best, without] = [perSecond, 0];
   }
 }
 

@@ -8,6 +8,7 @@ import { untaggedReleases } from '../tools/releases.ts';
 import { runCassandra } from './commands/cassandra.ts';
 import { runEarlier } from './commands/earlier.ts';
 import { runExplain } from './commands/explain.ts';
+import { type FaultsOptions, faultRowNames, runFaults } from './commands/faults.ts';
 import { bucketNames, type HeadlineOptions, runHeadline } from './commands/headline.ts';
 import { runHttp } from './commands/http.ts';
 import { runLatency } from './commands/latency.ts';
@@ -16,17 +17,26 @@ import { runNodes } from './commands/nodes.ts';
 import { runProfile } from './commands/profile.ts';
 import { basicLoads, runRatios } from './commands/ratios.ts';
 import { runRegions } from './commands/regions.ts';
-import { runScale, type ScaleOptions } from './commands/scale.ts';
+import { runScale, type ScaleOptions, scaleRowNames } from './commands/scale.ts';
 import { runSoak } from './commands/soak.ts';
 import { runTracing } from './commands/tracing.ts';
-import { runYcsb } from './commands/ycsb-run.ts';
-import { type Language, languages } from './real-clients/install.ts';
+import { runTransactions, type TransactionsOptions, transactionRowNames } from './commands/transactions.ts';
+import { type YcsbName, ycsb } from './commands/ycsb.ts';
+import { runYcsb, type YcsbOptions, ycsbSystems } from './commands/ycsb-run.ts';
+import { type Fault, faultTitles } from './faults/testbed.ts';
+import { allLanguages, type Language, languages } from './real-clients/install.ts';
 import { chosenRows, workloadNames } from './real-clients/workloads.ts';
 import { type RegionsFlags, regionRowNames } from './regions/options.ts';
 import { type SessionOptions, withSession } from './session.ts';
 import { prepareCassandra } from './targets/cassandra-jars.ts';
 
 const wrongUsage = 2;
+const dataOption = new Option(
+  '--data <path>',
+  'keep the filled stores in this directory, and reuse those that are already there',
+);
+const faultNames = Object.keys(faultTitles) as Fault[];
+const ycsbNames = Object.keys(ycsb) as YcsbName[];
 
 interface CommonFlags extends SessionOptions {
   readonly quick?: boolean;
@@ -57,6 +67,7 @@ measuring(
   )
   .option('--nodes <count>', 'number of Kindred nodes; etcd always has three members', count(50), 3)
   .option('--variants', 'also measure the Go client with direct routing and with a shared pipeline', false)
+  .addOption(dataOption)
   .option('--set <name=value...>', 'settings for the Kindred nodes')
   .action((flags: HeadlineFlags, command: Command) => {
     const { clients, buckets, rows, nodes, variants, set: settings = [] } = flags;
@@ -136,13 +147,7 @@ measuring(
 )
   .option('--value-bytes <count>', 'value size', count(1_000_000), 100)
   .action(async (flags: CommonFlags & { valueBytes: number }) => {
-    try {
-      await prepareCassandra();
-    } catch (error) {
-      process.stderr.write(`${(error as Error).message}\n`);
-      process.exitCode = 1;
-      return;
-    }
+    await requireCassandra();
     const times = timesOf(flags, { seconds: 1.5, warmUpMs: 500, rounds: 5 });
     await withSession(flags, (session) => runCassandra(session, { ...times, valueBytes: flags.valueBytes }));
   });
@@ -209,31 +214,56 @@ measuring('ycsb', 'run YCSB A, B, C, D and F on Kindred and etcd (2 minutes)')
   .option('--value-bytes <count>', 'value size', count(1_000_000), 100)
   .option('--connections <count>', 'total connections across all nodes', count(300), 12)
   .option('--streams <count>', 'operations in flight on each connection', count(100), 8)
-  .action((flags: CommonFlags & { keys: number; valueBytes: number; connections: number; streams: number }) =>
-    withSession(flags, (session) => {
-      const { keys, valueBytes, connections, streams } = flags;
-      const times = timesOf(flags, { seconds: 2, warmUpMs: 500, rounds: 3 });
-      return runYcsb(session, { ...times, keys, valueBytes, connections, inFlight: streams });
-    }),
-  );
+  .option('--systems <list>', `any of ${ycsbSystems.join(', ')}`, namesOf(ycsbSystems), ['kindred', 'etcd'])
+  .option('--workloads <list>', 'the workloads to run', namesOf(ycsbNames), ycsbNames)
+  .action(async (flags: CommonFlags & YcsbOptions & { streams: number }, command: Command) => {
+    const { systems, workloads, keys, valueBytes, connections, streams: inFlight } = flags;
+    if (systems.includes('cassandra')) {
+      if (workloads.some((name) => name > 'C')) command.error('error: Cassandra runs only --workloads A,B,C');
+      await requireCassandra();
+    }
+    const times = timesOf(flags, { seconds: 2, warmUpMs: 500, rounds: 3 });
+    await withSession(flags, (session) =>
+      runYcsb(session, { ...times, systems, workloads, keys, valueBytes, connections, inFlight }),
+    );
+  });
 
-common(
-  program
-    .command('scale')
-    .description('measure startup time, memory and throughput with many keys (10 minutes on one node)'),
-)
-  .option('--keys <count>', 'number of keys', count(100_000_000), 10_000_000)
-  .option('--few-keys <count>', 'number of keys to compare with', count(100_000_000), 100_000)
-  .option('--reuse <directory>', 'reuse the data from an earlier run with --keep')
+measuring('scale', 'measure throughput, memory, restarts and disk usage with many keys (7 minutes)')
+  .option('--rows <list>', `any of ${scaleRowNames.join(', ')}`, namesOf(scaleRowNames), ['rates'])
+  .option('--sizes <list>', 'numbers of keys', list(100_000_000, 1_000), [100_000, 1_000_000, 10_000_000])
+  .option('--commit <name>', 'a commit that "rates" compares with at the largest size')
+  .option('--overwritten-keys <count>', 'number of keys in "disk"', count(100_000_000), 400_000)
   .option('--nodes <count>', 'number of nodes', count(50), 1)
-  .option('--rounds <count>', 'number of rounds to take the median of', count(100), 1)
-  .option('--seconds <number>', 'length of each measurement window', seconds, 8)
-  .option('--go-only', 'measure only gets and puts through the Go client', false)
-  .option('--quick', 'skip the long warm-up, for a rough result')
-  .action((flags: SessionOptions & ScaleOptions) => {
-    const { keys, fewKeys, nodes, rounds, reuse, goOnly } = flags;
+  .addOption(dataOption)
+  .action((flags: CommonFlags & ScaleOptions) => {
+    const { rounds, windowMs } = timesOf(flags, { seconds: 16, warmUpMs: 0, rounds: 3 });
+    const sizes = [...new Set(flags.sizes)].sort((a, b) => a - b);
     return withSession(flags, (session) =>
-      runScale(session, { keys, fewKeys, nodes, rounds, seconds: flags.seconds, reuse, goOnly }),
+      runScale(session, { ...flags, sizes, rounds, seconds: windowMs / 1000 }),
+    );
+  });
+
+measuring('faults', 'chart the rate of Kindred and etcd while one node is slow or frozen (5 minutes)')
+  .option('--rows <list>', `any of ${faultRowNames.join(', ')}`, namesOf(faultRowNames), ['chart'])
+  .option('--faults <list>', 'the faults in "chart", "clients" and "writes"', namesOf(faultNames), faultNames)
+  .option('--clients <list>', 'the client libraries in "clients"', namesOf(allLanguages), [...allLanguages])
+  .option('--loss-percent <count>', 'the share of packets that the "loss" fault drops', count(100), 100)
+  .option('--commit <name>', 'the commit that "overhead" compares with', untaggedReleases.at(-1))
+  .action((flags: CommonFlags & FaultsOptions, command: Command) => {
+    const { rounds, windowMs, warmUpMs } = timesOf(flags, { seconds: 10, warmUpMs: 8_000, rounds: 1 });
+    if (windowMs < 2_000)
+      command.error("error: --seconds must be at least 2, because a fault's first second doesn't count");
+    const times = { rounds, seconds: windowMs / 1000, warmUpSeconds: Math.min(warmUpMs, windowMs) / 1000 };
+    return withSession(flags, (session) => runFaults(session, { ...flags, ...times }));
+  });
+
+measuring('transactions', 'compare transactions with etcd, and time leases and expiry events (2 minutes)')
+  .option('--rows <list>', 'the measurements to run', namesOf(transactionRowNames), [...transactionRowNames])
+  .option('--keys <count>', 'number of keys in "speed"', count(50_000_000, 100), 50_000)
+  .action((flags: CommonFlags & TransactionsOptions) => {
+    const { rounds, windowMs } = timesOf(flags, { seconds: 2, warmUpMs: 0, rounds: 3 });
+    return withSession(flags, (session) =>
+      runTransactions(session, { ...flags, rounds, seconds: windowMs / 1000 }),
     );
   });
 
@@ -243,6 +273,7 @@ common(
   .option('--counts <list>', 'cluster sizes', list(50), [3, 6, 9, 12])
   .option('--rounds <count>', 'number of rounds to take the median of', count(100), 3)
   .option('--rate <count>', 'operations per second', count(100_000), 1_000)
+  .option('--quick', 'skip the long warm-up, for a rough result')
   .action((flags: SessionOptions & { counts: number[]; rounds: number; rate: number }) =>
     withSession(flags, (session) =>
       runNodes(session, { counts: flags.counts, rounds: flags.rounds, perSecond: flags.rate }),
@@ -251,6 +282,13 @@ common(
 
 // Options without a command belong to `ratios`, as in `--quick --check`.
 await program.parseAsync(process.argv.length > 2 ? process.argv : [...process.argv, 'headline']);
+
+async function requireCassandra(): Promise<void> {
+  await prepareCassandra().catch((error: Error) => {
+    process.stderr.write(`${error.message}\n`);
+    process.exit(1);
+  });
+}
 
 function measuring(name: string, description: string, options: { isDefault?: boolean } = {}): Command {
   return common(program.command(name, options).description(description))
@@ -299,8 +337,8 @@ function count(most: number, least = 1): (text: string) => number {
   };
 }
 
-function list(most: number): (text: string) => number[] {
-  return (text) => text.split(',').map(count(most));
+function list(most: number, least = 1): (text: string) => number[] {
+  return (text) => text.split(',').map(count(most, least));
 }
 
 function namesOf<Name extends string>(choices: readonly Name[]): (text: string) => Name[] {

@@ -3,7 +3,7 @@
 import { execFile } from 'node:child_process';
 import { rmSync } from 'node:fs';
 import { mkdir, mkdtemp, writeFile } from 'node:fs/promises';
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
 import { promisify } from 'node:util';
 import type { EngineKind } from '../src/storage/engine.ts';
 import { warmUp } from './load/warm-up.ts';
@@ -31,6 +31,8 @@ export interface SessionOptions {
   /** The parent of the session's temporary directory. */
   readonly directory: string;
   readonly keep: boolean;
+  /** Where to keep filled stores for later runs. By default, they are temporary. */
+  readonly data?: string;
   /** Skips Kindred's warm-up, so the results are only a rough estimate. */
   readonly quick?: boolean;
 }
@@ -46,24 +48,27 @@ const resultsDirectory: string = join(import.meta.dirname, 'results');
 
 export class Session {
   readonly directory: string;
+  readonly dataDirectory: string;
   readonly engine: SessionOptions['engine'];
   readonly machine: Machine;
   readonly versions: Versions;
-  readonly #quick: boolean;
+  readonly quick: boolean;
   readonly #clusters = new Map<string, Promise<Cluster>>();
 
   constructor(options: {
     readonly directory: string;
+    readonly dataDirectory: string;
     readonly engine: SessionOptions['engine'];
     readonly machine: Machine;
     readonly versions: Versions;
     readonly quick: boolean;
   }) {
     this.directory = options.directory;
+    this.dataDirectory = options.dataDirectory;
     this.engine = options.engine;
     this.machine = options.machine;
     this.versions = options.versions;
-    this.#quick = options.quick;
+    this.quick = options.quick;
   }
 
   /**
@@ -88,7 +93,7 @@ export class Session {
 
   /** Runs load until V8 has compiled the hot code, unless `--quick` is set. Returns the same cluster. */
   async warm(cluster: Cluster): Promise<Cluster> {
-    if (this.#quick) return cluster;
+    if (this.quick) return cluster;
     notify("warming up until Kindred's CPU time per operation stops falling");
     await warmUp(cluster, ({ cpuMicros = Number.NaN }) => notify(`  ${cpuMicros.toFixed(0)} us`));
     return cluster;
@@ -167,6 +172,7 @@ export async function withSession(
   const versions = { etcd, cassandra: cassandraVersion(), h2load };
   const session = new Session({
     directory,
+    dataDirectory: resolve(options.data ?? directory),
     engine: options.engine,
     machine,
     versions,

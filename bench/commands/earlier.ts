@@ -6,6 +6,7 @@ import { runCommand } from '../../tools/command.ts';
 import { checkoutOfRelease } from '../../tools/releases.ts';
 import { fillOnce, type InterleavedOptions } from '../interleaved.ts';
 import { median } from '../report/median.ts';
+import { alternating } from '../report/rounds.ts';
 import { columnTable } from '../report/table.ts';
 import { notify, type Session, say } from '../session.ts';
 import type { Cluster } from '../targets/cluster.ts';
@@ -138,16 +139,10 @@ async function inTurn(
   spec: LoadSpec,
   options: InterleavedOptions,
 ): Promise<readonly (readonly LoadFigures[])[]> {
-  const runs = clusters.map((cluster) => ({ cluster, rounds: [] as LoadFigures[] }));
-  for (const { cluster } of runs) {
+  for (const cluster of clusters) {
     await fillOnce(cluster, spec);
     // This run is discarded because the code for this load may not be JIT-compiled yet.
     await load(cluster, spec, options);
   }
-  for (let round = 0; round < options.rounds; round++) {
-    // A cluster may still be compacting while the next one is measured, so alternate the order.
-    for (const { cluster, rounds } of round % 2 === 0 ? runs : runs.toReversed())
-      rounds.push(await load(cluster, spec, options));
-  }
-  return runs.map(({ rounds }) => rounds);
+  return await alternating(clusters, options.rounds, (cluster) => load(cluster, spec, options));
 }

@@ -10,16 +10,15 @@ import {
   LoadProgram,
   medianFigures,
   type StoreName,
-  storedValueBytes,
 } from '../real-clients/load-program.ts';
 import { type Line, markdownTable, textLine } from '../real-clients/tables.ts';
 import { chosenRows, type Row, verdicts } from '../real-clients/workloads.ts';
 import { whole } from '../report/format.ts';
-import { notify, type Session, say } from '../session.ts';
+import { type Session, say } from '../session.ts';
 import type { Cluster } from '../targets/cluster.ts';
 import { startEtcd } from '../targets/cluster-etcd.ts';
 import { startKindred } from '../targets/cluster-kindred.ts';
-import { fill } from './load.ts';
+import { startFilledEtcd, startFilledKindred } from '../targets/filled-clusters.ts';
 
 export const bucketNames = ['lww', 'siblings'] as const;
 
@@ -52,8 +51,6 @@ interface Side {
 const etcdSide: Side = { name: 'etcd', store: 'etcd', bucket: '' };
 const buckets = [{ name: 'lww', conflict_policy: 'last-write-wins' }, { name: 'siblings' }];
 const coldSeconds = 5;
-/** A restarted member loads every Raft entry since its last snapshot, so etcd takes frequent snapshots during the fill. */
-const etcdFillFlags = ['--snapshot-count=500'];
 
 /** Returns exit code 1 if a call failed. A missed target doesn't change the exit code, because it depends on the machine. */
 export async function runHeadline(session: Session, options: HeadlineOptions): Promise<number> {
@@ -166,8 +163,8 @@ class Comparison {
     return languages.find((client) => this.#commands.has(client)) as Language;
   }
 
-  #start(side: Side, directory: string, etcdFlags: readonly string[] = []): Promise<Cluster> {
-    if (side === etcdSide) return startEtcd({ directory, flags: etcdFlags });
+  #start(side: Side, directory: string): Promise<Cluster> {
+    if (side === etcdSide) return startEtcd({ directory });
     const { nodes, settings } = this.#options;
     return startKindred({
       directory,
@@ -208,24 +205,11 @@ class Comparison {
     return program;
   }
 
-  /** Restarts the cluster after the fill, so that it doesn't keep the memory that the fill made it allocate. */
   #filled(side: Side): Promise<Cluster> {
-    const target = side === etcdSide ? 'etcd' : 'kindred';
-    const { keys } = this.#options;
-    const directory = join(this.#session.directory, target);
-    return this.#session.own(target, async () => {
-      const cluster = await this.#session.own(`${target} fill`, () =>
-        this.#start(side, directory, etcdFillFlags),
-      );
-      for (const bucket of side === etcdSide ? [''] : this.#options.buckets) {
-        notify(`writing ${whole(keys)} keys to ${target} ${bucket}`.trimEnd());
-        await fill(cluster, { target, keys, valueBytes: storedValueBytes, bucket, acceptsAnyLevel: true });
-      }
-      // The memory engine would lose its data in a restart.
-      if (target === 'kindred' && this.#session.engine === 'memory') return cluster;
-      notify(`restarting ${target}`);
-      await this.#session.stop(`${target} fill`);
-      return this.#start(side, directory);
-    });
+    const session = this.#session;
+    const { keys, nodes, settings, buckets: filled } = this.#options;
+    return side === etcdSide
+      ? session.own('etcd', () => startFilledEtcd(session, keys))
+      : session.own('kindred', () => startFilledKindred(session, { keys, nodes, settings, buckets, filled }));
   }
 }

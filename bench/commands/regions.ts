@@ -4,8 +4,8 @@ import { install } from '../real-clients/install.ts';
 import * as measure from '../regions/measurements.ts';
 import { type RegionRowName, type RegionsFlags, regionRowNames, withDefaults } from '../regions/options.ts';
 import { localBytesPerPut, singleRegion } from '../regions/single-region.ts';
-import { isMet, type Result, resultTable } from '../regions/targets.ts';
 import { type Setup, Testbed } from '../regions/testbed.ts';
+import { isMet, type Result, resultTable } from '../report/results.ts';
 import { notify, type Session, say } from '../session.ts';
 
 type Measurement = (testbed: Testbed, localBytes: number) => Promise<Result[]>;

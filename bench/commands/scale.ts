@@ -1,286 +1,268 @@
-/** `bench scale` compares startup time, memory and throughput with many and with few keys, using 100-byte values. */
+/** `bench scale` measures what a node can hold. Keys are chosen uniformly, which is the worst case for every cache. */
 
-import { existsSync } from 'node:fs';
+import { readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
+import type { RealNode } from '../../test/support/clusters/real-cluster.ts';
+import { checkoutOfRelease } from '../../tools/releases.ts';
+import { createInjector } from '../faults/injector.ts';
+import { keyName } from '../load/request-template.ts';
 import { peak, untilIdle, withMemory } from '../profiling/server-usage.ts';
-import { install } from '../real-clients/install.ts';
-import { LoadProgram, uniformJob } from '../real-clients/load-program.ts';
+import { installOrThrow } from '../real-clients/install.ts';
+import {
+  type Figures,
+  type Job,
+  LoadProgram,
+  medianFigures,
+  uniformJob,
+} from '../real-clients/load-program.ts';
+import type { Chart } from '../report/chart.ts';
 import { whole } from '../report/format.ts';
-import { median } from '../report/median.ts';
-import { columnTable } from '../report/table.ts';
+import { atLeast, atMost } from '../report/results.ts';
+import { alternating, ratioOf } from '../report/rounds.ts';
+import { Scorecard } from '../report/scorecard.ts';
 import { notify, type Session, say } from '../session.ts';
 import type { Cluster } from '../targets/cluster.ts';
 import { startKindred } from '../targets/cluster-kindred.ts';
-import type { Memory } from '../targets/server-process.ts';
-import { fill, type LoadSpec, load, plainLoad } from './load.ts';
+import { type FilledOptions, startFilledKindred } from '../targets/filled-clusters.ts';
+import { hashOf } from './earlier.ts';
+import { fill } from './load.ts';
+
+export const scaleRowNames = ['fill', 'rates', 'cold-reads', 'budget', 'disk'] as const;
 
 export interface ScaleOptions {
-  readonly keys: number;
-  readonly fewKeys: number;
+  readonly rows: readonly (typeof scaleRowNames)[number][];
+  /** The numbers of keys, in ascending order. */
+  readonly sizes: readonly number[];
+  readonly overwrittenKeys: number;
   readonly nodes: number;
   readonly rounds: number;
+  /** The length of a window of puts, which must include flushes. Windows of gets are a quarter as long. */
   readonly seconds: number;
-  /** The data directory of an earlier run with `--keep`, to use instead of writing the data again. */
-  readonly reuse: string | undefined;
-  /** Runs only the loads that use the Go client. */
-  readonly goOnly: boolean;
+  /** A commit for `rates` to compare with at the largest size. */
+  readonly commit?: string;
 }
 
-/** The results for one key count. */
-export interface ScalePoint {
-  readonly keys: number;
-  /** `undefined` if the data came from an earlier run. */
-  readonly fillSeconds: number | undefined;
-  /** The time from process start until the node responds, or `undefined` for the memory engine, which has nothing to open. */
-  readonly openSeconds: number | undefined;
-  /** The largest node's anonymous memory after startup (see `server-process.ts`). This and the next two fields are 0 without /proc. */
-  readonly ownBytesOpened: number;
-  /** The peak during the loads. */
-  readonly ownBytes: number;
-  /** The maximum after any of the loads. */
-  readonly mappedBytes: number;
-  readonly perSecond: Readonly<Record<string, number>>;
-  readonly p99Ms: Readonly<Record<string, number>>;
-  readonly failures: number;
+interface Context extends ScaleOptions {
+  readonly session: Session;
+  readonly card: Scorecard;
+  readonly largest: number;
+  /** Stops the row's load programs. */
+  readonly stack: DisposableStack;
 }
 
-/** A filled and running cluster, with the rounds that it has run so far. */
-interface Subject extends Pick<ScalePoint, 'keys' | 'fillSeconds' | 'openSeconds' | 'ownBytesOpened'> {
-  readonly cluster: Cluster;
-  readonly go: LoadProgram | undefined;
-  readonly rounds: Round[];
-}
-
-interface Outcome {
-  readonly perSecond: number;
-  readonly p99Ms: number;
-  readonly failures: number;
-  readonly failureText: string;
-}
-
-interface Round extends Outcome, Pick<ScalePoint, 'ownBytes' | 'mappedBytes'> {
+interface Subject {
   readonly name: string;
+  readonly cluster: Cluster;
+  readonly program: LoadProgram;
+  job(putPercent: number, seconds: number): Job;
 }
 
-const goWarmUpSecondsMax = 20;
-/** The clusters share the cores, so the compactions of one must end before the other is measured. */
-const idleSecondsMax = { afterFill: 60, afterRound: 10 } as const;
-const openMsMax = 120_000;
-const warmUpMsMax = 3_000;
-const update = { shares: { update: 1 }, distribution: 'uniform' } as const;
-const unary = { target: 'kindred', connections: 8, arrivals: { kind: 'closed', inFlight: 8 } } as const;
-const pipelined = {
-  target: 'kindred-pipeline',
-  connections: 2,
-  arrivals: { kind: 'closed', inFlight: 256 },
-} as const;
+const bucket = 'default';
+/** The clusters share the cores, so the compactions of one must end before another is measured. */
+const idleSecondsMax = { afterStart: 120, afterRound: 10 } as const;
+const budgetMiB = 512;
+const diskReadMs = 2;
+const cachedKeys = 100;
 
-/** Keys are chosen uniformly, which is the worst case for every cache. */
-const loads: Readonly<Record<string, LoadSpec>> = {
-  'unary get': { ...plainLoad, ...unary },
-  'unary put': { ...plainLoad, ...unary, mix: update },
-  'pipelined get': { ...plainLoad, ...pipelined },
-  'pipelined put': { ...plainLoad, ...pipelined, mix: update },
-};
-
-const goPutPercents: Readonly<Record<string, number>> = { 'Go get x64': 0, 'Go put x64': 100 };
-
-/** Returns exit code 1 if an operation failed. */
 export async function runScale(session: Session, options: ScaleOptions): Promise<number> {
-  const { keys, fewKeys, nodes, reuse, goOnly } = options;
-  if (keys === fewKeys) throw new Error('--keys and --few-keys must differ');
-  for (const each of [fewKeys, keys]) {
-    if (reuse === undefined || existsSync(join(reuse, nameOf(each, nodes)))) continue;
-    throw new Error(
-      `${reuse} has no data for ${each} keys on ${nodesText(nodes)}; run \`scale --keep\` to create the data and print its location`,
+  const rows = { fill: fillOnly, rates, 'cold-reads': coldReads, budget, disk };
+  const card = new Scorecard();
+  for (const row of options.rows) {
+    using stack = new DisposableStack();
+    await card.measure(row, () =>
+      rows[row]({ ...options, session, card, stack, largest: Math.max(...options.sizes) }),
     );
+    await session.stopAll();
   }
-  const installation = await install('go');
-  if (installation.kind === 'no-toolchain') {
-    if (goOnly) throw new Error(`${installation.advice}, or omit --go-only`);
-    say(`skipping the Go client; ${installation.advice} to measure it`);
+  return await card.conclude(session, 'scale', options);
+}
+
+async function fillOnly(context: Context): Promise<void> {
+  for (const keys of context.sizes) await untilQuiet(await open(context, keys));
+}
+
+async function rates(context: Context): Promise<void> {
+  const { card, sizes, largest, rounds, seconds, commit } = context;
+  const subjects: Subject[] = [];
+  for (const keys of sizes) subjects.push(await open(context, keys));
+  if (commit !== undefined)
+    subjects.push(await open(context, largest, { checkout: await checkoutOfRelease(await hashOf(commit)) }));
+  for (const subject of subjects) await untilQuiet(subject);
+  for (const { program, job } of subjects) await program.run(job(50, seconds / 2));
+  const medians: Figures[][] = [];
+  for (const [kind, putPercent, length, shareMin] of [
+    ['puts', 100, seconds, 0.75],
+    ['gets', 0, seconds / 4, 0.7],
+  ] as const) {
+    const all = await alternating(subjects, rounds, async ({ name, program, job }) => {
+      const figures = await program.run(job(putPercent, length), idleSecondsMax.afterRound);
+      notify(`          ${kind}, ${name}: ${summary(figures)}`);
+      return figures;
+    });
+    medians.push(all.map(medianFigures));
+    for (const [at, each] of all.entries())
+      say(`        median of ${kind}, ${subjects[at]?.name}: ${summary(medianFigures(each))}`);
+    const [many, earlier] = all.slice(sizes.length - 1);
+    const what = `${kind} on ${whole(largest)} keys`;
+    const kept = ratioOf('perSecond', many, all[0]);
+    if (sizes.length > 1)
+      card.add(atLeast(`${what}: rate / ${subjects[0]?.name}`, kept.value, shareMin, kept.detail));
+    if (earlier !== undefined && kind === 'puts') {
+      const [rate, p99] = [ratioOf('perSecond', many, earlier), ratioOf('p99Ms', many, earlier)];
+      card.add(
+        atLeast(`${what}: rate / ${commit}`, rate.value, 1.5, rate.detail),
+        atMost(`${what}: p99 / ${commit}`, p99.value, 0.5, p99.detail),
+      );
+    }
+    card.expectNoErrors(kind, all.flat());
   }
-  const command = installation.kind === 'installed' ? installation.command : undefined;
-  const few = await opened(session, options, fewKeys);
-  const many = await opened(session, options, keys);
-  using fewGo = command && new LoadProgram(command, 'kindred', few.cluster);
-  using manyGo = command && new LoadProgram(command, 'kindred', many.cluster);
-  const names = Object.keys({ ...(!goOnly && loads), ...(command && goPutPercents) });
-  const subjects: Subject[] = [
-    { ...few, go: fewGo, rounds: [] },
-    { ...many, go: manyGo, rounds: [] },
-  ];
-  await measure(session, options, subjects, names);
-  const points = subjects.map((subject) => pointOf(subject, names));
-  say(`\n${nodesText(nodes)}, values of 100 bytes, uniform\n`);
-  say(columnTable(scaleHead(points), scaleRows(points)));
-  say('');
-  say(
-    columnTable(
-      ['keys', '', ...names.map((name) => `${name} p99 ms`)],
-      points.map((point) => [
-        whole(point.keys),
-        '',
-        ...Object.values(point.p99Ms).map((ms) => ms.toFixed(2)),
-      ]),
+  card.chart = rateChart(context, medians.toReversed());
+}
+
+function rateChart({ sizes, nodes, largest }: Context, getsAndPuts: readonly Figures[][]): Chart {
+  const lines = getsAndPuts.map((all) =>
+    sizes.map((keys, at) => [Math.log10(keys), all[at]?.perSecond ?? 0] as const),
+  );
+  return {
+    title: `Request rate of ${nodes === 1 ? 'one node' : `${nodes} nodes`} as the data grows`,
+    subtitle:
+      '64 callers share a Go client, and choose keys uniformly. Values have 100 bytes, and every put is synced to disk.',
+    series: ['Gets', 'Puts'],
+    xTitle: 'Stored keys (logarithmic scale)',
+    xTicks: [
+      [Math.log10(Math.min(...sizes)) - 0.15, ''],
+      ...sizes.map((keys) => [Math.log10(keys), whole(keys)] as const),
+      [Math.log10(largest) + 0.15, ''],
+    ],
+    rows: [{ yTitle: 'Calls per second', panels: [{ title: '', lines }] }],
+  };
+}
+
+/** Both sides of the comparison run the same two loads at fixed rates, so only the speed of the disk differs. */
+async function coldReads(context: Context): Promise<void> {
+  const { session, card, stack, largest, rounds } = context;
+  const seconds = context.seconds / 4;
+  const injector = await createInjector(session.directory, 'read');
+  const subject = await open(context, largest, { commandPrefix: () => injector.commandPrefix });
+  const second = stack.use(new LoadProgram(await installOrThrow('go'), 'kindred', subject.cluster));
+  const cachedJob = {
+    ...uniformJob(session.directory, { bucket, keys: cachedKeys, seconds, putPercent: 0 }),
+    callers: 0,
+  };
+  const measure = async (delayMs: number) => {
+    injector.set({ delayMs });
+    const [cold, cached] = await Promise.all([
+      subject.program.run({ ...subject.job(0, seconds), callers: 0, perSecond: 400 }, 0),
+      second.run({ ...cachedJob, perSecond: 1_000 }, 0),
+    ]);
+    injector.set({});
+    return { ...cached, cold };
+  };
+  await untilQuiet(subject);
+  await second.run({ ...cachedJob, callers: 4 }, 0);
+  await alternating([diskReadMs, 0], 1, measure);
+  const [fast = [], slow = []] = await alternating([0, diskReadMs], rounds, measure);
+  const { value, detail } = ratioOf('p99Ms', slow, fast);
+  const cold = medianFigures(slow.map((round) => round.cold));
+  card.add(
+    atMost('cached gets: p99 with a slow disk / with a fast disk', value, 2, detail),
+    atLeast('uncached gets: median ms, which shows that they waited', cold.p50Ms, diskReadMs, summary(cold)),
+  );
+  card.expectNoErrors(
+    'cold reads',
+    [...fast, ...slow].flatMap((round) => [round, round.cold]),
+  );
+}
+
+async function budget(context: Context): Promise<void> {
+  const { card, largest, seconds } = context;
+  const { name, cluster, program, job } = await open(context, largest, {
+    settings: [`memory.budget_bytes=${budgetMiB * 2 ** 20}`],
+  });
+  const runs: Figures[] = [];
+  const run = async (kind: string, putPercent: number): Promise<void> => {
+    const figures = await program.run(job(putPercent, seconds), 0);
+    say(`        ${kind}, ${name}: ${summary(figures)}`);
+    runs.push(figures);
+  };
+  await run('gets', 0);
+  await run('puts', 100);
+  // The kill follows the puts at once, so the node has a log to replay and Merkle trees to rebuild.
+  const node = cluster.nodes?.[0] as RealNode;
+  const killedMs = performance.now();
+  await node.kill('SIGKILL');
+  node.start();
+  const [, samples] = await withMemory(cluster, node.ready(600_000));
+  card.add(atMost(`${name}: seconds until ready after kill -9`, (performance.now() - killedMs) / 1000, 15));
+  await run('gets and puts after the restart', 50);
+  const peakMiB = Math.max(peak(samples.flat(), 'anonymousMiB'), medianFigures(runs).nodeMiB);
+  card.add(
+    atMost(
+      `${name}: peak MiB of a node`,
+      peakMiB,
+      budgetMiB,
+      `${whole(diskBytes(node.data) / 2 ** 20)} MiB on disk`,
     ),
   );
-  await session.keepResults('scale', { options, points });
-  return points.some(({ failures }) => failures > 0) ? 1 : 0;
+  card.expectNoErrors(name, runs);
 }
 
-export function scaleHead(points: readonly ScalePoint[]): readonly string[] {
-  return [
-    'keys',
-    'filled in',
-    'open s',
-    'MiB opened',
-    'MiB loaded',
-    'MiB of files mapped',
-    ...Object.keys(points[0]?.perSecond ?? {}),
-  ];
-}
-
-export function scaleRows(points: readonly ScalePoint[]): readonly (readonly string[])[] {
-  const [few] = points;
-  return points.map((point) => [
-    `${point.keys.toLocaleString('en')}${point.failures > 0 ? ` (${point.failures} operations failed)` : ''}`,
-    point.fillSeconds === undefined ? '' : `${point.fillSeconds.toFixed(0)} s`,
-    point.openSeconds?.toFixed(1) ?? '',
-    ...[point.ownBytesOpened, point.ownBytes, point.mappedBytes].map((bytes) => (bytes / 2 ** 20).toFixed(0)),
-    ...Object.entries(point.perSecond).map(([name, rate]) => {
-      const share = point === few ? '' : ` (${((100 * rate) / (few?.perSecond[name] ?? 0)).toFixed(0)} %)`;
-      return `${whole(rate)}${share}`;
-    }),
-  ]);
-}
-
-function nodesText(nodes: number): string {
-  return nodes === 1 ? 'one node' : `${nodes} nodes`;
-}
-
-function nameOf(keys: number, nodes: number): string {
-  return `${nodesText(nodes).replace(' ', '-')}-${keys}`;
-}
-
-async function opened(
-  session: Session,
-  options: ScaleOptions,
-  keys: number,
-): Promise<Omit<Subject, 'go' | 'rounds'>> {
-  const { nodes, reuse } = options;
-  const name = nameOf(keys, nodes);
-  const start = (): Promise<Cluster> =>
-    session.own(name, () =>
-      startKindred({
-        directory: join(reuse ?? session.directory, name),
-        engine: session.engine,
-        nodes,
-        keepsPorts: nodes > 1,
-        readyMsMax: openMsMax,
-      }),
-    );
-  let fillSeconds: number | undefined;
-  if (reuse === undefined) {
-    const filling = performance.now();
-    const onProgress = (written: number): void => {
-      fillSeconds = (performance.now() - filling) / 1000;
-      notify(`${whole(written)} keys written in ${fillSeconds.toFixed(0)} s`);
-    };
-    await fill(await start(), { target: 'kindred', keys, valueBytes: plainLoad.valueBytes, onProgress });
-    // The memory engine would lose its data in a restart.
-    if (session.engine !== 'memory') await session.stop(name);
-  }
-  const opening = performance.now();
-  const cluster = await start();
-  const openSeconds = session.engine === 'memory' ? undefined : (performance.now() - opening) / 1000;
-  return { keys, cluster, fillSeconds, openSeconds, ownBytesOpened: largest(cluster, 'ownBytes') };
-}
-
-function largest(cluster: Cluster, figure: keyof Memory): number {
-  return Math.max(...cluster.processes.map((server) => server.memory()?.[figure] ?? 0));
-}
-
-/** The clusters take turns in every round, because the machine's speed drifts. */
-async function measure(
-  session: Session,
-  options: ScaleOptions,
-  subjects: readonly Subject[],
-  names: readonly string[],
-): Promise<void> {
-  const waitFor = async ({ cluster, keys }: Subject, secondsMax: number): Promise<void> => {
-    if (!(await untilIdle(cluster, secondsMax)))
-      say(
-        `the cluster with ${whole(keys)} keys is still busy after ${secondsMax} s, which may slow down the other one`,
-      );
-  };
-  // With only the Go loads, this is the whole warm-up.
-  const seconds = options.goOnly ? Math.min(goWarmUpSecondsMax, 5 * options.seconds) : options.seconds / 2;
-  for (const { cluster, go, keys } of subjects.toReversed()) {
-    if (!options.goOnly) await session.warm(cluster);
-    await go?.warmUp(session.directory, { bucket: 'default', keys, seconds });
-  }
-  for (const subject of subjects) await waitFor(subject, idleSecondsMax.afterFill);
-  for (const name of names) {
-    for (let round = 0; round < options.rounds; round++) {
-      for (const subject of round % 2 === 0 ? subjects : subjects.toReversed()) {
-        const { cluster, keys, rounds } = subject;
-        const [outcome, samples] = await withMemory(cluster, runLoad(session, options, subject, name));
-        const ownBytes = (peak(samples.flat(), 'anonymousMiB') || 0) * 2 ** 20;
-        rounds.push({ ...outcome, name, ownBytes, mappedBytes: largest(cluster, 'mappedBytes') });
-        notify(`${whole(keys)} keys, ${name}: ${whole(outcome.perSecond)}/s`);
-        if (outcome.failures > 0) say(`${name} on ${keys} keys: failures ${outcome.failureText}`);
-        await waitFor(subject, idleSecondsMax.afterRound);
-      }
-    }
-  }
-}
-
-async function runLoad(
-  session: Session,
-  { nodes, seconds }: ScaleOptions,
-  { cluster, go, keys }: Subject,
-  name: string,
-): Promise<Outcome> {
-  const spec = loads[name];
-  if (spec === undefined) {
-    const putPercent = goPutPercents[name] as number;
-    const job = uniformJob(session.directory, { bucket: 'default', keys, seconds, putPercent });
-    const { perSecond, p99Ms, failures, firstError } = await (go as LoadProgram).run(job, 0);
-    return { perSecond, p99Ms, failures, failureText: `${failures}; the first: ${firstError}` };
-  }
-  // Every node gets the same number of connections.
-  const connections = Math.ceil(spec.connections / nodes) * nodes;
-  // With the same seed, a load would find the keys of the previous load in the cache.
-  const seed = 1 + Math.floor(Math.random() * 2 ** 31);
-  const windowMs = seconds * 1000;
-  const times = { warmUpMs: Math.min(warmUpMsMax, windowMs), windowMs };
-  const { perSecond, p99Ms, failures, failuresByCode } = await load(
-    cluster,
-    { ...spec, keys, connections, seed },
-    times,
+/** Live data counts only the bytes of keys and values. Larger values fill several levels of tables with fewer puts. */
+async function disk({ session, card, overwrittenKeys: keys }: Context): Promise<void> {
+  const valueBytes = 1_000;
+  const directory = join(session.directory, 'disk');
+  const cluster = await session.own('disk', () =>
+    startKindred({ directory, engine: session.engine, nodes: 1 }),
   );
-  return { perSecond, p99Ms, failures, failureText: JSON.stringify(failuresByCode) };
+  const liveBytes = keys * (keyName(valueBytes, 0).length + valueBytes);
+  for (let overwrites = 0; overwrites <= 5; overwrites++) {
+    await fill(cluster, { target: 'kindred', keys, valueBytes });
+    notify(
+      `        pass ${overwrites + 1} of 6: ${(diskBytes(directory) / liveBytes).toFixed(2)} times the live data`,
+    );
+  }
+  await untilIdle(cluster, idleSecondsMax.afterRound);
+  card.add(
+    atMost(
+      'disk usage after five overwrites / live data',
+      diskBytes(directory) / liveBytes,
+      2,
+      `${whole(liveBytes / 2 ** 20)} MiB of live data`,
+    ),
+  );
 }
 
-function pointOf(subject: Subject, names: readonly string[]): ScalePoint {
-  const { keys, fillSeconds, openSeconds, ownBytesOpened, rounds } = subject;
-  const medians = (figure: 'perSecond' | 'p99Ms'): Record<string, number> =>
-    Object.fromEntries(
-      names.map((name) => [
-        name,
-        median(rounds.filter((each) => each.name === name).map((each) => each[figure])),
-      ]),
-    );
+async function open(
+  { session, nodes, stack, commit }: Context,
+  keys: number,
+  options: Partial<FilledOptions> = {},
+): Promise<Subject> {
+  const name = `${whole(keys)} keys${options.checkout === undefined ? '' : ` on ${commit}`}`;
+  const command = await installOrThrow('go');
+  const cluster = await session.own(name, () =>
+    startFilledKindred(session, { nodes, keys, filled: [bucket], ...options }),
+  );
   return {
-    keys,
-    fillSeconds,
-    openSeconds,
-    ownBytesOpened,
-    ownBytes: Math.max(...rounds.map(({ ownBytes }) => ownBytes)),
-    mappedBytes: Math.max(...rounds.map(({ mappedBytes }) => mappedBytes)),
-    perSecond: medians('perSecond'),
-    p99Ms: medians('p99Ms'),
-    failures: rounds.reduce((sum, { failures }) => sum + failures, 0),
+    name,
+    cluster,
+    program: stack.use(new LoadProgram(command, 'kindred', cluster)),
+    job: (putPercent, seconds) => uniformJob(session.directory, { bucket, keys, seconds, putPercent }),
   };
+}
+
+async function untilQuiet({ name, cluster }: Subject): Promise<void> {
+  if (!(await untilIdle(cluster, idleSecondsMax.afterStart)))
+    say(
+      `the cluster with ${name} is still busy after ${idleSecondsMax.afterStart} s, which may distort the results`,
+    );
+}
+
+function summary({ perSecond, p99Ms, serverMicros, nodeMiB }: Figures): string {
+  return `${whole(perSecond)}/s, p99 ${p99Ms.toFixed(2)} ms, ${whole(serverMicros)} µs of CPU per call, ${whole(nodeMiB)} MiB`;
+}
+
+function diskBytes(directory: string): number {
+  return readdirSync(directory, { recursive: true, encoding: 'utf8' })
+    .map((path) => statSync(join(directory, path), { throwIfNoEntry: false })?.blocks ?? 0)
+    .reduce((sum, blocks) => sum + 512 * blocks, 0);
 }

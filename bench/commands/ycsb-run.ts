@@ -1,11 +1,15 @@
-/** `bench ycsb` runs workloads A, B, C, D and F with unary calls, on Kindred at QUORUM and on etcd with linearizable reads. */
+/** `bench ycsb` runs workloads A, B, C, D and F with unary calls, at QUORUM or with linearizable reads. */
 
 import { conclude, type InterleavedOptions, interleaved, type LoadRow } from '../interleaved.ts';
 import type { Session } from '../session.ts';
 import { plainLoad } from './load.ts';
 import { type YcsbName, ycsb } from './ycsb.ts';
 
+export const ycsbSystems = ['kindred', 'etcd', 'cassandra'] as const;
+
 export interface YcsbOptions extends InterleavedOptions {
+  readonly systems: readonly (typeof ycsbSystems)[number][];
+  readonly workloads: readonly YcsbName[];
   readonly keys: number;
   readonly valueBytes: number;
   readonly connections: number;
@@ -15,8 +19,8 @@ export interface YcsbOptions extends InterleavedOptions {
 /** Returns exit code 1 if an operation failed. */
 export async function runYcsb(session: Session, options: YcsbOptions): Promise<number> {
   const { keys, valueBytes, connections, inFlight } = options;
-  const rows = (Object.keys(ycsb) as YcsbName[]).flatMap((name) =>
-    (['kindred', 'etcd'] as const).map(
+  const rows = options.workloads.flatMap((name) =>
+    options.systems.map(
       (system): LoadRow => ({
         system,
         name: `${name}, ${ycsb[name].title}`,

@@ -11,6 +11,7 @@ import { cassandraClassPath, java } from '../targets/cassandra-jars.ts';
 import { endWithThisProcess } from '../targets/child-processes.ts';
 import type { ClusterDriver } from '../targets/cluster.ts';
 import type { Driver } from './driver.ts';
+import { keyChooser } from './key-chooser.ts';
 import type { LoadJob, LoadSamples } from './load-job.ts';
 
 /** The results that the process reports. Its CPU time covers only the window. */
@@ -26,6 +27,8 @@ interface CassandraFigures {
 }
 
 const heap = '512m';
+/** The size of the sample that the process draws from if keys aren't uniform. */
+const sampleKeys = 500_000;
 
 const levels: Readonly<Partial<Record<ConsistencyLevel, string>>> = {
   [ConsistencyLevel.CONSISTENCY_LEVEL_ONE]: 'ONE',
@@ -107,15 +110,18 @@ class LoadProcess implements ClusterDriver {
 
 function openLine({ mix, readLevel, writeLevel, arrivals, connections, keys, valueBytes }: LoadJob): string {
   const { read = 0, update = 0 } = mix.shares;
-  const isPut = arrivals.kind === 'each-once' || update === 1;
-  if (arrivals.kind === 'open' || (!isPut && read !== 1) || mix.distribution !== 'uniform') {
-    throw new Error('the Cassandra driver supports only a closed loop of puts or gets with uniform keys');
-  }
-  const level = levels[isPut ? writeLevel : readLevel];
-  if (level === undefined)
+  if (arrivals.kind === 'open' || read + update !== 1)
+    throw new Error('the Cassandra driver supports only a closed loop of puts and gets');
+  const putShare = arrivals.kind === 'each-once' ? 1 : update;
+  const [getLevel, putLevel] = [levels[readLevel], levels[writeLevel]];
+  if (getLevel === undefined || putLevel === undefined)
     throw new Error('the Cassandra driver supports only the levels ONE, QUORUM and ALL');
   const inFlight = arrivals.inFlight * connections;
-  return ['open', isPut ? 'put' : 'get', level, connections, inFlight, keys, valueBytes].join(' ');
+  const chooser = keyChooser(mix.distribution, keys, Math.random);
+  const sample = Array.from({ length: mix.distribution === 'uniform' ? 0 : sampleKeys }, () =>
+    chooser.next(),
+  );
+  return ['open', putShare, getLevel, putLevel, connections, inFlight, keys, valueBytes, ...sample].join(' ');
 }
 
 function samplesOf({ mix }: LoadJob, figures: CassandraFigures): LoadSamples {
@@ -126,7 +132,7 @@ function samplesOf({ mix }: LoadJob, figures: CassandraFigures): LoadSamples {
     failures: Object.values(failures).reduce((sum, count) => sum + count, 0),
     firstFailure: Object.keys(failures)[0],
     ...{ p50Ms, p90Ms, p99Ms, p999Ms, maxMs },
-    byKind: { [kind]: { operations, p50Ms, p99Ms } },
+    byKind: Object.keys(mix.shares).length > 1 ? {} : { [kind]: { operations, p50Ms, p99Ms } },
     failuresByCode: failures,
     // A closed loop never sheds operations.
     shed: 0,

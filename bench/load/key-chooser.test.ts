@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { keyChooser, scattered, seededRandom, zipfian } from './key-chooser.ts';
+import { keyChooser, scattered, seededRandom, shuffled, zipfian } from './key-chooser.ts';
 
 const draws = 200_000;
 
@@ -58,4 +58,11 @@ test('the latest distribution favors the newest key, even after inserts', () => 
 test('uniform keys are uniform', () => {
   const seen = frequencies(keyChooser('uniform', 10, seededRandom(5)).next);
   for (let key = 0; key < 10; key++) expect(seen.get(key)).toBeCloseTo(0.1, 1);
+});
+
+test.each([1, 2, 1_000, 1_024])('a shuffle of %i keys has each key once, in no particular order', (count) => {
+  const keys = Array.from({ length: count }, (_, index) => shuffled(index, count));
+  expect(keys.toSorted((a, b) => a - b)).toEqual([...keys.keys()]);
+  const rises = keys.filter((key, index) => key > (keys[index - 1] ?? count)).length;
+  expect(Math.abs(rises - count / 2)).toBeLessThanOrEqual(1 + count / 20);
 });

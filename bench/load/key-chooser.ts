@@ -16,6 +16,20 @@ const theta = 0.99;
 /** A prime multiplier that permutes the keys, so that hot keys are spread out. */
 const scatter = 2_654_435_761;
 
+/** Returns the number at `index` in a pseudorandom permutation of 0 to `count - 1`. `count` can be at most 2^30. */
+export function shuffled(index: number, count: number): number {
+  const bits = 32 - Math.clz32(count);
+  let number = index;
+  // Each step permutes the numbers below 2^bits, so repeating the steps eventually leads back into the range.
+  do {
+    for (let step = 0; step < 3; step++) {
+      number = Math.imul(number + 1, scatter) & (-1 >>> (32 - bits));
+      number ^= number >>> ((bits + 1) >> 1);
+    }
+  } while (number >= count);
+  return number;
+}
+
 /** Chooses keys from 0 to `keys - 1`. `random` must return numbers in [0, 1). */
 export function keyChooser(distribution: Distribution, keys: number, random: () => number): KeyChooser {
   let count = keys;

@@ -7,7 +7,7 @@ import { LatencyHistogram } from '../../src/cli/client/load-run.ts';
 import { kindChooser, type OperationKind } from '../commands/ycsb.ts';
 import { epochMs, type Window } from '../measurement.ts';
 import type { SlowRequest } from '../profiling/slow-causes.ts';
-import { type KeyChooser, keyChooser, seededRandom } from './key-chooser.ts';
+import { type KeyChooser, keyChooser, seededRandom, shuffled } from './key-chooser.ts';
 import { type LoadJob, type LoadSamples, txnOperations } from './load-job.ts';
 import { openPipelineWorker } from './pipeline-worker.ts';
 import { openUnaryWorker } from './unary-worker.ts';
@@ -184,12 +184,15 @@ class LoadGenerator {
   #again(worker: Worker): void {
     if (!this.#sending) return;
     if (this.#job.arrivals.kind === 'each-once') {
-      const key = this.#nextNewKey;
-      if (key >= this.#job.keys) {
+      const next = this.#nextNewKey;
+      if (next >= this.#job.keys) {
         this.#sending = false;
         return;
       }
       this.#nextNewKey += this.#perCall;
+      const { from = 0 } = this.#job.arrivals;
+      // Sorted keys would be unrealistically cheap to store. An etcd transaction always writes consecutive keys.
+      const key = this.#perCall > 1 ? next : from + shuffled(next - from, this.#job.keys - from);
       this.#send(worker, { kind: 'update', key, dueMs: epochMs() });
     } else this.#send(worker, { ...this.#draw(), dueMs: epochMs() });
   }

@@ -2,12 +2,15 @@
 
 import { spawn } from 'node:child_process';
 import { copyFileSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import { notify } from '../session.ts';
 import { endWithThisProcess } from '../targets/child-processes.ts';
 
+/** The languages whose load programs can also call etcd. */
 export const languages = ['go', 'typescript', 'python'] as const;
 export type Language = (typeof languages)[number];
+export const allLanguages = ['go', 'typescript', 'python', 'java', 'rust'] as const;
+export type AnyLanguage = (typeof allLanguages)[number];
 
 /** A program and its arguments. */
 export type CommandLine = readonly [program: string, ...args: string[]];
@@ -28,7 +31,7 @@ interface Recipe {
   readonly command: CommandLine;
 }
 
-function recipeOf(language: Language, source: string, target: string): Recipe {
+function recipeOf(language: AnyLanguage, source: string, target: string): Recipe {
   switch (language) {
     case 'go': {
       const program = join(target, 'load');
@@ -64,11 +67,33 @@ function recipeOf(language: Language, source: string, target: string): Recipe {
         command: [python, join(source, 'main.py')],
       };
     }
+    case 'java': {
+      const client = join(source, '../../../clients/java');
+      const libraries = join(client, 'testee/target/lib/*');
+      return {
+        probe: ['mvn', '--version'],
+        needs: 'JDK 17 or later and Maven',
+        manifests: [],
+        steps: [],
+        build: [join(client, 'run/setup')],
+        // The optimizing compiler would compete with the nodes for CPU throughout a short run.
+        command: ['java', '-XX:TieredStopAtLevel=1', '-cp', libraries, join(source, 'Load.java')],
+      };
+    }
+    case 'rust':
+      return {
+        probe: ['cargo', '--version'],
+        needs: 'Rust 1.88 or later',
+        manifests: ['Cargo.toml', '../../../clients/rust/Cargo.lock'],
+        steps: [],
+        build: ['cargo', 'build', '--quiet', '--release', '--target-dir', `${target}-build`],
+        command: [join(`${target}-build`, 'release/kindred-load')],
+      };
   }
 }
 
 /** Throws if the toolchain is present but the installation fails. The first installation needs network access. */
-export async function install(language: Language): Promise<Installation> {
+export async function install(language: AnyLanguage): Promise<Installation> {
   const source = join(import.meta.dirname, language);
   const target = join(import.meta.dirname, '.installed', language);
   const { probe, needs, manifests, steps, build, command } = recipeOf(language, source, target);
@@ -85,12 +110,19 @@ export async function install(language: Language): Promise<Installation> {
     notify(`installing the ${language} load program in ${target}`);
     rmSync(target, { recursive: true, force: true });
     mkdirSync(target, { recursive: true });
-    for (const name of manifests) copyFileSync(join(source, name), join(target, name));
+    for (const name of manifests) copyFileSync(join(source, name), join(target, basename(name)));
     for (const step of steps) await run(step);
     writeFileSync(marker, wanted);
   }
   if (build !== undefined) await run(build);
   return { kind: 'installed', command };
+}
+
+/** Like `install`, but also throws if the toolchain is missing. */
+export async function installOrThrow(language: AnyLanguage): Promise<CommandLine> {
+  const installation = await install(language);
+  if (installation.kind === 'installed') return installation.command;
+  throw new Error(`this benchmark uses the ${language} client; ${installation.advice}`);
 }
 
 /** Runs a command, and returns its output if it fails. */

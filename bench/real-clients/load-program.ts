@@ -12,7 +12,7 @@ import { notify } from '../session.ts';
 import { endWithThisProcess } from '../targets/child-processes.ts';
 import type { Cluster } from '../targets/cluster.ts';
 import type { CommandLine } from './install.ts';
-import type { ClientJob, ClientResult } from './typescript/main.ts';
+import type { ClientJob, ClientResult, Timeline } from './typescript/main.ts';
 
 /** Only the Go program supports direct routing and a shared pipeline. */
 export type StoreName = 'kindred' | 'kindred-routed' | 'kindred-pipeline' | 'etcd';
@@ -74,20 +74,25 @@ export class LoadProgram {
    * and doesn't slow down the next one. Rejects if the program or a server exits, or if the job hangs. Failed calls are reported in
    * the result.
    */
-  async run(job: Job, idleSecondsMax = 3): Promise<Figures> {
+  async run(job: Job, idleSecondsMax = 3): Promise<Figures & Pick<ClientResult, 'calls'>> {
     const cluster = this.#cluster;
-    const keyPrefix = keyName(job.filledValueBytes ?? storedValueBytes, 0).slice(0, -8);
     const cpuBefore = totalCpuMicros(cluster);
-    const [result, samples] = await withMemory(cluster, this.#send({ ...job, keyPrefix }));
+    const [result, samples] = await withMemory(cluster, this.#send(job));
     await untilIdle(cluster, idleSecondsMax);
-    const { calls, seconds, cpuMicros, ...rest } = result;
+    const { calls, seconds, cpuMicros, endedMs: _, ...rest } = result;
     return {
       ...rest,
+      calls,
       perSecond: calls / seconds,
       serverMicros: (totalCpuMicros(cluster) - cpuBefore) / calls,
       clientMicros: cpuMicros / calls,
       nodeMiB: peak(samples.flat(), 'anonymousMiB'),
     };
+  }
+
+  /** Runs a job that has `operations`, without measuring the servers. */
+  timeline(job: Job): Promise<Timeline> {
+    return this.#send(job);
   }
 
   /** Runs one unmeasured job of gets and puts. */
@@ -101,7 +106,8 @@ export class LoadProgram {
     this.#child.kill('SIGKILL');
   }
 
-  async #send(job: ClientJob): Promise<ClientResult> {
+  async #send(job: Job): Promise<ClientResult> {
+    const keyPrefix = keyName(job.filledValueBytes ?? storedValueBytes, 0).slice(0, -8);
     const timer = setTimeout(
       () => {
         this.#errors += `\nits calls did not return within ${overtimeMsMax / 1000} s`;
@@ -109,7 +115,7 @@ export class LoadProgram {
       },
       job.seconds * 1000 + overtimeMsMax,
     );
-    this.#child.stdin.write(`${JSON.stringify(job)}\n`);
+    this.#child.stdin.write(`${JSON.stringify({ ...job, keyPrefix })}\n`);
     const line = await this.#lines.next();
     clearTimeout(timer);
     if (line.done !== true) return JSON.parse(line.value);
@@ -128,7 +134,7 @@ export function drawKeys(
   const chooser = keyChooser(distribution, keys, Math.random);
   const numbers = Buffer.alloc(4 * Math.ceil(seconds * callsPerSecondMax));
   for (let at = 0; at < numbers.length; at += 4) numbers.writeUInt32LE(chooser.next(), at);
-  const path = join(directory, 'keys');
+  const path = join(directory, `keys-${keys}`);
   writeFileSync(path, numbers);
   return path;
 }

@@ -29,7 +29,7 @@ const fixedRate = { callers: 0, perSecond: 1_000, usualClients: ['go'] } as cons
 /** 512 callers run late, because a node keeps the memory that they make it allocate. */
 const workloads: readonly Workload[] = [
   { ...put, name: 'put after start', isCold: true, usualClients: ['go'], rateTimesMin: 1 },
-  { ...get, name: 'get x64', rateTimesMin: 3 },
+  { ...get, name: 'get x64', rateTimesMin: 2 },
   { ...get, name: 'get zipfian x64', distribution: 'zipfian', rateTimesMin: 3 },
   { ...put, name: 'put x64', rateTimesMin: 1.5 },
   { ...put, name: 'put zipfian x64', distribution: 'zipfian', rateTimesMin: 1.5 },

@@ -6,8 +6,9 @@ import { settings } from '../../src/config/settings.ts';
 import { LongRunning_State, OperationServiceDefinition } from '../../src/gen/kindred/v1/operation.ts';
 import { whole } from '../report/format.ts';
 import { median } from '../report/median.ts';
+import { atMost, type Result } from '../report/results.ts';
 import { roundTripMs, valueBytes } from './options.ts';
-import { atMost, latencyResults, type Pair, type Result, roundTripResults } from './targets.ts';
+import { latencyResults, type Pair, roundTripResults } from './targets.ts';
 import type { Shape, Testbed } from './testbed.ts';
 
 const local = { copies: { eu: 3, us: 3 }, read_level: 'local-quorum', write_level: 'local-quorum' };

@@ -9,8 +9,8 @@ import { compareWithEarlier, hashOf } from '../commands/earlier.ts';
 import { fill } from '../commands/load.ts';
 import { keyName } from '../load/request-template.ts';
 import { drawKeys, LoadProgram } from '../real-clients/load-program.ts';
+import { atLeast, atMost, type Result } from '../report/results.ts';
 import { valueBytes } from './options.ts';
-import { atLeast, atMost, type Result } from './targets.ts';
 import { clusterOf, nodeOptions, type Setup } from './testbed.ts';
 
 const rollbackKeys = 1_000;

@@ -1,14 +1,7 @@
 import { expect, test } from 'vitest';
+import { atLeast, isMet, resultTable } from '../report/results.ts';
 import { withDefaults } from './options.ts';
-import {
-  atLeast,
-  isMet,
-  latencyResults,
-  type Phase,
-  pooled,
-  resultTable,
-  roundTripResults,
-} from './targets.ts';
+import { latencyResults, type Phase, pooled, roundTripResults } from './targets.ts';
 
 const targets = { median: 1.15, p99: 1.5 };
 

@@ -1,16 +1,7 @@
-/** Compares measurements with their targets. */
+/** Compares the latencies of a multi-region cluster with their targets. */
 
 import { median } from '../report/median.ts';
-import { columnTable } from '../report/table.ts';
-
-export interface Result {
-  readonly what: string;
-  readonly value: number;
-  readonly bound: 'at most' | 'at least';
-  readonly target: number;
-  /** The measurements behind the value. */
-  readonly detail: string;
-}
+import { atMost, type Result } from '../report/results.ts';
 
 export type Operation = 'get' | 'put';
 
@@ -27,19 +18,6 @@ export interface Phase {
 export interface Pair {
   readonly baseline: Phase;
   readonly measured: Phase;
-}
-
-export function atMost(what: string, value: number, target: number, detail = ''): Result {
-  return { what, value, bound: 'at most', target, detail };
-}
-
-export function atLeast(what: string, value: number, target: number, detail = ''): Result {
-  return { what, value, bound: 'at least', target, detail };
-}
-
-/** A value that could not be measured (NaN) misses its target. */
-export function isMet({ value, bound, target }: Result): boolean {
-  return bound === 'at most' ? value <= target : value >= target;
 }
 
 /** Combines phases that had the same length and rate. */
@@ -76,19 +54,6 @@ export function latencyResults(
 export function roundTripResults(what: string, pairs: readonly Pair[], roundTripMs: number): Result[] {
   const { value, detail } = compare(pairs, 'put', 0.5, (ms, baselineMs) => (ms - baselineMs) / roundTripMs);
   return [atMost(`${what}: (put median - baseline) / RTT`, value, 1.2, detail), errorResult(what, pairs)];
-}
-
-export function resultTable(results: readonly Result[]): string {
-  return columnTable(
-    ['', 'based on', 'measured', 'target', ''],
-    results.map((result) => [
-      result.what,
-      result.detail,
-      Number.isInteger(result.value) ? String(result.value) : result.value.toFixed(2),
-      `${result.bound === 'at most' ? '<=' : '>='} ${result.target}`,
-      isMet(result) ? 'met' : 'MISSED',
-    ]),
-  );
 }
 
 /** The baseline's failures also count, because they distort the comparison. */

@@ -5,6 +5,7 @@ import { existsSync } from 'node:fs';
 import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
+import { waitFor } from '../../test/support/clusters/until.ts';
 import { freePorts } from '../../tools/free-ports.ts';
 import { type Cluster, startAll } from './cluster.ts';
 import { responds, ServerProcess } from './server-process.ts';
@@ -16,6 +17,8 @@ const quotaBytes = 8 * 1024 ** 3;
 /** Twice the defaults, to avoid elections while etcd shares the cores with Kindred and the load generators. */
 const heartbeatMs = 200;
 const electionMs = 2_000;
+/** Restores the defaults, so that etcd replaces a faulty leader as quickly as it does in production. */
+export const defaultTimingFlags: readonly string[] = ['--heartbeat-interval=100', '--election-timeout=1000'];
 
 /** Returns the version of etcd on the PATH, or `undefined` if it is not installed. */
 export async function etcdVersion(): Promise<string | undefined> {
@@ -32,6 +35,8 @@ export interface EtcdOptions {
   readonly directory: string;
   /** Additional command-line flags. */
   readonly flags?: readonly string[];
+  /** Returns a program that runs the member with this index, and its arguments. */
+  readonly commandPrefix?: (member: number) => readonly string[];
 }
 
 /** Starts the members and waits until each has a leader. */
@@ -48,34 +53,58 @@ export async function startEtcd(options: EtcdOptions): Promise<Cluster> {
     client: `http://${host}:${ports[index * 2]}`,
     peer: `http://${host}:${ports[index * 2 + 1]}`,
   }));
-  const processes = all.map(
-    ({ id, client, peer }) =>
-      new ServerProcess({
-        name: `etcd ${id}`,
-        program: 'etcd',
-        args: [
-          `--name=${id}`,
-          `--data-dir=${join(directory, id)}`,
-          `--listen-client-urls=${client}`,
-          `--advertise-client-urls=${client}`,
-          `--listen-peer-urls=${peer}`,
-          `--initial-advertise-peer-urls=${peer}`,
-          `--initial-cluster=${all.map((each) => `${each.id}=${each.peer}`).join(',')}`,
-          '--initial-cluster-state=new',
-          `--quota-backend-bytes=${quotaBytes}`,
-          `--heartbeat-interval=${heartbeatMs}`,
-          `--election-timeout=${electionMs}`,
-          '--logger=zap',
-          '--log-level=error',
-          ...flags,
-        ],
-        logPath: join(directory, `${id}.log`),
-        ipc: false,
-      }),
-  );
+  const processes = all.map(({ id, client, peer }, index) => {
+    const [program, ...args] = [...(options.commandPrefix?.(index) ?? []), 'etcd'];
+    return new ServerProcess({
+      name: `etcd ${id}`,
+      program,
+      args: [
+        ...args,
+        `--name=${id}`,
+        `--data-dir=${join(directory, id)}`,
+        `--listen-client-urls=${client}`,
+        `--advertise-client-urls=${client}`,
+        `--listen-peer-urls=${peer}`,
+        `--initial-advertise-peer-urls=${peer}`,
+        `--initial-cluster=${all.map((each) => `${each.id}=${each.peer}`).join(',')}`,
+        '--initial-cluster-state=new',
+        `--quota-backend-bytes=${quotaBytes}`,
+        `--heartbeat-interval=${heartbeatMs}`,
+        `--election-timeout=${electionMs}`,
+        '--logger=zap',
+        '--log-level=error',
+        ...flags,
+      ],
+      logPath: join(directory, `${id}.log`),
+      ipc: false,
+    });
+  });
   return startAll(
     all.map(({ client }) => client.slice('http://'.length)),
     processes,
     (index) => responds(`${all[index]?.client}/health`, (body) => body.includes('"true"')),
   );
+}
+
+/** Makes the member with this index the leader, and waits until all members agree. */
+export async function moveLeader({ endpoints }: Cluster, member: number): Promise<void> {
+  const post = async (endpoint: string | undefined, method: string, request = {}): Promise<unknown> => {
+    const options = { method: 'POST', body: JSON.stringify(request), signal: AbortSignal.timeout(5_000) };
+    const response = await fetch(`http://${endpoint}/v3/maintenance/${method}`, options);
+    if (!response.ok) throw new Error(await response.text());
+    return await response.json();
+  };
+  await waitFor(`etcd ${members[member]} is the leader`, 60_000, async () => {
+    const all = (await Promise.all(endpoints.map((each) => post(each, 'status')))) as MemberStatus[];
+    const targetID = all[member]?.header.member_id;
+    if (all.every(({ leader }) => leader === targetID)) return true;
+    const current = all.findIndex(({ header, leader }) => header.member_id === leader);
+    if (current >= 0) await post(endpoints[current], 'transfer-leadership', { targetID });
+    return false;
+  });
+}
+
+interface MemberStatus {
+  readonly header: { readonly member_id: string };
+  readonly leader?: string;
 }

@@ -20,22 +20,28 @@ export interface KindredOptions {
   /** Defaults to 3. A smaller cluster also has fewer replicas. */
   readonly nodes?: number;
   /** Additional buckets, in the configuration file's format. */
-  readonly buckets?: readonly object[];
+  readonly buckets?: readonly { readonly name: string }[];
   /** Additional settings, as `name=value`. */
   readonly settings?: readonly string[];
   /** Additional environment variables. */
   readonly environment?: Readonly<Record<string, string>>;
   /** Restarts the nodes in `directory` on their previous ports, where their peers expect them. */
   readonly keepsPorts?: boolean;
-  /** The startup timeout. */
-  readonly readyMsMax?: number;
   /** A checkout of an earlier commit to run instead. See `checkoutOfRelease`. */
   readonly checkout?: string;
+  /** Returns a program that runs the node with this index, and its arguments. */
+  readonly commandPrefix?: (node: number) => readonly string[];
 }
+
+/** The `default` bucket has siblings, so these buckets complete the set of types. */
+export const otherBucketTypes: readonly { readonly name: string; readonly conflict_policy: string }[] = [
+  { name: 'lww', conflict_policy: 'last-write-wins' },
+  { name: 'linearizable', conflict_policy: 'linearizable' },
+];
 
 const copies = 3;
 /** Generous, because three nodes start slowly on a busy machine. */
-const usualReadyMsMax = 300_000;
+const readyMsMax = 300_000;
 const stopMsMax = 15_000;
 const mainPath = join(import.meta.dirname, '../..', 'bin', 'kindred.js');
 
@@ -61,19 +67,22 @@ export async function startKindred(options: KindredOptions): Promise<Cluster> {
     engine,
     checkout,
     program: mainPath,
+    // An earlier checkout runs without bin/kindred.js, which sets this flag.
+    nodeFlags: checkout === undefined ? [] : ['--gc-memory-reducer-start-delay-ms=2147483647'],
+    network: { commandPrefix: (node) => options.commandPrefix?.(node) ?? [] },
     productDefaults: true,
     withFile: true,
     buckets: buckets && [{ name: 'default' }, ...buckets],
     settings: [`cluster.replication=${Math.min(copies, count)}`, 'log.level=warn', ...settings],
     of: (id) => ({ environment, ports: ports?.get(id), nodeFlags: profilingFlags(id, options) }),
   });
-  const cluster = { endpoints: nodes.map(({ address }) => address), processes: nodes.map(serverOf) };
+  const cluster = { nodes, endpoints: nodes.map(({ address }) => address), processes: nodes.map(serverOf) };
   for (const node of nodes) {
     node.start();
     void node.exited.then(() => writeFileSync(join(directory, `${node.id}.log`), node.log));
   }
   try {
-    await Promise.all(nodes.map((node) => node.ready(options.readyMsMax ?? usualReadyMsMax)));
+    await Promise.all(nodes.map((node) => node.ready(readyMsMax)));
   } catch (error) {
     await stopCluster(cluster);
     throw error;
@@ -91,7 +100,9 @@ export function serverOf(node: RealNode): Server {
     cpuMicros: () => cpuMicrosOf(runningPid()),
     memory: () => memoryOf(runningPid()),
     assertRunning: runningPid,
+    signal: (signal) => node.signal(signal),
     async stop() {
+      node.channel.close();
       const timer = setTimeout(() => node.signal('SIGKILL'), stopMsMax);
       await node.kill('SIGTERM');
       clearTimeout(timer);

@@ -1,3 +1,4 @@
+import type { RealNode } from '../../test/support/clusters/real-cluster.ts';
 import type { Driver } from '../load/driver.ts';
 import type { LoadJob, LoadSamples } from '../load/load-job.ts';
 import type { Server, ServerProcess } from './server-process.ts';
@@ -8,6 +9,8 @@ export interface Cluster {
   readonly endpoints: readonly string[];
   /** In the order of `endpoints`. */
   readonly processes: readonly Server[];
+  /** Set only for Kindred, in the order of `endpoints`. */
+  readonly nodes?: readonly RealNode[];
   /** Replaces the built-in generator for protocols that it doesn't speak. It is stopped with the cluster. */
   readonly driver?: ClusterDriver;
 }

@@ -42,7 +42,7 @@ export interface Memory {
 }
 
 /** What a benchmark needs from a running server. */
-export type Server = Pick<ServerProcess, 'cpuMicros' | 'memory' | 'assertRunning' | 'stop'>;
+export type Server = Pick<ServerProcess, 'cpuMicros' | 'memory' | 'assertRunning' | 'signal' | 'stop'>;
 
 export class ServerProcess {
   readonly #command: ServerCommand;
@@ -103,6 +103,10 @@ export class ServerProcess {
       }
       await sleep(readyPollMs);
     }
+  }
+
+  signal(signal: NodeJS.Signals): void {
+    this.#child.kill(signal);
   }
 
   /** Stops the process, and kills it if it doesn't exit in time. */

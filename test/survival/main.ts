@@ -21,6 +21,7 @@ import { regionCut } from './regions/region-cut.ts';
 import { regionLoss } from './regions/region-loss.ts';
 import { scan } from './scan.ts';
 import { stopped } from './stopped.ts';
+import { transfers } from './transfers.ts';
 import { underLoad } from './under-load.ts';
 import { upgrade } from './upgrade.ts';
 import { watch } from './watch.ts';
@@ -37,6 +38,7 @@ const campaigns: readonly Campaign[] = [
   linearizable,
   histories,
   lock,
+  transfers,
   emptiedDisk,
   exact,
   busy,
@@ -59,7 +61,7 @@ ${campaigns.map(({ name, describes }) => `  ${name.padEnd(15)} ${describes}`).jo
   --keys N       number of keys
   --rounds N     number of rounds
   --increments N number of increments (count)
-  --clients N    number of clients (count, exact, linearizable, lock)
+  --clients N    number of clients (count, exact, linearizable, lock, transfers)
   --from VERSION the release to upgrade from: ${releases.join(' or ')} (default: all for upgrade, the newest for grow --upgrade)
   --nodes N      cluster size, from 3 to 9 (default: 5, or 3 for grow); nodes per region in region-* (default: 3)
   --engine KIND  lsm or btree (default: lsm)

@@ -26,6 +26,8 @@ type job struct {
 	Bucket, KeysPath, KeyPrefix                           string
 	Callers, PerSecond, PutPercent, ValueBytes, Quantiles int
 	Seconds                                               float64
+	Operations                                            []string
+	PauseMs                                               int
 }
 
 type result struct {
@@ -37,11 +39,18 @@ type result struct {
 	Failures    int       `json:"failures"`
 	FirstError  string    `json:"firstError"`
 	QuantilesMs []float64 `json:"quantilesMs,omitempty"`
+
+	EndedMs           map[string][]int64 `json:"endedMs,omitempty"`
+	Violations        []string           `json:"violations,omitempty"`
+	CallerFailuresMax int                `json:"callerFailuresMax"`
 }
 
 type store struct {
 	put func(bucket, key string, value []byte) error
 	get func(bucket, key string) (found bool, err error)
+	// Only one of the clients is set.
+	kindred *kindred.Client
+	etcd    *etcd.Client
 }
 
 var ctx = context.Background()
@@ -72,8 +81,9 @@ func connect(name string, endpoints []string) (store, error) {
 	if name == "etcd" {
 		client, err := etcd.New(etcd.Config{Endpoints: endpoints})
 		return store{
-			func(_, key string, value []byte) error { _, err := client.Put(ctx, key, string(value)); return err },
-			func(_, key string) (bool, error) {
+			etcd: client,
+			put:  func(_, key string, value []byte) error { _, err := client.Put(ctx, key, string(value)); return err },
+			get: func(_, key string) (bool, error) {
 				response, err := client.Get(ctx, key)
 				return err == nil && len(response.Kvs) > 0, err
 			},
@@ -90,19 +100,21 @@ func connect(name string, endpoints []string) (store, error) {
 	if name == "kindred-pipeline" {
 		pipeline := client.Pipeline()
 		return store{
-			func(bucket, key string, value []byte) error {
+			kindred: client,
+			put: func(bucket, key string, value []byte) error {
 				_, err := pipeline.Put(ctx, bucket, key, kindred.Value{Data: value}).Wait(ctx)
 				return err
 			},
-			func(bucket, key string) (bool, error) { return found(pipeline.Get(ctx, bucket, key).Wait(ctx)) },
+			get: func(bucket, key string) (bool, error) { return found(pipeline.Get(ctx, bucket, key).Wait(ctx)) },
 		}, nil
 	}
 	return store{
-		func(bucket, key string, value []byte) error {
+		kindred: client,
+		put: func(bucket, key string, value []byte) error {
 			_, err := client.Put(ctx, bucket, key, kindred.Value{Data: value})
 			return err
 		},
-		func(bucket, key string) (bool, error) { return found(client.Get(ctx, bucket, key)) },
+		get: func(bucket, key string) (bool, error) { return found(client.Get(ctx, bucket, key)) },
 	}, nil
 }
 
@@ -111,15 +123,14 @@ func found(read kindred.GetResult, err error) (bool, error) {
 	return !absent, err
 }
 
-// call makes the job's call number n.
-func call(s store, j job, keys []byte, n int) error {
-	key := fmt.Sprintf("%s%08d", j.KeyPrefix, binary.LittleEndian.Uint32(keys[n*4%len(keys):]))
-	if n*j.PutPercent%100 < j.PutPercent {
-		value := make([]byte, j.ValueBytes)
-		rand.Read(value)
-		return s.put(j.Bucket, key, value)
-	}
-	exists, err := s.get(j.Bucket, key)
+func (j job) value() []byte {
+	value := make([]byte, j.ValueBytes)
+	rand.Read(value)
+	return value
+}
+
+func (s store) mustGet(bucket, key string) error {
+	exists, err := s.get(bucket, key)
 	if err == nil && !exists {
 		return errors.New(key + " was not found")
 	}
@@ -131,32 +142,74 @@ func run(s store, j job, keys []byte) (r result) {
 	var times []time.Duration
 	var next atomic.Int64
 	var group sync.WaitGroup
-	timed := func(from time.Time) {
-		err := call(s, j, keys, int(next.Add(1)-1))
-		took := time.Since(from)
+	key := func(n int) string {
+		return fmt.Sprintf("%s%08d", j.KeyPrefix, binary.LittleEndian.Uint32(keys[n*4%len(keys):]))
+	}
+	mixed := func() error {
+		n := int(next.Add(1) - 1)
+		if n*j.PutPercent%100 < j.PutPercent {
+			return s.put(j.Bucket, key(n), j.value())
+		}
+		return s.mustGet(j.Bucket, key(n))
+	}
+	shared := workload{store: s, job: j, nextKey: func() string { return key(int(next.Add(1))) }}
+	r.EndedMs = map[string][]int64{}
+	length := time.Duration(j.Seconds * float64(time.Second))
+	start, cpu := time.Now(), cpuMicros()
+	timed := func(from time.Time, name string, call func() error) error {
+		err := call()
+		now := time.Now()
 		mu.Lock()
 		defer mu.Unlock()
 		if err == nil {
-			times = append(times, took)
+			times = append(times, now.Sub(from))
+			if name != "" {
+				r.EndedMs[name] = append(r.EndedMs[name], now.Sub(start).Milliseconds())
+			}
+		} else if errors.As(err, &violation{}) {
+			r.Violations = append(r.Violations, err.Error())
 		} else if r.Failures++; r.Failures == 1 {
-			r.FirstError = err.Error()
+			r.FirstError = strings.TrimSpace(name + " " + err.Error())
 		}
+		return err
 	}
-	length := time.Duration(j.Seconds * float64(time.Second))
-	start, cpu := time.Now(), cpuMicros()
 	for due := start; j.PerSecond > 0 && due.Sub(start) < length; due = due.Add(time.Second / time.Duration(j.PerSecond)) {
 		time.Sleep(time.Until(due))
-		group.Go(func() { timed(due) })
+		group.Go(func() { timed(due, "", mixed) })
 	}
-	for range j.Callers {
+	var checks []func() error
+	failures := make([]int, max(1, j.Callers))
+	for caller := range j.Callers {
+		name, own := "", operation{call: mixed}
+		if len(j.Operations) > 0 {
+			name = j.Operations[caller%len(j.Operations)]
+			own = shared.operation(name)
+		}
+		if own.verify != nil {
+			checks = append(checks, own.verify)
+		}
 		group.Go(func() {
 			for time.Since(start) < length {
-				timed(time.Now())
+				if timed(time.Now(), name, own.call) != nil {
+					failures[caller]++
+				}
+				time.Sleep(time.Duration(j.PauseMs) * time.Millisecond)
 			}
 		})
 	}
 	group.Wait()
 	r.Calls, r.Seconds, r.CPUMicros = len(times), time.Since(start).Seconds(), cpuMicros()-cpu
+	r.CallerFailuresMax = slices.Max(failures)
+	for _, verify := range checks {
+		group.Go(func() {
+			if err := verify(); err != nil {
+				mu.Lock()
+				defer mu.Unlock()
+				r.Violations = append(r.Violations, "the final check failed: "+err.Error())
+			}
+		})
+	}
+	group.Wait()
 	if r.Calls > 0 {
 		slices.Sort(times)
 		r.P50Ms, r.P99Ms = float64(times[r.Calls/2])/1e6, float64(times[r.Calls*99/100])/1e6

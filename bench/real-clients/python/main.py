@@ -35,23 +35,29 @@ def run(put: Put, get: Get, job: dict[str, Any]) -> dict[str, Any]:
     numbers = itertools.count()
     times: list[float] = []
     errors: list[str] = []
+    ended_ms: dict[str, list[int]] = {name: [] for name in job.get("operations", [])}
 
-    def call(number: int) -> None:
+    def call(number: int, operation: str | None) -> None:
         key = f"{job['keyPrefix']}{struct.unpack_from('<I', keys, number * 4 % len(keys))[0]:08d}"
-        if number * job["putPercent"] % 100 < job["putPercent"]:
+        if operation == "put" or number * job["putPercent"] % 100 < job["putPercent"]:
             put(job["bucket"], key, os.urandom(job["valueBytes"]))
         elif not get(job["bucket"], key):
             raise LookupError(f"{key} was not found")
 
-    def caller() -> None:
+    def caller(operation: str | None) -> None:
         while (began := time.perf_counter()) - start < job["seconds"]:
             try:
-                call(next(numbers))
+                call(next(numbers), operation)
                 times.append(time.perf_counter() - began)
+                if operation:
+                    ended_ms[operation].append(int((time.perf_counter() - start) * 1000))
             except Exception as error:
                 errors.append(repr(error))
+            if job.get("pauseMs"):
+                time.sleep(job["pauseMs"] / 1000)
 
-    threads = [threading.Thread(target=caller) for _ in range(job["callers"])]
+    operations = itertools.cycle(job.get("operations", [None]))
+    threads = [threading.Thread(target=caller, args=[next(operations)]) for _ in range(job["callers"])]
     start, cpu = time.perf_counter(), time.process_time()
     for thread in threads:
         thread.start()
@@ -65,6 +71,7 @@ def run(put: Put, get: Get, job: dict[str, Any]) -> dict[str, Any]:
         "p50Ms": times[len(times) // 2] * 1000 if times else 0,
         "p99Ms": times[len(times) * 99 // 100] * 1000 if times else 0,
         "cpuMicros": cpu * 1e6,
+        "endedMs": ended_ms,
         "failures": len(errors),
         "firstError": errors[0] if errors else "",
     }

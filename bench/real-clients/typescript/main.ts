@@ -1,7 +1,7 @@
 /**
- * Sends load through the TypeScript client of Kindred or etcd. The Go and Python programs use the same protocol: the arguments are
+ * Sends load through the TypeScript client of Kindred or etcd. The other load programs use the same protocol: the arguments are
  * the store and its comma-separated endpoints, each line on stdin is a `ClientJob`, and each line on stdout is a `ClientResult`.
- * The program exits when stdin ends.
+ * The program exits when stdin ends. The Java and Rust programs run only jobs with `operations`, and report a `Timeline`.
  */
 
 import { randomBytes } from 'node:crypto';
@@ -9,6 +9,7 @@ import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
+import { setTimeout as sleep } from 'node:timers/promises';
 
 export interface ClientJob {
   /** etcd has no buckets, so it ignores this field. */
@@ -27,9 +28,26 @@ export interface ClientJob {
   readonly seconds: number;
   /** The number of evenly spaced latency quantiles to report. Only the Go program supports this field. */
   readonly quantiles?: number;
+  /**
+   * Divides the callers among these operations, in which case `putPercent` must be 0. Every program supports `get` and `put`, and
+   * ../go/operations.go has more.
+   */
+  readonly operations?: readonly string[];
+  /** How long each caller waits between its calls. */
+  readonly pauseMs?: number;
 }
 
-export interface ClientResult {
+export interface Timeline {
+  /** For each of the job's `operations`, the times since the start of the job at which its successful calls returned. */
+  readonly endedMs?: Readonly<Record<string, readonly number[]>>;
+  readonly failures: number;
+  readonly firstError: string;
+  /** Describes each wrong result. Only the Go program reports this field and the next one. */
+  readonly violations?: readonly string[];
+  readonly callerFailuresMax?: number;
+}
+
+export interface ClientResult extends Timeline {
   /** The number of successful calls. */
   readonly calls: number;
   /** The time until the last call returned. */
@@ -38,8 +56,6 @@ export interface ClientResult {
   readonly p99Ms: number;
   /** The program's total CPU time during the job. */
   readonly cpuMicros: number;
-  readonly failures: number;
-  readonly firstError: string;
   readonly quantilesMs?: readonly number[];
 }
 
@@ -77,26 +93,31 @@ async function connect(store: string, endpoints: string[]): Promise<Store> {
 async function run(store: Store, job: ClientJob): Promise<ClientResult> {
   const keys = readFileSync(job.keysPath);
   const times: number[] = [];
+  const { operations = [], pauseMs = 0 } = job;
+  const endedMs = Object.fromEntries(operations.map((name) => [name, [] as number[]]));
   let next = 0;
   let failures = 0;
   let firstError = '';
-  const call = async (number: number): Promise<void> => {
+  const call = async (number: number, operation: string): Promise<void> => {
     const key = job.keyPrefix + String(keys.readUInt32LE((number * 4) % keys.length)).padStart(8, '0');
-    if ((number * job.putPercent) % 100 < job.putPercent)
+    if (operation === 'put' || (number * job.putPercent) % 100 < job.putPercent)
       await store.put(job.bucket, key, randomBytes(job.valueBytes));
     else if (!(await store.get(job.bucket, key))) throw new Error(`${key} was not found`);
   };
   const start = performance.now();
   const cpuBefore = process.cpuUsage();
-  const caller = async (): Promise<void> => {
+  const caller = async (_: unknown, index: number): Promise<void> => {
+    const operation = operations[index % operations.length] ?? '';
     for (let began = performance.now(); began - start < job.seconds * 1000; began = performance.now()) {
       try {
-        await call(next++);
+        await call(next++, operation);
         times.push(performance.now() - began);
+        endedMs[operation]?.push(Math.floor(performance.now() - start));
       } catch (error) {
         failures++;
         firstError ||= String(error);
       }
+      if (pauseMs > 0) await sleep(pauseMs);
     }
   };
   await Promise.all(Array.from({ length: job.callers }, caller));
@@ -104,7 +125,16 @@ async function run(store: Store, job: ClientJob): Promise<ClientResult> {
   const { user, system } = process.cpuUsage(cpuBefore);
   times.sort((a, b) => a - b);
   const [p50Ms = 0, p99Ms = 0] = [0.5, 0.99].map((share) => times[Math.floor(times.length * share)]);
-  return { calls: times.length, seconds, p50Ms, p99Ms, cpuMicros: user + system, failures, firstError };
+  return {
+    calls: times.length,
+    seconds,
+    p50Ms,
+    p99Ms,
+    cpuMicros: user + system,
+    failures,
+    firstError,
+    endedMs,
+  };
 }
 
 const [name = '', endpoints = ''] = process.argv.slice(2);

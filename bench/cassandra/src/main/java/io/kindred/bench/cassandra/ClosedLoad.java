@@ -10,6 +10,7 @@ import java.util.concurrent.ScheduledExecutorService;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.Supplier;
 import org.HdrHistogram.ConcurrentHistogram;
 import org.HdrHistogram.Histogram;
 
@@ -27,10 +28,11 @@ final class ClosedLoad {
   private static final ScheduledExecutorService timer =
       Executors.newSingleThreadScheduledExecutor();
 
-  private final Records records;
+  private final Supplier<Records> records;
   private final int inFlightMax;
   private final int keys;
   private final int valueBytes;
+  private final int[] sample;
   private final Histogram latencies =
       new ConcurrentHistogram(latencyNanosMax, significantDigits);
   private final Map<String, Long> failures = new ConcurrentHashMap<>();
@@ -41,16 +43,15 @@ final class ClosedLoad {
   private long untilNanos;
   private volatile boolean sending = true;
 
-  ClosedLoad(Records records, int inFlightMax, int keys, int valueBytes) {
+  ClosedLoad(Supplier<Records> records, int inFlightMax, int keys, int valueBytes, int[] sample) {
     this.records = records;
     this.inFlightMax = inFlightMax;
     this.keys = keys;
     this.valueBytes = valueBytes;
+    this.sample = sample;
   }
 
-  /**
-   * Starts the load with uniformly chosen keys. The window is in milliseconds since the Unix epoch.
-   */
+  /** Starts the load. The window is in milliseconds since the Unix epoch. */
   Figures within(double fromMs, double untilMs) throws InterruptedException {
     Instant now = Instant.now();
     double nowMs = now.getEpochSecond() * 1e3 + now.getNano() / 1e6;
@@ -85,14 +86,19 @@ final class ClosedLoad {
 
   private void sendNext() {
     if (!sending) return;
-    int key = once ? nextKey.getAndIncrement() : ThreadLocalRandom.current().nextInt(keys);
+    int key = once ? nextKey.getAndIncrement() : drawKey();
     if (key >= keys) {
       sending = false;
       return;
     }
     inFlight.incrementAndGet();
     long startedNanos = System.nanoTime();
-    records.send(key, valueBytes).thenAccept(failure -> answered(startedNanos, failure));
+    records.get().send(key, valueBytes).thenAccept(failure -> answered(startedNanos, failure));
+  }
+
+  private int drawKey() {
+    ThreadLocalRandom random = ThreadLocalRandom.current();
+    return sample.length == 0 ? random.nextInt(keys) : sample[random.nextInt(sample.length)];
   }
 
   private void answered(long startedNanos, String failure) {

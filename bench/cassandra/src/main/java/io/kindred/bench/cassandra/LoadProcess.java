@@ -8,6 +8,7 @@ import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.Arrays;
 import java.util.List;
+import java.util.concurrent.ThreadLocalRandom;
 
 /**
  * Runs a series of loads against a cluster from one process, so that later loads reuse JIT-compiled
@@ -18,13 +19,13 @@ import java.util.List;
  * reads two lines per load from stdin, and responds to each with one line on stdout:
  *
  * <pre>
- * open OPERATION LEVEL CONNECTIONS IN_FLIGHT KEYS VALUE_BYTES  ->  opened
- * run FROM_MS UNTIL_MS  (Unix time; or: once)                  ->  results as JSON
+ * open PUT_SHARE GET_LEVEL PUT_LEVEL CONNECTIONS IN_FLIGHT KEYS VALUE_BYTES [KEY...]  ->  opened
+ * run FROM_MS UNTIL_MS  (Unix time; or: once)  ->  results as JSON
  * </pre>
  *
- * <p>OPERATION is {@code put} or {@code get}, LEVEL is a Cassandra consistency level, and IN_FLIGHT
- * is the total across all connections. {@code once} writes every key once. The process exits when
- * stdin closes.
+ * <p>PUT_SHARE is between 0 and 1, and IN_FLIGHT is the total across all connections. If key
+ * numbers follow, the load draws from that list instead of from all keys. {@code once} writes every
+ * key once. The process exits when stdin closes.
  */
 final class LoadProcess {
   private static final Duration ringWaitMax = Duration.ofMinutes(3);
@@ -57,10 +58,15 @@ final class LoadProcess {
   }
 
   private static ClosedLoad opened(Sessions sessions, String[] words) {
-    boolean puts = words[1].equals("put");
-    Records records = sessions.open(Integer.parseInt(words[3]), puts, words[2]);
+    double putShare = Double.parseDouble(words[1]);
+    Records gets = sessions.open(Integer.parseInt(words[4]), false, words[2]);
+    Records puts = sessions.open(Integer.parseInt(words[4]), true, words[3]);
     return new ClosedLoad(
-        records, Integer.parseInt(words[4]), Integer.parseInt(words[5]), Integer.parseInt(words[6]));
+        () -> ThreadLocalRandom.current().nextDouble() < putShare ? puts : gets,
+        Integer.parseInt(words[5]),
+        Integer.parseInt(words[6]),
+        Integer.parseInt(words[7]),
+        Arrays.stream(words).skip(8).mapToInt(Integer::parseInt).toArray());
   }
 
   private static InetSocketAddress address(String text) {
