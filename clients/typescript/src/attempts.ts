@@ -19,9 +19,12 @@ import {
   prepared,
   retryAfterMs,
 } from './failure.ts';
+import { ErrorReason } from './gen/kindred/v1/types.ts';
+import type { Flight } from './monitor.ts';
 import type { CallOptions } from './options.ts';
 import { type RegionOptions, Regions } from './regions.ts';
 import { type BudgetDefaults, RetryBudget } from './retry-budget.ts';
+import { type KeyWrite, StartDeadline } from './start-deadline.ts';
 import { pause } from './waiting.ts';
 
 /** A busy client sends this many consecutive calls to one endpoint. Spreading a burst over all endpoints would shrink every batch. */
@@ -54,6 +57,12 @@ export interface Operation<Result> {
   readonly requestId?: Uint8Array | undefined;
   /** True for a CRDT update. If an attempt may have been applied, the retries stay in that attempt's region. */
   readonly staysInRegion?: boolean;
+  /** The request of a write to one key. Each attempt sets its start deadline in the request's options. */
+  readonly keyWrite?: KeyWrite | undefined;
+  /** True for a write that is safe to resend while an earlier attempt is in flight. */
+  readonly isIdempotent?: boolean;
+  /** The endpoint that `send` always calls. The operation fails if that endpoint is unresponsive. */
+  readonly only?: Endpoint | undefined;
   /** The endpoint to try first, if it is reachable. */
   readonly preferred?: Endpoint | undefined;
   /**
@@ -62,7 +71,7 @@ export interface Operation<Result> {
    */
   readonly isUncertain?: () => boolean;
   /** Lets the first attempt share a stream with other calls. `read` converts the response to `op`. */
-  readonly batchable?: { readonly op: Op; read(response: unknown, progress: Progress): Result } | undefined;
+  readonly batchable?: { op(): Op; read(response: unknown, progress: Progress): Result } | undefined;
   /** Makes one attempt. */
   send(endpoint: Endpoint, call: StubCall, progress: Progress): Promise<Result>;
 }
@@ -100,6 +109,8 @@ export class Attempts {
   async run<Result>(operation: Operation<Result>, options: CallOptions): Promise<Result> {
     using budget = prepared(operation.isWrite, () => new RetryBudget(options, this.#defaults));
     const history = new AttemptHistory<Endpoint>();
+    const { monitor } = this.#endpoints;
+    const deadline = monitor && operation.keyWrite && new StartDeadline(monitor.clock);
     for (;;) {
       const { last, origin } = history;
       const attempt = history.failures + 1;
@@ -108,23 +119,39 @@ export class Attempts {
       const batchable = attempt === 1 && operation.batchable !== undefined ? 1 : 0;
       this.#batchableInFlight += batchable;
       let chosen = await this.#endpoint(operation, budget, last);
+      while (
+        operation.isWrite &&
+        chosen.kind === 'endpoint' &&
+        monitor?.isUnchecked(chosen.endpoint) === true &&
+        ((await monitor.rejects(chosen.endpoint, budget.remainingMs / 2, budget.signal)) ||
+          budget.isExpired ||
+          !chosen.endpoint.isConnected)
+      )
+        chosen = await this.#endpoint(operation, budget, last);
       if (origin !== undefined && operation.staysInRegion === true && chosen.kind === 'endpoint')
         chosen = {
           kind: 'endpoint',
           endpoint: await this.#regions.near(origin, chosen.endpoint, budget.signal),
         };
+      const flight = this.#begin(operation, chosen, budget, attempt, deadline);
       const result: Succeeded<Result> | Failed = await this.#once(operation, chosen, budget, progress);
+      this.#endpoints.monitor?.end(flight);
       this.#batchableInFlight -= batchable;
       if (result.kind === 'succeeded') return result.value;
 
       const failure: Failure = result.failure;
+      deadline?.failed(
+        failure.detail?.reason === ErrorReason.ERROR_REASON_LATE_WRITE,
+        outcomeOf(failure) === 'UNKNOWN',
+      );
       history.failed(
         chosen.kind === 'endpoint' ? chosen.endpoint : undefined,
         outcomeOf(failure) === 'UNKNOWN' || operation.isUncertain?.() === true,
       );
       const waitMs = backoffMs(attempt, Math.random(), retryAfterMs(failure));
+      const isHopeless = !isRetryable(failure) || operation.only?.health.isUnresponsive === true;
       // Don't back off past the deadline.
-      if (attempt >= budget.attempts || !isRetryable(failure) || waitMs >= budget.remainingMs) {
+      if (attempt >= budget.attempts || isHopeless || waitMs >= budget.remainingMs) {
         const { isWrite, requestId } = operation;
         throw errorOf(failure, { isWrite, requestId, attempts: attempt, isUncertain: history.isUncertain });
       }
@@ -168,7 +195,7 @@ export class Attempts {
   ): Promise<Chosen> {
     if (budget.isExpired) return { kind: 'failed', failure: budget.failure(notSent) };
     const { preferred } = operation;
-    if (last === undefined && preferred !== undefined) {
+    if (last === undefined && preferred?.health.isEjected === false) {
       const isConnected =
         preferred.isConnected || (await this.#endpoints.connectedSoon(preferred, budget.signal));
       if (isConnected && this.#endpoints.isInRegion(preferred))
@@ -189,6 +216,23 @@ export class Attempts {
     return { kind: 'endpoint', endpoint: found };
   }
 
+  /** Sets the attempt's start deadline, and lets the monitor cancel the attempt once it is safe to resend. */
+  #begin(
+    { isWrite, isIdempotent, keyWrite, only }: Operation<unknown>,
+    chosen: Chosen,
+    budget: RetryBudget,
+    attempt: number,
+    deadline: StartDeadline | undefined,
+  ): Flight | undefined {
+    const { monitor } = this.#endpoints;
+    if (monitor === undefined || chosen.kind === 'failed') return undefined;
+    const isLast = attempt >= budget.attempts;
+    const cancel = isLast ? undefined : () => budget.abandonAttempt();
+    if (keyWrite !== undefined && deadline !== undefined)
+      return monitor.begin(chosen.endpoint, 'key-write', cancel, deadline.prepare(keyWrite, isLast));
+    return monitor.begin(only ?? chosen.endpoint, 'call', isWrite && !isIdempotent ? undefined : cancel);
+  }
+
   async #once<Result>(
     operation: Operation<Result>,
     chosen: Chosen,
@@ -202,7 +246,7 @@ export class Attempts {
     let call: StubCall | undefined;
     try {
       let metadata = this.#metadata();
-      const batched = batchable && endpoint.batcher.submit(batchable.op, metadata['authorization'], budget);
+      const batched = batchable && endpoint.batcher.submit(batchable.op(), metadata['authorization'], budget);
       if (batchable !== undefined && batched !== undefined) {
         const outcome = await batched;
         if (outcome?.kind === 'failed') return outcome;
@@ -218,7 +262,7 @@ export class Attempts {
       return { kind: 'succeeded', value: await operation.send(endpoint, call, progress) };
     } catch (error) {
       // An error that the server sent just before the deadline is more informative than the timeout.
-      if (budget.isExpired && !(error instanceof ClientError)) {
+      if ((budget.isExpired || call?.signal.aborted) && !(error instanceof ClientError)) {
         return { kind: 'failed', failure: budget.failure({ isSent: true, endpoint: endpoint.address }) };
       }
       return { kind: 'failed', failure: failureOfCall(error, call?.trailer, endpoint.address) };

@@ -6,14 +6,21 @@
 import { isIP } from 'node:net';
 import { checkServerIdentity } from 'node:tls';
 import { ChannelCredentials, connectivityState } from '@grpc/grpc-js';
-import { type Channel, ClientError, createChannel, createClientFactory } from 'nice-grpc';
+import { type Channel, ClientError, createChannel, createClientFactory, Status } from 'nice-grpc';
 import { Batcher } from './batcher.ts';
 import { type ConnectionProblem, connectionProblem } from './connection-problem.ts';
+import { EndpointHealth } from './ejection-policy.ts';
 import { EndpointPicker } from './failover.ts';
 import { type BucketServiceClient, BucketServiceDefinition } from './gen/kindred/v1/bucket.ts';
 import { type KeyValueServiceClient, KeyValueServiceDefinition } from './gen/kindred/v1/kv.ts';
 import { type OperationServiceClient, OperationServiceDefinition } from './gen/kindred/v1/operation.ts';
-import { type TopologyServiceClient, TopologyServiceDefinition } from './gen/kindred/v1/topology.ts';
+import {
+  type ProbeServiceClient,
+  ProbeServiceDefinition,
+  type TopologyServiceClient,
+  TopologyServiceDefinition,
+} from './gen/kindred/v1/topology.ts';
+import { Monitor, type ProbeResult } from './monitor.ts';
 import type { Regions } from './regions.ts';
 import { StreamConnections } from './stream-connections.ts';
 import { deferred, resolvedOrAborted } from './waiting.ts';
@@ -43,6 +50,8 @@ export class Endpoint {
   readonly streams: StreamConnections;
   readonly channel: Channel;
   readonly batcher: Batcher;
+  readonly health: EndpointHealth = new EndpointHealth();
+  readonly #probes: ProbeServiceClient;
   readonly #onChange: () => void;
   /** The time at which a caller first started waiting for the current connection attempt. */
   #connectingSinceMs: number | undefined;
@@ -75,11 +84,25 @@ export class Endpoint {
     this.topology = factory.create(TopologyServiceDefinition, this.channel);
     this.bucket = factory.create(BucketServiceDefinition, this.channel);
     this.operation = factory.create(OperationServiceDefinition, this.channel);
+    this.#probes = factory.create(ProbeServiceDefinition, this.channel);
     this.#watch();
   }
 
   get isConnected(): boolean {
     return this.channel.getConnectivityState(false) === connectivityState.READY;
+  }
+
+  /** True if the endpoint is connected and not ejected. */
+  get isUsable(): boolean {
+    return !this.health.isEjected && this.isConnected;
+  }
+
+  async probe(signal: AbortSignal): Promise<ProbeResult> {
+    try {
+      return { code: 'OK', ...(await this.#probes.probe({}, { signal })) };
+    } catch (error) {
+      return { code: Status[error instanceof ClientError ? error.code : Status.CANCELLED] };
+    }
   }
 
   /** Starts connecting if necessary. Returns false if the last attempt failed or the channel is closed. */
@@ -93,7 +116,7 @@ export class Endpoint {
    * long, as happens with an unresponsive address.
    */
   get worthWaitingMs(): number {
-    if (!this.connect()) return 0;
+    if (!this.connect() || this.health.isEjected) return 0;
     this.#connectingSinceMs ??= performance.now();
     return Math.max(0, this.#connectingSinceMs + CONNECT_MS_MAX - performance.now());
   }
@@ -162,7 +185,8 @@ export class Endpoints {
   #regions: Regions | undefined;
   /** All endpoints by address, including those discovered by direct routing. Round-robin skips the discovered endpoints. */
   readonly #byAddress = new Map<string, Endpoint>();
-  readonly #picker = new EndpointPicker<Endpoint>('round-robin');
+  readonly #picker = new EndpointPicker<Endpoint>('round-robin', ({ health }) => health.isEjected);
+  #monitor: Monitor | undefined;
   #changed = deferred();
   #problems: Promise<readonly ConnectionProblem[]> | undefined;
   readonly #closing = new AbortController();
@@ -206,6 +230,11 @@ export class Endpoints {
     return this.#rotation;
   }
 
+  /** Undefined while the client knows only one endpoint. */
+  get monitor(): Monitor | undefined {
+    return this.#monitor;
+  }
+
   get isClosed(): boolean {
     return this.closing.aborted;
   }
@@ -236,6 +265,10 @@ export class Endpoints {
     const { credentials, tlsOptions } = securityOf(address, this.#tls);
     const endpoint = new Endpoint(address, credentials, () => this.#wake(), { ...options, ...tlsOptions });
     this.#byAddress.set(address, endpoint);
+    if (this.#byAddress.size > 1)
+      this.#monitor ??= new Monitor(() =>
+        [...this.#byAddress.values()].filter((one) => this.isInRegion(one)),
+      );
     return endpoint;
   }
 
@@ -255,13 +288,15 @@ export class Endpoints {
    */
   next(last?: Endpoint): Endpoint | undefined {
     const listed = this.#picker.next(this.#rotation, checkConnected, last);
-    return listed ?? [...this.#byAddress.values()].find((one) => one.isConnected && this.isInRegion(one));
+    if (listed?.health.isEjected === false) return listed;
+    const known = [...this.#byAddress.values()].filter((one) => one.isConnected && this.isInRegion(one));
+    return known.find(({ isUsable }) => isUsable) ?? listed ?? known[0];
   }
 
-  /** Returns the configured endpoint at a round-robin position, if it is connected. */
+  /** Returns the configured endpoint at a round-robin position, if it is usable. */
   connectedAt(position: number | undefined): Endpoint | undefined {
     const endpoint = position === undefined ? undefined : this.#rotation[position % this.#rotation.length];
-    return endpoint?.isConnected === true ? endpoint : undefined;
+    return endpoint?.isUsable === true ? endpoint : undefined;
   }
 
   /**
@@ -283,7 +318,7 @@ export class Endpoints {
 
   /** Returns the connected endpoint with the fewest streams, preferring those that aren't in `tried`. `first` wins a tie. */
   leastLoaded(first: Endpoint, tried: ReadonlySet<Endpoint>): Endpoint {
-    const connected = [first, ...this.#rotation].filter(({ isConnected }) => isConnected);
+    const connected = [first, ...this.#rotation].filter(({ isUsable }) => isUsable);
     const untried = connected.filter((endpoint) => !tried.has(endpoint));
     if (untried.length === 0) return first;
     return untried.reduce((best, one) => (one.streams.count < best.streams.count ? one : best));
@@ -309,13 +344,16 @@ export class Endpoints {
       const changed = this.#changed.promise;
       const withinMs = endpoint.worthWaitingMs;
       if (withinMs === 0 || signal.aborted) return false;
+      const flight = this.#monitor?.begin(endpoint, 'call', () => this.#wake());
       await resolvedOrAborted(changed, signal, withinMs);
+      this.#monitor?.end(flight);
     }
     return true;
   }
 
   close(): void {
     this.#closing.abort();
+    this.#monitor?.stop();
     for (const endpoint of this.#byAddress.values()) endpoint.close();
     this.#wake();
   }

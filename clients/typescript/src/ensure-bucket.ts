@@ -183,7 +183,11 @@ class Creation {
     const { name } = this.#request;
     try {
       const { bucket } = await attempts.run(
-        { isWrite: false, send: (endpoint, call) => (only ?? endpoint).bucket.getBucket({ name }, call) },
+        {
+          isWrite: false,
+          only,
+          send: (endpoint, call) => (only ?? endpoint).bucket.getBucket({ name }, call),
+        },
         {
           signal: this.#signal,
           timeoutMs: Math.max(1, Math.min(this.#budget.remainingMs, attempts.defaults.timeoutMs)),

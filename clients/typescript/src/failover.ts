@@ -6,13 +6,15 @@
 /** Chooses among a client's endpoints. A rule that prefers one endpoint to another belongs here. */
 export class EndpointPicker<Endpoint> {
   readonly #order: 'round-robin' | 'as-listed';
+  readonly #isEjected: (endpoint: Endpoint) => boolean;
   #cursor = 0;
 
-  constructor(order: 'round-robin' | 'as-listed') {
+  constructor(order: 'round-robin' | 'as-listed', isEjected: (endpoint: Endpoint) => boolean = () => false) {
     this.#order = order;
+    this.#isEjected = isEjected;
   }
 
-  /** Returns the next usable endpoint, or undefined if there is none. Returns `avoided` only as a last resort. */
+  /** Returns the next usable endpoint, or undefined if there is none. The last resorts are `avoided`, and then an ejected endpoint. */
   next(
     endpoints: readonly Endpoint[],
     isUsable: (endpoint: Endpoint) => boolean,
@@ -23,8 +25,9 @@ export class EndpointPicker<Endpoint> {
     for (let passed = 0; passed < endpoints.length; passed++) {
       const endpoint = endpoints[this.#cursor++ % endpoints.length] as Endpoint;
       if (!isUsable(endpoint)) continue;
-      if (endpoint !== avoided) return endpoint;
-      lastResort = endpoint;
+      if (this.#isEjected(endpoint)) lastResort ??= endpoint;
+      else if (endpoint === avoided) lastResort = endpoint;
+      else return endpoint;
     }
     return lastResort;
   }

@@ -20,6 +20,7 @@ import {
   type ItemStatus,
   WriteOutcome as WireOutcome,
 } from './gen/kindred/v1/types.ts';
+import { UNRESPONSIVE } from './monitor.ts';
 import { TypeMismatch } from './results.ts';
 
 /** The failure of one attempt. */
@@ -143,6 +144,11 @@ export function streamEnded(endpoint: string): Failure {
     isFinal: false,
     cause: undefined,
   };
+}
+
+/** The client canceled the attempt, because its endpoint stopped responding to probes. */
+export function unresponsive({ isSent, endpoint }: Sent): Failure {
+  return { ...streamEnded(''), message: UNRESPONSIVE, endpoint, isUnsent: !isSent };
 }
 
 /** Converts a stream's failure into the failure of an operation whose result may have been lost. */
@@ -356,6 +362,7 @@ const transientReasons: ReadonlySet<number> = new Set([
   ErrorReason.ERROR_REASON_NODE_DRAINING,
   ErrorReason.ERROR_REASON_STORAGE_FAILED,
   ErrorReason.ERROR_REASON_RETRY_UNSAFE,
+  ErrorReason.ERROR_REASON_LATE_WRITE,
   ErrorReason.ERROR_REASON_CONTENTION,
 ]);
 

@@ -16,6 +16,7 @@ import type {
 import type { CallOptions, Key } from './options.ts';
 import { asSent, type Requests } from './requests.ts';
 import type { Routing } from './routing.ts';
+import type { KeyWrite } from './start-deadline.ts';
 
 interface KeyRequests {
   get: GetRequest;
@@ -88,10 +89,11 @@ export class KeyCalls {
         {
           isWrite,
           requestId,
+          keyWrite: isWrite ? (request as KeyWrite) : undefined,
           staysInRegion: method === 'update',
           preferred: routing.preferred(bucket, key, position) ?? endpoints.connectedAt(position),
           batchable: mayBatch
-            ? { op: { $case: method, value: attemptOf[method](request, firstAttempt) } as Op, read }
+            ? { op: () => ({ $case: method, value: attemptOf[method](request, firstAttempt) }) as Op, read }
             : undefined,
           send: async ({ keyValue }, call, progress) =>
             read(

@@ -269,8 +269,13 @@ export class Pipeline {
     const leave = (): void => {
       if (this.#streams.get(endpoint) === stream) this.#streams.delete(endpoint);
     };
+    const { monitor } = this.#endpoints;
+    const flight = monitor?.begin(endpoint, 'stream');
     const stream: PipelineStream = new PipelineStream(endpoint, call, {
-      onEnd: leave,
+      onEnd: () => {
+        monitor?.end(flight);
+        leave();
+      },
       onTokenRejected: () => {
         if (!this.#hasOtherToken(token)) return false;
         // Later operations use a new stream. The old stream ends after its pending responses arrive.

@@ -78,8 +78,12 @@ export async function* resumedStream<Message>(
     last = endpoint;
     tried.add(endpoint);
     let call: StubCall | undefined;
-    const { switched } = endpoints;
-    const callSignal = switched === undefined ? signal : AbortSignal.any([signal, switched]);
+    const { switched, monitor } = endpoints;
+    const ended = new AbortController();
+    const callSignal = AbortSignal.any([signal, ended.signal, ...(switched ? [switched] : [])]);
+    const flight = monitor?.begin(endpoint, 'stream', () => ended.abort());
+    // The `finally` block doesn't run if the caller abandons the iterator.
+    callSignal.addEventListener('abort', () => monitor?.end(flight), { once: true });
     try {
       const started = attempts.tracedCall(callSignal);
       call = started;
@@ -93,10 +97,12 @@ export async function* resumedStream<Message>(
       }
       return streamEnded(endpoint.address);
     } catch (error) {
-      if (switched?.aborted === true && !signal.aborted) return streamEnded(endpoint.address);
+      if (callSignal.aborted && !signal.aborted) return streamEnded(endpoint.address);
       return signal.aborted
         ? stopped(endpoints, signal, { isSent: true, endpoint: endpoint.address })
         : failureOfCall(error, call?.trailer, endpoint.address);
+    } finally {
+      ended.abort();
     }
   }
 
@@ -109,7 +115,7 @@ export async function* resumedStream<Message>(
     retryAfterMs: (failure: Failure): number | undefined => {
       if (!isRetryable(failure) && !isExpiredStream(failure, hasDelivered)) return undefined;
       // The delay that a full node requests doesn't apply to other nodes.
-      const canMove = endpoints.configured.some((other) => other.isConnected && !tried.has(other));
+      const canMove = endpoints.configured.some((other) => other.isUsable && !tried.has(other));
       return canMove && !hasDelivered ? 0 : retryAfterMs(failure);
     },
   };

@@ -1,5 +1,5 @@
 import { InvalidArgument } from './error.ts';
-import { cancelled, type Failure, type Sent, timedOut } from './failure.ts';
+import { cancelled, type Failure, type Sent, timedOut, unresponsive } from './failure.ts';
 import type { CallOptions } from './options.ts';
 import type { TraceHeaders } from './trace-context.ts';
 
@@ -66,8 +66,16 @@ export class RetryBudget {
     return this.#deadlineMs - performance.now();
   }
 
+  /** Aborts the signal of the current attempt. Later attempts get a new one. */
+  abandonAttempt(): void {
+    this.#controller?.abort();
+    this.#controller = undefined;
+    this.onExpiry?.();
+  }
+
   /** Returns the failure that explains why the signal was aborted. */
   failure(sent: Sent): Failure {
+    if (!this.#isExpired) return unresponsive(sent);
     const signal = this.#callerSignal;
     return signal?.aborted === true ? cancelled(signal.reason, sent) : timedOut(this.timeoutMs, sent);
   }

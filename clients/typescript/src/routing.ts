@@ -133,7 +133,7 @@ export class Routing {
     for (const address of known.table.addresses(bucket, key)) {
       if (!this.#endpoints.mayUse(address)) continue;
       const endpoint = this.#endpoints.at(address);
-      if (endpoint.isConnected || endpoint.worthWaitingMs > 0) return endpoint;
+      if (endpoint.isUsable || endpoint.worthWaitingMs > 0) return endpoint;
     }
     return undefined;
   }
@@ -164,7 +164,7 @@ export class Routing {
     const addresses = known.table.addresses(bucket, key);
     const usable = this.#endpoints.configured.filter((endpoint) => {
       if (!addresses.includes(endpoint.address)) return false;
-      if (endpoint.isConnected) return true;
+      if (endpoint.isUsable) return true;
       endpoint.connect();
       return false;
     });

@@ -214,22 +214,27 @@ test('a typed update without a resolver succeeds even if it creates siblings', a
   expect(await failureOf(bucket.get('unmerged'))).toMatchObject({ name: 'ConflictError' });
 });
 
-test('a lock is free after its acquisition is aborted at any step', async () => {
+test('a lock is free after its acquisition is aborted at any step', async ({ annotate }) => {
+  let longestMs = 0;
   const abortedAfter = async (ticks: number): Promise<boolean> => {
     const abort = new AbortController();
     const options = { ttlMs: HOUR_MS, signal: abort.signal };
     const acquiring = client.lock('exact', 'aborted', options).catch((error: Error) => error);
     for (let tick = 0; tick < ticks; tick++) await setImmediate();
     abort.abort();
+    const abortedMs = performance.now();
     const result = await acquiring;
     if (result instanceof Error) expect(result.name).toBe('AbortError');
     else await result.release();
-    await (await client.lock('exact', 'aborted', { waitMs: 10_000 })).release();
+    const next = await client.lock('exact', 'aborted', { waitMs: 10_000 });
+    longestMs = Math.max(longestMs, performance.now() - abortedMs);
+    await next.release();
     return result instanceof Error;
   };
   let ticks = 0;
   while (await abortedAfter(ticks)) ticks += 1 + (ticks >> 1);
   expect(ticks).toBeGreaterThan(0);
+  await annotate(`the lock was free after at most ${Math.ceil(longestMs)} ms`);
 });
 
 test('ensureBucket accepts QUORUM as the level of a linearizable bucket', async () => {

@@ -34,6 +34,7 @@ const transient: readonly (keyof typeof ErrorReason)[] = [
   'ERROR_REASON_NODE_DRAINING',
   'ERROR_REASON_STORAGE_FAILED',
   'ERROR_REASON_RETRY_UNSAFE',
+  'ERROR_REASON_LATE_WRITE',
   'ERROR_REASON_CONTENTION',
 ];
 

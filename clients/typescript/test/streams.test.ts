@@ -4,11 +4,13 @@ import { once } from 'node:events';
 import { createServer } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import { type CallContext, Status } from 'nice-grpc';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { reject } from '../../../test/support/grpc/scripted-server.ts';
+import { ScanResponse } from '../src/gen/kindred/v1/kv.ts';
 import { ErrorReason } from '../src/gen/kindred/v1/types.ts';
 import { WatchResponse } from '../src/gen/kindred/v1/watch.ts';
 import type { Client } from '../src/index.ts';
+import { Monitor } from '../src/monitor.ts';
 import { StartQueue } from '../src/start-queue.ts';
 import { type FakeNode, found } from './support/fake-node.ts';
 import { clientOf, node } from './support/fixtures.ts';
@@ -97,3 +99,32 @@ test("a pipeline that a proxy rejects as too large names nginx's setting", async
   const client = clientOf([`127.0.0.1:${(proxy.address() as AddressInfo).port}`], { timeoutMs: 60_000 });
   await expect(client.pipeline().put('b', 'k', 'v')).rejects.toThrow('client_max_body_size');
 });
+
+test.each(['watch', 'scan'] as const)(
+  'an aborted %s leaves no stream and no probing behind',
+  async (kind) => {
+    let open = 0;
+    const serving = <Message>(first: Message) =>
+      async function* (_: unknown, { signal }: CallContext) {
+        open += 1;
+        const ended = once(signal, 'abort').then(() => open--);
+        yield first;
+        await ended;
+      };
+    const methods = {
+      watch: serving(WatchResponse.fromPartial({ synced: true })),
+      scan: serving(ScanResponse.fromPartial({ rows: [{ key: { key: Buffer.from('k') } }] })),
+    };
+    const client = clientOf([await node(methods), await node(methods)], { timeoutMs: 60_000 });
+    using begin = vi.spyOn(Monitor.prototype, 'begin');
+    using end = vi.spyOn(Monitor.prototype, 'end');
+    const abort = new AbortController();
+    const options = { signal: abort.signal };
+    const stream = kind === 'watch' ? client.watch('b', options) : client.scan('b', options);
+    await stream[Symbol.asyncIterator]().next();
+    expect(open).toBe(1);
+    abort.abort();
+    await expect.poll(() => open).toBe(0);
+    expect(end).toHaveBeenCalledWith(begin.mock.results.at(-1)?.value);
+  },
+);

@@ -1,0 +1,105 @@
+/** Decides which endpoints to probe and to eject. Every client library runs the cases in clients/conformance/ejection-policy.json. */
+
+/** A probe is late if it takes this many times as long as the fastest one, plus the margin and the endpoint's distance. */
+const LATE_FACTOR = 4;
+export const LATE_MARGIN_MS = 25;
+const DISTANCE_MS_MAX = 200;
+/** This margin is much longer, so that a node that is merely busy gets to finish its calls. */
+const SILENT_MARGIN_MS = 300;
+const TICKS_TO_EJECT = 2;
+const TICKS_TO_READMIT = 8;
+const STREAM_PROBE_INTERVAL_MS = 250;
+
+/** What the probes have shown about one endpoint. */
+export class EndpointHealth {
+  /** True if the endpoint is a last resort. */
+  isEjected = false;
+  /** True if the endpoint's calls should move to another one. */
+  isUnresponsive = false;
+  /** The caller sets this field and the next before each tick. */
+  hasWaitingCall = false;
+  hasStream = false;
+  /** The number of consecutive ticks that contradict `isEjected`. */
+  streak = 0;
+  isProbing = false;
+  sentMs: number = Number.NEGATIVE_INFINITY;
+  endedMs: number = Number.NEGATIVE_INFINITY;
+  /** The start of the first probe after the last response. */
+  silentSinceMs: number | undefined;
+  /** Undefined unless a probe has succeeded since the last tick. */
+  roundTripMs: number | undefined;
+  /** The shortest round trip so far. */
+  distanceMs: number | undefined;
+
+  probeSent(nowMs: number): void {
+    this.isProbing = true;
+    this.sentMs = nowMs;
+    this.silentSinceMs ??= nowMs;
+  }
+
+  probeEnded(nowMs: number, hasResponded: boolean): void {
+    this.isProbing = false;
+    this.endedMs = nowMs;
+    if (!hasResponded) return;
+    this.silentSinceMs = undefined;
+    this.roundTripMs = nowMs - this.sentMs;
+    this.distanceMs = Math.min(this.distanceMs ?? DISTANCE_MS_MAX, this.roundTripMs);
+  }
+}
+
+/** Ejects and readmits endpoints. If none has responded, the client itself may be at fault, so nothing changes. */
+export function judge(nowMs: number, all: readonly EndpointHealth[]): void {
+  const admitted = all.filter(({ isEjected }) => !isEjected);
+  const fastestMs = fastestOf(admitted) ?? fastestOf(all);
+  let room = Math.max(1, Math.floor(all.length / 3)) - (all.length - admitted.length);
+  for (const health of all) {
+    const { roundTripMs, silentSinceMs = nowMs, distanceMs = 0, isEjected } = health;
+    health.roundTripMs = undefined;
+    health.isUnresponsive = false;
+    if (fastestMs === undefined) continue;
+    const silenceMs = nowMs - silentSinceMs;
+    const isLate =
+      Math.max(roundTripMs ?? 0, silenceMs) > LATE_FACTOR * fastestMs + LATE_MARGIN_MS + distanceMs;
+    const isSilent = silenceMs > LATE_FACTOR * fastestMs + SILENT_MARGIN_MS;
+    if (isLate || roundTripMs !== undefined) count(health, isLate, isSilent || room > 0);
+    if (health.isEjected && !isEjected) room -= 1;
+    health.isUnresponsive = health.isEjected && isSilent;
+  }
+}
+
+/** Returns the suspects, and one other endpoint if a comparison or the caller needs one. */
+export function dueForProbe(
+  nowMs: number,
+  all: readonly EndpointHealth[],
+  needsOther: boolean,
+): readonly EndpointHealth[] {
+  const due = all.filter(
+    (one) => isSuspect(one) || (one.hasStream && nowMs - one.sentMs >= STREAM_PROBE_INTERVAL_MS),
+  );
+  const others = all.filter((one) => !due.includes(one));
+  if (others.length > 0 && (needsOther || all.some((one) => isSuspect(one) && !staysDown(one))))
+    due.push(others.reduce((oldest, one) => (one.sentMs < oldest.sentMs ? one : oldest)));
+  return due.filter(({ isProbing }) => !isProbing);
+}
+
+function fastestOf(some: readonly EndpointHealth[]): number | undefined {
+  const roundTripsMs = some.flatMap(({ roundTripMs }) => roundTripMs ?? []);
+  return roundTripsMs.length === 0 ? undefined : Math.min(...roundTripsMs);
+}
+
+function count(health: EndpointHealth, isLate: boolean, mayEject: boolean): void {
+  health.streak = isLate === health.isEjected ? 0 : health.streak + 1;
+  if (health.isEjected ? health.streak >= TICKS_TO_READMIT : health.streak >= TICKS_TO_EJECT && mayEject) {
+    health.isEjected = isLate;
+    health.streak = 0;
+  }
+}
+
+function isSuspect({ hasWaitingCall, silentSinceMs, isEjected, streak }: EndpointHealth): boolean {
+  return hasWaitingCall || silentSinceMs !== undefined || isEjected || streak > 0;
+}
+
+/** An endpoint that stays down needs no comparison, so an outage adds no load to the others. */
+function staysDown({ isEjected, silentSinceMs, hasWaitingCall, hasStream }: EndpointHealth): boolean {
+  return isEjected && silentSinceMs !== undefined && !hasWaitingCall && !hasStream;
+}

@@ -1,0 +1,150 @@
+/**
+ * Probes the endpoints on which calls are waiting, and cancels the calls of an unresponsive one. The `kindred` CLI uses this module
+ * with its own transport, so the module must not import gRPC or generated code.
+ */
+
+import { dueForProbe, type EndpointHealth, judge, LATE_MARGIN_MS } from './ejection-policy.ts';
+import { CLOCK_LIFETIME_MS, ClusterClock } from './start-deadline.ts';
+import { type Deferred, deferred, resolvedOrAborted } from './waiting.ts';
+
+/** This is an average. Ticks are random, so that they can't fall in step with a node whose CPU is throttled. */
+const TICK_MS = 100;
+const IDLE_TICKS_MAX = 10;
+const PROBE_TIMEOUT_MS = 1000;
+/** Any other status comes from the node. Before 0.4.0, it is UNIMPLEMENTED. */
+const SILENT_CODES: readonly string[] = ['UNAVAILABLE', 'DEADLINE_EXCEEDED', 'CANCELLED', 'UNKNOWN'];
+
+export const UNRESPONSIVE = 'the node stopped responding';
+
+export interface ProbeResult {
+  /** The name of the gRPC status code. */
+  readonly code: string;
+  readonly clockMicros?: number | undefined;
+}
+
+export interface Monitored {
+  readonly health: EndpointHealth;
+  /** Never rejects. */
+  probe(signal: AbortSignal): Promise<ProbeResult>;
+}
+
+/** An attempt or a stream that is in progress. */
+export interface Flight {
+  readonly health: EndpointHealth;
+  readonly kind: 'call' | 'key-write' | 'stream';
+  readonly startedMs: number;
+  /** How long the flight must run before it is safe to resend. */
+  readonly windowMs: number;
+  readonly cancel: (() => void) | undefined;
+  isAbandoned: boolean;
+}
+
+/** The monitor's timer runs only while the client is in use. */
+export class Monitor {
+  readonly clock: ClusterClock = new ClusterClock();
+  readonly #endpoints: () => readonly Monitored[];
+  readonly #flights = new Set<Flight>();
+  /** The probes in flight. `checked` resolves when the probe has ended or the endpoint is ejected. */
+  readonly #probes = new Map<EndpointHealth, { checked: Deferred<void>; abort: AbortController }>();
+  #timer: NodeJS.Timeout | undefined;
+  #ticksLeft = 0;
+
+  /** `endpoints` returns the endpoints that the client may currently use. */
+  constructor(endpoints: () => readonly Monitored[]) {
+    this.#endpoints = endpoints;
+  }
+
+  begin({ health }: Monitored, kind: Flight['kind'], cancel?: () => void, windowMs = 0): Flight {
+    const flight = { health, kind, startedMs: performance.now(), windowMs, cancel, isAbandoned: false };
+    this.#flights.add(flight);
+    this.#keepRunning();
+    return flight;
+  }
+
+  end(flight: Flight | undefined): void {
+    if (flight === undefined) return;
+    this.#flights.delete(flight);
+    if (flight.kind === 'key-write' && !flight.health.isEjected)
+      this.clock.slowestMs = Math.max(this.clock.slowestMs, performance.now() - flight.startedMs);
+  }
+
+  /** True if a write should call `rejects` first. If it went to a frozen node without the cluster's clock, it could not be resent. */
+  isUnchecked({ health }: Monitored): boolean {
+    return !health.isEjected && performance.now() - health.endedMs > CLOCK_LIFETIME_MS;
+  }
+
+  /** Probes an endpoint, and reports whether that got it ejected. */
+  async rejects(
+    endpoint: Monitored,
+    withinMs: number,
+    signal: AbortSignal = new AbortController().signal,
+  ): Promise<boolean> {
+    const checked = this.#probes.get(endpoint.health)?.checked ?? this.#probe(endpoint);
+    this.#keepRunning();
+    await resolvedOrAborted(checked.promise, signal, withinMs);
+    return endpoint.health.isEjected;
+  }
+
+  /** Stops probing until the next flight begins. */
+  stop(): void {
+    clearTimeout(this.#timer);
+    this.#ticksLeft = 0;
+    for (const { abort } of this.#probes.values()) abort.abort();
+  }
+
+  #keepRunning(): void {
+    if (this.#ticksLeft === 0) {
+      this.clock.slowestMs = 0;
+      this.#schedule();
+    }
+    this.#ticksLeft = IDLE_TICKS_MAX;
+  }
+
+  #schedule(): void {
+    this.#timer = setTimeout(() => this.#tick(), TICK_MS * (0.5 + Math.random())).unref();
+  }
+
+  #tick(): void {
+    if (this.#flights.size > 0 || --this.#ticksLeft > 0) this.#schedule();
+    const nowMs = performance.now();
+    const endpoints = this.#endpoints();
+    const all = endpoints.map(({ health }) => health);
+    judge(nowMs, all);
+    for (const health of all) {
+      health.hasWaitingCall = false;
+      health.hasStream = false;
+      if (health.isEjected) this.#probes.get(health)?.checked.resolve();
+    }
+    for (const flight of this.#flights) inspect(flight, nowMs - flight.startedMs);
+    const due = dueForProbe(nowMs, all, this.clock.tick(nowMs));
+    for (const endpoint of endpoints) if (due.includes(endpoint.health)) this.#probe(endpoint);
+  }
+
+  #probe(endpoint: Monitored): Deferred<void> {
+    const { health } = endpoint;
+    const checked = deferred();
+    const abort = new AbortController();
+    const timer = setTimeout(() => abort.abort(), PROBE_TIMEOUT_MS).unref();
+    this.#probes.set(health, { checked, abort });
+    health.probeSent(performance.now());
+    void endpoint.probe(abort.signal).then(({ code, clockMicros }) => {
+      const nowMs = performance.now();
+      const hasResponded = !SILENT_CODES.includes(code);
+      clearTimeout(timer);
+      this.#probes.delete(health);
+      health.probeEnded(nowMs, hasResponded);
+      if (hasResponded && !health.isEjected) this.clock.set(nowMs, clockMicros, nowMs - health.sentMs);
+      checked.resolve();
+    });
+    return checked;
+  }
+}
+
+function inspect(flight: Flight, waitedMs: number): void {
+  const { health, cancel } = flight;
+  if (flight.kind === 'stream') health.hasStream = true;
+  else if (waitedMs >= LATE_MARGIN_MS) health.hasWaitingCall = true;
+  if (!health.isUnresponsive || cancel === undefined || waitedMs < flight.windowMs) return;
+  flight.isAbandoned = true;
+  cancel();
+}

@@ -1,0 +1,37 @@
+import { readFileSync } from 'node:fs';
+import { expect, test } from 'vitest';
+import { dueForProbe, EndpointHealth, judge } from '../src/ejection-policy.ts';
+
+type Tick = Record<'calls' | 'streams' | 'ejected' | 'unresponsive' | 'probes', string> & {
+  times: number;
+  roundTripsMs: Record<string, number>;
+};
+
+const cases: { name: string; endpoints: string; ticks: Tick[] }[] = JSON.parse(
+  readFileSync(new URL('../../conformance/ejection-policy.json', import.meta.url), 'utf8'),
+);
+
+test.each(cases)('$name', ({ endpoints, ticks }) => {
+  const all = [...endpoints].map((name) => Object.assign(new EndpointHealth(), { name }));
+  const names = (is: (one: EndpointHealth) => boolean): string =>
+    all.map((one) => (is(one) ? one.name : '')).join('');
+  for (const [count, tick] of ticks.flatMap((one) => Array<Tick>(one.times).fill(one)).entries()) {
+    const nowMs = 100 * count;
+    for (const one of all) {
+      one.hasWaitingCall = tick.calls.includes(one.name);
+      one.hasStream = tick.streams.includes(one.name);
+    }
+    judge(nowMs, all);
+    const due = dueForProbe(nowMs, all, false);
+    expect(tick).toMatchObject({
+      ejected: names((one) => one.isEjected),
+      unresponsive: names((one) => one.isUnresponsive),
+      probes: names((one) => due.includes(one)),
+    });
+    for (const one of due) one.probeSent(nowMs);
+    for (const one of all) {
+      const roundTripMs = tick.roundTripsMs[one.name];
+      if (roundTripMs !== undefined) one.probeEnded(one.sentMs + roundTripMs, true);
+    }
+  }
+});
