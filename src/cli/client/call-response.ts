@@ -87,14 +87,14 @@ const malformed: CallEnd = {
   message: 'the response is not a single complete, uncompressed message',
 };
 
-/** Returns the response of a unary call, or its failure. Aborting `giveUp` cancels the call with the message `tooLate`. */
+/** Returns the response of a unary call, or its failure. Aborting `giveUp` cancels the call with the failure from `why`. */
 export async function receiveResponse(
   stream: ClientHttp2Stream,
   giveUp: AbortSignal,
-  tooLate: string,
+  why: () => CallEnd,
 ): Promise<Uint8Array | CallEnd> {
   const response = new ResponseReader(stream);
-  const onGiveUp = (): void => response.cancel({ code: 'DEADLINE_EXCEEDED', message: tooLate });
+  const onGiveUp = (): void => response.cancel(why());
   // If the process was paused, the deadline may have passed before anything was sent.
   if (giveUp.aborted) onGiveUp();
   giveUp.addEventListener('abort', onGiveUp);

@@ -1,6 +1,6 @@
 /**
- * Calls a cluster through any of several endpoints, and fails over when one is unreachable. Writes can fail over too, because their
- * request IDs ensure that they are applied only once.
+ * Calls a cluster through any of several endpoints, and fails over when one is unreachable or unresponsive. Writes can fail over
+ * too, because their request IDs ensure that they are applied only once.
  */
 
 import { isIPv6 } from 'node:net';
@@ -9,6 +9,7 @@ import { type ParsedUrl, parseUrl } from '../../../clients/typescript/src/url.ts
 import { hostProblem } from '../../config/host.ts';
 import { UsageError } from '../output/terminal.ts';
 import type { StreamOptions } from './call-response.ts';
+import { type Attempt, EndpointMonitor } from './endpoint-monitor.ts';
 import { CallFailure, callFailure } from './failure.ts';
 import { CallError, type ConnectionOptions, NodeConnection } from './node-connection.ts';
 import type { TokenSource } from './token-source.ts';
@@ -55,6 +56,8 @@ interface ClientOptions extends Omit<ConnectionOptions, 'token'> {
 export const DEFAULT_ENDPOINT = '127.0.0.1:7400';
 
 const ENDPOINTS_MAX = 100;
+/** The reasons with which a node gives up on a write at its start deadline. */
+const deadlineReasons: readonly string[] = ['LATE_WRITE', 'REPLICA_FAILURE'];
 
 /** Parses URLs and comma-separated lists of `host:port`. Returns the default endpoint if there are none. Throws UsageError. */
 export function parseEndpoints(texts: readonly string[]): ParsedUrl {
@@ -101,13 +104,15 @@ function endpointProblem(endpoint: string): string | undefined {
 /** A client for a cluster's endpoints. The caller must close it. */
 export class ClusterClient {
   readonly endpoints: readonly string[];
+  readonly monitor: EndpointMonitor;
   readonly #options: ClientOptions & ConnectionOptions;
   readonly #connections = new Map<string, NodeConnection>();
-  readonly #picker = new EndpointPicker<string>('as-listed');
+  readonly #picker = new EndpointPicker<string>('as-listed', (endpoint) => this.monitor.isEjected(endpoint));
 
   constructor(endpoints: readonly string[], options: ClientOptions) {
     const { token } = options;
     this.endpoints = endpoints;
+    this.monitor = new EndpointMonitor(endpoints, (endpoint) => this.#connection(endpoint));
     this.#options = { ...options, token: typeof token === 'string' ? () => token : token };
   }
 
@@ -122,9 +127,8 @@ export class ClusterClient {
     return new ClusterClient(this.endpoints, { tls, token, ...timeouts });
   }
 
-  /** Yields each endpoint once, in the order in which a call should try them. */
-  *candidates(): Generator<string, void, undefined> {
-    const tried = new Set<string>();
+  /** Yields each endpoint once, in the order in which a call should try them. To get one again, remove it from `tried`. */
+  *candidates(tried: Set<string> = new Set()): Generator<string, void, undefined> {
     for (;;) {
       const endpoint = this.#picker.next(this.endpoints, (one) => !tried.has(one));
       if (endpoint === undefined) return;
@@ -168,10 +172,11 @@ export class ClusterClient {
     endpoint: string,
     writes: boolean,
     ask: (node: Node) => Promise<Response>,
+    attempt?: Attempt,
   ): Promise<Response> {
     const { token } = this;
     try {
-      return await ask(this.#node(endpoint));
+      return await ask(this.#node(endpoint, attempt));
     } catch (error) {
       throw await this.#failureOf(error, { endpoint, writes }, token);
     }
@@ -205,6 +210,7 @@ export class ClusterClient {
 
   /** Closes all connections. A later call connects again. */
   close(): void {
+    this.monitor.stop();
     for (const connection of this.#connections.values()) connection.close();
     this.#connections.clear();
   }
@@ -215,14 +221,17 @@ export class ClusterClient {
     return connection;
   }
 
-  #node(endpoint: string): Node {
+  #node(endpoint: string, attempt: Attempt | undefined): Node {
     const connection = this.#connection(endpoint);
     return {
       endpoint,
       call: async (service, method, request) => {
         const { name, requestType, responseType } = service.methods[method] as Method;
-        const bytes = requestType.encode(request).finish();
-        return responseType.decode(await connection.call(`/${service.fullName}/${name}`, bytes)) as never;
+        const path = `/${service.fullName}/${name}`;
+        const send = async (sent: unknown, abandon?: AbortSignal): Promise<Uint8Array> =>
+          await connection.call(path, requestType.encode(sent).finish(), abandon);
+        const response = attempt ? this.monitor.call(endpoint, path, request, attempt, send) : send(request);
+        return responseType.decode(await response) as never;
       },
     };
   }
@@ -251,11 +260,24 @@ export class ClusterClient {
   ): Promise<Response> {
     const history = new AttemptHistory<string>();
     let last: CallFailure | undefined;
-    for (const endpoint of this.candidates()) {
-      const { origin } = history;
-      if (origin !== undefined && (await mayRetryAt?.(this, origin, endpoint)) === false) continue;
+    const deadline = this.monitor.newDeadline();
+    const tried = new Set<string>();
+    let missedDeadline = false;
+    for (const endpoint of this.candidates(tried)) {
+      const { origin = endpoint, isUncertain } = history;
+      const isLast: boolean = missedDeadline || tried.size === this.endpoints.length;
+      if (writes && !isLast && (await this.monitor.rejects(endpoint, this.#options.timeoutMs / 2))) {
+        tried.delete(endpoint);
+        continue;
+      }
+      if (origin !== endpoint && (await mayRetryAt?.(this, origin, endpoint)) === false) continue;
       try {
-        return await this.at(endpoint, writes, (node) => ask(node, history.failures > 0));
+        return await this.at(endpoint, writes, (node) => ask(node, history.failures > 0), {
+          writes,
+          isLast,
+          isUncertain,
+          deadline,
+        });
       } catch (error) {
         if (!(error instanceof CallFailure)) throw error;
         const failure = history.isUncertain ? error.afterUnknown() : error;
@@ -268,7 +290,12 @@ export class ClusterClient {
         // Also fail over on NODE_OVERLOADED. That reason covers both an overloaded node and one that can't load the identity
         // provider's keys.
         const mayWorkElsewhere = error.isEndpointSpecific || error.reason === 'NODE_OVERLOADED';
-        if (!mayWorkElsewhere) break;
+        const isOverdue = deadline.failed(error.reason === 'LATE_WRITE', error.outcome === 'unknown');
+        if (isOverdue && deadlineReasons.includes(error.reason)) {
+          // The node is responsive, so it gets another attempt, without a start deadline.
+          missedDeadline = true;
+          tried.delete(endpoint);
+        } else if (!mayWorkElsewhere) break;
         history.failed(endpoint, error.outcome === 'unknown');
       }
     }

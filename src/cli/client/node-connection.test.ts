@@ -231,7 +231,12 @@ test('a call fails immediately if its deadline passed before it was sent', async
   const session = connectHttp2(`http://${await listening(server)}`);
   cleanups.push(() => session.destroy());
   const stream = session.request({ ':method': 'POST', ':path': '/silent' });
-  expect(await receiveResponse(stream, AbortSignal.abort(), 'too late')).toEqual({
+  expect(
+    await receiveResponse(stream, AbortSignal.abort(), () => ({
+      code: 'DEADLINE_EXCEEDED',
+      message: 'too late',
+    })),
+  ).toEqual({
     code: 'DEADLINE_EXCEEDED',
     message: 'too late',
   });

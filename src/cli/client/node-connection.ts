@@ -6,6 +6,7 @@
 import { type ClientHttp2Session, type ClientHttp2Stream, connect as connectHttp2 } from 'node:http2';
 import { connect as connectSocket, type Socket } from 'node:net';
 import { aborted } from 'node:util';
+import { UNRESPONSIVE } from '../../../clients/typescript/src/monitor.ts';
 import { isLoopback } from '../../config/host.ts';
 import { frameMessage } from '../../http2/grpc-framing.ts';
 import { type CallEnd, receiveMessages, receiveResponse, type StreamOptions } from './call-response.ts';
@@ -38,6 +39,7 @@ const windowBytes = 4 * 1024 * 1024;
 const connectMsMax = 20_000;
 /** How long after the deadline the client waits for the server's own timeout error. */
 const responseGraceMs = 250;
+const abandoned: CallEnd = { code: 'UNAVAILABLE', message: UNRESPONSIVE };
 
 export interface ConnectionOptions {
   /** The deadline of a unary call, and the time allowed for connecting. */
@@ -54,6 +56,7 @@ export class NodeConnection {
   readonly #endpoint: string;
   readonly #options: ConnectionOptions;
   #session: Promise<ClientHttp2Session> | undefined;
+  /** The socket of a connection whose handshake isn't complete. A frozen node never completes it. */
   #socket: Socket | undefined;
   #proxy: HttpProxy | undefined;
 
@@ -63,15 +66,24 @@ export class NodeConnection {
     this.#options = options;
   }
 
-  /** Calls a unary method, and returns the encoded response. Throws CallError. */
-  async call(path: string, request: Uint8Array): Promise<Uint8Array> {
+  /** Calls a unary method, and returns the encoded response. Abort `abandon` if the node is unresponsive. Throws CallError. */
+  async call(path: string, request: Uint8Array, abandon?: AbortSignal): Promise<Uint8Array> {
     const { timeoutMs } = this.#options;
     // The server normally times out first and returns a more detailed error. This signal is a fallback in case it doesn't.
     const giveUp = AbortSignal.timeout(timeoutMs + responseGraceMs);
     this.#session ??= this.#connect();
-    const stream = this.#open(await this.#session, path, { 'grpc-timeout': `${timeoutMs}m` });
+    const session = await (abandon === undefined ? this.#session : this.connect(abandon));
+    if (session === undefined) throw this.#errorOf({ ...abandoned, isRejected: true });
+    const stream = this.#open(session, path, { 'grpc-timeout': `${timeoutMs}m` });
     stream.end(frameMessage(request));
-    const response = await receiveResponse(stream, giveUp, `no response within ${timeoutMs} ms`);
+    const response = await receiveResponse(
+      stream,
+      abandon ? AbortSignal.any([giveUp, abandon]) : giveUp,
+      () =>
+        giveUp.aborted
+          ? { code: 'DEADLINE_EXCEEDED', message: `no response within ${timeoutMs} ms` }
+          : abandoned,
+    );
     if (response instanceof Uint8Array) return response;
     throw this.#errorOf(response);
   }
@@ -140,7 +152,7 @@ export class NodeConnection {
       (session) => session.destroy(),
       () => {},
     );
-    if (this.#socket?.connecting === true) this.#socket.destroy();
+    this.#socket?.destroy();
   }
 
   /** Waits for the server's SETTINGS frame, so that no request is sent to a port that doesn't speak HTTP/2. */
@@ -166,6 +178,7 @@ export class NodeConnection {
       });
       session.once('close', forget).once('goaway', forget);
       await firstSettings(session, socket, Math.min(timeoutMs + responseGraceMs, connectMsMax));
+      this.#socket = undefined;
       session.setLocalWindowSize(windowBytes);
       if (keepaliveMs !== undefined) keepAlive(session, keepaliveMs);
       return session;

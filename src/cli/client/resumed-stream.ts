@@ -12,8 +12,8 @@ const retryMsMin = 500;
 
 interface ResumeOptions<Message> {
   readonly stop: AbortSignal;
-  /** Starts a call that continues after the last message. */
-  open(endpoint: string): AsyncIterable<Message>;
+  /** Starts a call that continues after the last message, and that ends without an error when `stop` is aborted. */
+  open(endpoint: string, stop: AbortSignal): AsyncIterable<Message>;
   isTransient(failure: CallFailure): boolean;
   /** True to keep retrying if no endpoint accepts the initial call. By default, the stream fails in that case. */
   readonly waitsForFirst?: boolean;
@@ -35,7 +35,9 @@ export async function* resumedStream<Message>(
     for (const endpoint of client.candidates()) {
       if (stop.aborted) break;
       try {
-        for await (const message of open(endpoint)) {
+        for await (const message of client.monitor.stream(endpoint, stop, (signal) =>
+          open(endpoint, signal),
+        )) {
           mayRetry = true;
           yield message;
         }
@@ -79,7 +81,7 @@ export async function* resumedScan(
 ): AsyncGenerator<ScanResponse, void, undefined> {
   const messages = resumedStream(client, {
     stop,
-    open: (endpoint) =>
+    open: (endpoint, stop) =>
       client.stream(endpoint, KeyValueServiceDefinition, 'scan', [request], {
         stop,
         silentMsMax: scanSilentMsMax,

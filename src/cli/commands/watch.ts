@@ -75,7 +75,7 @@ async function watch(run: CommandRun<WatchFlags>, keyArgument: string | undefine
   });
   const messages = resumedStream(client, {
     stop,
-    open: (endpoint) =>
+    open: (endpoint, stop) =>
       client.stream(endpoint, WatchServiceDefinition, 'watch', [request], { stop, silentMsMax }),
     isTransient: isTransientWatchFailure,
   });

@@ -75,7 +75,7 @@ export async function* exportRange(
   const request = { ...wanted };
   const parts = resumedStream(client, {
     stop,
-    open: (endpoint) => new ExportNode(client, endpoint).export(request, stop),
+    open: (endpoint, stop) => new ExportNode(client, endpoint).export(request, stop),
     isTransient: (failure) => isTransientFailure(failure) || isOutdated(failure, mapNumber),
     waitsForFirst,
   });

@@ -121,7 +121,7 @@ export class LockKey implements LeaseKey<CallFailure> {
   }
 
   #endpoint(failures: number): string {
-    const { endpoints } = this.#client;
+    const endpoints = [...this.#client.candidates()];
     return endpoints[failures % endpoints.length] as string;
   }
 }
