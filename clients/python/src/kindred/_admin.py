@@ -86,7 +86,7 @@ def _until_known(operations: Operations, name: str, endpoint: int, deadline: flo
     attempts = Attempts(sys.maxsize, deadline, write=False)
     while True:
         request = bucket_pb2.GetBucketRequest(name=name)
-        reply = yield Call("GetBucket", request, endpoint, operations.settings.timeout)
+        reply = yield Call("GetBucket", request, endpoint, operations.settings.timeout, window=0.0)
         if not isinstance(reply, Failure) or reply.reason is not Reason.BUCKET_UNKNOWN:
             return
         yield from _back_off(operations, attempts, reply, endpoint, retry=True)

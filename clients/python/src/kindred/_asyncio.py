@@ -21,8 +21,10 @@ from kindred._batching_asyncio import AsyncBatcher
 from kindred._channels import Channel, StreamChannels, Transport, log
 from kindred._endpoints import Endpoints
 from kindred._failure import Failure, client_closed, from_rpc_error
+from kindred._monitor import Flight
+from kindred._monitor_asyncio import AsyncMonitor
 from kindred._settings import Metadata
-from kindred._steps import Apply, Background, Call, Sleep, Step, Steps, T
+from kindred._steps import Apply, Background, Call, Probe, Sleep, Step, Steps, T
 from kindred._streams import ResumedStream
 from kindred._trace import Trace, current_trace, with_trace
 from kindred.errors import ClientClosedError, ForkError
@@ -34,6 +36,7 @@ class _LoopChannels:
     def __init__(self, endpoints: Endpoints, transport: Transport) -> None:
         self.streams = StreamChannels(transport, aio)
         self.batchers: dict[int, AsyncBatcher] = {}
+        self.monitor = AsyncMonitor(endpoints, self.methods, self.spawn)
         self._background: set[asyncio.Task[Any]] = set()
         self._endpoints = endpoints
         self._transport = transport
@@ -57,6 +60,7 @@ class _LoopChannels:
         return task
 
     async def close(self) -> None:
+        self.monitor.close()
         for batcher in self.batchers.values():
             batcher.closed = True
         channels = [*self._channels.values(), *self.streams.drain()]
@@ -115,18 +119,21 @@ class Connections:
         return self._current().methods(endpoint)
 
     @asynccontextmanager
-    async def stream(self, endpoint: int) -> AsyncIterator[dict[str, Any]]:
+    async def stream(self, endpoint: int, flight: Flight | None = None) -> AsyncIterator[dict[str, Any]]:
         """Reserves room for one long-lived stream, and yields the stub methods to start it with."""
         # The channel for unary calls is the one that notices when a failed endpoint recovers.
         self.methods(endpoint)
         streams, address = self._current().streams, self._endpoints.addresses[endpoint]
-        channel = streams.acquire(address)
+        channel, monitor = streams.acquire(address), self._current().monitor
+        flight = flight or Flight(endpoint, is_stream=True)
+        monitor.begin(flight)
         try:
             yield channel.methods
         except grpc.RpcError as error:
             channel.broken |= from_rpc_error(error).broken
             raise
         finally:
+            monitor.end(flight)
             if streams.release(address, channel):
                 await channel.raw.close()
 
@@ -198,22 +205,26 @@ class Connections:
         # Read every item before yielding any, so that a slow consumer can't make the call time out.
         items: list[BatchItem[R]] = []
         request, timeout = batch.request()
+        flight = Flight(batch.endpoint)
         try:
-            make = self.methods(batch.endpoint)[batch.method]
+            make, monitor = self.methods(batch.endpoint)[batch.method], self._current().monitor
             call = make(request, timeout=timeout, metadata=with_trace(self.metadata, trace))
+            flight.cancel = call.cancel if batch.may_resend else None
+            monitor.begin(flight)
             try:
                 async for response in call:
                     item = batch.on_response(response)
                     if item is not None:
                         items.append(item)
             finally:
+                monitor.end(flight)
                 call.cancel()
         except grpc.RpcError as error:
             return items, from_rpc_error(error)
         except (ClientClosedError, aio.UsageError) as error:
             return items, self._when_closed(error)
         except asyncio.CancelledError as error:
-            return items, self._when_cancelled(error)
+            return items, self._when_cancelled(error, flight)
         return items, None
 
     async def run_stream(self, stream: ResumedStream[R]) -> AsyncGenerator[R, None]:
@@ -225,9 +236,11 @@ class Connections:
             for step in stream._wait_for_region():
                 await self._execute(step)
             request = stream._begin(self._load)
+            flight = Flight(stream._endpoint, is_stream=True)
             try:
-                async with self.stream(stream._endpoint) as methods:
+                async with self.stream(stream._endpoint, flight) as methods:
                     call = methods[stream._method](request, metadata=with_trace(self.metadata, trace))
+                    flight.cancel = call.cancel
                     cancel = partial(asyncio.get_running_loop().call_soon_threadsafe, call.cancel)
                     try:
                         with self._endpoints.regions.interrupting(stream._endpoint, cancel):
@@ -245,25 +258,34 @@ class Connections:
                 failure = self._when_closed(error)
             except asyncio.CancelledError as error:
                 if self._endpoints.regions.allows(stream._endpoint) or _task_is_cancelled():
-                    failure = self._when_cancelled(error)
+                    failure = self._when_cancelled(error, flight)
             await asyncio.sleep(stream._ended(failure))
 
     async def _execute(self, step: Step) -> Any:
         match step:
             case Call():
+                flight = Flight(step.endpoint, step.window)
                 try:
                     channels = self._current()
                     make = channels.methods(step.endpoint)[step.method]
-                    if step.batchable and self._transport.may_batch:
-                        return await self._call_or_batch(make, step, channels.batchers[step.endpoint])
-                    headers = with_trace(self.metadata, step.trace) if step.trace else self.metadata
-                    return await make(step.request, timeout=step.timeout, metadata=headers)
+                    channels.monitor.begin(flight)
+                    try:
+                        if step.batchable and self._transport.may_batch:
+                            batcher = channels.batchers[step.endpoint]
+                            return flight.explain(await self._call_or_batch(make, step, flight, batcher))
+                        return await _call(make, step, self.metadata, flight)
+                    finally:
+                        channels.monitor.end(flight)
                 except grpc.RpcError as error:
                     return from_rpc_error(error)
                 except (ClientClosedError, aio.UsageError) as error:
                     return self._when_closed(error)
                 except asyncio.CancelledError as error:
-                    return self._when_cancelled(error)
+                    return self._when_cancelled(error, flight)
+            case Probe(endpoint, timeout):
+                for pause in () if self._closed else self._current().monitor.check(endpoint, timeout):
+                    await asyncio.sleep(pause)
+                return None
             case Sleep(seconds):
                 await asyncio.sleep(seconds)
                 return None
@@ -275,20 +297,19 @@ class Connections:
                     self._current().spawn(self._run_optional(steps))
                 return None
 
-    async def _call_or_batch(self, make: Any, step: Call, batcher: AsyncBatcher) -> Any:
+    async def _call_or_batch(self, make: Any, step: Call, flight: Flight, batcher: AsyncBatcher) -> Any:
         metadata = self.metadata
-        headers = with_trace(metadata, step.trace) if step.trace else metadata
         self._endpoints.in_flight.append(None)
         try:
             if len(self._endpoints.in_flight) < CALLS_MIN:
-                return await make(step.request, timeout=step.timeout, metadata=headers)
+                return await _call(make, step, metadata, flight)
             started = time.monotonic()
-            reply = await batcher.call(step, metadata)
+            reply = await batcher.call(step, metadata, flight)
             if reply is UNSENT:
                 # The call has spent some of its time on a stream, and the token may have changed.
                 return await self._execute(step.unary_after(time.monotonic() - started))
             if reply is None:
-                reply = await make(step.request, timeout=step.timeout, metadata=headers)
+                reply = await _call(make, step, metadata, flight)
             batcher.saw(reply)
             return reply
         finally:
@@ -307,11 +328,13 @@ class Connections:
             raise error
         return client_closed(error)
 
-    def _when_cancelled(self, error: asyncio.CancelledError) -> Failure:
+    def _when_cancelled(self, error: asyncio.CancelledError, flight: Flight) -> Failure:
         # Closing a channel cancels its calls, which raises CancelledError even if the task wasn't canceled.
-        if not self._closed or _task_is_cancelled():
+        if not (self._closed or flight.abandoned) or _task_is_cancelled():
             raise error
-        return Failure(grpc.StatusCode.CANCELLED, "the client closed during the call", cause=error)
+        return flight.explain(
+            Failure(grpc.StatusCode.CANCELLED, "the client closed during the call", cause=error)
+        )
 
     def _current(self) -> _LoopChannels:
         """Returns the channels of the running event loop."""
@@ -338,6 +361,13 @@ class Connections:
         channels = self._loops.get(asyncio.get_running_loop())
         if channels is not None:
             channels.watch(endpoint)
+
+
+def _call(make: Any, step: Call, metadata: Metadata, flight: Flight) -> Any:
+    headers = with_trace(metadata, step.trace) if step.trace else metadata
+    call = make(step.request, timeout=step.timeout, metadata=headers)
+    flight.cancel = call.cancel
+    return call
 
 
 def _task_is_cancelled() -> bool:

@@ -123,6 +123,7 @@ class BaseClient(ABC):
         if secure and (tls is None or tls.ca is None):
             tls = replace(tls or Tls(), ca=_environment.system_cas())
         known = Endpoints(addresses)
+        known.monitored = known.configured > 1 or bool(direct_routing)
         transport = Transport(tls, token, allow_plaintext_token, batching, trace_context)
         for address in addresses:
             transport.warn_if_exposed(address)

@@ -112,6 +112,11 @@ class Batch(Generic[R]):
         """True if another call is needed. Even an empty batch is sent once, so the server validates it."""
         return bool(self._pending) or self._started_at is None
 
+    @property
+    def may_resend(self) -> bool:
+        """True if the next call is safe to resend while it is in flight."""
+        return self.method == "BatchGet" and len(self._tried) + 1 < self._settings.attempts
+
     def wait_for_region(self) -> Steps[None]:
         outcome = Outcome.NOT_APPLIED if self.method == "BatchWrite" else Outcome.NONE
         return self._operations.endpoints.regions.wait(self._settings.timeout, outcome)

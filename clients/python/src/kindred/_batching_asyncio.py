@@ -5,12 +5,14 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 import grpc
 
 from kindred._batching import Batcher, BatchStream
 from kindred._failure import Failure, from_rpc_error
+from kindred._monitor import Flight
 from kindred._settings import Metadata
 from kindred._steps import Call
 
@@ -30,7 +32,7 @@ class AsyncBatcher(Batcher):
         self._spawn = spawn
         self._loop = asyncio.get_running_loop()
 
-    async def call(self, step: Call, metadata: Metadata) -> Any:
+    async def call(self, step: Call, metadata: Metadata, flight: Flight) -> Any:
         """Returns the reply to a call, or None at once if the call can't be batched."""
         finished: asyncio.Future[None] = self._loop.create_future()
 
@@ -41,6 +43,7 @@ class AsyncBatcher(Batcher):
         call = self._submit(step, metadata, wake)
         if call is None:
             return None
+        flight.cancel = partial(self._abandon, call, grpc.StatusCode.CANCELLED)
         timer = self._loop.call_later(step.timeout, self._abandon, call)
         try:
             await finished

@@ -12,6 +12,7 @@ import grpc
 from kindred import _fork
 from kindred._batching import BatchedCall, Batcher, BatchStream
 from kindred._failure import Failure, from_rpc_error
+from kindred._monitor import Flight
 from kindred._settings import Metadata
 from kindred._steps import Call
 from kindred.v1 import kv_pb2
@@ -55,7 +56,9 @@ class BlockingBatcher(Batcher):
         self._wakeups = wakeups
         self._lock = threading.RLock()
 
-    def call(self, step: Call, metadata: Metadata, covers: Callable[[Any], Any] | None) -> Any:
+    def call(
+        self, step: Call, metadata: Metadata, flight: Flight, covers: Callable[[Any], Any] | None
+    ) -> Any:
         """Returns the reply to a call, or None at once if the call can't be batched.
 
         `covers` returns a context manager that lets another thread cancel its argument.
@@ -68,11 +71,12 @@ class BlockingBatcher(Batcher):
         if call is None:
             return None
         woken = False
+        flight.cancel = partial(self._cancel, call)
         try:
             if covers is None:
                 woken = finished.acquire(timeout=step.timeout)
             else:
-                with covers(_Canceler(partial(self._cancel, call))):
+                with covers(_Canceler(flight.cancel)):
                     woken = finished.acquire(timeout=step.timeout)
         finally:
             if not woken:

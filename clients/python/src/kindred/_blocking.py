@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import os
 import threading
 import time
@@ -18,8 +19,10 @@ from kindred._batching_blocking import BlockingBatcher, Wakeups
 from kindred._channels import Channel, StreamChannels, Transport, log
 from kindred._endpoints import Endpoints
 from kindred._failure import Failure, client_closed, from_rpc_error
+from kindred._monitor import Flight
+from kindred._monitor_blocking import BlockingMonitor, make_cancelable
 from kindred._settings import Metadata
-from kindred._steps import Background, Call, Sleep, Step, Steps, T
+from kindred._steps import Background, Call, Probe, Sleep, Step, Steps, T
 from kindred._streams import ResumedStream
 from kindred._trace import Trace, current_trace, with_trace
 from kindred.errors import ClientClosedError, ForkError
@@ -93,6 +96,7 @@ class Connections:
         self._wakeups = Wakeups()
         self._streams = StreamChannels(transport, grpc)
         self._watches: dict[int, threading.Event] = {}
+        self._monitor = BlockingMonitor(endpoints, self.methods)
         endpoints.on_unreachable = self._watch
 
     @property
@@ -116,7 +120,7 @@ class Connections:
         return channel.methods
 
     @contextmanager
-    def stream(self, endpoint: int) -> Iterator[dict[str, Any]]:
+    def stream(self, endpoint: int, flight: Flight | None = None) -> Iterator[dict[str, Any]]:
         """Reserves room for one long-lived stream, and yields the stub methods to start it with."""
         # The channel for unary calls is the one that notices when a failed endpoint recovers.
         self.methods(endpoint)
@@ -124,12 +128,15 @@ class Connections:
         with self._lock:
             self._check_open()
             channel = self._streams.acquire(address)
+        flight = flight or Flight(endpoint, is_stream=True)
+        self._monitor.begin(flight)
         try:
             yield channel.methods
         except grpc.RpcError as error:
             channel.broken |= from_rpc_error(error).broken
             raise
         finally:
+            self._monitor.end(flight)
             if self._streams.release(address, channel):
                 channel.raw.close()
 
@@ -142,6 +149,7 @@ class Connections:
             channels = [*self._channels.values(), *self._streams.drain()]
             watches = list(self._watches.values())
             self._channels.clear()
+        self._monitor.close()
         for batcher in self._batchers.values():
             batcher.closed = True
         for connecting in watches:
@@ -196,9 +204,12 @@ class Connections:
         # Read every item before yielding any, so that a slow consumer can't make the call time out.
         items: list[BatchItem[R]] = []
         request, timeout = batch.request()
+        flight = Flight(batch.endpoint)
         try:
             make = self.methods(batch.endpoint)[batch.method]
             call = make(request, timeout=timeout, metadata=with_trace(self.metadata, trace))
+            flight.cancel = call.cancel if batch.may_resend else None
+            self._monitor.begin(flight)
             try:
                 with cancellation._covers(call) if cancellation else nullcontext():
                     for response in call:
@@ -206,9 +217,10 @@ class Connections:
                         if item is not None:
                             items.append(item)
             finally:
+                self._monitor.end(flight)
                 call.cancel()
         except grpc.RpcError as error:
-            return items, from_rpc_error(error)
+            return items, flight.explain(from_rpc_error(error))
         except (ClientClosedError, ValueError) as error:
             return items, self._when_closed(error)
         return items, None
@@ -222,9 +234,11 @@ class Connections:
             for step in stream._wait_for_region():
                 self._execute(step, cancellation)
             request = stream._begin(self._streams.load)
+            flight = Flight(stream._endpoint, is_stream=True)
             try:
-                with self.stream(stream._endpoint) as methods:
+                with self.stream(stream._endpoint, flight) as methods:
                     call = methods[stream._method](request, metadata=with_trace(self.metadata, trace))
+                    flight.cancel = call.cancel
                     try:
                         with (
                             cancellation._covers(call) if cancellation else nullcontext(),
@@ -241,23 +255,22 @@ class Connections:
                 failure = from_rpc_error(error)
             except (ClientClosedError, ValueError) as error:
                 failure = self._when_closed(error)
-            _sleep(stream._ended(failure), cancellation)
+            _sleep(stream._ended(flight.explain(failure)), cancellation)
 
     def _execute(self, step: Step, cancellation: Cancellation | None) -> Any:
         if isinstance(step, Call):
+            flight = Flight(step.endpoint, step.window)
             try:
-                make = self.methods(step.endpoint)[step.method]
+                return flight.explain(self._attempt(step, flight, cancellation))
+            finally:
+                self._monitor.end(flight)
+        if isinstance(step, Probe):
+            self.check_process()
+            for pause in self._monitor.check(step.endpoint, step.timeout):
                 if cancellation is not None and cancellation.cancelled:
-                    return Failure(grpc.StatusCode.CANCELLED, _CANCELLED, sent=False)
-                if step.batchable and self._transport.may_batch:
-                    return self._call_or_batch(make, step, cancellation)
-                return _call(make, step, self.metadata, cancellation)
-            except grpc.RpcError as error:
-                return from_rpc_error(error)
-            except grpc.FutureCancelledError as error:
-                return Failure(grpc.StatusCode.CANCELLED, _CANCELLED, cause=error)
-            except (ClientClosedError, ValueError) as error:
-                return self._when_closed(error)
+                    break
+                _sleep(pause, cancellation)
+            return None
         if isinstance(step, Sleep):
             _sleep(step.seconds, cancellation)
             return None
@@ -267,19 +280,35 @@ class Connections:
             return None
         return step.function(step.argument)
 
-    def _call_or_batch(self, make: Any, step: Call, cancellation: Cancellation | None) -> Any:
+    def _attempt(self, step: Call, flight: Flight, cancellation: Cancellation | None) -> Any:
+        try:
+            make = self.methods(step.endpoint)[step.method]
+            if cancellation is not None and cancellation.cancelled:
+                return Failure(grpc.StatusCode.CANCELLED, _CANCELLED, sent=False)
+            self._monitor.begin(flight)
+            if step.batchable and self._transport.may_batch:
+                return self._call_or_batch(make, step, flight, cancellation)
+            return _call(make, step, self.metadata, flight, cancellation)
+        except grpc.RpcError as error:
+            return from_rpc_error(error)
+        except grpc.FutureCancelledError as error:
+            return Failure(grpc.StatusCode.CANCELLED, _CANCELLED, cause=error)
+        except (ClientClosedError, ValueError) as error:
+            return self._when_closed(error)
+
+    def _call_or_batch(self, make: Any, step: Call, flight: Flight, cancellation: Cancellation | None) -> Any:
         batcher, metadata = self._batchers[step.endpoint], self.metadata
         self._endpoints.in_flight.append(None)
         try:
             if len(self._endpoints.in_flight) < CALLS_MIN:
-                return _call(make, step, metadata, cancellation)
+                return _call(make, step, metadata, flight, cancellation)
             started = time.monotonic()
-            reply = batcher.call(step, metadata, cancellation._covers if cancellation else None)
+            reply = batcher.call(step, metadata, flight, cancellation._covers if cancellation else None)
             if reply is UNSENT:
                 # The call has spent some of its time on a stream, and the token may have changed.
                 return self._execute(step.unary_after(time.monotonic() - started), cancellation)
             if reply is None:
-                reply = _call(make, step, metadata, cancellation)
+                reply = _call(make, step, metadata, flight, cancellation)
             batcher.saw(reply)
             return reply
         finally:
@@ -350,13 +379,16 @@ class Connections:
         channel.subscribe(changed, try_to_connect=connect)
 
 
-def _call(make: Any, step: Call, metadata: Metadata, cancellation: Cancellation | None) -> Any:
+def _call(
+    make: Any, step: Call, metadata: Metadata, flight: Flight, cancellation: Cancellation | None
+) -> Any:
     if step.trace:
         metadata = with_trace(metadata, step.trace)
-    if cancellation is None:
+    if cancellation is None and (step.window == math.inf or make_cancelable(make, flight)):
         return make(step.request, timeout=step.timeout, metadata=metadata)
     call = make.future(step.request, timeout=step.timeout, metadata=metadata)
-    with cancellation._covers(call):
+    flight.cancel = call.cancel
+    with cancellation._covers(call) if cancellation else nullcontext():
         return call.result()
 
 

@@ -18,7 +18,7 @@ from kindred.v1.bucket_pb2_grpc import BucketServiceStub
 from kindred.v1.cluster_pb2_grpc import ClusterServiceStub
 from kindred.v1.kv_pb2_grpc import KeyValueServiceStub
 from kindred.v1.operation_pb2_grpc import OperationServiceStub
-from kindred.v1.topology_pb2_grpc import TopologyServiceStub
+from kindred.v1.topology_pb2_grpc import ProbeServiceStub, TopologyServiceStub
 from kindred.v1.watch_pb2_grpc import WatchServiceStub
 
 log = logging.getLogger("kindred")
@@ -32,6 +32,7 @@ _STREAM_OPTIONS = (*CHANNEL_OPTIONS, ("grpc.client_idle_timeout_ms", 30_000))
 _STREAM_STUBS: tuple[Any, ...] = (KeyValueServiceStub, WatchServiceStub)
 _UNARY_STUBS: tuple[Any, ...] = (
     KeyValueServiceStub,
+    ProbeServiceStub,
     TopologyServiceStub,
     BucketServiceStub,
     ClusterServiceStub,

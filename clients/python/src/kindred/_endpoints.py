@@ -1,4 +1,4 @@
-"""Chooses the endpoint for each attempt, in round-robin order, skipping failed endpoints."""
+"""Chooses the endpoint for each attempt, in round-robin order, skipping failed and ejected endpoints."""
 
 from __future__ import annotations
 
@@ -7,7 +7,9 @@ import itertools
 from collections.abc import Callable, Collection, Iterable, Sequence
 
 from kindred._batching import CALLS_MIN
+from kindred._ejection_policy import EndpointHealth
 from kindred._regions import Regions
+from kindred._start_deadline import ClusterClock
 from kindred.errors import InvalidRequestError
 
 # A busy client sends this many consecutive calls to one endpoint, which makes its batches larger.
@@ -37,6 +39,10 @@ class Endpoints:
                 raise InvalidRequestError(f'an endpoint must have the form "host:port", got {address!r}')
         self.configured = len(self.addresses)
         self._states = [Reachability.CONNECTING] * self.configured
+        self.health = [EndpointHealth() for _ in self.addresses]
+        self.clock = ClusterClock()
+        self.monitored = False
+        """True if the client probes its endpoints, which is useless if it has only one."""
         self.active = list(range(self.configured))
         """The configured endpoints that calls may use, which are those in the client's current region."""
         self.regions = Regions(self)
@@ -54,11 +60,12 @@ class Endpoints:
             return self.addresses.index(address)
         except ValueError:
             self._states.append(Reachability.CONNECTING)
+            self.health.append(EndpointHealth())
             self.addresses.append(address)
             return len(self.addresses) - 1
 
     def is_ready(self, index: int) -> bool:
-        return self._states[index] is Reachability.READY
+        return self._states[index] is Reachability.READY and not self.health[index].ejected
 
     def ready(self, index: int) -> None:
         self._states[index] = Reachability.READY
@@ -77,20 +84,20 @@ class Endpoints:
         broken, for example because their nodes left the cluster, uses any working discovered endpoint.
         """
         for replica in replicas:
-            if (
-                self._states[replica] is not Reachability.BROKEN
-                and replica not in tried
-                and self.regions.allows(replica)
-            ):
+            if self._works(replica) and replica not in tried and self.regions.allows(replica):
                 return replica
         active = self.active
-        start = self.position(batchable) % len(active)
-        if not tried and self._states[active[start]] is Reachability.READY:
+        position = self.position(batchable)
+        start = position % len(active)
+        if not tried and self.is_ready(active[start]):
             return active[start]
+        if not tried and self.health[active[start]].ejected and (ready := [*filter(self.is_ready, active)]):
+            # Otherwise, the endpoint after an ejected one would get all of its calls.
+            return ready[position // len(active) % len(ready)]
         recent = self._recent(tried)
         candidates = active[start:] + active[:start]
         best = min(candidates, key=lambda index: self._rank(index, recent))
-        if self._states[best] is Reachability.BROKEN:
+        if not self._works(best):
             discovered = filter(self.regions.allows, range(self.configured, len(self.addresses)))
             return next((index for index in discovered if self.is_ready(index) and index not in tried), best)
         return best
@@ -108,20 +115,24 @@ class Endpoints:
         """Returns the endpoint for a watch: a working one with the fewest streams, if possible untried."""
         usual = self.pick((), tried)
         recent = self._recent(tried)
-        working = [index for index in self.active if self._states[index] is not Reachability.BROKEN]
+        working = [index for index in self.active if self._works(index)]
         return min(
             working,
             key=lambda index: (index in recent, load(self.addresses[index]), index != usual),
             default=usual,
         )
 
+    def _works(self, index: int) -> bool:
+        return self._states[index] is not Reachability.BROKEN and not self.health[index].ejected
+
     def _recent(self, tried: Sequence[int]) -> Sequence[int]:
         return tried[-(len(self.active) - 1) :] if len(self.active) > 1 else ()
 
-    def _rank(self, index: int, recent: Collection[int]) -> tuple[bool, bool, bool]:
+    def _rank(self, index: int, recent: Collection[int]) -> tuple[bool, ...]:
         state = self._states[index]
         return (
             state is Reachability.BROKEN,
+            self.health[index].ejected,
             index in recent,
             state is not Reachability.READY,
         )

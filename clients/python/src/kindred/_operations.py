@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
@@ -17,7 +18,8 @@ from kindred._failure import Failure
 from kindred._placement import ListedReplicas, Placements
 from kindred._requests import Requests
 from kindred._settings import Settings
-from kindred._steps import Background, Call, Sleep, Steps
+from kindred._start_deadline import CLOCK_LIFETIME_S, KEY_WRITES, StartDeadline
+from kindred._steps import Background, Call, Probe, Sleep, Steps
 from kindred.conditions import CompareResult, NotApplied
 from kindred.errors import KindredError, Outcome
 from kindred.options import (
@@ -289,16 +291,33 @@ class Operations:
             replicas = listed.replicas(name, bucket, key, batchable)
         tried: list[int] = []
         origin: int | None = None
+        monitored, cluster_clock = self.endpoints.monitored, self.endpoints.clock
+        start = StartDeadline(cluster_clock, method, request) if monitored and method in KEY_WRITES else None
         while True:
             endpoint = self.endpoints.pick(replicas, tried, batchable)
+            health = self.endpoints.health[endpoint]
+            if start and not health.ejected and now - health.ended_at > CLOCK_LIFETIME_S:
+                # A write that is sent to a frozen node without the cluster's clock could not be resent.
+                yield Probe(endpoint, (deadline - now) / 2)
+                now = self.clock()
+                if self.endpoints.health[endpoint].ejected:
+                    continue
             if origin is not None:
                 endpoint = yield from regions.near(origin, endpoint, deadline - now)
                 now = self.clock()
-            reply = yield Call(method, request, endpoint, deadline - now, batchable)
+            window = math.inf
+            if monitored and len(tried) + 1 < settings.attempts:
+                # Reads and transactions are safe to resend at once.
+                window = start.prepare(now) if start else 0.0
+            reply = yield Call(method, request, endpoint, deadline - now, batchable, (), window)
+            if start and not health.ejected:
+                cluster_clock.slowest = max(cluster_clock.slowest, self.clock() - now)
             if not isinstance(reply, Failure):
                 if listed is not None and key is not None:
                     listed.saw(name, reply.report.topology_epoch)
                 return reply
+            if start:
+                start.failed(reply, self.clock())
             if inherited and self.linearizable.corrects(bucket, request.options, reply):
                 inherited, now = False, self.clock()
                 continue
@@ -325,13 +344,13 @@ class Operations:
 
     def _fetch_listed(self, listed: ListedReplicas, bucket: str) -> Steps[None]:
         request = topology_pb2.GetPlacementRequest(bucket=bucket)
-        reply = yield Call("GetPlacement", request, self.endpoints.pick(), self.settings.timeout)
+        reply = yield Call("GetPlacement", request, self.endpoints.pick(), self.settings.timeout, window=0.0)
         if not isinstance(reply, Failure):
             listed.store(bucket, reply, self.clock())
 
     def fetch_placement(self, bucket: str, timeout: float = _PLACEMENT_TIMEOUT_S) -> Steps[None]:
         """Fetches the placement of a bucket. Keeps the cached placement if the request fails."""
         request = topology_pb2.GetPlacementRequest(bucket=_wire.bucket_name(bucket))
-        reply = yield Call("GetPlacement", request, self.endpoints.pick(), timeout)
+        reply = yield Call("GetPlacement", request, self.endpoints.pick(), timeout, window=0.0)
         if self.placements is not None and not isinstance(reply, Failure):
             self.placements.store(bucket, reply)

@@ -5,6 +5,7 @@ The blocking and asyncio clients run the same operations and differ only in how 
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Generator
 from dataclasses import dataclass
 from typing import Any, TypeAlias, TypeVar
@@ -28,10 +29,27 @@ class Call:
     batchable: bool = False
     """True if the call may share a stream with concurrent calls."""
     trace: Trace = ()
+    window: float = math.inf
+    """How long the call must run before it is safe to resend."""
 
     def unary_after(self, seconds: float) -> Call:
         """Returns the same attempt as a unary RPC, with the time that is left."""
-        return Call(self.method, self.request, self.endpoint, self.timeout - seconds, trace=self.trace)
+        return Call(
+            self.method,
+            self.request,
+            self.endpoint,
+            self.timeout - seconds,
+            trace=self.trace,
+            window=self.window,
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class Probe:
+    """Waits until an endpoint responds to a probe or is ejected. The generator receives None."""
+
+    endpoint: int
+    timeout: float
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +74,7 @@ class Background:
     steps: Steps[None]
 
 
-Step: TypeAlias = Call | Sleep | Apply | Background
+Step: TypeAlias = Call | Probe | Sleep | Apply | Background
 
 Steps: TypeAlias = Generator[Step, Any, T]
 """An operation that returns T."""

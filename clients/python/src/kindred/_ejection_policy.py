@@ -1,0 +1,94 @@
+"""Decides which endpoints to probe and eject. Every client runs conformance/ejection-policy.json."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+# A probe is late if it takes this many times as long as the fastest one, plus the margin and the distance.
+_LATE_FACTOR = 4
+LATE_MARGIN_S = 0.025
+_DISTANCE_MAX_S = 0.2
+# This margin is much longer, so that a node that is merely busy gets to finish its calls.
+_SILENT_MARGIN_S = 0.3
+_TICKS_TO_EJECT = 2
+_TICKS_TO_READMIT = 8
+_STREAM_PROBE_INTERVAL_S = 0.25
+
+
+@dataclass(slots=True, eq=False)
+class EndpointHealth:
+    """What the probes have shown about one endpoint."""
+
+    ejected: bool = False
+    """True if the endpoint is a last resort."""
+    unresponsive: bool = False
+    """True if the endpoint's calls should move to another one."""
+    has_waiting_call: bool = False
+    """The caller sets this field and the next before each tick."""
+    has_stream: bool = False
+    streak: int = 0
+    """The number of consecutive ticks that contradict `ejected`."""
+    probing: bool = False
+    sent_at: float = -math.inf
+    ended_at: float = -math.inf
+    silent_since: float | None = None
+    """The start of the first probe after the last response."""
+    round_trip: float = 0.0
+    """Zero unless a probe has succeeded since the last tick."""
+    distance: float = 0.0
+    """The shortest round trip so far."""
+
+    def probe_sent(self, now: float) -> None:
+        self.probing, self.sent_at = True, now
+        if self.silent_since is None:
+            self.silent_since = now
+
+    def probe_ended(self, now: float, *, responded: bool) -> None:
+        self.probing, self.ended_at = False, now
+        if responded:
+            self.round_trip, self.silent_since = max(now - self.sent_at, 1e-9), None
+            self.distance = min(self.distance or _DISTANCE_MAX_S, self.round_trip)
+
+
+def judge(now: float, endpoints: Sequence[EndpointHealth]) -> None:
+    """Ejects and readmits endpoints. If none has responded, the client may be at fault, so all stay."""
+    responses = [(each.ejected, each.round_trip) for each in endpoints if each.round_trip]
+    _, fastest = min(responses, default=(False, 0.0))
+    room = max(1, len(endpoints) // 3) - sum(each.ejected for each in endpoints)
+    for health in endpoints:
+        round_trip, health.round_trip, health.unresponsive = health.round_trip, 0.0, False
+        if not fastest:
+            continue
+        silence = 0.0 if health.silent_since is None else now - health.silent_since
+        late = max(round_trip, silence) > _LATE_FACTOR * fastest + LATE_MARGIN_S + health.distance
+        silent = silence > _LATE_FACTOR * fastest + _SILENT_MARGIN_S
+        if late or round_trip:
+            health.streak = 0 if late == health.ejected else health.streak + 1
+        if health.ejected and health.streak >= _TICKS_TO_READMIT:
+            health.ejected, health.streak = False, 0
+        elif not health.ejected and health.streak >= _TICKS_TO_EJECT and (silent or room > 0):
+            health.ejected, health.streak = True, 0
+            room -= 1
+        health.unresponsive = health.ejected and silent
+
+
+def due_for_probe(
+    now: float, endpoints: Sequence[EndpointHealth], *, needs_other: bool
+) -> list[EndpointHealth]:
+    """Returns the suspects, and one other endpoint if a comparison or the caller needs one."""
+    due, others = [], []
+    for health in endpoints:
+        silent = health.silent_since is not None
+        suspect = health.has_waiting_call or silent or health.ejected or health.streak > 0
+        # An endpoint that stays down needs no comparison, so an outage adds no load to the others.
+        stays_down = health.ejected and silent and not health.has_waiting_call and not health.has_stream
+        needs_other |= suspect and not stays_down
+        if suspect or (health.has_stream and now - health.sent_at >= _STREAM_PROBE_INTERVAL_S):
+            due.append(health)
+        else:
+            others.append(health)
+    if needs_other and others:
+        due.append(min(others, key=lambda each: each.sent_at))
+    return [each for each in due if not each.probing]

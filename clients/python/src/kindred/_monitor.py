@@ -1,0 +1,142 @@
+"""Probes the endpoints on which calls are waiting, and cancels the calls of an unresponsive one."""
+
+from __future__ import annotations
+
+import random
+import threading
+import time
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterator
+from typing import TYPE_CHECKING
+
+import grpc
+
+from kindred._ejection_policy import LATE_MARGIN_S, due_for_probe, judge
+from kindred._failure import Failure
+from kindred._steps import T
+
+if TYPE_CHECKING:
+    from kindred._endpoints import Endpoints
+
+PROBE_TIMEOUT_S = 1.0
+_TICK_S = 0.1
+_IDLE_TICKS_MAX = 10
+# Any other status comes from the node. Before 0.4.0, it is UNIMPLEMENTED.
+_SILENT_CODES = frozenset({"UNAVAILABLE", "DEADLINE_EXCEEDED", "CANCELLED", "UNKNOWN"})
+
+
+class Flight:
+    """An attempt or a stream that is in progress."""
+
+    __slots__ = ("abandoned", "cancel", "endpoint", "is_stream", "started_at", "window")
+
+    def __init__(self, endpoint: int, window: float = 0.0, is_stream: bool = False) -> None:
+        self.endpoint = endpoint
+        self.window = window
+        """How long the flight must run before it is safe to resend."""
+        self.is_stream = is_stream
+        self.started_at = time.monotonic()
+        self.cancel: Callable[[], object] | None = None
+        self.abandoned = False
+
+    def explain(self, reply: T) -> T | Failure:
+        """Returns the reply, or a failure that is retried if the monitor has canceled the flight."""
+        if self.abandoned and isinstance(reply, Failure) and reply.code is grpc.StatusCode.CANCELLED:
+            return Failure(grpc.StatusCode.UNAVAILABLE, "the node stopped responding", sent=reply.sent)
+        return reply
+
+
+class Monitor(ABC):
+    """Ticks only while the client is in use. A subclass provides the timer and sends the probes."""
+
+    def __init__(self, endpoints: Endpoints) -> None:
+        self.endpoints = endpoints
+        self.flights: set[Flight] = set()
+        self._lock = threading.RLock()
+        self._running = False
+        self._ticks_left = 0
+
+    def begin(self, flight: Flight) -> None:
+        if self.endpoints.monitored:
+            self.flights.add(flight)
+            self._keep_running()
+
+    def end(self, flight: Flight) -> None:
+        self.flights.discard(flight)
+
+    def _keep_running(self) -> None:
+        self._ticks_left = _IDLE_TICKS_MAX
+        if not self._running:
+            with self._lock:
+                if not self._running:
+                    self.endpoints.clock.slowest = 0.0
+                    self._running = self._start()
+
+    def check(self, endpoint: int, timeout: float) -> Iterator[float]:
+        """Probes an endpoint, and yields times to sleep until the probe ends or the endpoint is ejected."""
+        health, started_at = self.endpoints.health[endpoint], time.monotonic()
+        with self._lock:
+            before = health.ended_at
+            if not health.probing:
+                self._probe(endpoint)
+        self._keep_running()
+        while health.ended_at == before and not health.ejected:
+            if (waited := time.monotonic() - started_at) >= min(timeout, PROBE_TIMEOUT_S):
+                return
+            yield max(0.001, waited / 4)
+
+    @abstractmethod
+    def _start(self) -> bool:
+        """Calls `_tick` after each `_pause` until it returns False. Returns False if that is impossible."""
+
+    @abstractmethod
+    def _send(self, endpoint: int) -> None:
+        """Starts a probe, which must end with a call to `_probed`."""
+
+    def _pause(self) -> float:
+        # Ticks are random, so that they can't fall in step with a node whose CPU is throttled.
+        return _TICK_S * (0.5 + random.random())
+
+    def _tick(self) -> bool:
+        endpoints = self.endpoints
+        with self._lock:
+            now = time.monotonic()
+            allowed = filter(endpoints.regions.allows, range(len(endpoints.addresses)))
+            indexes = {endpoints.health[index]: index for index in allowed}
+            judge(now, [*indexes])
+            for health in indexes:
+                health.has_waiting_call = health.has_stream = False
+            for flight in self.flights.copy():
+                health, waited, cancel = (
+                    endpoints.health[flight.endpoint],
+                    now - flight.started_at,
+                    flight.cancel,
+                )
+                health.has_stream |= flight.is_stream
+                health.has_waiting_call |= not flight.is_stream and waited >= LATE_MARGIN_S
+                if health.unresponsive and cancel is not None and waited >= flight.window:
+                    flight.abandoned = True
+                    cancel()
+            for health in due_for_probe(now, [*indexes], needs_other=endpoints.clock.tick(now)):
+                self._probe(indexes[health])
+            self._ticks_left -= not self.flights
+            return self._continues()
+
+    def _continues(self) -> bool:
+        with self._lock:
+            # Clear the flag first. A flight that begins now is then either seen here, or restarts the ticks.
+            self._running = False
+            self._running = self._ticks_left > 0 or bool(self.flights)
+            return self._running
+
+    def _probe(self, endpoint: int) -> None:
+        self.endpoints.health[endpoint].probe_sent(time.monotonic())
+        self._send(endpoint)
+
+    def _probed(self, endpoint: int, code: grpc.StatusCode, clock_micros: int = 0) -> None:
+        health, responded = self.endpoints.health[endpoint], code.name not in _SILENT_CODES
+        with self._lock:
+            now = time.monotonic()
+            if responded and not health.ejected:
+                self.endpoints.clock.set(now, clock_micros, now - health.sent_at)
+            health.probe_ended(now, responded=responded)
