@@ -91,6 +91,11 @@ final class Attempts {
     return write;
   }
 
+  /** Returns true if another attempt may follow the current one. */
+  boolean hasMore() {
+    return made < policy.attemptsMax();
+  }
+
   void begin() {
     made++;
   }

@@ -63,6 +63,7 @@ final class BatchOperation<Q, R, T> {
   private List<Integer> requested = List.of();
   private Endpoint endpoint;
   private Trace trace;
+  private Monitor.Flight flight;
   private volatile ClientCall<Q, R> call;
 
   BatchOperation(
@@ -107,6 +108,9 @@ final class BatchOperation<Q, R, T> {
     try {
       send(tracer);
     } catch (RuntimeException e) {
+      if (flight != null) {
+ flight.end();
+ }
       String address = endpoint == null ? "" : endpoint.address();
       giveUp(AttemptFailure.ofThrown(e, tracer.sent(), address));
     }
@@ -128,6 +132,8 @@ final class BatchOperation<Q, R, T> {
             .withDeadlineAfter(whole.remaining().toNanos(), TimeUnit.NANOSECONDS)
             .withStreamTracerFactory(tracer.factory());
     ClientCall<Q, R> next = endpoint.channel().newCall(kind.method(), options);
+    long window = whole.isWrite() || !whole.hasMore() ? Monitor.NEVER : 0;
+    flight = engine.pool().monitor().call(endpoint, window, () -> next.cancel("abandoned", null));
     next.start(new ResponseListener(next, tracer), trace.headers());
     call = next;
     if (result.isDone()) {
@@ -268,7 +274,8 @@ final class BatchOperation<Q, R, T> {
 
     @Override
     public void onClose(Status status, Metadata trailers) {
-      ended(status, trailers, tracer.sent());
+      flight.end();
+      ended(flight.explain(status), trailers, tracer.sent());
     }
   }
 }

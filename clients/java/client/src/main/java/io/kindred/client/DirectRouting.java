@@ -1,6 +1,5 @@
 package io.kindred.client;
 
-import io.grpc.ConnectivityState;
 import io.grpc.Context;
 import io.kindred.v1.GetPlacementRequest;
 import io.kindred.v1.GetPlacementResponse;
@@ -75,7 +74,7 @@ final class DirectRouting {
     List<Endpoint> usable =
         engine.pool().seeds().stream()
             .filter(seed -> replicas.contains(seed.address()))
-            .filter(seed -> seed.connect() == ConnectivityState.READY)
+            .filter(Endpoint::isReady)
             .toList();
     return usable.isEmpty()
         ? Optional.empty()
@@ -100,7 +99,7 @@ final class DirectRouting {
     return placement.replicaAddresses(key).stream()
         .filter(engine.pool().regions()::allows)
         .map(address -> engine.pool().at(address))
-        .filter(endpoint -> endpoint.isUsable(System.nanoTime()))
+        .filter(endpoint -> endpoint.isUsable(System.nanoTime()) && !endpoint.health().isEjected())
         .findFirst();
   }
 

@@ -28,6 +28,9 @@ final class Endpoint {
   /** When the current connection attempt started. */
   private volatile long connectingNanos = System.nanoTime();
 
+  private final EndpointHealth health = new EndpointHealth(System.nanoTime());
+  private volatile long probedNanos = System.nanoTime() - ClusterClock.LIFETIME;
+
   private Batcher batcher;
 
   Endpoint(
@@ -57,6 +60,24 @@ final class Endpoint {
       batcher = new Batcher(channel, timer, settings);
     }
     return batcher;
+  }
+
+  EndpointHealth health() {
+    return health;
+  }
+
+  /** Returns when the last probe ended. */
+  long probedNanos() {
+    return probedNanos;
+  }
+
+  void probed(long nowNanos) {
+    probedNanos = nowNanos;
+  }
+
+  /** Returns true if the endpoint is connected and not ejected. */
+  boolean isReady() {
+    return connect() == ConnectivityState.READY && !health.isEjected();
   }
 
   StreamConnections streams() {

@@ -15,7 +15,7 @@ import java.util.stream.Stream;
 
 /**
  * Holds a client's endpoints, one per address. Selects connected endpoints round-robin and skips
- * broken ones as long as there is an alternative.
+ * broken and ejected ones as long as there is an alternative.
  */
 final class EndpointPool {
 
@@ -24,6 +24,7 @@ final class EndpointPool {
 
   private final List<Endpoint> listed;
   private final Regions regions;
+  private final Monitor monitor;
 
   /** The seeds and the nodes that direct routing has discovered. */
   private final Map<String, Endpoint> byAddress = new ConcurrentHashMap<>();
@@ -38,6 +39,15 @@ final class EndpointPool {
     this.timer = timer;
     this.listed = addresses.stream().distinct().map(this::at).toList();
     this.regions = new Regions(listed);
+    this.monitor = new Monitor(this, timer);
+  }
+
+  Monitor monitor() {
+    return monitor;
+  }
+
+  boolean hasSeveral() {
+    return byAddress.size() > 1;
   }
 
   Regions regions() {
@@ -85,6 +95,7 @@ final class EndpointPool {
     }
     long start = position(busy);
     Endpoint connecting = null;
+    Endpoint ejected = null;
     Endpoint any = null;
     for (int i = 0; i < seeds.size(); i++) {
       Endpoint endpoint = seeds.get(Math.floorMod(start + i, seeds.size()));
@@ -92,29 +103,35 @@ final class EndpointPool {
         continue;
       }
       ConnectivityState state = endpoint.connect();
-      if (state == ConnectivityState.READY) {
+      if (endpoint.health().isEjected()) {
+        ejected = state == ConnectivityState.READY ? endpoint : ejected;
+        // Skip its place in the rotation, or the next endpoint would get all of its calls.
+        cursor.addAndGet(RUN_CALLS);
+      } else if (state == ConnectivityState.READY) {
         return endpoint;
-      }
-      if (connecting == null && state != ConnectivityState.TRANSIENT_FAILURE) {
+      } else if (connecting == null && state != ConnectivityState.TRANSIENT_FAILURE) {
         connecting = endpoint;
       }
       any = any == null ? endpoint : any;
     }
     if (last != null
         && regions.allows(last.address())
-        && last.connect() == ConnectivityState.READY) {
+        && last.isReady()) {
       return last;
     }
     for (Endpoint learned : byAddress.values()) {
       if (learned != last
           && regions.allows(learned.address())
-          && learned.connect() == ConnectivityState.READY) {
+          && learned.isReady()) {
         return learned;
       }
     }
     if (connecting != null) {
       return connecting;
     }
+    if (ejected != null) {
+ return ejected;
+ }
     return any != null ? any : last;
   }
 
@@ -139,6 +156,7 @@ final class EndpointPool {
     // The first of equal elements wins, so ties are broken round-robin.
     return Stream.concat(Stream.of(next), seeds().stream())
         .filter(endpoint -> !failed.contains(endpoint) && endpoint.isUsable(now))
+        .filter(endpoint -> !endpoint.health().isEjected())
         .min(Comparator.comparingInt(endpoint -> endpoint.streams().streams()))
         .orElse(next);
   }

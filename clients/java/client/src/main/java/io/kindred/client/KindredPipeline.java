@@ -275,7 +275,7 @@ public final class KindredPipeline implements AutoCloseable {
 
   private PipelineStream stream(Endpoint endpoint) {
     return streams.computeIfAbsent(
-        endpoint, target -> PipelineStream.open(target, engine.executor(), owner));
+        endpoint, target -> PipelineStream.open(target, engine.pool().monitor(), engine.executor(), owner));
   }
 
   private void sweep() {

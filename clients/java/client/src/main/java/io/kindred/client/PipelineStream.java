@@ -44,6 +44,7 @@ final class PipelineStream {
 
   private final Endpoint endpoint;
   private final StreamConnections.Lease lease;
+  private final Monitor.Flight flight;
   private final Executor executor;
   private final Owner owner;
   private final SentTracer tracer = new SentTracer();
@@ -66,11 +67,12 @@ final class PipelineStream {
   private volatile boolean leaving;
 
   private PipelineStream(
-      Endpoint endpoint, StreamConnections.Lease lease, Executor executor, Owner owner) {
+      Endpoint endpoint, StreamConnections.Lease lease, Monitor.Flight flight, Executor executor, Owner owner) {
     this.endpoint = endpoint;
     this.executor = executor;
     this.owner = owner;
     this.lease = lease;
+    this.flight = flight;
     this.call =
         lease
             .channel()
@@ -82,16 +84,18 @@ final class PipelineStream {
   }
 
   /** Opens a stream in the root context, so that it outlives the first caller's context. */
-  static PipelineStream open(Endpoint endpoint, Executor executor, Owner owner) {
+  static PipelineStream open(Endpoint endpoint, Monitor monitor, Executor executor, Owner owner) {
     StreamConnections.Lease lease = endpoint.streams().lease();
+    Monitor.Flight flight = monitor.stream(endpoint, Monitor.NEVER, () -> {});
     Context previous = Context.ROOT.attach();
     try {
-      PipelineStream stream = new PipelineStream(endpoint, lease, executor, owner);
+      PipelineStream stream = new PipelineStream(endpoint, lease, flight, executor, owner);
       stream.call.start(stream.new Results(), new Metadata());
       stream.call.request(RESPONSES_AHEAD);
       return stream;
     } catch (RuntimeException e) {
       lease.release();
+flight.end();
       throw e;
     } finally {
       Context.ROOT.detach(previous);
@@ -232,6 +236,7 @@ final class PipelineStream {
     @Override
     public void onClose(Status status, Metadata trailers) {
       lease.release();
+flight.end();
       Status failed =
           status.isOk()
               ? Status.UNAVAILABLE.withDescription("the server ended the pipeline")

@@ -34,6 +34,7 @@ final class ResumedStream<R> {
   private Iterator<R> messages;
 
   private Endpoint endpoint;
+  private Monitor.Flight flight;
 
   /** True if the current call has delivered a message. */
   private boolean delivered;
@@ -102,6 +103,9 @@ final class ResumedStream<R> {
     next.addListener(ended -> lease.release(), Runnable::run);
     call = next;
     Runnable interrupt = () -> next.cancel(null);
+    Monitor.Flight watched = engine.pool().monitor().stream(endpoint, 0, interrupt);
+    next.addListener(ended -> watched.end(), Runnable::run);
+    flight = watched;
     regions.onSwitch().add(interrupt);
     next.addListener(ended -> regions.onSwitch().remove(interrupt), Runnable::run);
     if (closed || !regions.allows(endpoint.address())) {
@@ -131,7 +135,7 @@ final class ResumedStream<R> {
       // The client has switched to another region, where the stream resumes at once.
       return;
     }
-    AttemptFailure failure = AttemptFailure.ofCall(status, trailers, true, endpoint.address());
+    AttemptFailure failure = AttemptFailure.ofCall(flight.explain(status), trailers, true, endpoint.address());
     if (corrects.test(failure)) {
       return;
     }

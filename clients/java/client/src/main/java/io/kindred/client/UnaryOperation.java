@@ -7,6 +7,7 @@ import io.grpc.Context;
 import io.grpc.Metadata;
 import io.grpc.MethodDescriptor;
 import io.grpc.Status;
+import io.kindred.v1.GetBucketRequest;
 import io.kindred.v1.Operation;
 import io.kindred.v1.UpdateRequest;
 import java.time.Duration;
@@ -38,6 +39,8 @@ final class UnaryOperation<Q, R, T> {
   private final Function<R, T> decode;
   private final Context context = Context.current();
   private final CompletableFuture<T> result = new CompletableFuture<>();
+  private final Monitor monitor;
+  private final StartDeadline deadline;
   private Endpoint endpoint;
 
   /** The endpoint of the first attempt of a CRDT update that may have been applied, or null. */
@@ -68,6 +71,8 @@ final class UnaryOperation<Q, R, T> {
     this.key = key;
     this.attempts = attempts;
     this.decode = decode;
+    this.monitor = engine.pool().monitor();
+    this.deadline = new StartDeadline(monitor.clock());
   }
 
   /** Returns the endpoint of the last attempt. */
@@ -115,6 +120,7 @@ final class UnaryOperation<Q, R, T> {
       return;
     }
     AttemptFailure failure = AttemptFailure.ofCall(status, trailers, sent, endpoint.address());
+    deadline.failed(failure);
     Optional<Duration> wait = attempts.failed(failure);
     if (origin == null && request instanceof UpdateRequest && attempts.maybeApplied()) {
       origin = endpoint;
@@ -122,7 +128,7 @@ final class UnaryOperation<Q, R, T> {
     if (result.isDone()) {
       return;
     }
-    if (wait.isEmpty() || !engine.later(wait.get(), context, this::attemptAgain)) {
+    if (wait.isEmpty() || (pinned && status == Monitor.UNRESPONSIVE) || !engine.later(wait.get(), context, this::attemptAgain)) {
       result.completeExceptionally(attempts.exception(failure));
     }
   }
@@ -153,6 +159,15 @@ final class UnaryOperation<Q, R, T> {
 
     private Q outgoing;
     private R message;
+    private volatile Monitor.Flight flight;
+    private volatile BatchedCall queued;
+    private volatile ClientCall<Q, R> alone;
+
+    /** True while the request waits for a probe of its endpoint. Only its headers have been sent. */
+    private volatile boolean heldBack;
+
+    private volatile boolean rejected;
+    private boolean left;
 
     void guarded(Runnable step) {
       try {
@@ -187,9 +202,14 @@ final class UnaryOperation<Q, R, T> {
             .thenAccept(
                 near -> {
                   endpoint = near;
+                  watch();
                   context.run(this::sendAlone);
                 });
         return;
+      }
+      heldBack = key.isPresent() && attempts.isWrite() && attempts.hasMore() && monitor.isUnchecked(endpoint);
+      if (!heldBack) {
+        watch();
       }
       if (batchable) {
         Batcher batcher = endpoint.batcher(engine.batching().get());
@@ -197,8 +217,27 @@ final class UnaryOperation<Q, R, T> {
         engine.batchable().incrementAndGet();
         busy = batcher.enter() ? batcher : null;
       }
-      if (busy == null || !batch()) {
+      if (busy == null || heldBack || !batch()) {
         sendUnary();
+      }
+    }
+
+    /** Sets the start deadline, and lets the monitor cancel the attempt once it is safe to resend. */
+    private void watch() {
+      long window = Monitor.NEVER;
+      // A pinned call can't move, but the wait for a new bucket skips an unresponsive node.
+      if (attempts.hasMore() && (!pinned || request instanceof GetBucketRequest)) {
+        window = attempts.isWrite() ? deadline.prepare(outgoing) : 0;
+      }
+      outgoing = deadline.addTo(outgoing);
+      flight = monitor.call(endpoint, window, this::abandon);
+    }
+
+    private void abandon() {
+      if (alone != null) {
+        alone.cancel("abandoned", null);
+      } else if (queued != null) {
+        queued.abort(Status.CANCELLED);
       }
     }
 
@@ -215,6 +254,7 @@ final class UnaryOperation<Q, R, T> {
       if (!busy.submit(method, shared, token)) {
         return false;
       }
+      queued = shared;
       batched = shared;
       shared.watch();
       return true;
@@ -233,7 +273,8 @@ final class UnaryOperation<Q, R, T> {
       if (token.isPresent()) {
         options = options.withOption(BearerToken.CHOSEN, token);
       }
-      ClientCall<Q, R> next = endpoint.channel().newCall(method, options);
+      Endpoint target = endpoint;
+      ClientCall<Q, R> next = target.channel().newCall(method, options);
       next.start(this, trace.headers());
       call = next;
       if (result.isDone()) {
@@ -242,11 +283,46 @@ final class UnaryOperation<Q, R, T> {
         return;
       }
       next.request(2);
-      next.sendMessage(outgoing);
-      next.halfClose();
+      if (heldBack) {
+        // The call has started anyway, because tokens and interceptors may need the caller's thread.
+        monitor.check(target, attempts.remaining().dividedBy(2)).thenRun(() -> guarded(() -> release(next)));
+      } else {
+        sendMessage(next);
+      }
+    }
+
+    private void release(ClientCall<Q, R> started) {
+      synchronized (this) {
+        if (left) {
+          return;
+        }
+        rejected = endpoint.health().isEjected();
+        if (!rejected) {
+          heldBack = false;
+          watch();
+        }
+      }
+      if (rejected) {
+        started.cancel("abandoned", null);
+      } else {
+        sendMessage(started);
+      }
+    }
+
+    private void sendMessage(ClientCall<Q, R> started) {
+      started.sendMessage(outgoing);
+      started.halfClose();
+      alone = started;
     }
 
     private void leave() {
+      synchronized (this) {
+        left = true;
+      }
+      if (flight != null) {
+        flight.end();
+        deadline.ended(endpoint);
+      }
       Batcher batcher = counted.getAndSet(null);
       if (batcher != null) {
         batcher.leave();
@@ -273,7 +349,8 @@ final class UnaryOperation<Q, R, T> {
     @Override
     public void failed(Status status, Metadata trailers, boolean sent) {
       leave();
-      attemptFailed(status, trailers, sent);
+      Status explained = flight == null ? status : flight.explain(status);
+      attemptFailed(rejected ? Monitor.UNRESPONSIVE : explained, trailers, sent && !heldBack);
     }
 
     @Override

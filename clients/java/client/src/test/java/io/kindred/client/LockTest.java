@@ -15,6 +15,7 @@ import io.kindred.v1.TouchResponse;
 import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.BooleanSupplier;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
@@ -158,6 +159,7 @@ class LockTest {
   @ParameterizedTest
   @CsvSource({"1,false", "2,false", "3,false", "4,false", "1,true", "2,true", "3,true", "4,true"})
   void aLockIsFreeAfterCancellationAtAnyStep(int step, boolean interrupts) {
+    AtomicLong canceledNanos = new AtomicLong();
     Context.CancellableContext request = Context.current().withCancellation();
     Runnable cancel = interrupts ? Thread.currentThread()::interrupt : () -> request.cancel(null);
     AtomicInteger steps = new AtomicInteger();
@@ -165,6 +167,7 @@ class LockTest {
         () -> {
           boolean isDue = steps.incrementAndGet() == step;
           if (isDue) {
+            canceledNanos.set(System.nanoTime());
             cancel.run();
           }
           return isDue;
@@ -207,6 +210,8 @@ class LockTest {
       assertFalse(Thread.interrupted(), "the lock is still held");
       Thread.yield();
     }
+    long millis = (System.nanoTime() - canceledNanos.get()) / 1_000_000;
+    System.getLogger("LockTest").log(System.Logger.Level.INFO, "the lock was free after {0} ms", millis);
     assertEquals(ScriptedNode.bytes("revision 7"), node.deletes.get(0).getContext());
   }
 

@@ -6,6 +6,7 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.google.protobuf.Timestamp;
+import io.grpc.Context;
 import io.grpc.Status;
 import io.grpc.StatusRuntimeException;
 import io.grpc.inprocess.InProcessChannelBuilder;
@@ -21,6 +22,7 @@ import java.time.Instant;
 import java.util.ArrayList;
 import java.util.Iterator;
 import java.util.List;
+import java.util.Set;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.AfterEach;
@@ -167,6 +169,42 @@ class ScanAndWatchTest {
       assertEquals(token("behind b"), scan.resumeToken());
     }
     ended.await();
+  }
+
+  @Test
+  void canceledStreamsLeaveNothingBehind() throws InterruptedException {
+    CountDownLatch ended = new CountDownLatch(2);
+    node.onScan = (request, observer) -> {
+          ((ServerCallStreamObserver<ScanResponse>) observer).setOnCancelHandler(ended::countDown);
+          observer.onNext(page("a", "behind a", false));
+        };
+    node.onWatch = (request, observer) -> {
+          ((ServerCallStreamObserver<WatchResponse>) observer).setOnCancelHandler(ended::countDown);
+          observer.onNext(WatchResponse.newBuilder().setSynced(true).build());
+        };
+    Set<Thread> before = Thread.getAllStackTraces().keySet();
+    try (KindredClient monitored = KindredClient.builder().endpoints("a:1", "b:1")
+            .channels(address -> InProcessChannelBuilder.forName(node.name())).build()) {
+      Context.CancellableContext request = Context.current().withCancellation();
+      request.run(() -> {
+            monitored.scan(ALL).iterator().next();
+            monitored.watch(ALL).iterator().next();
+          });
+      EndpointPool pool = monitored.async().engine().pool();
+      assertFalse(pool.monitor().isIdle());
+      request.cancel(null);
+      ended.await();
+      while (!pool.monitor().isIdle() || runsClientCode(before)) {
+        Thread.sleep(20);
+      }
+      pool.all().forEach(endpoint -> assertEquals(0, endpoint.streams().streams()));
+    }
+  }
+
+  private static boolean runsClientCode(Set<Thread> ignored) {
+    return Thread.getAllStackTraces().entrySet().stream()
+        .filter(thread -> !ignored.contains(thread.getKey()))
+        .anyMatch(thread -> List.of(thread.getValue()).toString().contains("io.kindred"));
   }
 
   @Test

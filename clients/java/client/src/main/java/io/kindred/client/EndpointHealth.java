@@ -1,0 +1,137 @@
+package io.kindred.client;
+
+import java.util.ArrayList;
+import java.util.Comparator;
+import java.util.List;
+
+/**
+ * Holds what the probes have shown about one endpoint, and decides which endpoints to probe and to eject. Every client library runs the cases in clients/conformance/ejection-policy.json. Times are in nanoseconds. Only {@link #isEjected} is thread-safe.
+ */
+final class EndpointHealth {
+
+  /** A probe is late if it takes four times as long as the fastest one, plus this margin and the endpoint's distance. */
+  static final long LATE_MARGIN = 25_000_000;
+
+  private static final int LATE_FACTOR = 4;
+  private static final long DISTANCE_MAX = 200_000_000;
+
+  /** This margin is much longer, so that a node that is merely busy gets to finish its calls. */
+  private static final long SILENT_MARGIN = 300_000_000;
+
+  private static final int TICKS_TO_EJECT = 2;
+  private static final int TICKS_TO_READMIT = 8;
+  private static final long STREAM_PROBE_INTERVAL = 250_000_000;
+
+  private volatile boolean ejected;
+  private boolean unresponsive;
+  private boolean hasWaitingCall;
+  private boolean hasStream;
+
+  /** The number of consecutive ticks that contradict {@code ejected}. */
+  private int streak;
+
+  private boolean probing;
+  private long sentAt;
+  private boolean silent;
+
+  /** The start of the first probe after the last response. */
+  private long silentSince;
+
+  /** Zero unless a probe has succeeded since the last tick. */
+  private long roundTrip;
+
+  /** The shortest round trip so far. */
+  private long distance;
+
+  EndpointHealth(long now) {
+    sentAt = now - STREAM_PROBE_INTERVAL;
+  }
+
+  /** Starts a tick, and ejects and readmits endpoints. If none has responded, the client itself may be at fault, so nothing changes. */
+  static void judge(long now, List<EndpointHealth> all) {
+    long fastest = all.stream().filter(one -> one.roundTrip > 0)
+            .min(Comparator.comparing(EndpointHealth::isEjected).thenComparingLong(one -> one.roundTrip))
+            .map(one -> one.roundTrip).orElse(0L);
+    long room = Math.max(1, all.size() / 3) - all.stream().filter(one -> one.ejected).count();
+    for (EndpointHealth health : all) {
+      boolean wasEjected = health.ejected;
+      health.unresponsive = false;
+      if (fastest > 0) {
+        health.compare(now, LATE_FACTOR * fastest, room > 0);
+      }
+      room -= health.ejected && !wasEjected ? 1 : 0;
+      health.roundTrip = 0;
+      health.hasWaitingCall = false;
+      health.hasStream = false;
+    }
+  }
+
+  /** Returns the suspects, and one other endpoint if a comparison or the caller needs one. */
+  static List<EndpointHealth> dueForProbe(long now, List<EndpointHealth> all, boolean wantsOther) {
+    List<EndpointHealth> due = new ArrayList<>();
+    EndpointHealth other = null;
+    boolean needsOther = wantsOther;
+    for (EndpointHealth one : all) {
+      boolean suspect = one.hasWaitingCall || one.silent || one.ejected || one.streak > 0;
+      // An endpoint that stays down needs no comparison, so an outage adds no load to the others.
+      boolean staysDown = one.ejected && one.silent && !one.hasWaitingCall && !one.hasStream;
+      needsOther |= suspect && !staysDown;
+      if (suspect || (one.hasStream && now - one.sentAt >= STREAM_PROBE_INTERVAL)) {
+        due.add(one);
+      } else if (other == null || one.sentAt - other.sentAt < 0) {
+        other = one;
+      }
+    }
+    if (needsOther && other != null) {
+      due.add(other);
+    }
+    due.removeIf(one -> one.probing);
+    return due;
+  }
+
+  /** Returns true if the endpoint is a last resort. */
+  boolean isEjected() {
+    return ejected;
+  }
+
+  /** Returns true if the endpoint's calls should move to another one. */
+  boolean isUnresponsive() {
+    return unresponsive;
+  }
+
+  /** Records what is in flight during this tick. */
+  void addLoad(boolean waitingCall, boolean stream) {
+    hasWaitingCall |= waitingCall;
+    hasStream |= stream;
+  }
+
+  void probeSent(long now) {
+    silentSince = silent ? silentSince : now;
+    silent = true;
+    probing = true;
+    sentAt = now;
+  }
+
+  void probeEnded(long took, boolean responded) {
+    probing = false;
+    if (responded) {
+      silent = false;
+      roundTrip = Math.max(1, took);
+      distance = Math.min(distance == 0 ? DISTANCE_MAX : distance, roundTrip);
+    }
+  }
+
+  private void compare(long now, long allowance, boolean hasRoom) {
+    long silence = silent ? now - silentSince : 0;
+    boolean late = Math.max(roundTrip, silence) > allowance + LATE_MARGIN + distance;
+    boolean longSilent = silence > allowance + SILENT_MARGIN;
+    if (late || roundTrip > 0) {
+      streak = late == ejected ? 0 : streak + 1;
+    }
+    if (ejected ? streak >= TICKS_TO_READMIT : streak >= TICKS_TO_EJECT && (longSilent || hasRoom)) {
+      ejected = !ejected;
+      streak = 0;
+    }
+    unresponsive = ejected && longSilent;
+  }
+}

@@ -1,0 +1,229 @@
+package io.kindred.client;
+
+import io.grpc.Context;
+import io.grpc.Status;
+import io.grpc.stub.StreamObserver;
+import io.kindred.v1.ProbeRequest;
+import io.kindred.v1.ProbeResponse;
+import io.kindred.v1.ProbeServiceGrpc;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.RejectedExecutionException;
+import java.util.concurrent.ScheduledExecutorService;
+import java.util.concurrent.ThreadLocalRandom;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicInteger;
+
+/** Probes the endpoints on which calls are waiting, and cancels the calls of an unresponsive one. It ticks only while the client is in use and has more than one endpoint. */
+final class Monitor {
+
+  /** The window of a flight that is never safe to resend. */
+  static final long NEVER = Long.MAX_VALUE;
+
+  static final Status UNRESPONSIVE = Status.UNAVAILABLE.withDescription("the node stopped responding");
+
+  private static final long TICK_MILLIS = 100;
+  private static final int IDLE_TICKS_MAX = 10;
+  private static final long PROBE_TIMEOUT_MILLIS = 1_000;
+
+  /** Any other status comes from the node. Before 0.4.0, it is UNIMPLEMENTED. */
+  private static final Set<Status.Code> SILENT_CODES =
+      Set.of(Status.Code.UNAVAILABLE, Status.Code.DEADLINE_EXCEEDED, Status.Code.CANCELLED, Status.Code.UNKNOWN);
+
+  private final EndpointPool pool;
+  private final ScheduledExecutorService timer;
+  private final ClusterClock clock = new ClusterClock();
+  private final Set<Flight> flights = ConcurrentHashMap.newKeySet();
+  private final AtomicInteger ticksLeft = new AtomicInteger();
+
+  /** The probes in flight. This object's lock guards them and the health of the endpoints. */
+  private final Map<Endpoint, Probe> probes = new HashMap<>();
+
+  Monitor(EndpointPool pool, ScheduledExecutorService timer) {
+    this.pool = pool;
+    this.timer = timer;
+  }
+
+  ClusterClock clock() {
+    return clock;
+  }
+
+  /** Watches an attempt, which is safe to resend after {@code windowNanos}. */
+  Flight call(Endpoint endpoint, long windowNanos, Runnable cancel) {
+    return begin(new Flight(endpoint, false, windowNanos, cancel));
+  }
+
+  Flight stream(Endpoint endpoint, long windowNanos, Runnable cancel) {
+    return begin(new Flight(endpoint, true, windowNanos, cancel));
+  }
+
+  boolean isIdle() {
+    return ticksLeft.get() == 0;
+  }
+
+  /** Returns true if a write should wait for {@link #check}. If it went to a frozen node without the cluster's clock, it could not be resent. */
+  boolean isUnchecked(Endpoint endpoint) {
+    return pool.hasSeveral() && !endpoint.health().isEjected() && System.nanoTime() - endpoint.probedNanos() >= ClusterClock.LIFETIME;
+  }
+
+  /** Probes an endpoint. The future completes when the probe ends or the endpoint is ejected. */
+  CompletableFuture<Void> check(Endpoint endpoint, Duration within) {
+    List<Runnable> actions = new ArrayList<>();
+    CompletableFuture<Void> checked = probe(endpoint, actions).checked.copy();
+    actions.forEach(Runnable::run);
+    keepRunning();
+    if (within.toMillis() < PROBE_TIMEOUT_MILLIS) {
+      timer.schedule(() -> checked.complete(null), within.toNanos(), TimeUnit.NANOSECONDS);
+    }
+    return checked;
+  }
+
+  private Flight begin(Flight flight) {
+    if (pool.hasSeveral()) {
+      flights.add(flight);
+      keepRunning();
+    }
+    return flight;
+  }
+
+  private void keepRunning() {
+    if (ticksLeft.get() < IDLE_TICKS_MAX && ticksLeft.getAndSet(IDLE_TICKS_MAX) == 0) {
+      clock.slowest().set(0);
+      schedule();
+    }
+  }
+
+  private void schedule() {
+    // Ticks are random, so that they can't fall in step with a node whose CPU is throttled.
+    long millis = TICK_MILLIS / 2 + ThreadLocalRandom.current().nextLong(TICK_MILLIS);
+    try {
+      timer.schedule(this::tick, millis, TimeUnit.MILLISECONDS);
+    } catch (RejectedExecutionException closed) {
+      // The client is closed, which ends every flight.
+    }
+  }
+
+  private void tick() {
+    if (!flights.isEmpty() || ticksLeft.decrementAndGet() > 0) {
+      schedule();
+    }
+    // The actions can run the program's callbacks, so they must not hold the lock.
+    decide(pool.all()).forEach(Runnable::run);
+  }
+
+  private synchronized List<Runnable> decide(List<Endpoint> endpoints) {
+    long now = System.nanoTime();
+    List<Runnable> actions = new ArrayList<>();
+    List<EndpointHealth> all = endpoints.stream().map(Endpoint::health).toList();
+    EndpointHealth.judge(now, all);
+    for (Flight flight : flights) {
+      long waited = now - flight.startedNanos;
+      flight.health.addLoad(!flight.stream && waited >= EndpointHealth.LATE_MARGIN, flight.stream);
+      if (flight.health.isUnresponsive() && waited >= flight.windowNanos) {
+        flight.abandoned = true;
+        actions.add(flight.cancel);
+      }
+    }
+    for (Probe probe : probes.values()) {
+      if (probe.endpoint.health().isEjected()) {
+        actions.add(() -> probe.checked.complete(null));
+      }
+    }
+    for (EndpointHealth due : EndpointHealth.dueForProbe(now, all, clock.tick(now))) {
+      probe(endpoints.get(all.indexOf(due)), actions);
+    }
+    return actions;
+  }
+
+  /** Returns the endpoint's probe. If that is new, adds the action that sends it. */
+  private synchronized Probe probe(Endpoint endpoint, List<Runnable> actions) {
+    if (!probes.containsKey(endpoint)) {
+      Probe probe = new Probe(endpoint);
+      probes.put(endpoint, probe);
+      endpoint.health().probeSent(probe.sentNanos);
+      actions.add(Context.ROOT.wrap(probe::send));
+    }
+    return probes.get(endpoint);
+  }
+
+  /** An attempt or a stream that is in progress. */
+  final class Flight {
+    private final EndpointHealth health;
+    private final boolean stream;
+    private final long windowNanos;
+    private final Runnable cancel;
+    private final long startedNanos = System.nanoTime();
+    private volatile boolean abandoned;
+
+    private Flight(Endpoint endpoint, boolean stream, long windowNanos, Runnable cancel) {
+      this.health = endpoint.health();
+      this.stream = stream;
+      this.windowNanos = windowNanos;
+      this.cancel = cancel;
+    }
+
+    void end() {
+      flights.remove(this);
+    }
+
+    /** Returns the status, or one that is retried if the monitor has canceled the flight. */
+    Status explain(Status status) {
+      return abandoned && status.getCode() == Status.Code.CANCELLED ? UNRESPONSIVE : status;
+    }
+  }
+
+  private final class Probe implements StreamObserver<ProbeResponse> {
+    private final Endpoint endpoint;
+    private final long sentNanos = System.nanoTime();
+    private final CompletableFuture<Void> checked = new CompletableFuture<>();
+    private long clockMicros;
+
+    Probe(Endpoint endpoint) {
+      this.endpoint = endpoint;
+    }
+
+    void send() {
+      try {
+        ProbeServiceGrpc.newStub(endpoint.channel())
+            .withDeadlineAfter(PROBE_TIMEOUT_MILLIS, TimeUnit.MILLISECONDS)
+            .probe(ProbeRequest.getDefaultInstance(), this);
+      } catch (RuntimeException thrownByInterceptor) {
+        onError(thrownByInterceptor);
+      }
+    }
+
+    @Override
+    public void onNext(ProbeResponse response) {
+      clockMicros = response.getClockMicros();
+    }
+
+    @Override
+    public void onError(Throwable error) {
+      ended(!SILENT_CODES.contains(Status.fromThrowable(error).getCode()));
+    }
+
+    @Override
+    public void onCompleted() {
+      ended(true);
+    }
+
+    private void ended(boolean responded) {
+      synchronized (Monitor.this) {
+        long now = System.nanoTime();
+        probes.remove(endpoint);
+        endpoint.health().probeEnded(now - sentNanos, responded);
+        if (responded && !endpoint.health().isEjected()) {
+          clock.set(now, clockMicros, now - sentNanos);
+        }
+        endpoint.probed(now);
+      }
+      checked.complete(null);
+    }
+  }
+}
