@@ -6,12 +6,14 @@ use tonic::Status;
 
 use crate::connection::Connection;
 use crate::proto::{self, operation::Op, operation_result::Result as OpResult};
+use crate::start_deadline::StartDeadline;
 use crate::trace::Trace;
 
 /// Sends one request. The response or status is the same whether or not the request is batched.
 pub struct Attempt {
     pub(crate) connection: Connection,
     pub(crate) deadline: Instant,
+    pub(crate) start: StartDeadline,
     pub(crate) may_batch: bool,
     pub(crate) trace: Trace,
 }
@@ -63,29 +65,33 @@ impl Attempt {
 
     pub(crate) async fn put(
         self,
-        request: proto::PutRequest,
+        mut request: proto::PutRequest,
     ) -> Result<proto::PutResponse, Status> {
+        self.start.add_to(&mut request.options);
         send!(self, request, put, Put)
     }
 
     pub(crate) async fn delete(
         self,
-        request: proto::DeleteRequest,
+        mut request: proto::DeleteRequest,
     ) -> Result<proto::DeleteResponse, Status> {
+        self.start.add_to(&mut request.options);
         send!(self, request, delete, Delete)
     }
 
     pub(crate) async fn update(
         self,
-        request: proto::UpdateRequest,
+        mut request: proto::UpdateRequest,
     ) -> Result<proto::UpdateResponse, Status> {
+        self.start.add_to(&mut request.options);
         send!(self, request, update, Update)
     }
 
     pub(crate) async fn touch(
         self,
-        request: proto::TouchRequest,
+        mut request: proto::TouchRequest,
     ) -> Result<proto::TouchResponse, Status> {
+        self.start.add_to(&mut request.options);
         let response = self.connection.stub().touch(self.timed(request)).await?;
         Ok(response.into_inner())
     }

@@ -4,10 +4,11 @@ use std::future::Future;
 use std::time::Duration;
 
 use tokio::sync::mpsc;
-use tokio::time::timeout_at;
+use tokio::time::sleep_until;
 use tonic::{Status, Streaming};
 
 use crate::connection::{Connection, Stub};
+use crate::ejection_policy::Load;
 use crate::error::{Error, Kind, Outcome};
 use crate::proto::{self, batch_write_response, mutation};
 use crate::retry::{self, Attempts};
@@ -223,9 +224,15 @@ async fn send_all<I: Items>(
         let ended = match attempts.connection(&inner.endpoints, None).await {
             Ok(connection) => {
                 let round = round(items, trace, &connection, &attempts, &mut pending, deliver);
-                match timeout_at(attempts.deadline(), round).await {
-                    Ok(ended) => ended,
-                    Err(_) => Err(Error::timed_out(I::KIND, connection.address())),
+                let window =
+                    (I::KIND == Kind::Read && attempts.are_left()).then_some(Duration::ZERO);
+                let monitor = &inner.endpoints.monitor;
+                let mut flight = monitor.begin(&connection.endpoint, Load::WaitingCall, window);
+                tokio::select! {
+                    biased;
+                    ended = round => ended,
+                    () = sleep_until(attempts.deadline()) => Err(Error::timed_out(I::KIND, connection.address())),
+                    error = flight.abandoned(I::KIND) => Err(error),
                 }
             }
             Err(error) => Err(error),

@@ -20,6 +20,7 @@ use crate::proto;
 use crate::request::{self, Call, Request};
 use crate::resolver::Resolver;
 use crate::retry::{self, Attempts, Budget};
+use crate::start_deadline::Resend;
 use crate::trace::TraceSource;
 use crate::{
     BatchGet, BatchWrite, Change, ClientBuilder, Counter, Extremum, Flag, Mutation, Pipeline,
@@ -386,12 +387,18 @@ impl Client {
         R: Request,
         F: Future<Output = Result<A, Status>> + Send,
     {
+        let resend = match R::KIND {
+            Kind::Read => Resend::AtOnce,
+            Kind::Write => Resend::AfterDeadline {
+                value_bytes: request.value_bytes(),
+            },
+        };
         retry::on_key(
             self,
             R::KIND,
             request.key(),
             budget,
-            false,
+            resend,
             |attempt, unknown| {
                 let mut request = request.clone();
                 if unknown {

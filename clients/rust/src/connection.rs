@@ -13,6 +13,7 @@ use tonic::{Request, Status};
 
 use crate::backoff::Backoff;
 use crate::batcher::Batcher;
+use crate::ejection_policy::Health;
 use crate::proto::key_value_service_client::KeyValueServiceClient;
 use crate::stream_pool::StreamPool;
 
@@ -126,6 +127,7 @@ pub(crate) struct Endpoint {
     pub(crate) address: String,
     pub(crate) pool: StreamPool,
     pub(crate) batcher: Batcher,
+    health: Mutex<Health>,
     state: Mutex<State>,
     /// Signals that an operation is waiting for this endpoint, which cuts the backoff short.
     wanted: Notify,
@@ -153,6 +155,7 @@ impl Endpoint {
             address,
             pool,
             batcher,
+            health: Mutex::default(),
             state: Mutex::default(),
             wanted: Notify::new(),
             broken: Notify::new(),
@@ -215,8 +218,17 @@ impl Endpoint {
         })
     }
 
-    pub(crate) fn is_connected(&self) -> bool {
-        self.state().transport.is_some()
+    pub(crate) fn health(&self) -> std::sync::MutexGuard<'_, Health> {
+        self.health.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn is_ejected(&self) -> bool {
+        self.health().is_ejected
+    }
+
+    /// Returns true if the endpoint is connected and not ejected.
+    pub(crate) fn is_usable(&self) -> bool {
+        !self.is_ejected() && self.state().transport.is_some()
     }
 
     /// Returns the number of failed connection attempts so far.

@@ -10,6 +10,7 @@ use tokio::time::timeout;
 
 use crate::batcher::{Batcher, CALLS_MIN};
 use crate::connection::{Authorization, Connection, Endpoint};
+use crate::monitor::Monitor;
 use crate::no_connection::{self, NoConnection};
 use crate::regions::{RegionOptions, Regions};
 use crate::stream_pool::StreamPool;
@@ -26,6 +27,7 @@ pub(crate) type Connector =
 pub(crate) struct Endpoints {
     given: Vec<Arc<Endpoint>>,
     pub(crate) regions: Arc<Regions>,
+    pub(crate) monitor: Arc<Monitor>,
     learned: RwLock<HashMap<String, Maintained>>,
     next: AtomicUsize,
     /// Replaces `next` for first attempts while the client is busy. Each position lasts for `RUN_CALLS` calls.
@@ -55,6 +57,7 @@ impl Endpoints {
         let mut endpoints = Self {
             given: Vec::new(),
             regions: Regions::new(Vec::new(), Arc::clone(&changed), &options),
+            monitor: Arc::new(Monitor::new()),
             learned: RwLock::default(),
             next: AtomicUsize::new(first),
             next_in_runs: AtomicUsize::new(first * RUN_CALLS),
@@ -68,11 +71,12 @@ impl Endpoints {
             .map(|address| Ok(endpoints.open(address)?.endpoint))
             .collect::<Result<_, _>>()?;
         endpoints.regions = Regions::new(endpoints.given.clone(), changed, &options);
+        let tasks = endpoints
+            .tasks
+            .get_mut()
+            .unwrap_or_else(PoisonError::into_inner);
+        tasks.spawn(Arc::clone(&endpoints.monitor).run(Arc::clone(&endpoints.regions)));
         if endpoints.regions.is_restricted {
-            let tasks = endpoints
-                .tasks
-                .get_mut()
-                .unwrap_or_else(PoisonError::into_inner);
             tasks.spawn(Arc::clone(&endpoints.regions).monitor(options));
         }
         Ok(endpoints)
@@ -193,7 +197,7 @@ impl Endpoints {
     /// Returns one of the connected, configured endpoints whose address is `wanted`, in round-robin order. A busy client
     /// gets the same endpoint for a run of calls.
     pub(crate) fn next_among(&self, wanted: impl Fn(&str) -> bool) -> Option<Arc<Endpoint>> {
-        let usable = |one: &&Arc<Endpoint>| wanted(&one.address) && one.is_connected();
+        let usable = |one: &&Arc<Endpoint>| wanted(&one.address) && one.is_usable();
         let usable: Vec<_> = self.allowed().filter(usable).collect();
         if usable.is_empty() {
             return None;
@@ -209,7 +213,7 @@ impl Endpoints {
     /// Returns the connected endpoint with the fewest streams, other than those in `avoided`. Ties are broken randomly.
     pub(crate) fn least_busy(&self, avoided: &HashSet<String>) -> Option<Connection> {
         self.allowed()
-            .filter(|one| !avoided.contains(&one.address))
+            .filter(|one| !avoided.contains(&one.address) && !one.is_ejected())
             .filter_map(Endpoint::connection)
             .min_by_key(|one| (one.endpoint.pool.streams(), rand::random::<u32>()))
     }
@@ -243,20 +247,28 @@ impl Endpoints {
             let count = active.len();
             (0..count).map(move |i| &active[(start.wrapping_add(i)) % count])
         };
-        round_robin()
+        let admitted = || round_robin().filter(|one| !one.is_ejected());
+        if round_robin().next().is_some_and(|one| one.is_ejected()) {
+            // Otherwise, the endpoint after an ejected one would get all of its calls.
+            self.next.fetch_add(1, Ordering::Relaxed);
+        }
+        admitted()
             .filter(|one| Some(one.address.as_str()) != avoided)
             .find_map(Endpoint::connection)
+            .or_else(|| admitted().find_map(Endpoint::connection))
+            .or_else(|| self.usable_learned(false))
             .or_else(|| round_robin().find_map(Endpoint::connection))
-            .or_else(|| self.usable_learned())
+            .or_else(|| self.usable_learned(true))
     }
 
     /// Falls back to a discovered endpoint when all configured ones are down, for example because they left the
     /// cluster.
-    fn usable_learned(&self) -> Option<Connection> {
+    fn usable_learned(&self, ejected: bool) -> Option<Connection> {
         let learned = self.learned.read().unwrap_or_else(PoisonError::into_inner);
         learned
             .values()
             .filter(|one| self.regions.allows(&one.endpoint.address))
+            .filter(|one| one.endpoint.is_ejected() == ejected)
             .find_map(|one| one.endpoint.connection())
     }
 
@@ -270,6 +282,7 @@ impl Endpoints {
             batcher,
             Arc::clone(&self.changed),
         ));
+        self.monitor.add(&endpoint);
         let maintained = Arc::clone(&endpoint);
         let authorization = self.authorization.clone();
         let task = self

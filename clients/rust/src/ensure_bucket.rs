@@ -9,6 +9,7 @@ use tonic::{Request, Response, Status};
 
 use crate::backoff::Backoff;
 use crate::connection::{Connection, Transport};
+use crate::ejection_policy::Load;
 use crate::error::Kind;
 use crate::proto::bucket_service_client::BucketServiceClient;
 use crate::retry::{self, Budget};
@@ -246,7 +247,17 @@ impl EnsureBucket {
         let mut stub = BucketServiceClient::new(connection.transport.clone());
         let name = self.request.name.clone();
         let call = stub.get_bucket(proto::GetBucketRequest { name });
-        match retry::once(Kind::Read, connection, deadline, call).await {
+        let monitor = &self.client.inner.endpoints.monitor;
+        let mut flight = monitor.begin(
+            &connection.endpoint,
+            Load::WaitingCall,
+            Some(Duration::ZERO),
+        );
+        let found = tokio::select! {
+            found = retry::once(Kind::Read, connection, deadline, call) => found,
+            error = flight.abandoned(Kind::Read) => Err(error),
+        };
+        match found {
             Ok(response) => Ok(response.bucket),
             Err(error) if error.reason() == ErrorReason::BucketUnknown => Ok(None),
             Err(error) => Err(error),

@@ -11,6 +11,7 @@ use crate::defaults::{self, Inherited};
 use crate::error::{Error, Kind};
 use crate::operation::wire_duration;
 use crate::proto::{self, MergedValue, change::Change, version::Body};
+use crate::start_deadline::Resend;
 use crate::trace::Trace;
 use crate::{Client, Context, ReadOptions, RequestId, WriteOptions, retry, status};
 
@@ -60,8 +61,13 @@ impl Field {
             ttl: self.ttl.map(wire_duration),
             options: Some(self.write.clone().request_id(id).into()),
         };
+        let is_exact = request.changes.iter().all(|one| match &one.change {
+            Some(proto::change::Change::RunningTotal(total)) => !total.writer_id.is_empty(),
+            _ => false,
+        });
+        let resend = Resend::Crdt { is_exact };
         let updated = defaults::send(request, self.write_inherited, |request| {
-            self.call(Kind::Write, move |attempt, is_retry| {
+            self.call(Kind::Write, resend, move |attempt, is_retry| {
                 let mut request = request.clone();
                 if let Some(options) = &mut request.options {
                     options.retry = is_retry.then_some(true);
@@ -100,7 +106,7 @@ impl Field {
             options: Some(options.into()),
         };
         let call = defaults::send(request, self.read_inherited, |request| {
-            self.call(Kind::Read, move |attempt, _| {
+            self.call(Kind::Read, Resend::AtOnce, move |attempt, _| {
                 let request = request.clone();
                 async move {
                     let mut response = attempt.get(request).await?;
@@ -126,6 +132,7 @@ impl Field {
     async fn call<A, F>(
         &self,
         kind: Kind,
+        resend: Resend,
         mut send: impl FnMut(Attempt, bool) -> F + Send,
     ) -> Result<A, Error>
     where
@@ -133,13 +140,12 @@ impl Field {
     {
         let budget = self.client.inner.budget();
         let mut is_retry = false;
-        let is_update = matches!(kind, Kind::Write);
         retry::on_key(
             &self.client,
             kind,
             &self.key,
             budget,
-            is_update,
+            resend,
             |attempt, _| send(attempt, std::mem::replace(&mut is_retry, true)),
         )
         .await

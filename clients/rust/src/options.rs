@@ -253,6 +253,7 @@ impl From<WriteOptions> for proto::WriteOptions {
             request_id: options.request_id.map(Bytes::from).unwrap_or_default(),
             // A caller that supplies its own ID may have sent the write before, so mark the write as a retry.
             retry: options.request_id.map(|_| true),
+            ..Self::default()
         }
     }
 }

@@ -242,7 +242,7 @@ impl Router {
             .replica_nodes(Placement::token_of(key))
             .filter(|node| regions.allows(&node.address))
             .filter_map(|node| endpoints.at(&node.address))
-            .find(|endpoint| endpoint.is_connected())
+            .find(|endpoint| endpoint.is_usable())
     }
 
     /// Picks among the configured replicas of the key in round-robin order, so that a hot key doesn't load one node.

@@ -26,6 +26,11 @@ pub trait Request: Clone + Send + Sync + 'static {
     /// Returns the operation's key.
     fn key(&self) -> &proto::Key;
 
+    /// Returns the size of the value that the request uploads.
+    fn value_bytes(&self) -> usize {
+        0
+    }
+
     /// Sets the causal context. A read returns at least the versions that the context covers, and a write replaces
     /// those versions.
     fn continue_from(&mut self, seen: &Context);
@@ -193,6 +198,10 @@ impl Request for proto::GetRequest {
 impl Request for proto::PutRequest {
     type Output = PutResult;
     const KIND: Kind = Kind::Write;
+
+    fn value_bytes(&self) -> usize {
+        self.value.as_ref().map_or(0, |value| value.data.len())
+    }
 
     fn key(&self) -> &proto::Key {
         key_of(self.key.as_ref())

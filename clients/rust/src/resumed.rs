@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context as TaskContext, Poll, ready};
+use std::time::Duration;
 use std::vec;
 
 use tokio::sync::mpsc;
@@ -13,7 +14,10 @@ use tokio::time::Instant;
 use tonic::{Status, Streaming};
 
 use crate::connection::{Connection, Transport};
+use crate::ejection_policy::Load;
+use crate::endpoints::Endpoints;
 use crate::error::{Error, Kind};
+use crate::monitor::Flight;
 use crate::regions::Regions;
 use crate::retry::{self, Attempts, Budget};
 use crate::trace::Trace;
@@ -180,7 +184,7 @@ async fn follow<R: Resumable>(
                     &connection,
                     &messages,
                     &mut has_moved,
-                    &inner.endpoints.regions,
+                    &inner.endpoints,
                 )
                 .await
                 {
@@ -231,12 +235,20 @@ async fn forward<R: Resumable>(
     connection: &Connection,
     messages: &mpsc::Sender<Result<R::Message, Error>>,
     has_moved: &mut bool,
-    regions: &Regions,
+    endpoints: &Endpoints,
 ) -> Result<(), Error> {
-    let reservation = in_region(regions, connection, connection.endpoint.pool.reserve()).await?;
+    let (regions, monitor) = (&endpoints.regions, &endpoints.monitor);
+    let flight = &mut monitor.begin(&connection.endpoint, Load::Stream, Some(Duration::ZERO));
+    let reservation = unless_moved(
+        regions,
+        flight,
+        connection,
+        connection.endpoint.pool.reserve(),
+    )
+    .await?;
     let opened = request.open(reservation.transport.clone(), trace);
-    let mut stream = in_region(regions, connection, opened).await?;
-    while let Some(message) = in_region(regions, connection, stream.message()).await? {
+    let mut stream = unless_moved(regions, flight, connection, opened).await?;
+    while let Some(message) = unless_moved(regions, flight, connection, stream.message()).await? {
         *has_moved = true;
         let is_last = !request.advance(&message);
         if messages.send(Ok(message)).await.is_err() || is_last {
@@ -247,9 +259,10 @@ async fn forward<R: Resumable>(
     Err(Error::disconnected(Kind::Read, connection.address(), cause))
 }
 
-/// Runs one step of a stream, unless the client leaves the connection's region first.
-async fn in_region<T>(
+/// Runs one step of a stream, unless the client leaves the connection's region or endpoint first.
+async fn unless_moved<T>(
     regions: &Regions,
+    flight: &mut Flight<'_>,
     connection: &Connection,
     step: impl Future<Output = Result<T, Status>>,
 ) -> Result<T, Error> {
@@ -259,6 +272,7 @@ async fn in_region<T>(
             Err(Error::unreachable(Kind::Read, "the client switched to another region"))
         }
         result = step => result.map_err(|status| retry::failure(Kind::Read, connection, status)),
+        error = flight.abandoned(Kind::Read) => Err(error),
     }
 }
 

@@ -2,14 +2,16 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use tonic::Code;
 
 use crate::attempt::Attempt;
 use crate::backoff::Backoff;
 use crate::connection::{Connection, Endpoint};
+use crate::ejection_policy::Load;
 use crate::endpoints::Endpoints;
 use crate::error::{Error, Kind, Outcome};
+use crate::start_deadline::{Resend, StartDeadline};
 use crate::{Client, proto};
 
 const BACKOFF_FIRST: Duration = Duration::from_millis(25);
@@ -53,8 +55,27 @@ impl Attempts {
         replica: Option<Arc<Endpoint>>,
     ) -> Result<Connection, Error> {
         self.made += 1;
+        let monitor = &endpoints.monitor;
+        loop {
+            let connection = self.choose(endpoints, replica.as_ref()).await?;
+            let endpoint = &connection.endpoint;
+            if self.kind == Kind::Read
+                || !monitor.is_unchecked(endpoint)
+                || !Box::pin(monitor.rejects(endpoint, self.remaining() / 2)).await
+            {
+                return Ok(connection);
+            }
+        }
+    }
+
+    async fn choose(
+        &self,
+        endpoints: &Endpoints,
+        replica: Option<&Arc<Endpoint>>,
+    ) -> Result<Connection, Error> {
         if self.failed_at.is_none()
-            && let Some(connection) = replica.as_ref().and_then(Endpoint::connection)
+            && let Some(connection) = replica.and_then(Endpoint::connection)
+            && !connection.endpoint.is_ejected()
             && endpoints.regions.allows(connection.address())
         {
             return Ok(connection);
@@ -126,27 +147,30 @@ pub(crate) fn run<T, F>(
     budget: Budget,
     endpoints: &Endpoints,
     replica: Option<Arc<Endpoint>>,
-    attempt: impl FnMut(Connection, Duration, bool) -> F + Send,
+    mut attempt: impl FnMut(Connection, Duration, bool) -> F + Send,
 ) -> impl Future<Output = Result<T, Error>>
 where
     F: Future<Output = Result<T, Error>> + Send,
 {
-    run_attempts(kind, budget, endpoints, replica, false, attempt)
+    let attempt = move |connection, remaining, unknown, _| attempt(connection, remaining, unknown);
+    run_attempts(kind, budget, endpoints, replica, kind.into(), attempt)
 }
 
-/// Works like [`run`]. With `stays_in_region`, retries stay in the region of an attempt that may have been applied.
+/// Works like [`run`]. The retries of a CRDT update stay in the region of an attempt that may have been applied.
 async fn run_attempts<T, F>(
     kind: Kind,
     budget: Budget,
     endpoints: &Endpoints,
     replica: Option<Arc<Endpoint>>,
-    stays_in_region: bool,
-    mut attempt: impl FnMut(Connection, Duration, bool) -> F + Send,
+    resend: Resend,
+    mut attempt: impl FnMut(Connection, Duration, bool, StartDeadline) -> F + Send,
 ) -> Result<T, Error>
 where
     F: Future<Output = Result<T, Error>> + Send,
 {
     let mut attempts = Attempts::new(kind, budget);
+    let mut start = StartDeadline::default();
+    let monitor = &endpoints.monitor;
     let mut origin: Option<Arc<Endpoint>> = None;
     loop {
         let connection = match (
@@ -169,19 +193,29 @@ where
         };
         let result = match connection {
             Ok(connection) => {
-                if stays_in_region && !attempts.unknown {
+                if matches!(resend, Resend::Crdt { .. }) && !attempts.unknown {
                     origin = Some(Arc::clone(&connection.endpoint));
                 }
-                let in_flight = attempt(connection.clone(), attempts.remaining(), attempts.unknown);
-                timeout_at(budget.deadline, in_flight)
-                    .await
-                    .unwrap_or_else(|_| Err(Error::timed_out(kind, connection.address())))
+                let window = attempts.are_left().then(|| start.prepare(resend, monitor));
+                let mut flight =
+                    monitor.begin(&connection.endpoint, Load::WaitingCall, window.flatten());
+                flight.has_deadline = start.is_set();
+                let remaining = attempts.remaining();
+                tokio::select! {
+                    biased;
+                    result = attempt(connection.clone(), remaining, attempts.unknown, start) => result,
+                    () = sleep_until(budget.deadline) => Err(Error::timed_out(kind, connection.address())),
+                    error = flight.abandoned(kind) => Err(error),
+                }
             }
             Err(error) => Err(error),
         };
         match result {
             Ok(output) => return Ok(output),
-            Err(error) => attempts.again_after(error).await?,
+            Err(error) => {
+                start.failed(&error, monitor);
+                attempts.again_after(error).await?;
+            }
         }
     }
 }
@@ -193,7 +227,7 @@ pub(crate) async fn on_key<T, F>(
     kind: Kind,
     key: &proto::Key,
     budget: Budget,
-    stays_in_region: bool,
+    resend: Resend,
     mut send: impl FnMut(Attempt, bool) -> F + Send,
 ) -> Result<T, Error>
 where
@@ -211,11 +245,12 @@ where
         budget,
         endpoints,
         replica,
-        stays_in_region,
-        |connection, _, unknown| {
+        resend,
+        |connection, _, unknown, start| {
             let attempt = Attempt {
                 connection: connection.clone(),
                 deadline: budget.deadline,
+                start,
                 may_batch: std::mem::take(&mut may_batch),
                 trace: trace.clone(),
             };

@@ -192,3 +192,28 @@ fn loses_data(stored: &Json, base: Option<&Json>) -> bool {
         _ => base.is_none(),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::collections::HashSet;
+
+    use serde_json::json;
+
+    use super::*;
+
+    #[derive(serde::Serialize, serde::Deserialize, PartialEq, Eq, Hash)]
+    struct Item {
+        id: u8,
+    }
+
+    #[test]
+    fn keeps_the_unknown_fields_of_a_sets_items() {
+        let item = |id: u8| json!({ "id": id, "extra": id });
+        let encoded = |items: Vec<_>| Value::from(serde_json::to_vec(&items).unwrap());
+        let stored = encoded((0..20).map(item).collect());
+        let changed = encoded((10..21).map(|id| json!({ "id": id })).collect());
+        let kept = keep::<HashSet<Item>>(&crate::codec::JsonCodec, changed, &[&stored]).unwrap();
+        let wanted = encoded((10..20).map(item).chain([json!({ "id": 20 })]).collect());
+        assert_eq!(kept.data, wanted.data);
+    }
+}

@@ -126,7 +126,10 @@ async fn a_lock_is_free_after_any_step(client: &Client) {
         })
         .await;
         drop(work);
-        lock().await.unwrap().release().await.unwrap();
+        let dropped_at = std::time::Instant::now();
+        let next = lock().await.unwrap();
+        println!("the lock was free after at most {:?}", dropped_at.elapsed());
+        next.release().await.unwrap();
         if finished {
             break;
         }

@@ -3,6 +3,7 @@
 mod batching;
 mod data_types;
 mod delete_range;
+mod ejection_policy;
 mod groups;
 mod linearizable;
 mod listed_routing;

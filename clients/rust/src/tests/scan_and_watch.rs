@@ -307,3 +307,41 @@ async fn watches_spread_evenly_and_avoid_a_full_node() {
     assert_eq!(nodes[1].watches.requests().len(), 5);
     assert_eq!(nodes[2].watches.requests().len(), 5);
 }
+
+#[tokio::test]
+async fn dropped_streams_leave_nothing_behind() {
+    let node = silent().await;
+    node.scans.set_script(|_| vec![page("a", "after a", false)]);
+    node.watches.set_script(|_| {
+        vec![Ok(WatchResponse {
+            synced: true,
+            ..WatchResponse::default()
+        })]
+    });
+    let client = client(&node).await;
+    let open = async || {
+        let (mut scan, mut watch) = (client.scan("b").keys(), client.watch("b").events());
+        scan.next().await.unwrap().unwrap();
+        watch.next().await.unwrap().unwrap();
+        (scan, watch)
+    };
+    let metrics = tokio::runtime::Handle::current().metrics();
+    let streams = || node.scans.holders() + node.watches.holders();
+    // The first streams open a connection, whose tasks stay for later streams.
+    let _first = open().await;
+    let (tasks, before) = (metrics.num_alive_tasks(), streams());
+    let mut more = Vec::new();
+    for _ in 0..10 {
+        more.push(open().await);
+    }
+    assert_eq!(streams(), before + 20);
+    drop(more);
+    let ended = async {
+        while streams() > before || metrics.num_alive_tasks() > tasks {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(30), ended)
+        .await
+        .unwrap();
+}

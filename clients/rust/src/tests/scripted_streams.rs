@@ -46,10 +46,20 @@ impl<Q: Clone, R: Send + 'static> ScriptedStreams<Q, R> {
         self.requests.lock().unwrap().clone()
     }
 
+    /// Returns a number that grows by one for each open stream.
+    pub(super) fn holders(&self) -> usize {
+        Arc::strong_count(&self.requests)
+    }
+
     pub(super) fn serve(&self, request: Q) -> Response<Responses<R>> {
         let script = self.script.lock().unwrap();
         let messages = script.as_ref().expect("the test must set a script")(&request);
         self.requests.lock().unwrap().push(request);
-        Response::new(Box::pin(iter(messages).chain(pending())))
+        let held = Arc::clone(&self.requests);
+        let stream = iter(messages).chain(pending()).map(move |message| {
+            let _held = &held;
+            message
+        });
+        Response::new(Box::pin(stream))
     }
 }

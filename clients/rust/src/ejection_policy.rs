@@ -1,0 +1,129 @@
+//! Decides which endpoints to probe and to eject. Every client library runs the cases in
+//! `clients/conformance/ejection-policy.json`.
+
+use std::ops::{Deref, DerefMut};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// A probe is late if it takes this many times as long as the fastest one, plus the margin and the endpoint's distance.
+const LATE_FACTOR: u32 = 4;
+pub(crate) const LATE_MARGIN: Duration = Duration::from_millis(25);
+const DISTANCE_MAX: Duration = Duration::from_millis(200);
+/// This margin is much longer, so that a node that is merely busy gets to finish its calls.
+const SILENT_MARGIN: Duration = Duration::from_millis(300);
+const TICKS_TO_EJECT: u32 = 2;
+const TICKS_TO_READMIT: u32 = 8;
+const STREAM_PROBE_INTERVAL: Duration = Duration::from_millis(250);
+
+/// What is in flight on an endpoint, in order of urgency.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Load {
+    #[default]
+    None,
+    Stream,
+    WaitingCall,
+}
+
+/// What the probes have shown about one endpoint.
+#[derive(Default)]
+pub(crate) struct Health {
+    /// True if the endpoint is a last resort.
+    pub(crate) is_ejected: bool,
+    /// True if the endpoint's calls should move to another one.
+    pub(crate) is_unresponsive: bool,
+    /// The caller sets this after [`judge`] and before [`due_for_probe`].
+    pub(crate) load: Load,
+    pub(crate) is_probing: bool,
+    pub(crate) ended_at: Option<Instant>,
+    /// The number of consecutive ticks that contradict `is_ejected`.
+    streak: u32,
+    sent_at: Option<Instant>,
+    /// The start of the first probe after the last response.
+    silent_since: Option<Instant>,
+    /// `None` unless a probe has succeeded since the last tick.
+    round_trip: Option<Duration>,
+    /// The shortest round trip so far.
+    distance: Option<Duration>,
+}
+
+impl Health {
+    pub(crate) fn probe_sent(&mut self, now: Instant) {
+        self.is_probing = true;
+        self.sent_at = Some(now);
+        self.silent_since.get_or_insert(now);
+    }
+
+    /// `round_trip` is `None` if the endpoint didn't respond.
+    pub(crate) fn probe_ended(&mut self, now: Instant, round_trip: Option<Duration>) {
+        self.is_probing = false;
+        self.ended_at = Some(now);
+        if let Some(took) = round_trip {
+            self.round_trip = round_trip;
+            self.silent_since = None;
+            self.distance = Some(took.min(self.distance.unwrap_or(DISTANCE_MAX)));
+        }
+    }
+}
+
+/// Ejects and readmits endpoints. If none has responded, the client itself may be at fault, so nothing changes.
+pub(crate) fn judge(now: Instant, all: &mut [impl DerefMut<Target = Health>]) {
+    let responses = all
+        .iter()
+        .filter_map(|one| Some((one.is_ejected, one.round_trip?)));
+    let allowance = responses.min().map(|(_, fastest)| LATE_FACTOR * fastest);
+    let ejected_max = (all.len() / 3).max(1);
+    let mut ejected = all.iter().filter(|one| one.is_ejected).count();
+    for health in all {
+        let round_trip = health.round_trip.take();
+        (health.is_unresponsive, health.load) = (false, Load::None);
+        let Some(allowance) = allowance else { continue };
+        let silence = health.silent_since.map(|since| now - since);
+        let distance = health.distance.unwrap_or_default();
+        let is_late = round_trip.max(silence) > Some(allowance + LATE_MARGIN + distance);
+        let is_silent = silence > Some(allowance + SILENT_MARGIN);
+        if is_late || round_trip.is_some() {
+            health.streak = if is_late == health.is_ejected {
+                0
+            } else {
+                health.streak.saturating_add(1)
+            };
+        }
+        if health.is_ejected && health.streak >= TICKS_TO_READMIT {
+            (health.is_ejected, health.streak) = (false, 0);
+        } else if !health.is_ejected
+            && health.streak >= TICKS_TO_EJECT
+            && (is_silent || ejected < ejected_max)
+        {
+            (health.is_ejected, health.streak) = (true, 0);
+            ejected += 1;
+        }
+        health.is_unresponsive = health.is_ejected && is_silent;
+    }
+}
+
+/// Returns the indexes of the suspects, and of one other endpoint if a comparison or the caller needs one.
+pub(crate) fn due_for_probe(
+    now: Instant,
+    all: &[impl Deref<Target = Health>],
+    mut needs_other: bool,
+) -> Vec<usize> {
+    let (mut due, others): (Vec<_>, Vec<_>) = (0..all.len()).partition(|&index| {
+        let one = &all[index];
+        let is_silent = one.silent_since.is_some();
+        let is_suspect =
+            one.load == Load::WaitingCall || is_silent || one.is_ejected || one.streak > 0;
+        // An endpoint that stays down needs no comparison, so an outage adds no load to the others.
+        let stays_down = one.is_ejected && is_silent && one.load == Load::None;
+        needs_other |= is_suspect && !stays_down;
+        let is_stale = one
+            .sent_at
+            .is_none_or(|at| now - at >= STREAM_PROBE_INTERVAL);
+        is_suspect || (one.load == Load::Stream && is_stale)
+    });
+    if needs_other {
+        due.extend(others.into_iter().min_by_key(|&index| all[index].sent_at));
+    }
+    due.retain(|&index| !all[index].is_probing);
+    due
+}

@@ -1,0 +1,49 @@
+use std::time::Duration;
+
+use serde_json::Value;
+use tokio::time::Instant;
+
+use crate::ejection_policy::{Health, Load, due_for_probe, judge};
+
+#[test]
+fn passes_the_shared_cases() {
+    let path = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../conformance/ejection-policy.json"
+    );
+    let cases: Vec<Value> = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
+    for case in cases {
+        let names = case["endpoints"].as_str().unwrap().chars();
+        let mut all: Vec<Box<Health>> = names.clone().map(|_| Box::default()).collect();
+        let mut now = Instant::now();
+        let ticks = case["ticks"].as_array().unwrap().iter();
+        for tick in ticks.flat_map(|tick| (0..tick["times"].as_u64().unwrap()).map(move |_| tick)) {
+            let lists = |field: &str, name| tick[field].as_str().unwrap().contains(name);
+            now += Duration::from_millis(100);
+            judge(now, &mut all);
+            for (health, name) in all.iter_mut().zip(names.clone()) {
+                if lists("calls", name) {
+                    health.load = Load::WaitingCall;
+                } else if lists("streams", name) {
+                    health.load = Load::Stream;
+                }
+            }
+            let due = due_for_probe(now, &all, false);
+            for (index, (health, name)) in all.iter_mut().zip(names.clone()).enumerate() {
+                let got = [
+                    health.is_ejected,
+                    health.is_unresponsive,
+                    due.contains(&index),
+                ];
+                let wanted = ["ejected", "unresponsive", "probes"].map(|field| lists(field, name));
+                assert_eq!(got, wanted, "{}: {name} at {tick}", case["name"]);
+                if due.contains(&index) {
+                    health.probe_sent(now);
+                }
+                if let Some(ms) = tick["roundTripsMs"][name.to_string()].as_u64() {
+                    health.probe_ended(now, Some(Duration::from_millis(ms)));
+                }
+            }
+        }
+    }
+}
