@@ -51,7 +51,7 @@ export interface NodeStep {
 
 /** Injects or clears a network fault. See fault-proxy.ts. */
 export interface ProxyStep {
-  readonly proxy: NodeName | 'all';
+  readonly proxy: NodeName | 'scripted' | 'all';
   readonly do: 'reset' | 'refuse' | 'stall' | 'delay' | 'heal';
   /** For `stall` and `delay`. Defaults to `answers`. */
   readonly direction?: Direction | undefined;
@@ -64,6 +64,8 @@ export interface ProxyStep {
 /** Sets the scripted node's next responses. Requests after those succeed. */
 export interface ScriptStep {
   readonly script: readonly ScriptedReply[];
+  /** Makes the node report a clock. By default, it doesn't serve probes, like a 0.3.0 node. */
+  readonly clock?: true | undefined;
 }
 
 /** Checks the requests that the scripted node has received since its script was set. */
@@ -196,13 +198,13 @@ const step: z.ZodType<Step> = z.union([
   z.strictObject({ cancel: z.string() }),
   z.strictObject({ node: nodeName, do: z.enum(['kill', 'start', 'pause', 'resume', 'drain']) }),
   z.strictObject({
-    proxy: z.union([nodeName, z.literal('all')]),
+    proxy: z.union([nodeName, z.enum(['scripted', 'all'])]),
     do: z.enum(['reset', 'refuse', 'stall', 'delay', 'heal']),
     direction: z.enum(['requests', 'answers']).optional(),
     ms: z.number().int().positive().optional(),
     afterBytes: z.number().int().positive().optional(),
   }),
-  z.strictObject({ script: z.array(reply) }),
+  z.strictObject({ script: z.array(reply), clock: z.literal(true).optional() }),
   z.strictObject({ received: json, until: z.literal(true).optional() }),
   z.strictObject({ locate: json, save: z.record(z.string(), z.string()) }),
   z.strictObject({
@@ -276,6 +278,7 @@ const order: readonly string[] = [
   'changing owners',
   'levels',
   'sessions',
+  'slow nodes',
   'failing nodes',
 ];
 

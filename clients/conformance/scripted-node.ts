@@ -1,5 +1,5 @@
 /**
- * A fake server that responds to Get, Put, Delete, GetBucket and CreateBucket from a script, and records the requests. It simulates
+ * A fake server that responds to operations on keys and buckets from a script, and records the requests. It simulates
  * conditions that are hard to produce on real nodes, such as a full disk, overload or a series of failures.
  */
 
@@ -14,7 +14,8 @@ import {
   KeyValueServiceDefinition,
   type PutRequest,
 } from '../../src/gen/kindred/v1/kv.ts';
-import { ErrorDetail, ErrorReason, WriteOutcome } from '../../src/gen/kindred/v1/types.ts';
+import { ProbeServiceDefinition } from '../../src/gen/kindred/v1/topology.ts';
+import { ErrorDetail, ErrorReason, WriteOptions, WriteOutcome } from '../../src/gen/kindred/v1/types.ts';
 import { durationOfMs } from '../../src/grpc-server/protobuf-time.ts';
 import { reject, ScriptedServer } from '../../test/support/grpc/scripted-server.ts';
 import type { JsonObject } from './template.ts';
@@ -46,6 +47,8 @@ interface Received {
   readonly requestId: string;
   /** True if a write is flagged as a possible retry. */
   readonly retry: boolean;
+  readonly hasStartBy: boolean;
+  readonly hasStartAfter: boolean;
   /** The number of earlier attempts that the gRPC library reports. */
   readonly attemptsBefore: number;
   /** The time since the previous request. */
@@ -74,6 +77,7 @@ const services = [
   { ...KeyValueServiceDefinition, methods: { ...methods, get: { ...methods.get, responseType } } },
   BucketServiceDefinition,
   ClusterServiceDefinition,
+  ProbeServiceDefinition,
 ];
 
 export class ScriptedNode {
@@ -81,12 +85,18 @@ export class ScriptedNode {
     get: this.#handler('Get', () => ({ state: 3, context, report })),
     put: this.#handler('Put', () => written),
     delete: this.#handler('Delete', () => written),
+    update: this.#handler('Update', () => ({ context, report, value: {} })),
+    probe: (_: unknown, call: CallContext): object =>
+      this.#hasClock
+        ? { clockMicros: Math.floor(performance.now() * 1000) }
+        : reject(call, Code.UNIMPLEMENTED, 'unknown method', undefined),
     getBucket: this.#handler('GetBucket', (bucket) => ({ bucket })),
     createBucket: this.#handler('CreateBucket', () => ({ mapNumber: 2 })),
   });
   #replies: ScriptedReply[] = [];
   #received: Received[] = [];
   #lastMs = 0;
+  #hasClock = false;
 
   static async listen(credentials?: ServerCredentials): Promise<ScriptedNode> {
     const node = new ScriptedNode();
@@ -103,7 +113,8 @@ export class ScriptedNode {
   }
 
   /** Sets the next responses, and clears the recorded requests. */
-  follow(replies: readonly ScriptedReply[]): void {
+  follow(replies: readonly ScriptedReply[], hasClock = false): void {
+    this.#hasClock = hasClock;
     this.#replies = [...replies];
     this.#received = [];
     this.#lastMs = performance.now();
@@ -133,13 +144,15 @@ export class ScriptedNode {
 
   #record(method: string, request: Request, { metadata }: CallContext): void {
     const options = 'options' in request ? request.options : undefined;
-    const { requestId, retry } =
-      options !== undefined && 'requestId' in options ? options : { requestId: [], retry: false };
+    const { requestId, retry, startByMicros, startAfterMicros } =
+      options !== undefined && 'requestId' in options ? options : WriteOptions.create();
     const nowMs = performance.now();
     this.#received.push({
       method,
       requestId: Buffer.from(requestId).toString('base64'),
       retry: retry ?? false,
+      hasStartBy: startByMicros !== undefined,
+      hasStartAfter: startAfterMicros !== undefined,
       attemptsBefore: Number(metadata.get('grpc-previous-rpc-attempts') ?? 0),
       afterMs: nowMs - this.#lastMs,
     });

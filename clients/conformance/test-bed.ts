@@ -88,7 +88,7 @@ const wholeWithinMs = 120_000;
 
 export class TestBed {
   readonly #cluster: RealCluster;
-  readonly #proxies: ReadonlyMap<NodeName, FaultProxy>;
+  readonly #proxies: ReadonlyMap<NodeName | 'scripted', FaultProxy>;
   readonly scripted: ScriptedNode;
   /** The environment variables for the clients under test. */
   readonly environment: TesteeEnvironment;
@@ -98,7 +98,7 @@ export class TestBed {
 
   private constructor(
     cluster: RealCluster,
-    proxies: ReadonlyMap<NodeName, FaultProxy>,
+    proxies: ReadonlyMap<NodeName | 'scripted', FaultProxy>,
     scripted: ScriptedNode,
     members: MemberChanges,
     environment: TesteeEnvironment,
@@ -122,8 +122,8 @@ export class TestBed {
       credentials: certificates?.clientCredentials,
       of: (id) => ({ flags: certificates?.flagsOf(id) ?? [] }),
     });
-    const ports = await freePorts(names.length);
-    const proxies = new Map<NodeName, FaultProxy>();
+    const ports = await freePorts(names.length + 1);
+    const proxies = new Map<NodeName | 'scripted', FaultProxy>();
     for (const [index, name] of names.entries()) {
       const target = cluster.nodes[index] as RealNode;
       proxies.set(name, await FaultProxy.listen(ports[index] as number, target.ports.client));
@@ -133,6 +133,7 @@ export class TestBed {
     const credentials = certificates?.clientCredentials;
     const members = new MemberChanges(first, cluster.directory, fourthFlags, nodeFlags, credentials);
     const scripted = await ScriptedNode.listen(certificates?.serverCredentials);
+    proxies.set('scripted', await FaultProxy.listen(ports.at(-1) as number, scripted.port));
     const environment = certificates?.environment ?? plainEnvironment;
     const bed = new TestBed(cluster, proxies, scripted, members, environment);
     for (const node of cluster.nodes) node.start();
@@ -151,9 +152,10 @@ export class TestBed {
     return names;
   }
 
-  /** Resolves an endpoint name: `n1` (the node's proxy), `direct n1` (the node itself), `n4` (the joined node) or `scripted`. */
+  /** Resolves an endpoint name: `n1` (the node's proxy), `direct n1` (the node itself), `n4` (the joined node), `scripted` or `proxied scripted`. */
   endpoint(text: string): string {
     if (text === 'scripted') return this.scripted.address;
+    if (text === 'proxied scripted') return this.proxy('scripted').address;
     if (text === 'n4') return this.#members.address;
     const [first = '', second] = text.split(' ');
     const name = names.find((each) => each === (second ?? first));
@@ -161,7 +163,7 @@ export class TestBed {
     return first === 'direct' ? `127.0.0.1:${this.node(name).ports.client}` : this.proxy(name).address;
   }
 
-  proxy(name: NodeName): FaultProxy {
+  proxy(name: NodeName | 'scripted'): FaultProxy {
     return this.#proxies.get(name) as FaultProxy;
   }
 

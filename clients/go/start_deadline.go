@@ -94,6 +94,8 @@ func (op operation) resending(request any) operation {
 		op.start.options = r.Options
 	case *kindredv1.TouchRequest:
 		op.start.options = r.Options
+	case *kindredv1.TransactRequest:
+		op.idempotent = true
 	case *kindredv1.UpdateRequest:
 		op.start.options = r.Options
 		op.idempotent = len(r.Changes) == 1 && len(r.Changes[0].GetRunningTotal().GetWriterId()) > 0

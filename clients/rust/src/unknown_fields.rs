@@ -12,6 +12,8 @@ use crate::{Codec, CodecError, Value};
 
 /// The number of decimal digits that an `f64` always keeps.
 const FLOAT_DIGITS: usize = 15;
+/// Limits how many items of an array are compared with each stored item.
+const CANDIDATES_MAX: usize = 256;
 /// Deeper values are kept as text.
 pub(crate) const DEPTH_MAX: usize = 128;
 
@@ -163,7 +165,7 @@ fn merge_arrays(stored: &[Json], base: &[Json], result: &[Json]) -> Json {
         unmatched.entry(item).or_default().push_back(index);
     }
     let mut merged = result.to_vec();
-    for (item, before) in stored.iter().zip(base) {
+    for (item, before) in stored.iter().zip(aligned(stored, base)) {
         // The item may have been restored from another sibling.
         let place = [before, item]
             .iter()
@@ -173,6 +175,62 @@ fn merge_arrays(stored: &[Json], base: &[Json], result: &[Json]) -> Json {
         }
     }
     Json::Array(merged)
+}
+
+/// Returns the items of the base in their stored order, which a set doesn't keep.
+fn aligned<'a>(stored: &[Json], base: &'a [Json]) -> Vec<&'a Json> {
+    let read: Vec<_> = base.iter().map(leaves).collect();
+    let mut holders = BTreeMap::<_, BTreeSet<usize>>::new();
+    for (index, item) in read.iter().enumerate() {
+        for leaf in item {
+            holders.entry(leaf.clone()).or_default().insert(index);
+        }
+    }
+    let mut unused: BTreeSet<_> = (0..base.len()).collect();
+    let mut matches = Vec::new();
+    for (own, item) in stored.iter().map(leaves).enumerate() {
+        // The rarest value, such as an ID, narrows the search.
+        let sets = item.iter().filter_map(|leaf| holders.get(leaf));
+        let rarest = sets
+            .filter(|set| !set.is_empty())
+            .min_by_key(|set| set.len());
+        let best = rarest.and_then(|set| {
+            let candidates = set
+                .get(&own)
+                .into_iter()
+                .chain(set.iter().take(CANDIDATES_MAX));
+            candidates
+                .copied()
+                .min_by_key(|&index| read[index].symmetric_difference(&item).count())
+        });
+        if let Some(index) = best {
+            unused.remove(&index);
+            for leaf in &read[index] {
+                holders.entry(leaf.clone()).or_default().remove(&index);
+            }
+        }
+        matches.push(best);
+    }
+    let indexes = matches
+        .into_iter()
+        .filter_map(|best| best.or_else(|| unused.pop_first()));
+    indexes.map(|index| &base[index]).collect()
+}
+
+/// Returns the scalars in a value, each with the names of the fields that lead to it.
+fn leaves(value: &Json) -> BTreeSet<String> {
+    match value {
+        Json::Object(fields) => fields
+            .iter()
+            .flat_map(|(name, field)| {
+                leaves(field)
+                    .into_iter()
+                    .map(move |leaf| format!("{name}.{leaf}"))
+            })
+            .collect(),
+        Json::Array(items) => items.iter().flat_map(leaves).collect(),
+        Json::Text(text) => BTreeSet::from([text.clone()]),
+    }
 }
 
 /// Returns true if the base lacks or has rounded a stored field.

@@ -136,7 +136,7 @@ impl<'a> Updater<'a> {
                 .write(value.clone(), &current.context, expiry, options)
                 .await
             {
-                Ok(written) => return self.resolve_siblings(value, written, races).await,
+                Ok(written) => return Box::pin(self.resolve_siblings(value, written, races)).await,
                 Err(error) if is_lost_race(&error) => {
                     if races.lost + 1 >= self.client.inner.update_attempts || !races.pause().await {
                         let error = error.with_message(

@@ -142,7 +142,12 @@ export class Transaction<T> {
       lease: this.#attachments?.leaseFor(this.#mutations, this.#calls),
     };
     const { applied, failedCheck, revisions, replayed } = await this.#calls.attempts.run(
-      { isWrite: true, requestId, send: ({ keyValue }, call) => keyValue.transact(request, call) },
+      {
+        isWrite: true,
+        isIdempotent: true,
+        requestId,
+        send: ({ keyValue }, call) => keyValue.transact(request, call),
+      },
       options,
     );
     return { applied, failedCheck, revisions, replayed };

@@ -33,7 +33,7 @@ impl<Q, R> Default for ScriptedStreams<Q, R> {
     }
 }
 
-impl<Q: Clone, R: Send + 'static> ScriptedStreams<Q, R> {
+impl<Q: Clone + Send + 'static, R: Send + 'static> ScriptedStreams<Q, R> {
     /// Sets the script for later calls. Each stream stays open after its last message.
     pub(super) fn set_script(
         &self,

@@ -109,8 +109,8 @@ final class BatchOperation<Q, R, T> {
       send(tracer);
     } catch (RuntimeException e) {
       if (flight != null) {
- flight.end();
- }
+        flight.end();
+      }
       String address = endpoint == null ? "" : endpoint.address();
       giveUp(AttemptFailure.ofThrown(e, tracer.sent(), address));
     }

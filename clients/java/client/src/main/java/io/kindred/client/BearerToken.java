@@ -29,8 +29,8 @@ record BearerToken(Supplier<String> token) implements ClientInterceptor {
   public <Q, R> ClientCall<Q, R> interceptCall(
       MethodDescriptor<Q, R> method, CallOptions options, Channel next) {
     if (method == ProbeServiceGrpc.getProbeMethod()) {
- return next.newCall(method, options);
-}
+      return next.newCall(method, options);
+    }
     return new SimpleForwardingClientCall<>(next.newCall(method, options)) {
       @Override
       public void start(Listener<R> listener, Metadata headers) {

@@ -2,7 +2,10 @@ package io.kindred.client;
 
 import java.util.concurrent.atomic.AtomicLong;
 
-/** An estimate of the cluster's logical clock. A wrong estimate costs a retry, but is never unsafe. Local times are in nanoseconds. */
+/**
+ * An estimate of the cluster's logical clock. A wrong estimate costs a retry, but is never unsafe.
+ * Local times are in nanoseconds.
+ */
 final class ClusterClock {
 
   static final long LIFETIME = 60_000_000_000L;
@@ -37,7 +40,10 @@ final class ClusterClock {
     stale = true;
   }
 
-  /** Returns the duration of the slowest recent write. It extends the deadlines, so that overload causes no retries. */
+  /**
+   * Returns the duration of the slowest recent write. It extends the deadlines, so that overload
+   * causes no retries.
+   */
   AtomicLong slowest() {
     return slowest;
   }

@@ -5,11 +5,16 @@ import java.util.Comparator;
 import java.util.List;
 
 /**
- * Holds what the probes have shown about one endpoint, and decides which endpoints to probe and to eject. Every client library runs the cases in clients/conformance/ejection-policy.json. Times are in nanoseconds. Only {@link #isEjected} is thread-safe.
+ * Holds what the probes have shown about one endpoint, and decides which endpoints to probe and to
+ * eject. Every client library runs the cases in clients/conformance/ejection-policy.json. Times are
+ * in nanoseconds. Only {@link #isEjected} is thread-safe.
  */
 final class EndpointHealth {
 
-  /** A probe is late if it takes four times as long as the fastest one, plus this margin and the endpoint's distance. */
+  /**
+   * A probe is late if it takes four times as long as the fastest one, plus this margin and the
+   * endpoint's distance.
+   */
   static final long LATE_MARGIN = 25_000_000;
 
   private static final int LATE_FACTOR = 4;
@@ -47,11 +52,19 @@ final class EndpointHealth {
     sentAt = now - STREAM_PROBE_INTERVAL;
   }
 
-  /** Starts a tick, and ejects and readmits endpoints. If none has responded, the client itself may be at fault, so nothing changes. */
+  /**
+   * Starts a tick, and ejects and readmits endpoints. If none has responded, the client itself may
+   * be at fault, so nothing changes.
+   */
   static void judge(long now, List<EndpointHealth> all) {
-    long fastest = all.stream().filter(one -> one.roundTrip > 0)
-            .min(Comparator.comparing(EndpointHealth::isEjected).thenComparingLong(one -> one.roundTrip))
-            .map(one -> one.roundTrip).orElse(0L);
+    long fastest =
+        all.stream()
+            .filter(one -> one.roundTrip > 0)
+            .min(
+                Comparator.comparing(EndpointHealth::isEjected)
+                    .thenComparingLong(one -> one.roundTrip))
+            .map(one -> one.roundTrip)
+            .orElse(0L);
     long room = Math.max(1, all.size() / 3) - all.stream().filter(one -> one.ejected).count();
     for (EndpointHealth health : all) {
       boolean wasEjected = health.ejected;
@@ -128,7 +141,9 @@ final class EndpointHealth {
     if (late || roundTrip > 0) {
       streak = late == ejected ? 0 : streak + 1;
     }
-    if (ejected ? streak >= TICKS_TO_READMIT : streak >= TICKS_TO_EJECT && (longSilent || hasRoom)) {
+    if (ejected
+        ? streak >= TICKS_TO_READMIT
+        : streak >= TICKS_TO_EJECT && (longSilent || hasRoom)) {
       ejected = !ejected;
       streak = 0;
     }

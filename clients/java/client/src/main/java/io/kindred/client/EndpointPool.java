@@ -114,15 +114,11 @@ final class EndpointPool {
       }
       any = any == null ? endpoint : any;
     }
-    if (last != null
-        && regions.allows(last.address())
-        && last.isReady()) {
+    if (last != null && regions.allows(last.address()) && last.isReady()) {
       return last;
     }
     for (Endpoint learned : byAddress.values()) {
-      if (learned != last
-          && regions.allows(learned.address())
-          && learned.isReady()) {
+      if (learned != last && regions.allows(learned.address()) && learned.isReady()) {
         return learned;
       }
     }
@@ -130,8 +126,8 @@ final class EndpointPool {
       return connecting;
     }
     if (ejected != null) {
- return ejected;
- }
+      return ejected;
+    }
     return any != null ? any : last;
   }
 

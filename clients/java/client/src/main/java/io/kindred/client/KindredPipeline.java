@@ -275,7 +275,8 @@ public final class KindredPipeline implements AutoCloseable {
 
   private PipelineStream stream(Endpoint endpoint) {
     return streams.computeIfAbsent(
-        endpoint, target -> PipelineStream.open(target, engine.pool().monitor(), engine.executor(), owner));
+        endpoint,
+        target -> PipelineStream.open(target, engine.pool().monitor(), engine.executor(), owner));
   }
 
   private void sweep() {

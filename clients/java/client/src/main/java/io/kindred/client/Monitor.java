@@ -20,13 +20,17 @@ import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
 
-/** Probes the endpoints on which calls are waiting, and cancels the calls of an unresponsive one. It ticks only while the client is in use and has more than one endpoint. */
+/**
+ * Probes the endpoints on which calls are waiting, and cancels the calls of an unresponsive one. It
+ * ticks only while the client is in use and has more than one endpoint.
+ */
 final class Monitor {
 
   /** The window of a flight that is never safe to resend. */
   static final long NEVER = Long.MAX_VALUE;
 
-  static final Status UNRESPONSIVE = Status.UNAVAILABLE.withDescription("the node stopped responding");
+  static final Status UNRESPONSIVE =
+      Status.UNAVAILABLE.withDescription("the node stopped responding");
 
   private static final long TICK_MILLIS = 100;
   private static final int IDLE_TICKS_MAX = 10;
@@ -34,7 +38,11 @@ final class Monitor {
 
   /** Any other status comes from the node. Before 0.4.0, it is UNIMPLEMENTED. */
   private static final Set<Status.Code> SILENT_CODES =
-      Set.of(Status.Code.UNAVAILABLE, Status.Code.DEADLINE_EXCEEDED, Status.Code.CANCELLED, Status.Code.UNKNOWN);
+      Set.of(
+          Status.Code.UNAVAILABLE,
+          Status.Code.DEADLINE_EXCEEDED,
+          Status.Code.CANCELLED,
+          Status.Code.UNKNOWN);
 
   private final EndpointPool pool;
   private final ScheduledExecutorService timer;
@@ -67,9 +75,14 @@ final class Monitor {
     return ticksLeft.get() == 0;
   }
 
-  /** Returns true if a write should wait for {@link #check}. If it went to a frozen node without the cluster's clock, it could not be resent. */
+  /**
+   * Returns true if a write should wait for {@link #check}. If it went to a frozen node without the
+   * cluster's clock, it could not be resent.
+   */
   boolean isUnchecked(Endpoint endpoint) {
-    return pool.hasSeveral() && !endpoint.health().isEjected() && System.nanoTime() - endpoint.probedNanos() >= ClusterClock.LIFETIME;
+    return pool.hasSeveral()
+        && !endpoint.health().isEjected()
+        && System.nanoTime() - endpoint.probedNanos() >= ClusterClock.LIFETIME;
   }
 
   /** Probes an endpoint. The future completes when the probe ends or the endpoint is ejected. */

@@ -67,7 +67,11 @@ final class PipelineStream {
   private volatile boolean leaving;
 
   private PipelineStream(
-      Endpoint endpoint, StreamConnections.Lease lease, Monitor.Flight flight, Executor executor, Owner owner) {
+      Endpoint endpoint,
+      StreamConnections.Lease lease,
+      Monitor.Flight flight,
+      Executor executor,
+      Owner owner) {
     this.endpoint = endpoint;
     this.executor = executor;
     this.owner = owner;
@@ -95,7 +99,7 @@ final class PipelineStream {
       return stream;
     } catch (RuntimeException e) {
       lease.release();
-flight.end();
+      flight.end();
       throw e;
     } finally {
       Context.ROOT.detach(previous);
@@ -236,7 +240,7 @@ flight.end();
     @Override
     public void onClose(Status status, Metadata trailers) {
       lease.release();
-flight.end();
+      flight.end();
       Status failed =
           status.isOk()
               ? Status.UNAVAILABLE.withDescription("the server ended the pipeline")

@@ -135,7 +135,8 @@ final class ResumedStream<R> {
       // The client has switched to another region, where the stream resumes at once.
       return;
     }
-    AttemptFailure failure = AttemptFailure.ofCall(flight.explain(status), trailers, true, endpoint.address());
+    AttemptFailure failure =
+        AttemptFailure.ofCall(flight.explain(status), trailers, true, endpoint.address());
     if (corrects.test(failure)) {
       return;
     }

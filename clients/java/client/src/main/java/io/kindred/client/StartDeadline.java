@@ -7,7 +7,9 @@ import io.kindred.v1.TransactRequest;
 import io.kindred.v1.UpdateRequest;
 
 /**
- * Sets the start deadlines of one write's attempts. A node doesn't start a write after its deadline. That lets the client resend the write to another node, without the risk that a thawed node applies the first attempt on top of newer writes.
+ * Sets the start deadlines of one write's attempts. A node doesn't start a write after its
+ * deadline. That lets the client resend the write to another node, without the risk that a thawed
+ * node applies the first attempt on top of newer writes.
  */
 final class StartDeadline {
 
@@ -28,16 +30,25 @@ final class StartDeadline {
     this.clock = clock;
   }
 
-  /** Chooses the next attempt's deadline. Returns how many nanoseconds the attempt must run before it is safe to resend. */
+  /**
+   * Chooses the next attempt's deadline. Returns how many nanoseconds the attempt must run before
+   * it is safe to resend.
+   */
   long prepare(Object request) {
     if (request instanceof TransactRequest || isExactCount(request)) {
       return 0;
     }
-    boolean movable = request instanceof PutRequest || request instanceof DeleteRequest || request instanceof TouchRequest;
+    boolean movable =
+        request instanceof PutRequest
+            || request instanceof DeleteRequest
+            || request instanceof TouchRequest;
     ClusterClock.Reading reading = clock.reading();
     preparedNanos = System.nanoTime();
     long age = preparedNanos - reading.readAt();
-    if (wasLate || reading.micros() == 0 || age > ClusterClock.LIFETIME || !(movable || request instanceof UpdateRequest)) {
+    if (wasLate
+        || reading.micros() == 0
+        || age > ClusterClock.LIFETIME
+        || !(movable || request instanceof UpdateRequest)) {
       return Monitor.NEVER;
     }
     long window = WINDOW_NANOS_MIN + 2 * clock.slowest().get();
@@ -79,7 +90,9 @@ final class StartDeadline {
     if (failure.detail().map(ErrorDetail::reason).orElse(null) == ErrorReason.LATE_WRITE) {
       wasLate = true;
       clock.refreshSoon();
-    } else if (byMicros != 0 && failure.writeOutcome() == WriteOutcome.UNKNOWN && System.nanoTime() - passesNanos >= 0) {
+    } else if (byMicros != 0
+        && failure.writeOutcome() == WriteOutcome.UNKNOWN
+        && System.nanoTime() - passesNanos >= 0) {
       afterMicros = byMicros;
     }
     byMicros = 0;
@@ -95,7 +108,8 @@ final class StartDeadline {
 
   /** The sequence number of an exact counter prevents duplicates. */
   private static boolean isExactCount(Object request) {
-    return request instanceof UpdateRequest update && update.getChangesCount() == 1
+    return request instanceof UpdateRequest update
+        && update.getChangesCount() == 1
         && !update.getChanges(0).getRunningTotal().getWriterId().isEmpty();
   }
 }

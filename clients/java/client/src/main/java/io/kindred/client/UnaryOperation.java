@@ -128,7 +128,9 @@ final class UnaryOperation<Q, R, T> {
     if (result.isDone()) {
       return;
     }
-    if (wait.isEmpty() || (pinned && status == Monitor.UNRESPONSIVE) || !engine.later(wait.get(), context, this::attemptAgain)) {
+    if (wait.isEmpty()
+        || (pinned && status == Monitor.UNRESPONSIVE)
+        || !engine.later(wait.get(), context, this::attemptAgain)) {
       result.completeExceptionally(attempts.exception(failure));
     }
   }
@@ -163,7 +165,9 @@ final class UnaryOperation<Q, R, T> {
     private volatile BatchedCall queued;
     private volatile ClientCall<Q, R> alone;
 
-    /** True while the request waits for a probe of its endpoint. Only its headers have been sent. */
+    /**
+     * True while the request waits for a probe of its endpoint. Only its headers have been sent.
+     */
     private volatile boolean heldBack;
 
     private volatile boolean rejected;
@@ -207,7 +211,11 @@ final class UnaryOperation<Q, R, T> {
                 });
         return;
       }
-      heldBack = key.isPresent() && attempts.isWrite() && attempts.hasMore() && monitor.isUnchecked(endpoint);
+      heldBack =
+          key.isPresent()
+              && attempts.isWrite()
+              && attempts.hasMore()
+              && monitor.isUnchecked(endpoint);
       if (!heldBack) {
         watch();
       }
@@ -222,7 +230,9 @@ final class UnaryOperation<Q, R, T> {
       }
     }
 
-    /** Sets the start deadline, and lets the monitor cancel the attempt once it is safe to resend. */
+    /**
+     * Sets the start deadline, and lets the monitor cancel the attempt once it is safe to resend.
+     */
     private void watch() {
       long window = Monitor.NEVER;
       // A pinned call can't move, but the wait for a new bucket skips an unresponsive node.
@@ -284,8 +294,11 @@ final class UnaryOperation<Q, R, T> {
       }
       next.request(2);
       if (heldBack) {
-        // The call has started anyway, because tokens and interceptors may need the caller's thread.
-        monitor.check(target, attempts.remaining().dividedBy(2)).thenRun(() -> guarded(() -> release(next)));
+        // The call has started anyway, because tokens and interceptors may need the caller's
+        // thread.
+        monitor
+            .check(target, attempts.remaining().dividedBy(2))
+            .thenRun(() -> guarded(() -> release(next)));
       } else {
         sendMessage(next);
       }

@@ -13,7 +13,14 @@ import org.junit.jupiter.api.Test;
 
 class EndpointHealthTest {
 
-  private record Tick(int times, String calls, String streams, String ejected, String unresponsive, String probes, Map<String, Long> roundTripsMs) {}
+  private record Tick(
+      int times,
+      String calls,
+      String streams,
+      String ejected,
+      String unresponsive,
+      String probes,
+      Map<String, Long> roundTripsMs) {}
 
   private record Case(String name, String endpoints, List<Tick> ticks) {}
 
@@ -21,7 +28,8 @@ class EndpointHealthTest {
   void passesTheSharedCases() throws IOException {
     String text = Files.readString(Path.of("../../conformance/ejection-policy.json"));
     for (Case one : new Gson().fromJson(text, Case[].class)) {
-      List<EndpointHealth> all = one.endpoints().chars().mapToObj(name -> new EndpointHealth(0)).toList();
+      List<EndpointHealth> all =
+          one.endpoints().chars().mapToObj(name -> new EndpointHealth(0)).toList();
       long now = 0;
       for (Tick tick : one.ticks()) {
         for (int i = 0; i < tick.times(); i++) {
@@ -43,7 +51,9 @@ class EndpointHealthTest {
     for (EndpointHealth health : all) {
       String name = names[all.indexOf(health)];
       assertEquals(
-          Stream.of(tick.ejected(), tick.unresponsive(), tick.probes()).map(listed -> listed.contains(name)).toList(),
+          Stream.of(tick.ejected(), tick.unresponsive(), tick.probes())
+              .map(listed -> listed.contains(name))
+              .toList(),
           List.of(health.isEjected(), health.isUnresponsive(), due.contains(health)),
           one.name() + ": " + name + " at " + tick);
       if (tick.roundTripsMs().containsKey(name)) {

@@ -211,7 +211,8 @@ class LockTest {
       Thread.yield();
     }
     long millis = (System.nanoTime() - canceledNanos.get()) / 1_000_000;
-    System.getLogger("LockTest").log(System.Logger.Level.INFO, "the lock was free after {0} ms", millis);
+    System.getLogger("LockTest")
+        .log(System.Logger.Level.INFO, "the lock was free after {0} ms", millis);
     assertEquals(ScriptedNode.bytes("revision 7"), node.deletes.get(0).getContext());
   }
 

@@ -174,19 +174,25 @@ class ScanAndWatchTest {
   @Test
   void canceledStreamsLeaveNothingBehind() throws InterruptedException {
     CountDownLatch ended = new CountDownLatch(2);
-    node.onScan = (request, observer) -> {
+    node.onScan =
+        (request, observer) -> {
           ((ServerCallStreamObserver<ScanResponse>) observer).setOnCancelHandler(ended::countDown);
           observer.onNext(page("a", "behind a", false));
         };
-    node.onWatch = (request, observer) -> {
+    node.onWatch =
+        (request, observer) -> {
           ((ServerCallStreamObserver<WatchResponse>) observer).setOnCancelHandler(ended::countDown);
           observer.onNext(WatchResponse.newBuilder().setSynced(true).build());
         };
     Set<Thread> before = Thread.getAllStackTraces().keySet();
-    try (KindredClient monitored = KindredClient.builder().endpoints("a:1", "b:1")
-            .channels(address -> InProcessChannelBuilder.forName(node.name())).build()) {
+    try (KindredClient monitored =
+        KindredClient.builder()
+            .endpoints("a:1", "b:1")
+            .channels(address -> InProcessChannelBuilder.forName(node.name()))
+            .build()) {
       Context.CancellableContext request = Context.current().withCancellation();
-      request.run(() -> {
+      request.run(
+          () -> {
             monitored.scan(ALL).iterator().next();
             monitored.watch(ALL).iterator().next();
           });
