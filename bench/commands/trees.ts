@@ -135,6 +135,7 @@ async function openStore(kind: EngineKind, path: string): Promise<Store> {
           closeEpochs: (record) => record,
           hasStates: () => false,
           isFull: () => false,
+          diskGuard: { checkWrite: () => {}, checkMerge: () => {} },
           serving: () => 1,
           records,
           changes: kept ? trees : nobody,

@@ -66,6 +66,8 @@ tests:
       - { series: 'kindred_shed_total{job="kindred", instance="a", reason="NODE_OVERLOADED"}', values: '0+10x30' }
       - { series: 'kindred_disk_free_bytes{job="kindred", instance="a"}', values: '5x30' }
       - { series: 'kindred_disk_free_bytes{job="kindred", instance="b"}', values: '15x30' }
+      - { series: 'kindred_disk_low{job="kindred", instance="a"}', values: '1x30' }
+      - { series: 'kindred_disk_low{job="kindred", instance="b"}', values: '0x30' }
       - { series: 'kindred_disk_size_bytes{job="kindred", instance="a"}', values: '100x30' }
       - { series: 'kindred_disk_size_bytes{job="kindred", instance="b"}', values: '100x30' }
       - { series: 'kindred_damaged_records_total{job="kindred", instance="a"}', values: '0x10 3x30' }
@@ -97,6 +99,7 @@ tests:
           - { labels: '{alertname="KindredDiskFillsUp", instance="a"}', value: 1 }
           - { labels: '{alertname="KindredDiskFillsUp", instance="b"}', value: 1 }
           - { labels: '{alertname="KindredDiskAlmostFull", instance="a"}', value: 1 }
+          - { labels: '{alertname="KindredDiskRejectsData", instance="a"}', value: 1 }
           - { labels: '{alertname="KindredDamagedRecords", instance="a"}', value: 1 }
           - { labels: '{alertname="KindredHintsFillUp", instance="a"}', value: 1 }
           - { labels: '{alertname="KindredBucketFillsUp", instance="a"}', value: 1 }

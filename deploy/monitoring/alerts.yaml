@@ -80,7 +80,7 @@ groups:
         annotations:
           summary: "Only {{ $value | humanizePercentage }} of the disk of {{ $labels.instance }} is free."
           description: >-
-            Enlarge the disk or delete data. The store needs free space for compaction, and a node stops when its disk is full. The other
+            Enlarge the disk or delete data. The store needs free space for compaction, and a full node rejects new data. The other
             nodes are probably almost as full.
 
       - alert: KindredDiskAlmostFull
@@ -91,7 +91,17 @@ groups:
         annotations:
           summary: "Only {{ $value | humanizePercentage }} of the disk of {{ $labels.instance }} is free."
           description: >-
-            The node stops as soon as a write doesn't fit. Enlarge the disk now.
+            The node rejects new data once only storage.reserve_bytes is free. Enlarge the disk now.
+
+      - alert: KindredDiskRejectsData
+        expr: kindred_disk_low > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} rejects new data because its disk is almost full."
+          description: >-
+            Enlarge the disk, delete keys or a bucket, or add a node. The node recovers automatically once it has space.
 
       - alert: KindredDamagedRecords
         expr: increase(kindred_damaged_records_total[1h]) > 0

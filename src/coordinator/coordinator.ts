@@ -18,6 +18,7 @@ import { DiskBypass, type DiskBypassDependencies } from './disk-bypass.ts';
 import { forwardWrite, notForwarded } from './forwarded-write.ts';
 import { type HintedWrites, HintsOnlyWrite } from './hinted-write.ts';
 import { inspectKey } from './inspection.ts';
+import { coordinatorsBySpace } from './low-disk-routing.ts';
 import type {
   Coordination,
   ReadOperation,
@@ -130,14 +131,19 @@ export class Coordinator implements Coordination {
     if (!coordinatorsOf(plan.placed, operation.strength).includes(this.#deps.self))
       return this.#passOn(operation, plan);
     // A write is handed off only once, so that two slow nodes can't pass it back and forth.
-    const faster =
-      operation.forwardedUnder === undefined
-        ? this.#deps.bypass.fasterReplicas(plan.placed, operation.strength)
-        : none;
+    const faster = operation.forwardedUnder === undefined ? this.#betterReplicas(operation, plan) : none;
     return faster.length > 0 ? this.#handOff(operation, plan, faster) : this.#writeHere(operation, plan);
   }
 
-  /** Lets a replica with a faster disk coordinate the write. If none accepts it, this node coordinates it after all. */
+  #betterReplicas({ strength }: WriteOperation, plan: WritePlan): readonly NodeId[] {
+    const { self, bypass } = this.#deps;
+    const faster = bypass.fasterReplicas(plan.placed, strength);
+    const suitable = coordinatorsBySpace(this.#deps, plan, strength);
+    if (suitable === undefined) return faster;
+    return suitable.includes(self) ? faster.filter((node) => suitable.includes(node)) : suitable;
+  }
+
+  /** Lets another replica coordinate the write. If none accepts it, this node coordinates it after all. */
   async #handOff(
     operation: WriteOperation,
     plan: WritePlan,
@@ -165,7 +171,9 @@ export class Coordinator implements Coordination {
     const { placed, groups } = plan;
     const parts = this.#partsFor(operation);
     const demand = demandOf(groups);
-    const replicasUp = this.#deps.lists.up(coordinatorsOf(placed, operation.strength));
+    const replicasUp =
+      coordinatorsBySpace(parts, plan, operation.strength) ??
+      this.#deps.lists.up(coordinatorsOf(placed, operation.strength));
     const forwarded =
       replicasUp.length > 0
         ? await forwardWrite(operation, replicasUp, { demand, placed }, parts)

@@ -1,12 +1,14 @@
 /** Decides when a coordinator works around its own slow disk, and tracks whether that disk lacks writes that it has acknowledged. */
 
 import type { Strength } from '../core/coordinator/consistency-level.ts';
+import type { DiskLevels } from '../core/disk-reserve.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { DiskLoad } from '../core/slowness.ts';
 import { type CoordinatorParts, coordinatorsOf, type Placed } from './replica-client.ts';
 
 export interface DiskBypassDependencies extends Pick<CoordinatorParts, 'self' | 'env' | 'lists' | 'slow'> {
   readonly disk: DiskLoad;
+  readonly disks: DiskLevels;
   /** Called for each write that finishes without the local disk. */
   readonly onBypass: () => void;
 }
@@ -42,8 +44,10 @@ export class DiskBypass {
     this.#deps.onBypass();
   }
 
-  /** True until the disk has caught up with the last write that bypassed it. */
+  /** True until the disk has caught up with the last write that bypassed it, and while it is too full to take writes. */
   get isBehind(): boolean {
+    const { disks, self } = this.#deps;
+    if (disks.isAnyLow && disks.of(self) === 'full') return true;
     if (this.#lastUsedMs === undefined) return false;
     const { env, disk } = this.#deps;
     if (env.clock.monotonicMs() - disk.pendingMs > this.#lastUsedMs + returnMs) this.#lastUsedMs = undefined;

@@ -137,6 +137,7 @@ export class LocalReplica implements ReplicaClient {
           if (error instanceof MalformedError) return { kind: 'failed', reason: 'refused' };
           if (error instanceof WrongLayoutError) return wrongLayout;
           if (!(error instanceof EngineError)) onUnexpected(error);
+          else if (error.code === 'disk-full') return { kind: 'failed', reason: error.code };
           return { kind: 'failed', reason: 'storage-failed' };
         },
       )

@@ -3,7 +3,7 @@
 import type { ReplicaFailureReason } from '../core/coordinator/failure.ts';
 import { absentDigest } from '../core/coordinator/read-core.ts';
 import { type NodeId, nodeId, replicaId } from '../core/identity.ts';
-import { Origin, ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
+import { Origin, type ReplicaError, ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
 import type { Span } from '../observe/tracing/span.ts';
 import type { CallOutcome } from '../peer-link/call-outcome.ts';
 import type { CallOf } from '../peer-link/peer-calls.ts';
@@ -193,7 +193,7 @@ export class PeerReplica implements ReplicaClient {
 function failureOf(outcome: RequestFailure): FailedCall {
   switch (outcome.kind) {
     case 'error':
-      return failed(reasonOf(outcome.error.kind));
+      return failed(reasonOf(outcome.error));
     case 'not-sent':
       // An oversized request can never succeed. Report it as rejected, so that hints and repairs don't keep retrying it.
       return failed(outcome.reason === 'too-large' ? 'refused' : 'not-sent');
@@ -208,14 +208,14 @@ function failed(reason: ReplicaFailureReason): FailedCall {
   return { kind: 'failed', reason };
 }
 
-function reasonOf(kind: ReplicaError_Kind): ReplicaFailureReason {
+function reasonOf({ kind, message }: ReplicaError): ReplicaFailureReason {
   switch (kind) {
     case ReplicaError_Kind.KIND_OVERLOADED:
     case ReplicaError_Kind.KIND_EXPIRED:
       // The peer rejected the call before doing any work.
       return 'overloaded';
     case ReplicaError_Kind.KIND_STORAGE_FAILED:
-      return 'storage-failed';
+      return message === 'disk-full' ? message : 'storage-failed';
     case ReplicaError_Kind.KIND_RECORD_DAMAGED:
       return 'record-damaged';
     case ReplicaError_Kind.KIND_OUTDATED:

@@ -14,6 +14,7 @@ import { isLocalLevel, localSetOf, type Strength } from '../core/coordinator/con
 import { OperationError, type ReplicaFailureReason, type ReplicaSets } from '../core/coordinator/failure.ts';
 import { absentDigest, type Digest } from '../core/coordinator/read-core.ts';
 import type { CoordinatedWrite, Queued } from '../core/coordinator/write-outcome.ts';
+import type { DiskLevels } from '../core/disk-reserve.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
@@ -50,6 +51,7 @@ export const hintable: ReadonlySet<ReplicaFailureReason> = new Set<ReplicaFailur
   'timed-out',
   'overloaded',
   'storage-failed',
+  'disk-full',
 ]);
 
 export type ReplicaReadResponse =
@@ -222,8 +224,12 @@ export interface PreferenceListsDependencies {
   readonly hash64: Hash64;
   readonly layout: PlacingLayout;
   readonly health: PeerHealth;
+  readonly disks: DiskLevels;
   readonly slow: Slowness;
 }
+
+/** Ranks a replica with a full disk last, because it is missing recent writes. */
+const fullDiskPenaltyMs = 1_000;
 
 export interface Placed extends ReplicaSets {
   readonly partition: PartitionId;
@@ -291,13 +297,14 @@ export class PreferenceLists {
 
   /** Returns the replicas that are up: this node first unless its disk is slow, then the rest by increasing latency. */
   up(replicas: readonly NodeId[]): readonly NodeId[] {
-    const { self, health, slow } = this.#deps;
+    const { self, health, slow, disks } = this.#deps;
     const nodes: NodeId[] = [];
     const costs: number[] = [];
     // Use insertion sort, because the list is short and every quorum read runs this code.
     for (const node of replicas) {
       if (!health.isUp(node)) continue;
-      const cost = node === self ? slow.penaltyMs(self) - 1 : health.latencyMs(node);
+      let cost = node === self ? slow.penaltyMs(self) - 1 : health.latencyMs(node);
+      if (disks.isAnyLow && disks.of(node) === 'full') cost += fullDiskPenaltyMs;
       let at = nodes.length;
       for (; at > 0 && (costs[at - 1] as number) > cost; at--) {
         nodes[at] = nodes[at - 1] as NodeId;

@@ -8,9 +8,16 @@
 import type { VersionedRecord } from './causality/record.ts';
 import { growsRecord } from './causality/record-growth.ts';
 import { exists } from './crdt/fields.ts';
+import { isMajority, type OwnerGroups } from './linearizable/owner-groups.ts';
 
 /** A disk is `low` if less than the reserve is free, and `full` if less than half of the reserve is free. */
 export type DiskLevel = 'ok' | 'low' | 'full';
+
+/** The last known disk level of each member, including this node. */
+export interface DiskLevels {
+  readonly isAnyLow: boolean;
+  of(node: string): DiskLevel;
+}
 
 const mib = 2 ** 20;
 /** To leave a level, a disk needs this much more space than the level's threshold. Otherwise, every compaction would flip it. */
@@ -42,4 +49,37 @@ function hasData(record: VersionedRecord | undefined): boolean {
   return (
     record.versions.some(({ value }) => value !== undefined) || record.state?.fields.some(exists) === true
   );
+}
+
+/**
+ * Whether the acceptor `self` should let another one lead. An acceptor with space leads if a majority has space. Otherwise a low one
+ * does, because it rejects new data with a definite outcome. Only a low acceptor considers reachability, so they never all decline.
+ */
+export function yieldsForSpace(
+  self: number,
+  groups: OwnerGroups,
+  hasSpace: (store: number) => boolean,
+  isReachable: (store: number) => boolean,
+): boolean {
+  if (hasSpace(self)) return !isMajority(groups, hasSpace);
+  return isMajority(groups, (store) => hasSpace(store) && isReachable(store));
+}
+
+/** The space that deleted data occupies. */
+export interface Garbage {
+  readonly storeBytes: number;
+  readonly deadBytes: number;
+  /** The part of `deadBytes` that was deleted in the last few seconds. */
+  readonly recentBytes: number;
+}
+
+/** Whether a forced compaction would free enough to justify rewriting the live data. */
+export function isWorthReclaiming(
+  { storeBytes, deadBytes, recentBytes }: Garbage,
+  { isLow, reserveBytes }: { readonly isLow: boolean; readonly reserveBytes: number },
+): boolean {
+  if (isLow) return deadBytes >= Math.min(storeBytes / 100, reserveBytes / 4);
+  // While deletes continue, waiting lets one compaction free more. Their writes also trigger ordinary compactions.
+  if (recentBytes > 0) return deadBytes >= Math.max(storeBytes / 4, 256 * mib);
+  return deadBytes >= Math.max(storeBytes / 10, 4 * mib);
 }

@@ -70,6 +70,9 @@ const statuses: {
     outcome: failure.outcome,
     message:
       `too many replicas failed: ${failure.answered} of ${failure.required} required replicas${inRegion(failure)} responded. ` +
+      failure.failures
+        .map(({ node, reason }) => (reason === 'disk-full' ? `The disk of ${node} is almost full. ` : ''))
+        .join('') +
       advice(failure.outcome, operation),
   }),
   'context-not-reached': () =>

@@ -125,6 +125,7 @@ const replicaReasons: Readonly<Record<ReplicaFailureReason, ErrorReason>> = {
   'timed-out': ErrorReason.ERROR_REASON_QUORUM_TIMEOUT,
   overloaded: ErrorReason.ERROR_REASON_NODE_OVERLOADED,
   'storage-failed': ErrorReason.ERROR_REASON_STORAGE_FAILED,
+  'disk-full': ErrorReason.ERROR_REASON_DISK_FULL,
   'record-damaged': ErrorReason.ERROR_REASON_STORAGE_FAILED,
   'not-synced': ErrorReason.ERROR_REASON_REPLICA_FAILURE,
   refused: ErrorReason.ERROR_REASON_REPLICA_FAILURE,

@@ -1,6 +1,7 @@
 /** Leads one partition by running the generators in core/linearizable and sending their requests to the acceptors. */
 
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
+import { type DiskLevels, yieldsForSpace } from '../core/disk-reserve.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
 import type { Asking, OwnersCall, ReportedCorruption } from '../core/linearizable/key-agreement.ts';
 import type { KnownLeader, Leadership, LedKey } from '../core/linearizable/leadership.ts';
@@ -33,7 +34,7 @@ export type LeadEnd =
   | 'handed-back'
   /** The leader needs a higher ballot in order to collect the tombstones that it wrote in this term. */
   | 'renewed'
-  /** The local store failed a write or is too far behind. */
+  /** The local store failed a write or is too far behind, or some disks are low. */
   | 'own-disk';
 
 export interface PartitionLeadParts extends OwnersQueryParts, CandidacyParts {
@@ -45,6 +46,7 @@ export interface PartitionLeadParts extends OwnersQueryParts, CandidacyParts {
     historyOf(key: AskedKey): OwnHistory;
   };
   readonly disk: { readonly queuedBytes: number; readonly load: Pick<DiskLoad, 'isBacklogged'> };
+  readonly disks: DiskLevels;
   readonly storeRebuild: { readonly isCopying: boolean };
   readonly metrics: Pick<LinearizableMetrics, 'taken' | 'ended' | 'contended'>;
   readonly waits: KeyWaits;
@@ -151,9 +153,19 @@ export class PartitionLead {
    */
   get #isBehind(): boolean {
     const { owners, leader, disk, storeRebuild } = this.#parts;
+    if (this.#parts.disks.isAnyLow && this.#yieldsForSpace) return true;
     const isDiskBehind =
       disk.queuedBytes > queuedBytesMax || disk.load.isBacklogged || storeRebuild.isCopying;
     return isDiskBehind && isMajority(owners.groupsOf(this.place), (store) => store !== leader.store);
+  }
+
+  get #yieldsForSpace(): boolean {
+    const { owners, leader, disks, client } = this.#parts;
+    const hasSpace = (store: number): boolean => disks.of(owners.nodeOf(store) ?? '') === 'ok';
+    return yieldsForSpace(leader.store, owners.groupsOf(this.place), hasSpace, (store) => {
+      const node = owners.nodeOf(store);
+      return node !== undefined && client.isResponding(node) && client.storeOf(node) === store;
+    });
   }
 
   /** Returns the leader of a later term, but only if that leader is this node or a reachable peer. */

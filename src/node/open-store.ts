@@ -6,12 +6,13 @@ import type { Identity } from '../replica/replica.ts';
 import { type DataStore, openDataStore } from '../storage/data-store.ts';
 import { stoppedBecause } from '../storage/engines/engine-failure.ts';
 import { openEngine } from '../storage/engines/open-engine.ts';
+import { logFailure } from '../storage/log-failure.ts';
 import type { Foundation } from './foundation.ts';
 import type { NodeOverrides } from './node-overrides.ts';
 
 /** Opens the data directory and logs any recovery. Rejects with EngineError or IdentityError. */
 export async function openStore(
-  { env, log, metrics, layout }: Foundation,
+  { env, log, metrics, layout, diskGuard, background }: Foundation,
   config: Config,
   overrides: NodeOverrides,
 ): Promise<DataStore> {
@@ -20,7 +21,9 @@ export async function openStore(
       env,
       openEngine: overrides.openEngine ?? openEngine,
       ...(overrides.quarantine !== undefined && { quarantine: overrides.quarantine }),
+      hasSpace: () => !diskGuard.isLow,
       onCommit: (batch) => {
+        diskGuard.wrote(batch.bytes);
         if (batch.sync) metrics.walFsyncSeconds.observe(batch.seconds);
       },
     },
@@ -39,6 +42,11 @@ export async function openStore(
     },
   );
   logRecovery(store, log, config.storage.path);
+  await diskGuard.open(() => store.reusableBytes());
+  background.onMeasurement(
+    (nowMs) => void diskGuard.poll(nowMs).catch(logFailure(log, 'measuring the free disk space')),
+  );
+  metrics.diskLow.readWith(() => Number(diskGuard.isLow) + Number(diskGuard.isFull));
   store.onFailure((error) => {
     // Writes that arrive during shutdown are rejected too, but that isn't a disk failure.
     if (error.code === 'closed') return;

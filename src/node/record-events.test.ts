@@ -19,6 +19,7 @@ function notifiedBy(act: (events: RecordEvents) => void): string {
     trees: { ...tracker('trees'), damaged: note('rebuild'), isWalked: () => false },
     lateWrites: tracker('lateWrites'),
     storedBytes: tracker('storedBytes'),
+    reclaimer: tracker('reclaimer'),
     recordCache: { delete: note('recordCache') },
     closing: { resetHistory: note('closing'), shouldClose: (_, record) => record === long },
     compactClock: note('compactClock'),
@@ -29,11 +30,16 @@ function notifiedBy(act: (events: RecordEvents) => void): string {
 }
 
 test.for([
-  ['a new record', undefined, short, 'tombstones trees lateWrites storedBytes watcher'],
-  ['a new version', short, long, 'tombstones trees lateWrites storedBytes watcher'],
-  ['an unchanged record', short, short, 'tombstones trees lateWrites storedBytes'],
-  ['a collected tombstone', short, undefined, 'tombstones trees lateWrites storedBytes'],
-  ['a repaired record', 'damaged', short, 'tombstones lostRecords trees lateWrites storedBytes watcher'],
+  ['a new record', undefined, short, 'tombstones trees lateWrites storedBytes reclaimer watcher'],
+  ['a new version', short, long, 'tombstones trees lateWrites storedBytes reclaimer watcher'],
+  ['an unchanged record', short, short, 'tombstones trees lateWrites storedBytes reclaimer'],
+  ['a collected tombstone', short, undefined, 'tombstones trees lateWrites storedBytes reclaimer'],
+  [
+    'a repaired record',
+    'damaged',
+    short,
+    'tombstones lostRecords trees lateWrites storedBytes reclaimer watcher',
+  ],
 ] as const)('reports %s', ([, before, after, expected]) => {
   expect(notifiedBy((events) => events.changed(place, before, after, true))).toBe(expected);
 });

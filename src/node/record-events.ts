@@ -10,6 +10,7 @@ import type { TombstonePolicy } from '../repair/tombstones/tombstone-policy.ts';
 import type { RecordChanges } from '../replica/pending-records.ts';
 import type { RecordCache, RecordPlace } from '../replica/record-cache.ts';
 import type { StoredBytes } from '../replica/stored-bytes.ts';
+import type { SpaceReclaimer } from '../storage/space-reclaimer.ts';
 
 /** The parts whose state is derived from the stored records. */
 export interface RecordTrackers {
@@ -18,6 +19,7 @@ export interface RecordTrackers {
   readonly trees: Pick<ReplicaTrees, 'changed' | 'layoutChanged' | 'damaged' | 'isWalked'>;
   readonly lateWrites: Pick<LateWrites, 'changed' | 'layoutChanged'>;
   readonly storedBytes: Pick<StoredBytes, 'changed' | 'layoutChanged'>;
+  readonly reclaimer: Pick<SpaceReclaimer, 'changed'>;
   readonly recordCache: Pick<RecordCache, 'delete'>;
   readonly closing: Pick<EpochClosing, 'resetHistory' | 'shouldClose'>;
   /** Rewrites a record with a compacted vector clock, in the background. */
@@ -42,12 +44,13 @@ export class RecordEvents implements RecordChanges {
     after: Uint8Array | undefined,
     sync: boolean,
   ): void {
-    const { tombstones, lostRecords, trees, lateWrites, storedBytes } = this.#trackers();
+    const { tombstones, lostRecords, trees, lateWrites, storedBytes, reclaimer } = this.#trackers();
     tombstones.changed(place, before, after);
     if (before === 'damaged') lostRecords.replaced(place);
     trees.changed(place, before, after, sync);
     lateWrites.changed(place);
     storedBytes.changed(place, before, after);
+    reclaimer.changed(place, before, after);
     // Watches don't report garbage collection, or writes that leave the record unchanged.
     if (after !== undefined && after !== before) this.watcher?.(place, before, after);
   }

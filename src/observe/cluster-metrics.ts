@@ -138,7 +138,7 @@ export class ClusterMetrics extends MetricSet {
 
   readonly tombstones = this.gauge(
     'kindred_tombstones',
-    'Records of deleted and expiring keys, as of the last full scan. `indexed` counts all of them. Of those, `collectable` records can' +
+    'Records of deleted and expiring keys, as of the last scan of each partition. `indexed` counts all of them. Of those, `collectable` records can' +
       ' be removed, and `overdue` records have been waiting for anti-entropy with another replica for twice `tombstones.grace_ms`.',
     'state',
   );

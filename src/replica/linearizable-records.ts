@@ -31,6 +31,7 @@ import type { OwnHistory } from '../core/linearizable/recall.ts';
 import { historyChange, unreadableHistory } from '../core/linearizable/request-history.ts';
 import { revisionFloor } from '../core/linearizable/revision-floor.ts';
 import { nameOf } from '../env/key-name.ts';
+import type { DiskGuard } from '../storage/disk-guard.ts';
 import type { PromiseStore } from '../storage/stores/promise-store.ts';
 import type { RequestStore } from '../storage/stores/request-store.ts';
 import type { NewestRecord, PendingRecords } from './pending-records.ts';
@@ -39,6 +40,7 @@ export interface LinearizableRecordsDependencies {
   readonly pending: Pick<PendingRecords, 'newest' | 'write' | 'take'>;
   readonly promises: Pick<PromiseStore, 'get' | 'storing' | 'put'>;
   readonly requests: Pick<RequestStore, 'has' | 'lookUp' | 'add'>;
+  readonly diskGuard: Pick<DiskGuard, 'checkAccept'>;
   readonly crc32: (bytes: Uint8Array) => number;
   /** Returns the lower bound on ballots. Leaders must use a higher ballot. See `ClusterMap`. */
   readonly roundsFrom: () => number;
@@ -118,6 +120,12 @@ export class LinearizableRecords {
     const { pending, promises, requests } = this.#deps;
     const before = promises.get(key);
     const { response, promise, change } = handleCall(before, this.#heldOf(key.recordKey, newest), call);
+    if (change === 'store' && record !== undefined && newest.kind !== 'damaged')
+      this.#deps.diskGuard.checkAccept(
+        key.recordKey,
+        newest.kind === 'found' ? newest.bytes : undefined,
+        record,
+      );
     // Queue the Paxos promise before the record, so that a crash can't leave the record on disk without the promise.
     if (promise !== before) void this.#keep(key, promise);
     if (change !== undefined)

@@ -19,6 +19,7 @@ import type { PartitionId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { WrongLayoutError } from '../core/layout/wrong-layout.ts';
 import { crc32 } from '../env/crc32.ts';
+import type { DiskGuard } from '../storage/disk-guard.ts';
 import { EngineError } from '../storage/engine.ts';
 import {
   type CurrentRecord,
@@ -54,6 +55,7 @@ export interface ReplicaDependencies {
   readonly hasStates: () => boolean;
   /** Returns true if the bucket has reached its storage quota. */
   readonly isFull: (bucket: string) => boolean;
+  readonly diskGuard: Pick<DiskGuard, 'checkWrite' | 'checkMerge'>;
   /** Returns the version of the cluster map that requests are being served under. */
   readonly serving: () => number;
 }
@@ -210,6 +212,7 @@ export class Replica {
         // The response includes the record, so it must not be sent until the record is on disk.
         return { outcome: rejected, stored: held?.stored };
       }
+      if (decision.kind === 'write') this.#deps.diskGuard.checkWrite(held?.record, decision.record);
       const { record, dot, context } = decision;
       const replayed = decision.kind === 'replayed';
       // If an earlier attempt already applied this write, report the write as `begun` even if the disk read below fails.
@@ -322,6 +325,7 @@ export class Replica {
             recordKey: key.recordKey,
           });
     const changed = merged !== held?.record;
+    if (changed && current.kind !== 'damaged') this.#deps.diskGuard.checkMerge(held?.record, merged);
     // If the merged record is identical to the incoming one, reuse the incoming bytes instead of encoding it again.
     const isIncoming = merged === incoming;
     const next = isIncoming ? bytes : changed ? encodeRecord(merged, crc32) : (held?.bytes ?? bytes);

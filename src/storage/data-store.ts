@@ -6,7 +6,7 @@ import type { DiskLoad } from '../core/slowness.ts';
 import { crc32 } from '../env/crc32.ts';
 import type { Env } from '../env/env.ts';
 import { type Quarantine, quarantineDirectory } from './data-directory/quarantine.ts';
-import type { EngineError, EngineKind, EngineMemory, OpenEngine, StorageEngine } from './engine.ts';
+import type { EngineError, EngineKind, EngineMemory, KeyRange, OpenEngine, StorageEngine } from './engine.ts';
 import { type CommittedBatch, GroupCommit, type GroupCommitOptions } from './engines/group-commit.ts';
 import { ExchangeStore } from './stores/exchange-store.ts';
 import { hintPrefix, recordKeyOfHint } from './stores/hint-format.ts';
@@ -24,6 +24,8 @@ export interface DataStoreDependencies {
   readonly openEngine: OpenEngine;
   /** Called after each batch is written, with its size and duration. */
   readonly onCommit: (batch: CommittedBatch) => void;
+  /** See `HintStoreOptions`. */
+  readonly hasSpace?: () => boolean;
   /** Quarantines an outdated data directory. Defaults to `quarantineDirectory`. */
   readonly quarantine?: Quarantine;
 }
@@ -72,6 +74,12 @@ export interface DataStore {
    */
   purgeValues(buckets: readonly string[], signal: AbortSignal): Promise<void>;
   sizeBytes(): Promise<number>;
+  /** See `StorageEngine.reclaim`. It also covers the deletes that are still queued. */
+  readonly reclaim: ((range: Pick<KeyRange, 'from' | 'to'>) => Promise<void>) | undefined;
+  /** See `StorageEngine.reclaimValues`. */
+  reclaimValues(deadShare: number, signal: AbortSignal): Promise<void>;
+  /** See `StorageEngine.reusableBytes`. Throws EngineError. */
+  reusableBytes(): number;
   /** Drains the queue, rejects later writes, records a clean shutdown and unlocks the directory. */
   close(): Promise<void>;
 }
@@ -135,7 +143,10 @@ async function openStores(
   const promises = await openPromiseStore(shared, identity.format);
   const requests = await openRequestStore({ ...shared, running: identity.running });
   const records = new RecordStore(shared);
-  const hints = await openHintStore(shared, { bytesMax: options.hintBytesMax });
+  const hints = await openHintStore(shared, {
+    bytesMax: options.hintBytesMax,
+    hasSpace: dependencies.hasSpace,
+  });
   const tombstones = await openTombstoneStore(shared);
   const trees = new TreeStore(shared);
   if (engine.staleReadRepair !== undefined) {
@@ -176,6 +187,10 @@ async function openStores(
       await engine.purgeValues?.(isGone, signal);
     },
     sizeBytes: () => engine.sizeBytes(),
+    reclaim: engine.reclaim && ((range) => commit.written().then(() => engine.reclaim?.(range))),
+    reclaimValues: (deadShare, signal) =>
+      commit.written().then(() => engine.reclaimValues?.(deadShare, signal)),
+    reusableBytes: () => engine.reusableBytes?.() ?? 0,
     async close() {
       await requests.close();
       // Record a clean shutdown. At the next start, this proves that every dot sent to a peer also reached the local disk.

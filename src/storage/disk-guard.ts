@@ -11,6 +11,7 @@ import {
   removesData,
 } from '../core/disk-reserve.ts';
 import { decodeLinearizableRecord } from '../core/linearizable/linearizable-record-codec.ts';
+import { isStatusKey } from '../core/transaction/status-key.ts';
 import type { Logger } from '../observe/log.ts';
 import type { MeasureSpace } from './data-directory/disk-space.ts';
 import { EngineError } from './engine.ts';
@@ -39,6 +40,7 @@ export class DiskGuard {
   readonly #deps: DiskGuardDependencies;
   readonly #options: DiskGuardOptions;
   #reusableBytes: () => number = () => 0;
+  #onLevel: ((level: DiskLevel) => void) | undefined;
   #level: DiskLevel = 'ok';
   #freeBytes = Number.POSITIVE_INFINITY;
   #reserveBytes = 0;
@@ -67,6 +69,12 @@ export class DiskGuard {
   get problem(): string {
     const [free, reserve] = [this.#freeBytes, this.#reserveBytes].map((bytes) => Math.round(bytes / 2 ** 20));
     return `the disk of ${this.#options.node} is almost full (${free} MiB free, ${reserve} MiB reserved), so the node rejects new data`;
+  }
+
+  /** Calls `listener` whenever the level changes, and immediately if the disk is already low. */
+  onLevel(listener: (level: DiskLevel) => void): void {
+    this.#onLevel = listener;
+    if (this.isLow) listener(this.#level);
   }
 
   /** Takes the first measurement. `reusableBytes` returns the free space inside the engine's files. */
@@ -108,12 +116,11 @@ export class DiskGuard {
   }
 
   /** Checks a linearizable record. The same size is allowed, because a new leader rewrites a key to read it. Throws NoSpaceError. */
-  checkAccept(before: Uint8Array | undefined, after: Uint8Array): void {
-    if (!this.isFull) return;
-    const held = before && decodeLinearizableRecord(before).value;
-    const { value } = decodeLinearizableRecord(after);
-    if (value !== undefined && (held === undefined || value.length > held.length + bytesInPlaceMax))
-      throw new NoSpaceError(this.problem);
+  checkAccept(recordKey: Uint8Array, before: Uint8Array | undefined, after: Uint8Array): void {
+    // A transaction that has started must be able to end, or its keys would stay locked.
+    if (!this.isFull || isStatusKey(recordKey)) return;
+    const held = before === undefined ? 0 : valueBytes(before);
+    if (valueBytes(after) > (held === 0 ? 0 : held + bytesInPlaceMax)) throw new NoSpaceError(this.problem);
   }
 
   #update(freeBytes: number): void {
@@ -121,7 +128,14 @@ export class DiskGuard {
     this.#freeBytes = freeBytes;
     this.#level = diskLevelOf(freeBytes, this.#reserveBytes, before);
     if (this.#level === before) return;
+    this.#onLevel?.(this.#level);
     if (this.isLow) this.#deps.log.warn({ disk: this.#level }, this.problem);
     else this.#deps.log.info('the disk has enough free space, so the node accepts new data again');
   }
+}
+
+/** Returns the size of a linearizable record's value, or of the value that a transaction has staged if that is larger. */
+function valueBytes(record: Uint8Array): number {
+  const { value, intent } = decodeLinearizableRecord(record);
+  return Math.max(value?.length ?? 0, intent?.staged?.value?.length ?? 0);
 }

@@ -93,6 +93,8 @@ export interface StorageEngine {
    * method if it reuses the space instead.
    */
   reclaim?(range: Pick<KeyRange, 'from' | 'to'>): Promise<void>;
+  /** Rewrites the value files in which more than this fraction is dead. Stops early if `signal` is aborted. Rejects with EngineError. */
+  reclaimValues?(deadShare: number, signal: AbortSignal): Promise<void>;
   /** Returns the free space inside the engine's files. This method is absent if the engine doesn't reuse space. */
   reusableBytes?(): number;
   /**

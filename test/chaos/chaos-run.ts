@@ -54,7 +54,9 @@ async function runChaos(
   const random = new SeededRandom(options.seed);
   const disks = await NodeDisks.make(directory, kind.disk ?? 'plain', options.nodes);
   await using network = await cuttableNetwork(options, networkKind);
-  const of = (id: string): NodeDifference => ({ ...agedStore, data: disks.dataOf(id) });
+  // The reserve would take most of a small disk, and might stop the writes before one of them fails.
+  const flags = [...(agedStore.flags ?? []), '--set', 'storage.reserve_bytes=0'];
+  const of = (id: string): NodeDifference => ({ ...agedStore, flags, data: disks.dataOf(id) });
   await using cluster = await startCluster(options, { network, of, buckets: [linearizableBucket] });
   for (const { id, diagnostics } of cluster.nodes)
     await waitFor(

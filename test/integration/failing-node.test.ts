@@ -50,7 +50,8 @@ for (const engine of ['lsm', 'btree'] as const) {
     await using directory = new RunDirectory();
     const disk = await smallDisk(directory, 'n1');
     const of = (id: string): NodeDifference => (id === 'n1' ? { data: disk.data } : {});
-    await using cluster = await RealCluster.start({ engine, of });
+    // With a reserve, the node might stop writing before a write fails.
+    await using cluster = await RealCluster.start({ engine, of, settings: ['storage.reserve_bytes=0'] });
     const [victim, ...others] = cluster.nodes as [RealNode, RealNode, RealNode];
     await using writers = new CrashWorkload(cluster.nodes, {
       writers: 24,

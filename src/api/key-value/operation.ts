@@ -150,6 +150,8 @@ export interface OperationDependencies extends WriteStartDependencies {
   readonly groups: { open(deadlineMs: number): Promise<void> };
   /** `isFull` returns whether a bucket has reached its storage quota. */
   readonly storedBytes: { isFull(bucket: string): boolean };
+  /** See `DiskGuard`. */
+  readonly diskGuard: { readonly isLow: boolean; rejection(): OperationError };
   readonly metrics: Pick<
     Metrics,
     | 'requestEnded'

@@ -82,8 +82,9 @@ export function updatedValue(
   };
 }
 
-/** Returns an error if there is no room for more data in the bucket. */
+/** Returns an error if there is no room for more data in the bucket or on the disk. */
 function growthRejection({ name }: Bucket, node: OperationDependencies): OperationError | undefined {
+  if (node.diskGuard.isLow) return node.diskGuard.rejection();
   return node.storedBytes.isFull(name)
     ? new OperationError({ kind: 'bucket-full', bucket: name })
     : undefined;

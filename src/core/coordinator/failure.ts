@@ -32,6 +32,7 @@ export type ReplicaFailureReason =
   | 'timed-out'
   | 'overloaded'
   | 'storage-failed'
+  | 'disk-full'
   | 'record-damaged'
   | 'not-synced'
   | 'refused'

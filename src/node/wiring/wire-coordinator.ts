@@ -4,6 +4,7 @@ import type { HintedWrites } from '../../coordinator/hinted-write.ts';
 import type { LocalReplica } from '../../coordinator/local-replica.ts';
 import { RegionRelay } from '../../coordinator/region-relay.ts';
 import { RelaySender } from '../../coordinator/relay-sender.ts';
+import type { DiskLevels } from '../../core/disk-reserve.ts';
 import type { Peers } from '../../membership/peers.ts';
 import { SiblingAlarm } from '../../observe/sibling-alarm.ts';
 import type { Foundation } from '../foundation.ts';
@@ -22,6 +23,7 @@ export function wireCoordinator(
     readonly peers: Peers;
     readonly hints: HintedWrites;
     readonly local: LocalReplica;
+    readonly disks: DiskLevels;
   },
   config: Config,
 ): Coordinator {
@@ -43,6 +45,7 @@ export function wireCoordinator(
       hints,
       relays: new RelaySender({ env, peers, metrics: metrics.wan }),
       health: peers,
+      disks: parts.disks,
       slow: peers.slow,
       disk: parts.replica.store.load,
       onBypass: () => metrics.slowDiskWrites.add(),

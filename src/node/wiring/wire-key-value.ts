@@ -10,7 +10,7 @@ import { stuckMapReason } from '../stuck-map.ts';
 import type { ReplicaParts } from './wire-replica.ts';
 
 export function wireKeyValue(
-  { env, metrics, layout, admission, access, tracer, background }: Foundation,
+  { env, metrics, layout, admission, access, tracer, background, diskGuard }: Foundation,
   parts: Pick<
     KeyValueDependencies,
     'keyOperations' | 'transactions' | 'tokens' | 'scans' | 'hotSpots' | 'reportIncident'
@@ -34,6 +34,7 @@ export function wireKeyValue(
       groups,
       intents,
       storedBytes,
+      diskGuard,
       buckets: layout.buckets,
       layoutVersion: () => layout.version,
       region: () => layout.region,

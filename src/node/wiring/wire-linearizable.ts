@@ -2,6 +2,7 @@
 
 import type { KeyValueService } from '../../api/key-value/key-value-service.ts';
 import { bucketsToForget } from '../../core/cluster-map/deleted-buckets.ts';
+import type { DiskLevels } from '../../core/disk-reserve.ts';
 import { KeyCollection } from '../../linearizable/key-collection.ts';
 import { KeyCoordinator } from '../../linearizable/key-coordinator.ts';
 import { KeyMaintenance } from '../../linearizable/key-maintenance.ts';
@@ -33,7 +34,12 @@ type Rebuilt = { readonly storeRebuild: Pick<StoreRebuild, 'isCopying'> };
 
 export function wireLinearizable(
   { env, log, layout, keyHash64, background, metrics, admission }: Foundation,
-  { replica, peers, storeRebuild }: { readonly replica: ReplicaParts; readonly peers: Peers } & Rebuilt,
+  {
+    replica,
+    peers,
+    storeRebuild,
+    disks,
+  }: { readonly disks: DiskLevels; readonly replica: ReplicaParts; readonly peers: Peers } & Rebuilt,
   options: { readonly startedAtMicros: number; readonly heartbeatMs: number; readonly graceMs: number },
 ): LinearizableParts {
   const { store: disk, acceptor: records } = replica;
@@ -51,6 +57,7 @@ export function wireLinearizable(
     ...shared,
     client,
     disk,
+    disks,
     storeRebuild,
     promises: disk.promises,
     leader: { store, process: options.startedAtMicros },

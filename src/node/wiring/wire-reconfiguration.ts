@@ -41,7 +41,7 @@ export function wireReconfiguration(
   const { replica, peers, replay } = parts;
   const { store, trees, recordCache, lateWrites, gc } = replica;
   const { identity } = store;
-  const shared = { env, log, layout, store };
+  const shared = { env, log, layout, store, reclaimer: replica.reclaimer };
   const space = storage.engine === 'memory' ? undefined : new DiskSpace(storage.path);
   const droppedBuckets = new DroppedBuckets({
     ...shared,

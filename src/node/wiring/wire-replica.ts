@@ -17,6 +17,7 @@ import { type Identity, Replica } from '../../replica/replica.ts';
 import { StoredBytes } from '../../replica/stored-bytes.ts';
 import type { DataStore } from '../../storage/data-store.ts';
 import { logFailure } from '../../storage/log-failure.ts';
+import { SpaceReclaimer } from '../../storage/space-reclaimer.ts';
 import type { Foundation } from '../foundation.ts';
 import type { NodeOverrides } from '../node-overrides.ts';
 import { identityOf } from '../open-store.ts';
@@ -39,6 +40,7 @@ export interface ReplicaParts extends RegionState {
   readonly lateWrites: LateWrites;
   readonly closing: EpochClosing;
   readonly storedBytes: StoredBytes;
+  readonly reclaimer: SpaceReclaimer;
   /** The storage format that CRDTs need. */
   readonly dataTypes: FormatOnDemand;
   /** The storage format that key groups need. */
@@ -55,7 +57,7 @@ export async function wireReplica(
   config: Config,
   overrides: Pick<NodeOverrides, 'epochClosing'> = {},
 ): Promise<ReplicaParts> {
-  const { env, log, layout, keyHash64 } = foundation;
+  const { env, log, layout, keyHash64, diskGuard } = foundation;
   const throttle = foundation.background.throttle('rebuild');
   const wallMicros = (): number => env.clock.wallMicros();
   const clock = new HybridClock(wallMicros, store.identity.highWaterMicros, config.clock.aheadMsMax * 1_000);
@@ -80,6 +82,7 @@ export async function wireReplica(
       requests: requestMemory(foundation),
       closeEpochs: (record) => closing.close(record),
       hasStates: () => formats.dataTypes.isOpen,
+      diskGuard,
       isFull: (bucket) => storedBytes.isFull(bucket),
       wallMicros,
       serving: () => layout.serving,
@@ -111,7 +114,9 @@ export async function wireReplica(
   );
   const lateWrites = new LateWrites({ layout, exchanges: gc.exchanges });
   const onCompactionError = logFailure(log, 'vector clock compaction');
-  const tracking = { trees, lateWrites, closing, storedBytes, recordCache };
+  const reclaimer = new SpaceReclaimer({ log, store, diskGuard }, layout.partitions);
+  foundation.background.onMeasurement((nowMs) => void reclaimer.poll(nowMs));
+  const tracking = { trees, reclaimer, lateWrites, closing, storedBytes, recordCache };
   const trackers: RecordTrackers = {
     ...tracking,
     tombstones: gc.policy,
@@ -125,6 +130,7 @@ export async function wireReplica(
   store.requests.onCleanupError((error) => log.warn({ error }, 'failed to delete old request IDs'));
   const acceptor = new LinearizableRecords({
     pending: replica.pending,
+    diskGuard,
     promises: store.promises,
     requests: store.requests,
     crc32,

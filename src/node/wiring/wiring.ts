@@ -19,6 +19,7 @@ import type { Service } from '../../grpc-server/service.ts';
 import { historyCalls } from '../../linearizable/history-calls.ts';
 import { HistoryCopy } from '../../linearizable/history-copy.ts';
 import { StoreRebuild } from '../../linearizable/store-rebuild.ts';
+import { LowDisks } from '../../membership/low-disks.ts';
 import type { Peers } from '../../membership/peers.ts';
 import type { PeerCallHandlers } from '../../peer-link/served-calls.ts';
 import { tracedHandlers } from '../../peer-link/traced-calls.ts';
@@ -92,11 +93,12 @@ export async function wireNode(
     onNewerMap: (node, address) => changing?.reconfiguration.fetcher.learnFrom(node, address),
     onJoining: (stream) => changing?.waitingNodes.accept(stream),
   });
+  const disks = new LowDisks(config.node, foundation.diskGuard, peers.gossip);
   const local = localReplicaOf(foundation, replica);
   const hints = keepHints(foundation, replica, peers, config);
   const coordinator = wireCoordinator(
     foundation,
-    { replica, tombstones, peers, hints: hints.writes, local },
+    { replica, tombstones, peers, hints: hints.writes, local, disks },
     config,
   );
   const relay = wireRelay(foundation, replica, { peers, hints: hints.writes, coordinator });
@@ -113,7 +115,7 @@ export async function wireNode(
   );
   const paxos = wireLinearizable(
     foundation,
-    { replica, peers, storeRebuild },
+    { replica, peers, storeRebuild, disks },
     { startedAtMicros, heartbeatMs: config.heartbeat.intervalMs, graceMs: config.tombstones.graceMs },
   );
   linearizable = paxos;

@@ -33,6 +33,7 @@ function nodeWith(held: number) {
     flush: async () => void node.flushes++,
   };
   const buckets = new DroppedBuckets({
+    reclaimer: { freed: () => {} },
     env,
     log: silentLogger(),
     layout,

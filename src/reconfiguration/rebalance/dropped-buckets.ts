@@ -14,6 +14,7 @@ import type { Env } from '../../env/env.ts';
 import type { Logger } from '../../observe/log.ts';
 import type { DataStore } from '../../storage/data-store.ts';
 import { logFailure } from '../../storage/log-failure.ts';
+import type { SpaceReclaimer } from '../../storage/space-reclaimer.ts';
 import type { HintOrder } from '../../storage/stores/hint-format.ts';
 
 export interface DroppedBucketsDependencies {
@@ -25,6 +26,7 @@ export interface DroppedBucketsDependencies {
     remove(place: RecordPlace, mayRemove: () => boolean): { readonly kind: 'removed' | 'absent' | 'kept' };
     removeCorrupt(place: RecordPlace): boolean;
   };
+  readonly reclaimer: Pick<SpaceReclaimer, 'freed'>;
   readonly throttle: Throttle;
   /** How long in-flight writes can keep creating hints for a bucket after it has been deleted. */
   readonly writesEndMs: number;
@@ -127,15 +129,18 @@ export class DroppedBuckets implements BackgroundService {
    * old records.
    */
   async #dropRecords(names: readonly string[], signal: AbortSignal | undefined): Promise<number> {
-    const { layout, store, replica, throttle } = this.#deps;
+    const { layout, store, replica, throttle, reclaimer } = this.#deps;
     let dropped = 0;
     for (let id = 0; id < layout.partitions; id++) {
       const partition = partitionId(id);
       for (const name of names) {
-        for await (const [recordKey] of store.records.bucketEntries(partition, name)) {
+        for await (const [recordKey, read] of store.records.bucketEntries(partition, name)) {
           if (signal?.aborted) return dropped;
           const place = { recordKey: recordKey.slice(), partition };
-          if (replica.remove(place, () => true).kind === 'kept') replica.removeCorrupt(place);
+          const isKept = replica.remove(place, () => true).kind === 'kept';
+          // The replica can't decode a linearizable record, so it removes it like a corrupt one, without reporting its size.
+          if (isKept && replica.removeCorrupt(place) && read.kind === 'found')
+            reclaimer.freed(partition, recordKey.length + read.record.length);
           if (++dropped % keysPerSlice === 0) await throttle.take(keysPerSlice, 0);
         }
       }

@@ -19,6 +19,7 @@ function recordsOf(partitions: number, clear: (partition: number, bucket?: strin
       ['sessions', 1],
     ]),
     classNumbers: [1, 3],
+    heldPartitions: (ownerClass: number) => (ownerClass === 3 ? [0, 1, 2] : []),
     placementFor: (ownerClass: number) => ({
       isReplica: (partition: number) => ownerClass === 3 && partition < 2,
     }),
@@ -30,7 +31,9 @@ function recordsOf(partitions: number, clear: (partition: number, bucket?: strin
     promises: { partitionsOf: () => [] },
   };
   const emptied: string[] = [];
+  const dropped: unknown[] = [];
   const records = new UnownedRecords({
+    reclaimer: { dropped: (...call) => dropped.push(call) },
     env: new FakeEnv(),
     layout: layout as unknown as ClusterLayout,
     store: store as unknown as DataStore,
@@ -42,17 +45,18 @@ function recordsOf(partitions: number, clear: (partition: number, bucket?: strin
     },
     recordCache: { forget: async () => {} },
   });
-  return { records, emptied };
+  return { records, emptied, dropped };
 }
 
 test('clears the buckets and trees of each partition that the node no longer owns', async () => {
   const cleared: string[] = [];
-  const { records, emptied } = recordsOf(3, async (partition, bucket = 'everything') =>
+  const { records, emptied, dropped } = recordsOf(3, async (partition, bucket = 'everything') =>
     cleared.push(`${partition} ${bucket}`),
   );
   await records.drop(new AbortController().signal);
   expect(cleared.sort()).toEqual(['0 sessions', '1 sessions', '2 everything']);
   expect(emptied.sort()).toEqual(['0 1', '1 1', '2 1,3']);
+  expect(dropped).toEqual([[[2], 1 / 3]]);
 });
 
 test('stops early on abort and propagates disk errors', async () => {
@@ -97,6 +101,7 @@ test.each([
       purgeValues: async (purged: string[]) => Object.assign(did, { purged }),
     };
     const records = new UnownedRecords({
+      reclaimer: { dropped: () => {} },
       env: new FakeEnv(),
       layout,
       store: store as unknown as DataStore,

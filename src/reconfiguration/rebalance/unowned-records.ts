@@ -13,6 +13,7 @@ import { partitionOf, tokenOf } from '../../core/layout/token.ts';
 import { forEachConcurrently, yieldToEventLoop } from '../../env/async.ts';
 import type { Env } from '../../env/env.ts';
 import type { DataStore } from '../../storage/data-store.ts';
+import type { SpaceReclaimer } from '../../storage/space-reclaimer.ts';
 
 export interface UnownedRecordsDependencies {
   readonly env: Pick<Env, 'timers'>;
@@ -21,6 +22,7 @@ export interface UnownedRecordsDependencies {
     DataStore,
     'records' | 'tombstones' | 'promises' | 'requests' | 'flush' | 'purgeValues'
   >;
+  readonly reclaimer: Pick<SpaceReclaimer, 'dropped'>;
   readonly trees: {
     emptied(
       partition: PartitionId,
@@ -149,8 +151,19 @@ export class UnownedRecords {
       for (const partition of store.promises.partitionsOf(ownerClass))
         if (isPromiseGone(ownerClass, partition)) await store.promises.remove({ ownerClass, partition });
     }
+    this.#reclaim(owns);
     // Evict the cached records, or they would reappear if this node regained their keys.
     await recordCache.forget(isGone, () => yieldToEventLoop(env.timers));
+  }
+
+  #reclaim(owns: Owns): void {
+    const { layout, reclaimer } = this.#deps;
+    for (const ownerClass of layout.classNumbers) {
+      const held = layout.heldPartitions(ownerClass, layout.self.id);
+      const gone = held.filter((partition) => !owns(ownerClass, partition));
+      // The size of a class is unknown, so assume that it makes up the whole store.
+      if (gone.length > 0) reclaimer.dropped(gone, gone.length / held.length);
+    }
   }
 
   /** Deletes unowned records. Deleted buckets are left for `DroppedBuckets` to handle, unless the whole partition is cleared. */

@@ -242,7 +242,7 @@ function behind(partition: PartitionId, recordKey: Uint8Array): Uint8Array {
 }
 
 /** Returns the first engine key of a partition. For partition 65,536, returns the start of the next prefix. */
-function partitionStart(partition: number): Uint8Array {
+export function partitionStart(partition: number): Uint8Array {
   return partition === 65_536
     ? Uint8Array.of(recordPrefix + 1, 0, 0)
     : Uint8Array.of(recordPrefix, partition >> 8, partition & 0xff);

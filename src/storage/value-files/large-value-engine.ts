@@ -191,7 +191,6 @@ class LargeValueEngine implements StorageEngine {
 
   async reclaim(range: Pick<KeyRange, 'from' | 'to'>): Promise<void> {
     this.#state.check();
-    this.#collection.timePassed();
     await this.#lsm.reclaim?.(range);
   }
 
@@ -246,12 +245,20 @@ class LargeValueEngine implements StorageEngine {
     };
   }
 
-  async purgeValues(isGone: (key: Uint8Array) => boolean, signal: AbortSignal): Promise<void> {
+  purgeValues(isGone: (key: Uint8Array) => boolean, signal: AbortSignal): Promise<void> {
+    return this.#collectAll((seal) => this.#collection.purge(seal, isGone, signal));
+  }
+
+  reclaimValues(deadShare: number, signal: AbortSignal): Promise<void> {
+    return this.#collectAll((seal) => this.#collection.reclaim(seal, deadShare, signal));
+  }
+
+  async #collectAll(collect: (seal: () => Promise<void>) => Promise<void>): Promise<void> {
     this.#state.check();
     try {
       // Seal the file only while no write is in flight. Otherwise, a value could appear unused because its
       // pointer hasn't been written yet.
-      await this.#collection.purge(() => this.#gate.alone(() => this.#files.seal()), isGone, signal);
+      await collect(() => this.#gate.alone(() => this.#files.seal()));
     } catch (cause) {
       throw this.#state.fail(cause, 'writing to');
     }

@@ -85,11 +85,28 @@ export class ValueCollection implements BackgroundService {
 
   /** Calls `seal`, and then removes the values of the keys that match `isGone`. Their files are rewritten even if mostly live. */
   purge(seal: () => Promise<void>, isGone: (key: Uint8Array) => boolean, signal: AbortSignal): Promise<void> {
+    return this.#forEachFile(seal, signal, async (file) => {
+      if (await this.#mayHold(file, isGone)) await this.#rewrite(file, Number.POSITIVE_INFINITY);
+    });
+  }
+
+  /** Calls `seal`, and then rewrites every file in which more than `deadShare` is dead. */
+  reclaim(seal: () => Promise<void>, deadShare: number, signal: AbortSignal): Promise<void> {
+    return this.#forEachFile(seal, signal, (file) =>
+      this.#rewrite(file, (1 - deadShare) * this.#deps.files.bytesOf(file)),
+    );
+  }
+
+  #forEachFile(
+    seal: () => Promise<void>,
+    signal: AbortSignal,
+    visit: (file: number) => Promise<unknown>,
+  ): Promise<void> {
     return this.#exclusive.run(async () => {
       if (!this.#tasks.signal.aborted) await seal();
       for (const file of this.#deps.files.complete) {
         if (this.#tasks.signal.aborted || signal.aborted) return;
-        if (await this.#mayHold(file, isGone)) await this.#rewrite(file, Number.POSITIVE_INFINITY);
+        await visit(file);
       }
     });
   }

@@ -79,6 +79,10 @@ export class ValueFiles {
     return [...this.#sizes.values()].reduce((sum, size) => sum + size, 0);
   }
 
+  bytesOf(file: number): number {
+    return this.#sizes.get(file) ?? 0;
+  }
+
   /** Appends and fsyncs the values, and returns their pointers in order. After a failure, all later appends fail. */
   append(values: readonly LargeValue[]): Promise<readonly ValuePlace[]> {
     const appended = this.#lastAppend.then(() => this.#append(values));

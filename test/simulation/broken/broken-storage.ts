@@ -10,6 +10,27 @@ const identity = 'src/storage/stores/identity-store.ts';
 
 export const brokenStorage: readonly BrokenVersion[] = [
   {
+    name: 'full-replica-takes-copies',
+    caughtBy: 'test/simulation/scenarios/disk-space.test.ts',
+    bug: 'a full node rejects its clients, but keeps storing writes, hints and repairs from its peers',
+    repeats: 'disk limits that cover client writes but not replication',
+    patches: [{ file: replica, was: 'this.#deps.diskGuard.checkMerge(held?.record, merged);', becomes: ';' }],
+  },
+  {
+    name: 'full-replica-acknowledges',
+    caughtBy: 'test/simulation/scenarios/disk-space.test.ts',
+    bug: 'a full replica acknowledges a write that it did not store',
+    repeats: 'an ignored ENOSPC',
+    patches: [
+      {
+        file: replica,
+        was: 'this.#deps.diskGuard.checkMerge(held?.record, merged);',
+        becomes:
+          "if (this.#deps.diskGuard.isFull) return { outcome: { kind: 'merged', changed, synced: true }, stored: undefined };",
+      },
+    ],
+  },
+  {
     name: 'acknowledged-before-fsync',
     bug: 'batches are never fsynced, so a power failure loses acknowledged writes',
     repeats: 'etcd#14370; Redis-Raft',

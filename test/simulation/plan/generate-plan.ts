@@ -12,6 +12,7 @@ import { drawProfile, drawRepair, drawTrial, isLong, withClosedEpochs } from './
 import { drawReconfiguration, isReconfiguration, reconfigurationProfiles } from './draw-reconfiguration.ts';
 import { withAllClients, withLinearizers, withLockHolders, withUpdaters } from './feature-clients.ts';
 import { storyOf, withStory } from './linearizable-stories.ts';
+import { withLowDisks } from './low-disks.ts';
 import { drawProfileFaults } from './profile-faults.ts';
 import { regionsPlanOf } from './region-stories.ts';
 import type {
@@ -233,7 +234,10 @@ export function planOf(seed: number, about?: PlanProfile): SeedPlan {
   const plan = rots || changes === undefined ? { ...drawnPlan, partitions } : duringChanges(drawnPlan);
   const closing = withClosedEpochs(new SeededRandom(seed + closingStream), plan);
   const mayStep = about === undefined && !isQuiet && seed >= firstSeedWithUpdates;
-  const stepping = withClockSteps(withSharedReads(mayHaveUpdaters(closing)), mayStep ? 10 : 0);
+  const stepping = withClockSteps(
+    withLowDisks(withSharedReads(mayHaveUpdaters(closing)), mayStep ? 10 : 0),
+    mayStep ? 10 : 0,
+  );
   return withTransactors(withSlowNodes(stepping, mayStep ? 33 : 0), mayStep ? 20 : 0);
 }
 

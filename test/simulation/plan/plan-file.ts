@@ -49,6 +49,7 @@ const faults = z.discriminatedUnion('kind', [
   kind('disk-error', { node: name, applied: z.boolean(), downMs: count }),
   kind('read-error', { ...lasting, percent }),
   kind('disk-full', lasting),
+  kind('disk-low', { ...lasting, isFull: z.boolean() }),
   kind('bit-flip', { node: name, records: count }),
   kind('wipe', { node: name, downMs: count }),
   kind('loss', { node: name }),

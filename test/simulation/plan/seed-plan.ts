@@ -338,6 +338,8 @@ export type FaultKind =
     }
   /** A percentage of reads fail. The process keeps running. */
   | { readonly kind: 'read-error'; readonly node: string; readonly percent: number; readonly forMs: number }
+  /** Less than the reserve is free, or less than half of it with `isFull`. */
+  | { readonly kind: 'disk-low'; readonly node: string; readonly isFull: boolean; readonly forMs: number }
   /** Every write fails because the disk is full. */
   | { readonly kind: 'disk-full'; readonly node: string; readonly forMs: number }
   /** Stored records become corrupt. */

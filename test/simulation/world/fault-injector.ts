@@ -200,6 +200,13 @@ export class FaultInjector {
         this.#strongest(fault, fault.node, { value: 1, none: 0 }, (full) => disk.setFull(full > 0));
         break;
       }
+      case 'disk-low': {
+        const process = this.#process(fault.node);
+        this.#strongest(fault, fault.node, { value: fault.isFull ? 2 : 1, none: 0 }, (level) => {
+          process.diskLevel = (['ok', 'low'] as const)[level] ?? 'full';
+        });
+        break;
+      }
       case 'bit-flip': {
         const { disk } = this.#process(fault.node);
         const keys = disk.flipBits(fault.records, keyPrefix.record, this.#mayCorruptOn(fault.node));

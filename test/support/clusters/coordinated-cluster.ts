@@ -115,6 +115,7 @@ export class CoordinatedCluster {
     };
     this.coordinator = new Coordinator(
       {
+        disks: { isAnyLow: false, of: () => 'ok' },
         self: nodeId('a'),
         env: this.env,
         hash64: () => ({ high: 0, low: 0 }),

@@ -3,6 +3,7 @@
  * store without a network. Messages are still encoded, and requests and responses may be lost.
  */
 
+import assert from 'node:assert';
 import { keyValueService } from '../../../src/api/key-value/key-value-service.ts';
 import { HybridClock } from '../../../src/core/causality/clocks.ts';
 import type { Bucket } from '../../../src/core/layout/bucket.ts';
@@ -78,6 +79,7 @@ export class InProcessStore {
         dataTypes: { open: async () => {} },
         groups: { open: async () => {} },
         storedBytes: { isFull: () => false },
+        diskGuard: { isLow: false, rejection: () => assert.fail('the disk is not low') },
         metrics: new Metrics({ processMetrics: false }),
         reportIncident: (error) => {
           this.incidents.push(error);

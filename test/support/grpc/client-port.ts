@@ -1,5 +1,6 @@
 /** A real client port with clients, backed by an in-memory coordination, for tests of the services and the gRPC server. */
 
+import assert from 'node:assert';
 import type { ChannelCredentials, ChannelOptions } from '@grpc/grpc-js';
 import { type Channel, type Client, createChannel, createClientFactory, type Metadata } from 'nice-grpc';
 import { bucketService } from '../../../src/api/admin/bucket-service.ts';
@@ -135,6 +136,7 @@ export async function startClientPort(options: ClientPortOptions = {}): Promise<
       dataTypes: { open: async () => {} },
       groups: { open: async () => {} },
       storedBytes: { isFull: () => false },
+      diskGuard: { isLow: false, rejection: () => assert.fail('the disk is not low') },
       metrics,
       reportIncident,
       admission,

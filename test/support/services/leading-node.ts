@@ -111,6 +111,7 @@ export function leadingNode(options: LeadingNodeOptions): LeadingNode {
     records: { own: () => held, ageMs: () => 0, historyOf: () => emptyHistory },
   };
   const leaders = new Leaders({
+    disks: { isAnyLow: false, of: () => 'ok' },
     ...shared,
     peers: { slow: noSlowNodes },
     disk: {

@@ -2,13 +2,16 @@ import type { Bucket } from '../../../src/core/layout/bucket.ts';
 import type { ReplicaDependencies } from '../../../src/replica/replica.ts';
 
 /** The dependencies of a replica in a cluster without CRDTs, quotas, vector clock compaction or map changes. */
-export const replicaDefaults: Pick<ReplicaDependencies, 'closeEpochs' | 'hasStates' | 'isFull' | 'serving'> =
-  {
-    closeEpochs: (record) => record,
-    hasStates: () => false,
-    isFull: () => false,
-    serving: () => 1,
-  };
+export const replicaDefaults: Pick<
+  ReplicaDependencies,
+  'closeEpochs' | 'hasStates' | 'isFull' | 'diskGuard' | 'serving'
+> = {
+  closeEpochs: (record) => record,
+  hasStates: () => false,
+  isFull: () => false,
+  diskGuard: { checkWrite: () => {}, checkMerge: () => {} },
+  serving: () => 1,
+};
 
 export const siblingBucket: Bucket = {
   name: 'default',

@@ -66,6 +66,13 @@ export async function openBtreeEngine(
   }
 }
 
+type PageCounts = Readonly<
+  Record<
+    'pageSize' | 'lastPageNumber' | 'treeBranchPageCount' | 'treeLeafPageCount' | 'overflowPages',
+    number
+  >
+>;
+
 class BtreeEngine implements StorageEngine {
   readonly kind = 'btree';
   readonly mark: DirectoryMark;
@@ -215,6 +222,14 @@ class BtreeEngine implements StorageEngine {
         return;
     } else if (isPastEnd(next)) return;
     throw corruptError(this.#path, 'a range contains an unreadable page');
+  }
+
+  /** The file never shrinks, but later writes reuse its free pages. */
+  reusableBytes(): number {
+    this.#state.check();
+    const stats = this.#lmdb.getStats() as PageCounts;
+    const used = stats.treeBranchPageCount + stats.treeLeafPageCount + stats.overflowPages;
+    return Math.max(0, stats.lastPageNumber - used) * stats.pageSize;
   }
 
   async sizeBytes(): Promise<number> {

@@ -1,0 +1,68 @@
+import { expect, test } from 'vitest';
+import { partitionId } from '../core/identity.ts';
+import { silentLogger } from '../observe/log.ts';
+import type { KeyRange } from './engine.ts';
+import { SpaceReclaimer } from './space-reclaimer.ts';
+
+const mib = 2 ** 20;
+
+/** A store of 512 MiB in eight partitions, which is compacted two partitions at a time. */
+class Bed {
+  readonly diskGuard = { isLow: false, reserveBytes: 256 * mib };
+  readonly reclaimer: SpaceReclaimer;
+  readonly #slices: string[] = [];
+  #nowMs = 0;
+
+  constructor() {
+    const reclaim = async ({ from, to }: KeyRange): Promise<void> =>
+      void this.#slices.push(from[0] === 1 ? `${from[2]}-${to[2]}` : 'rest');
+    const store = {
+      reclaim,
+      reclaimValues: async () => {},
+      sizeBytes: async () => 512 * mib,
+      hints: { bytes: 0 },
+    };
+    this.reclaimer = new SpaceReclaimer({ log: silentLogger(), store, diskGuard: this.diskGuard }, 8);
+  }
+
+  /** Replaces `count` values of 1 MiB in partition 2. */
+  replace(count: number, after: Uint8Array | undefined): void {
+    const [place, before] = [{ partition: partitionId(2), recordKey: Uint8Array.of(1) }, new Uint8Array(mib)];
+    for (let i = 0; i < count; i++) this.reclaimer.changed(place, before, after);
+  }
+
+  /** Returns what each of the next two checks compacts. */
+  async checks(): Promise<string[]> {
+    const checks: string[] = [];
+    for (; checks.length < 2; this.#nowMs += 5_000) {
+      await this.reclaimer.poll(this.#nowMs);
+      checks.push(this.#slices.splice(0).join(' '));
+    }
+    return checks;
+  }
+}
+
+test.each([
+  ['a few deletes wait for ordinary compactions', 10, 50, ['', '']],
+  ['overwrites do too', 300, mib, ['', '']],
+  ['many deletes are compacted once they end', 60, 50, ['', '2-4 rest']],
+  ['a large removal is compacted while it runs', 300, undefined, ['2-4 rest', '']],
+])('%s', async (_, count, bytes, expected) => {
+  const bed = new Bed();
+  bed.replace(count, bytes === undefined ? undefined : new Uint8Array(bytes));
+  expect(await bed.checks()).toEqual(expected);
+});
+
+test('compacts the partitions that have moved away', async () => {
+  const bed = new Bed();
+  bed.reclaimer.dropped([partitionId(0), partitionId(7)], 1 / 4);
+  expect(await bed.checks()).toEqual(['0-2 6-8 rest', '']);
+});
+
+test('a low disk is compacted in full once, and then after a few deletes', async () => {
+  const bed = new Bed();
+  bed.diskGuard.isLow = true;
+  expect(await bed.checks()).toEqual(['0-2 2-4 4-6 6-8 rest', '']);
+  bed.replace(10, undefined);
+  expect(await bed.checks()).toEqual(['2-4 rest', '']);
+});

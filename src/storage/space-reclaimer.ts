@@ -1,0 +1,127 @@
+/**
+ * Returns the space of deleted data to the file system. An LSM tree frees space only when new writes trigger a compaction, which may
+ * never happen on a node that is idle or full. A forced compaction also rewrites live data, so it waits until it would free enough.
+ */
+
+import { isWorthReclaiming } from '../core/disk-reserve.ts';
+import type { PartitionId } from '../core/identity.ts';
+import { AbortableTasks, type BackgroundService } from '../env/background-service.ts';
+import type { Logger } from '../observe/log.ts';
+import type { DataStore } from './data-store.ts';
+import type { DiskGuard } from './disk-guard.ts';
+import { logFailure } from './log-failure.ts';
+import { partitionStart } from './stores/record-store.ts';
+
+export interface SpaceReclaimerDependencies {
+  readonly log: Logger;
+  readonly store: Pick<DataStore, 'reclaim' | 'reclaimValues' | 'sizeBytes'> & {
+    readonly hints: { readonly bytes: number };
+  };
+  readonly diskGuard: Pick<DiskGuard, 'isLow' | 'reserveBytes'>;
+}
+
+const checkEveryMs = 5_000;
+/** The store is compacted in slices of about this size, which limits the temporary space and the delay of a shutdown. */
+const sliceBytes = 128 * 2 ** 20;
+/** A value file is rewritten if this much of it is dead. These are half of the shares that start a compaction. */
+const valueFileDeadShare = { usual: 0.05, low: 0.005 };
+/** Hints, the tombstone index and the other stores follow the records. */
+const afterRecords = { from: partitionStart(65_536), to: Uint8Array.of(0xff) };
+
+export class SpaceReclaimer implements BackgroundService {
+  readonly #deps: SpaceReclaimerDependencies;
+  readonly #tasks: AbortableTasks;
+  /** For each partition, 1 if it has lost data since it was last compacted. */
+  readonly #dirty: Uint8Array;
+  #deadBytes = 0;
+  /** The fraction of the store that has moved to other nodes. */
+  #deadShare = 0;
+  /** The value of `#deadBytes` at the last check. */
+  #checkedBytes = 0;
+  #hintBytes = 0;
+  #hasSweptAll = false;
+  #dueMs = 0;
+
+  constructor(dependencies: SpaceReclaimerDependencies, partitions: number) {
+    this.#deps = dependencies;
+    this.#tasks = new AbortableTasks(logFailure(dependencies.log, 'reclaiming disk space'));
+    this.#dirty = new Uint8Array(partitions);
+  }
+
+  /** Must be called for each record change. Ordinary overwrites don't count, because they trigger compactions themselves. */
+  changed(
+    { partition, recordKey }: { readonly partition: PartitionId; readonly recordKey: Uint8Array },
+    before: Uint8Array | 'damaged' | undefined,
+    after: Uint8Array | undefined,
+  ): void {
+    if (before === undefined || before === 'damaged') return;
+    if (after === undefined) this.freed(partition, recordKey.length + before.length);
+    else if (this.#deps.diskGuard.isLow || after.length < before.length / 2)
+      this.freed(partition, before.length);
+  }
+
+  freed(partition: PartitionId, bytes: number): void {
+    this.#dirty[partition] = 1;
+    this.#deadBytes += bytes;
+  }
+
+  /** Reports that these partitions have left the node, and which fraction of its partitions they were. */
+  dropped(partitions: readonly PartitionId[], share: number): void {
+    for (const partition of partitions) this.#dirty[partition] = 1;
+    this.#deadShare += share;
+  }
+
+  /** Must be called regularly. Never rejects. */
+  async poll(nowMs: number): Promise<void> {
+    if (nowMs < this.#dueMs) return;
+    this.#dueMs = Number.POSITIVE_INFINITY;
+    await this.#tasks.run((signal) => this.#check(signal));
+    this.#dueMs = nowMs + checkEveryMs;
+  }
+
+  stop(): Promise<void> {
+    return this.#tasks.stop();
+  }
+
+  async #check(signal: AbortSignal): Promise<void> {
+    const { store, diskGuard } = this.#deps;
+    if (store.reclaim === undefined) return;
+    this.#deadBytes += Math.max(0, this.#hintBytes - store.hints.bytes);
+    this.#hintBytes = store.hints.bytes;
+    // The counts don't include overwrites, or what was deleted before a restart.
+    if (diskGuard.isLow && !this.#hasSweptAll) {
+      this.#hasSweptAll = true;
+      this.#dirty.fill(1);
+      this.#deadShare = 1;
+    }
+    if (this.#deadBytes === 0 && this.#deadShare === 0) return;
+    const storeBytes = await store.sizeBytes();
+    const deadBytes = this.#deadBytes + this.#deadShare * storeBytes;
+    const recentBytes = this.#deadBytes - this.#checkedBytes;
+    this.#checkedBytes = this.#deadBytes;
+    if (isWorthReclaiming({ storeBytes, deadBytes, recentBytes }, diskGuard))
+      await this.#sweep(storeBytes, signal);
+  }
+
+  async #sweep(storeBytes: number, signal: AbortSignal): Promise<void> {
+    const { store, log, diskGuard } = this.#deps;
+    const partitions = this.#dirty.length;
+    const step = Math.ceil((partitions * sliceBytes) / Math.max(sliceBytes, storeBytes));
+    this.#deadBytes = 0;
+    this.#deadShare = 0;
+    this.#checkedBytes = 0;
+    await store.reclaimValues(diskGuard.isLow ? valueFileDeadShare.low : valueFileDeadShare.usual, signal);
+    for (let first = 0; first < partitions && !signal.aborted; first += step) {
+      const slice = this.#dirty.subarray(first, first + step);
+      if (!slice.includes(1)) continue;
+      slice.fill(0);
+      await store.reclaim?.({ from: partitionStart(first), to: partitionStart(first + slice.length) });
+    }
+    if (signal.aborted) return;
+    await store.reclaim?.(afterRecords);
+    log.info(
+      { bytesBefore: storeBytes, bytes: await store.sizeBytes() },
+      'compacted the store to free disk space',
+    );
+  }
+}
