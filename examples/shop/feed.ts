@@ -3,13 +3,7 @@
 import type { ServerResponse } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { KindredError } from 'kindred-db-client';
-import type { Stock } from './stock.ts';
-
-interface StockLevel {
-  readonly product: string;
-  readonly left: number;
-  readonly sold: number;
-}
+import type { Stock, StockLevel } from './stock.ts';
 
 export class Feed {
   readonly #levels = new Map<string, StockLevel>();
@@ -19,11 +13,7 @@ export class Feed {
   async follow(stock: Stock): Promise<never> {
     for (;;) {
       try {
-        for await (const event of stock.watch()) {
-          if (event.kind === 'error') console.error(`The feed skipped a product: ${event.error.message}`);
-          if (event.kind === 'change' && event.value !== undefined)
-            this.#publish({ product: event.key, left: event.value.left, sold: event.value.sales.length });
-        }
+        for await (const level of stock.watch()) this.#publish(level);
       } catch (error) {
         if (!(error instanceof KindredError)) throw error;
         console.error(`The feed was interrupted: ${error.message}`);

@@ -1,6 +1,6 @@
-/** Only one shopper can get the last item, so the stock is in a linearizable bucket, where `update` is a compare-and-set loop. */
+/** An order and the stock that it takes must change together, so both are in one linearizable bucket. */
 
-import type { Bucket, BucketWatch, Client } from 'kindred-db-client';
+import type { Client } from 'kindred-db-client';
 
 /** The quantity of each product that the shop starts with. */
 export const catalog: ReadonlyMap<string, number> = new Map([
@@ -9,53 +9,60 @@ export const catalog: ReadonlyMap<string, number> = new Map([
   ['cocoa', 5],
 ]);
 
-/** One key holds a product's stock and its sales, so a single write both takes an item and records who bought it. */
-export interface Shelf {
+export interface StockLevel {
+  readonly product: string;
   readonly left: number;
-  readonly sales: readonly { readonly shopper: string; readonly item: string }[];
+  readonly sold: number;
 }
 
-export class Stock {
-  readonly #shelves: Bucket<Shelf>;
+/** Each product is a counter, and each shopper's orders are a key group. */
+const bucket = 'shop-sales';
 
-  private constructor(shelves: Bucket<Shelf>) {
-    this.#shelves = shelves;
+export class Stock {
+  readonly #client: Client;
+
+  private constructor(client: Client) {
+    this.#client = client;
   }
 
   /** Adds the products that don't exist yet. Several processes can do this at the same time. */
   static async open(client: Client): Promise<Stock> {
-    await client.ensureBucket('shop-stock', { conflictPolicy: 'LINEARIZABLE' });
-    const shelves = client.bucket<Shelf>('shop-stock');
-    for (const [product, left] of catalog)
-      await shelves.update(product, (shelf) => (shelf === undefined ? { left, sales: [] } : undefined));
-    return new Stock(shelves);
+    await client.ensureBucket(bucket, { conflictPolicy: 'LINEARIZABLE' });
+    for (const [product, quantity] of catalog)
+      await client.transaction(bucket).check(product, 'absent').add(product, quantity).commit();
+    return new Stock(client);
   }
 
   /**
    * Sells an item, which is `PRODUCT/ID`. Returns false if the product is sold out. If the outcome is unknown, call this method
-   * again: it finds the sale if the first write was applied, and makes the sale otherwise.
+   * again: it finds the order if the first transaction was applied, and places the order otherwise.
    */
   async sell(shopper: string, item: string): Promise<boolean> {
-    const isSold = (shelf: Shelf | undefined): boolean => itemsOf(shelf, shopper).includes(item);
-    const after = await this.#shelves.update(item.slice(0, item.indexOf('/')), (shelf) => {
-      // Returning undefined leaves the key unchanged.
-      if (shelf === undefined || shelf.left === 0 || isSold(shelf)) return undefined;
-      return { left: shelf.left - 1, sales: [...shelf.sales, { shopper, item }] };
-    });
-    return isSold(after);
+    const product = item.slice(0, item.indexOf('/'));
+    const { applied, failedCheck } = await this.#client
+      .transaction(`${bucket}/${shopper}`)
+      .check(item, 'absent')
+      .put(item, new Date().toISOString())
+      .within(bucket)
+      .check(product, { atLeast: 1 })
+      .add(product, -1)
+      .commit();
+    // If the first check failed, the order already exists.
+    return applied || failedCheck === 0;
   }
 
   async purchases(shopper: string): Promise<string[]> {
-    const shelves = await this.#shelves.getMany([...catalog.keys()]);
-    return shelves.flatMap((shelf) => itemsOf(shelf, shopper));
+    const items: string[] = [];
+    for await (const { text } of this.#client.scan(`${bucket}/${shopper}`)) items.push(text);
+    return items;
   }
 
-  /** Yields every shelf, and then each change. After a gap, it yields every shelf again. */
-  watch(): BucketWatch<Shelf> {
-    return this.#shelves.watch('', { includeCurrent: true });
+  /** Yields the level of every product, and then each change. After a gap, it yields every product again. */
+  async *watch(): AsyncGenerator<StockLevel> {
+    for await (const event of this.#client.watch(bucket, { includeCurrent: true })) {
+      if (event.kind !== 'change' || event.state.state !== 'merged') continue;
+      const left = Number(event.state.merged.count);
+      yield { product: event.text, left, sold: (catalog.get(event.text) ?? left) - left };
+    }
   }
-}
-
-function itemsOf(shelf: Shelf | undefined, shopper: string): string[] {
-  return shelf?.sales.filter((sale) => sale.shopper === shopper).map((sale) => sale.item) ?? [];
 }
