@@ -125,3 +125,10 @@ test('EventSource resumes after the node restarts', { tags: 'slow' }, async () =
   await client.until((line) => line.includes('"key":"after"'), 0);
   expect(client.lines.find((line) => line.includes('"key":"after"'))).toMatch(/^change .*"value":"3"/);
 });
+
+test('a watch with report-expiry reports an expired key as absent', async () => {
+  const read = await watch(`${buckets}/default/watch?key=brief&report-expiry=true`);
+  await read(/event: synced/);
+  await put(`${buckets}/default/keys/brief?ttl=100ms`, 'x');
+  expect(await read(/"absent"/)).toContain('{"key":"brief","state":"absent"');
+});

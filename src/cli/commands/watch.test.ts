@@ -124,3 +124,12 @@ test('watch accepts a key or a prefix, and reports when no node is reachable', a
   expect((await run(['watch', 'a', '--prefix', 'b'])).err).toContain('cannot be used together');
   expect((await run(['watch', 'a', '-e', '127.0.0.1:1'])).code).toBe(1);
 });
+
+test('--report-expiry fails if the node ignores it', async () => {
+  node.responses.watch = () => [{ resumeToken: bytes('first') }];
+  expect(await run(['watch', '--report-expiry'])).toMatchObject({
+    code: 1,
+    err: expect.stringContaining('upgrade it'),
+  });
+  expect(node.asked.watches).toMatchObject([{ reportExpiry: true, includeCurrent: true }]);
+});

@@ -3,6 +3,7 @@
 import type { BrokenVersion } from './broken-version.ts';
 
 const feed = 'src/watch/change-feed.ts';
+const expiryScenarios = 'test/simulation/scenarios/watch-expiry.test.ts';
 
 const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
   {
@@ -97,6 +98,41 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
         was: 'if (this.#isSettled(share, groups, position)) return true;',
         becomes: 'if (position >= 0) return true;',
       },
+    ],
+  },
+  {
+    name: 'expiry-reported-unread',
+    bug: 'a watch reports expiry without checking whether the key was renewed',
+    repeats: 'caches that expire keys by their own stale TTL',
+    caughtBy: expiryScenarios,
+    patches: [
+      {
+        file: 'src/api/watch/expiry-events.ts',
+        was: 'await unlessFailed(read(recordKey));',
+        becomes: 'GetResponse.create({ state: GetResponse_State.STATE_ABSENT });',
+      },
+    ],
+  },
+  {
+    name: 'locks-reported-as-changes',
+    bug: 'locking and unlocking a key produce watch events',
+    repeats: 'change feeds that expose aborted transactions',
+    caughtBy: expiryScenarios,
+    patches: [
+      {
+        file: 'src/watch/change-filter.ts',
+        was: 'if (isVisibleChange(place.recordKey, before, after)) log(place);',
+        becomes: 'log(place);',
+      },
+    ],
+  },
+  {
+    name: 'abandoned-commit-unwatched',
+    bug: 'a watch never reports a committed write whose coordinator died',
+    repeats: 'change feeds that wait for a reader to resolve an intent',
+    caughtBy: expiryScenarios,
+    patches: [
+      { file: 'src/watch/change-filter.ts', was: 'if (hasStagedWrite(after)) {', becomes: 'if (false) {' },
     ],
   },
 ];
