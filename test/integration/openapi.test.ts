@@ -42,5 +42,5 @@ test.skipIf(!hasSchemathesis)('the node follows its OpenAPI document', async ({ 
     );
   });
   expect(error, output).toBeNull();
-  expect(output).toMatch(/Tested: 9\b/);
+  expect(output).toMatch(/Tested: 10\b/);
 });

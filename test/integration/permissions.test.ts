@@ -307,6 +307,7 @@ const routes: Readonly<Record<string, readonly [takes: string, body?: string]>> 
   'HEAD /v1/buckets/{bucket}/keys': ['read'],
   'GET /v1/buckets/{bucket}/watch': ['read'],
   'HEAD /v1/buckets/{bucket}/watch': ['read'],
+  'POST /v1/buckets/{bucket}/transaction': ['write', '{"writes": [{"key": "a", "put": "x"}]}'],
 };
 
 test('the table covers every route in the OpenAPI document, which needs no token', async () => {
@@ -329,7 +330,8 @@ async function routeCodeOf(name: string, caller: Caller): Promise<number> {
     body: routes[name]?.[1] ?? null,
   });
   await body?.cancel();
-  expect([200, 204, 401, 403, 404]).toContain(status);
+  // An admitted transaction gets 400, because the default bucket isn't linearizable.
+  expect([method === 'POST' ? 400 : 200, 204, 401, 403, 404]).toContain(status);
   return status === 401 ? Code.Unauthenticated : status === 403 ? Code.PermissionDenied : 0;
 }
 

@@ -2,7 +2,7 @@ import { type Command, Option } from 'commander';
 import type { GetResponse } from '../../gen/kindred/v1/kv.ts';
 import { Key } from '../../gen/kindred/v1/types.ts';
 import { WatchRequest, type WatchResponse, WatchServiceDefinition } from '../../gen/kindred/v1/watch.ts';
-import type { CallFailure } from '../client/failure.ts';
+import { CallFailure } from '../client/failure.ts';
 import {
   addKeyOptions,
   type KeyFlags,
@@ -30,6 +30,7 @@ import { type CommandContext, type CommandRun, clientAction } from '../run-comma
 interface WatchFlags extends KeyFlags {
   readonly prefix?: string;
   readonly includeCurrent?: boolean;
+  readonly reportExpiry?: boolean;
   readonly level?: string;
   readonly resume?: string;
   readonly count?: number;
@@ -50,6 +51,12 @@ export function addWatchCommand(program: Command, context: CommandContext): void
       .option('--prefix <prefix>', 'watch the keys that start with this prefix')
       .option('--include-current', 'print the current values before the changes')
       .addOption(
+        new Option(
+          '--report-expiry',
+          'report a key as deleted when it expires; implies --include-current',
+        ).implies({ includeCurrent: true }),
+      )
+      .addOption(
         levelOption(
           "read level that the watch catches up with; a local level never waits for another region (default: the bucket's setting)",
           READ_LEVEL_NAMES,
@@ -66,6 +73,7 @@ async function watch(run: CommandRun<WatchFlags>, keyArgument: string | undefine
     target: targetOf(keyArgument, flags),
     resumeToken: parseBase64(flags.resume ?? '', '--resume'),
     includeCurrent: flags.includeCurrent ?? false,
+    reportExpiry: flags.reportExpiry,
     consistency: flags.level === undefined ? undefined : levelOf(flags.level, READ_LEVEL_NAMES, '--level'),
   });
   const stop = run.catchInterrupt();
@@ -81,6 +89,7 @@ async function watch(run: CommandRun<WatchFlags>, keyArgument: string | undefine
   });
   let left = flags.count ?? Number.POSITIVE_INFINITY;
   for await (const whole of messages) {
+    if (request.reportExpiry && !whole.reportExpiry) throw expiryUnsupported();
     const changes = whole.changes.slice(0, left);
     left -= changes.length;
     // If --count is reached partway through a message, keep the previous token so that a resumed watch gets the remaining changes.
@@ -111,7 +120,7 @@ function printMessage({ flags, terminal }: CommandRun<WatchFlags>, message: Watc
 
 function resumeCommand(key: string | undefined, flags: WatchFlags, token: Uint8Array): string {
   const target = [...(key === undefined ? optionWords(flags, 'prefix') : [key]), ...bucketWords(flags)];
-  const others = optionWords(flags, 'base64', 'hex', 'includeCurrent', 'level');
+  const others = optionWords(flags, 'base64', 'hex', 'includeCurrent', 'reportExpiry', 'level');
   return clusterCommand(flags, 'watch', ...target, ...others, '--resume', toBase64Url(token));
 }
 
@@ -126,6 +135,17 @@ function targetOf(keyText: string | undefined, flags: WatchFlags): WatchRequest[
 /** Another node may accept the watch if this one is draining, is cut off from its peers, or has reached its watch limit. */
 function isTransientWatchFailure(failure: CallFailure): boolean {
   return failure.isEndpointSpecific || failure.code === 'UNAVAILABLE' || failure.reason === 'NODE_OVERLOADED';
+}
+
+function expiryUnsupported(): CallFailure {
+  const message = 'the node cannot report expiry; upgrade it to release 0.4.0 or later';
+  return new CallFailure({
+    message,
+    code: 'UNIMPLEMENTED',
+    reason: '',
+    outcome: 'not-a-write',
+    endpoint: '',
+  });
 }
 
 function gapText(isCurrentReported: boolean): string {

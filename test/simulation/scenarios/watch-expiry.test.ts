@@ -1,6 +1,7 @@
 /** What a watch reports about expiry, leases and transactions. */
 
 import { beforeEach, expect, test } from 'vitest';
+import { KeyStep } from '../../../src/gen/kindred/peer/v1/transaction.ts';
 import { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import { bank, check, key, put } from '../../support/transaction-parts.ts';
 import { OpenWatch, rangeOf } from './harness/open-watch.ts';
@@ -126,7 +127,11 @@ test('a watch reports a transaction whose coordinator dies right after the commi
   await via().transact({ mutations: keys.map((name) => put(name, 'old')) });
   const watching = await watch('bank');
   const held = cluster.hold(
-    ({ from, call }) => from === 'n1' && JSON.stringify(call).includes('"$case":"resolve"'),
+    ({ from, call }) =>
+      from === 'n1' &&
+      call.$case === 'leadKey' &&
+      call.value.key.length > 0 &&
+      KeyStep.decode(call.value.operation).step?.$case === 'resolve',
   );
   await via().transact({ mutations: keys.map((name) => put(name, 'new')) });
   await cluster.until(held.hasCaught);
