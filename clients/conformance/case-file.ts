@@ -268,6 +268,7 @@ const order: readonly string[] = [
   'update',
   'data types',
   'linearizable',
+  'transactions',
   'exact counters',
   'batches',
   'find and follow',
