@@ -20,7 +20,7 @@ import { freePorts } from './free-ports.ts';
 
 /** The breakpoints, each given as a file and the start of a statement. */
 const handovers = [
-  ['src/storage/engines/lsm/lsm.ts', 'await batch.write('],
+  ['src/storage/engines/rocksdb/storage-thread.ts', 'this.#worker.postMessage('],
   ['src/peer-link/frame-stream.ts', 'this.#stream.write('],
   ['src/http2/output.ts', 'this.#socket.write('],
 ] as const;

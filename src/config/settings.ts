@@ -382,7 +382,7 @@ export const settings = z.strictObject({
   /** These settings control where and how the node stores records. */
   storage: section({
     /**
-     * The storage engine. You can't change the engine of an existing data directory. `lsm` (LevelDB) uses little disk space and
+     * The storage engine. You can't change the engine of an existing data directory. `lsm` (RocksDB) uses little disk space and
      * writes small values quickly. `btree` (LMDB) creates larger files and is the better choice if you often write values of 10 KiB
      * or more (see [Performance](docs/reference/performance.md)). `memory` loses all data when the process exits.
      */
@@ -393,6 +393,12 @@ export const settings = z.strictObject({
      * @default `./data/<node>`
      */
     path: text().optional(),
+    /**
+     * Whether the node [migrates its data directory](docs/operating/upgrading.md#migrate-to-rocksdb) from LevelDB to RocksDB when it
+     * starts. The node serves no requests until the copy is complete, and can't be rolled back to a release before 0.4.0 afterward.
+     * The setting has no effect on a directory that doesn't use LevelDB.
+     */
+    migrate: z.boolean().default(false),
     /**
      * What the node verifies before it opens the store. `full` verifies every checksum and the tree structure, at about 300 MB per
      * second. If the check finds corruption, the node doesn't start. `quick` verifies only the logs and is intended for very large

@@ -30,6 +30,8 @@ export const valueFilesFormat = 9;
 export const regionsFormat = 10;
 /** Negotiated. Adds the intents, leases and status records of transactions. */
 export const transactionsFormat = 11;
+/** Local. The directory uses RocksDB. Only the placeholder for earlier releases stores this number (migration/library-switch.ts). */
+export const rocksDbFormat = 12;
 
-/** The newest format that this release reads. */
+/** The newest format that this release accepts in a store's identity, and offers to its peers. */
 export const newestFormat = 11;

@@ -36,6 +36,8 @@ export interface NodeOverrides {
   readonly epochClosing?: EpochClosingOptions;
   /** The map that the node received when it joined the cluster. */
   readonly joined?: ClusterMap;
+  /** Cancels a migration of the data directory. `Node.start` then rejects with the signal's reason. */
+  readonly migrationSignal?: AbortSignal;
   /** The node's share of the process's file descriptors. By default, only the settings limit its connections. */
   readonly descriptorsMax?: number;
   /** Also exports memory, CPU and event loop metrics. Use it only if the process runs a single node. */

@@ -82,7 +82,8 @@ describe.each(['lsm', 'btree'] as const)('%s', (kind) => {
     await copy(data, backup);
     const second = await run();
     expect(second.replica).toBe(first.replica);
-    for (const name of ['lsm', 'btree']) await rm(join(data, name), { recursive: true, force: true });
+    for (const name of ['lsm', 'rocksdb', 'btree'])
+      await rm(join(data, name), { recursive: true, force: true });
     await copy(backup, data);
     expect(await run()).toMatchObject({ former: first.replica });
   });

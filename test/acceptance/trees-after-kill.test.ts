@@ -11,7 +11,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { openLsmEngine } from '../../src/storage/engines/lsm/lsm.ts';
+import { openEngine } from '../../src/storage/engines/open-engine.ts';
 import { TreeNode } from '../support/services/tree-node.ts';
 
 const script = join(import.meta.dirname, '../support/services/tree-writer-process.ts');
@@ -26,7 +26,7 @@ test('after a kill, stored trees are correct and missing trees are rebuilt', asy
       const child = spawn(process.execPath, [script, path, String(seed)], { stdio: 'inherit' });
       const [, signal] = (await once(child, 'exit')) as [number | null, string | null];
       expect(signal).toBe('SIGKILL');
-      const engine = await openLsmEngine({ path });
+      const engine = await openEngine({ kind: 'lsm', path });
       try {
         const node = await TreeNode.open(engine);
         stored += node.trees.progress.stored;

@@ -14,9 +14,10 @@ import {
   shown,
 } from '../campaign/campaign.ts';
 import { AgingLoad, agedStore } from '../support/aged-store/aged-store.ts';
-import { RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
+import { type RealNode, until } from '../support/clusters/real-cluster.ts';
 import { CrashWorkload } from '../support/crash-workload.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
+import { startPartlyMigrated } from './partly-migrated.ts';
 
 /** Each kill waits for a random number of acknowledgments, up to `acknowledged`. */
 export function killRounds(acknowledged: number): Campaign {
@@ -29,7 +30,7 @@ async function runKillRounds(options: CampaignOptions, acknowledged: number): Pr
   const { engine, rounds, seed, directory, say } = options;
   const random = new SeededRandom(seed);
   const onStart = directory.note.bind(directory);
-  await using cluster = await RealCluster.start({
+  await using cluster = await startPartlyMigrated({
     engine,
     directory: directory.path,
     onStart,

@@ -20,7 +20,9 @@ test.for(['lsm', 'btree'] as const)(
     await using cluster = await RealCluster.plan({ nodes: 1, engine, flags });
     const [node] = cluster.nodes as [RealNode];
     const written = new Map<string, string>();
-    for (const [run, checkout] of [root, released, root].entries()) {
+    // This release would create an `lsm` directory with RocksDB, which 0.3.0 can't read.
+    const checkouts = [...(engine === 'lsm' ? [released] : []), root, released, root];
+    for (const [run, checkout] of checkouts.entries()) {
       node.runsFrom(checkout);
       node.start();
       await node.ready();

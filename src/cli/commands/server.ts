@@ -137,6 +137,8 @@ async function runNode(
   const { log } = nodeLog;
   const { Node, StartAbortedError } = await import('../../node/node.ts');
   const ending = nextEnding(log, exitWithParent);
+  const migration = new AbortController();
+  void ending.then(() => migration.abort(new StartAbortedError()));
   const { startTracing } = await import('../server/node-tracing.ts');
   const tracing = await startTracing(config, log);
   let node: NodeType;
@@ -150,6 +152,7 @@ async function runNode(
         ...(links.wrapNetwork && { openEngine: (await import('../dev/slow-disk.ts')).openSlowableEngine }),
         log,
         tracer: tracing?.tracer,
+        migrationSignal: migration.signal,
         processMetrics: true,
         descriptorsMax: descriptorLimit(),
       },

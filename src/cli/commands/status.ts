@@ -164,6 +164,7 @@ function statusText(report: StatusReport, colors: Colors, columns: number): stri
     peerMatrix(nodes, colors, columns),
     ...notes.map((note) => `${colors.red('!')} ${note}\n`),
     plainTextNote(nodes, colors),
+    migrationNote(nodes, colors),
   ].join('');
 }
 
@@ -181,6 +182,16 @@ function plainTextNote(nodes: readonly NodeReport[], colors: Colors): string {
   return (
     `${colors.yellow('!')} plaintext ports are open to other machines on ${open.join(', ')}: anyone who can reach them can read and ` +
     'change all data (docs/operating/security.md)\n'
+  );
+}
+
+/** This isn't an alarm, because a node keeps LevelDB for as long as its operator may want to roll back. */
+function migrationNote(nodes: readonly NodeReport[], colors: Colors): string {
+  const waiting = nodes.filter(({ gauges }) => gauges['uses_leveldb'] === 1).map(({ id }) => id);
+  if (waiting.length === 0) return '';
+  return (
+    `${colors.yellow('!')} not migrated from LevelDB to RocksDB: ${waiting.join(', ')}. When you no longer need to roll back, ` +
+    'restart one node at a time with storage.migrate: true (docs/operating/upgrading.md)\n'
   );
 }
 

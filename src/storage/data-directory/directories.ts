@@ -33,3 +33,10 @@ export async function syncDirectory(path: string): Promise<void> {
   const handle = await open(path, 'r');
   await handle.sync().finally(() => handle.close());
 }
+
+/** Fsyncs a directory and everything in it. */
+export async function syncTree(path: string): Promise<void> {
+  await syncDirectory(path);
+  // The same calls also sync a file.
+  for (const name of await readdir(path, { recursive: true })) await syncDirectory(join(path, name));
+}

@@ -1,25 +1,47 @@
 import { join } from 'node:path';
 import { pathExists } from '../data-directory/directories.ts';
-import { EngineError, type EngineKind, type OpenEngine, type StorageEngine } from '../engine.ts';
+import {
+  EngineError,
+  type EngineKind,
+  type EngineOptions,
+  type OpenEngine,
+  type StorageEngine,
+} from '../engine.ts';
+import { createRocksDirectory, finishSwitch, usesRocksDb } from '../migration/library-switch.ts';
 import { openBtreeEngine } from './btree/btree.ts';
+import { loadRocksDb } from './load-rocksdb.ts';
 import { openLsmEngine } from './lsm/lsm.ts';
 import { openMemoryEngine } from './memory.ts';
 
 export const openEngine: OpenEngine = async (options): Promise<StorageEngine> => {
-  if (options.kind === 'memory') return openMemoryEngine();
+  const { kind, path } = options;
+  if (kind === 'memory') return openMemoryEngine();
+  await finishSwitch(path);
   // Creating an empty store next to the other engine's data would lose every write that the node has acknowledged.
-  const other: EngineKind = options.kind === 'lsm' ? 'btree' : 'lsm';
-  const has = (folder: string): boolean => pathExists(join(options.path, folder));
-  if (has(other) || (other === 'lsm' && has('rocksdb'))) {
+  const other: EngineKind = kind === 'lsm' ? 'btree' : 'lsm';
+  if (pathExists(join(path, other)) || (other === 'lsm' && usesRocksDb(path))) {
     throw new EngineError(
       'other-engine',
-      `the data directory ${options.path} was created by the ${other} engine, but this node is configured for ${options.kind}. ` +
+      `the data directory ${path} was created by the ${other} engine, but this node is configured for ${kind}. ` +
         `Configure ${other}, or start the node with an empty data directory to rejoin as a new replica`,
     );
   }
-  if (options.kind === 'btree') return openBtreeEngine(options);
-  if (has('lsm')) return openLsmEngine(options);
-  // The library is large, so only a process that opens such a store loads it.
-  const { openRocksEngine } = await import('./rocksdb/rocksdb.ts');
-  return openRocksEngine(options);
+  return kind === 'lsm' ? openEitherLibrary(options) : openBtreeEngine(options);
 };
+
+/** A directory keeps its library. A new one gets RocksDB, unless this machine can't load it. */
+async function openEitherLibrary(options: EngineOptions): Promise<StorageEngine> {
+  const { path } = options;
+  if (!pathExists(join(path, 'lsm')) && (await loadRocksDb()).kind === 'loaded')
+    await createRocksDirectory(path);
+  if (usesRocksDb(path)) {
+    const library = await loadRocksDb();
+    if (library.kind === 'unavailable') throw library.error;
+    return await library.open(options);
+  }
+  const engine = await openLsmEngine(options);
+  if (!usesRocksDb(path)) return engine;
+  // Another process committed a migration just before this one took the lock.
+  await engine.close();
+  return await openEngine(options);
+}

@@ -267,7 +267,11 @@ function engineKeyOf(name: IdentityName): Uint8Array {
   return Uint8Array.of(prefix, ...new TextEncoder().encode(name));
 }
 
-export function put(crc32: Crc32, name: IdentityName, payload: Uint8Array): EngineOperation {
+export function put(
+  crc32: Crc32,
+  name: IdentityName,
+  payload: Uint8Array,
+): Extract<EngineOperation, { kind: 'put' }> {
   const key = engineKeyOf(name);
   return { kind: 'put', key, value: sealValue(crc32, key, payload) };
 }

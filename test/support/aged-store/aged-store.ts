@@ -12,8 +12,12 @@ import type { NodeDifference, RealNode } from '../clusters/real-cluster.ts';
 import { CrashWorkload } from '../crash-workload.ts';
 import { Loops } from '../loops.ts';
 
+const imports = ['aged-leveldb.ts', 'aged-rocksdb.ts'].map(
+  (name) => `--import=${new URL(name, import.meta.url)}`,
+);
+
 export const agedStore: NodeDifference = {
-  environment: { NODE_OPTIONS: `--import=${new URL('aged-leveldb.ts', import.meta.url)}` },
+  environment: { NODE_OPTIONS: imports.join(' ') },
   flags: [
     'cluster.partitions=64',
     'storage.record_cache_bytes=0',
@@ -24,7 +28,7 @@ export const agedStore: NodeDifference = {
 /** The keys share a partition, so that reading it takes many pages, as in a large store. */
 const group = Buffer.from('aging');
 /** Values of this size stay in the tables instead of moving to value files. */
-const valueBytes = 3_000;
+const valueBytes = 1_800;
 const listingTimeoutMs = 10_000;
 const listingPauseMs = 1_000;
 
@@ -43,7 +47,7 @@ export class AgingLoad {
     this.#nodes = nodes;
     this.writes = new CrashWorkload(nodes, {
       writers: 8,
-      keysPerWriter: 100,
+      keysPerWriter: 160,
       writesPerKey: 4,
       valueBytes,
       group,

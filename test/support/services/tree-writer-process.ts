@@ -1,12 +1,12 @@
 /** Writes random records, persists its Merkle trees very frequently, and kills itself midway. Arguments: directory, seed. */
 
-import { openLsmEngine } from '../../../src/storage/engines/lsm/lsm.ts';
+import { openEngine } from '../../../src/storage/engines/open-engine.ts';
 import { SeededRandom } from '../fakes/seeded-random.ts';
 import { isReplicaOf, partitions, placeOf, TreeNode } from './tree-node.ts';
 
 const [path, seed] = process.argv.slice(2);
 const random = new SeededRandom(Number(seed));
-const node = await TreeNode.open(await openLsmEngine({ path: path as string }));
+const node = await TreeNode.open(await openEngine({ kind: 'lsm', path: path as string }));
 const rounds = random.between(20, 200);
 for (let round = 0; round < rounds; round++) {
   // Write to one partition at a time, so that the others are idle.
