@@ -7,8 +7,8 @@ export interface StorageDescriptors {
   /** The value files that stay open for reading. */
   readonly valueFiles: number;
   /**
-   * The number of table files that `DeferredDeletion` keeps open. LevelDB itself needs no descriptors for its
-   * tables, because it maps them into memory.
+   * The number of table files that RocksDB or `DeferredDeletion` keeps open. LevelDB itself needs no descriptors
+   * for its tables, because it maps them into memory.
    */
   readonly tables: number;
 }
@@ -46,7 +46,7 @@ const connectionsMin = 8;
 export function planStorageDescriptors(limit: number): StorageDescriptors {
   return {
     valueFiles: Math.min(256, Math.ceil(limit / 16)),
-    // Keeping tables open only makes deletions faster. If the limit is low, give tables a smaller share to
+    // Keeping tables open only makes the engine faster. If the limit is low, give tables a smaller share to
     // leave more room for connections.
     tables: Math.floor(limit / (limit < 4096 ? 16 : 4)),
   };

@@ -93,6 +93,15 @@ export function planMemory(budgetBytes: number): MemoryPlan {
   };
 }
 
+/** Returns what the plan leaves for the indexes and filters of tables. Larger indexes shrink the record cache. */
+export function unplannedBytes(budgetBytes: number): number {
+  const plan = planMemory(budgetBytes);
+  const storageBytes = plan.recordCacheBytes + plan.blockCacheBytes + 3 * plan.writeBufferBytes;
+  const queueBytes = plan.bytesInFlight + plan.hintQueueBytes + plan.watchLogBytes;
+  const heapBytes = 2 * plan.semiSpaceBytes + plan.garbageBytesMax;
+  return budgetBytes - fixedBytes - storageBytes - queueBytes - heapBytes;
+}
+
 /**
  * The target interval between full garbage collections. A collection takes about 25 ms of CPU time, so the
  * overhead is a few percent.

@@ -144,6 +144,7 @@ export function readGauges(
     return perSecond === 0 ? 0 : hottest / perSecond;
   });
   metrics.recordCacheBytes.readWith(() => recordCache.bytes);
+  metrics.tableIndexBytes.readWith(() => store.indexBytes());
   metrics.bucketStoredBytes.readWith(() =>
     parts.storedBytes.view().map(({ bucket, bytes }) => [bucket, bytes]),
   );

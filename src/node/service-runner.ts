@@ -23,6 +23,7 @@ export class ServiceRunner {
       parts.antiEntropy,
       parts.tombstones.collection,
       parts.storedBytes,
+      parts.indexMemory,
       parts.reclaimer,
     ];
     this.#controlServices = [

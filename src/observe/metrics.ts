@@ -138,6 +138,10 @@ export class Metrics extends MetricSet {
     'kindred_record_cache_bytes',
     'Approximate size of the record cache, which `storage.record_cache_bytes` limits.',
   );
+  readonly tableIndexBytes = this.gauge(
+    'kindred_table_index_bytes',
+    "The memory used by the indexes and filters of RocksDB's tables. It counts toward `memory.budget_bytes`.",
+  );
   readonly hintsPending = this.gauge(
     'kindred_hints_pending',
     'Hints that are waiting for an unavailable replica.',

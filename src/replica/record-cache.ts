@@ -92,7 +92,7 @@ class RecordObjects {
  * of this and any unused space, and never exceeds the limit.
  */
 export class RecordCache {
-  readonly #bytesMax: number;
+  #bytesMax: number;
   readonly #misses: () => boolean;
   /** A pending change hides the key's entry until `end` overwrites or deletes the entry. */
   readonly #changes = new RenewedMap<string, PendingChange>();
@@ -149,6 +149,18 @@ export class RecordCache {
     const bytes = this.#entries.value(entry);
     const isHot = before !== unused && lookups - before <= hotLookupsMax;
     return isHot ? this.#keepHot(entry, bytes) : new CachedRecord(bytes);
+  }
+
+  /** Returns true if the key has a cached record or a pending change. This doesn't count as a use. */
+  has(recordKey: Uint8Array): boolean {
+    if (this.#misses()) this.evict(recordKey);
+    return this.#entries.find(recordKey) !== noEntry || this.#changes.get(nameOf(recordKey)) !== undefined;
+  }
+
+  /** Changes the limit, and evicts the records that no longer fit. */
+  resize(bytesMax: number): void {
+    this.#bytesMax = bytesMax;
+    this.#makeRoom();
   }
 
   #keepHot(entry: number, bytes: Uint8Array): CachedRecord {

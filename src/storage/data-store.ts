@@ -55,6 +55,8 @@ export interface DataStore {
   readonly requests: RequestStore;
   /** The path to which an outdated data directory was moved at startup. If this is set, the store is new and empty. */
   readonly quarantinedAt: string | undefined;
+  /** True if the directory hasn't been migrated to RocksDB. */
+  readonly usesLevelDb: boolean;
   /** True if a torn batch at the end of the log was dropped at startup. See `StorageEngine.tailDropped`. */
   readonly tailDropped: boolean;
   /** The number of keys that a `StaleReadRepair` rewrote at startup, or `undefined` if none ran. */
@@ -73,6 +75,8 @@ export interface DataStore {
    * `StorageEngine.purgeValues`.
    */
   purgeValues(buckets: readonly string[], signal: AbortSignal): Promise<void>;
+  /** See `StorageEngine.indexBytes`. */
+  indexBytes(): number;
   sizeBytes(): Promise<number>;
   /** See `StorageEngine.reclaim`. It also covers the deletes that are still queued. */
   readonly reclaim: ((range: Pick<KeyRange, 'from' | 'to'>) => Promise<void>) | undefined;
@@ -166,6 +170,7 @@ async function openStores(
     promises,
     requests,
     quarantinedAt,
+    usesLevelDb: engine.library === 'leveldb',
     tailDropped: engine.tailDropped,
     misorderedKeys: engine.staleReadRepair?.keys,
     get failure() {
@@ -186,6 +191,7 @@ async function openStores(
         );
       await engine.purgeValues?.(isGone, signal);
     },
+    indexBytes: () => engine.indexBytes?.() ?? 0,
     sizeBytes: () => engine.sizeBytes(),
     reclaim: engine.reclaim && ((range) => commit.written().then(() => engine.reclaim?.(range))),
     reclaimValues: (deadShare, signal) =>

@@ -6,6 +6,7 @@ import {
 import type { Config } from '../../config/config.ts';
 import type { Coordinator } from '../../coordinator/coordinator.ts';
 import type { Foundation } from '../foundation.ts';
+import { prefetchingCoordination, prefetchingKeyOperations } from '../prefetching.ts';
 import { stuckMapReason } from '../stuck-map.ts';
 import type { ReplicaParts } from './wire-replica.ts';
 
@@ -20,12 +21,16 @@ export function wireKeyValue(
   },
   { dataTypes: { membersMax }, limits, timeouts }: Config,
 ): KeyValueService {
-  const { replica, coordinator: coordination, ...services } = parts;
+  const { replica, coordinator, keyOperations, ...services } = parts;
+  const coordination = prefetchingCoordination(replica.prefetcher, coordinator);
   const { dataTypes, groups, intents, storedBytes } = replica;
   const node = { env, metrics, admission, audit: access.audit, coordination, membersMax, ...services };
   return keyValueService(
     {
       ...node,
+      keyOperations: prefetchingKeyOperations(replica.prefetcher, (operation) =>
+        keyOperations.execute(operation),
+      ),
       tracer,
       stuckReason: () => stuckMapReason(layout, replica.store.load),
       hybridClock: replica.clock,

@@ -18,6 +18,7 @@ import { VotingOwners } from '../../linearizable/voting-owners.ts';
 import type { Peers } from '../../membership/peers.ts';
 import { logFailure } from '../../storage/log-failure.ts';
 import type { Foundation } from '../foundation.ts';
+import { prefetchingKeyOperations } from '../prefetching.ts';
 import type { ReplicaParts } from './wire-replica.ts';
 
 export interface LinearizableParts {
@@ -68,7 +69,9 @@ export function wireLinearizable(
   const { partitions } = layout;
   const steps: KeySteps = new KeySteps({
     env,
-    keyOperations: { execute: (operation) => keyCoordinator.execute(operation) },
+    keyOperations: prefetchingKeyOperations(replica.prefetcher, (operation) =>
+      keyCoordinator.execute(operation),
+    ),
     onUnlocked: (recordKey) => blocked.unlocked(recordKey),
   });
   const resolving = {

@@ -1,6 +1,7 @@
 /** Constructs this node's replica and everything that tracks its changes, such as the Merkle trees and the tombstone index. */
 
 import type { Config } from '../../config/config.ts';
+import { unplannedBytes } from '../../config/memory-budget.ts';
 import { HybridClock } from '../../core/causality/clocks.ts';
 import { RequestMemory } from '../../core/causality/request-memory.ts';
 import { dataTypesFormat, groupsFormat, transactionsFormat } from '../../core/format-numbers.ts';
@@ -10,9 +11,11 @@ import { FormatOnDemand } from '../../membership/format-on-demand.ts';
 import { LateWrites } from '../../reconfiguration/rebalance/late-writes.ts';
 import { ReplicaTrees } from '../../repair/anti-entropy/replica-trees.ts';
 import { EpochClosing, longClock } from '../../repair/epoch-closing.ts';
+import { IndexMemory } from '../../replica/index-memory.ts';
 import { LinearizableRecords } from '../../replica/linearizable-records.ts';
 import { PlacedRecords } from '../../replica/placed-records.ts';
 import { RecordCache } from '../../replica/record-cache.ts';
+import { RecordPrefetcher } from '../../replica/record-prefetcher.ts';
 import { type Identity, Replica } from '../../replica/replica.ts';
 import { StoredBytes } from '../../replica/stored-bytes.ts';
 import type { DataStore } from '../../storage/data-store.ts';
@@ -35,6 +38,8 @@ export interface ReplicaParts extends RegionState {
   /** Provides access to the replica for callers that have only a record key. */
   readonly records: PlacedRecords;
   readonly recordCache: RecordCache;
+  readonly prefetcher: RecordPrefetcher;
+  readonly indexMemory: IndexMemory;
   readonly trees: ReplicaTrees;
   readonly gc: TombstoneTracking;
   readonly lateWrites: LateWrites;
@@ -160,6 +165,20 @@ export async function wireReplica(
     ...tracking,
     ...formats,
     ...regions,
+    ...wireCaching(foundation, store, recordCache, config),
+  };
+}
+
+function wireCaching(
+  { env, log, layout, keyHash64 }: Foundation,
+  store: DataStore,
+  cache: RecordCache,
+  { memory, storage: { recordCacheBytes } }: Config,
+): Pick<ReplicaParts, 'prefetcher' | 'indexMemory'> {
+  const indexBytes = unplannedBytes(memory.budgetBytes);
+  return {
+    prefetcher: new RecordPrefetcher({ env, layout, hash64: keyHash64, records: store.records, cache }),
+    indexMemory: new IndexMemory({ timers: env.timers, log, store, cache }, { indexBytes, recordCacheBytes }),
   };
 }
 

@@ -32,6 +32,7 @@ import type { ChangeFeed } from '../../watch/change-feed.ts';
 import { createFoundation, type Foundation } from '../foundation.ts';
 import type { NodeOverrides } from '../node-overrides.ts';
 import { openStore } from '../open-store.ts';
+import { prefetchingCalls } from '../prefetching.ts';
 import { adoptStoredMap } from '../stored-map.ts';
 import { type AntiEntropyParts, antiEntropyCalls, wireAntiEntropy } from './wire-anti-entropy.ts';
 import { wireCoordinator, wireRelay } from './wire-coordinator.ts';
@@ -175,7 +176,11 @@ export async function wireNode(
     watches,
     changeFeed: changes.feed,
     peerCalls: tracedHandlers(
-      withRegionCalls(peerCalls, { ...replica, ...antiEntropy }),
+      prefetchingCalls(
+        replica.prefetcher,
+        layout,
+        withRegionCalls(peerCalls, { ...replica, ...antiEntropy }),
+      ),
       env.clock,
       foundation.tracer,
     ),

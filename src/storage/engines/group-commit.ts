@@ -90,6 +90,7 @@ export class GroupCommit implements DiskLoad {
     this.#env = deps.env;
     this.#observe = deps.observe;
     this.#options = { ...defaults, ...options };
+    void deps.engine.failed?.then((error) => this.#fail(error, []));
   }
 
   /** The first write error. All later writes fail with it, and the node should exit. */

@@ -10,6 +10,7 @@ import { allocateBytes } from '../../core/byte-slab.ts';
 import { mapKeyOf } from '../../core/bytes.ts';
 import type { PartitionId } from '../../core/identity.ts';
 import { recordKeysOf } from '../../core/layout/record-key.ts';
+import { SlowReads } from '../../core/slow-reads.ts';
 import { yieldToEventLoop } from '../../env/async.ts';
 import type { Env } from '../../env/env.ts';
 import type { EngineError, KeyRange, StorageEngine } from '../engine.ts';
@@ -49,6 +50,7 @@ export class RecordStore {
   readonly #env: Env;
   readonly #commit: GroupCommit;
   readonly #corruptionListeners: ((recordKey: Uint8Array) => void)[] = [];
+  readonly #slowReads = new SlowReads();
   #corruptReads = 0;
   /** The engine keys of corrupt records that have not been replaced yet. */
   readonly #corruptKeys = new Set<string>();
@@ -89,8 +91,22 @@ export class RecordStore {
   read(partition: PartitionId, recordKey: Uint8Array): StoredRead {
     if (this.#commit.failure !== undefined) throw this.#commit.failure;
     const engineKey = engineKeyOf(partition, recordKey);
+    const { clock } = this.#env;
+    const startMs = clock.monotonicMs();
     const value = this.#engine.get(engineKey);
+    this.#slowReads.record(startMs, clock.monotonicMs(), value?.length ?? 0);
     return value === undefined ? absent : this.#open(engineKey, value);
+  }
+
+  /** True if recent reads have waited for the disk, so that callers should `prefetch` first. */
+  get areReadsSlow(): boolean {
+    // This fault injection is safe because a prefetch only delays a request.
+    return this.#slowReads.isSlow(this.#env.clock.monotonicMs()) || this.#env.rarePath('reads-seem-slow');
+  }
+
+  /** See `StorageEngine.prefetch`. */
+  prefetch(partition: PartitionId, recordKey: Uint8Array): Promise<void> | undefined {
+    return this.#engine.prefetch?.(engineKeyOf(partition, recordKey));
   }
 
   /**

@@ -110,7 +110,7 @@ const longRunProfiles: readonly ClientProfile[] = [
 const lateProfiles: readonly ClientProfile[] = ['deleter', 'deleter', 'session', 'blind', 'retrier', 'mixed'];
 
 /** Newer fault injection points are drawn separately, so that existing seeds keep their plans. */
-type LaterPath = `${'scan' | 'watch'}-${string}` | 'reads-share-early' | 'comparison-ends-late';
+type LaterPath = `${'scan' | 'watch'}-${string}` | `reads-${string}` | 'comparison-ends-late';
 
 /** The maximum percentage for each fault injection point. Higher values would dominate the run or make it too slow. */
 const rarePathMax: Readonly<Record<Exclude<RarePath, LaterPath>, number>> = {
@@ -250,11 +250,18 @@ function mayHaveUpdaters(plan: SeedPlan): SeedPlan {
   return isDrawn || profile === 'updates' ? withUpdaters(random, plan, count) : plan;
 }
 
-/** Forces shared reads, because few keys are hot enough for reads to queue. */
+/** Forces shared reads, because few keys are hot enough for reads to queue, and prefetches, because simulated gets take no time. */
 function withSharedReads(plan: SeedPlan): SeedPlan {
   if (plan.seed < firstSeedWithUpdates) return plan;
   const random = new SeededRandom(plan.seed + sharingStream);
-  return { ...plan, rarePaths: { ...plan.rarePaths, 'reads-share-early': random.pick([0, 50, 100]) } };
+  return {
+    ...plan,
+    rarePaths: {
+      ...plan.rarePaths,
+      'reads-share-early': random.pick([0, 50, 100]),
+      'reads-seem-slow': random.pick([0, 0, 0, 0, 30, 100]),
+    },
+  };
 }
 
 /**

@@ -88,6 +88,7 @@ export class SimulatedDisk {
   #failReadsPercent = 0;
   #stalls = 0;
   /** The tasks that wait for `release`. */
+  #heldPrefetches: (() => void)[] | undefined;
   #held: (() => void)[] | undefined;
   #failNext: { readonly applied: boolean | undefined } | undefined;
 
@@ -166,6 +167,16 @@ export class SimulatedDisk {
     const held = this.#held ?? [];
     this.#held = undefined;
     for (const perform of held) perform();
+  }
+
+  /** Blocks all asynchronous reads until `releasePrefetches` is called. */
+  holdPrefetches(): void {
+    this.#heldPrefetches ??= [];
+  }
+
+  releasePrefetches(): void {
+    for (const read of this.#heldPrefetches ?? []) read();
+    this.#heldPrefetches = undefined;
   }
 
   /** Multiplies all latencies by `factor`. */
@@ -313,6 +324,12 @@ export class SimulatedDisk {
         throw ioError();
       }
       return this.#state.get(key)?.value;
+    },
+    prefetch: (owner, over) => {
+      const { syncMin, syncMax } = this.#weather;
+      const read = (): void => this.#later(this.#random.between(syncMin, syncMax), owner, over);
+      if (this.#heldPrefetches === undefined) read();
+      else this.#heldPrefetches.push(read);
     },
     range: ({ from, to, limit, reverse = false }) =>
       reverse ? this.#state.range(from, to).reverse().slice(0, limit) : this.#state.range(from, to, limit),

@@ -35,6 +35,8 @@ export interface DiskInterface {
   /** Runs the task in virtual time, then calls `over` in one of the owner's events, with the error if it failed. */
   perform(task: DiskTask, owner: EventOwner, over: (failure: unknown) => void): void;
   get(key: Uint8Array): Uint8Array | undefined;
+  /** Calls `over` in one of the owner's events, after the time that a read from the disk takes. */
+  prefetch(owner: EventOwner, over: () => void): void;
   range(range: KeyRange): readonly { readonly key: Uint8Array; readonly value: Uint8Array }[];
   sizeBytes(): number;
   closed(engine: SimulatedEngine): void;
@@ -78,6 +80,10 @@ export class SimulatedEngine implements StorageEngine {
       // As in LevelDB and LMDB, a read error doesn't stop writes.
       throw engineError(cause, 'reading from', this.#path);
     }
+  }
+
+  prefetch(): Promise<void> {
+    return this.#dead ? never() : new Promise((resolve) => this.#disk.prefetch(this.owner, resolve));
   }
 
   async write(operations: readonly EngineOperation[], options: { readonly sync: boolean }): Promise<void> {

@@ -36,6 +36,8 @@ export class SimulatedNode {
   readonly process: SimulatedProcess;
   readonly disk: SimulatedDisk;
   readonly errorLog: string[] = [];
+  /** The percentage of the time that each fault injection point triggers. */
+  readonly rarePaths: Record<string, number> = {};
   readonly keyValue: Client<KeyValueServiceDefinition>;
   readonly admin: Client<ClusterServiceDefinition>;
   readonly topology: Client<TopologyServiceDefinition>;
@@ -62,7 +64,7 @@ export class SimulatedNode {
       {
         ...options,
         joins: 'join' in file,
-        rarePaths: {},
+        rarePaths: this.rarePaths,
         configOf: (program) => parsedConfig(program, JSON.stringify(this.#file)),
       },
     );

@@ -1,0 +1,31 @@
+import { expect, test } from 'vitest';
+import { SlowReads } from './slow-reads.ts';
+
+/** Reads once every 5 ms for a minute, and returns the share of reads that ran on the main thread. */
+function blockingShare(
+  reads: SlowReads,
+  fromMs: number,
+  durationMs: (index: number) => number,
+  bytes = 100,
+): number {
+  const count = 12_000;
+  let blocking = 0;
+  for (let index = 0; index < count; index++) {
+    const nowMs = fromMs + 5 * index;
+    if (reads.isSlow(nowMs)) continue;
+    blocking++;
+    reads.record(nowMs, nowMs + durationMs(index), bytes);
+  }
+  return blocking / count;
+}
+
+test('occasional pauses and large values do not make the disk count as slow', () => {
+  expect(blockingShare(new SlowReads(), 0, (index) => (index % 100 === 0 ? 4 : 0.01))).toBe(1);
+  expect(blockingShare(new SlowReads(), 0, () => 1, 2 ** 20)).toBe(1);
+});
+
+test('few reads block while the disk is slow, and reads return to the main thread afterward', () => {
+  const reads = new SlowReads();
+  expect(blockingShare(reads, 0, () => 2)).toBeLessThan(0.005);
+  expect(blockingShare(reads, 76_000, () => 0.01)).toBe(1);
+});

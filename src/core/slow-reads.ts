@@ -1,0 +1,38 @@
+/**
+ * Decides whether records should be read off the main thread. A read from the page cache is several times cheaper on the main
+ * thread, but a read from the disk blocks every other request, and only its duration shows which of the two it was.
+ */
+
+/** Copying a value takes time too, so the threshold grows with the value's size. */
+const slowMs = 0.2;
+const slowMsPerByte = 2e-6;
+/** A single slow read proves nothing, because the operating system may have paused the thread. */
+const slowReadsMin = 5;
+const windowReads = 256;
+const periodMsMin = 125;
+const periodMsMax = 16_000;
+
+export class SlowReads {
+  #reads = 0;
+  #slowReads = 0;
+  #periodMs = periodMsMin;
+  #untilMs = Number.NEGATIVE_INFINITY;
+
+  isSlow(nowMs: number): boolean {
+    return nowMs < this.#untilMs;
+  }
+
+  /** Records a read that ran on the main thread. */
+  record(startMs: number, endMs: number, bytes: number): void {
+    if (this.isSlow(endMs)) return;
+    if (endMs - startMs > slowMs + bytes * slowMsPerByte) this.#slowReads++;
+    const isSlow = this.#slowReads >= slowReadsMin;
+    if (++this.#reads < windowReads && !isSlow) return;
+    // The duration of an asynchronous read includes the event loop's delay, so it can't show that the disk is fast again. Instead,
+    // the period ends, and the next one is longer if the disk is still slow.
+    if (isSlow) this.#untilMs = endMs + this.#periodMs;
+    this.#periodMs = Math.min(periodMsMax, Math.max(periodMsMin, this.#periodMs * (isSlow ? 4 : 0.5)));
+    this.#reads = 0;
+    this.#slowReads = 0;
+  }
+}

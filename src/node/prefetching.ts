@@ -1,0 +1,85 @@
+/** Makes the requests of clients and peers wait for `RecordPrefetcher` before they start, as if the network had delayed them. */
+
+import type { Coordination } from '../coordinator/operation.ts';
+import { OperationError } from '../core/coordinator/failure.ts';
+import { WrongLayoutError } from '../core/layout/wrong-layout.ts';
+import { ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
+import type { KeyOperations } from '../linearizable/key-operation.ts';
+import { type ReplyBody, replicaError } from '../peer-link/peer-calls.ts';
+import type { PeerCallHandler, PeerCallHandlers, ServedLayout } from '../peer-link/served-calls.ts';
+import type { RecordPrefetcher } from '../replica/record-prefetcher.ts';
+
+type Prefetcher = Pick<RecordPrefetcher, 'wait'>;
+
+interface KeyedOperation {
+  readonly recordKey: Uint8Array;
+  readonly deadlineMs: number;
+}
+
+export function prefetchingCoordination(prefetcher: Prefetcher, coordination: Coordination): Coordination {
+  const read: Coordination['read'] = (operation) => coordination.read(operation);
+  const write: Coordination['write'] = (operation) => coordination.write(operation);
+  return {
+    read: (operation) => afterPrefetch(prefetcher, operation, 'not-a-write', read),
+    write: (operation) => afterPrefetch(prefetcher, operation, 'not-applied', write),
+    inspect: (...call) => coordination.inspect(...call),
+    findWrite: (...call) => coordination.findWrite(...call),
+  };
+}
+
+export function prefetchingKeyOperations(
+  prefetcher: Prefetcher,
+  execute: KeyOperations['execute'],
+): KeyOperations {
+  return {
+    execute(operation) {
+      const outcome = operation.request.change === undefined ? 'not-a-write' : 'not-applied';
+      return afterPrefetch(prefetcher, operation, outcome, execute);
+    },
+  };
+}
+
+export function prefetchingCalls(
+  prefetcher: Prefetcher,
+  layout: Pick<ServedLayout, 'serving'>,
+  handlers: PeerCallHandlers,
+): PeerCallHandlers {
+  const delayed =
+    <Call extends { readonly key: Uint8Array }, Response>(
+      handler: PeerCallHandler<Call, Response>,
+    ): PeerCallHandler<Call, Response | ReplyBody> =>
+    (call, context) => {
+      const wait = call.key.length === 0 ? undefined : prefetcher.wait(call.key, context.deadlineMs);
+      if (wait === undefined) return handler(call, context);
+      return wait.then(async (result) => {
+        if (result === 'expired')
+          return replicaError(ReplicaError_Kind.KIND_EXPIRED, 'the disk did not return the record in time');
+        if (context.placedBy !== layout.serving)
+          throw new WrongLayoutError('the cluster map changed while the record was being read');
+        return await handler(call, context);
+      });
+    };
+  const { read, merge, find, askOwner, relay } = handlers;
+  return {
+    ...handlers,
+    read: delayed(read),
+    merge: delayed(merge),
+    find: delayed(find),
+    ...(askOwner && { askOwner: delayed(askOwner) }),
+    ...(relay && { relay: delayed(relay) }),
+  };
+}
+
+function afterPrefetch<Operation extends KeyedOperation, Result>(
+  prefetcher: Prefetcher,
+  operation: Operation,
+  outcome: 'not-a-write' | 'not-applied',
+  run: (operation: Operation) => Promise<Result>,
+): Promise<Result> {
+  const wait = prefetcher.wait(operation.recordKey, operation.deadlineMs);
+  if (wait === undefined) return run(operation);
+  return wait.then((result) => {
+    if (result === 'expired') throw new OperationError({ kind: 'expired', outcome });
+    return run(operation);
+  });
+}

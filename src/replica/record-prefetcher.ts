@@ -1,0 +1,58 @@
+/**
+ * Keeps reads from a slow disk off the main thread. The replica must read, decide and write in one synchronous step, so a request
+ * first waits until its record is in the engine's caches. That is only a delay: the replica still reads the record itself.
+ */
+
+import type { ClusterLayout } from '../config/cluster-layout.ts';
+import { type Hash64, partitionOf, tokenOf } from '../core/layout/token.ts';
+import type { Env } from '../env/env.ts';
+import { nameOf } from '../env/key-name.ts';
+import type { RecordStore } from '../storage/stores/record-store.ts';
+import type { RecordCache } from './record-cache.ts';
+
+export interface RecordPrefetcherDependencies {
+  readonly env: Pick<Env, 'clock' | 'timers'>;
+  readonly layout: Pick<ClusterLayout, 'partitions'>;
+  readonly hash64: Hash64;
+  readonly records: Pick<RecordStore, 'areReadsSlow' | 'prefetch'>;
+  readonly cache: Pick<RecordCache, 'has'>;
+}
+
+/** Beyond this many queued keys, requests read on the main thread, which slows down their arrival. */
+const keysMax = 16_384;
+
+export class RecordPrefetcher {
+  readonly #deps: RecordPrefetcherDependencies;
+  /** The requests for one key share a read, so they continue in the order in which they arrived. */
+  readonly #reads = new Map<string, Promise<void>>();
+
+  constructor(dependencies: RecordPrefetcherDependencies) {
+    this.#deps = dependencies;
+  }
+
+  /** Returns `undefined` if the request can continue now. Otherwise, resolves when it can, or at its deadline. Never rejects. */
+  wait(recordKey: Uint8Array, deadlineMs: number): Promise<'ready' | 'expired'> | undefined {
+    const read =
+      (this.#reads.size === 0 ? undefined : this.#reads.get(nameOf(recordKey))) ?? this.#start(recordKey);
+    if (read === undefined) return undefined;
+    const { clock, timers } = this.#deps.env;
+    return new Promise((resolve) => {
+      const timer = timers.after(Math.max(0, deadlineMs - clock.monotonicMs()), () => resolve('expired'));
+      void read.then(() => {
+        timer.cancel();
+        resolve(clock.monotonicMs() < deadlineMs ? 'ready' : 'expired');
+      });
+    });
+  }
+
+  #start(recordKey: Uint8Array): Promise<void> | undefined {
+    const { records, cache, layout, hash64 } = this.#deps;
+    if (!records.areReadsSlow || this.#reads.size >= keysMax || cache.has(recordKey)) return undefined;
+    const read = records.prefetch(partitionOf(tokenOf(hash64, recordKey), layout.partitions), recordKey);
+    if (read === undefined) return undefined;
+    const name = nameOf(recordKey);
+    this.#reads.set(name, read);
+    void read.then(() => this.#reads.delete(name));
+    return read;
+  }
+}
