@@ -141,11 +141,11 @@ export class CollectionObserver {
   }
 
   #removed(node: string, engineKey: Uint8Array, sealed: Uint8Array): void {
-    const removed = replicaState(node, engineKey, sealed);
     const split = splitRecordKey(engineKey.subarray(recordHeaderLength));
     const path = { bucket: split.bucket, key: textOfKey(split) };
     // Leaders collect linearizable records by other rules, and clients would notice an early removal.
     if (split.bucket === linearizableBucket.name || split.bucket === restoredBucket) return;
+    const removed = replicaState(node, engineKey, sealed);
     if (!this.#deps.replicasOf(path.bucket, path.key).includes(node)) {
       this.#dropped(node, engineKey, { ...path, ...removed });
       return;
