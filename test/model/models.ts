@@ -8,6 +8,8 @@ import { runRecordModel } from './record-model.ts';
 import { plantedBugs, type RecordRules, realRules } from './record-rules.ts';
 import { type RegionsBug, regionsBugs } from './regions/regions-bugs.ts';
 import { runRegionsModel } from './regions/regions-model.ts';
+import { type TransactionBug, transactionBugs } from './transactions/transaction-bugs.ts';
+import { runTransactionModel } from './transactions/transaction-model.ts';
 import { type WatchBug, watchBugs } from './watch/watch-bugs.ts';
 import { runWatchModel } from './watch/watch-model.ts';
 
@@ -64,6 +66,12 @@ export const models: Readonly<Record<string, Model>> = {
     runs: 20_000,
     bugs: Object.keys(regionsBugs),
     play: (seed, bug, trace) => runRegionsModel(seed, bug as RegionsBug | undefined, trace).violation,
+  },
+  transactions: {
+    about: 'transactions and leases on a few linearizable keys, using the real rules for status records',
+    runs: 2_000,
+    bugs: Object.keys(transactionBugs),
+    play: (seed, bug, trace) => runTransactionModel(seed, bug as TransactionBug | undefined, trace),
   },
   watch: {
     about: 'watches on a few partitions, using the real watch logic',
