@@ -38,6 +38,17 @@ test('the encoding of format 5 is stable', () => {
   expect(toHex(encodeLinearizableRecord(deletion, crc32)).slice(0, -8)).toBe(`0501${stamps}c0843dac0200`);
 });
 
+test('the encoding of format 6 is stable', () => {
+  const lease = { recordKey: Uint8Array.of(0x61, 0, 0x62), revision: 9 };
+  const attempt = { id: 1, slot: 2, base: 3, startedAt: 4, restarts: 5 };
+  const staged = { writtenAt: 7, value: Uint8Array.of(0xff), expiresAt: 8, lease };
+  const locked = { ...deletion, lease, intent: { attempt, stamp: 6, staged } };
+  const bytes = new Uint8Array(encodeLinearizableRecord(locked, crc32));
+  const head = '061d03000008000000000100000800000000c0843dac0200';
+  expect(toHex(bytes).slice(0, -8)).toBe(`${head}09036100620102030405060f0701ff080903610062`);
+  expect(decodeLinearizableRecord(bytes, crc32)).toEqual(locked);
+});
+
 test('records round-trip', () => {
   const stamps = fc.tuple(fc.integer({ min: 1, max: 2 ** 52 - 1 }), fc.nat()).map(([stamp, less]) => ({
     stamp,

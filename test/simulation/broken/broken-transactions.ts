@@ -2,6 +2,7 @@
 
 import type { BrokenVersion } from './broken-version.ts';
 
+const scenarios = 'test/simulation/scenarios/transaction-faults.test.ts';
 const blocked = 'src/linearizable/transaction/blocked-requests.ts';
 const coordinator = 'src/linearizable/transaction/transaction-coordinator.ts';
 
@@ -63,6 +64,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
   },
   {
     name: 'lease-checked-before-locking',
+    caughtBy: scenarios,
     bug: 'a transaction checks its lease before it locks its keys',
     repeats: 'races between the time of check and the time of use',
     patches: [
@@ -81,6 +83,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
   },
   {
     name: 'locking-read-not-verified',
+    caughtBy: scenarios,
     bug: 'a locking read does not check that it still holds its locks',
     repeats: 'read skew after a lock is broken',
     patches: [
@@ -95,7 +98,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     name: 'receipts-age-by-wall-clock',
     bug: 'a forward step of the wall clock evicts recent receipts',
     repeats: 'deduplication windows that are measured with timestamps',
-    caughtBy: 'test/simulation/scenarios/transaction-faults.test.ts',
+    caughtBy: scenarios,
     patches: [
       {
         file: 'src/linearizable/transaction/key-steps.ts',

@@ -1,4 +1,5 @@
 import type { TransactionDependencies } from '../../../src/api/transaction/transaction-call.ts';
+import { OperationError } from '../../../src/core/coordinator/failure.ts';
 import type { KeyOperations } from '../../../src/linearizable/key-operation.ts';
 
 const unexpected = (): Promise<never> => Promise.reject(new Error('this test has no linearizable bucket'));
@@ -7,5 +8,9 @@ export const noKeyOperations: KeyOperations = { execute: unexpected };
 
 export const noTransactions: Pick<TransactionDependencies, 'transactions' | 'intents'> = {
   transactions: { execute: unexpected, read: unexpected },
-  intents: { isOpen: false, open: unexpected },
+  intents: {
+    isOpen: false,
+    open: () =>
+      Promise.reject(new OperationError({ kind: 'not-ready', problem: 'this test has no transactions' })),
+  },
 };

@@ -14,14 +14,15 @@ const transientCodes = [
 const retryForMs = 60_000;
 const retryPauseMs = 50;
 
-/** Retries Get, Put, Delete and Update after transient errors. A write gets a request ID, so that it is applied only once. */
+/** Retries gets, puts, deletes, updates and transactions after transient errors. A write gets a request ID, so that it is applied only once. */
 export function retryingClient({ channel }: { readonly channel: Channel }): KeyValueServiceClient {
   return createClientFactory().use(retry).create(KeyValueServiceDefinition, channel);
 }
 
 const retry: ClientMiddleware = async function* (call, callOptions) {
-  const isWrite = /\/(Put|Delete|Update)$/.test(call.method.path);
-  if (!isWrite && !call.method.path.endsWith('/Get')) return yield* call.next(call.request, callOptions);
+  const isWrite = /\/(Put|Delete|Update|Transact)$/.test(call.method.path);
+  if (!isWrite && !/\/(Transact)?Get$/.test(call.method.path))
+    return yield* call.next(call.request, callOptions);
   const requestId = randomBytes(16);
   const giveUpMs = performance.now() + retryForMs;
   for (let isRetry = false; ; isRetry = true) {

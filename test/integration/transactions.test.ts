@@ -1,0 +1,105 @@
+/**
+ * Transactions on real processes.
+ *
+ * @module-tag slow
+ */
+
+import { expect, test } from 'vitest';
+import { ExportServiceDefinition } from '../../src/gen/kindred/v1/export.ts';
+import { createClient } from 'nice-grpc';
+import { root } from '../../tools/command.ts';
+import { checkoutOfRelease, releaseCommits } from '../../tools/releases.ts';
+import { collect, increment, names, textOf, valuesOf } from '../simulation/scenarios/harness/requests.ts';
+import { quickFlags, RealCluster, type RealNode } from '../support/clusters/real-cluster.ts';
+import { retryingClient } from '../support/grpc/retrying-client.ts';
+import { add, bank, key, put, transfer, withId } from '../support/transaction-parts.ts';
+
+const options = { buckets: [bank], flags: quickFlags };
+
+async function balances(node: RealNode): Promise<number[]> {
+  const { results } = await retryingClient(node).transactGet({ keys: [key('ann'), key('ben')] });
+  return results.map((result) => Number(valuesOf(result)[0] ?? 0));
+}
+
+test('scans and backups include an acknowledged insert, and a retry is replayed after 10,000 writes', async () => {
+  await using cluster = await RealCluster.start(options);
+  const [client, other] = [retryingClient(cluster.node(0)), cluster.node(1)];
+  const range = { bucket: bank.name };
+  const inserted: string[] = [];
+  for (const name of names(5)) {
+    inserted.push(`${name}/a`, `${name}/b`);
+    await client.transact({ mutations: inserted.slice(-2).map((each) => put(each, 'x')) });
+    const [scan, backup] = await Promise.all([
+      collect(other.keyValue.scan({ range })),
+      collect(createClient(ExportServiceDefinition, other.channel).export({ range })),
+    ]);
+    for (const found of [scan.flatMap(({ rows }) => rows), backup.flatMap(({ records }) => records)])
+      expect(found.map((each) => textOf(each.key?.key)).sort()).toEqual(inserted);
+  }
+
+  const deposit = { mutations: [add('ann', 7), add('ben', 7)], ...withId(1) };
+  await client.transact(deposit);
+  const writers = names(50).map(async (_, at) => {
+    for (let left = 200; left > 0; left--)
+      await client.update({ key: key(at % 2 === 0 ? 'ann' : 'ben'), changes: increment() });
+  });
+  await Promise.all(writers);
+  expect(await retryingClient(other).transact(deposit)).toMatchObject({ applied: true, replayed: true });
+  expect(await balances(other)).toEqual([5_007, 5_007]);
+});
+
+test('the keys of a killed coordinator become writable, and each of its transfers counts once', async ({
+  annotate,
+}) => {
+  await using cluster = await RealCluster.start(options);
+  const [victim, survivor] = [cluster.node(0), retryingClient(cluster.node(1))];
+  await retryingClient(victim).transact({ mutations: [add('ann', 100)] });
+  const requests = names(20).map((_, at) => ({ ...transfer('ann', 'ben', 1), ...withId(at) }));
+  const calls = requests.map((request) => victim.keyValue.transact(request));
+  await Promise.any(calls);
+  const killedMs = performance.now();
+  await victim.kill('SIGKILL');
+  expect((await survivor.transact(transfer('ann', 'ben', 1))).applied).toBe(true);
+  await annotate(`the keys were writable ${Math.round(performance.now() - killedMs)} ms after the kill`);
+
+  for (const request of requests) expect((await survivor.transact(request)).applied).toBe(true);
+  expect(await balances(cluster.node(2))).toEqual([79, 21]);
+});
+
+test('an older member prevents transactions, and a rollback works until the first one', async () => {
+  const released = await checkoutOfRelease(releaseCommits['0.3.0']);
+  await using cluster = await RealCluster.start({
+    ...options,
+    nodes: 2,
+    buckets: [{ ...bank, replication: 2 }],
+    checkout: released,
+  });
+  const [first, second] = [cluster.node(0), cluster.node(1)];
+  const restart = async (checkout: string, ...nodes: RealNode[]): Promise<void> => {
+    for (const node of nodes) {
+      await node.kill('SIGTERM');
+      node.runsFrom(checkout);
+      node.start();
+    }
+    await cluster.ready();
+  };
+  const deposit = () => retryingClient(first).transact({ mutations: [add('ben', 5)] });
+  await retryingClient(first).update({ key: key('ann'), changes: increment() });
+
+  await restart(root, first);
+  await expect(deposit()).rejects.toThrow(/FAILED_PRECONDITION.*n2 runs an older release/);
+  expect(await balances(first)).toEqual([1, 0]);
+
+  // Neither the rejected transaction nor a consistent read may upgrade the storage format.
+  await restart(root, second);
+  expect(await balances(first)).toEqual([1, 0]);
+  await restart(released, first);
+  expect(valuesOf(await retryingClient(first).get({ key: key('ann') }))).toEqual(['1']);
+
+  await restart(root, first);
+  expect((await deposit()).applied).toBe(true);
+  await first.kill('SIGTERM');
+  first.runsFrom(released);
+  first.start();
+  expect([await first.exited, first.log]).toEqual([3, expect.stringContaining('has storage format 11')]);
+});
