@@ -297,7 +297,7 @@ test('an unsampled parent is not traced, and an invalid one starts a new trace',
 test('a hedged read shows both replicas, including the one that responds late', {
   tags: 'slow',
 }, async () => {
-  // A read is hedged only if it goes to the paused node, and only once the usual latency is known.
+  // A read is hedged only if it goes to the paused node.
   await until(async () => {
     for (let count = 0; count < 100; count++) await client.get('default', 'k', { consistency: 'ALL' });
     for (const paused of [n2, n3]) {

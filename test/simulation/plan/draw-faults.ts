@@ -22,7 +22,10 @@ export interface OnlyFaults {
   readonly powerOf?: readonly string[] | undefined;
 }
 
-type FaultName = Exclude<FaultKind['kind'], 'move' | 'throttle' | 'swap-regions' | 'clock-step' | 'disk-low'>;
+type FaultName = Exclude<
+  FaultKind['kind'],
+  'move' | 'throttle' | 'swap-regions' | 'clock-step' | 'disk-low' | 'freeze' | 'hung-disk'
+>;
 /** A fault that has no ID yet. */
 export type Timed = FaultKind & Pick<FaultPlan, 'atMs' | 'afterMapMs'>;
 

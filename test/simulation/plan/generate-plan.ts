@@ -289,6 +289,7 @@ function drawFaultsOf(
   switch (profile) {
     case 'addresses':
     case 'clock-steps':
+    case 'slow-nodes':
     case 'regions':
     case 'mixed':
     case 'updates':

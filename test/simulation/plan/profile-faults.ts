@@ -29,6 +29,7 @@ type Drawn = Exclude<
   | ReconfigurationProfile
   | 'addresses'
   | 'clock-steps'
+  | 'slow-nodes'
   | 'regions'
 >;
 
