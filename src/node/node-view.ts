@@ -106,6 +106,7 @@ export function snapshotOf(
       // 0 means that anti-entropy is disabled.
       comparison_interval_ms: config.antiEntropy.enabled ? config.antiEntropy.intervalMs : 0,
       ...(comparedMs !== undefined && { comparison_oldest_ms: comparedMs }),
+      ...(parts.store.usesLevelDb && { uses_leveldb: 1 }),
       // The number of ports that accept plaintext from other machines.
       plain_ports: plainPorts(config).length,
       ...(chainDaysLeft !== undefined && { certificate_days_left: Math.min(...chainDaysLeft) }),

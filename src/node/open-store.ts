@@ -8,10 +8,28 @@ import { stoppedBecause } from '../storage/engines/engine-failure.ts';
 import { openEngine } from '../storage/engines/open-engine.ts';
 import { logFailure } from '../storage/log-failure.ts';
 import type { Foundation } from './foundation.ts';
+import { migrateStore } from './migrate-store.ts';
 import type { NodeOverrides } from './node-overrides.ts';
 
-/** Opens the data directory and logs any recovery. Rejects with EngineError or IdentityError. */
+/** Opens the data directory, logs any recovery, and migrates it if configured to. Rejects with EngineError or IdentityError. */
 export async function openStore(
+  foundation: Foundation,
+  config: Config,
+  overrides: NodeOverrides,
+): Promise<DataStore> {
+  const store = await openAsItIs(foundation, config, overrides);
+  if (!store.usesLevelDb) return store;
+  if (!config.storage.migrate) {
+    foundation.log.info('the data directory uses LevelDB; see storage.migrate for how to switch to RocksDB');
+    return store;
+  }
+  // Opening the store has checked that it belongs to this node, and has stored the results of any recovery.
+  await store.close();
+  await migrateStore(foundation, config, overrides.migrationSignal);
+  return await openAsItIs(foundation, config, overrides);
+}
+
+async function openAsItIs(
   { env, log, metrics, layout, diskGuard, background }: Foundation,
   config: Config,
   overrides: NodeOverrides,
