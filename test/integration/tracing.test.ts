@@ -147,6 +147,13 @@ test('CRDT updates and linearizable operations show their replicas', async () =>
   await treeOf(get).toMatch(/n1 acceptor\/read to (n\d)\n +\1 acceptor\/read/);
 });
 
+test('a transaction and a consistent read have a span for each key', async () => {
+  const write = await traced(() => client.transaction('locks').add('a', 1).add('b', 1).commit());
+  await treeOf(write).toMatch(/n1 Transact locks\n((.*\n)* {4}n1 lock key\n){2}/);
+  const read = await traced(() => client.getTogether('locks', ['a', 'b']));
+  await treeOf(read).toMatch(/n1 TransactGet locks\n((.*\n)* {4}n1 read key\n){2}/);
+});
+
 test('each operation of a pipeline, and each automatically batched call, continues its own trace', async () => {
   await using pipeline = client.pipeline();
   const [put, get] = await Promise.all([
