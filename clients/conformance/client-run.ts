@@ -163,7 +163,8 @@ export class ClientRun {
     }
     const { op } = filled;
     const owner = namedKinds.find((field) => field in filled);
-    if (owner !== undefined && owner !== op) return filled;
+    // A transaction needs a client even if it names a lock.
+    if (owner !== undefined && owner !== op && op !== 'transact') return filled;
     const client = `${this.#prefix}${filled['client'] ?? 'main'}`;
     filled['client'] = client;
     if (op === 'connect') {
