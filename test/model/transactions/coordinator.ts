@@ -26,7 +26,6 @@ export interface Request extends Transaction {
   readonly keys: readonly string[];
 }
 
-const attemptsMax = 8;
 /** Indexed by the number that a receipt stores. */
 const storedOutcomes: readonly Outcome[] = ['applied', 'lease-ended', 0, 1];
 
@@ -35,12 +34,15 @@ export class Coordinator {
   readonly #leaders: Leaders;
   readonly #node: ModelNode;
   readonly #startedAt: number;
+  /** No attempt starts after this time, but one that has started can finish at any time. */
+  readonly #deadlineMs: number;
 
-  constructor(world: World, leaders: Leaders, node: ModelNode) {
+  constructor(world: World, leaders: Leaders, node: ModelNode, timeoutMs: number) {
     this.#world = world;
     this.#leaders = leaders;
     this.#node = node;
     this.#startedAt = world.nowMs;
+    this.#deadlineMs = world.nowMs + timeoutMs;
   }
 
   *transact(request: Request): Task<Outcome | undefined> {
@@ -48,7 +50,7 @@ export class Coordinator {
     if (bug === 'one-batch-per-group')
       return (yield* this.#batch(request, writeDirectly(request)))?.[0]?.requests[request.id];
     const id = Uint8Array.of(request.id);
-    for (let restarts = 0; restarts < attemptsMax; restarts++) {
+    for (let restarts = 0; this.#world.nowMs < this.#deadlineMs; restarts++) {
       const status = yield* this.#leaders.status(this.#node, request.slot);
       const receipt = receiptOf(status, id);
       if (receipt !== undefined) return storedOutcomes[receipt.outcome];
@@ -89,7 +91,7 @@ export class Coordinator {
         return states;
       before = states;
     }
-    for (let restarts = 0; restarts < attemptsMax; restarts++) {
+    for (let restarts = 0; world.nowMs < this.#deadlineMs; restarts++) {
       const attempt = this.#attempt(request, (yield* leaders.status(node, slot)).sequence, restarts);
       const locked = yield* this.#lock(request, attempt);
       if (locked === undefined) continue;

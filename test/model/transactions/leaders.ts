@@ -96,10 +96,12 @@ export class Leaders {
   *#wait(node: ModelNode, key: string, holder: Attempt, waiter: Attempt | undefined): Task<void> {
     const world = this.#world;
     const timeoutMs =
-      waiter !== undefined && isOlder(waiter, holder) ? 0 : this.#lockTimeoutMs * (1 + holder.restarts);
+      waiter !== undefined && isOlder(waiter, holder)
+        ? 0
+        : Math.min(serveMsMax, this.#lockTimeoutMs * (1 + holder.restarts) ** 2);
     for (const untilMs = world.nowMs + timeoutMs; world.nowMs < untilMs; ) {
-      const state = yield* this.#lead(node, key, () => undefined);
-      if (state !== undefined && state.intent?.attempt !== holder) return;
+      if (this.partitionOf(key).latest(node, key)?.intent?.attempt !== holder) return;
+      yield* world.sleep(3);
     }
     const status = yield* this.status(node, holder.slot, (before) =>
       world.bug === 'abort-without-fence' ? undefined : fenced(before, holder),

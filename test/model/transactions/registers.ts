@@ -68,6 +68,11 @@ export class Partition {
     return this.#leader;
   }
 
+  /** Returns the record that the node would build on as the leader. */
+  latest(node: ModelNode, key: string): KeyRecord | undefined {
+    return this.#terms.get(node.process)?.latest.get(key);
+  }
+
   /** Reads a key without its leader. Returns `undefined` unless a majority agrees. */
   *readQuorum(node: ModelNode, key: string): Task<KeyRecord | undefined> {
     const [one, other] =

@@ -19,8 +19,8 @@ import { Leaders } from './leaders.ts';
 import type { TransactionBug } from './transaction-bugs.ts';
 import { type Task, World } from './world.ts';
 
-const faultyMsMax = 6_000;
-const runMsMax = 60_000;
+const faultyMsMax = 4_000;
+const runMsMax = 30_000;
 
 /** Returns the violation, if any. */
 export function runTransactionModel(
@@ -55,7 +55,7 @@ class Clients {
   constructor(world: World) {
     this.#world = world;
     this.#leaders = new Leaders(world);
-    this.#slots = world.random.pick([1, 4, 16]);
+    this.#slots = world.random.pick([4, 16, 32]);
   }
 
   *run(): Task<void> {
@@ -68,7 +68,7 @@ class Clients {
     yield* world.sleep(1_500);
     for (const key of allKeys) yield* this.#read([key]);
     // The reads have resolved every intent, so finishing the decisions of crashed coordinators must change nothing.
-    const coordinator = new Coordinator(world, this.#leaders, world.outside);
+    const coordinator = new Coordinator(world, this.#leaders, world.outside, 0);
     for (let slot = 0; slot < this.#slots; slot++)
       for (const decision of (yield* this.#leaders.status(world.outside, slot)).decisions)
         yield* coordinator.finish(slot, decision);
@@ -121,8 +121,9 @@ class Clients {
     const world = this.#world;
     const { random, outside, nodes } = world;
     for (;;) {
-      const response = yield* world.call(outside, random.pick(nodes), random.pick([60, 400, 900]), (node) =>
-        serve(new Coordinator(world, this.#leaders, node)),
+      const timeoutMs = world.isFaulty ? random.pick([60, 400, 900]) : 5_000;
+      const response = yield* world.call(outside, random.pick(nodes), timeoutMs, (node) =>
+        serve(new Coordinator(world, this.#leaders, node, timeoutMs)),
       );
       if (response !== undefined || (world.isFaulty && random.percent(5))) return response;
     }
