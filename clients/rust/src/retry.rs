@@ -157,7 +157,7 @@ where
 }
 
 /// Works like [`run`]. The retries of a CRDT update stay in the region of an attempt that may have been applied.
-async fn run_attempts<T, F>(
+pub(crate) async fn run_attempts<T, F>(
     kind: Kind,
     budget: Budget,
     endpoints: &Endpoints,

@@ -8,6 +8,7 @@ use crate::error::{Error, Kind};
 use crate::lease::Lease;
 use crate::operation::wire_duration;
 use crate::proto::{self, check::Test, mutation::Op, put_request};
+use crate::start_deadline::Resend;
 use crate::{
     Bucket, Client, Condition, Entry, GetResult, KeyState, Lock, RequestId, Value, request, retry,
 };
@@ -107,12 +108,13 @@ impl Client {
         F: Future<Output = Result<tonic::Response<R>, tonic::Status>> + Send,
     {
         let (budget, trace) = (self.inner.budget(), self.inner.trace());
-        retry::run(
+        retry::run_attempts(
             kind,
             budget,
             &self.inner.endpoints,
             None,
-            |connection, left, _| {
+            Resend::AtOnce,
+            |connection, left, _, _| {
                 let mut request = trace.request(message.clone());
                 request.set_timeout(left);
                 let call = send(connection.clone(), request);
