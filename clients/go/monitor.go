@@ -53,6 +53,9 @@ func (m *monitor) begin(f *flight) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.flights[f] = struct{}{}
+	if !f.stream {
+		m.clock.calls++
+	}
 	m.keepRunning()
 }
 
@@ -64,6 +67,9 @@ func (m *monitor) end(f *flight, err error) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	delete(m.flights, f)
+	if !f.stream {
+		m.clock.calls--
+	}
 	if f.window > 0 && !f.endpoint.ejected() {
 		m.clock.slowest = max(m.clock.slowest, time.Since(f.startedAt))
 	}

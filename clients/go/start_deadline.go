@@ -13,6 +13,7 @@ import (
 
 const (
 	startWindowMin = 400 * time.Millisecond
+	waitPerCall    = time.Millisecond
 	uploadPerByte  = 100 * time.Nanosecond
 	clockRefresh   = 10 * time.Second
 	clockLifetime  = time.Minute
@@ -28,6 +29,8 @@ type clusterClock struct {
 	lag               time.Duration
 	// slowest is the duration of the slowest recent write. It extends the deadlines, so that overload causes no retries.
 	slowest time.Duration
+	// The calls in flight extend the deadlines too, because a burst makes writes wait before any has been slow.
+	calls int
 }
 
 func (c *clusterClock) set(now time.Time, micros uint64, roundTrip time.Duration) {
@@ -64,7 +67,7 @@ func (d *startDeadline) prepare(m *monitor, last bool) time.Duration {
 	if last || d.wasLate || clock.micros == 0 || age > clockLifetime {
 		return 0
 	}
-	window := startWindowMin + 2*clock.slowest
+	window := startWindowMin + 2*clock.slowest + time.Duration(clock.calls)*waitPerCall
 	d.passesAt = now.Add(window)
 	window += clock.lag + time.Duration(d.bytes)*uploadPerByte
 	from := max(clock.micros+uint64(age.Microseconds()), d.options.GetStartAfterMicros())

@@ -65,6 +65,7 @@ pub(crate) struct Flight<'a> {
     monitor: &'a Monitor,
     endpoint: &'a Endpoint,
     watched: Option<(u64, oneshot::Receiver<()>)>,
+    is_counted: bool,
     /// True if the flight's duration should extend later start deadlines.
     pub(crate) has_deadline: bool,
 }
@@ -82,6 +83,9 @@ impl Flight<'_> {
 
 impl Drop for Flight<'_> {
     fn drop(&mut self) {
+        if self.is_counted {
+            self.monitor.clock().calls -= 1;
+        }
         // Drop the receiver first, so that the sender doesn't wake this task.
         let id = self.watched.take().map(|(id, _)| id);
         let watched = id.and_then(|id| self.monitor.state().flights.remove(&id));
@@ -142,10 +146,15 @@ impl Monitor {
             }
             (id, receiver)
         });
+        let is_counted = watched.is_some() && load != Load::Stream;
+        if is_counted {
+            self.clock().calls += 1;
+        }
         Flight {
             monitor: self,
             endpoint,
             watched,
+            is_counted,
             has_deadline: false,
         }
     }

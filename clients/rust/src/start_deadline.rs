@@ -10,6 +10,7 @@ use crate::monitor::Monitor;
 use crate::{ErrorReason, proto};
 
 const WINDOW_MIN: Duration = Duration::from_millis(400);
+const WAIT_PER_CALL: Duration = Duration::from_millis(1);
 const UPLOAD_NANOS_PER_BYTE: u64 = 100;
 const CLOCK_REFRESH: Duration = Duration::from_secs(10);
 pub(crate) const CLOCK_LIFETIME: Duration = Duration::from_secs(60);
@@ -48,6 +49,8 @@ pub(crate) struct ClusterClock {
     lag: Duration,
     /// The duration of the slowest recent write. It extends the deadlines, so that overload causes no retries.
     pub(crate) slowest: Duration,
+    /// The calls in flight extend the deadlines too, because a burst makes writes wait before any has been slow.
+    pub(crate) calls: u32,
 }
 
 impl ClusterClock {
@@ -114,7 +117,7 @@ impl StartDeadline {
         if self.was_late || now - read_at > CLOCK_LIFETIME {
             return None;
         }
-        let wait = WINDOW_MIN + 2 * clock.slowest;
+        let wait = WINDOW_MIN + 2 * clock.slowest + clock.calls * WAIT_PER_CALL;
         let upload = Duration::from_nanos(value_bytes as u64 * UPLOAD_NANOS_PER_BYTE);
         let window = wait + clock.lag + upload;
         let after = Duration::from_micros(self.after_micros.unwrap_or_default());

@@ -57,13 +57,14 @@ export class Monitor {
   begin({ health }: Monitored, kind: Flight['kind'], cancel?: () => void, windowMs = 0): Flight {
     const flight = { health, kind, startedMs: performance.now(), windowMs, cancel, isAbandoned: false };
     this.#flights.add(flight);
+    if (kind !== 'stream') this.clock.calls += 1;
     this.#keepRunning();
     return flight;
   }
 
   end(flight: Flight | undefined): void {
-    if (flight === undefined) return;
-    this.#flights.delete(flight);
+    if (flight === undefined || !this.#flights.delete(flight)) return;
+    if (flight.kind !== 'stream') this.clock.calls -= 1;
     if (flight.kind === 'key-write' && !flight.health.isEjected)
       this.clock.slowestMs = Math.max(this.clock.slowestMs, performance.now() - flight.startedMs);
   }

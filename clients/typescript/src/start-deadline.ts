@@ -5,6 +5,7 @@
  */
 
 const WINDOW_MS_MIN = 400;
+const WAIT_MS_PER_CALL = 1;
 const UPLOAD_BYTES_PER_MS = 10_000;
 const CLOCK_REFRESH_MS = 10_000;
 export const CLOCK_LIFETIME_MS = 60_000;
@@ -20,6 +21,8 @@ export class ClusterClock {
   lagMs = 0;
   /** The duration of the slowest recent write. It extends the deadlines, so that overload causes no retries. */
   slowestMs = 0;
+  /** The calls in flight extend the deadlines too, because a burst makes writes wait before any has been slow. */
+  calls = 0;
 
   set(nowMs: number, micros: number | undefined, roundTripMs: number): void {
     this.micros = micros;
@@ -63,9 +66,9 @@ export class StartDeadline {
   prepare({ options, value, changes }: KeyWrite, isLast: boolean): number {
     if (changes !== undefined && isExactCount(changes)) return 0;
     if (options === undefined) return Number.POSITIVE_INFINITY;
-    const { micros, readMs, lagMs, slowestMs } = this.#clock;
+    const { micros, readMs, lagMs, slowestMs, calls } = this.#clock;
     const nowMs = performance.now();
-    this.#passesMs = nowMs + WINDOW_MS_MIN + 2 * slowestMs;
+    this.#passesMs = nowMs + WINDOW_MS_MIN + 2 * slowestMs + calls * WAIT_MS_PER_CALL;
     const windowMs = this.#passesMs - nowMs + lagMs + (value?.data.length ?? 0) / UPLOAD_BYTES_PER_MS;
     this.#byMicros =
       isLast || this.#wasLate || micros === undefined || nowMs - readMs > CLOCK_LIFETIME_MS

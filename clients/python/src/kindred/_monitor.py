@@ -59,10 +59,13 @@ class Monitor(ABC):
     def begin(self, flight: Flight) -> None:
         if self.endpoints.monitored:
             self.flights.add(flight)
+            if not flight.is_stream:
+                self.endpoints.clock.calls.add(flight)
             self._keep_running()
 
     def end(self, flight: Flight) -> None:
         self.flights.discard(flight)
+        self.endpoints.clock.calls.discard(flight)
 
     def _keep_running(self) -> None:
         self._ticks_left = _IDLE_TICKS_MAX

@@ -13,6 +13,7 @@ from kindred._failure import Failure
 from kindred.errors import Reason
 
 _WINDOW_MIN_S = 0.4
+_WAIT_PER_CALL_S = 0.001
 _UPLOAD_BYTES_PER_S = 10e6
 _CLOCK_REFRESH_S = 10.0
 CLOCK_LIFETIME_S = 60.0
@@ -31,6 +32,8 @@ class ClusterClock:
         self.refresh_at = 0.0
         self.slowest = 0.0
         """The slowest recent write extends the deadlines, so that overload causes no retries."""
+        self.calls: set[object] = set()
+        """So do the calls in flight, because a burst makes writes wait before any has been slow."""
 
     def set(self, now: float, micros: int, round_trip: float) -> None:
         self.reading = (micros, now, min(round_trip, _CLOCK_LAG_MAX_S))
@@ -62,7 +65,7 @@ class StartDeadline:
         micros, read_at, lag = self._clock.reading
         if self._was_late or not micros or now - read_at > CLOCK_LIFETIME_S:
             return math.inf
-        window = _WINDOW_MIN_S + 2 * self._clock.slowest
+        window = _WINDOW_MIN_S + 2 * self._clock.slowest + len(self._clock.calls) * _WAIT_PER_CALL_S
         self._passes_at = now + window
         window += lag + (len(request.value.data) / _UPLOAD_BYTES_PER_S if self._method == "Put" else 0)
         options = request.options

@@ -24,6 +24,7 @@ final class ClusterClock {
   record Reading(long micros, long readAt, long lag) {}
 
   private final AtomicLong slowest = new AtomicLong();
+  private final AtomicLong calls = new AtomicLong();
   private volatile Reading reading = new Reading(0, 0, 0);
   private volatile boolean stale = true;
 
@@ -46,6 +47,11 @@ final class ClusterClock {
    */
   AtomicLong slowest() {
     return slowest;
+  }
+
+  /** Counts the calls in flight, which extend the deadlines during a sudden burst. */
+  AtomicLong calls() {
+    return calls;
   }
 
   /** Returns true if the clock needs a probe. */

@@ -100,6 +100,7 @@ final class Monitor {
   private Flight begin(Flight flight) {
     if (pool.hasSeveral()) {
       flights.add(flight);
+      clock.calls().addAndGet(flight.stream ? 0 : 1);
       keepRunning();
     }
     return flight;
@@ -182,7 +183,9 @@ final class Monitor {
     }
 
     void end() {
-      flights.remove(this);
+      if (flights.remove(this) && !stream) {
+        clock.calls().decrementAndGet();
+      }
     }
 
     /** Returns the status, or one that is retried if the monitor has canceled the flight. */

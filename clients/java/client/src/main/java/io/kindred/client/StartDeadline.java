@@ -14,6 +14,7 @@ import io.kindred.v1.UpdateRequest;
 final class StartDeadline {
 
   private static final long WINDOW_NANOS_MIN = 400_000_000;
+  private static final long WAIT_NANOS_PER_CALL = 1_000_000;
   private static final long UPLOAD_NANOS_PER_BYTE = 100;
 
   private final ClusterClock clock;
@@ -52,6 +53,7 @@ final class StartDeadline {
       return Monitor.NEVER;
     }
     long window = WINDOW_NANOS_MIN + 2 * clock.slowest().get();
+    window += clock.calls().get() * WAIT_NANOS_PER_CALL;
     passesNanos = preparedNanos + window;
     int bytes = request instanceof PutRequest put ? put.getValue().getData().size() : 0;
     window += reading.lag() + bytes * UPLOAD_NANOS_PER_BYTE;
