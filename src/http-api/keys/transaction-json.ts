@@ -1,7 +1,7 @@
 /** The JSON form of a transaction, which the HTTP API and `kindred transact` both read. */
 
 import { z } from '@hono/zod-openapi';
-import { invalid, tooLarge } from '../../core/coordinator/failure.ts';
+import { invalid } from '../../core/coordinator/failure.ts';
 import {
   type Check,
   type Condition,
@@ -24,7 +24,7 @@ const itemsMax = 100;
 const named = { key: bytesSchema, group: bytesSchema.optional() };
 const yes = (description: string) => z.literal(true).optional().openapi({ description });
 const revisionProblem = 'must be the revision from an earlier response, as a JSON number';
-const revision = z.int(revisionProblem).min(0, revisionProblem);
+const revision = z.int(revisionProblem).min(0, revisionProblem).max(Number.MAX_SAFE_INTEGER, revisionProblem);
 const path = z
   .array(wellFormedText, 'must be an array of field names')
   .optional()
@@ -102,7 +102,7 @@ export function transactionOf(bucket: string, json: unknown): JsonTransaction {
     parse: (bucket: string, item: unknown, at: string) => Item,
   ): Item[] => {
     const items = outline[name] ?? [];
-    if (items.length > itemsMax) throw tooLarge(name, items.length, itemsMax, 'items');
+    if (items.length > itemsMax) throw invalid(name, `has ${items.length} items; the limit is ${itemsMax}`);
     return items.map((item, index) => parse(bucket, item, `${name}[${index}]`));
   };
   const [checks, mutations, keys] = [
