@@ -681,7 +681,7 @@ export interface CounterBound {
  * does expiry.
  *
  * A read of an attached key returns the expiration time of the lease. A later put of that key replaces the attachment,
- * and a touch of that key is rejected.
+ * unless it sets `keep_expiry`. A touch of that key is rejected.
  */
 export interface Lease {
   /**
@@ -5930,8 +5930,8 @@ export const KeyValueServiceDefinition = {
     /**
      * Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
      * are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and backups show
-     * only committed values, but they can show part of a transaction. The call fails with `UNAVAILABLE` (`NOT_READY`)
-     * until every member of the cluster runs release 0.4.0 or later.
+     * only committed values, but they can show part of a transaction. A cluster's first transaction fails with
+     * `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
      */
     transact: {
       name: "Transact",
@@ -6012,8 +6012,8 @@ export interface KeyValueServiceImplementation<CallContextExt = {}> {
   /**
    * Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
    * are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and backups show
-   * only committed values, but they can show part of a transaction. The call fails with `UNAVAILABLE` (`NOT_READY`)
-   * until every member of the cluster runs release 0.4.0 or later.
+   * only committed values, but they can show part of a transaction. A cluster's first transaction fails with
+   * `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
    */
   transact(request: TransactRequest, context: CallContext & CallContextExt): Promise<DeepPartial<TransactResponse>>;
   /** Reads several keys of one linearizable bucket as they were at a single instant. */
@@ -6079,8 +6079,8 @@ export interface KeyValueServiceClient<CallOptionsExt = {}> {
   /**
    * Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
    * are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and backups show
-   * only committed values, but they can show part of a transaction. The call fails with `UNAVAILABLE` (`NOT_READY`)
-   * until every member of the cluster runs release 0.4.0 or later.
+   * only committed values, but they can show part of a transaction. A cluster's first transaction fails with
+   * `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
    */
   transact(request: DeepPartial<TransactRequest>, options?: CallOptions & CallOptionsExt): Promise<TransactResponse>;
   /** Reads several keys of one linearizable bucket as they were at a single instant. */

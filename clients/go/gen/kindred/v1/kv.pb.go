@@ -2408,7 +2408,7 @@ func (x *CounterBound) GetValue() int64 {
 // does expiry.
 //
 // A read of an attached key returns the expiration time of the lease. A later put of that key replaces the attachment,
-// and a touch of that key is rejected.
+// unless it sets `keep_expiry`. A touch of that key is rejected.
 type Lease struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The lease key. It must be in the transaction's bucket, must have a TTL, and can't be attached to another lease.

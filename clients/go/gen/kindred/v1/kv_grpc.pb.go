@@ -75,8 +75,8 @@ type KeyValueServiceClient interface {
 	GetWriteOutcome(ctx context.Context, in *GetWriteOutcomeRequest, opts ...grpc.CallOption) (*GetWriteOutcomeResponse, error)
 	// Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
 	// are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and backups show
-	// only committed values, but they can show part of a transaction. The call fails with `UNAVAILABLE` (`NOT_READY`)
-	// until every member of the cluster runs release 0.4.0 or later.
+	// only committed values, but they can show part of a transaction. A cluster's first transaction fails with
+	// `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
 	Transact(ctx context.Context, in *TransactRequest, opts ...grpc.CallOption) (*TransactResponse, error)
 	// Reads several keys of one linearizable bucket as they were at a single instant.
 	TransactGet(ctx context.Context, in *TransactGetRequest, opts ...grpc.CallOption) (*TransactGetResponse, error)
@@ -280,8 +280,8 @@ type KeyValueServiceServer interface {
 	GetWriteOutcome(context.Context, *GetWriteOutcomeRequest) (*GetWriteOutcomeResponse, error)
 	// Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
 	// are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and backups show
-	// only committed values, but they can show part of a transaction. The call fails with `UNAVAILABLE` (`NOT_READY`)
-	// until every member of the cluster runs release 0.4.0 or later.
+	// only committed values, but they can show part of a transaction. A cluster's first transaction fails with
+	// `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
 	Transact(context.Context, *TransactRequest) (*TransactResponse, error)
 	// Reads several keys of one linearizable bucket as they were at a single instant.
 	TransactGet(context.Context, *TransactGetRequest) (*TransactGetResponse, error)

@@ -1191,7 +1191,7 @@ class Lease(_message.Message):
     does expiry.
 
     A read of an attached key returns the expiration time of the lease. A later put of that key replaces the attachment,
-    and a touch of that key is rejected.
+    unless it sets `keep_expiry`. A touch of that key is rejected.
     """
 
     DESCRIPTOR: _descriptor.Descriptor

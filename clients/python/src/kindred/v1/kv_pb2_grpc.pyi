@@ -75,8 +75,8 @@ class KeyValueServiceStub:
     Transact: _grpc.UnaryUnaryMultiCallable[_kv_pb2.TransactRequest, _kv_pb2.TransactResponse]
     """Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
     are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and backups show
-    only committed values, but they can show part of a transaction. The call fails with `UNAVAILABLE` (`NOT_READY`)
-    until every member of the cluster runs release 0.4.0 or later.
+    only committed values, but they can show part of a transaction. A cluster's first transaction fails with
+    `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
     """
     TransactGet: _grpc.UnaryUnaryMultiCallable[_kv_pb2.TransactGetRequest, _kv_pb2.TransactGetResponse]
     """Reads several keys of one linearizable bucket as they were at a single instant."""
@@ -128,8 +128,8 @@ class KeyValueServiceAsyncStub(KeyValueServiceStub):
     Transact: _aio.UnaryUnaryMultiCallable[_kv_pb2.TransactRequest, _kv_pb2.TransactResponse]  # type: ignore[assignment]
     """Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
     are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and backups show
-    only committed values, but they can show part of a transaction. The call fails with `UNAVAILABLE` (`NOT_READY`)
-    until every member of the cluster runs release 0.4.0 or later.
+    only committed values, but they can show part of a transaction. A cluster's first transaction fails with
+    `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
     """
     TransactGet: _aio.UnaryUnaryMultiCallable[_kv_pb2.TransactGetRequest, _kv_pb2.TransactGetResponse]  # type: ignore[assignment]
     """Reads several keys of one linearizable bucket as they were at a single instant."""
@@ -233,8 +233,8 @@ class KeyValueServiceServicer:
     ) -> _typing.Union[_kv_pb2.TransactResponse, _abc.Awaitable[_kv_pb2.TransactResponse]]:
         """Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
         are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and backups show
-        only committed values, but they can show part of a transaction. The call fails with `UNAVAILABLE` (`NOT_READY`)
-        until every member of the cluster runs release 0.4.0 or later.
+        only committed values, but they can show part of a transaction. A cluster's first transaction fails with
+        `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
         """
 
     def TransactGet(

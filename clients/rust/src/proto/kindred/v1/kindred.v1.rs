@@ -2277,7 +2277,7 @@ pub struct CounterBound {
 /// does expiry.
 ///
 /// A read of an attached key returns the expiration time of the lease. A later put of that key replaces the attachment,
-/// and a touch of that key is rejected.
+/// unless it sets `keep_expiry`. A touch of that key is rejected.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Lease {
     /// The lease key. It must be in the transaction's bucket, must have a TTL, and can't be attached to another lease.
