@@ -24,6 +24,7 @@ type Drawn = Exclude<
   | 'exports'
   | 'range-deletes'
   | 'locks'
+  | 'transactions'
   | 'restores'
   | 'everything'
   | ReconfigurationProfile
