@@ -126,7 +126,8 @@ function cellOf(element: { readonly proto: object }): string {
 
 /** Returns a code span that links to the section for `name`, if the page has one. */
 function link(name: string): string {
-  const anchor = anchors.get(name);
+  // A method can be qualified with the name of its service.
+  const anchor = anchors.get(name.replace(/^\w+Service\./, ''));
   if (anchor !== undefined) return `[\`${name}\`](#${anchor})`;
   if (/^[A-Z]\w*\.\w+$/.test(name)) throw new Error(`a proto comment refers to ${name}, which doesn't exist`);
   return `\`${name}\``;

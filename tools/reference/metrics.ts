@@ -7,10 +7,10 @@ import { table } from './markdown.ts';
 /** The sections of the page. A metric belongs to the first section whose pattern matches its name. */
 const sections: Readonly<Record<string, RegExp>> = {
   'Node health': /^kindred_(ready|cluster_healthy|event_loop|memory|queue|shed|log)/,
-  Requests: /^kindred_(request|siblings|many|value|read|hedged|shared|hottest|write|replayed|watch)/,
-  Storage: /^kindred_(disk|wal|record|damaged)/,
-  'Linearizable keys': /^kindred_(partitions_led|leads|contended)/,
-  'Failure detection and gossip': /^kindred_(node|heartbeat|probes|local_health|clock|gossip)/,
+  Requests: /^kindred_(request|siblings|many|value|read|hedged|shared|hottest|write|replayed|late|watch)/,
+  Storage: /^kindred_(disk|slow_disk|table|wal|record|damaged)/,
+  'Linearizable keys': /^kindred_(partitions_led|leads|contended|transaction)/,
+  'Failure detection and gossip': /^kindred_(node|peer|heartbeat|probes|local_health|clock|gossip)/,
   'Membership changes': /^kindred_(cluster_map|change)/,
   Regions: /^kindred_region/,
   'Hinted handoff': /^kindred_hints/,
