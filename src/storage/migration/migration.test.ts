@@ -144,8 +144,11 @@ function migrate(options: Partial<MigrationOptions> = {}): Promise<MigrationOutc
 async function contentsOf(directory: string, open: OpenEngine = openEngine): Promise<Record<string, string>> {
   const engine = await open({ kind: 'lsm', path: directory });
   const range = { from: new Uint8Array(0), to: Uint8Array.of(0xff) };
-  const entries = await Array.fromAsync(engine.entries(range)).finally(() => engine.close());
-  return Object.fromEntries(entries.map((entry) => entry.map((bytes) => Buffer.from(bytes).toString())));
+  const contents: Record<string, string> = {};
+  for await (const [key, value] of engine.entries(range))
+    contents[Buffer.from(key).toString()] = Buffer.from(value).toString();
+  await engine.close();
+  return contents;
 }
 
 /** Each release must either fail to open the engine, or find only the placeholder's storage format. */
