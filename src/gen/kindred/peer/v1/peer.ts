@@ -1158,7 +1158,10 @@ export interface HintKept {
 
 /** Hashes of tree nodes. */
 export interface TreeHashes {
-  /** Whether the trees are complete. They can't be compared while the node is still building them from disk. */
+  /**
+   * Whether the trees are complete. If they aren't, `hashes` is either empty or has all bits set for each
+   * partition that the node is still building from disk.
+   */
   ready: boolean;
   /** An 8-byte hash for each tree node, ordered by parent and then by child. */
   hashes: Uint8Array;

@@ -1,0 +1,51 @@
+/** The files of both LSM libraries shrink after partitions are dropped, without any further writes. */
+
+import { randomBytes } from 'node:crypto';
+import { expect, test } from 'vitest';
+import { nodeId, partitionId } from '../../src/core/identity.ts';
+import { recordKeyOf } from '../../src/core/layout/record-key.ts';
+import { systemEnv } from '../../src/env/system-env.ts';
+import { silentLogger } from '../../src/observe/log.ts';
+import { openDataStore } from '../../src/storage/data-store.ts';
+import { openLsmEngine } from '../../src/storage/engines/lsm/lsm.ts';
+import { openEngine } from '../../src/storage/engines/open-engine.ts';
+import { SpaceReclaimer } from '../../src/storage/space-reclaimer.ts';
+import { RunDirectory } from '../campaign/run-directory.ts';
+
+const partitions = [0, 1, 2, 3].map(partitionId);
+const partitionBytes = 6_000_000;
+
+test.each([
+  ['RocksDB', 1_000, openEngine],
+  ['RocksDB', 50_000, openEngine],
+  ['LevelDB', 1_000, openLsmEngine],
+  ['LevelDB', 50_000, openLsmEngine],
+])('%s frees the space of %i-byte values', { tags: 'slow' }, async (_, bytes, open) => {
+  await using directory = new RunDirectory();
+  const identity = { clusterId: 'test', nodeId: nodeId('n1'), partitionCount: partitions.length };
+  const store = await openDataStore(
+    { env: systemEnv(), openEngine: open, onCommit: () => {} },
+    { ...identity, kind: 'lsm', path: directory.below('n1'), integrityCheck: 'quick', hintBytesMax: 0 },
+  );
+  try {
+    const keys = Array.from({ length: partitionBytes / bytes }, (_, at) =>
+      recordKeyOf('logs', Buffer.from(`${at}`)),
+    );
+    await Promise.all(
+      keys.flatMap((key) =>
+        partitions.map((each) => store.records.write(each, key, randomBytes(bytes), { sync: false })),
+      ),
+    );
+    await store.records.clear(partitionId(1));
+    expect(await store.sizeBytes()).toBeGreaterThan(4 * partitionBytes);
+
+    const diskGuard = { isLow: false, reserveBytes: 0 };
+    const reclaimer = new SpaceReclaimer({ log: silentLogger(), store, diskGuard }, partitions.length);
+    reclaimer.dropped([partitionId(1)], 1 / 4);
+    await reclaimer.poll(0);
+    expect(await store.sizeBytes()).toBeLessThan(3.3 * partitionBytes);
+    expect(keys.filter((key) => store.records.read(partitionId(2), key).kind !== 'found')).toEqual([]);
+  } finally {
+    await store.close();
+  }
+});
