@@ -97,11 +97,8 @@ export async function wireNode(
   const disks = new LowDisks(config.node, foundation.diskGuard, peers.gossip);
   const local = localReplicaOf(foundation, replica);
   const hints = keepHints(foundation, replica, peers, config);
-  const coordinator = wireCoordinator(
-    foundation,
-    { replica, tombstones, peers, hints: hints.writes, local, disks },
-    config,
-  );
+  const coordinating = { replica, tombstones, peers, hints: hints.writes, local, disks };
+  const coordinator = wireCoordinator(foundation, coordinating, config);
   const relay = wireRelay(foundation, replica, { peers, hints: hints.writes, coordinator });
   const replay = replayHints(foundation, { hints: replica.store.hints, peers, local, coordinator }, config);
   const copyPartitions = wirePartitionCopy(foundation, { replica, peers }, config);
