@@ -400,10 +400,10 @@ export const settings = z.strictObject({
      */
     migrate: z.boolean().default(false),
     /**
-     * What the node verifies before it opens the store. `full` verifies every checksum and the tree structure, at about 300 MB per
-     * second. If the check finds corruption, the node doesn't start. `quick` verifies only the logs and is intended for very large
-     * stores. With `quick`, corruption outside the logs shows up later as missing or corrupt records, and can crash the `btree`
-     * engine.
+     * How the node verifies its store. With `full`, it verifies every checksum, and stops if it finds corruption. RocksDB does most of
+     * this in the background, whereas LevelDB and the `btree` engine do it before the node starts, at about 300 MB per second. `quick`
+     * verifies only the logs. Corruption elsewhere then shows up as failed reads or as missing or corrupt records, and can crash the
+     * `btree` engine.
      */
     integrity_check: z.enum(['full', 'quick']).default('full'),
     /**

@@ -19,13 +19,19 @@ function blockingShare(
   return blocking / count;
 }
 
-test('occasional pauses and large values do not make the disk count as slow', () => {
-  expect(blockingShare(new SlowReads(), 0, (index) => (index % 100 === 0 ? 4 : 0.01))).toBe(1);
-  expect(blockingShare(new SlowReads(), 0, () => 1, 2 ** 20)).toBe(1);
+test('the pauses of a busy machine and large values do not make the disk count as slow', () => {
+  expect(blockingShare(new SlowReads(() => 0), 0, (index) => (index % 20 === 0 ? 4 : 0.01))).toBe(1);
+  expect(blockingShare(new SlowReads(() => 0), 0, () => 1, 2 ** 20)).toBe(1);
 });
 
 test('few reads block while the disk is slow, and reads return to the main thread afterward', () => {
-  const reads = new SlowReads();
+  const reads = new SlowReads(() => 0);
   expect(blockingShare(reads, 0, () => 2)).toBeLessThan(0.005);
   expect(blockingShare(reads, 76_000, () => 0.01)).toBe(1);
+});
+
+test('a small share of slow reads counts if the process reads from a disk', () => {
+  let diskReads = 0;
+  const reads = new SlowReads(() => diskReads++);
+  expect(blockingShare(reads, 0, (index) => (index % 20 === 0 ? 4 : 0.01))).toBeLessThan(0.1);
 });

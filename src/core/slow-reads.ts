@@ -6,17 +6,28 @@
 /** Copying a value takes time too, so the threshold grows with the value's size. */
 const slowMs = 0.2;
 const slowMsPerByte = 2e-6;
-/** A single slow read proves nothing, because the operating system may have paused the thread. */
-const slowReadsMin = 5;
+const slowReadsMin = 6;
+/**
+ * On a busy machine, a few percent of the reads are slow because the operating system pauses the thread. Below this share, slow reads
+ * therefore count only if the process has read from a disk. Not every file system reports that, so a larger share always counts.
+ */
+const certainShare = 1 / 4;
 const windowReads = 256;
 const periodMsMin = 125;
 const periodMsMax = 16_000;
 
 export class SlowReads {
+  readonly #diskReadCount: () => number;
+  /** The count at the window's first slow read. */
+  #diskReadsBefore = 0;
   #reads = 0;
   #slowReads = 0;
   #periodMs = periodMsMin;
   #untilMs = Number.NEGATIVE_INFINITY;
+
+  constructor(diskReadCount: () => number) {
+    this.#diskReadCount = diskReadCount;
+  }
 
   isSlow(nowMs: number): boolean {
     return nowMs < this.#untilMs;
@@ -25,14 +36,21 @@ export class SlowReads {
   /** Records a read that ran on the main thread. */
   record(startMs: number, endMs: number, bytes: number): void {
     if (this.isSlow(endMs)) return;
-    if (endMs - startMs > slowMs + bytes * slowMsPerByte) this.#slowReads++;
-    const isSlow = this.#slowReads >= slowReadsMin;
-    if (++this.#reads < windowReads && !isSlow) return;
+    this.#reads++;
+    const isSlow = endMs - startMs > slowMs + bytes * slowMsPerByte && this.#countSlowRead();
+    if (this.#reads < windowReads && !isSlow) return;
     // The duration of an asynchronous read includes the event loop's delay, so it can't show that the disk is fast again. Instead,
     // the period ends, and the next one is longer if the disk is still slow.
     if (isSlow) this.#untilMs = endMs + this.#periodMs;
     this.#periodMs = Math.min(periodMsMax, Math.max(periodMsMin, this.#periodMs * (isSlow ? 4 : 0.5)));
     this.#reads = 0;
     this.#slowReads = 0;
+  }
+
+  /** Returns true if the window's slow reads show that the disk is slow. */
+  #countSlowRead(): boolean {
+    if (++this.#slowReads === 1) this.#diskReadsBefore = this.#diskReadCount();
+    if (this.#slowReads < slowReadsMin) return false;
+    return this.#slowReads >= this.#reads * certainShare || this.#diskReadCount() > this.#diskReadsBefore;
   }
 }

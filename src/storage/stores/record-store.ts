@@ -12,6 +12,7 @@ import type { PartitionId } from '../../core/identity.ts';
 import { recordKeysOf } from '../../core/layout/record-key.ts';
 import { SlowReads } from '../../core/slow-reads.ts';
 import { yieldToEventLoop } from '../../env/async.ts';
+import { diskReadCount } from '../../env/disk-reads.ts';
 import type { Env } from '../../env/env.ts';
 import type { EngineError, KeyRange, StorageEngine } from '../engine.ts';
 import { GroupCommit } from '../engines/group-commit.ts';
@@ -50,7 +51,7 @@ export class RecordStore {
   readonly #env: Env;
   readonly #commit: GroupCommit;
   readonly #corruptionListeners: ((recordKey: Uint8Array) => void)[] = [];
-  readonly #slowReads = new SlowReads();
+  readonly #slowReads = new SlowReads(diskReadCount);
   #corruptReads = 0;
   /** The engine keys of corrupt records that have not been replaced yet. */
   readonly #corruptKeys = new Set<string>();

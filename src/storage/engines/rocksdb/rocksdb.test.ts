@@ -130,12 +130,13 @@ describe('RocksDB', { tags: 'slow' }, () => {
     expect(engine.get(bytes('key-101999'))).toBeDefined();
   });
 
-  test('a prefetch brings a key into memory', async () => {
+  test('a prefetch brings each key into memory', async () => {
     const engine = await open(await closedStore(batch(2_000)));
-    const read = engine.prefetch?.(bytes('key-101000'));
-    expect(read).toBeInstanceOf(Promise);
-    await read;
-    expect(engine.prefetch?.(bytes('key-101000'))).toBeUndefined();
+    const keys = Array.from({ length: 40 }, (_, at) => bytes(`key-${100_000 + 50 * at}`));
+    const reads = keys.map((key) => engine.prefetch?.(key));
+    expect(reads.at(-1)).toBeInstanceOf(Promise);
+    await Promise.all(reads);
+    for (const key of keys) expect(engine.prefetch?.(key)).toBeUndefined();
   });
 
   test('reclaims the space of a removed range', async () => {

@@ -26,7 +26,7 @@ import {
 } from '../../engine.ts';
 import { withLargeValues } from '../../value-files/large-value-engine.ts';
 import { corruptError, engineError, FailStop } from '../engine-failure.ts';
-import { pooledRead } from '../pooled-read.ts';
+import { BatchedReads } from '../pooled-read.ts';
 import { FieldReader } from './packed-fields.ts';
 import { boundOf, type DatabaseSettings, isInMemory, openDatabase, takeSnapshot } from './rocksdb-binding.ts';
 import { checkRocksFiles } from './rocksdb-check.ts';
@@ -115,6 +115,7 @@ class RocksEngine implements StorageEngine {
   readonly #state: FailStop;
   readonly #writes = new Semaphore(1);
   readonly #compactions = new Semaphore(1);
+  readonly #prefetches = new BatchedReads(async (keys) => await this.#database.getManyBinary(keys));
   readonly #failure = Promise.withResolvers<EngineError>();
   #writeFailure: EngineError | undefined;
   /** RocksDB shows a batch before its log is synced. While a synced write is in flight, gets read this earlier snapshot. */
@@ -159,7 +160,7 @@ class RocksEngine implements StorageEngine {
       // The get that follows reports the error.
       return undefined;
     }
-    return pooledRead(async () => await this.#database.getBinary(key));
+    return this.#prefetches.add(key);
   }
 
   async write(operations: readonly EngineOperation[], { sync }: { readonly sync: boolean }): Promise<void> {
