@@ -4,9 +4,9 @@
  * @module-tag slow
  */
 
+import { createClient } from 'nice-grpc';
 import { expect, test } from 'vitest';
 import { ExportServiceDefinition } from '../../src/gen/kindred/v1/export.ts';
-import { createClient } from 'nice-grpc';
 import { root } from '../../tools/command.ts';
 import { checkoutOfRelease, releaseCommits } from '../../tools/releases.ts';
 import { collect, increment, names, textOf, valuesOf } from '../simulation/scenarios/harness/requests.ts';

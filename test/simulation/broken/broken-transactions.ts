@@ -51,6 +51,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
   },
   {
     name: 'decision-dropped-early',
+    caughtBy: scenarios,
     bug: 'a decision is removed before its intents are resolved',
     repeats: 'transaction records that are garbage-collected too soon',
     patches: [
@@ -109,6 +110,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
   },
   {
     name: 'scan-ignores-intent',
+    caughtBy: scenarios,
     bug: 'a scan returns the stored value of a key that is locked or attached to a lease',
     repeats: 'range reads that bypass locks',
     patches: [
