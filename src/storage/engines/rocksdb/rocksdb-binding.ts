@@ -51,7 +51,7 @@ export function takeSnapshot(database: RocksDatabase): Transaction {
 
 /** Returns true if the write buffers, the filters and the block cache are enough to look up the key. */
 export function isInMemory({ store }: RocksDatabase, key: Uint8Array): boolean {
-  const found = store.db.getSync(store.encodeKey(key).end, constants.ONLY_IF_IN_MEMORY_CACHE_FLAG);
+  const found: unknown = store.db.getSync(store.encodeKey(key).end, constants.ONLY_IF_IN_MEMORY_CACHE_FLAG);
   return found !== constants.NOT_IN_MEMORY_CACHE_FLAG;
 }
 
