@@ -6,8 +6,8 @@
 import { mkdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { epochMs } from '../measurement.ts';
-import { levelLogs, loadBusyNodes } from '../profiling/busy-nodes.ts';
-import { historyOf, type NodeRecord, tableWrites } from '../profiling/node-record.ts';
+import { loadBusyNodes } from '../profiling/busy-nodes.ts';
+import { historyOf, type NodeRecord } from '../profiling/node-record.ts';
 import {
   type CauseShare,
   causesOf,
@@ -16,6 +16,7 @@ import {
   type Span,
   stallsIn,
 } from '../profiling/slow-causes.ts';
+import { watchTableWrites } from '../profiling/table-writes.ts';
 import { whole } from '../report/format.ts';
 import { columnTable } from '../report/table.ts';
 import { type Session, say } from '../session.ts';
@@ -52,6 +53,7 @@ export async function runExplain(
   const cluster = await session.own(clusterName, async () =>
     session.warm(await startKindred({ directory, engine: session.engine, recordDirectory })),
   );
+  const stopWatching = watchTableWrites(cluster);
   const measured: Measured[] = [];
   const [put, get] = [unaryPut, unaryGet].map((series) => ({
     ...series,
@@ -80,13 +82,8 @@ export async function runExplain(
   const records = await Promise.all(
     cluster.processes.map((_, index) => readRecord(join(recordDirectory, `n${index + 1}.json`))),
   );
-  const nodes = await Promise.all(
-    records.map(async (record, index) => {
-      const name = `n${index + 1}`;
-      const [log] = await levelLogs(join(directory, name));
-      return historyOf(name, record, log === undefined ? [] : tableWrites(await readFile(log, 'utf8')));
-    }),
-  );
+  const tableWrites = stopWatching();
+  const nodes = records.map((record, index) => historyOf(`n${index + 1}`, record, tableWrites[index] ?? []));
   for (const each of measured) {
     sayCauses(each, nodes);
     sayStalls(each, nodes);

@@ -3,10 +3,10 @@
  * at half of the peak while anti-entropy runs on all nodes and large writes keep the storage engine compacting.
  */
 
-import { join } from 'node:path';
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
 import { fillOnce } from '../interleaved.ts';
-import { compactions, loadBusyNodes } from '../profiling/busy-nodes.ts';
+import { loadBusyNodes } from '../profiling/busy-nodes.ts';
+import { watchTableWrites } from '../profiling/table-writes.ts';
 import { figureCells, whole } from '../report/format.ts';
 import { columnTable } from '../report/table.ts';
 import { notify, type Session, type SystemName, say } from '../session.ts';
@@ -44,8 +44,8 @@ export interface LatencySeries {
 /** A measurement at half of the peak, with background work. */
 export interface BusyPoint extends LatencyPoint {
   readonly name: string;
-  /** The number of compactions on all nodes during the measurement, if the engine logs them. */
-  readonly compactions: number;
+  /** The number of tables that flushes and compactions wrote on all nodes during the measurement. */
+  readonly tables: number;
 }
 
 const connections = 12;
@@ -121,7 +121,7 @@ export async function runLatency(session: Session, options: LatencyOptions): Pro
         ...series.flatMap(({ system, name, points }) =>
           points.map((point) => row(`${system} ${name}`, point)),
         ),
-        ...busy.map((point) => row(`kindred ${point.name}, busy (${point.compactions} compactions)`, point)),
+        ...busy.map((point) => row(`kindred ${point.name}, busy (${point.tables} tables written)`, point)),
       ],
     ),
   );
@@ -178,18 +178,17 @@ async function whileBusy(
   options: LatencyOptions,
 ): Promise<BusyPoint[]> {
   const cluster = await session.kindred();
-  const directory = join(session.directory, 'kindred');
   const points: BusyPoint[] = [];
   for (const each of [unaryPut, unaryGet]) {
     const peak = series.find(({ system, name }) => system === each.system && name === each.name);
     if (peak === undefined) continue;
     const times = { ...options, windowMs: Math.max(options.windowMs, busySeconds * 1000) };
-    const before = await compactions(directory);
+    const stopWatching = watchTableWrites(cluster);
     const { peakPerSecond: putsPerSecond } = series.find(({ name }) => name === unaryPut.name) ?? peak;
     const spec = specAtRate(each, peak.peakPerSecond * busyShare);
     const figures = await loadBusyNodes(cluster, spec, { ...times, putsPerSecond });
     const point = pointOf(busyShare, peak.peakPerSecond * busyShare, figures);
-    points.push({ ...point, name: each.name, compactions: (await compactions(directory)) - before });
+    points.push({ ...point, name: each.name, tables: stopWatching().flat().length });
   }
   return points;
 }

@@ -48,7 +48,8 @@ const speedTargets = [
 ];
 const expiringKeys = 1_000;
 const ttlSeconds = 2;
-const watchMsMax = 30_000;
+const leaseSeconds = 5;
+const watchMsMax = 90_000;
 
 export async function runTransactions(session: Session, options: TransactionsOptions): Promise<number> {
   const directory = join(session.directory, 'kindred');
@@ -106,7 +107,7 @@ async function expiry({ card, nodes }: Context): Promise<void> {
   for (const bucket of ['default', ...otherBucketTypes.map(({ name }) => name)]) {
     const dueMs = new Map<string, number>();
     const goneMs = await watchDeletions(nodes[1], bucket, 'expiring/', () =>
-      forEachConcurrently(namesOf('expiring/', expiringKeys), 4, async (name) => {
+      forEachConcurrently(namesOf('expiring/', expiringKeys), 8, async (name) => {
         dueMs.set(name, performance.now() + ttlSeconds * 1000);
         await client.put({ key: keyOf(name, bucket), value, expiry: ttlOf(ttlSeconds) });
       }),
@@ -127,12 +128,18 @@ async function expiry({ card, nodes }: Context): Promise<void> {
 async function lease({ card, cluster, nodes }: Context): Promise<void> {
   const { keyValue } = nodes[0];
   const key = keyOf('lease');
-  const { revision = 0 } = await retryingClient(nodes[0]).put({ key, value, expiry: ttlOf(60) });
+  const { revision = 0 } = await retryingClient(nodes[0]).put({ key, value, expiry: ttlOf(leaseSeconds) });
+  let dueMs = Number.NaN;
+  const renew = (): Promise<unknown> => {
+    dueMs = performance.now() + leaseSeconds * 1000;
+    return keyValue.touch({ key, expiry: ttlOf(leaseSeconds) });
+  };
+  await using renewing = new Loops(1, () => sleep(500).then(renew));
   const bytesPerHeartbeat = async (): Promise<number> => {
     const heartbeats = 300;
     await untilIdle(cluster, 3);
     const before = writtenBytes(nodes);
-    for (let count = 0; count < heartbeats; count++) await keyValue.touch({ key, expiry: ttlOf(60) });
+    for (let count = 0; count < heartbeats; count++) await renew();
     return (writtenBytes(nodes) - before) / heartbeats;
   };
   const alone = await bytesPerHeartbeat();
@@ -149,10 +156,7 @@ async function lease({ card, cluster, nodes }: Context): Promise<void> {
       `${whole(attached)} vs. ${whole(alone)}`,
     ),
   );
-  const lastTtlSeconds = 4;
-  const dueMs = performance.now() + lastTtlSeconds * 1000;
-  await keyValue.touch({ key, expiry: ttlOf(lastTtlSeconds) });
-  const goneMs = await watchDeletions(nodes[1], linearizable, 'attached/');
+  const goneMs = await watchDeletions(nodes[1], linearizable, 'attached/', () => renewing.stop());
   card.add(atMost(`${what}: ms from expiry to the last event`, Math.max(...goneMs.values()) - dueMs, 2_000));
 }
 
@@ -188,12 +192,12 @@ async function kill({ card, nodes: [survivor, , coordinator] }: Context): Promis
   );
 }
 
-/** Starts `write` once the watch is current. Returns when each key vanished, and throws unless `expiringKeys` keys do so in time. */
+/** Calls `onSynced` once the watch is current. Returns when each key vanished, and throws unless `expiringKeys` keys do so in time. */
 async function watchDeletions(
   node: RealNode,
   bucket: string,
   prefix: string,
-  write?: () => Promise<void>,
+  onSynced: () => Promise<void>,
 ): Promise<ReadonlyMap<string, number>> {
   const goneMs = new Map<string, number>();
   const synced = Promise.withResolvers<void>();
@@ -218,7 +222,7 @@ async function watchDeletions(
     }
     throw new Error(`the watch of ${bucket} reported only ${goneMs.size} of ${expiringKeys} deletions`);
   };
-  await Promise.all([watch(), synced.promise.then(write)]);
+  await Promise.all([watch(), synced.promise.then(onSynced)]);
   return goneMs;
 }
 

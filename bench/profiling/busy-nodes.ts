@@ -1,7 +1,5 @@
 /** Gives a cluster background work: repairs on every node, and large writes that cause compactions. */
 
-import { readdir, readFile } from 'node:fs/promises';
-import { join } from 'node:path';
 import { StartRepairRequest } from '../../src/gen/kindred/v1/operation.ts';
 import {
   type LoadFigures,
@@ -64,16 +62,4 @@ function keepRepairing(cluster: Cluster): () => Promise<void> {
     isOver = true;
     return repairing;
   };
-}
-
-/** Counts the compactions in all LevelDB logs under `directory`. */
-export async function compactions(directory: string): Promise<number> {
-  const texts = await Promise.all((await levelLogs(directory)).map((path) => readFile(path, 'utf8')));
-  return texts.reduce((sum, text) => sum + (text.match(/Compacting \d+@\d+/g)?.length ?? 0), 0);
-}
-
-/** Returns the paths of LevelDB's text logs under `directory`. */
-export async function levelLogs(directory: string): Promise<readonly string[]> {
-  const paths = await readdir(directory, { recursive: true });
-  return paths.filter((path) => /(^|\/)LOG$/.test(path)).map((path) => join(directory, path));
 }

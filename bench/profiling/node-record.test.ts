@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { type CpuProfile, historyOf, type NodeRecord, tableWrites } from './node-record.ts';
+import { type CpuProfile, historyOf, type NodeRecord } from './node-record.ts';
 
 const source = new URL('../../src/', import.meta.url).href;
 /** A call chain in which each function calls the next. */
@@ -68,29 +68,14 @@ test('splits an iteration that was idle in the middle into two stalls that share
   ]);
 });
 
-test('distinguishes writes that overlapped with LevelDB table writes', () => {
+test('distinguishes writes that overlapped with table writes', () => {
   const commits = [
     { fromMs: 0, untilMs: 10 },
     { fromMs: 20, untilMs: 30 },
   ];
   const history = historyOf('n1', record([], { commits }), [{ fromMs: 4, untilMs: 21 }]);
   expect(history.commits.map(({ name }) => name)).toEqual([
-    'a write, while LevelDB wrote tables',
+    'a write, while the engine wrote tables',
     'a write and its fsync',
-  ]);
-});
-
-test("parses table writes from LevelDB's log", () => {
-  const log = [
-    '2026/01/02-03:04:05.000006 7f01 Recovering log #3',
-    '2026/01/02-03:04:05.100000 7f01 Level-0 table #5: started',
-    '2026/01/02-03:04:05.250000 7f01 Level-0 table #5: 100 bytes OK',
-    '2026/01/02-03:04:06.000000 7f01 Compacting 4@0 + 1@1 files',
-    '2026/01/02-03:04:06.500000 7f01 Compacted 4@0 + 1@1 files => 100 bytes',
-  ].join('\n');
-  const baseMs = new Date(2026, 0, 2, 3, 4, 5).getTime();
-  expect(tableWrites(log)).toEqual([
-    { fromMs: baseMs + 100, untilMs: baseMs + 250 },
-    { fromMs: baseMs + 1000, untilMs: baseMs + 1500 },
   ]);
 });

@@ -59,7 +59,7 @@ export function historyOf(name: string, record: NodeRecord, tables: readonly Spa
     ...commit,
     name:
       sharedMs(commit, tables) > (commit.untilMs - commit.fromMs) * mostOfIt
-        ? 'a write, while LevelDB wrote tables'
+        ? 'a write, while the engine wrote tables'
         : 'a write and its fsync',
   }));
   return { name, stalls, commits, calls: record.calls };
@@ -196,29 +196,4 @@ function nameOf({ functionName, url, lineNumber }: CpuProfile['nodes'][number]['
   if (!url.startsWith(root.href) || url.includes('/node_modules/')) return functionName;
   const path = relative(fileURLToPath(root), fileURLToPath(url.split('?')[0] as string));
   return `${functionName || '(anonymous)'} ${path}:${lineNumber + 1}`;
-}
-
-/** Parses LevelDB's log for the periods of memtable flushes and compactions. */
-export function tableWrites(log: string): readonly Span[] {
-  const spans: Span[] = [];
-  const begun = new Map<string, number>();
-  for (const line of log.split('\n')) {
-    const found =
-      /^(\d+)\/(\d+)\/(\d+)-(\d+):(\d+):(\d+)\.(\d+) \S+ (Level-0 table #\d+|Compacting|Compacted)(.*)/.exec(
-        line,
-      );
-    if (found === null) continue;
-    const [year = 0, month = 0, day = 0, hour = 0, minute = 0, second = 0, micros = 0] = found
-      .slice(1, 8)
-      .map(Number);
-    const atMs = new Date(year, month - 1, day, hour, minute, second).getTime() + micros / 1000;
-    const what = (found[8] as string).replace(/^Compact(ing|ed)$/, 'compaction');
-    const fromMs = begun.get(what);
-    if (found[8] === 'Compacting' || found[9]?.endsWith(': started')) begun.set(what, atMs);
-    else if (fromMs !== undefined) {
-      spans.push({ fromMs, untilMs: atMs });
-      begun.delete(what);
-    }
-  }
-  return spans;
 }

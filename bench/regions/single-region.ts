@@ -3,6 +3,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { Client } from '../../clients/typescript/src/index.ts';
 import { Wan } from '../../src/cli/dev/wan.ts';
+import { openLsmEngine } from '../../src/storage/engines/lsm/lsm.ts';
 import { RealCluster, type RealNode } from '../../test/support/clusters/real-cluster.ts';
 import { checkoutOfRelease } from '../../tools/releases.ts';
 import { compareWithEarlier, hashOf } from '../commands/earlier.ts';
@@ -67,8 +68,14 @@ export async function singleRegion(setup: Setup): Promise<Result[]> {
 
 /** Starts the earlier commit on the files that this checkout wrote. A release refuses to open a newer format. */
 async function rollBack({ session }: Setup, checkout: string): Promise<Result[]> {
-  await using cluster = await RealCluster.start(nodeOptions(session, 'rollback'));
+  await using cluster = await RealCluster.plan(nodeOptions(session, 'rollback'));
   const { nodes } = cluster;
+  for (const node of nodes) {
+    // Like an upgraded node, this one keeps using LevelDB. Earlier releases can't open RocksDB's files.
+    if (session.engine === 'lsm') await (await openLsmEngine({ path: node.data })).close();
+    node.start();
+  }
+  await cluster.ready();
   const { endpoints } = clusterOf(nodes, nodes);
   const placement = async (): Promise<unknown> => {
     const { hash, partitionBits, replication, homes } = await (nodes[0] as RealNode).topology.getPlacement(
