@@ -3,7 +3,7 @@
  * intents. The coordinator stores nothing, so any leader can finish its work. See docs/internals/transactions.md.
  */
 
-import { equalBytes, mapKeyOf } from '../../core/bytes.ts';
+import { mapKeyOf } from '../../core/bytes.ts';
 import { invalid, OperationError, type StartGate } from '../../core/coordinator/failure.ts';
 import type { RequestFingerprint } from '../../core/linearizable/applied-requests.ts';
 import type { LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
@@ -173,14 +173,12 @@ export class TransactionCoordinator {
     const leases = new Map<string, Lease>();
     for (const { lease } of [transaction, ...locks])
       if (lease !== undefined) leases.set(mapKeyOf(lease.recordKey), lease);
-    const reads = [...leases].map(async ([name, lease]) => {
-      const own =
-        locks[transaction.keys.findIndex(({ recordKey }) => equalBytes(recordKey, lease.recordKey))];
-      return [
-        name,
-        own ? stateOf(own) : await this.#deps.steps.readLease(transaction, lease, attempt),
-      ] as const;
-    });
+    // Read a lease key even if this attempt has locked it. The lock may have been broken, and its result would then make a newer
+    // lease appear to have ended.
+    const { steps } = this.#deps;
+    const reads = [...leases].map(
+      async ([name, lease]) => [name, await steps.readLease(transaction, lease, attempt)] as const,
+    );
     return new Map(await Promise.all(reads));
   }
 

@@ -122,6 +122,17 @@ test('a transaction fails if its lease ends before it has all of its locks', asy
   expect(await get(a)).toEqual(['new holder']);
 });
 
+test('a transaction that has lost its lock on a lease key does not end a newer lease', async () => {
+  const lock = hold('lock', b);
+  const response = coordinator.keyValue.transact({ checks: [check(a, 'present'), check(b, 'present')] });
+  await cluster.until(() => cluster.holders(`bank:${a}`).length > 0);
+  const { revision = 0 } = await cluster.put(leader.id, `bank:${a}`, '', ttl(60));
+  await leader.keyValue.transact({ lease: { key: key(a), revision }, mutations: [put(b, '1')] });
+  lock.release();
+  expect((await response).applied).toBe(true);
+  expect(await get(b)).toEqual(['1']);
+});
+
 test('a locking read starts over if a writer breaks one of its locks', async () => {
   const lock = hold('lock', b);
   // Every read of an attached key goes to its leader. Changing the key before each one makes all three passes differ.
