@@ -59,7 +59,7 @@ function command(program: string, ...args: readonly string[]): () => Promise<Out
 /** Exports also need explicit types, except in the files that declare settings, metrics and HTTP schemas, whose types are derived. */
 async function checkTypes(): Promise<Outcome> {
   const exempt =
-    /^src\/(config\/settings|observe\/([a-z]+-)?metrics|http-api\/keys\/(parameters|conditions|key-json|crdt-changes|watch-keys))\.ts\(\S+ error TS9\d{3}:/;
+    /^src\/(config\/settings|observe\/([a-z]+-)?metrics|http-api\/keys\/(parameters|conditions|key-json|crdt-changes|watch-keys|transaction-json))\.ts\(\S+ error TS9\d{3}:/;
   const args = ['-p', '.', '--isolatedDeclarations', '--pretty', 'false'];
   const { exitCode, output } = await runCommand('tsc', args, { timeoutMs: 300_000 });
   const errors = output.split('\n').filter((line) => /^\S/.test(line));

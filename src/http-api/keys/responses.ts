@@ -8,7 +8,7 @@ import type { Exchange } from '../exchange.ts';
 import { type ProblemDocument, problemContentType, Rejection, rpcErrorOf } from '../problem.ts';
 import { tokenText } from './url-bytes.ts';
 
-type ResponseConfig = RouteConfig['responses'][string];
+export type ResponseConfig = RouteConfig['responses'][string];
 
 /** Returns the headers of any response that contains stored data. The dispatcher adds `X-Content-Type-Options`. */
 export function dataHeaders(): OutgoingHttpHeaders {

@@ -23,7 +23,7 @@ import {
   writeOptionsOf,
   writeQuery,
 } from './parameters.ts';
-import { binarySchema, described, keyHeaders, problem, sendJson } from './responses.ts';
+import { binarySchema, described, keyHeaders, problem, type ResponseConfig, sendJson } from './responses.ts';
 import { type Parsed, type Route, route } from './route.ts';
 import { contentTypeOf, metadataOf } from './stored-headers.ts';
 
@@ -42,7 +42,7 @@ const conditionalHeaders = { ...writeHeaders, ...conditionHeaders };
 
 const conflict = problem('The state of the key prevents the write. See `reason`.', 'Kindred-Context');
 const conditionFailed = problem('The condition is false, so nothing was written.', 'Kindred-Context');
-export const bodyProblems = {
+export const bodyProblems: Record<408 | 415, ResponseConfig> = {
   408: problem('The body did not arrive in time.'),
   415: problem('The body has a `Content-Encoding` other than gzip.'),
 };
