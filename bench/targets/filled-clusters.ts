@@ -51,7 +51,7 @@ export async function startFilledKindred(session: Session, options: FilledOption
   // The memory engine would lose its data in a restart.
   if (engine === 'memory') return await startAndPut(join(session.directory, name), keys);
   const directory = await createdOnce(join(session.dataDirectory, name), async (partial) => {
-    const isBulk = checkout === undefined && count <= 3 && keys > sampleKeys;
+    const isBulk = count <= 3 && keys > sampleKeys;
     const { nodes = [] } = await startAndPut(partial, isBulk ? sampleKeys : keys);
     const { partitionBits } = await (nodes[0] as RealNode).topology.getPlacement({ bucket: '' });
     await session.stop(name);
