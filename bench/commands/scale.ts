@@ -78,16 +78,23 @@ export async function runScale(session: Session, options: ScaleOptions): Promise
 }
 
 async function fillOnly(context: Context): Promise<void> {
-  for (const keys of context.sizes) await untilQuiet(await open(context, keys));
+  await openAll(context);
 }
 
-async function rates(context: Context): Promise<void> {
-  const { card, sizes, largest, rounds, seconds, commit } = context;
+/** Returns an idle cluster for each size, followed by the one that runs `commit`. */
+async function openAll(context: Context): Promise<Subject[]> {
+  const { sizes, largest, commit } = context;
   const subjects: Subject[] = [];
   for (const keys of sizes) subjects.push(await open(context, keys));
   if (commit !== undefined)
     subjects.push(await open(context, largest, { checkout: await checkoutOfRelease(await hashOf(commit)) }));
   for (const subject of subjects) await untilQuiet(subject);
+  return subjects;
+}
+
+async function rates(context: Context): Promise<void> {
+  const { card, sizes, largest, rounds, seconds, commit } = context;
+  const subjects = await openAll(context);
   for (const { program, job } of subjects) await program.run(job(50, seconds / 2));
   const medians: Figures[][] = [];
   for (const [kind, putPercent, length, shareMin] of [
