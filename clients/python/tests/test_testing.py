@@ -41,6 +41,13 @@ def greatest(versions: Sequence[Version]) -> ValueLike | None:
     return max(values_in(versions))
 
 
+def test_json_set_union_keeps_every_digit() -> None:
+    texts = (b"[0.12345678901234567891, 1.50]", b'[{"id":1234567890123456789},1e999,1.5]')
+    merged = json_set_union([Version(Value(text), Dot(1, 1, 1), (), WRITTEN_AT) for text in texts])
+    assert merged is not None
+    assert merged.data == b'[0.12345678901234567891,1.5,1e999,{"id":1234567890123456789}]'
+
+
 @pytest.mark.parametrize("resolver", [last_writer, json_set_union, greatest])
 def test_valid_resolvers_pass(resolver: Resolver) -> None:
     check_resolver(resolver, SETS)

@@ -4,7 +4,7 @@ import { randomUUID } from 'node:crypto';
 
 /** Node.js 20 can't parse or write a number's own digits, so such a number travels as a string with this prefix. */
 const marker = randomUUID();
-const markedNumbers = new RegExp(`"${marker}(-?\\d+)"`, 'g');
+const markedNumbers = new RegExp(`"${marker}([^"]+)"`, 'g');
 const stringsAndNumbers = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.]*(?:e[+-]?\d+)?/gi;
 const manyDigits = /\d[\d.]{15}|\d[eE][+-]?\d{3}/;
 /** The built-in types whose contents JSON.stringify drops or reshapes. */
@@ -29,12 +29,18 @@ export function stringifyJson(value: unknown): string {
 /** Like JSON.parse, but returns a bigint for an integer whose digits a number would change. */
 export function parseJson(text: string): unknown {
   const value: unknown = JSON.parse(text);
-  const marked = markNumbers(
-    text,
-    (digits) => /^-?\d{16,}$/.test(digits) && String(Number(digits)) !== digits,
-  );
+  const marked = markNumbers(text, isLongInteger);
   if (marked === text) return value;
   return JSON.parse(marked, (_name, item) => (isMarked(item) ? BigInt(item.slice(marker.length)) : item));
+}
+
+/** Returns the JSON of each item of an array, without rounding any number. */
+export function itemsOfJson(text: string): string[] {
+  // Marking can make invalid JSON valid, so parse the original first.
+  const items: readonly unknown[] = JSON.parse(text);
+  const marked = markNumbers(text, (digits) => isLongInteger(digits) || exceedsDouble(digits));
+  if (marked === text || !Array.isArray(items)) return [...items].map(stringifyJson);
+  return (JSON.parse(marked) as unknown[]).map((item) => JSON.stringify(item).replace(markedNumbers, '$1'));
 }
 
 /** Throws if valid JSON contains a decimal that would be rounded when it is written back. */
@@ -89,6 +95,10 @@ function markNumbers(text: string, matches: (digits: string) => boolean): string
 
 function isMarked(item: unknown): item is string {
   return typeof item === 'string' && item.startsWith(marker);
+}
+
+function isLongInteger(digits: string): boolean {
+  return /^-?\d{16,}$/.test(digits) && String(Number(digits)) !== digits;
 }
 
 function exceedsDouble(digits: string): boolean {

@@ -1,4 +1,4 @@
-import { parseJson, rejectRounding, stringifyJson } from './json.ts';
+import { itemsOfJson } from './json.ts';
 import { Value, type ValueLike } from './value.ts';
 import { compareWritten, type Version } from './version.ts';
 
@@ -23,9 +23,7 @@ export const jsonSetUnion: Resolver = (versions) => {
   const items = new Set<string>();
   for (const version of versions) {
     if (version.kind === 'deleted') continue;
-    const text = version.value.text();
-    for (const item of parseJson(text) as readonly unknown[]) items.add(stringifyJson(item));
-    rejectRounding(text);
+    for (const item of itemsOfJson(version.value.text())) items.add(item);
   }
   return new Value(`[${[...items].sort().join(',')}]`, { contentType: 'application/json' });
 };

@@ -21,6 +21,15 @@ describe('the built-in resolvers satisfy the laws', () => {
   });
 });
 
+test('jsonSetUnion keeps every digit', () => {
+  const versions = ['[0.12345678901234567891, 1.50]', '[{"id":1234567890123456789},1e999,1.5]'].map(
+    (text) => ({ kind: 'value', value: new Value(text) }) as Parameters<Resolver>[0][number],
+  );
+  expect(Value.of(jsonSetUnion(versions) ?? '').text()).toBe(
+    '[0.12345678901234567891,1.5,1e999,{"id":1234567890123456789}]',
+  );
+});
+
 describe('the checker finds', () => {
   const cases: readonly (readonly [string, Resolver, string])[] = [
     [

@@ -4,11 +4,16 @@ from __future__ import annotations
 
 import json
 import math
+import re
+import uuid
 from decimal import Decimal
 
 from kindred.values import json_bytes
 
 _DOUBLE_DIGITS_MAX = 17
+# `json.dumps` can't write a number's own digits, so such a number travels as a string with this prefix.
+_MARKER = uuid.uuid4().hex
+_MARKED_NUMBERS = re.compile(f'"{_MARKER}([^"]+)"')
 
 
 class _Rounded(str):
@@ -24,6 +29,20 @@ def encode(value: object) -> bytes:
 def reject_rounding(data: bytes) -> None:
     """Raises a ValueError if the data contains a decimal that would be rounded when it is written back."""
     _check(json.loads(data, parse_float=_float, parse_constant=str))
+
+
+def canonical_members(data: bytes) -> list[str]:
+    """Returns the JSON of each member of an array, with sorted keys and without rounding any number."""
+    members = json.loads(data, parse_float=_float_or_marked)
+    if not isinstance(members, list):
+        raise ValueError(f"json_set_union requires JSON arrays, got {type(members).__name__}")
+    texts = (json.dumps(one, sort_keys=True, ensure_ascii=False, separators=(",", ":")) for one in members)
+    return [_MARKED_NUMBERS.sub(r"\1", text) for text in texts]
+
+
+def _float_or_marked(text: str) -> float | str:
+    number = _float(text)
+    return _MARKER + text if isinstance(number, _Rounded) else number
 
 
 def _float(text: str) -> float | _Rounded:

@@ -10,10 +10,10 @@ The resolver of a typed bucket receives the decoded values instead. `latest` is 
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable, Sequence
 from typing import TypeAlias, TypeVar
 
+from kindred._json import canonical_members
 from kindred.values import Value, ValueLike, Version
 
 Resolver: TypeAlias = Callable[[Sequence[Version]], ValueLike | None]
@@ -42,21 +42,10 @@ def json_set_union(versions: Sequence[Version]) -> Value | None:
     values = [version.value for version in versions if version.value is not None]
     if not values:
         return None
-    members = {_canonical(member) for value in values for member in _array(value)}
+    members = {member for value in values for member in canonical_members(value.data)}
     # Sort the serialized members, so that every client encodes equal sets as the same bytes.
     text = "[" + ",".join(sorted(members)) + "]"
     return Value(text.encode(), "application/json", _joined_metadata(values))
-
-
-def _array(value: Value) -> list[object]:
-    members = json.loads(value.data)
-    if not isinstance(members, list):
-        raise ValueError(f"json_set_union requires JSON arrays, got {type(members).__name__}")
-    return members
-
-
-def _canonical(member: object) -> str:
-    return json.dumps(member, sort_keys=True, ensure_ascii=False, separators=(",", ":"))
 
 
 def _joined_metadata(values: Sequence[Value]) -> dict[str, str]:
