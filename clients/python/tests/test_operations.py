@@ -36,9 +36,13 @@ TRANSIENT = (
     Reason.NODE_DRAINING,
     Reason.STORAGE_FAILED,
     Reason.RETRY_UNSAFE,
-    Reason.LATE_WRITE,
     Reason.CONTENTION,
 )
+
+
+def test_reasons_are_those_of_earlier_releases() -> None:
+    """A new member would fail the type check of programs that match on every reason."""
+    assert max(reason.value for reason in Reason) == 31
 
 
 def test_absent_result_has_a_context() -> None:

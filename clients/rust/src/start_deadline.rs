@@ -7,8 +7,10 @@ use tokio::time::Instant;
 
 use crate::error::{Error, Kind, Outcome};
 use crate::monitor::Monitor;
-use crate::{ErrorReason, proto};
+use crate::proto;
 
+/// `ERROR_REASON_LATE_WRITE`, which `run/generate` leaves out of the public enum.
+const LATE_WRITE: i32 = 40;
 const WINDOW_MIN: Duration = Duration::from_millis(400);
 const WAIT_PER_CALL: Duration = Duration::from_millis(1);
 const UPLOAD_NANOS_PER_BYTE: u64 = 100;
@@ -102,7 +104,7 @@ impl StartDeadline {
     pub(crate) fn failed(&mut self, error: &Error, monitor: &Monitor) {
         let by_micros = self.by_micros.take();
         let has_passed = self.passes_at.take().is_some_and(|at| Instant::now() >= at);
-        if error.reason() == ErrorReason::LateWrite {
+        if error.detail().is_some_and(|one| one.reason == LATE_WRITE) {
             self.was_late = true;
             monitor.clock().refresh_at = None;
         } else if has_passed && error.outcome() == Some(Outcome::Unknown) {

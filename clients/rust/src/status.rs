@@ -21,7 +21,6 @@ pub(crate) fn is_transient(reason: ErrorReason) -> bool {
             | ErrorReason::NodeDraining
             | ErrorReason::StorageFailed
             | ErrorReason::RetryUnsafe
-            | ErrorReason::LateWrite
             | ErrorReason::Contention
     )
 }
@@ -156,5 +155,11 @@ mod tests {
             let hint = hint(&Status::internal(message)).unwrap();
             assert!(hint.contains("client_max_body_size"));
         }
+    }
+
+    /// A new variant would break programs that match on every reason.
+    #[test]
+    fn the_reasons_are_those_of_earlier_releases() {
+        assert!((32..1000).all(|number| ErrorReason::try_from(number).is_err()));
     }
 }

@@ -19,7 +19,8 @@ export type ErrorReason = Exclude<
       ? Rest
       : never
     : never,
-  'UNSPECIFIED'
+  // A new reason would break programs that switch on every reason.
+  'UNSPECIFIED' | 'LATE_WRITE'
 >;
 
 /**
@@ -223,7 +224,7 @@ export function errorDetailOf(detail: WireDetail): ErrorDetail {
 
 const reasons: ReadonlyMap<number, ErrorReason> = new Map(
   Object.entries(WireReasons)
-    .filter(([, value]) => value > 0)
+    .filter(([, value]) => value > 0 && value !== WireReasons.ERROR_REASON_LATE_WRITE)
     .map(([name, value]) => [value, name.slice('ERROR_REASON_'.length) as ErrorReason]),
 );
 

@@ -1,7 +1,7 @@
 import { ClientError, Metadata, Status } from 'nice-grpc';
 import { describe, expect, test } from 'vitest';
 import { backoffMs } from '../src/backoff.ts';
-import { failureOfCall, isRetryable, outcomeOf } from '../src/failure.ts';
+import { errorOf, failureOfCall, isRetryable, outcomeOf } from '../src/failure.ts';
 import { Status as RpcStatus } from '../src/gen/google/rpc/status.ts';
 import { ErrorDetail, ErrorReason, WriteOutcome } from '../src/gen/kindred/v1/types.ts';
 
@@ -48,6 +48,12 @@ describe('with a detail', () => {
       expect(isRetryable(rejected(Status.UNAVAILABLE, { ...detail, safeToRetry: false }))).toBe(false);
     });
   }
+
+  test('a late write has no public reason, because a new one would break an exhaustive switch', () => {
+    const failure = rejected(Status.UNAVAILABLE, { reason: ErrorReason.ERROR_REASON_LATE_WRITE });
+    const error = errorOf(failure, { isWrite: true, requestId: undefined, attempts: 1, isUncertain: false });
+    expect(error.reason).toBeUndefined();
+  });
 
   test('an unknown reason is classified by its status code', () => {
     const detail = { reason: 999 as ErrorReason, safeToRetry: true };

@@ -28,7 +28,6 @@ _TRANSIENT = frozenset(
         Reason.NODE_DRAINING,
         Reason.STORAGE_FAILED,
         Reason.RETRY_UNSAFE,
-        Reason.LATE_WRITE,
         Reason.CONTENTION,
     }
 )

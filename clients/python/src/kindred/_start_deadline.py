@@ -76,7 +76,8 @@ class StartDeadline:
 
     def failed(self, failure: Failure, now: float) -> None:
         options = self._request.options
-        if failure.reason is Reason.LATE_WRITE:
+        # LATE_WRITE arrives as an unspecified reason. Mistaking another reason for it is safe.
+        if failure.detail and failure.reason is Reason.UNSPECIFIED and not failure.maybe_applied:
             self._was_late, self._clock.refresh_at = True, 0.0
         elif options.start_by_micros and failure.maybe_applied and now >= self._passes_at:
             options.start_after_micros = options.start_by_micros

@@ -50,8 +50,6 @@ class Reason(enum.Enum):
     """The retry came too late to determine whether the first attempt was applied."""
     WRITER_EXPIRED = 31
     """The server has discarded this client's running total for an exact counter."""
-    LATE_WRITE = 40
-    """The attempt reached the node after its start deadline, and had no effect."""
 
     @classmethod
     def _missing_(cls, value: object) -> Reason:

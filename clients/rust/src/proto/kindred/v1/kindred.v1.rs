@@ -735,9 +735,6 @@ pub enum ErrorReason {
     /// than it can track. This attempt had no effect. Request a new writer ID. Code: `FAILED_PRECONDITION`. If the call
     /// was a retry, the code is `ABORTED`, because an earlier attempt may have been counted.
     WriterExpired = 31,
-    /// The write couldn't start between `WriteOptions.start_after_micros` and `WriteOptions.start_by_micros`, so this
-    /// attempt had no effect. Retry it without a start deadline. Code: `UNAVAILABLE`.
-    LateWrite = 40,
 }
 impl ErrorReason {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -772,7 +769,6 @@ impl ErrorReason {
             Self::ResumeInvalid => "ERROR_REASON_RESUME_INVALID",
             Self::RequestForgotten => "ERROR_REASON_REQUEST_FORGOTTEN",
             Self::WriterExpired => "ERROR_REASON_WRITER_EXPIRED",
-            Self::LateWrite => "ERROR_REASON_LATE_WRITE",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -804,7 +800,6 @@ impl ErrorReason {
             "ERROR_REASON_RESUME_INVALID" => Some(Self::ResumeInvalid),
             "ERROR_REASON_REQUEST_FORGOTTEN" => Some(Self::RequestForgotten),
             "ERROR_REASON_WRITER_EXPIRED" => Some(Self::WriterExpired),
-            "ERROR_REASON_LATE_WRITE" => Some(Self::LateWrite),
             _ => None,
         }
     }

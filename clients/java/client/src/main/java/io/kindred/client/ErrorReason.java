@@ -62,7 +62,5 @@ public enum ErrorReason {
    * Some members can't store this kind of data yet, because they are down or running an earlier
    * release.
    */
-  NOT_READY,
-  /** The attempt reached the node after its start deadline, and had no effect. */
-  LATE_WRITE
+  NOT_READY
 }

@@ -245,7 +245,6 @@ final class Responses {
       case ERROR_REASON_BUCKET_UNKNOWN -> ErrorReason.BUCKET_UNKNOWN;
       case ERROR_REASON_NODE_DRAINING -> ErrorReason.NODE_DRAINING;
       case ERROR_REASON_STORAGE_FAILED -> ErrorReason.STORAGE_FAILED;
-      case ERROR_REASON_LATE_WRITE -> ErrorReason.LATE_WRITE;
       case ERROR_REASON_RETRY_UNSAFE -> ErrorReason.RETRY_UNSAFE;
       case ERROR_REASON_OPERATION_UNKNOWN -> ErrorReason.OPERATION_UNKNOWN;
       case ERROR_REASON_OPERATION_RUNNING -> ErrorReason.OPERATION_RUNNING;
@@ -255,7 +254,9 @@ final class Responses {
       case ERROR_REASON_WRITER_EXPIRED -> ErrorReason.WRITER_EXPIRED;
       case ERROR_REASON_NOT_READY -> ErrorReason.NOT_READY;
       case ERROR_REASON_RESUME_INVALID -> ErrorReason.RESUME_INVALID;
-      case ERROR_REASON_UNSPECIFIED, UNRECOGNIZED -> ErrorReason.UNSPECIFIED;
+      // A new constant would break programs that switch on every reason.
+      case ERROR_REASON_UNSPECIFIED, ERROR_REASON_LATE_WRITE, UNRECOGNIZED ->
+          ErrorReason.UNSPECIFIED;
     };
   }
 

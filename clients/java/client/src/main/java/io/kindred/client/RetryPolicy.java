@@ -30,7 +30,6 @@ record RetryPolicy(int attemptsMax, DoubleSupplier random) {
           ErrorReason.NODE_DRAINING,
           ErrorReason.STORAGE_FAILED,
           ErrorReason.RETRY_UNSAFE,
-          ErrorReason.LATE_WRITE,
           ErrorReason.CONTENTION);
 
   /**

@@ -89,7 +89,9 @@ final class StartDeadline {
   }
 
   void failed(AttemptFailure failure) {
-    if (failure.detail().map(ErrorDetail::reason).orElse(null) == ErrorReason.LATE_WRITE) {
+    // LATE_WRITE arrives as an unspecified reason. Mistaking another reason for it is safe.
+    if (failure.detail().map(ErrorDetail::reason).orElse(null) == ErrorReason.UNSPECIFIED
+        && failure.writeOutcome() == WriteOutcome.NOT_APPLIED) {
       wasLate = true;
       clock.refreshSoon();
     } else if (byMicros != 0

@@ -28,7 +28,6 @@ class RetryPolicyTest {
           ErrorReason.NODE_DRAINING,
           ErrorReason.STORAGE_FAILED,
           ErrorReason.RETRY_UNSAFE,
-          ErrorReason.LATE_WRITE,
           ErrorReason.CONTENTION);
 
   /** Always picks the longest delay that the jitter allows. */
@@ -58,6 +57,12 @@ class RetryPolicyTest {
 
   private boolean retries(AttemptFailure failure) {
     return policy.nextAttempt(failure, true, 1, LONG).isPresent();
+  }
+
+  /** A new constant would break programs that switch on every reason. */
+  @Test
+  void theReasonsAreThoseOfEarlierReleases() {
+    assertEquals(26, ErrorReason.values().length);
   }
 
   @ParameterizedTest
