@@ -5,9 +5,10 @@ import {
   isDependentRecord,
   isLinearizableRecord,
 } from '../linearizable/linearizable-record-codec.ts';
+import { roundOf } from '../linearizable/stamp.ts';
 import { isStatusKey } from '../transaction/status-key.ts';
 
-/** Returns false if a client can't tell the two records apart. */
+/** Returns false if the write can't change what a client reads. */
 export function isVisibleChange(
   recordKey: Uint8Array,
   before: Uint8Array | 'damaged' | undefined,
@@ -20,6 +21,8 @@ export function isVisibleChange(
   // Locking a key that has no record creates a tombstone without a write time.
   if (before === undefined) return next.value !== undefined || next.writtenAt !== 0;
   const previous = decodeLinearizableRecord(before);
+  // A new leader can commit a write that had timed out, after watches have read the key without finding that write.
+  if (roundOf(previous.stamp) !== roundOf(next.stamp)) return true;
   return previous.revision !== next.revision || previous.expiresAt !== next.expiresAt;
 }
 

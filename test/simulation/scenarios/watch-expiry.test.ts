@@ -141,6 +141,28 @@ test('a watch reports a transaction whose coordinator dies right after the commi
   expect(watching.values).toMatchObject(all(keys, 'new'));
 });
 
+test('a watch reports a timed-out write that a later leader commits', async () => {
+  await cluster.put('n1', 'bank:a', 'old');
+  const leader = (await cluster.anyNode.topology.locate({ key: key('a') })).replicas[0]?.nodeId as string;
+  const [other, third] = cluster.ids.filter((id) => id !== leader) as [string, string];
+  const watching = await OpenWatch.synced(cluster.node(leader), { ...rangeOf('bank'), includeCurrent: true });
+  // Only the leader stores the write, so the watch reads the old value from the next leader.
+  const isolated = cluster.hold(
+    ({ from, to, call }) => call.$case === 'askOwner' && [from, to].includes(leader),
+  );
+  const lost = expect(cluster.put(leader, 'bank:a', 'new')).rejects.toThrow();
+  await watching.readUntil(() => changedKeys(watching).length === 2);
+  await lost;
+  expect(watching.values).toEqual({ a: 'old' });
+
+  isolated.release();
+  await cluster.kill(third);
+  await cluster.eventually(async () => expect(await cluster.get(other, 'bank:a')).toEqual(['new']));
+  await cluster.put(leader, 'bank:marker', 'x');
+  await watching.reports({ marker: 'x' });
+  expect(watching.values).toEqual({ a: 'new', marker: 'x' });
+});
+
 test('reporting expiry requires the current state', async () => {
   const request = { ...rangeOf('shop'), reportExpiry: true };
   await expect(OpenWatch.synced(cluster.anyNode, request)).rejects.toThrow('requires include_current');
