@@ -2,20 +2,23 @@ import { status } from '@grpc/grpc-js';
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
 import { passUntil } from '../../../test/support/fakes/scripted-replicas.ts';
+import { OperationError } from '../../core/coordinator/failure.ts';
 import { GetResponse, GetResponse_State } from '../../gen/kindred/v1/kv.ts';
-import { ExpiryEvents, expiringKeysMax } from './expiry-events.ts';
+import { ExpiryEvents, type ExpiryEventsDependencies, expiringKeysMax } from './expiry-events.ts';
 
 const expired = GetResponse.create({ versions: [{ expireTime: { seconds: 0 } }], context: Uint8Array.of(7) });
 const [a, b] = [Uint8Array.of(1), Uint8Array.of(2)];
 
-function watching(count: number) {
+const absent = async () => GetResponse.create({ state: GetResponse_State.STATE_ABSENT });
+
+function watching(count: number, read: ExpiryEventsDependencies['read'] = absent) {
   const env = new FakeEnv();
   const total = { count };
   const queued: { state: GetResponse; isCurrent: () => boolean }[] = [];
   const events = new ExpiryEvents({
     env,
     total,
-    read: async () => GetResponse.create({ state: GetResponse_State.STATE_ABSENT }),
+    read,
     send: (_, state, isCurrent) => new Promise(() => queued.push({ state, isCurrent })),
     onError: (error) => expect.unreachable(String(error)),
   });
@@ -40,4 +43,19 @@ test("rejects a key above the node's limit, and frees its timers when it stops",
   events.stop();
   events.sent(b, expired);
   expect(total.count).toBe(expiringKeysMax - 1);
+});
+
+test('retries at most 1,000 failed reads per second, however many keys are due', async () => {
+  const keys = 2_000;
+  const error = new OperationError({ kind: 'not-enough-replicas', required: 2, alive: 1 });
+  let reads = 0;
+  const { env, events } = watching(0, () => {
+    reads++;
+    return Promise.reject(error);
+  });
+  const startMs = env.clock.monotonicMs();
+  for (let at = 0; at < keys; at++) events.sent(Uint8Array.of(at >> 8, at), expired);
+  await passUntil(env, () => reads >= keys + 1_000);
+  expect(env.clock.monotonicMs() - startMs).toBeGreaterThanOrEqual(1_000);
+  events.stop();
 });

@@ -25,6 +25,8 @@ export interface ExpiryEventsDependencies {
 
 export const expiringKeysMax = 200_000;
 const retryMs = 250;
+/** The minimum interval between retries of failed reads. Without a quorum, every key that is due fails immediately. */
+const retryIntervalMs = 1;
 /** How often to reread a key that no longer expires, until the watch sends that state. */
 const lastingMs = 10_000;
 /** Node's timers overflow after 24 days, and the wall clock may be corrected during a long wait. */
@@ -36,6 +38,8 @@ export class ExpiryEvents {
   readonly #deps: ExpiryEventsDependencies;
   readonly #timers: KeyTimers;
   #isStopped = false;
+  /** The monotonic time of the last retry that has been scheduled. */
+  #retryAtMs = 0;
 
   constructor(dependencies: ExpiryEventsDependencies) {
     this.#deps = dependencies;
@@ -56,6 +60,7 @@ export class ExpiryEvents {
   /** Call this at a gap, after which the watch sends all keys again. */
   clear(): void {
     this.#timers.clear();
+    this.#retryAtMs = 0;
   }
 
   stop(): void {
@@ -67,7 +72,7 @@ export class ExpiryEvents {
     return async (isCurrent) => {
       const { env, read, send } = this.#deps;
       const current = await unlessFailed(read(recordKey));
-      if (current === undefined) return retryMs;
+      if (current === undefined) return this.#nextRetryMs();
       const { state, revision } = current;
       if (state !== GetResponse_State.STATE_ABSENT)
         return Math.max(retryMs, this.#delayMs(current) ?? lastingMs);
@@ -79,6 +84,12 @@ export class ExpiryEvents {
       await send(recordKey, GetResponse.create({ state, context }), isCurrent);
       return undefined;
     };
+  }
+
+  #nextRetryMs(): number {
+    const nowMs = this.#deps.env.clock.monotonicMs();
+    this.#retryAtMs = Math.max(nowMs + retryMs, this.#retryAtMs + retryIntervalMs);
+    return this.#retryAtMs - nowMs;
   }
 
   /** Returns `undefined` if the key is absent or has a value that never expires. */
