@@ -30,7 +30,7 @@ const rights: CallerRights = {
       ? { kind: 'permission-denied', identity: 'teller', permission: `${verb}:bank` }
       : undefined;
   },
-  allows: () => true,
+  allows: (verb) => verb !== deniedVerb,
   holds: () => true,
   begin: (_bucket, keys = 1) => {
     seen.operations += keys;
@@ -135,3 +135,10 @@ test.each(['read', 'write', 'delete'])(
     await expect(clients.keyValue.transact(mixed)).rejects.toThrow(`lacks the permission ${verb}:bank`);
   },
 );
+
+test('a caller that can only read does not trigger the format upgrade', async () => {
+  const request = { checks: [check('a', 1)] };
+  await expect(clients.keyValue.transact(request)).rejects.toThrow('this test has no transactions');
+  deniedVerb = 'write';
+  await expect(clients.keyValue.transact(request)).rejects.toThrow('permission to write');
+});

@@ -1,3 +1,4 @@
+import { keyTarget } from '../../core/access/permission.ts';
 import { invalid, OperationError, tooLarge } from '../../core/coordinator/failure.ts';
 import type { RequestFingerprint } from '../../core/linearizable/applied-requests.ts';
 import { outcomes } from '../../core/transaction/status-record.ts';
@@ -43,7 +44,10 @@ export function transact(
     const bucket = served.begin(planned.keys);
     const gate = new WriteStart(node, { call, deadlineMs }, served.startedMs, request.options);
     // The request must be valid before this point, because the cluster can't be downgraded afterward.
-    if (!node.intents.isOpen) await node.intents.open(deadlineMs);
+    if (!node.intents.isOpen) {
+      requireWriter(request, call);
+      await node.intents.open(deadlineMs);
+    }
     const result = await node.transactions.execute(
       {
         ...planned,
@@ -68,6 +72,15 @@ function checkSize({ checks, mutations }: TransactRequest, bytes: number): void 
   if (mutations.length > transactionKeysMax)
     throw tooLarge('mutations', mutations.length, transactionKeysMax, 'items');
   if (bytes > transactionBytesMax) throw tooLarge('transaction', bytes, transactionBytesMax);
+}
+
+/** A transaction without mutations needs only read permission, which must not be enough to prevent a downgrade. */
+function requireWriter({ checks, mutations }: TransactRequest, { rights }: Call): void {
+  if (mutations.length > 0 || checks.some(({ key }) => rights?.allows('write', keyTarget(key)) !== false))
+    return;
+  const problem =
+    "the cluster's first transaction permanently upgrades its storage format, so it requires permission to write. To read keys, use TransactGet";
+  throw new OperationError({ kind: 'not-ready', problem });
 }
 
 function accessesOf({ checks, mutations, lease }: TransactRequest): readonly KeyAccess[] {
@@ -108,7 +121,9 @@ function responseOf(
   if (result.kind === 'unknown') throw unknownOutcome(hasRequestId(request), node.layoutVersion());
   if (result.kind === 'rejected') {
     const status = ItemStatus.decode(result.rejection);
-    throw new StatusError({ ...status, message: `mutations[${result.at}]: ${status.message}` });
+    const field = `mutations[${result.at}]`;
+    const detail = status.detail?.field ? { ...status.detail, field } : status.detail;
+    throw new StatusError({ ...status, message: `${field}: ${status.message}`, detail });
   }
   const { outcome, stamps } = result;
   const applied = outcome === outcomes.applied;

@@ -199,7 +199,9 @@ export class TransactionCoordinator {
     const rejection = locked.locks[at]?.rejection;
     if (outcome === outcomes.applied && rejection !== undefined) {
       this.#abort(transaction, attempt);
-      return { kind: 'rejected', at, rejection };
+      // Another copy of the request may have committed while this attempt waited for its locks, and so caused the rejection.
+      const { sequence } = await this.#deps.steps.status(transaction, attempt.slot);
+      return sequence === attempt.base ? { kind: 'rejected', at, rejection } : undefined;
     }
     const stamps = locked.locks.map(({ intentStamp }) => intentStamp);
     const intents = transaction.keys.map(({ recordKey }, index) => ({

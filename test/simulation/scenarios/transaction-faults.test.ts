@@ -167,3 +167,23 @@ test('a step of the wall clocks evicts no receipt from a full status record', as
   expect((await count(0)).replayed).toBe(true);
   expect(await get('count')).toEqual(['41']);
 });
+
+test('a retry that overlaps with its original is replayed, even though its put would now be rejected', async () => {
+  await leader.admin.updateBucket({ name: 'bank', settings: { blind_write: 'reject' } });
+  const commit = hold('commit');
+  const original = insertBoth();
+  await cluster.until(commit.hasCaught);
+  const locks = cluster.hold((call) => isStep(call, 'lock'));
+  const retry = insertBoth();
+  await cluster.until(locks.hasCaught);
+  commit.release();
+  expect((await original).applied).toBe(true);
+  locks.release();
+  expect(await retry).toMatchObject({ applied: true, replayed: true });
+  await expect(leader.keyValue.transact({ mutations: [add('count', 1), put(a, '2')] })).rejects.toMatchObject(
+    {
+      message: expect.stringContaining('already exists'),
+      detail: { field: 'mutations[1]' },
+    },
+  );
+});
