@@ -93,3 +93,10 @@ test.each([
 test('a bucket that is not linearizable is named as the cause', async () => {
   expect(await post({ writes: [one] }, {}, 'default')).toMatchObject({ status: 400, field: 'bucket' });
 });
+
+test('a write that its key rejects is named as in the JSON', async () => {
+  await post({ writes: [{ key: 'text', put: 'x' }] });
+  expect(await post({ writes: [one, { key: 'text', add: 1 }] })).toMatchObject({
+    detail: expect.stringContaining('writes[1]: the key holds a plain value'),
+  });
+});

@@ -130,7 +130,7 @@ export function notAppliedOf({ failedCheck }: TransactResponse): { field: string
 export function withJsonNames(text: string): string {
   return text
     .replace(/^[\w.[\]]*\.bucket\b/, 'bucket')
-    .replace(/^mutations(\[\d+\])\.\w+/, 'writes$1')
+    .replace(/^mutations(\[\d+\])(?:\.\w+)?/, 'writes$1')
     .replace(/^keys(?=$|[[:])/, 'get');
 }
 
