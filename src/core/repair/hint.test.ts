@@ -1,7 +1,14 @@
 import { expect, test } from 'vitest';
 import { type ChangeStep, type ClusterMap, partitionOwners } from '../cluster-map/cluster-map.ts';
 import { type NodeId, nodeId } from '../identity.ts';
-import { blocksChange, hintReceivers, isHintOutdated, isLeaving, lostTargets } from './hint.ts';
+import {
+  blocksChange,
+  hintReceivers,
+  isHintOutdated,
+  isLeaving,
+  lostTargets,
+  receiversWithout,
+} from './hint.ts';
 
 const [a, b, c, d] = ['a', 'b', 'c', 'd'].map(nodeId) as [NodeId, NodeId, NodeId, NodeId];
 
@@ -59,3 +66,14 @@ test.each([
     expect(isHintOutdated({ receiverMark, collectedMark, bornMark }, () => outlives)).toBe(expected);
   },
 );
+
+test('hints bypass a full replica only if both an old and a new replica can take them', () => {
+  for (const step of ['copy', 'both'] as const) {
+    const owners = partitionOwners([a, b], step, [a, d]);
+    expect(receiversWithout(a, owners, [])).toEqual([b, d]);
+    expect(receiversWithout(a, owners, [b])).toBeUndefined();
+    expect(receiversWithout(d, owners, [])).toBeUndefined();
+    expect(receiversWithout(a, partitionOwners([a], step, [d]), [])).toBeUndefined();
+    expect(receiversWithout(a, partitionOwners([a, b], step, [a, b]), [])).toBeUndefined();
+  }
+});

@@ -39,6 +39,21 @@ export function hintReceivers(
   return surviving.length === 0 ? homes : surviving;
 }
 
+/**
+ * Returns the nodes that take the hints of a replica whose disk is full, or `undefined` if the hints must wait for that replica. A
+ * new replica takes its place, so the write keeps its number of copies. Another old replica must get the write too, because the
+ * change may be aborted.
+ */
+export function receiversWithout(
+  full: NodeId,
+  { homes, groups: [old = []], learners }: PartitionOwners,
+  lost: readonly NodeId[],
+): readonly NodeId[] | undefined {
+  const others = [...homes, ...learners].filter((replica) => replica !== full && !lost.includes(replica));
+  const oldCount = others.filter((replica) => old.includes(replica)).length;
+  return old.includes(full) && oldCount > 0 && oldCount < others.length ? others : undefined;
+}
+
 /** Whether the current membership change must wait for `self` to replay its hints for acknowledged writes to a key. */
 export function blocksChange(map: ChangingMap, self: NodeId, { groups, learners }: PartitionOwners): boolean {
   if (map.change?.step === 'tidy') return isLeaving(map, self);

@@ -16,7 +16,7 @@ import type { NodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
 import { TokenBucket } from '../../core/rate-limit/token-bucket.ts';
-import { hintReceivers, isRemoteTarget, lostTargets } from '../../core/repair/hint.ts';
+import { hintReceivers, isRemoteTarget, lostTargets, receiversWithout } from '../../core/repair/hint.ts';
 import { ReplayWindow } from '../../core/repair/replay-window.ts';
 import { sleep } from '../../env/async.ts';
 import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
@@ -98,6 +98,8 @@ const sweepMsMin = 1_000;
 const sweepMsMax = 60_000;
 /** How often to log dropped hints that counted toward acknowledged writes. */
 const reportMs = 60_000;
+/** How long a target whose disk is full is treated as down during a membership change. */
+const fullMs = 10_000;
 
 /** The state of one replay to one target. */
 interface Run {
@@ -126,6 +128,8 @@ export class HintReplay implements BackgroundService {
   readonly #swept = new Map<NodeId, HintOrder>();
   /** For each target, the number of dropped hints that haven't been logged yet. Counts only hints for acknowledged writes. */
   readonly #countedDropped = new Map<NodeId, number>();
+  /** The targets that had no space for a hint during a membership change, and when to try them again. */
+  readonly #fullUntilMs = new Map<NodeId, number>();
   readonly #tasks: TaskGroup;
   #confirmed = 0;
 
@@ -162,11 +166,13 @@ export class HintReplay implements BackgroundService {
   }
 
   #poll(): void {
-    const { hints, peers, layout } = this.#deps;
+    const { env, hints, peers, layout } = this.#deps;
     this.#rejecting.forgetAbsent();
+    for (const [target, untilMs] of this.#fullUntilMs)
+      if (env.clock.monotonicMs() >= untilMs && !this.#running.has(target)) this.#fullUntilMs.delete(target);
     for (const target of hints.targets().keys()) {
       if (this.#running.has(target) || this.#rejecting.isPaused(target)) continue;
-      const isUp = layout.isMember(target) && peers.isUp(target);
+      const isUp = layout.isMember(target) && peers.isUp(target) && !this.#fullUntilMs.has(target);
       if (isUp || this.#strays.begin(target)) void this.#tasks.run(() => this.#replay(target, isUp));
     }
   }
@@ -187,7 +193,7 @@ export class HintReplay implements BackgroundService {
     this.#running.add(target);
     try {
       for await (const hint of this.#hintsOf(target)) {
-        const replicas = this.#receiversOf(hint.recordKey);
+        const replicas = this.#receiversOf(hint.recordKey, hint.counted ? target : undefined);
         if (replicas === undefined) {
           await this.#drop(target, hint, 'no-bucket');
           continue;
@@ -212,11 +218,17 @@ export class HintReplay implements BackgroundService {
     }
   }
 
-  /** The nodes that may receive a hint for the key, or `undefined` if its bucket was deleted. */
-  #receiversOf(recordKey: Uint8Array): readonly NodeId[] | undefined {
+  /**
+   * The nodes that may receive a hint for the key, or `undefined` if its bucket was deleted. `countedFor` is the target of a hint
+   * that counted toward a write. A membership change waits for such a hint, so the hint bypasses a target whose disk is full.
+   */
+  #receiversOf(recordKey: Uint8Array, countedFor?: NodeId): readonly NodeId[] | undefined {
     const { layout } = this.#deps;
     const owners = layout.ownersOfKey(recordKey);
-    return owners && hintReceivers(owners, lostTargets(layout.map, layout.self.id));
+    if (owners === undefined) return undefined;
+    const lost = lostTargets(layout.map, layout.self.id);
+    const isFull = countedFor !== undefined && this.#fullUntilMs.has(countedFor);
+    return (isFull ? receiversWithout(countedFor, owners, lost) : undefined) ?? hintReceivers(owners, lost);
   }
 
   /** Yields a target's hints, oldest first, starting after `from` if given. */
@@ -260,7 +272,7 @@ export class HintReplay implements BackgroundService {
   /** Rereads a hint and sends it. While the hint was throttled, its key may have moved or its bucket may have been recreated. */
   #sendCurrent(target: NodeId, recordKey: Uint8Array, isUp: boolean, run: Run): void {
     const hint = this.#deps.hints.get(target, recordKey);
-    const replicas = this.#receiversOf(recordKey);
+    const replicas = this.#receiversOf(recordKey, hint?.counted === true ? target : undefined);
     if (hint === undefined || replicas === undefined) return;
     const isReplica = replicas.includes(target);
     if (isReplica && !isUp) return;
@@ -333,7 +345,7 @@ export class HintReplay implements BackgroundService {
     { recordKey, record, receiverMark }: Hint,
     mapNumber: number,
   ): Promise<HintDelivery> {
-    const { layout, clientOf } = this.#deps;
+    const { env, layout, clientOf } = this.#deps;
     if (!layout.isMember(node)) return 'unreachable';
     const options = { origin: 'hint', sync: true, receiverMark } as const;
     const response = await new Promise<MergeResponse>((done) =>
@@ -342,6 +354,10 @@ export class HintReplay implements BackgroundService {
     if (response.kind === 'merged') return response.synced ? 'confirmed' : 'refused';
     const { reason } = response;
     if (reason === 'outdated') return 'outdated';
+    if (reason === 'disk-full' && layout.map.change !== undefined && !this.#fullUntilMs.has(node)) {
+      this.#fullUntilMs.set(node, env.clock.monotonicMs() + fullMs);
+      this.#strays.rescan(node);
+    }
     return reason === 'refused' || reason === 'record-damaged' ? 'refused' : 'unreachable';
   }
 

@@ -2,6 +2,7 @@
 
 import { expect, test } from 'vitest';
 import type { DiskLevel } from '../../../src/core/disk-reserve.ts';
+import { Handoff } from '../../../src/gen/kindred/v1/types.ts';
 import { at, increment, keyOf, names } from './harness/requests.ts';
 import { locks, noAntiEntropy } from './harness/settings.ts';
 import { SimulatedCluster } from './harness/simulated-cluster.ts';
@@ -116,4 +117,18 @@ test('a node that gains partitions waits for disk space', async () => {
   await fill(cluster, 'ok', 'n1');
   await changed;
   await cluster.inSync(...names(30));
+});
+
+test('adding a node finishes although a full node cannot store the hints of sloppy writes', async () => {
+  const cluster = await SimulatedCluster.start({ nodes: 4, settings: noAntiEntropy });
+  await cluster.kill('n1');
+  for (const key of names(20))
+    await cluster.put('n2', key, 'v', at('all', { handoff: Handoff.HANDOFF_SLOPPY }));
+  cluster.node('n1').process.diskLevel = 'full';
+  await cluster.start('n1');
+  await cluster.change('n2', { add: ['n5'] });
+  for (const key of names(20)) {
+    const replicas = (await cluster.replicas(key)).filter((id) => id !== 'n1');
+    expect(cluster.holders(key)).toEqual(replicas.sort());
+  }
 });
