@@ -6,7 +6,15 @@ import type { DiskLoad } from '../core/slowness.ts';
 import { crc32 } from '../env/crc32.ts';
 import type { Env } from '../env/env.ts';
 import { type Quarantine, quarantineDirectory } from './data-directory/quarantine.ts';
-import type { EngineError, EngineKind, EngineMemory, KeyRange, OpenEngine, StorageEngine } from './engine.ts';
+import type {
+  EngineError,
+  EngineKind,
+  EngineMemory,
+  KeyRange,
+  OpenEngine,
+  ReclaimLimits,
+  StorageEngine,
+} from './engine.ts';
 import { type CommittedBatch, GroupCommit, type GroupCommitOptions } from './engines/group-commit.ts';
 import { ExchangeStore } from './stores/exchange-store.ts';
 import { hintPrefix, recordKeyOfHint } from './stores/hint-format.ts';
@@ -81,7 +89,7 @@ export interface DataStore {
   /** See `StorageEngine.reclaim`. It also covers the deletes that are still queued. */
   readonly reclaim: ((range: Pick<KeyRange, 'from' | 'to'>) => Promise<void>) | undefined;
   /** See `StorageEngine.reclaimValues`. */
-  reclaimValues(deadShare: number, signal: AbortSignal): Promise<void>;
+  reclaimValues(limits: ReclaimLimits, signal: AbortSignal): Promise<void>;
   /** See `StorageEngine.reusableBytes`. Throws EngineError. */
   reusableBytes(): number;
   /** Drains the queue, rejects later writes, records a clean shutdown and unlocks the directory. */
@@ -194,8 +202,7 @@ async function openStores(
     indexBytes: () => engine.indexBytes?.() ?? 0,
     sizeBytes: () => engine.sizeBytes(),
     reclaim: engine.reclaim && ((range) => commit.written().then(() => engine.reclaim?.(range))),
-    reclaimValues: (deadShare, signal) =>
-      commit.written().then(() => engine.reclaimValues?.(deadShare, signal)),
+    reclaimValues: (limits, signal) => commit.written().then(() => engine.reclaimValues?.(limits, signal)),
     reusableBytes: () => engine.reusableBytes?.() ?? 0,
     async close() {
       await requests.close();

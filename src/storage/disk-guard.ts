@@ -62,6 +62,10 @@ export class DiskGuard {
     return this.#level === 'full';
   }
 
+  get freeBytes(): number {
+    return this.#freeBytes;
+  }
+
   get reserveBytes(): number {
     return this.#reserveBytes;
   }

@@ -54,6 +54,13 @@ export interface StaleReadRepair {
   finish(): Promise<void>;
 }
 
+export interface ReclaimLimits {
+  /** A file is rewritten only if more than this fraction of it is dead. */
+  readonly deadShare: number;
+  /** Returns the disk space that the copies of one file's live values may use. */
+  readonly roomBytes: () => number;
+}
+
 export interface StorageEngine {
   readonly kind: EngineKind;
   /** The library behind an `lsm` engine. */
@@ -93,8 +100,8 @@ export interface StorageEngine {
    * method if it reuses the space instead.
    */
   reclaim?(range: Pick<KeyRange, 'from' | 'to'>): Promise<void>;
-  /** Rewrites the value files in which more than this fraction is dead. Stops early if `signal` is aborted. Rejects with EngineError. */
-  reclaimValues?(deadShare: number, signal: AbortSignal): Promise<void>;
+  /** Rewrites the value files that are within the limits. Stops early if `signal` is aborted. Rejects with EngineError. */
+  reclaimValues?(limits: ReclaimLimits, signal: AbortSignal): Promise<void>;
   /** Returns the free space inside the engine's files. This method is absent if the engine doesn't reuse space. */
   reusableBytes?(): number;
   /**

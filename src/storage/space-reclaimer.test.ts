@@ -8,7 +8,7 @@ const mib = 2 ** 20;
 
 /** A store of 512 MiB in eight partitions, which is compacted two partitions at a time. */
 class Bed {
-  readonly diskGuard = { isLow: false, reserveBytes: 256 * mib };
+  readonly diskGuard = { isLow: false, freeBytes: 1_024 * mib, reserveBytes: 256 * mib };
   readonly reclaimer: SpaceReclaimer;
   readonly #slices: string[] = [];
   #nowMs = 0;
@@ -65,4 +65,24 @@ test('a low disk is compacted in full once, and then after a few deletes', async
   expect(await bed.checks()).toEqual(['0-2 2-4 4-6 6-8 rest', '']);
   bed.replace(10, undefined);
   expect(await bed.checks()).toEqual(['2-4 rest', '']);
+});
+
+test('a disk that becomes low again is compacted in full if much was overwritten in between', async () => {
+  const bed = new Bed();
+  for (const overwrites of [0, 300]) {
+    bed.diskGuard.isLow = false;
+    bed.replace(overwrites, new Uint8Array(mib));
+    bed.diskGuard.isLow = true;
+    expect(await bed.checks()).toEqual(['0-2 2-4 4-6 6-8 rest', '']);
+  }
+});
+
+test('a compaction waits until its output fits on the disk', async () => {
+  const bed = new Bed();
+  Object.assign(bed.diskGuard, { isLow: true, freeBytes: 20 * mib });
+  expect(await bed.checks()).toEqual(['', '']);
+  bed.replace(200, undefined);
+  expect(await bed.checks()).toEqual(['', '']);
+  bed.replace(200, undefined);
+  expect(await bed.checks()).toEqual(['0-1 1-2 2-3 3-4 4-5 5-6 6-7 7-8 rest', '']);
 });

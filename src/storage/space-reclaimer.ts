@@ -17,12 +17,16 @@ export interface SpaceReclaimerDependencies {
   readonly store: Pick<DataStore, 'reclaim' | 'reclaimValues' | 'sizeBytes'> & {
     readonly hints: { readonly bytes: number };
   };
-  readonly diskGuard: Pick<DiskGuard, 'isLow' | 'reserveBytes'>;
+  readonly diskGuard: Pick<DiskGuard, 'isLow' | 'freeBytes' | 'reserveBytes'>;
 }
 
 const checkEveryMs = 5_000;
 /** The store is compacted in slices of about this size, which limits the temporary space and the delay of a shutdown. */
 const sliceBytes = 128 * 2 ** 20;
+/** A compaction rewrites whole tables, so smaller slices than this would need just as much space. */
+const tableBytes = 64 * 2 ** 20;
+/** The share of the free space that a rewrite may use. The rest is for concurrent writes, which stop the node if they don't fit. */
+const roomShare = 3 / 4;
 /** A value file is rewritten if this much of it is dead. These are half of the shares that start a compaction. */
 const valueFileDeadShare = { usual: 0.05, low: 0.005 };
 /** Hints, the tombstone index and the other stores follow the records. */
@@ -39,7 +43,10 @@ export class SpaceReclaimer implements BackgroundService {
   /** The value of `#deadBytes` at the last check. */
   #checkedBytes = 0;
   #hintBytes = 0;
-  #hasSweptAll = false;
+  /** What has been overwritten since the last sweep of the whole store. The garbage from before a restart is unknown. */
+  #overwrittenBytes = Number.POSITIVE_INFINITY;
+  /** While a sweep has yet to compact the tables, the fraction of the store that is known to be dead. */
+  #pendingShare: number | undefined;
   #dueMs = 0;
 
   constructor(dependencies: SpaceReclaimerDependencies, partitions: number) {
@@ -48,7 +55,7 @@ export class SpaceReclaimer implements BackgroundService {
     this.#dirty = new Uint8Array(partitions);
   }
 
-  /** Must be called for each record change. Ordinary overwrites don't count, because they trigger compactions themselves. */
+  /** Must be called for each record change. Overwrites count only once the disk is low, because they trigger compactions themselves. */
   changed(
     { partition, recordKey }: { readonly partition: PartitionId; readonly recordKey: Uint8Array },
     before: Uint8Array | 'damaged' | undefined,
@@ -58,6 +65,7 @@ export class SpaceReclaimer implements BackgroundService {
     if (after === undefined) this.freed(partition, recordKey.length + before.length);
     else if (this.#deps.diskGuard.isLow || after.length < before.length / 2)
       this.freed(partition, before.length);
+    else this.#overwrittenBytes += before.length;
   }
 
   freed(partition: PartitionId, bytes: number): void {
@@ -88,29 +96,38 @@ export class SpaceReclaimer implements BackgroundService {
     if (store.reclaim === undefined) return;
     this.#deadBytes += Math.max(0, this.#hintBytes - store.hints.bytes);
     this.#hintBytes = store.hints.bytes;
-    // The counts don't include overwrites, or what was deleted before a restart.
-    if (diskGuard.isLow && !this.#hasSweptAll) {
-      this.#hasSweptAll = true;
+    const sweepsAll = diskGuard.isLow && this.#overwrittenBytes >= diskGuard.reserveBytes;
+    if (sweepsAll) {
+      this.#overwrittenBytes = 0;
       this.#dirty.fill(1);
-      this.#deadShare = 1;
-    }
-    if (this.#deadBytes === 0 && this.#deadShare === 0) return;
+    } else if (this.#deadBytes === 0 && this.#deadShare === 0 && this.#pendingShare === undefined) return;
     const storeBytes = await store.sizeBytes();
     const deadBytes = this.#deadBytes + this.#deadShare * storeBytes;
     const recentBytes = this.#deadBytes - this.#checkedBytes;
     this.#checkedBytes = this.#deadBytes;
-    if (isWorthReclaiming({ storeBytes, deadBytes, recentBytes }, diskGuard))
-      await this.#sweep(storeBytes, signal);
+    if (sweepsAll || isWorthReclaiming({ storeBytes, deadBytes, recentBytes }, diskGuard)) {
+      this.#pendingShare = (this.#pendingShare ?? 0) + deadBytes / Math.max(1, storeBytes);
+      this.#deadBytes = 0;
+      this.#deadShare = 0;
+      this.#checkedBytes = 0;
+      const deadShare = diskGuard.isLow ? valueFileDeadShare.low : valueFileDeadShare.usual;
+      await store.reclaimValues({ deadShare, roomBytes: () => this.#roomBytes }, signal);
+    }
+    if (this.#pendingShare !== undefined) await this.#compact(storeBytes, 1 - this.#pendingShare, signal);
   }
 
-  async #sweep(storeBytes: number, signal: AbortSignal): Promise<void> {
-    const { store, log, diskGuard } = this.#deps;
+  get #roomBytes(): number {
+    return roomShare * this.#deps.diskGuard.freeBytes;
+  }
+
+  /** Does nothing until the live data of one slice fits on the disk. Otherwise, a full node would run out of space at every start. */
+  async #compact(storeBytes: number, liveShare: number, signal: AbortSignal): Promise<void> {
+    const { store, log } = this.#deps;
     const partitions = this.#dirty.length;
-    const step = Math.ceil((partitions * sliceBytes) / Math.max(sliceBytes, storeBytes));
-    this.#deadBytes = 0;
-    this.#deadShare = 0;
-    this.#checkedBytes = 0;
-    await store.reclaimValues(diskGuard.isLow ? valueFileDeadShare.low : valueFileDeadShare.usual, signal);
+    const stepBytes = Math.min(sliceBytes, Math.max(tableBytes, this.#roomBytes / 2));
+    const step = Math.max(1, Math.floor((partitions * stepBytes) / Math.max(stepBytes, storeBytes)));
+    if ((liveShare * storeBytes * step) / partitions > this.#roomBytes) return;
+    this.#pendingShare = undefined;
     for (let first = 0; first < partitions && !signal.aborted; first += step) {
       const slice = this.#dirty.subarray(first, first + step);
       if (!slice.includes(1)) continue;

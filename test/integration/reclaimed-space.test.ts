@@ -39,10 +39,16 @@ test.each([
     await store.records.clear(partitionId(1));
     expect(await store.sizeBytes()).toBeGreaterThan(4 * partitionBytes);
 
-    const diskGuard = { isLow: false, reserveBytes: 0 };
+    const diskGuard = { isLow: false, freeBytes: 0, reserveBytes: 0 };
     const reclaimer = new SpaceReclaimer({ log: silentLogger(), store, diskGuard }, partitions.length);
     reclaimer.dropped([partitionId(1)], 1 / 4);
     await reclaimer.poll(0);
+    // Nothing is rewritten while the copy wouldn't fit.
+    expect(await store.sizeBytes()).toBeGreaterThan(4 * partitionBytes);
+
+    diskGuard.freeBytes = 2 ** 30;
+    reclaimer.dropped([partitionId(1)], 1 / 4);
+    await reclaimer.poll(10_000);
     expect(await store.sizeBytes()).toBeLessThan(3.3 * partitionBytes);
     expect(keys.filter((key) => store.records.read(partitionId(2), key).kind !== 'found')).toEqual([]);
   } finally {

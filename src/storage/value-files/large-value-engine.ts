@@ -13,6 +13,7 @@ import type {
   EngineOperation,
   EntryBlock,
   KeyRange,
+  ReclaimLimits,
   StaleReadRepair,
   StorageEngine,
 } from '../engine.ts';
@@ -249,8 +250,8 @@ class LargeValueEngine implements StorageEngine {
     return this.#collectAll((seal) => this.#collection.purge(seal, isGone, signal));
   }
 
-  reclaimValues(deadShare: number, signal: AbortSignal): Promise<void> {
-    return this.#collectAll((seal) => this.#collection.reclaim(seal, deadShare, signal));
+  reclaimValues(limits: ReclaimLimits, signal: AbortSignal): Promise<void> {
+    return this.#collectAll((seal) => this.#collection.reclaim(seal, limits, signal));
   }
 
   async #collectAll(collect: (seal: () => Promise<void>) => Promise<void>): Promise<void> {

@@ -9,7 +9,7 @@
 
 import { Semaphore } from '../../env/async.ts';
 import { AbortableTasks, type BackgroundService } from '../../env/background-service.ts';
-import { EngineError } from '../engine.ts';
+import { EngineError, type ReclaimLimits } from '../engine.ts';
 import { entryBytes } from './value-entry.ts';
 import { BrokenFileError, type FoundValue, type LargeValue, type ValueFiles } from './value-files.ts';
 import type { ValuePlace } from './value-place.ts';
@@ -90,10 +90,14 @@ export class ValueCollection implements BackgroundService {
     });
   }
 
-  /** Calls `seal`, and then rewrites every file in which more than `deadShare` is dead. */
-  reclaim(seal: () => Promise<void>, deadShare: number, signal: AbortSignal): Promise<void> {
+  /** Calls `seal`, and then rewrites every file that is within the limits. A file without live values needs no room. */
+  reclaim(
+    seal: () => Promise<void>,
+    { deadShare, roomBytes }: ReclaimLimits,
+    signal: AbortSignal,
+  ): Promise<void> {
     return this.#forEachFile(seal, signal, (file) =>
-      this.#rewrite(file, (1 - deadShare) * this.#deps.files.bytesOf(file)),
+      this.#rewrite(file, Math.min((1 - deadShare) * this.#deps.files.bytesOf(file), roomBytes() + 1)),
     );
   }
 
