@@ -12,6 +12,7 @@ import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { stableClassOf } from '../core/layout/owner-class.ts';
 import { SharedWait } from '../core/shared-wait.ts';
+import { hungMs } from '../core/slowness.ts';
 import { Deadlines } from '../env/deadlines.ts';
 import { CombinedUpdates, isUpdate } from './combined-updates.ts';
 import { DiskBypass, type DiskBypassDependencies } from './disk-bypass.ts';
@@ -118,7 +119,8 @@ export class Coordinator implements Coordination {
    */
   async write(operation: WriteOperation): Promise<WriteResult> {
     const result = await this.#write(operation);
-    if (result.kind === 'stalled') return await this.write(operation);
+    // A stalled write may move even if it was forwarded here, because it would otherwise wait for the disk until its deadline.
+    if (result.kind === 'stalled') return await this.write({ ...operation, forwardedUnder: undefined });
     if (result.kind !== 'misplaced') return result;
     if (await this.#deps.lists.waitForNewerMap(result.placed, operation.deadlineMs))
       return await this.write(operation);
@@ -130,7 +132,7 @@ export class Coordinator implements Coordination {
     const plan = this.#plan(operation, 'new');
     if (!coordinatorsOf(plan.placed, operation.strength).includes(this.#deps.self))
       return this.#passOn(operation, plan);
-    // A write is handed off only once, so that two slow nodes can't pass it back and forth.
+    // A forwarded write is tried here first, so that two slow nodes can't pass it back and forth.
     const faster = operation.forwardedUnder === undefined ? this.#betterReplicas(operation, plan) : none;
     return faster.length > 0 ? this.#handOff(operation, plan, faster) : this.#writeHere(operation, plan);
   }
@@ -157,10 +159,7 @@ export class Coordinator implements Coordination {
   }
 
   #writeHere(operation: WriteOperation, plan: WritePlan): Promise<WriteResult | MisplacedWrite> {
-    if (this.#deps.disk.isBacklogged) {
-      const problem = "this node's disk is too far behind to accept more writes";
-      throw new OperationError({ kind: 'overloaded', retryAfterMs: backlogRetryMs, problem });
-    }
+    if (this.#deps.disk.isBacklogged) throw diskTooFarBehind();
     return isUpdate(operation)
       ? this.#updates.write(operation, plan)
       : new ReplicatedWrite(this.#partsFor(operation), operation, plan).run();
@@ -189,6 +188,9 @@ export class Coordinator implements Coordination {
     const isCounted = forwarded === undefined && placed.regionOf === undefined;
     if (!isCounted && (!plan.mayActAsFallback || 1 + fallbacks.length < demand.responses))
       throw notForwarded(failures, demand);
+    // These writes run one at a time, so they would pile up behind a hung disk without ever filling its queue.
+    const leftMs = operation.deadlineMs - parts.env.clock.monotonicMs();
+    if (parts.disk.pendingMs > Math.max(hungMs, leftMs)) throw diskTooFarBehind();
     return new HintsOnlyWrite(parts, operation, { placed, targets, fallbacks, demand }).run();
   }
 
@@ -253,4 +255,9 @@ export class Coordinator implements Coordination {
   get repairsPending(): number {
     return this.#deps.repairs.pending;
   }
+}
+
+function diskTooFarBehind(): OperationError {
+  const problem = "this node's disk is too far behind to accept more writes";
+  return new OperationError({ kind: 'overloaded', retryAfterMs: backlogRetryMs, problem });
 }

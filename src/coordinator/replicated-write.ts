@@ -206,10 +206,9 @@ export class ReplicatedWrite {
 
   /** Stops waiting for the local disk if it is much slower than another replica's. */
   checkDisk(): void {
-    const { strength, forwardedUnder, durability } = this.#operation;
-    const made = this.#state === 'storing' ? this.#made : undefined;
-    const canMove = (this.#state === 'waiting' || this.#state === 'storing') && forwardedUnder === undefined;
-    if (made === undefined && !canMove) return;
+    if (this.#state !== 'waiting' && this.#state !== 'storing') return;
+    const { strength, durability } = this.#operation;
+    const made = this.#made;
     if (this.#deps.bypass.fasterReplicas(this.#plan.placed, strength).length === 0) this.#checkDiskLater();
     else if (made === undefined) {
       this.#state = 'overdue';

@@ -3,7 +3,7 @@
 import { expect, test } from 'vitest';
 import { LongRunning_State } from '../../../src/gen/kindred/v1/operation.ts';
 import { SlowCause } from '../../../src/gen/kindred/v1/topology.ts';
-import { Durability } from '../../../src/gen/kindred/v1/types.ts';
+import { BlindWrite, Durability, ErrorReason } from '../../../src/gen/kindred/v1/types.ts';
 import { OpenWatch, rangeOf } from './harness/open-watch.ts';
 import { at, collect, increment, keyOf, names, ttl } from './harness/requests.ts';
 import { locks } from './harness/settings.ts';
@@ -123,6 +123,35 @@ test('a write that bypasses a hung disk is synced elsewhere, and its node still 
     expect(await cluster.get('n1', 'k', at('one'))).toEqual([text]);
   }
   await expect(cluster.put('n1', 'k', 'all', at('all'))).rejects.toThrow('DEADLINE_EXCEEDED');
+});
+
+test("a forwarded write moves on if it can't start without the hung disk", async () => {
+  const cluster = await SimulatedCluster.start({ nodes: 4 });
+  const replicas = await cluster.replicas('k');
+  const via = cluster.ids.find((id) => !replicas.includes(id)) as string;
+  const { report } = await cluster.put(via, 'k', 'old');
+  cluster.node(report?.coordinator as string).disk.hold();
+  const causality = { $case: 'blind', value: BlindWrite.BLIND_WRITE_REJECT } as const;
+  // The second write is rejected because of the first, and a replica reports a record only after it has stored it.
+  await Promise.all([
+    cluster.put(via, 'k', 'new'),
+    expect(cluster.put(via, 'k', 'other', { causality })).rejects.toMatchObject({
+      detail: { reason: ErrorReason.ERROR_REASON_KEY_EXISTS },
+    }),
+  ]);
+});
+
+test('writes that need a hint stop queueing behind a hung disk', async () => {
+  const cluster = await SimulatedCluster.start({ nodes: 4 });
+  await cluster.kill(...(await cluster.replicas('k')));
+  const { id, disk } = cluster.anyNode;
+  await cluster.eventually(() => cluster.put(id, 'k', 'v', at('any')));
+  disk.hold();
+  await expect(cluster.put(id, 'k', 'v', at('any'))).rejects.toThrow('DEADLINE_EXCEEDED');
+  await cluster.advance(1_000);
+  await expect(cluster.put(id, 'k', 'v', at('any'))).rejects.toThrow('disk is too far behind');
+  disk.release();
+  await cluster.eventually(() => cluster.put(id, 'k', 'v', at('any')));
 });
 
 test('a hung disk is reported, its queue stays bounded, and the node catches up afterward', async () => {
