@@ -302,7 +302,8 @@ export class Peers {
   /** The time that clients may base start deadlines on. See `offeredMicros`. */
   get offeredMicros(): number | undefined {
     const others = [...this.#links].map(([node, { data }]) => ({
-      softwareVersion: data.softwareVersion,
+      newestFormat: data.newestFormat,
+      isFarAhead: this.#heartbeats.isFarAhead(node),
       offsetMicros: this.#detector.viewOf(node)?.clockOffsetMicros,
     }));
     return offeredMicros(this.#deps.clock, others, this.#config.clock.aheadMsMax * 1_000);

@@ -20,7 +20,7 @@ import {
 } from '../gen/kindred/peer/v1/peer.ts';
 import { encodeCalls, traceBytes } from './call-frames.ts';
 import type { CallOutcome, LostReason, NotSentReason } from './call-outcome.ts';
-import { incompatibility } from './compatibility.ts';
+import { incompatibility, newestFormatOf } from './compatibility.ts';
 import { Dialer, type Disconnect, type DisconnectReason } from './dialer.ts';
 import { firstOccurrences } from './hello.ts';
 import {
@@ -56,8 +56,8 @@ export class PeerLink {
     unknownReplies: 0,
   };
   readonly pace: PeerPace = new PeerPace();
-  /** The release of the last process that was connected. */
-  softwareVersion: string | undefined;
+  /** The newest storage format that the last connected process could read. */
+  newestFormat: number | undefined;
   readonly #deps: PeerLinkDependencies;
   readonly #env: Env;
   #options: PeerLinkOptions & typeof linkDefaults;
@@ -409,7 +409,7 @@ export class PeerLink {
   #connected(peer: Hello): void {
     this.#handshakeMs = this.#env.clock.monotonicMs() - this.#dialedMs;
     this.counters.connects++;
-    this.softwareVersion = peer.softwareVersion;
+    this.newestFormat = newestFormatOf(peer);
     this.#wan = this.#deps.wanTrafficOf?.(this.#options.peer);
     if (this.#wan !== undefined) this.#dialer.widen(wanWindowBytes);
     this.#notify({ kind: 'connected', peer });

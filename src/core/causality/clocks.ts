@@ -271,6 +271,11 @@ export class HybridClock {
     return Math.max(this.#wallMicros(), this.#last);
   }
 
+  /** True if this clock is too far ahead of the wall clock for peers to adopt it, because the wall clock has moved back. */
+  get isFarAhead(): boolean {
+    return this.#last - this.#wallMicros() > this.#aheadMax;
+  }
+
   /**
    * Issues a timestamp later than `after` and at most `timeMicrosMax`. Timestamps are monotonic, unless `after` is too far ahead
    * for the clock to adopt.

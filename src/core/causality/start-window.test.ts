@@ -2,12 +2,15 @@ import { expect, test } from 'vitest';
 import { HybridClock } from './clocks.ts';
 import { offeredMicros } from './start-window.ts';
 
+const healthy = { newestFormat: 11, offsetMicros: 10, isFarAhead: false };
+
 test.each([
-  ['runs this release', '0.4.0', 10, 500],
-  ['runs a later release', '0.30.0', undefined, 500],
-  ['ignores start deadlines', '0.3.0', 0, undefined],
-  ['has never connected', undefined, undefined, undefined],
-  ['has a skewed clock', '0.4.0', -11, undefined],
-])('the clock that clients are offered if a member %s', (_, softwareVersion, offsetMicros, offered) => {
-  expect(offeredMicros(new HybridClock(() => 500, 0), [{ softwareVersion, offsetMicros }], 10)).toBe(offered);
+  ['runs this release', {}, 500],
+  ['runs a later release', { newestFormat: 13, offsetMicros: undefined }, 500],
+  ['ignores start deadlines', { newestFormat: 10 }, undefined],
+  ['has never connected', { newestFormat: undefined }, undefined],
+  ['has a skewed wall clock', { offsetMicros: -11 }, undefined],
+  ['has a hybrid clock that is far ahead', { isFarAhead: true }, undefined],
+])('the clock that clients are offered if a member %s', (_, member, offered) => {
+  expect(offeredMicros(new HybridClock(() => 500, 0), [{ ...healthy, ...member }], 10)).toBe(offered);
 });

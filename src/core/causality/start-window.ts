@@ -7,6 +7,7 @@
  *   that the attempt was abandoned before it learns of anything that followed from the resend.
  */
 
+import { transactionsFormat } from '../format-numbers.ts';
 import type { HybridClock } from './clocks.ts';
 
 /** See `WriteOptions` in types.proto. */
@@ -28,20 +29,24 @@ export function isLate(clock: HybridClock, { startByMicros }: StartWindow): bool
 }
 
 export interface MemberClock {
-  /** The release that the member ran when it was last connected, if it ever was. */
-  readonly softwareVersion: string | undefined;
+  /** The newest storage format that the member could read when it was last connected, if it ever was. */
+  readonly newestFormat: number | undefined;
+  /** How far the member's wall clock is ahead of this node's. */
   readonly offsetMicros: number | undefined;
+  /** True if the member's hybrid clock is too far ahead to adopt. It stays ahead after its wall clock is corrected. */
+  readonly isFarAhead: boolean;
 }
 
 /** Returns the time that clients may base start deadlines on, or `undefined` if some member wouldn't honor those deadlines. */
 export function offeredMicros(
-  { now, fence }: HybridClock,
+  { now, fence, isFarAhead }: HybridClock,
   others: readonly MemberClock[],
   skewMicrosMax: number,
 ): number | undefined {
-  const honorsDeadlines = ({ softwareVersion, offsetMicros = 0 }: MemberClock): boolean =>
-    softwareVersion !== undefined &&
-    !/^0\.[0-3]\./.test(softwareVersion) &&
-    Math.abs(offsetMicros) <= skewMicrosMax;
-  return fence <= now && others.every(honorsDeadlines) ? now : undefined;
+  // Start deadlines arrived together with this format. The release number can't tell, because some builds of 0.4.0 ignore them.
+  const honorsDeadlines = (member: MemberClock): boolean =>
+    (member.newestFormat ?? 0) >= transactionsFormat &&
+    !member.isFarAhead &&
+    Math.abs(member.offsetMicros ?? 0) <= skewMicrosMax;
+  return fence <= now && !isFarAhead && others.every(honorsDeadlines) ? now : undefined;
 }

@@ -70,6 +70,7 @@ export class Heartbeats {
   readonly #config: Config;
   readonly #marks = new StoredMarks();
   readonly #listening = new Map<string, Listening>();
+  readonly #farAhead = new Set<string>();
   readonly #state: Required<HeartbeatState>;
   readonly #server: HeartbeatServer;
   #isRunning = false;
@@ -158,6 +159,11 @@ export class Heartbeats {
     return this.#listening.get(node)?.heartbeat.peer;
   }
 
+  /** Returns true if the node's hybrid clock was too far ahead to adopt at its last heartbeat. */
+  isFarAhead(node: string): boolean {
+    return this.#farAhead.has(node);
+  }
+
   /** Returns the newest durable watermark that the node has reported, or 0 if unknown. */
   storedMarkOf(node: NodeId): number {
     return this.#marks.of(node);
@@ -179,7 +185,8 @@ export class Heartbeats {
         onOutdated,
         onResponse: (sample) => {
           detector.heartbeatResponded(id, sample);
-          clock.observe(env.clock.wallMicros() + sample.hybridOffsetMicros);
+          if (clock.observe(env.clock.wallMicros() + sample.hybridOffsetMicros)) this.#farAhead.delete(id);
+          else this.#farAhead.add(id);
         },
         onOpen: () => {
           detector.channelOpened(id, 'control');

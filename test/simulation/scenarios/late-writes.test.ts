@@ -121,3 +121,31 @@ test("a resend can't push the clock far into the future", async () => {
   );
   await cluster.put('n1', 'k', 'v', { options: { startByMicros } });
 });
+
+test("repeated resends keep the clock within the skew limit, and don't block other writes", async () => {
+  const cluster = await SimulatedCluster.start();
+  const beforeMicros = await startDeadline(cluster);
+  const push = async () =>
+    cluster.put('n1', 'k', 'v', {
+      options: { startAfterMicros: (await startDeadline(cluster)) + 8_000_000 },
+    });
+  await push();
+  await expect(push()).rejects.toMatchObject(late);
+  await expect(
+    cluster.put('n2', 'other', 'v', { options: { startByMicros: beforeMicros } }),
+  ).rejects.toMatchObject(late);
+  await cluster.put('n2', 'other', 'v');
+  await cluster.put('n2', 'other', 'v', { options: { startByMicros: await startDeadline(cluster) } });
+});
+
+test('no node offers a clock while one still carries the time of a wall clock that was far ahead', async () => {
+  const cluster = await SimulatedCluster.start();
+  const { clock } = cluster.node('n3').process;
+  clock.jump(60_000_000);
+  await cluster.put('n3', 'k', 'v');
+  clock.jump(-60_000_000);
+  await cluster.advance(3_000);
+  for (const { probes } of cluster.nodes) expect(await probes.probe({})).toEqual({});
+  await cluster.advance(50_000);
+  await startDeadline(cluster);
+});
