@@ -2,6 +2,9 @@
 
 import { randomBytes } from 'node:crypto';
 import { expect, test } from 'vitest';
+import { measureSpace } from '../../src/storage/data-directory/disk-space.ts';
+import { openLsmEngine } from '../../src/storage/engines/lsm/lsm.ts';
+import { migrateToRocksDb } from '../../src/storage/migration/migration.ts';
 import { RunDirectory } from '../campaign/run-directory.ts';
 import { smallDisk } from '../chaos/disks.ts';
 import { inspectMachine } from '../chaos/machine.ts';
@@ -46,3 +49,29 @@ test.for([
     await put('default');
   },
 );
+
+test('a migration that runs out of space frees its copy', { tags: 'slow' }, async (context) => {
+  if (missing.has('mount')) return context.skip('mounting a tmpfs is not permitted');
+  await using directory = new RunDirectory();
+  const { data: path, fill } = await smallDisk(directory, 'n1');
+  const original = await openLsmEngine({ path });
+  const keys = Array.from({ length: 16_000 }, (_, at) => Buffer.from(`k${at}`));
+  await original.write(
+    keys.map((key) => ({ kind: 'put', key, value: randomBytes(1_000) })),
+    { sync: true },
+  );
+  await original.close();
+
+  let isFilled = false;
+  const outcome = await migrateToRocksDb({
+    path,
+    measureSpace: async () => undefined,
+    onProgress: ({ step, entries }) => {
+      if (isFilled || step !== 'copying' || entries < 10_000) return;
+      isFilled = true;
+      fill();
+    },
+  });
+  expect(outcome).toMatchObject({ kind: 'failed', error: { code: 'disk-full' } });
+  expect((await measureSpace(path))?.free).toBeGreaterThan(9_000_000);
+});

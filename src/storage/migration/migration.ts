@@ -5,6 +5,7 @@
 
 import { createHash } from 'node:crypto';
 import { join } from 'node:path';
+import type { RocksDatabase } from '@harperfast/rocksdb-js';
 import { defaultReserveBytes } from '../../core/disk-reserve.ts';
 import { directorySizeBytes, syncTree } from '../data-directory/directories.ts';
 import type { MeasureSpace } from '../data-directory/disk-space.ts';
@@ -101,7 +102,26 @@ async function withCopy(
   const library = await loadRocksDb();
   if (library.kind === 'unavailable') throw library.error;
   const copy = await library.open({ path: stagingPathOf(path), memory, integrityCheck: 'quick' });
-  return await use(copy).finally(() => copy.close());
+  // A database that can't flush stays open when it is closed, and holds its disk space until a handle destroys it.
+  let handle: RocksDatabase | undefined;
+  try {
+    handle = (await import('@harperfast/rocksdb-js')).RocksDatabase.open(
+      join(stagingPathOf(path), 'rocksdb'),
+    );
+    handle.close();
+    const summary = await use(copy);
+    await copy.close();
+    return summary;
+  } catch (error) {
+    // Report the original error, not a follow-on error from closing.
+    await copy.close().catch(() => undefined);
+    try {
+      handle?.destroy();
+    } catch {
+      // The caller deletes the folder.
+    }
+    throw error;
+  }
 }
 
 async function* batchesOf(
