@@ -35,3 +35,12 @@ test('a small share of slow reads counts if the process reads from a disk', () =
   const reads = new SlowReads(() => diskReads++);
   expect(blockingShare(reads, 0, (index) => (index % 20 === 0 ? 4 : 0.01))).toBeLessThan(0.1);
 });
+
+test('a rare read from the disk does not make the pauses of a busy machine count', () => {
+  let diskReads = 0;
+  const durationMs = (index: number): number => {
+    if (index % 200 === 0) diskReads++;
+    return index % 20 === 0 ? 4 : 0.01;
+  };
+  expect(blockingShare(new SlowReads(() => diskReads), 0, durationMs)).toBe(1);
+});

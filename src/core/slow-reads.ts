@@ -9,7 +9,7 @@ const slowMsPerByte = 2e-6;
 const slowReadsMin = 6;
 /**
  * On a busy machine, a few percent of the reads are slow because the operating system pauses the thread. Below this share, slow reads
- * therefore count only if the process has read from a disk. Not every file system reports that, so a larger share always counts.
+ * therefore count only if they did read from a disk. Not every file system reports that, so a larger share always counts.
  */
 const certainShare = 1 / 4;
 const windowReads = 256;
@@ -18,10 +18,11 @@ const periodMsMax = 16_000;
 
 export class SlowReads {
   readonly #diskReadCount: () => number;
-  /** The count at the window's first slow read. */
-  #diskReadsBefore = 0;
+  /** The count at the most recent slow read. */
+  #lastCount = 0;
   #reads = 0;
   #slowReads = 0;
+  #diskReads = 0;
   #periodMs = periodMsMin;
   #untilMs = Number.NEGATIVE_INFINITY;
 
@@ -45,12 +46,17 @@ export class SlowReads {
     this.#periodMs = Math.min(periodMsMax, Math.max(periodMsMin, this.#periodMs * (isSlow ? 4 : 0.5)));
     this.#reads = 0;
     this.#slowReads = 0;
+    this.#diskReads = 0;
   }
 
   /** Returns true if the window's slow reads show that the disk is slow. */
   #countSlowRead(): boolean {
-    if (++this.#slowReads === 1) this.#diskReadsBefore = this.#diskReadCount();
-    if (this.#slowReads < slowReadsMin) return false;
-    return this.#slowReads >= this.#reads * certainShare || this.#diskReadCount() > this.#diskReadsBefore;
+    const count = this.#diskReadCount();
+    if (count !== this.#lastCount) this.#diskReads++;
+    this.#lastCount = count;
+    this.#slowReads++;
+    return (
+      this.#diskReads >= slowReadsMin || this.#slowReads >= Math.max(slowReadsMin, this.#reads * certainShare)
+    );
   }
 }
