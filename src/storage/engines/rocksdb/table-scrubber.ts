@@ -8,8 +8,9 @@ import { FieldReader } from './packed-fields.ts';
 import { beyondKeys } from './rocksdb-binding.ts';
 import type { StorageThread } from './storage-thread.ts';
 
-/** A slice takes about half a millisecond, so the scrubber uses about 1% of a core. */
-const sliceIntervalMs = 50;
+/** A slice starts with a seek in every level, so a few long slices are cheaper than many short ones. */
+const sliceIntervalMs = 1_000;
+const sliceEntries = 4_000;
 const passIntervalMs = 24 * 60 * 60 * 1000;
 /** A store with up to this many entries is verified in full before it opens. */
 const startupEntries = 50_000;
@@ -38,7 +39,7 @@ export class TableScrubber {
       this.#sliceTimer?.cancel();
       this.#sliceTimer = timers.every(sliceIntervalMs, () => {
         if (this.#from === undefined) this.#sliceTimer?.cancel();
-        else if (!this.#isBusy) this.#verify(1).catch(onError);
+        else if (!this.#isBusy) this.#verify(sliceEntries).catch(onError);
       });
     };
     resume();
