@@ -24,9 +24,10 @@ export function addTestServerCommand(program: Command, { terminal }: CommandCont
       // Loading the node dominates the startup time. The cache, which is in the temporary directory, halves it in a checkout.
       enableCompileCache();
       const { startTestNode } = await import('./test-node.ts');
-      print({ endpoint: await startTestNode(clock) });
-      // A process that is killed doesn't save the cache.
+      const endpoint = await startTestNode(clock);
+      // A process that is killed doesn't save the cache. Saving it can block for seconds, so it must finish before clients connect.
       flushCompileCache();
+      print({ endpoint });
       // The node has nothing to save, so it ends with the process instead of draining its clients.
       for await (const line of createInterface({ input: terminal.stdin, crlfDelay: Infinity }))
         print(clock.execute(line));
