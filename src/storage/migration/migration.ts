@@ -12,6 +12,7 @@ import type { MeasureSpace } from '../data-directory/disk-space.ts';
 import type { EngineMemory, EngineOperation, KeyRange, StorageEngine } from '../engine.ts';
 import { loadRocksDb } from '../engines/load-rocksdb.ts';
 import { openLsmEngine } from '../engines/lsm/lsm.ts';
+import { isLargeValue } from '../engines/rocksdb/large-values.ts';
 import { commitStagedCopy, finishSwitch, stagingPathOf, usesRocksDb } from './library-switch.ts';
 
 export interface MigrationProgress {
@@ -78,7 +79,7 @@ export async function migrateToRocksDb(options: MigrationOptions): Promise<Migra
 /** Creates a durable and verified copy, and returns the number of its entries. */
 async function stageCopy(original: StorageEngine, options: MigrationOptions): Promise<number> {
   const expected = await withCopy(options, async (copy) => {
-    const summary = await summarize(batchesOf(original, 'reading', options), copy.enableValueFiles?.());
+    const summary = await summarize(batchesOf(original, 'reading', options));
     await requireSpace(summary, options);
     for await (const batch of batchesOf(original, 'copying', options, summary.entries))
       await copy.write(batch, { sync: false });
@@ -146,16 +147,13 @@ async function* batchesOf(
   yield batch;
 }
 
-async function summarize(
-  batches: AsyncIterable<readonly Put[]>,
-  largeBytesMin: number = Number.POSITIVE_INFINITY,
-): Promise<Summary> {
+async function summarize(batches: AsyncIterable<readonly Put[]>): Promise<Summary> {
   const hash = createHash('sha256');
   const sizes = { entries: 0, tableBytes: 0, valueFileBytes: 0 };
   for await (const batch of batches) {
     for (const { key, value } of batch) {
       hash.update(`${key.length},${value.length},`).update(key).update(value);
-      sizes[value.length < largeBytesMin ? 'tableBytes' : 'valueFileBytes'] += key.length + value.length;
+      sizes[isLargeValue(key, value) ? 'valueFileBytes' : 'tableBytes'] += key.length + value.length;
     }
     sizes.entries += batch.length;
   }

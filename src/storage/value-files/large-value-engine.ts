@@ -29,6 +29,8 @@ export interface LargeValueOptions {
   readonly folder: string;
   /** Default: 4 KiB. */
   readonly valueBytesMin?: number;
+  /** Selects smaller values too. Only an engine that no earlier release can open may use it, because it bypasses the format check. */
+  readonly isLarge?: (key: Uint8Array, value: Uint8Array) => boolean;
   /** Default: 64 MiB. */
   readonly fileBytesMax?: number;
   /** If omitted, space is reclaimed only when a file fills up. */
@@ -157,7 +159,9 @@ class LargeValueEngine implements StorageEngine {
   }
 
   readonly #isLarge = (operation: EngineOperation): operation is Extract<EngineOperation, { kind: 'put' }> =>
-    operation.kind === 'put' && operation.value.length >= this.#options.valueBytesMin;
+    operation.kind === 'put' &&
+    (operation.value.length >= this.#options.valueBytesMin ||
+      this.#options.isLarge?.(operation.key, operation.value) === true);
 
   /** Appends the large values to a file and returns the operations with pointers in their place. */
   async #withPlaces(operations: readonly EngineOperation[]): Promise<readonly EngineOperation[]> {

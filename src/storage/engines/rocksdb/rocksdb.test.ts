@@ -120,6 +120,14 @@ describe('RocksDB', { tags: 'slow' }, () => {
     await expect(engine.write(batch(1), { sync: true })).rejects.toMatchObject({ code: 'damaged' });
   });
 
+  test('long keys with midsize values add little to the indexes', async () => {
+    const prefix = bytes('folder/'.repeat(17));
+    const records = batch(2_000, 1_900).map((each) => ({ ...each, key: Buffer.concat([prefix, each.key]) }));
+    const engine = await open(await closedStore(records));
+    expect(await collect(engine.entries(all))).toHaveLength(records.length);
+    expect(engine.indexBytes?.()).toBeLessThan(20 * records.length);
+  });
+
   test('with the quick check, only the reads of a zeroed block fail', async () => {
     const files = new Map(readStoreFiles(await closedStore(batch(2_000))));
     for (const name of namesOf(files, '.sst')) files.get(name)?.fill(0, 0, 8_192);

@@ -27,6 +27,7 @@ import {
 import { withLargeValues } from '../../value-files/large-value-engine.ts';
 import { corruptError, engineError, FailStop } from '../engine-failure.ts';
 import { BatchedReads } from '../pooled-read.ts';
+import { blobBytesMin, isLargeValue } from './large-values.ts';
 import { FieldReader } from './packed-fields.ts';
 import { boundOf, type DatabaseSettings, isInMemory, openDatabase, takeSnapshot } from './rocksdb-binding.ts';
 import { checkRocksFiles } from './rocksdb-check.ts';
@@ -37,11 +38,6 @@ type RocksOptions = Omit<EngineOptions, 'kind'>;
 type Entry = readonly [Uint8Array, Uint8Array];
 
 const defaultMemory: EngineMemory = { blockCacheBytes: 8 * 2 ** 20, writeBufferBytes: 16 * 2 ** 20 };
-/**
- * The binding would put values of this size into blob files, and would then rewrite a quarter of those files in every compaction.
- * It has no option that changes this, so the engine stores such values in value files.
- */
-const blobBytesMin = 2_048;
 /** RocksDB allocates the disk space of a whole write buffer for each log, so a tiny disk needs a small buffer. */
 const writeBufferDiskShareMax = 1 / 64;
 const firstPageEntries = 256;
@@ -65,6 +61,7 @@ export async function openRocksEngine(options: RocksOptions): Promise<StorageEng
     const engine = await withLargeValues(rocks, {
       folder: valueFolder,
       valueBytesMin: blobBytesMin,
+      isLarge: isLargeValue,
       timers: options.timers,
     });
     engine.enableValueFiles?.();
