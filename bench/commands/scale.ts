@@ -52,6 +52,7 @@ interface Context extends ScaleOptions {
 
 interface Subject {
   readonly name: string;
+  readonly keys: number;
   readonly cluster: Cluster;
   readonly program: LoadProgram;
   job(putPercent: number, seconds: number): Job;
@@ -95,7 +96,8 @@ async function openAll(context: Context): Promise<Subject[]> {
 async function rates(context: Context): Promise<void> {
   const { card, sizes, largest, rounds, seconds, commit } = context;
   const subjects = await openAll(context);
-  for (const { program, job } of subjects) await program.run(job(50, seconds / 2));
+  for (const { program, keys } of subjects)
+    await program.warmUp(context.session.directory, { bucket, keys, seconds: seconds / 4 });
   const medians: Figures[][] = [];
   for (const [kind, putPercent, length, shareMin] of [
     ['puts', 100, seconds, 0.75],
@@ -185,6 +187,7 @@ async function budget(context: Context): Promise<void> {
   const { card, largest, seconds } = context;
   const { name, cluster, program, job } = await open(context, largest, {
     settings: [`memory.budget_bytes=${budgetMiB * 2 ** 20}`],
+    isCold: true,
   });
   const runs: Figures[] = [];
   const run = async (kind: string, putPercent: number): Promise<void> => {
@@ -251,6 +254,7 @@ async function open(
   );
   return {
     name,
+    keys,
     cluster,
     program: stack.use(new LoadProgram(command, 'kindred', cluster)),
     job: (putPercent, seconds) => uniformJob(session.directory, { bucket, keys, seconds, putPercent }),

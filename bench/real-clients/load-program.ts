@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { keyChooser } from '../load/key-chooser.ts';
 import { keyName } from '../load/request-template.ts';
+import { loadIntoPageCache } from '../profiling/page-cache.ts';
 import { peak, totalCpuMicros, untilIdle, withMemory } from '../profiling/server-usage.ts';
 import { median } from '../report/median.ts';
 import { notify } from '../session.ts';
@@ -44,6 +45,8 @@ export const storedValueBytes = 100;
 const callsPerSecondMax = 100_000;
 /** etcd's clients have no default deadline. */
 const overtimeMsMax = 120_000;
+const warmUpJobsMax = 5;
+const warmUpGainMin = 1.05;
 
 export class LoadProgram {
   readonly #name: string;
@@ -76,6 +79,7 @@ export class LoadProgram {
    */
   async run(job: Job, idleSecondsMax = 3): Promise<Figures & Pick<ClientResult, 'calls'>> {
     const cluster = this.#cluster;
+    if (cluster.cachedDirectory !== undefined) await loadIntoPageCache(cluster.cachedDirectory);
     const cpuBefore = totalCpuMicros(cluster);
     const [result, samples] = await withMemory(cluster, this.#send(job));
     await untilIdle(cluster, idleSecondsMax);
@@ -95,11 +99,15 @@ export class LoadProgram {
     return this.#send(job);
   }
 
-  /** Runs one unmeasured job of gets and puts. */
+  /** Repeats an unmeasured job of gets and puts until its rate stops rising. A slow machine needs longer to compile the hot code. */
   async warmUp(directory: string, load: UniformLoad): Promise<void> {
-    const { failures, firstError } = await this.run(uniformJob(directory, load));
-    if (failures > 0)
-      notify(`${this.#name}: ${failures} calls failed during the warm-up; the first: ${firstError}`);
+    for (let jobs = 0, before = 0; jobs < warmUpJobsMax; jobs++) {
+      const { perSecond, failures, firstError } = await this.run(uniformJob(directory, load));
+      if (failures > 0)
+        notify(`${this.#name}: ${failures} calls failed during the warm-up; the first: ${firstError}`);
+      if (perSecond < before * warmUpGainMin) return;
+      before = perSecond;
+    }
   }
 
   [Symbol.dispose](): void {

@@ -11,6 +11,8 @@ export interface Cluster {
   readonly processes: readonly Server[];
   /** Set only for Kindred, in the order of `endpoints`. */
   readonly nodes?: readonly RealNode[];
+  /** If set, a load program reads this directory's files before each job, because some machines evict idle files from the page cache. */
+  readonly cachedDirectory?: string;
   /** Replaces the built-in generator for protocols that it doesn't speak. It is stopped with the cluster. */
   readonly driver?: ClusterDriver;
 }

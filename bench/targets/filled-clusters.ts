@@ -22,6 +22,8 @@ export interface FilledOptions extends Omit<KindredOptions, 'directory' | 'engin
   /** The buckets that get `keys` keys each. */
   readonly filled: readonly string[];
   readonly keys: number;
+  /** If true, the benchmark doesn't load the store into the page cache. */
+  readonly isCold?: boolean;
 }
 
 export async function startFilledKindred(session: Session, options: FilledOptions): Promise<Cluster> {
@@ -61,7 +63,7 @@ export async function startFilledKindred(session: Session, options: FilledOption
     for (const { data } of isBulk ? nodes : [])
       await bulkLoad(data, { engine, partitions: 2 ** partitionBits, classes, filled, keys, onProgress });
   });
-  return await start(directory);
+  return { ...(await start(directory)), ...(options.isCold !== true && { cachedDirectory: directory }) };
 }
 
 export async function startFilledEtcd(session: Session, keys: number): Promise<Cluster> {
@@ -75,7 +77,7 @@ export async function startFilledEtcd(session: Session, keys: number): Promise<C
     await fill(cluster, { target: 'etcd', keys, valueBytes });
     await session.stop(name);
   });
-  return await startEtcd({ directory });
+  return { ...(await startEtcd({ directory })), cachedDirectory: directory };
 }
 
 /** The directory gets its name only when it is complete, so an interrupted fill starts over. */
