@@ -5,7 +5,7 @@ import { nodeId } from './identity.ts';
 
 test.each([
   [100, 60],
-  [1_000, 256],
+  [1_000, 512],
   [20_000, 1_000],
   [1_000_000, 2_048],
 ])('a disk of %i MiB reserves %i MiB', (disk, reserve) => {

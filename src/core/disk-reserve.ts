@@ -25,7 +25,7 @@ const recoveryFactor = 1.125;
 
 /** Returns 5% of the disk, within the bounds that flushes and compactions need. A tiny disk must fit its data twice. */
 export function defaultReserveBytes(diskBytes: number): number {
-  return Math.floor(Math.min(Math.max(0.05 * diskBytes, 256 * mib), 2_048 * mib, 0.6 * diskBytes));
+  return Math.floor(Math.min(Math.max(0.05 * diskBytes, 512 * mib), 2_048 * mib, 0.6 * diskBytes));
 }
 
 export function diskLevelOf(freeBytes: number, reserveBytes: number, before: DiskLevel): DiskLevel {

@@ -95,7 +95,7 @@ test.for<[string, Partial<MigrationOptions>, RegExp]>([
   [
     'the copy would use the reserve',
     { measureSpace: async () => ({ free: 2 ** 28, size: 2 ** 30 }) },
-    /needs 257 MiB.*only 256 MiB/,
+    /needs 513 MiB.*only 256 MiB/,
   ],
   ['it is canceled', { signal: AbortSignal.abort() }, /aborted/],
   [

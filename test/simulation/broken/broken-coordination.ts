@@ -99,7 +99,7 @@ export const brokenCoordination: readonly BrokenVersion[] = [
   },
   {
     name: 'resend-trusts-the-clock',
-    bug: 'a resend assumes that the start deadline of the earlier attempt has passed on every clock',
+    bug: 'a resend assumes that the start deadline of the earlier attempt has expired according to every clock',
     repeats: 'leases without fencing tokens',
     profile: 'slow-nodes',
     patches: [

@@ -78,8 +78,8 @@ const closeGraceMicros = 5_000_000;
 /** The log text that marks an internal error. See `reportIncident` and `onUnexpected` in wiring.ts. */
 const bugText = 'failed unexpectedly';
 
-/** The free space on a disk of 1 GiB, whose reserve is 256 MiB. */
-const freeBytes: Readonly<Record<DiskLevel, number>> = { ok: 2 ** 30, low: 200 * 2 ** 20, full: 2 ** 20 };
+/** The free space on a disk of 1 GiB, whose reserve is 512 MiB. */
+const freeBytes: Readonly<Record<DiskLevel, number>> = { ok: 2 ** 30, low: 400 * 2 ** 20, full: 2 ** 20 };
 
 export class SimulatedProcess {
   /** Determines the free space that the node measures. The disk itself keeps working. */
