@@ -10,8 +10,7 @@ import { isSameField, type Path, valuesOf } from '../../core/crdt/fields.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { decodeContent, encodeContent } from '../../core/linearizable/key-content.ts';
 import { type ChangedValue, holds } from '../../core/linearizable/key-request.ts';
-import type { LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
-import type { Lease } from '../../core/transaction/lease.ts';
+import type { Lease, LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
 import {
   type Check,
   type Mutation,

@@ -1,9 +1,28 @@
-import type { TransactionStep } from '../transaction/intent.ts';
-import type { CheckedLease, Lease } from '../transaction/lease.ts';
 import { findRequest, type RequestFingerprint, withRequest } from './applied-requests.ts';
-import type { LinearizableRecord } from './linearizable-record.ts';
+import type { ExpiryClock } from './expiry.ts';
+import type { Attempt, Lease, LinearizableRecord } from './linearizable-record.ts';
 import type { RecalledRequest } from './request-history.ts';
 import { isRevisionFloor } from './revision-floor.ts';
+
+export interface CheckedLease extends Lease {
+  readonly isAlive: boolean;
+  /** The expiration time of the lease key. */
+  readonly expiresAt?: number | undefined;
+}
+
+/** The source of a leader's version numbers. */
+export interface Stamps {
+  nextStamp(): number;
+}
+
+/** What a key's leader does for a transaction. */
+export interface TransactionStep {
+  readonly kind: 'read' | 'lock' | 'resolve' | 'commit' | 'fence' | 'forget';
+  /** Undefined for a read that doesn't belong to an attempt. */
+  readonly attempt: Attempt | undefined;
+  /** Returns the record to write, if any. */
+  apply(state: LinearizableRecord, clock: ExpiryClock, stamps: Stamps): LinearizableRecord | undefined;
+}
 
 export type Condition =
   /** The key was never written, was deleted, or has expired. */

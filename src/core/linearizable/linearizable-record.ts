@@ -3,8 +3,6 @@
 import { type Actor, type Dot, emptyClock, type VectorClock } from '../causality/clocks.ts';
 import type { CausalContext } from '../causality/record.ts';
 import { revisionReplica } from '../identity.ts';
-import type { Intent } from '../transaction/intent.ts';
-import type { Lease } from '../transaction/lease.ts';
 import { noRequests } from './applied-requests.ts';
 
 export interface LinearizableRecord {
@@ -29,6 +27,36 @@ export interface LinearizableRecord {
   readonly lease?: Lease | undefined;
   /** Set while a transaction has locked the key. The other fields then describe the state before that transaction. */
   readonly intent?: Intent | undefined;
+}
+
+/** See `transaction/lease.ts`. */
+export interface Lease {
+  readonly recordKey: Uint8Array;
+  readonly revision: number;
+}
+
+/** One try at locking and committing a transaction. */
+export interface Attempt {
+  readonly id: number;
+  /** The number of the status record that decides the attempt's outcome. */
+  readonly slot: number;
+  /** The attempt can commit only while the status record has this sequence number. */
+  readonly base: number;
+  /** When the transaction arrived, on its coordinator's wall clock. This field and `restarts` affect only who waits for whom. */
+  readonly startedAt: number;
+  /** The number of earlier attempts in the same call. */
+  readonly restarts: number;
+}
+
+export type StagedValue = Pick<LinearizableRecord, 'value' | 'writtenAt' | 'expiresAt' | 'lease'>;
+
+/** See `transaction/intent.ts`. */
+export interface Intent {
+  readonly attempt: Attempt;
+  /** The version number of the write that locked the key. It becomes the revision of the staged value. */
+  readonly stamp: number;
+  /** Undefined if the transaction only checks or reads the key. */
+  readonly staged: StagedValue | undefined;
 }
 
 /**

@@ -11,8 +11,7 @@
  */
 
 import { type ByteReader, type ByteSink, MalformedError } from '../binary.ts';
-import type { Intent } from './intent.ts';
-import type { Lease } from './lease.ts';
+import type { Intent, Lease } from '../linearizable/linearizable-record.ts';
 
 const flagStaged = 1;
 const flagValue = 2;

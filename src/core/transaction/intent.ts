@@ -4,43 +4,8 @@
  */
 
 import { type ExpiryClock, withRemainingLifetime } from '../linearizable/expiry.ts';
-import type { KeyRequest } from '../linearizable/key-request.ts';
-import type { Leadership } from '../linearizable/leadership.ts';
-import type { LinearizableRecord } from '../linearizable/linearizable-record.ts';
-
-/** One try at locking and committing a transaction. */
-export interface Attempt {
-  readonly id: number;
-  /** The number of the status record that decides the attempt's outcome. */
-  readonly slot: number;
-  /** The attempt can commit only while the status record has this sequence number. */
-  readonly base: number;
-  /** When the transaction arrived, on its coordinator's wall clock. This field and `restarts` affect only who waits for whom. */
-  readonly startedAt: number;
-  /** The number of earlier attempts in the same call. */
-  readonly restarts: number;
-}
-
-export type StagedValue = Pick<LinearizableRecord, 'value' | 'writtenAt' | 'expiresAt' | 'lease'>;
-
-export interface Intent {
-  readonly attempt: Attempt;
-  /** The version number of the write that locked the key. It becomes the revision of the staged value. */
-  readonly stamp: number;
-  /** Undefined if the transaction only checks or reads the key. */
-  readonly staged: StagedValue | undefined;
-}
-
-export type Stamps = Pick<Leadership, 'nextStamp'>;
-
-/** What a key's leader does for a transaction. */
-export interface TransactionStep {
-  readonly kind: 'read' | 'lock' | 'resolve' | 'commit' | 'fence' | 'forget';
-  /** Undefined for a read that doesn't belong to an attempt. */
-  readonly attempt: Attempt | undefined;
-  /** Returns the record to write, if any. */
-  apply(state: LinearizableRecord, clock: ExpiryClock, stamps: Stamps): LinearizableRecord | undefined;
-}
+import type { KeyRequest, Stamps } from '../linearizable/key-request.ts';
+import type { Attempt, LinearizableRecord } from '../linearizable/linearizable-record.ts';
 
 /** How long a first attempt may keep a request waiting before its coordinator is presumed dead. */
 const abandonedMs = 500;

@@ -4,19 +4,8 @@
  */
 
 import { equalBytes } from '../bytes.ts';
-import type { KeyRequest } from '../linearizable/key-request.ts';
-import type { LinearizableRecord } from '../linearizable/linearizable-record.ts';
-
-export interface Lease {
-  readonly recordKey: Uint8Array;
-  readonly revision: number;
-}
-
-export interface CheckedLease extends Lease {
-  readonly isAlive: boolean;
-  /** The expiration time of the lease key. */
-  readonly expiresAt?: number | undefined;
-}
+import type { CheckedLease, KeyRequest } from '../linearizable/key-request.ts';
+import type { Lease, LinearizableRecord } from '../linearizable/linearizable-record.ts';
 
 type LeaseKeyState = Pick<LinearizableRecord, 'revision' | 'value' | 'expiresAt'>;
 

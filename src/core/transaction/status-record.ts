@@ -7,7 +7,7 @@
 
 import { equalBytes } from '../bytes.ts';
 import type { RequestFingerprint } from '../linearizable/applied-requests.ts';
-import type { Attempt } from './intent.ts';
+import type { Attempt } from '../linearizable/linearizable-record.ts';
 
 export interface Status {
   /** The record's revision can't serve this purpose, because the revision of an absent key differs between replicas. */

@@ -5,9 +5,10 @@
 
 import { OperationError } from '../../core/coordinator/failure.ts';
 import { type KeyRequest, readRequest } from '../../core/linearizable/key-request.ts';
+import type { Attempt, Intent } from '../../core/linearizable/linearizable-record.ts';
 import type { AskedKey } from '../../core/linearizable/owner-query.ts';
 import { type BlockedRequest, notSent, type ServedRequest } from '../../core/linearizable/serve-request.ts';
-import { type Attempt, type Intent, isOlder, lockTimeoutMs } from '../../core/transaction/intent.ts';
+import { isOlder, lockTimeoutMs } from '../../core/transaction/intent.ts';
 import { checkLease, needsLeaseCheck } from '../../core/transaction/lease.ts';
 import { committedStamp } from '../../core/transaction/status-record.ts';
 import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';

@@ -6,9 +6,8 @@
 import { mapKeyOf } from '../../core/bytes.ts';
 import { invalid, OperationError, type StartGate } from '../../core/coordinator/failure.ts';
 import type { RequestFingerprint } from '../../core/linearizable/applied-requests.ts';
-import type { LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
-import type { Attempt } from '../../core/transaction/intent.ts';
-import { checkLease, type Lease, withLeaseExpiry } from '../../core/transaction/lease.ts';
+import type { Attempt, Lease, LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
+import { checkLease, withLeaseExpiry } from '../../core/transaction/lease.ts';
 import { slotOf } from '../../core/transaction/status-key.ts';
 import {
   type ListedIntent,
