@@ -310,6 +310,7 @@ export class HintReplay implements BackgroundService {
     const { recordKey, record } = hint;
     // Read the version first, because the map may change while the hint is being marked as sent.
     const mapNumber = layout.version;
+    const isBypass = replicas !== undefined && this.#receiversOf(recordKey)?.includes(target) === true;
     // Don't trust `hint.unsent` if the cluster map shows that one of the hint's writes was already delivered. In that case, the
     // flag is set only because this store was rolled back.
     const isUnsent =
@@ -335,6 +336,9 @@ export class HintReplay implements BackgroundService {
         this.#merge(replica, { ...hint, receiverMark }, mapNumber),
       ),
     );
+    // A full target is still a replica, and can accept the hint with its own watermark once it has space. Keep the hint for it
+    // unless all the other replicas have the write.
+    if (isBypass && deliveries.includes('outdated')) return 'unreachable';
     // `confirmed` outranks `outdated`, because the write is safe if any replica has accepted it.
     const order = ['unreachable', 'refused', 'confirmed', 'outdated'] as const;
     return order.find((kind) => deliveries.includes(kind)) ?? 'unreachable';

@@ -60,3 +60,24 @@ test('also delivers a write that is merged into an in-flight misplaced hint', as
   for (let i = 0; i < 2; i++) await poll(30_000);
   expect([targets.b.values('k'), store.hints.get(a, keyOf('k'))]).toEqual([['first', 'second'], undefined]);
 });
+
+test.each(['outdated', 'confirmed'] as const)(
+  'keeps the hint for a full replica if the other old replica finds it outdated and the new one responds %s',
+  async (response) => {
+    const store = await openStore();
+    const targets = { a: new Target(), b: new Target(), c: new Target() };
+    const { record } = written(await (await openStore()).write('k', 'v'));
+    await keep(store, 'k', record, { counted: true });
+    const { look: poll, layout, dropped } = startReplay(store.hints, targets);
+    const owners = { homes: [a, b], groups: [[a, b]], learners: ['c'] };
+    Object.assign(layout, { ownersOfKey: () => owners });
+    Object.assign(targets.a, { response: 'disk-full' });
+    targets.b.response = 'outdated';
+    targets.c.response = response;
+    for (let i = 0; i < 2; i++) await poll();
+    expect([targets.c.deliveries > 0, dropped]).toEqual([true, []]);
+    targets.a.response = 'confirmed';
+    for (let i = 0; i < 2; i++) await poll(10_000);
+    expect([targets.a.values('k'), store.hints.bytes]).toEqual([['v'], 0]);
+  },
+);
