@@ -65,6 +65,11 @@ export function yieldsForSpace(
   return isMajority(groups, (store) => hasSpace(store) && isReachable(store));
 }
 
+/** Returns the space that a rewrite may use. The rest is for concurrent writes, which stop the node if they don't fit. */
+export function rewriteRoomBytes(freeBytes: number): number {
+  return (3 / 4) * freeBytes;
+}
+
 /** The space that deleted data occupies. */
 export interface Garbage {
   readonly storeBytes: number;

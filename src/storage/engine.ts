@@ -59,6 +59,8 @@ export interface ReclaimLimits {
   readonly deadShare: number;
   /** Returns the disk space that the copies of one file's live values may use. */
   readonly roomBytes: () => number;
+  /** Called for each file that is skipped for lack of room, with the room that it needs. */
+  readonly onNoRoom?: (neededBytes: number) => void;
 }
 
 export interface StorageEngine {
@@ -118,8 +120,8 @@ export interface StorageEngine {
   enableValueFiles?(): number;
   /**
    * Erases the deleted values of the keys that match `isGone`, by rewriting every value file that holds such
-   * a value. Stops early if `signal` is aborted. Rejects with EngineError. This method is absent if the
-   * engine has no value files.
+   * a value. Waits while the disk has no room for a file's live values. Stops early if `signal` is aborted.
+   * Rejects with EngineError. This method is absent if the engine has no value files.
    */
   purgeValues?(isGone: (key: Uint8Array) => boolean, signal: AbortSignal): Promise<void>;
   /** Returns the memory that the indexes and filters of tables use in addition to `EngineMemory`, as far as the engine knows. */

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { partitionId } from '../core/identity.ts';
 import { silentLogger } from '../observe/log.ts';
-import type { KeyRange } from './engine.ts';
+import type { KeyRange, ReclaimLimits } from './engine.ts';
 import { SpaceReclaimer } from './space-reclaimer.ts';
 
 const mib = 2 ** 20;
@@ -10,6 +10,9 @@ const mib = 2 ** 20;
 class Bed {
   readonly diskGuard = { isLow: false, freeBytes: 1_024 * mib, reserveBytes: 256 * mib };
   readonly reclaimer: SpaceReclaimer;
+  /** The live bytes of each value file that is worth rewriting. */
+  valueFiles: number[] = [];
+  valueSweeps = 0;
   readonly #slices: string[] = [];
   #nowMs = 0;
 
@@ -18,7 +21,11 @@ class Bed {
       void this.#slices.push(from[0] === 1 ? `${from[2]}-${to[2]}` : 'rest');
     const store = {
       reclaim,
-      reclaimValues: async () => {},
+      reclaimValues: async ({ roomBytes, onNoRoom }: ReclaimLimits) => {
+        this.valueSweeps++;
+        this.valueFiles = this.valueFiles.filter((bytes) => bytes > roomBytes());
+        for (const bytes of this.valueFiles) onNoRoom?.(bytes);
+      },
       sizeBytes: async () => 512 * mib,
       hints: { bytes: 0 },
     };
@@ -85,4 +92,18 @@ test('a compaction waits until its output fits on the disk', async () => {
   expect(await bed.checks()).toEqual(['', '']);
   bed.replace(200, undefined);
   expect(await bed.checks()).toEqual(['0-1 1-2 2-3 3-4 4-5 5-6 6-7 7-8 rest', '']);
+});
+
+test('retries skipped value files once they fit on the disk', async () => {
+  const bed = new Bed();
+  Object.assign(bed.diskGuard, { isLow: true, freeBytes: 20 * mib });
+  bed.valueFiles = [30 * mib, 60 * mib];
+  await bed.checks();
+  expect([bed.valueFiles.length, bed.valueSweeps]).toEqual([2, 1]);
+  bed.diskGuard.freeBytes = 50 * mib;
+  await bed.checks();
+  expect([bed.valueFiles.length, bed.valueSweeps]).toEqual([1, 2]);
+  bed.diskGuard.freeBytes = 200 * mib;
+  await bed.checks();
+  expect([bed.valueFiles.length, bed.valueSweeps]).toEqual([0, 3]);
 });

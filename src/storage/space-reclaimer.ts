@@ -3,7 +3,7 @@
  * never happen on a node that is idle or full. A forced compaction also rewrites live data, so it waits until it would free enough.
  */
 
-import { isWorthReclaiming } from '../core/disk-reserve.ts';
+import { isWorthReclaiming, rewriteRoomBytes } from '../core/disk-reserve.ts';
 import type { PartitionId } from '../core/identity.ts';
 import { AbortableTasks, type BackgroundService } from '../env/background-service.ts';
 import type { Logger } from '../observe/log.ts';
@@ -25,8 +25,6 @@ const checkEveryMs = 5_000;
 const sliceBytes = 128 * 2 ** 20;
 /** A compaction rewrites whole tables, so smaller slices than this would need just as much space. */
 const tableBytes = 64 * 2 ** 20;
-/** The share of the free space that a rewrite may use. The rest is for concurrent writes, which stop the node if they don't fit. */
-const roomShare = 3 / 4;
 /** A value file is rewritten if this much of it is dead. These are half of the shares that start a compaction. */
 const valueFileDeadShare = { usual: 0.05, low: 0.005 };
 /** Hints, the tombstone index and the other stores follow the records. */
@@ -47,6 +45,8 @@ export class SpaceReclaimer implements BackgroundService {
   #overwrittenBytes = Number.POSITIVE_INFINITY;
   /** While a sweep has yet to compact the tables, the fraction of the store that is known to be dead. */
   #pendingShare: number | undefined;
+  /** If value files were skipped for lack of room, the least room that one of them needs. */
+  #neededBytes: number | undefined;
   #dueMs = 0;
 
   constructor(dependencies: SpaceReclaimerDependencies, partitions: number) {
@@ -94,6 +94,8 @@ export class SpaceReclaimer implements BackgroundService {
   async #check(signal: AbortSignal): Promise<void> {
     const { store, diskGuard } = this.#deps;
     if (store.reclaim === undefined) return;
+    if (this.#neededBytes !== undefined && this.#neededBytes <= this.#roomBytes)
+      await this.#reclaimValues(signal);
     this.#deadBytes += Math.max(0, this.#hintBytes - store.hints.bytes);
     this.#hintBytes = store.hints.bytes;
     const sweepsAll = diskGuard.isLow && this.#overwrittenBytes >= diskGuard.reserveBytes;
@@ -110,14 +112,23 @@ export class SpaceReclaimer implements BackgroundService {
       this.#deadBytes = 0;
       this.#deadShare = 0;
       this.#checkedBytes = 0;
-      const deadShare = diskGuard.isLow ? valueFileDeadShare.low : valueFileDeadShare.usual;
-      await store.reclaimValues({ deadShare, roomBytes: () => this.#roomBytes }, signal);
+      await this.#reclaimValues(signal);
     }
     if (this.#pendingShare !== undefined) await this.#compact(storeBytes, 1 - this.#pendingShare, signal);
   }
 
+  async #reclaimValues(signal: AbortSignal): Promise<void> {
+    const { store, diskGuard } = this.#deps;
+    const deadShare = diskGuard.isLow ? valueFileDeadShare.low : valueFileDeadShare.usual;
+    const onNoRoom = (bytes: number): void => {
+      this.#neededBytes = Math.min(bytes, this.#neededBytes ?? bytes);
+    };
+    this.#neededBytes = undefined;
+    await store.reclaimValues({ deadShare, roomBytes: () => this.#roomBytes, onNoRoom }, signal);
+  }
+
   get #roomBytes(): number {
-    return roomShare * this.#deps.diskGuard.freeBytes;
+    return rewriteRoomBytes(this.#deps.diskGuard.freeBytes);
   }
 
   /** Does nothing until the live data of one slice fits on the disk. Otherwise, a full node would run out of space at every start. */

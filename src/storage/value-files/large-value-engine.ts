@@ -6,7 +6,9 @@
  * or deleted. A dangling pointer therefore means corruption, and is treated like a value that fails its checksum.
  */
 
+import { rewriteRoomBytes } from '../../core/disk-reserve.ts';
 import type { Timer, Timers } from '../../env/env.ts';
+import { measureSpace } from '../data-directory/disk-space.ts';
 import type {
   DirectoryMark,
   EngineKind,
@@ -33,7 +35,7 @@ export interface LargeValueOptions {
   readonly isLarge?: (key: Uint8Array, value: Uint8Array) => boolean;
   /** Default: 64 MiB. */
   readonly fileBytesMax?: number;
-  /** If omitted, space is reclaimed only when a file fills up. */
+  /** If omitted, space is reclaimed only when a file fills up, and a purge doesn't wait for room. */
   readonly timers?: Pick<Timers, 'every'> | undefined;
 }
 
@@ -96,6 +98,9 @@ class LargeValueEngine implements StorageEngine {
     this.#collection = new ValueCollection({
       files,
       fileBytesMax: options.fileBytesMax,
+      timers: options.timers,
+      roomBytes: async () =>
+        rewriteRoomBytes((await measureSpace(options.folder))?.free ?? Number.POSITIVE_INFINITY),
       isCurrent: (found) => this.#isCurrent(found),
       currentIn: (file) => this.#currentIn(file),
       move: (moves) => this.#move(moves),

@@ -7,8 +7,9 @@
  * it continues with the next one.
  */
 
-import { Semaphore } from '../../env/async.ts';
+import { Semaphore, sleep } from '../../env/async.ts';
 import { AbortableTasks, type BackgroundService } from '../../env/background-service.ts';
+import type { Timers } from '../../env/env.ts';
 import { EngineError, type ReclaimLimits } from '../engine.ts';
 import { entryBytes } from './value-entry.ts';
 import { BrokenFileError, type FoundValue, type LargeValue, type ValueFiles } from './value-files.ts';
@@ -17,6 +18,10 @@ import type { ValuePlace } from './value-place.ts';
 export interface ValueCollectionDependencies {
   readonly files: ValueFiles;
   readonly fileBytesMax: number;
+  /** Without timers, a purge can't wait for room, so it rewrites files regardless. */
+  readonly timers?: Pick<Timers, 'every'> | undefined;
+  /** Measures the disk space that the copies of one file's live values may use. */
+  readonly roomBytes: () => Promise<number>;
   /** Returns true if the key still points to this value. */
   readonly isCurrent: (found: FoundValue) => boolean;
   /** Finds a file's live values by scanning the whole LSM. This is slow. */
@@ -39,6 +44,8 @@ const filesExaminedPerRollover = 2;
 /** Values are moved in small batches, because client writes block while the pointers are updated. */
 const movedBytes = 1024 * 1024;
 const movedValues = 64;
+/** How often a purge retries the files that didn't fit on the disk. */
+const purgeRetryMs = 10_000;
 
 export class ValueCollection implements BackgroundService {
   readonly #deps: ValueCollectionDependencies;
@@ -83,31 +90,59 @@ export class ValueCollection implements BackgroundService {
     await this.#exclusive.run(async () => {});
   }
 
-  /** Calls `seal`, and then removes the values of the keys that match `isGone`. Their files are rewritten even if mostly live. */
-  purge(seal: () => Promise<void>, isGone: (key: Uint8Array) => boolean, signal: AbortSignal): Promise<void> {
-    return this.#forEachFile(seal, signal, async (file) => {
-      if (await this.#mayHold(file, isGone)) await this.#rewrite(file, Number.POSITIVE_INFINITY);
+  /**
+   * Calls `seal`, and then removes the values of the keys that match `isGone`. Their files are rewritten even if mostly live. If a
+   * file's live values don't fit on the disk, the purge continues with the other files and then waits for room.
+   */
+  async purge(
+    seal: () => Promise<void>,
+    isGone: (key: Uint8Array) => boolean,
+    signal: AbortSignal,
+  ): Promise<void> {
+    const { timers, roomBytes } = this.#deps;
+    const waiting = new Set<number>();
+    const rewrite = (file: number): Promise<boolean> =>
+      this.#rewrite(file, Number.POSITIVE_INFINITY, async (bytes) => {
+        if (timers === undefined || bytes <= (await roomBytes())) return true;
+        waiting.add(file);
+        return false;
+      });
+    await this.#forEachFile(seal, signal, async (file) => {
+      if (await this.#mayHold(file, isGone)) await rewrite(file);
     });
+    while (timers !== undefined && waiting.size > 0) {
+      // Wait without the lock, because other collections may be what frees the room.
+      const stop = AbortSignal.any([signal, this.#tasks.signal]);
+      await sleep({ after: (delayMs, wake) => timers.every(delayMs, wake) }, purgeRetryMs, stop);
+      if (stop.aborted) return;
+      const files = new Set(waiting);
+      waiting.clear();
+      await this.#forEachFile(undefined, signal, async (file) => files.has(file) && (await rewrite(file)));
+    }
   }
 
   /** Calls `seal`, and then rewrites every file that is within the limits. A file without live values needs no room. */
   reclaim(
     seal: () => Promise<void>,
-    { deadShare, roomBytes }: ReclaimLimits,
+    { deadShare, roomBytes, onNoRoom }: ReclaimLimits,
     signal: AbortSignal,
   ): Promise<void> {
     return this.#forEachFile(seal, signal, (file) =>
-      this.#rewrite(file, Math.min((1 - deadShare) * this.#deps.files.bytesOf(file), roomBytes() + 1)),
+      this.#rewrite(file, (1 - deadShare) * this.#deps.files.bytesOf(file), async (bytes) => {
+        if (bytes <= roomBytes()) return true;
+        onNoRoom?.(bytes);
+        return false;
+      }),
     );
   }
 
   #forEachFile(
-    seal: () => Promise<void>,
+    seal: (() => Promise<void>) | undefined,
     signal: AbortSignal,
     visit: (file: number) => Promise<unknown>,
   ): Promise<void> {
     return this.#exclusive.run(async () => {
-      if (!this.#tasks.signal.aborted) await seal();
+      if (!this.#tasks.signal.aborted) await seal?.();
       for (const file of this.#deps.files.complete) {
         if (this.#tasks.signal.aborted || signal.aborted) return;
         await visit(file);
@@ -132,16 +167,26 @@ export class ValueCollection implements BackgroundService {
     const file = complete.find((each) => each > this.#last) ?? complete[0];
     if (file === undefined) return false;
     this.#last = file;
-    return await this.#rewrite(file, keptShare * this.#deps.fileBytesMax);
+    return await this.#rewrite(
+      file,
+      keptShare * this.#deps.fileBytesMax,
+      async (bytes) => bytes <= (await this.#deps.roomBytes()),
+    );
   }
 
   /**
    * Moves a file's live values and removes the file. Does nothing if the live values take up `liveBytesMax`
-   * or more. Returns whether the file was removed.
+   * or more, or if `fits` rejects their size. Returns whether the file was removed.
    */
-  async #rewrite(file: number, liveBytesMax: number): Promise<boolean> {
+  async #rewrite(
+    file: number,
+    liveBytesMax: number,
+    fits: (bytes: number) => Promise<boolean>,
+  ): Promise<boolean> {
     const left = await this.#leftOf(file, liveBytesMax);
     if (left === undefined) return false;
+    const bytes = left.reduce((sum, { key, place }) => sum + entryBytes(key, place.length), 0);
+    if (bytes > 0 && !(await fits(bytes))) return false;
     for (const values of inPortions(left)) {
       const copies = this.#copiesOf(values);
       if (copies === undefined || this.#tasks.signal.aborted) return false;
