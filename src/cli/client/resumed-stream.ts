@@ -17,6 +17,8 @@ interface ResumeOptions<Message> {
   isTransient(failure: CallFailure): boolean;
   /** True to keep retrying if no endpoint accepts the initial call. By default, the stream fails in that case. */
   readonly waitsForFirst?: boolean;
+  /** False to fail once every endpoint has been tried, even after the first message. */
+  readonly mayWait?: boolean;
 }
 
 /**
@@ -25,7 +27,7 @@ interface ResumeOptions<Message> {
  */
 export async function* resumedStream<Message>(
   client: ClusterClient,
-  { stop, open, isTransient, waitsForFirst = false }: ResumeOptions<Message>,
+  { stop, open, isTransient, waitsForFirst = false, mayWait = true }: ResumeOptions<Message>,
 ): AsyncGenerator<Message, void, undefined> {
   let mayRetry = waitsForFirst;
 
@@ -50,7 +52,7 @@ export async function* resumedStream<Message>(
   }
 
   const retryAfterMs = (failure: CallFailure | undefined): number | undefined =>
-    stop.aborted || (failure !== undefined && !mayRetry)
+    stop.aborted || (failure !== undefined && !(mayWait && mayRetry))
       ? undefined
       : Math.max(retryMsMin, failure?.retryAfterMs ?? 0);
   while (!stop.aborted) {

@@ -154,31 +154,33 @@ export async function runBackup(
 ): Promise<BackupResult> {
   let manifest = begun;
   const failures = new Map<string, CallFailure>();
-  const save = async (name: string, waitsForFirst: boolean): Promise<CallFailure | undefined> => {
+  // Wait for an outage only once, no matter how many buckets and passes it affects.
+  let mayWait = true;
+  const save = async (name: string, waitsForFirst: boolean): Promise<void> => {
     failures.delete(name);
     for (;;) {
       const bucket = manifest.buckets.find((one) => one.name === name) as BackupBucket;
-      if (bucket.isDone || options.signal.aborted) return undefined;
-      const { saved, failure } = await writeFile(client, directory, manifest, bucket, {
+      if (bucket.isDone || options.signal.aborted) return;
+      const { saved, failure, hasWaited } = await writeFile(client, directory, manifest, bucket, {
         ...options,
         waitsForFirst,
+        mayWait,
       });
+      if (hasWaited) mayWait = false;
       manifest = { ...manifest, buckets: manifest.buckets.map((one) => (one === bucket ? saved : one)) };
       await writeManifest(directory, manifest);
       if (failure !== undefined) {
         failures.set(name, failure);
-        return failure;
+        return;
       }
     }
   };
   // The first pass skips unavailable buckets, so that they don't delay the others. The second pass waits for them.
-  for (let waits of [false, true]) {
+  for (const waits of [false, true]) {
     for (const { name } of begun.buckets) {
       if (waits && failures.has(name) && !options.signal.aborted)
         options.note(`retrying bucket ${name}: ${failures.get(name)?.message}`);
-      const failure = await save(name, waits);
-      // Wait for an outage only once, no matter how many buckets it affects.
-      if (failure !== undefined && isTransientFailure(failure)) waits = false;
+      await save(name, waits);
     }
   }
   if (manifest.buckets.every(({ isDone }) => isDone)) {
@@ -190,14 +192,26 @@ export async function runBackup(
 
 /**
  * Writes a bucket's next file. If the backup is interrupted, the file is still a valid export, and the next file continues from it.
+ * `hasWaited` is true if the export failed only after it had waited for an outage to end.
  */
 async function writeFile(
   client: ClusterClient,
   directory: string,
   { cluster, mapNumber = 0 }: Pick<BackupManifest, 'cluster' | 'mapNumber'>,
   bucket: BackupBucket,
-  { signal, local, note, onProgress, waitsForFirst }: BackupOptions & { readonly waitsForFirst: boolean },
-): Promise<{ readonly saved: BackupBucket; readonly failure: CallFailure | undefined }> {
+  {
+    signal,
+    local,
+    note,
+    onProgress,
+    waitsForFirst,
+    mayWait,
+  }: BackupOptions & { readonly waitsForFirst: boolean; readonly mayWait: boolean },
+): Promise<{
+  readonly saved: BackupBucket;
+  readonly failure: CallFailure | undefined;
+  readonly hasWaited: boolean;
+}> {
   const name = `${bucket.name}-${String(bucket.files.length + 1).padStart(5, '0')}.jsonl.gz`;
   const path = join(directory, name);
   // A killed process may have left a partial file.
@@ -207,6 +221,7 @@ async function writeFile(
   let { resumeToken, isDone } = bucket;
   let sum: RecordSum = noRecords;
   let written = 0;
+  let hasStarted = false;
   let failure: CallFailure | undefined;
   await output.write(
     `${headerLine({ format: 1, cluster, bucket: bucket.name, begun: new Date().toISOString() })}\n`,
@@ -214,7 +229,8 @@ async function writeFile(
   try {
     const range = { bucket: bucket.name, prefix: noBytes, start: noBytes, end: noBytes };
     const request = { range, local, resumeToken: Buffer.from(resumeToken, 'base64') };
-    for await (const part of exportRange(client, request, signal, { mapNumber, waitsForFirst })) {
+    for await (const part of exportRange(client, request, signal, { mapNumber, waitsForFirst, mayWait })) {
+      hasStarted = true;
       const lines = part.records.map(recordLine);
       for (const line of lines) sum = withRecord(sum, line);
       const text = lines.length > 0 ? `${lines.join('\n')}\n` : '';
@@ -235,6 +251,10 @@ async function writeFile(
       );
     else failure = error;
   }
+  const hasWaited =
+    failure !== undefined &&
+    (waitsForFirst || hasStarted) &&
+    (isTransientFailure(failure) || isOutdated(failure, mapNumber));
   await output.write(`${endLine(sum)}\n`);
   const file: BackupFile = {
     name,
@@ -244,7 +264,7 @@ async function writeFile(
   };
   if (sum.records === 0 && !isDone) {
     await rm(path);
-    return { saved: bucket, failure };
+    return { saved: bucket, failure, hasWaited };
   }
   const problem = await fileProblem(directory, file);
   if (problem !== undefined)
@@ -253,6 +273,7 @@ async function writeFile(
   return {
     saved: { ...bucket, files, resumeToken, isDone, ...(local === true && { isLocal: true }) },
     failure,
+    hasWaited,
   };
 }
 

@@ -61,7 +61,7 @@ const pipelineService = {
 /**
  * Exports a range through any endpoint, and fails over to the next one if a node fails. Ends early without an error when `stop` is
  * aborted. `mapNumber` is a cluster map version that includes the bucket (see `isOutdated`). If `waitsForFirst` is false, the
- * export fails at once if no endpoint can start it. Throws CallFailure.
+ * export fails at once if no endpoint can start it. If `mayWait` is false, it doesn't wait to resume either. Throws CallFailure.
  */
 export async function* exportRange(
   client: ClusterClient,
@@ -70,7 +70,8 @@ export async function* exportRange(
   {
     mapNumber = 0,
     waitsForFirst = true,
-  }: { readonly mapNumber?: number; readonly waitsForFirst?: boolean } = {},
+    mayWait = true,
+  }: { readonly mapNumber?: number; readonly waitsForFirst?: boolean; readonly mayWait?: boolean } = {},
 ): AsyncGenerator<ExportedPart, void, undefined> {
   const request = { ...wanted };
   const parts = resumedStream(client, {
@@ -78,6 +79,7 @@ export async function* exportRange(
     open: (endpoint, stop) => new ExportNode(client, endpoint).export(request, stop),
     isTransient: (failure) => isTransientFailure(failure) || isOutdated(failure, mapNumber),
     waitsForFirst,
+    mayWait,
   });
   for await (const part of parts) {
     request.resumeToken = part.resumeToken;
