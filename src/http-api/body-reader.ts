@@ -63,8 +63,11 @@ export class BodyReader {
 
   /** Decompresses in the thread pool, and stops as soon as the output exceeds `bytesMax` or the upload budget. */
   async gunzip(exchange: Upload, compressed: Buffer, bytesMax: number): Promise<Buffer> {
-    // The Connect protocol forbids decompressing an empty message.
-    if (compressed.length === 0) return compressed;
+    if (compressed.length === 0) {
+      // The Connect protocol forbids decompressing an empty message. In a PUT, it is a truncated upload that would erase the value.
+      if (exchange.request.method !== 'PUT') return compressed;
+      throw new Rejection(400, 'the gzip body is empty. To store an empty value, omit Content-Encoding');
+    }
     const output = createGunzip({ chunkSize: 64 * 1024 }).end(compressed);
     try {
       return await this.#collect(exchange, output, bytesMax, compressed.length);

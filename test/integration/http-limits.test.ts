@@ -239,9 +239,10 @@ describe('HTTP semantics', () => {
     const options = { method: 'PUT', headers: gzip, body: gzipSync(text) };
     await send(port, path, options);
     expect((await send(port, path)).text).toBe(text);
-    expect(await send(port, path, { ...options, body: options.body.subarray(0, -1) })).toMatchObject({
-      status: 400,
-    });
+    for (const end of [-1, 0])
+      expect(await send(port, path, { ...options, body: options.body.subarray(0, end) })).toMatchObject({
+        status: 400,
+      });
   });
 
   test('the size limit applies after decompression', async () => {

@@ -100,3 +100,11 @@ test('a write that its key rejects is named as in the JSON', async () => {
     detail: expect.stringContaining('writes[1]: the key holds a plain value'),
   });
 });
+
+test.each(['If-Match', 'If-None-Match'])('%s is rejected instead of ignored', async (field) => {
+  expect(await post({ writes: [one] }, { [field]: '*' })).toMatchObject({
+    status: 400,
+    field,
+    outcome: 'not_applied',
+  });
+});

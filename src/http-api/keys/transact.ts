@@ -6,6 +6,7 @@ import { type Key, WriteOutcome } from '../../gen/kindred/v1/types.ts';
 import { RpcError } from '../../grpc-server/rpc-error.ts';
 import { Rejection } from '../problem.ts';
 import { unaryRpc } from '../rpc.ts';
+import { conditionHeaders } from './conditions.ts';
 import { keyJson, keySchema, stateJson, stateSchema } from './key-json.ts';
 import { bucketPath, writeHeaders, writeOptionsOf } from './parameters.ts';
 import { dataHeaders, described, problem, sendJson } from './responses.ts';
@@ -55,6 +56,12 @@ export const transact: Route = route(
   async (exchange, { bucket }, query, headers) => {
     const send = (result: z.output<typeof resultSchema>): void =>
       sendJson(exchange.response, 200, dataHeaders(), result);
+    // Ignoring a condition would apply writes that the caller meant to guard.
+    const condition = Object.keys(conditionHeaders).find(
+      (name) => name.toLowerCase() in exchange.request.headers,
+    );
+    if (condition !== undefined)
+      throw new Rejection(400, `${condition}: a transaction takes its conditions in "checks"`, condition);
     const json = jsonOf(await exchange.body(), 'a transaction such as {"writes": [{"key": "a", "add": 1}]}');
     const transaction = transactionOf(bucket, json);
     const rethrow = (error: unknown): never => {
