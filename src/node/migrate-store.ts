@@ -36,6 +36,8 @@ export async function migrateStore(
       { entries: outcome.entries },
       'migrated to RocksDB; releases before 0.4.0 can no longer open this data directory',
     );
+  else if (signal?.aborted === true)
+    log.info('the migration was interrupted, so the store still uses LevelDB');
   signal?.throwIfAborted();
   if (outcome.kind === 'failed')
     log.error(
