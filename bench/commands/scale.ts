@@ -6,6 +6,7 @@ import type { RealNode } from '../../test/support/clusters/real-cluster.ts';
 import { checkoutOfRelease } from '../../tools/releases.ts';
 import { createInjector } from '../faults/injector.ts';
 import { keyName } from '../load/request-template.ts';
+import { loadIntoPageCache } from '../profiling/page-cache.ts';
 import { peak, untilIdle, withMemory } from '../profiling/server-usage.ts';
 import { installOrThrow } from '../real-clients/install.ts';
 import {
@@ -152,24 +153,27 @@ async function coldReads(context: Context): Promise<void> {
   const { session, card, stack, largest, rounds } = context;
   const seconds = context.seconds / 4;
   const injector = await createInjector(session.directory, 'read');
-  const subject = await open(context, largest, { commandPrefix: () => injector.commandPrefix });
+  // The two loads run together, so neither may spend CPU time on loading the page cache.
+  const subject = await open(context, largest, { commandPrefix: () => injector.commandPrefix, isCold: true });
   const second = stack.use(new LoadProgram(await installOrThrow('go'), 'kindred', subject.cluster));
   const cachedJob = {
     ...uniformJob(session.directory, { bucket, keys: cachedKeys, seconds, putPercent: 0 }),
     callers: 0,
   };
   const measure = async (delayMs: number) => {
+    await loadIntoPageCache((subject.cluster.nodes?.[0] as RealNode).data);
     injector.set({ delayMs });
     const [cold, cached] = await Promise.all([
       subject.program.run({ ...subject.job(0, seconds), callers: 0, perSecond: 400 }, 0),
       second.run({ ...cachedJob, perSecond: 1_000 }, 0),
     ]);
     injector.set({});
+    notify(`          cached gets, ${delayMs} ms for each disk read: ${summary(cached)}`);
     return { ...cached, cold };
   };
   await untilQuiet(subject);
   await second.run({ ...cachedJob, callers: 4 }, 0);
-  await alternating([diskReadMs, 0], 1, measure);
+  await alternating([diskReadMs, 0], 2, measure);
   const [fast = [], slow = []] = await alternating([0, diskReadMs], rounds, measure);
   const { value, detail } = ratioOf('p99Ms', slow, fast);
   const cold = medianFigures(slow.map((round) => round.cold));
