@@ -12,6 +12,8 @@ const slowReadsMin = 6;
  * therefore count only if they did read from a disk. Not every file system reports that, so a larger share always counts.
  */
 const certainShare = 1 / 4;
+/** Pauses rarely hit this many reads in a row, so such a streak counts however many fast reads came before it. */
+const certainStreak = 4;
 const windowReads = 256;
 const periodMsMin = 125;
 const periodMsMax = 16_000;
@@ -23,6 +25,7 @@ export class SlowReads {
   #reads = 0;
   #slowReads = 0;
   #diskReads = 0;
+  #streak = 0;
   #periodMs = periodMsMin;
   #untilMs = Number.NEGATIVE_INFINITY;
 
@@ -38,7 +41,9 @@ export class SlowReads {
   record(startMs: number, endMs: number, bytes: number): void {
     if (this.isSlow(endMs)) return;
     this.#reads++;
-    const isSlow = endMs - startMs > slowMs + bytes * slowMsPerByte && this.#countSlowRead();
+    // The streak outlasts a period, so a disk that is still slow blocks only one read afterward.
+    this.#streak = endMs - startMs > slowMs + bytes * slowMsPerByte ? this.#streak + 1 : 0;
+    const isSlow = this.#streak > 0 && (this.#countSlowRead() || this.#streak >= certainStreak);
     if (this.#reads < windowReads && !isSlow) return;
     // The duration of an asynchronous read includes the event loop's delay, so it can't show that the disk is fast again. Instead,
     // the period ends, and the next one is longer if the disk is still slow.
