@@ -48,6 +48,6 @@ test('a rare read from the disk does not make the pauses of a busy machine count
 test('a disk that turns slow blocks four reads, and then one read in each period', () => {
   const fastReads = 250;
   const share = blockingShare(new SlowReads(() => 0), 0, (index) => (index < fastReads ? 0.01 : 2));
-  const periods = 6;
+  const periods = 7;
   expect(Math.round(share * 12_000) - fastReads).toBe(4 + periods);
 });
