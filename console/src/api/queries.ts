@@ -1,11 +1,14 @@
 /** The queries that several pages share. */
 
-import { type UseQueryResult, useQuery } from '@tanstack/react-query';
+import { type FetchQueryOptions, type UseQueryResult, useQuery } from '@tanstack/react-query';
+import type { WhoAmIResponse } from '../gen/kindred/v1/access_pb.ts';
 import type { Bucket } from '../gen/kindred/v1/bucket_pb.ts';
 import type { GetClusterHealthResponse } from '../gen/kindred/v1/diagnostic_pb.ts';
 import type { GetPlacementResponse, Topology } from '../gen/kindred/v1/topology_pb.ts';
 import { compareNames } from '../text/format.ts';
 import { buckets, diagnostics, topology } from './clients.ts';
+import { queryClient } from './query-client.ts';
+import { sessionQuery } from './session.ts';
 
 /** A paused node accepts connections but never responds, so every query needs a timeout. */
 export const timeoutMs = 5000;
@@ -52,21 +55,29 @@ export function usePlacement(bucket: string): UseQueryResult<GetPlacementRespons
   });
 }
 
+const bucketsQuery: FetchQueryOptions<readonly Bucket[]> = {
+  queryKey: ['buckets'],
+  async queryFn({ signal }) {
+    const all: Bucket[] = [];
+    let pageToken = '';
+    do {
+      const page = await buckets.listBuckets({ pageToken }, { signal, timeoutMs });
+      all.push(...page.buckets);
+      pageToken = page.nextPageToken;
+    } while (pageToken !== '');
+    return all;
+  },
+  // The parts of a page mount one after another, and each would fetch the list again.
+  staleTime: 1000,
+};
+
 export function useBuckets(): UseQueryResult<readonly Bucket[]> {
-  return useQuery({
-    queryKey: ['buckets'],
-    async queryFn({ signal }) {
-      const all: Bucket[] = [];
-      let pageToken = '';
-      do {
-        const page = await buckets.listBuckets({ pageToken }, { signal, timeoutMs });
-        all.push(...page.buckets);
-        pageToken = page.nextPageToken;
-      } while (pageToken !== '');
-      return all;
-    },
-    // The parts of a page mount one after another, and each would fetch the list again.
-    staleTime: 1000,
-    refetchInterval: 10_000,
-  });
+  return useQuery({ ...bucketsQuery, refetchInterval: 10_000 });
+}
+
+/** Starts the calls that most pages wait for, so that they overlap with rendering. The pages report any errors. */
+export async function prefetchFirstQueries(): Promise<void> {
+  await queryClient.prefetchQuery(sessionQuery);
+  const session = queryClient.getQueryData<WhoAmIResponse>(sessionQuery.queryKey);
+  if (session !== undefined && session.grants.length > 0) await queryClient.prefetchQuery(bucketsQuery);
 }

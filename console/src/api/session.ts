@@ -1,6 +1,6 @@
 /** The signed-in identity and its permissions. The pages use them only to hide controls. The nodes enforce them. */
 
-import { type UseQueryResult, useQuery } from '@tanstack/react-query';
+import { type FetchQueryOptions, type UseQueryResult, useQuery } from '@tanstack/react-query';
 import { Verb, type WhoAmIResponse } from '../gen/kindred/v1/access_pb.ts';
 import { access } from './clients.ts';
 import { sessionKey } from './query-client.ts';
@@ -23,11 +23,15 @@ export interface Permissions {
   prefixes(verb: VerbName, bucket?: string): readonly Uint8Array[];
 }
 
+export const sessionQuery: FetchQueryOptions<WhoAmIResponse> = {
+  queryKey: sessionKey,
+  queryFn: ({ signal }) => access.whoAmI({}, { signal, timeoutMs: 5000 }),
+  staleTime: 10_000,
+};
+
 export function useSession(): UseQueryResult<WhoAmIResponse> {
   return useQuery({
-    queryKey: sessionKey,
-    queryFn: ({ signal }) => access.whoAmI({}, { signal, timeoutMs: 5000 }),
-    staleTime: 10_000,
+    ...sessionQuery,
     refetchInterval: ({ state }) => (state.status === 'error' ? 2000 : 10_000),
   });
 }
