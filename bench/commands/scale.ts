@@ -161,7 +161,7 @@ async function coldReads(context: Context): Promise<void> {
     callers: 0,
   };
   const measure = async (delayMs: number) => {
-    await loadIntoPageCache((subject.cluster.nodes?.[0] as RealNode).data);
+    for (const { data } of subject.cluster.nodes ?? []) await loadIntoPageCache(data);
     injector.set({ delayMs });
     const [cold, cached] = await Promise.all([
       subject.program.run({ ...subject.job(0, seconds), callers: 0, perSecond: 400 }, 0),
