@@ -12,7 +12,7 @@ const slowReadsMin = 6;
  * therefore count only if they did read from a disk. Not every file system reports that, so a larger share always counts.
  */
 const certainShare = 1 / 4;
-/** Pauses rarely hit this many reads in a row, so such a streak counts however many fast reads came before it. */
+/** The disk counts as slow after this many consecutive slow reads, because pauses rarely affect that many in a row. */
 const certainStreak = 4;
 const windowReads = 256;
 const periodMsMin = 125;
@@ -41,7 +41,7 @@ export class SlowReads {
   record(startMs: number, endMs: number, bytes: number): void {
     if (this.isSlow(endMs)) return;
     this.#reads++;
-    // The streak outlasts a period, so a disk that is still slow blocks only one read afterward.
+    // The streak isn't reset when a period ends, so a disk that is still slow blocks only one more read.
     this.#streak = endMs - startMs > slowMs + bytes * slowMsPerByte ? this.#streak + 1 : 0;
     const isSlow = this.#streak > 0 && (this.#countSlowRead() || this.#streak >= certainStreak);
     if (this.#reads < windowReads && !isSlow) return;

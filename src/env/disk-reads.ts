@@ -1,19 +1,23 @@
-import { existsSync, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 
-const threadPath = '/proc/thread-self/io';
-let hasThreadCount: boolean | undefined;
+let hasThreadCount = true;
 
 /**
- * Returns a counter that grows whenever this thread reads from a disk instead of the page cache. Without Linux's accounting for
- * threads, the counter also includes the other threads of the process.
+ * Returns a counter that grows whenever this thread reads from a disk instead of the page cache. If the system has no counter for
+ * each thread, the result includes the other threads of the process.
  */
 export function diskReadCount(): number {
-  hasThreadCount ??= existsSync(threadPath);
+  const count = hasThreadCount ? threadCount() : undefined;
+  hasThreadCount = count !== undefined;
+  return count ?? process.resourceUsage().fsRead;
+}
+
+function threadCount(): number | undefined {
   try {
-    if (hasThreadCount) return Number(/^read_bytes: (\d+)/m.exec(readFileSync(threadPath, 'latin1'))?.[1]);
+    const match = /^read_bytes: (\d+)/m.exec(readFileSync('/proc/thread-self/io', 'latin1'));
+    return match === null ? undefined : Number(match[1]);
   } catch {
-    // A sandbox can deny access to the file, and the read that is being timed must not fail because of that.
-    hasThreadCount = false;
+    // Only Linux has this file, and a sandbox can deny access to it.
+    return undefined;
   }
-  return process.resourceUsage().fsRead;
 }

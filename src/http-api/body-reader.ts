@@ -64,7 +64,7 @@ export class BodyReader {
   /** Decompresses in the thread pool, and stops as soon as the output exceeds `bytesMax` or the upload budget. */
   async gunzip(exchange: Upload, compressed: Buffer, bytesMax: number): Promise<Buffer> {
     if (compressed.length === 0) {
-      // The Connect protocol forbids decompressing an empty message. In a PUT, it is a truncated upload that would erase the value.
+      // The Connect protocol forbids decompressing an empty message. In a PUT, an empty gzip body is a truncated upload.
       if (exchange.request.method !== 'PUT') return compressed;
       throw new Rejection(400, 'the gzip body is empty. To store an empty value, omit Content-Encoding');
     }

@@ -43,7 +43,7 @@ export function offeredMicros(
   others: readonly MemberClock[],
   skewMicrosMax: number,
 ): number | undefined {
-  // Start deadlines arrived together with this format. The release number can't tell, because some builds of 0.4.0 ignore them.
+  // Every node that can read this storage format also enforces start deadlines.
   const honorsDeadlines = (member: MemberClock): boolean =>
     (member.newestFormat ?? 0) >= transactionsFormat &&
     !member.isFarAhead &&

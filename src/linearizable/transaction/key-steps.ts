@@ -3,10 +3,18 @@
 import { MalformedError } from '../../core/binary.ts';
 import { OperationError } from '../../core/coordinator/failure.ts';
 import { type ExpiryClock, withRemainingLifetime } from '../../core/linearizable/expiry.ts';
-import type { Stamps, TransactionStep } from '../../core/linearizable/key-request.ts';
-import { type ChangedValue, readRequest } from '../../core/linearizable/key-request.ts';
-import type { Attempt, Lease } from '../../core/linearizable/linearizable-record.ts';
-import { absentSince, type LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
+import {
+  type ChangedValue,
+  readRequest,
+  type Stamps,
+  type TransactionStep,
+} from '../../core/linearizable/key-request.ts';
+import {
+  type Attempt,
+  absentSince,
+  type Lease,
+  type LinearizableRecord,
+} from '../../core/linearizable/linearizable-record.ts';
 import { withoutIntent } from '../../core/transaction/intent.ts';
 import { decodeStatus, encodeStatus } from '../../core/transaction/status-codec.ts';
 import { statusKeyOf } from '../../core/transaction/status-key.ts';

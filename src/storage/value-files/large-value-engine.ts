@@ -31,7 +31,7 @@ export interface LargeValueOptions {
   readonly folder: string;
   /** Default: 4 KiB. */
   readonly valueBytesMin?: number;
-  /** Selects smaller values too. Only an engine that no earlier release can open may use it, because it bypasses the format check. */
+  /** Selects additional values for value files. It bypasses the format check, so use it only if no earlier release can open the store. */
   readonly isLarge?: (key: Uint8Array, value: Uint8Array) => boolean;
   /** Default: 64 MiB. */
   readonly fileBytesMax?: number;
