@@ -65,7 +65,10 @@ export class OwnerClient {
     return keyRecoveryAdvice(this.#deps.layout.map, replicas, (node) => this.storeOf(node));
   }
 
-  /** Calls `done` exactly once, possibly synchronously. `placedBy` is the version of the map that lists the node as a replica. */
+  /**
+   * Calls `done` exactly once, possibly synchronously. The timeout applies only to peers. `placedBy` is the version of the map that
+   * lists the node as a replica.
+   */
   ask(
     node: NodeId,
     asked: AskedOwner,

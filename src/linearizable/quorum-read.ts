@@ -9,12 +9,14 @@ import type { LinearizableRecord } from '../core/linearizable/linearizable-recor
 import { allOwners, isMajority } from '../core/linearizable/owner-groups.ts';
 import type { AskedKey, AskedResponse } from '../core/linearizable/owner-query.ts';
 import type { Slowness } from '../core/slowness.ts';
+import type { Env, Timer } from '../env/env.ts';
 import type { Span } from '../observe/tracing/span.ts';
 import type { OwnerPeers } from './owner-client.ts';
 import { type OwnersQueryParts, shownState } from './owners-query.ts';
 
 export interface QuorumReadParts
   extends Pick<OwnersQueryParts, 'self' | 'owners' | 'regions' | 'client' | 'layout'> {
+  readonly env: Pick<Env, 'timers'>;
   readonly peers: Omit<OwnerPeers, 'heartbeatAgoMs'> & { readonly slow: Slowness };
 }
 
@@ -33,7 +35,7 @@ export function readQuorum(
   seenRevision?: number,
   span?: Span,
 ): Promise<QuorumRead | undefined> {
-  const { owners, self, peers, client, layout, regions } = parts;
+  const { env, owners, self, peers, client, layout, regions } = parts;
   const groups = owners.groupsOf(key);
   const nearest = allOwners(groups)
     .flatMap((store) => {
@@ -72,7 +74,16 @@ export function readQuorum(
     for (const [at, { store, node }] of nearest.slice(0, count).entries()) {
       const isStampEnough = at > 0 && seenRevision === undefined;
       const query = { kind: 'show', round: 0, isStampEnough } as const;
-      client.ask(node, { key, store, query }, waitMs, (response) => hear(store, response), version, span);
+      let isPending = true;
+      let timer: Timer | undefined;
+      const done = (response: AskedResponse): void => {
+        isPending = false;
+        timer?.cancel();
+        hear(store, response);
+      };
+      client.ask(node, { key, store, query }, waitMs, done, version, span);
+      // The local store waits for the key's pending write, and its disk may hang.
+      if (node === self && isPending) timer = env.timers.after(waitMs, () => resolve(undefined));
     }
   });
 }

@@ -23,6 +23,10 @@ function each(call: (key: string) => Promise<unknown>): Promise<unknown> {
   return Promise.all(keys.map(call));
 }
 
+function putOf(key: string) {
+  return { op: { $case: 'put', value: { key: keyOf(key), value } } } as const;
+}
+
 /** Retries a put with start deadlines, as the client libraries do. */
 async function resentPut({ keyValue, probes }: SimulatedNode, key: string): Promise<unknown> {
   const { clockMicros = 0 } = await probes.probe({});
@@ -43,13 +47,15 @@ const calls: Record<string, (node: SimulatedNode, cluster: SimulatedCluster) => 
     await keyValue.touch({ key: keyOf('touched'), ...ttl(600), options: { requestId: requestId() } });
   },
   batch: async ({ keyValue }) => {
-    const mutations = keys.map((key) => ({
-      op: { $case: 'put', value: { key: keyOf(`b${key}`), value } } as const,
-    }));
+    const mutations = keys.map((key) => putOf(`b${key}`));
     expect((await collect(keyValue.batchWrite({ mutations }))).filter(({ status }) => status)).toEqual([]);
   },
   'linearizable get': ({ id }, cluster) => each((key) => cluster.get(id, `locks:${key}`)),
   'linearizable put': (node) => each((key) => resentPut(node, `locks:${key}`)),
+  transaction: ({ keyValue }) =>
+    each((key) => keyValue.transact({ mutations: [putOf(`locks:a-${key}`), putOf(`locks:b-${key}`)] })),
+  'consistent read': ({ keyValue }) =>
+    keyValue.transactGet({ keys: keys.map((key) => keyOf(`locks:a-${key}`)) }),
   scan: ({ keyValue }) => collect(keyValue.scan({ range: {} })),
   export: ({ exports }) => collect(exports.export({ range: {} })),
   'range delete': async ({ id: via, operations }, cluster) => {
@@ -123,6 +129,15 @@ test('a write that bypasses a hung disk is synced elsewhere, and its node still 
     expect(await cluster.get('n1', 'k', at('one'))).toEqual([text]);
   }
   await expect(cluster.put('n1', 'k', 'all', at('all'))).rejects.toThrow('DEADLINE_EXCEEDED');
+});
+
+test.each(['k', 'locks:k'])('a get of %s stops waiting for a disk that has just hung', async (key) => {
+  const cluster = await SimulatedCluster.start({ buckets });
+  await cluster.put('n2', key, 'old');
+  await cluster.advance(100);
+  cluster.node('n1').disk.hold();
+  await cluster.put('n2', key, 'new');
+  expect(await Promise.race([cluster.get('n1', key), cluster.advance(300)])).toEqual(['new']);
 });
 
 test("a forwarded write moves on if it can't start without the hung disk", async () => {
