@@ -187,8 +187,9 @@ export function replicaCalls(records: PlacedRecords): Pick<PeerCallHandlers, 're
     },
 
     find: ({ key, requestId }) => {
+      // Every probe of a peer link ends here, and an exception would cost a stack trace.
       if (requestId.length !== requestIdLength)
-        throw new MalformedError('a request ID must be 16 bytes long');
+        return replicaError(ReplicaError_Kind.KIND_INVALID, 'a request ID must be 16 bytes long');
       const found = records.findWrite(key, requestId);
       if (found.kind === 'damaged') return corruptRecord();
       if (found.kind === 'unseen') return { $case: 'found', value: { found: false, dot: undefined } };
