@@ -48,9 +48,11 @@ type WatchRequest struct {
 	// only in a cluster with regions, where a watch at `LOCAL_QUORUM` keeps working while other regions are unreachable.
 	// Default: `Bucket.default_read`.
 	Consistency *ConsistencyLevel `protobuf:"varint,6,opt,name=consistency,proto3,enum=kindred.v1.ConsistencyLevel,oneof" json:"consistency,omitempty"`
-	// Whether to send `STATE_ABSENT` as soon as a watched key expires or its lease ends. This option requires
+	// Whether to send `STATE_ABSENT` as soon as a watched key or its lease expires. This option requires
 	// `include_current`, and a resumed watch always starts with a gap. A node tracks up to 200,000 expiring keys across
 	// all of its watches. A watch that needs more fails with `RESOURCE_EXHAUSTED`. Default: false.
+	// If a lease ends before its TTL, the event for an attached key is sent when that key is next read, or when the TTL
+	// would have run out. The client libraries read up to 1,000 attached keys when they release a lock.
 	ReportExpiry  *bool `protobuf:"varint,7,opt,name=report_expiry,json=reportExpiry,proto3,oneof" json:"report_expiry,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -52,9 +52,11 @@ export interface WatchRequest {
     | ConsistencyLevel
     | undefined;
   /**
-   * Whether to send `STATE_ABSENT` as soon as a watched key expires or its lease ends. This option requires
+   * Whether to send `STATE_ABSENT` as soon as a watched key or its lease expires. This option requires
    * `include_current`, and a resumed watch always starts with a gap. A node tracks up to 200,000 expiring keys across
    * all of its watches. A watch that needs more fails with `RESOURCE_EXHAUSTED`. Default: false.
+   * If a lease ends before its TTL, the event for an attached key is sent when that key is next read, or when the TTL
+   * would have run out. The client libraries read up to 1,000 attached keys when they release a lock.
    */
   reportExpiry?: boolean | undefined;
 }
