@@ -50,8 +50,9 @@ test('the parts fit in every budget, and grow gradually with it', () => {
 });
 
 test.each([
-  ['rare collections', 64, 10_000, 16],
-  ['slightly too rare collections', 64, 2000, 32],
+  ['rare collections', 64, 300_000, 16],
+  ['slightly too rare collections', 64, 60_000, 32],
+  ['collections that only raise the tail latency', 64, 2000, 96],
   ['frequent collections', 16, 0, 32],
   ['frequent collections at the limit', 64, 10, 100],
 ])('adjusts the garbage allowance after %s', (_, lastMib, cpuMs, nextMib) => {

@@ -107,6 +107,12 @@ export function unplannedBytes(budgetBytes: number): number {
  * overhead is a few percent.
  */
 const collectionIntervalMs = 1000;
+/**
+ * A full collection slows down requests for about 100 ms. To keep that out of the 99th percentile, a node aims for this longer
+ * interval, as long as it needs no more than `cheapGarbageBytes`.
+ */
+const rareCollectionIntervalMs = 30_000;
+const cheapGarbageBytes = 96 * mib;
 
 /**
  * Returns how much garbage to allow before the next full collection. `last` holds the previous allowance and
@@ -117,7 +123,11 @@ export function nextGarbageBytes(
   { garbageBytesMin, garbageBytesMax }: Pick<MemoryPlan, 'garbageBytesMin' | 'garbageBytesMax'>,
   last: { readonly garbageBytes: number; readonly cpuMs: number },
 ): number {
-  const wantedBytes = last.garbageBytes * Math.min(2, collectionIntervalMs / last.cpuMs);
+  const bytesFor = (intervalMs: number): number => last.garbageBytes * Math.min(2, intervalMs / last.cpuMs);
+  const wantedBytes = Math.max(
+    bytesFor(collectionIntervalMs),
+    Math.min(cheapGarbageBytes, bytesFor(rareCollectionIntervalMs)),
+  );
   return Math.min(garbageBytesMax, Math.max(garbageBytesMin, wantedBytes));
 }
 

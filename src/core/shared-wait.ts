@@ -1,3 +1,5 @@
+import { RenewedSet } from './renewed-map.ts';
+
 interface WaitingGroup<Item> {
   readonly promise: Promise<unknown>;
   readonly items: Item[];
@@ -9,7 +11,7 @@ interface WaitingGroup<Item> {
  */
 export class SharedWait<Item> {
   readonly #ended: (item: Item, error: unknown) => void;
-  readonly #groups = new Set<WaitingGroup<Item>>();
+  readonly #groups = new RenewedSet<WaitingGroup<Item>>();
   #last: WaitingGroup<Item> | undefined;
 
   /** `ended` is called for each item in order, with the error if the promise was rejected. It must not throw. */

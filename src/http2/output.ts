@@ -7,6 +7,7 @@
  */
 
 import type { Socket } from 'node:net';
+import { RenewedSet } from '../core/renewed-map.ts';
 import type { FloodGuard } from './flood-guard.ts';
 import { flags, frameBytesMax, frameHeadBytes, frameTypes, initialWindow } from './frame.ts';
 import { type HeaderBlock, HpackEncoder } from './hpack-encoder.ts';
@@ -46,7 +47,7 @@ export class Output {
   readonly #encoder = new HpackEncoder();
   #frameBytesMax = frameBytesMax;
   /** The streams that are ready to send. A stream blocked on its own window is removed until the window grows. */
-  readonly #sending = new Set<SendingStream>();
+  readonly #sending = new RenewedSet<SendingStream>();
   #buffer = noBytes;
   #length = 0;
   #isFlushing = false;

@@ -2,6 +2,7 @@
  * Parses and validates request headers (RFC 9113, 8.2 and 8.3). Results are cached, because clients mostly repeat the same headers.
  */
 
+import { RenewedMap } from '../core/renewed-map.ts';
 import type { HeaderField } from './header-field.ts';
 import type { HpackDecoder } from './hpack-decoder.ts';
 
@@ -29,7 +30,7 @@ export class HeadReader {
    * Parsed headers, keyed by their encoded block as Latin-1. The cache is cleared when the dynamic table changes, because the same
    * block may then decode differently.
    */
-  readonly #known = new Map<string, RequestHead>();
+  readonly #known = new RenewedMap<string, RequestHead>();
   #generation = 0;
 
   constructor(decoder: HpackDecoder) {

@@ -5,6 +5,7 @@
 
 import { extname } from 'node:path';
 import { Worker } from 'node:worker_threads';
+import { RenewedMap } from '../../../core/renewed-map.ts';
 import type { EngineOperation, KeyRange } from '../../engine.ts';
 import { FieldWriter } from './packed-fields.ts';
 import type { DatabaseSettings } from './rocksdb-binding.ts';
@@ -64,7 +65,7 @@ const pageEntriesMax = 1_024;
 
 export class StorageThread {
   readonly #worker: Worker;
-  readonly #calls = new Map<number, PromiseWithResolvers<Page | undefined>>();
+  readonly #calls = new RenewedMap<number, PromiseWithResolvers<Page | undefined>>();
   readonly #batch = new FieldWriter((bytes) => new SharedArrayBuffer(bytes));
   #lastId = 0;
   #ended: Error | undefined;
