@@ -26,6 +26,8 @@ const wrongUsage: [string[], RegExp][] = [
   [['put', 'k', 'v', '--metadata', 'x'], /must be name=value/],
   [['put', 'k', 'v', '--ttl', '1s', '--keep-ttl'], /cannot be used together/],
   [['touch', 'k'], /exactly one of --ttl and --never/],
+  [['lock', 'a', '--attach', 'a=1', '--', 'true'], /--attach "a" is the lock itself/],
+  [['lock', 'a', '--attach', 'x=1', '--attach', 'x=2', '--', 'true'], /--attach has the key "x" twice/],
   [['bench', '--level', 'any'], /--level any is for writes only/],
   [['dev', '--nodes', '51'], /at most 50/],
   [['get', 'k', '--timeout', '30d'], /at most 1h/],

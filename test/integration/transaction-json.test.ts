@@ -18,9 +18,11 @@ beforeAll(async () => {
 });
 afterAll(() => cluster.stop());
 
+const textOf = (json: unknown) => (typeof json === 'string' ? json : JSON.stringify(json));
+
 async function post(json: unknown, headers: Record<string, string> = {}, bucket = 'bank') {
   const url = `${node.httpOrigin}/v1/buckets/${bucket}/transaction`;
-  const response = await fetch(url, { method: 'POST', headers, body: JSON.stringify(json) });
+  const response = await fetch(url, { method: 'POST', headers, body: textOf(json) });
   return { ...((await response.json()) as { revisions?: number[] }), status: response.status };
 }
 
@@ -82,12 +84,19 @@ test.each([
   [{ writes: [one], get: ['a'] }, 'get: cannot be combined'],
   [{ get: Array(101).fill('a') }, 'the limit is 100'],
   [{ get: [''] }, 'get[0]'],
+  [{ checks: [{ key: 'a', absent: false }] }, 'checks[0].absent: must be true'],
+  [{ writes: [{ ...one, ttl: 30 }] }, 'such as "30s"'],
+  [
+    '{"checks": [{"key": "a", "atLeast": 9}], "checks": [], "writes": [{"key": "a", "add": 1}]}',
+    '"checks" twice',
+  ],
+  [String.raw`{"writes": [{"key": "}\":", "add": 1, "\u0061dd" : 2}]}`, '"add" twice'],
 ])('rejects invalid transaction %#', async (json, problem) => {
   expect(await post(json)).toMatchObject({
     outcome: 'not_applied',
     detail: expect.stringContaining(problem),
   });
-  expect((await command(JSON.stringify(json))).err).toContain(problem);
+  expect((await command(textOf(json))).err).toContain(problem);
 });
 
 test('a bucket that is not linearizable is named as the cause', async () => {

@@ -56,7 +56,8 @@ async function runLock(run: CommandRun<LockFlags>, name: string, words: string[]
   run.whenUnknown = `run the command again; if the lock was acquired, it expires after ${flags.ttl}`;
   const ttlMs = ttlMsOf(flags);
   const waitMs = waitMsOf(flags);
-  const attached = flags.attach.length === 0 ? undefined : new AttachedKeys(client, flags.attach, flags);
+  const attached =
+    flags.attach.length === 0 ? undefined : new AttachedKeys(client, name, flags.attach, flags);
   const key = keyOf(name, flags);
   const lock = new LockKey(client, key, ttlMs);
   // This environment variable marks the job's processes. Its name is unique, so that nested locks don't overwrite each other's

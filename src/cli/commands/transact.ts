@@ -52,12 +52,12 @@ async function transact(
 ): Promise<number> {
   const { client, flags, terminal } = run;
   const options = writeOptionsOf(flags);
-  const json = await readJson(file, flags.encoding, terminal);
+  const { json, text } = await readJson(file, flags.encoding, terminal);
   const { transactionOf, notAppliedOf, withJsonNames } = await import(
     '../../http-api/keys/transaction-json.ts'
   );
   try {
-    const transaction = transactionOf(flags.bucket, json);
+    const transaction = transactionOf(flags.bucket, json, Buffer.from(text));
     if (transaction.kind === 'read') return await readKeys(run, transaction.keys);
     run.beginWrite(options);
     const { requestId } = run;
@@ -94,7 +94,7 @@ async function readJson(
   file: string | undefined,
   encoding: string | undefined,
   terminal: Terminal,
-): Promise<unknown> {
+): Promise<{ readonly json: unknown; readonly text: string }> {
   if (file === undefined ? terminal.stdin.isTTY === true : file.startsWith('{'))
     throw new UsageError('pass the name of a JSON file, or pipe the JSON to standard input (see --help)');
   const input = await (file === undefined || file === '-'
@@ -107,7 +107,7 @@ async function readJson(
       if (text.length > textLengthMax)
         throw new UsageError(`${input.name} is too large; a transaction can be at most 4 MiB`);
     }
-    return JSON.parse(text);
+    return { json: JSON.parse(text), text };
   } catch (cause) {
     if (!(cause instanceof SyntaxError)) throw cause;
     throw new UsageError(`${input.name} must contain one JSON object: ${cause.message}`, { cause });

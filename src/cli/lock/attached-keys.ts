@@ -16,14 +16,19 @@ export class AttachedKeys {
   readonly #client: ClusterClient;
   readonly #puts: readonly PutRequest[];
 
-  /** Throws UsageError unless each entry is `KEY=VALUE`. */
-  constructor(client: ClusterClient, entries: readonly string[], flags: KeyFlags) {
+  /** Throws UsageError unless each entry is `KEY=VALUE` with a key of its own. */
+  constructor(client: ClusterClient, lockName: string, entries: readonly string[], flags: KeyFlags) {
     this.#client = client;
+    const names = new Set<string>();
     this.#puts = entries.map((entry) => {
       const split = entry.indexOf('=');
       if (split < 1) throw new UsageError(`--attach "${entry}" must be KEY=VALUE`);
+      const name = entry.slice(0, split);
+      if (name === lockName) throw new UsageError(`--attach "${name}" is the lock itself; use another key`);
+      if (names.has(name)) throw new UsageError(`--attach has the key "${name}" twice; keep only one`);
+      names.add(name);
       return PutRequest.create({
-        key: keyOf(entry.slice(0, split), flags),
+        key: keyOf(name, flags),
         value: { data: Buffer.from(entry.slice(split + 1)) },
       });
     });

@@ -73,7 +73,7 @@ const unitMs = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 } as con
 
 export function ttl(description: string) {
   return z
-    .string()
+    .string('must be a string with a unit, such as "30s"')
     .regex(
       /^(?:[0-9]{1,12}(?:\.[0-9]{1,9})?(?:ms|s|m|h|d)){1,5}$/,
       'must be a number with a unit, such as 500ms, 30s, 5m, 1h30m or 7d',

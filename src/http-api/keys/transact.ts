@@ -62,8 +62,9 @@ export const transact: Route = route(
     );
     if (condition !== undefined)
       throw new Rejection(400, `${condition}: a transaction takes its conditions in "checks"`, condition);
-    const json = jsonOf(await exchange.body(), 'a transaction such as {"writes": [{"key": "a", "add": 1}]}');
-    const transaction = transactionOf(bucket, json);
+    const body = await exchange.body();
+    const json = jsonOf(body, 'a transaction such as {"writes": [{"key": "a", "add": 1}]}');
+    const transaction = transactionOf(bucket, json, body);
     const rethrow = (error: unknown): never => {
       if (!(error instanceof RpcError) || error.detail === undefined) throw error;
       const detail = { ...error.detail, field: withJsonNames(error.detail.field) };

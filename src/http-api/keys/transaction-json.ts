@@ -11,9 +11,11 @@ import {
   type TransactResponse,
 } from '../../gen/kindred/v1/kv.ts';
 import type { Key } from '../../gen/kindred/v1/types.ts';
+import { duplicateMember } from '../bounded-json.ts';
 import { bytesOfJson, signed } from './crdt-changes.ts';
 import { bytesSchema, wellFormedText } from './key-json.ts';
 import { exclusive, noBytes, ttl } from './parameters.ts';
+import { quoted } from './url-bytes.ts';
 import { validate } from './validate.ts';
 
 export type JsonTransaction =
@@ -94,8 +96,12 @@ const outlineSchema = z.strictObject(
   'must be an object with "checks" and "writes", or with "get"',
 );
 
-/** Throws an OperationError that names the invalid member. */
-export function transactionOf(bucket: string, json: unknown): JsonTransaction {
+/** `source` is the text that `json` was parsed from. Throws an OperationError that names the invalid member. */
+export function transactionOf(bucket: string, json: unknown, source: Buffer): JsonTransaction {
+  // A second "checks" member would replace the first, and the writes would be applied without those checks.
+  const duplicate = duplicateMember(source);
+  if (duplicate !== undefined)
+    throw invalid('transaction', `has the member ${quoted(duplicate)} twice in one object; keep only one`);
   const outline = validate(outlineSchema, json, ['transaction']);
   const each = <Item>(
     name: 'checks' | 'writes' | 'get',

@@ -13,7 +13,8 @@ export function validate<Schema extends z.ZodType>(
   if (result.success) return result.data;
   const [issue] = result.error.issues as [z.core.$ZodIssue];
   const field = [...path, ...issue.path].join('.');
-  if (issue.code === 'invalid_value') throw invalid(field, `must be one of ${issue.values.join(', ')}`);
+  if (issue.code === 'invalid_value')
+    throw invalid(field, `must be ${issue.values.length > 1 ? 'one of ' : ''}${issue.values.join(', ')}`);
   if (issue.code !== 'unrecognized_keys' || issue.path.length > 0 || !('shape' in schema))
     throw invalid(field, issue.message);
   const [name = ''] = issue.keys;
