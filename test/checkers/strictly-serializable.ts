@@ -75,7 +75,7 @@ const specification: SequentialModel<State, Transaction> = {
     if (outcome !== (transaction.outcome ?? 'applied')) return undefined;
     return outcome === 'applied' ? applied(state, transaction) : state;
   },
-  equal: (a, b) => a === b || textOf(a) === textOf(b),
+  equal: (a, b) => a === b || (contains(a, b) && contains(b, a)),
   hash: (state) => Object.keys(state).length,
 };
 
@@ -86,6 +86,7 @@ function outcomeIn(state: State, { checks, lease }: Transaction): Outcome {
 }
 
 function applied(state: State, { writes, lease }: Transaction): State {
+  if (Object.keys(writes).length === 0) return state;
   const next = { ...state };
   for (const [key, write] of Object.entries(writes))
     next[key] = {
@@ -100,6 +101,10 @@ function applied(state: State, { writes, lease }: Transaction): State {
   );
 }
 
-function textOf(state: State): string {
-  return JSON.stringify(Object.entries(state).sort());
+function contains(state: State, part: State): boolean {
+  for (const key in part) {
+    if (state[key]?.content !== part[key]?.content || state[key]?.isAttached !== part[key]?.isAttached)
+      return false;
+  }
+  return true;
 }

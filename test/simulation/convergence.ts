@@ -74,6 +74,14 @@ export class Convergence {
       'hints and anti-entropy make all replicas converge',
       () => this.#differenceText(cluster.differing(keys)),
     );
+    // This includes the records that aren't in `keys`, such as the status records of transactions.
+    const corruption = time.seldom(pollMs, () => cluster.corruption);
+    await time.until(
+      () => corruption() === undefined,
+      boundMs,
+      'all corrupt records are repaired',
+      corruption,
+    );
     // An exchange counts its repairs only after the peer responds.
     const countedMs = time.nowMs + countedWithinMs;
     await this.#untilIdle(() => time.nowMs >= countedMs, countedMs + quietWithinMs, 'all nodes become idle');

@@ -50,7 +50,7 @@ export async function allUp(
   ground: Pick<TrialCluster, 'nowMs' | 'assessments' | 'unready' | 'until'>,
 ): Promise<void> {
   const boundMs = ground.nowMs() + upAgainWithinMs;
-  const isWell = (): boolean => ground.unready() === undefined && ground.assessments().length === 0;
+  const isWell = (): boolean => ground.assessments().length === 0 && ground.unready() === undefined;
   await ground.until(isWell, boundMs, 'every node sees all its peers as up');
 }
 

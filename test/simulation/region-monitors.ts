@@ -84,7 +84,12 @@ export class RegionMonitors {
     members: readonly ClientConnection[],
     { lagCheckMs }: RegionsPlan,
   ): Promise<void> {
-    const { cluster, keys, time } = this.#deps;
+    const { plan, cluster, keys, time } = this.#deps;
+    // The lag leaves out the time during which the node's clocks were stopped.
+    const frozenMs = plan.faults.reduce(
+      (sum, fault) => sum + (fault.kind === 'freeze' && fault.node === node ? fault.forMs : 0),
+      0,
+    );
     while (!this.#isStopped) {
       await this.#pause(lagCheckMs);
       const askedMs = time.nowMs;
@@ -100,7 +105,9 @@ export class RegionMonitors {
       const lagsMs = new Map(
         result.response.regionStatus?.lags.map(({ fromRegion, lag }) => [
           fromRegion,
-          lag === undefined ? Number.POSITIVE_INFINITY : lag.seconds * 1_000 + lag.nanos / 1_000_000,
+          lag === undefined
+            ? Number.POSITIVE_INFINITY
+            : lag.seconds * 1_000 + lag.nanos / 1_000_000 + frozenMs,
         ]),
       );
       if ([...lagsMs.values()].every((ms) => ms === Number.POSITIVE_INFINITY)) continue;

@@ -10,7 +10,7 @@ import { withSlowNodes } from './slow-nodes.ts';
 const clientStream = 0x1_0000_0000 * 0x7478;
 const baseStream = 0x1_0000_0000 * 0x7479;
 
-/** Takes the faults from one of `bases` or from a story with regions, and leaves out most other clients. */
+/** Takes the faults from one of `bases` or from a story with regions, adds slow nodes, and leaves out most other clients. */
 export function transactionsPlanOf(
   seed: number,
   bases: readonly PlanProfile[],
@@ -21,10 +21,11 @@ export function transactionsPlanOf(
   while (hasRegions) {
     // Only the stories with linearizable keys preserve a majority of their replicas.
     const plan = planOf(random.next(), 'regions');
-    if (plan.clients.some(isLinearizable)) return withTransactors({ ...plan, seed }, 100);
+    if (plan.clients.some(isLinearizable)) return withTransactors(withSlowNodes({ ...plan, seed }, 100), 100);
   }
-  const base = planOf(seed, random.pick(bases));
-  const plan = withSlowNodes(withClockSteps({ ...base, clients: base.clients.slice(0, 1) }, 25), 25);
+  // A trial of the failure detector would start only after the last transaction.
+  const { trial: _, ...base } = planOf(seed, random.pick(bases));
+  const plan = withSlowNodes(withClockSteps({ ...base, clients: base.clients.slice(0, 1) }, 25), 100);
   return { ...withTransactors(plan, 100), profile: 'transactions' };
 }
 

@@ -371,6 +371,15 @@ export class Cluster {
     });
   }
 
+  /** Describes a corrupt record on a member's disk, if there is one. */
+  get corruption(): string | undefined {
+    for (const id of this.maps.members) {
+      const name = this.#process(id).disk.corruptRecord;
+      if (name !== undefined) return `${name} is corrupt on ${id}`;
+    }
+    return undefined;
+  }
+
   /** Returns true if the key's tombstone is partly collected, or could be collected at any moment. */
   isBeingCollected({ bucket, key }: KeyName): boolean {
     return this.observed(bucket, key).replicas.some(({ isAged }) => isAged === true);

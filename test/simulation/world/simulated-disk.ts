@@ -23,7 +23,7 @@ import { textOfKey } from '../../workload/key-text.ts';
 import type { EventOwner } from '../kernel/scheduler.ts';
 import { concerning } from '../kernel/trace.ts';
 import type { DiskWeather } from '../plan/seed-plan.ts';
-import { type DiskCopy, DiskState } from './disk-state.ts';
+import { type DiskCopy, type DiskEntry, DiskState } from './disk-state.ts';
 import { type DiskInterface, type DiskTask, SimulatedEngine, type WriteTask } from './simulated-engine.ts';
 import { eventKind, type World } from './world.ts';
 
@@ -68,6 +68,7 @@ export class SimulatedDisk {
   readonly #world: World;
   readonly #node: string;
   readonly #weather: DiskWeather;
+  readonly #flippedRecords: DiskEntry[] = [];
   readonly #random: SeededRandom;
   readonly #state = new DiskState();
   readonly #storedListeners: StoredListener[] = [];
@@ -203,10 +204,17 @@ export class SimulatedDisk {
       const at = this.#random.below(value.length);
       value[at] = (value[at] as number) ^ (1 << this.#random.below(8));
       this.#state.replaceValue(entry, value);
+      if (prefix === keyPrefix.record) this.#flippedRecords.push({ key: entry.key, value });
       this.#trace(() => `flipped a bit in ${nameOf(entry.key)}`, [entry.key]);
       flipped.push(...concernedBy(entry.key));
     }
     return flipped;
+  }
+
+  /** The name of a record that still has its flipped bit, if there is one. */
+  get corruptRecord(): string | undefined {
+    const entry = this.#flippedRecords.find(({ key, value }) => this.#state.get(key)?.value === value);
+    return entry && nameOf(entry.key);
   }
 
   /** Calls `listener` for every put, as soon as it would survive a process restart. */
