@@ -8,6 +8,7 @@ import type { HistoryRecorder } from '../workload/history-recorder.ts';
 import type { EventOwner, Scheduler } from './kernel/scheduler.ts';
 import type { SimulatedEnv } from './kernel/simulated-env.ts';
 import { type KeyName, pathOf, type SeedPlan } from './plan/seed-plan.ts';
+import { resenderKeys } from './resenders.ts';
 import type { VirtualTime } from './virtual-time.ts';
 import type { Cluster } from './world/cluster.ts';
 import { eventKind } from './world/world.ts';
@@ -67,13 +68,6 @@ export class Convergence {
     // Let the messages that were in flight during the faults arrive before the reads start.
     const settledMs = time.nowMs + onTheWireMs;
     await this.#untilIdle(() => time.nowMs >= settledMs, boundMs, 'calls in flight finish');
-    const differing = time.seldom(pollMs, () => cluster.differing(keys));
-    await this.#untilIdle(
-      () => differing() === undefined,
-      boundMs,
-      'hints and anti-entropy make all replicas converge',
-      () => this.#differenceText(cluster.differing(keys)),
-    );
     // This includes the records that aren't in `keys`, such as the status records of transactions.
     const corruption = time.seldom(pollMs, () => cluster.corruption);
     await time.until(
@@ -81,6 +75,14 @@ export class Convergence {
       boundMs,
       'all corrupt records are repaired',
       corruption,
+    );
+    const written = [...keys, ...resenderKeys(plan)];
+    const differing = time.seldom(pollMs, () => cluster.differing(written));
+    await this.#untilIdle(
+      () => differing() === undefined,
+      boundMs,
+      'hints and anti-entropy make all replicas converge',
+      () => this.#differenceText(cluster.differing(written)),
     );
     // An exchange counts its repairs only after the peer responds.
     const countedMs = time.nowMs + countedWithinMs;

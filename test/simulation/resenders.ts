@@ -9,7 +9,7 @@ import type { Violation } from '../checkers/history.ts';
 import { noLateWrite, type ResendHistory } from '../checkers/no-late-write.ts';
 import type { SeededRandom } from '../support/fakes/seeded-random.ts';
 import { linearizableBucket } from '../workload/workload-buckets.ts';
-import { isLinearizable } from './plan/seed-plan.ts';
+import { isLinearizable, type KeyName, type SeedPlan } from './plan/seed-plan.ts';
 import type { WatchersDependencies } from './watchers.ts';
 import type { ClientConnection } from './world/client-connection.ts';
 
@@ -18,18 +18,22 @@ const call = { timeoutMs: 3_000 };
 const quickCall = { timeoutMs: 200 };
 const stoppedWithinMs = 20_000;
 
+export function resenderKeys({ resenders = 0, clients }: SeedPlan): readonly KeyName[] {
+  const buckets = ['lww', 'default', ...(clients.some(isLinearizable) ? [linearizableBucket.name] : [])];
+  return Array.from({ length: resenders }, (_, index) => ({
+    bucket: buckets[index % buckets.length] as string,
+    key: `resender-${index + 1}`,
+  }));
+}
+
 export class Resenders {
   readonly #deps: WatchersDependencies;
   readonly #resenders: readonly Resender[];
 
   constructor(dependencies: WatchersDependencies) {
     this.#deps = dependencies;
-    const { resenders = 0, clients } = dependencies.plan;
-    const buckets = ['lww', 'default', ...(clients.some(isLinearizable) ? [linearizableBucket.name] : [])];
-    this.#resenders = Array.from(
-      { length: resenders },
-      (_, index) =>
-        new Resender(dependencies, `resender-${index + 1}`, buckets[index % buckets.length] as string),
+    this.#resenders = resenderKeys(dependencies.plan).map(
+      ({ bucket, key }) => new Resender(dependencies, key, bucket),
     );
   }
 

@@ -2,7 +2,9 @@
 
 import { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import { linearizableBucket } from '../../workload/workload-buckets.ts';
+import { withMoves } from './address-moves.ts';
 import { withClockSteps } from './clock-steps.ts';
+import { withLowDisks } from './low-disks.ts';
 import { type ClientPlan, isLinearizable, type PlanProfile, type SeedPlan } from './seed-plan.ts';
 import { withSlowNodes } from './slow-nodes.ts';
 
@@ -25,7 +27,8 @@ export function transactionsPlanOf(
   }
   // A trial of the failure detector would start only after the last transaction.
   const { trial: _, ...base } = planOf(seed, random.pick(bases));
-  const plan = withSlowNodes(withClockSteps({ ...base, clients: base.clients.slice(0, 1) }, 25), 100);
+  const stepping = withClockSteps({ ...base, clients: base.clients.slice(0, 1) }, 25);
+  const plan = withSlowNodes(withMoves(withLowDisks(stepping, 5), 5), 100);
   return { ...withTransactors(plan, 100), profile: 'transactions' };
 }
 
