@@ -14,6 +14,8 @@ export interface SequentialModel<State, Op> {
   equal(a: State, b: State): boolean;
   /** Equal states have equal hashes. */
   hash(state: State): number;
+  /** Returns true if the operation changes no state in which it is possible. This only shortens the search. */
+  isReadOnly?(op: Op): boolean;
 }
 
 export interface TimedOperation<Op> {
@@ -83,8 +85,10 @@ export function checkLinearizable<State, Op>(
           continue;
         }
         clear(taken, operation);
+        // This read has already led to a dead end. See below for why that rules out the other operations.
+        if (model.isReadOnly?.(op) === true) entry = undefined;
       }
-      entry = entry.next;
+      entry = entry?.next;
       continue;
     }
     // Backtrack: this is the return of an operation that isn't linearized yet, or only unknown outcomes remain.
@@ -97,9 +101,11 @@ export function checkLinearizable<State, Op>(
     const { operation } = last.entry;
     state = last.state;
     clear(taken, operation);
-    if ((operations[operation] as TimedOperation<Op>).returnMs !== Number.POSITIVE_INFINITY) required++;
+    const { op, returnMs } = operations[operation] as TimedOperation<Op>;
+    if (returnMs !== Number.POSITIVE_INFINITY) required++;
     unlift(last.entry);
-    entry = last.entry.next;
+    // A read that is possible here could be moved to the front of any valid order, so no other operation needs to be tried.
+    entry = model.isReadOnly?.(op) === true ? undefined : last.entry.next;
   }
   return { kind: 'linearizable', order: calls.map((call) => call.entry.operation) };
 }

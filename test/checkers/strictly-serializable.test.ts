@@ -34,3 +34,9 @@ test.each([
 ])('%s is valid: %s', (_, isValid, history) => {
   expect(strictlySerializable(history) === undefined).toBe(isValid);
 });
+
+test('many concurrent reads stay within the step limit', () => {
+  const writes = [at(0, write({ a: 'last' }), 9), at(1, write({ a: 'first' }), 9)];
+  const reads = Array.from({ length: 30 }, () => at(2, readOf({ b: undefined }), 9));
+  expect(strictlySerializable([...writes, ...reads, at(10, readOf({ a: 'last' }))])).toBeUndefined();
+});

@@ -77,6 +77,7 @@ const specification: SequentialModel<State, Transaction> = {
   },
   equal: (a, b) => a === b || (contains(a, b) && contains(b, a)),
   hash: (state) => Object.keys(state).length,
+  isReadOnly: ({ outcome = 'applied', writes }) => outcome !== 'applied' || Object.keys(writes).length === 0,
 };
 
 function outcomeIn(state: State, { checks, lease }: Transaction): Outcome {

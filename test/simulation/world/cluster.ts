@@ -165,6 +165,7 @@ export class Cluster {
     }
     this.idleness = new Idleness(this.#processes, plan.regions !== undefined);
     this.faults = new FaultInjector(world, this.#network, this.#processes);
+    const lowDisks = plan.faults.flatMap((fault) => (fault.kind === 'disk-low' ? fault.node : []));
     this.maps = new MapObserver({
       disks,
       members,
@@ -175,7 +176,9 @@ export class Cluster {
         this.faults.mapChanged();
         if (change?.step === 'both') this.#togetherMs = this.#nowMs;
         if (change?.step === 'tidy')
-          this.acknowledgements.ownersReplaced(this.#togetherMs, (key) => this.maps.newOwnersOf(key));
+          this.acknowledgements.ownersReplaced(this.#togetherMs, (key) =>
+            this.maps.newOwnersOf(key, lowDisks),
+          );
         this.#notify(`map ${number}${change === undefined ? '' : `, ${change.step}`}`);
         for (const connections of this.#connections) this.#leadToMembers(connections);
       },
