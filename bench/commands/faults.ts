@@ -237,13 +237,13 @@ class FaultRows {
           ...testbed.job(state === 'all disks slow' ? ['put'] : getsAndPuts, 0.3 * seconds),
           ...(state === 'overloaded' && { callers: 2_048, pauseMs: 0 }),
         };
-        const before = await testbed.requests(testbed.nodes);
+        const before = await testbed.attempts();
         const run = () => program.run(job, 1);
         const { calls, failures, perSecond } = await (state === 'all disks slow'
           ? testbed.during('slow-disk', run)
           : run());
-        const requests = (await testbed.requests(testbed.nodes)) - before;
-        return { perSecond, resentPercent: 100 * (requests / (calls + failures) - 1) };
+        const attempts = (await testbed.attempts()) - before;
+        return { perSecond, resentPercent: 100 * (attempts / (calls + failures) - 1) };
       });
       const { value, detail } = ratioOf('perSecond', own, earlier);
       const resent = (runs = own): number => median(runs.map(({ resentPercent }) => resentPercent));

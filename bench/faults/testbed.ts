@@ -142,12 +142,26 @@ export class Testbed {
     return await work().finally(end);
   }
 
-  /** Returns the number of client requests that these nodes have completed. */
-  async requests(nodes: readonly RealNode[] = this.nodes.slice(victim)): Promise<number> {
-    const all = await Promise.all(nodes.map((node) => node.metrics()));
+  /** Returns the number of client requests that the faulty node has completed. */
+  async requests(): Promise<number> {
+    const all = await Promise.all(this.nodes.slice(victim).map((node) => node.metrics()));
     return ['default', ...otherBucketTypes.map(({ name }) => name)]
       .flatMap((name) => all.map((samples) => samples.sum('kindred_requests_total', { bucket: name })))
       .reduce((sum, count) => sum + count, 0);
+  }
+
+  /** Returns the number of gets and puts that clients have sent, except those that a node rejected as overloaded. */
+  async attempts(): Promise<number> {
+    // Unlike the request metrics, these counters leave out the writes that one node hands to another.
+    const { members } = await (this.nodes[0] as RealNode).diagnostics.getClusterHealth({});
+    let attempts = 0;
+    for (const { counters } of members)
+      attempts += (counters?.reads ?? Number.NaN) + (counters?.writes ?? Number.NaN);
+    for (const samples of await Promise.all(this.nodes.map((node) => node.metrics()))) {
+      for (const method of ['Get', 'Put'])
+        attempts -= samples.sum('kindred_requests_total', { method, reason: 'NODE_OVERLOADED' });
+    }
+    return attempts;
   }
 
   [Symbol.dispose](): void {
