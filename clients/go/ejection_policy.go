@@ -37,6 +37,8 @@ type endpointHealth struct {
 	sentAt  time.Time
 	// silentSince is the start of the first probe after the last response, or zero.
 	silentSince time.Time
+	// succeededAt is when a call last succeeded. The caller sets it. Under overload, a probe can wait behind other calls.
+	succeededAt time.Time
 	// roundTrip is zero unless a probe has succeeded since the last tick. distance is the shortest one so far.
 	roundTrip, distance time.Duration
 }
@@ -71,7 +73,7 @@ func judge(now time.Time, all []*endpointHealth) {
 				h.streak = 0
 			}
 		}
-		silent := silence > lateFactor*fastest+silentMargin
+		silent := silence > lateFactor*fastest+silentMargin && now.Sub(h.succeededAt) > silentMargin
 		if ejected && h.streak >= ticksToReadmit {
 			ejected, h.streak = false, 0
 		} else if !ejected && h.streak >= ticksToEject && (silent || room > 0) {

@@ -16,6 +16,7 @@ func TestEjectionPolicy(t *testing.T) {
 		Ticks           []struct {
 			Times                                         int
 			Calls, Streams, Ejected, Unresponsive, Probes string
+			Successes                                     string
 			RoundTripsMs                                  map[string]time.Duration
 		}
 	}
@@ -42,6 +43,9 @@ func TestEjectionPolicy(t *testing.T) {
 					got := [3]bool{h.ejected.Load(), h.unresponsive, slices.Contains(due, i)}
 					if got != [3]bool{in(tick.Ejected), in(tick.Unresponsive), in(tick.Probes)} {
 						t.Errorf("%s, step %d: %c is ejected, unresponsive, probed: %v", c.Name, step, name, got)
+					}
+					if in(tick.Successes) {
+						h.succeededAt = now
 					}
 					if in(tick.Probes) {
 						h.probeSent(now)

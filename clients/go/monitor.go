@@ -69,6 +69,9 @@ func (m *monitor) end(f *flight, err error) error {
 	delete(m.flights, f)
 	if !f.stream {
 		m.clock.calls--
+		if err == nil {
+			f.endpoint.health.succeededAt = time.Now()
+		}
 	}
 	if f.window > 0 && !f.endpoint.ejected() {
 		m.clock.slowest = max(m.clock.slowest, time.Since(f.startedAt))

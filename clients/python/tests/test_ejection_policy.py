@@ -25,6 +25,8 @@ def test_ejection_policy(case: Any) -> None:
         for name, health in named.items():
             expected = [name in tick[field] for field in ("ejected", "unresponsive", "probes")]
             assert [health.ejected, health.unresponsive, health in due] == expected, (count, name)
+            if name in tick.get("successes", ""):
+                health.succeeded_at = now
             if health in due:
                 health.probe_sent(now)
             if name in tick["roundTripsMs"]:

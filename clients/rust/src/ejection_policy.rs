@@ -36,6 +36,8 @@ pub(crate) struct Health {
     pub(crate) load: Load,
     pub(crate) is_probing: bool,
     pub(crate) ended_at: Option<Instant>,
+    /// The caller sets this when a call succeeds. Under overload, a probe can wait behind other calls.
+    pub(crate) succeeded_at: Option<Instant>,
     /// The number of consecutive ticks that contradict `is_ejected`.
     streak: u32,
     sent_at: Option<Instant>,
@@ -81,7 +83,10 @@ pub(crate) fn judge(now: Instant, all: &mut [impl DerefMut<Target = Health>]) {
         let silence = health.silent_since.map(|since| now - since);
         let distance = health.distance.unwrap_or_default();
         let is_late = round_trip.max(silence) > Some(allowance + LATE_MARGIN + distance);
-        let is_silent = silence > Some(allowance + SILENT_MARGIN);
+        let is_silent = silence > Some(allowance + SILENT_MARGIN)
+            && health
+                .succeeded_at
+                .is_none_or(|at| now - at > SILENT_MARGIN);
         if is_late || round_trip.is_some() {
             health.streak = if is_late == health.is_ejected {
                 0

@@ -71,6 +71,10 @@ pub(crate) struct Flight<'a> {
 }
 
 impl Flight<'_> {
+    pub(crate) fn succeeded(&self) {
+        self.endpoint.health().succeeded_at = Some(Instant::now());
+    }
+
     /// Waits until the flight should move to another endpoint, and returns the error that makes it do so.
     pub(crate) async fn abandoned(&mut self, kind: Kind) -> Error {
         match &mut self.watched {

@@ -201,12 +201,13 @@ where
                     monitor.begin(&connection.endpoint, Load::WaitingCall, window.flatten());
                 flight.has_deadline = start.is_set();
                 let remaining = attempts.remaining();
-                tokio::select! {
+                let result = tokio::select! {
                     biased;
                     result = attempt(connection.clone(), remaining, attempts.unknown, start) => result,
                     () = sleep_until(budget.deadline) => Err(Error::timed_out(kind, connection.address())),
                     error = flight.abandoned(kind) => Err(error),
-                }
+                };
+                result.inspect(|_| flight.succeeded())
             }
             Err(error) => Err(error),
         };

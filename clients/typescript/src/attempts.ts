@@ -135,7 +135,7 @@ export class Attempts {
         };
       const flight = this.#begin(operation, chosen, budget, attempt, deadline);
       const result: Succeeded<Result> | Failed = await this.#once(operation, chosen, budget, progress);
-      this.#endpoints.monitor?.end(flight);
+      this.#endpoints.monitor?.end(flight, result.kind === 'succeeded');
       this.#batchableInFlight -= batchable;
       if (result.kind === 'succeeded') return result.value;
 

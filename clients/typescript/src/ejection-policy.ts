@@ -26,6 +26,8 @@ export class EndpointHealth {
   endedMs: number = Number.NEGATIVE_INFINITY;
   /** The start of the first probe after the last response. */
   silentSinceMs: number | undefined;
+  /** The caller sets this field when a call succeeds. Under overload, a probe can wait behind other calls. */
+  succeededMs: number = Number.NEGATIVE_INFINITY;
   /** Undefined unless a probe has succeeded since the last tick. */
   roundTripMs: number | undefined;
   /** The shortest round trip so far. */
@@ -60,7 +62,8 @@ export function judge(nowMs: number, all: readonly EndpointHealth[]): void {
     const silenceMs = nowMs - silentSinceMs;
     const isLate =
       Math.max(roundTripMs ?? 0, silenceMs) > LATE_FACTOR * fastestMs + LATE_MARGIN_MS + distanceMs;
-    const isSilent = silenceMs > LATE_FACTOR * fastestMs + SILENT_MARGIN_MS;
+    const isSilent =
+      silenceMs > LATE_FACTOR * fastestMs + SILENT_MARGIN_MS && nowMs - health.succeededMs > SILENT_MARGIN_MS;
     if (isLate || roundTripMs !== undefined) count(health, isLate, isSilent || room > 0);
     if (health.isEjected && !isEjected) room -= 1;
     health.isUnresponsive = health.isEjected && isSilent;

@@ -62,8 +62,9 @@ export class Monitor {
     return flight;
   }
 
-  end(flight: Flight | undefined): void {
+  end(flight: Flight | undefined, hasSucceeded = false): void {
     if (flight === undefined || !this.#flights.delete(flight)) return;
+    if (hasSucceeded) flight.health.succeededMs = performance.now();
     if (flight.kind !== 'stream') this.clock.calls -= 1;
     if (flight.kind === 'key-write' && !flight.health.isEjected)
       this.clock.slowestMs = Math.max(this.clock.slowestMs, performance.now() - flight.startedMs);

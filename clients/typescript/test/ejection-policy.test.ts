@@ -4,6 +4,7 @@ import { dueForProbe, EndpointHealth, judge } from '../src/ejection-policy.ts';
 
 type Tick = Record<'calls' | 'streams' | 'ejected' | 'unresponsive' | 'probes', string> & {
   times: number;
+  successes?: string;
   roundTripsMs: Record<string, number>;
 };
 
@@ -30,6 +31,7 @@ test.each(cases)('$name', ({ endpoints, ticks }) => {
     });
     for (const one of due) one.probeSent(nowMs);
     for (const one of all) {
+      if (tick.successes?.includes(one.name)) one.succeededMs = nowMs;
       const roundTripMs = tick.roundTripsMs[one.name];
       if (roundTripMs !== undefined) one.probeEnded(one.sentMs + roundTripMs, true);
     }

@@ -71,7 +71,9 @@ export class EndpointMonitor {
       isLast ? undefined : () => abandon.abort(),
       windowMs,
     );
-    return await send(sent, abandon.signal).finally(() => this.#monitor.end(flight));
+    const response = await send(sent, abandon.signal).finally(() => this.#monitor.end(flight));
+    flight.health.succeededMs = performance.now();
+    return response;
   }
 
   /** Yields the messages of `open`, whose signal is also aborted if the endpoint is unresponsive. */

@@ -35,6 +35,8 @@ class EndpointHealth:
     ended_at: float = -math.inf
     silent_since: float | None = None
     """The start of the first probe after the last response."""
+    succeeded_at: float = -math.inf
+    """The caller sets this when a call succeeds. Under overload, a probe can wait behind other calls."""
     round_trip: float = 0.0
     """Zero unless a probe has succeeded since the last tick."""
     distance: float = 0.0
@@ -64,6 +66,7 @@ def judge(now: float, endpoints: Sequence[EndpointHealth]) -> None:
         silence = 0.0 if health.silent_since is None else now - health.silent_since
         late = max(round_trip, silence) > _LATE_FACTOR * fastest + LATE_MARGIN_S + health.distance
         silent = silence > _LATE_FACTOR * fastest + _SILENT_MARGIN_S
+        silent &= now - health.succeeded_at > _SILENT_MARGIN_S
         if late or round_trip:
             health.streak = 0 if late == health.ejected else health.streak + 1
         if health.ejected and health.streak >= _TICKS_TO_READMIT:

@@ -313,6 +313,7 @@ class Operations:
             if start and not health.ejected:
                 cluster_clock.slowest = max(cluster_clock.slowest, self.clock() - now)
             if not isinstance(reply, Failure):
+                self.endpoints.health[endpoint].succeeded_at = self.clock()
                 if listed is not None and key is not None:
                     listed.saw(name, reply.report.topology_epoch)
                 return reply

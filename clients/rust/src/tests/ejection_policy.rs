@@ -37,6 +37,9 @@ fn passes_the_shared_cases() {
                 ];
                 let wanted = ["ejected", "unresponsive", "probes"].map(|field| lists(field, name));
                 assert_eq!(got, wanted, "{}: {name} at {tick}", case["name"]);
+                if tick["successes"].is_string() && lists("successes", name) {
+                    health.succeeded_at = Some(now);
+                }
                 if due.contains(&index) {
                     health.probe_sent(now);
                 }

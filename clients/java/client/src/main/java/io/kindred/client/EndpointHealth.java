@@ -7,7 +7,7 @@ import java.util.List;
 /**
  * Holds what the probes have shown about one endpoint, and decides which endpoints to probe and to
  * eject. Every client library runs the cases in clients/conformance/ejection-policy.json. Times are
- * in nanoseconds. Only {@link #isEjected} is thread-safe.
+ * in nanoseconds. Only {@link #isEjected} and {@link #callSucceeded} are thread-safe.
  */
 final class EndpointHealth {
 
@@ -42,6 +42,9 @@ final class EndpointHealth {
   /** The start of the first probe after the last response. */
   private long silentSince;
 
+  /** When a call last succeeded. Under overload, a probe can wait behind other calls. */
+  private volatile long succeededAt;
+
   /** Zero unless a probe has succeeded since the last tick. */
   private long roundTrip;
 
@@ -50,6 +53,7 @@ final class EndpointHealth {
 
   EndpointHealth(long now) {
     sentAt = now - STREAM_PROBE_INTERVAL;
+    succeededAt = now - SILENT_MARGIN;
   }
 
   /**
@@ -118,6 +122,10 @@ final class EndpointHealth {
     hasStream |= stream;
   }
 
+  void callSucceeded(long now) {
+    succeededAt = now;
+  }
+
   void probeSent(long now) {
     silentSince = silent ? silentSince : now;
     silent = true;
@@ -137,7 +145,7 @@ final class EndpointHealth {
   private void compare(long now, long allowance, boolean hasRoom) {
     long silence = silent ? now - silentSince : 0;
     boolean late = Math.max(roundTrip, silence) > allowance + LATE_MARGIN + distance;
-    boolean longSilent = silence > allowance + SILENT_MARGIN;
+    boolean longSilent = silence > allowance + SILENT_MARGIN && now - succeededAt > SILENT_MARGIN;
     if (late || roundTrip > 0) {
       streak = late == ejected ? 0 : streak + 1;
     }

@@ -370,6 +370,7 @@ final class UnaryOperation<Q, R, T> {
     @SuppressWarnings("unchecked") // A batched call returns the response type of its method.
     public void succeeded(Object response) {
       leave();
+      endpoint.health().callSucceeded(System.nanoTime());
       if (busy != null) {
         busy.observe(method, ((Message) response).getSerializedSize());
       }

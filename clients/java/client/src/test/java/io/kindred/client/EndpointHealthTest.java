@@ -20,6 +20,7 @@ class EndpointHealthTest {
       String ejected,
       String unresponsive,
       String probes,
+      String successes,
       Map<String, Long> roundTripsMs) {}
 
   private record Case(String name, String endpoints, List<Tick> ticks) {}
@@ -56,6 +57,9 @@ class EndpointHealthTest {
               .toList(),
           List.of(health.isEjected(), health.isUnresponsive(), due.contains(health)),
           one.name() + ": " + name + " at " + tick);
+      if (tick.successes() != null && tick.successes().contains(name)) {
+        health.callSucceeded(now);
+      }
       if (tick.roundTripsMs().containsKey(name)) {
         health.probeEnded(tick.roundTripsMs().get(name) * 1_000_000, true);
       }
