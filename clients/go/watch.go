@@ -44,7 +44,7 @@ func WithIncludeCurrent() WatchOption {
 	return watchOption(func(s *watchSettings) { s.request.IncludeCurrent = true })
 }
 
-// WithReportExpiry makes a watch report a key as absent as soon as it expires or its lease ends. It implies
+// WithReportExpiry makes a watch report a key as absent as soon as it or its lease expires. It implies
 // [WithIncludeCurrent], and the watch reports a [*Gap] whenever it reconnects.
 func WithReportExpiry() WatchOption {
 	return watchOption(func(s *watchSettings) { s.request.IncludeCurrent, s.request.ReportExpiry = true, proto.Bool(true) })

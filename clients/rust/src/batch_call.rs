@@ -228,12 +228,16 @@ async fn send_all<I: Items>(
                     (I::KIND == Kind::Read && attempts.are_left()).then_some(Duration::ZERO);
                 let monitor = &inner.endpoints.monitor;
                 let mut flight = monitor.begin(&connection.endpoint, Load::WaitingCall, window);
-                tokio::select! {
+                let ended = tokio::select! {
                     biased;
                     ended = round => ended,
                     () = sleep_until(attempts.deadline()) => Err(Error::timed_out(I::KIND, connection.address())),
                     error = flight.abandoned(I::KIND) => Err(error),
+                };
+                if ended.is_ok() {
+                    flight.succeeded();
                 }
+                ended
             }
             Err(error) => Err(error),
         };

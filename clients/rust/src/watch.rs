@@ -108,7 +108,7 @@ impl Watch {
         self
     }
 
-    /// Reports a key as absent as soon as it expires or its lease ends. This implies
+    /// Reports a key as absent as soon as it or its lease expires. This implies
     /// [`include_current`](Self::include_current), and the watch reports a gap whenever it reconnects.
     pub fn report_expiry(mut self) -> Self {
         self.request.report_expiry = Some(true);

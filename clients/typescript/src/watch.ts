@@ -24,7 +24,7 @@ export interface WatchOptions extends KeyRange, StreamOptions {
   /** Delivers the current state of every key at the start and after each gap. Default: false. */
   readonly includeCurrent?: boolean | undefined;
   /**
-   * Reports a key as absent as soon as it expires or its lease ends. This implies `includeCurrent`, and the watch reports a gap
+   * Reports a key as absent as soon as it or its lease expires. This implies `includeCurrent`, and the watch reports a gap
    * whenever it reconnects. Default: false.
    */
   readonly reportExpiry?: boolean | undefined;

@@ -16,7 +16,7 @@ export class AttachedKeys {
   readonly #client: ClusterClient;
   readonly #puts: readonly PutRequest[];
 
-  /** Throws UsageError unless each entry is `KEY=VALUE` with a key of its own. */
+  /** Throws UsageError unless each entry is `KEY=VALUE` with a unique key other than the lock's. */
   constructor(client: ClusterClient, lockName: string, entries: readonly string[], flags: KeyFlags) {
     this.#client = client;
     const names = new Set<string>();

@@ -42,7 +42,7 @@ const query = {
   ...rangeQuery,
   'include-current': flag('Sends the current state of all watched keys at the start and after every gap.'),
   'report-expiry': flag(
-    'Reports a key as absent as soon as it expires or its lease ends. It implies `include-current`, and a resumed watch starts with a gap.',
+    'Reports a key as absent as soon as it or its lease expires. It implies `include-current`, and a resumed watch starts with a gap.',
   ),
   level: choice(
     levels,

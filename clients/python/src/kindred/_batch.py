@@ -167,7 +167,9 @@ class Batch(Generic[R]):
         results: list[BatchItem[R]] = []
         if failure is None and self._awaiting_response:
             failure = Failure(grpc.StatusCode.UNAVAILABLE, "the stream ended before all results arrived")
-        if failure is not None:
+        if failure is None:
+            self._operations.endpoints.health[self.endpoint].succeeded_at = self._operations.clock()
+        else:
             if failure.broken:
                 self._operations.endpoints.broke(self.endpoint)
             give_up = self._failed(self._whole, failure) is None

@@ -161,7 +161,7 @@ class WatchOptions(RangeOptions, total=False):
     include_current: bool
     """Delivers the current state of the keys at the start and after every gap."""
     report_expiry: bool
-    """Reports a key as absent as soon as it expires or its lease ends.
+    """Reports a key as absent as soon as it or its lease expires.
 
     This implies `include_current`, and the watch reports a gap whenever it reconnects.
     """

@@ -275,6 +275,9 @@ final class BatchOperation<Q, R, T> {
     @Override
     public void onClose(Status status, Metadata trailers) {
       flight.end();
+      if (status.isOk()) {
+        endpoint.health().callSucceeded(System.nanoTime());
+      }
       ended(flight.explain(status), trailers, tracer.sent());
     }
   }

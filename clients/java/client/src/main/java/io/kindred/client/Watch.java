@@ -49,9 +49,8 @@ public final class Watch extends ResumedIteration<WatchResponse, WatchEvent> {
   }
 
   /**
-   * Returns a copy of this watch that reports a key as absent as soon as it expires or its lease
-   * ends. This implies {@link #includingCurrent}, and the watch reports a gap whenever it
-   * reconnects.
+   * Returns a copy of this watch that reports a key as absent as soon as it or its lease expires.
+   * This implies {@link #includingCurrent}, and the watch reports a gap whenever it reconnects.
    *
    * @return a new watch
    */
