@@ -14,7 +14,7 @@ export interface SequentialModel<State, Op> {
   equal(a: State, b: State): boolean;
   /** Equal states have equal hashes. */
   hash(state: State): number;
-  /** Returns true if the operation changes no state in which it is possible. This only shortens the search. */
+  /** Shortens the search. It may return true only if `step` never changes the state for this operation. */
   isReadOnly?(op: Op): boolean;
 }
 

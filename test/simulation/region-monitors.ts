@@ -84,12 +84,7 @@ export class RegionMonitors {
     members: readonly ClientConnection[],
     { lagCheckMs }: RegionsPlan,
   ): Promise<void> {
-    const { plan, cluster, keys, time } = this.#deps;
-    // The lag leaves out the time during which the node's clocks were stopped.
-    const frozenMs = plan.faults.reduce(
-      (sum, fault) => sum + (fault.kind === 'freeze' && fault.node === node ? fault.forMs : 0),
-      0,
-    );
+    const { cluster, keys, time } = this.#deps;
     while (!this.#isStopped) {
       await this.#pause(lagCheckMs);
       const askedMs = time.nowMs;
@@ -107,7 +102,7 @@ export class RegionMonitors {
           fromRegion,
           lag === undefined
             ? Number.POSITIVE_INFINITY
-            : lag.seconds * 1_000 + lag.nanos / 1_000_000 + frozenMs,
+            : this.#withFreezes(node, askedMs, lag.seconds * 1_000 + lag.nanos / 1_000_000),
         ]),
       );
       if ([...lagsMs.values()].every((ms) => ms === Number.POSITIVE_INFINITY)) continue;
@@ -121,6 +116,14 @@ export class RegionMonitors {
         this.#violations.push(...lagIsABound(now, cluster.faults, report));
       }
     }
+  }
+
+  /** Adds the time for which the node's clocks were stopped within the reported lag, because the node can't measure that time. */
+  #withFreezes(node: string, askedMs: number, lagMs: number): number {
+    return this.#deps.cluster.faults.periods
+      .filter(({ kind, target }) => kind === 'freeze' && target === node)
+      .sort((a, b) => b.untilMs - a.untilMs)
+      .reduce((ms, { fromMs, untilMs }) => (untilMs >= askedMs - ms ? ms + untilMs - fromMs : ms), lagMs);
   }
 
   /** Starts barriers until one succeeds. */

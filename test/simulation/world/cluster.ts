@@ -165,7 +165,6 @@ export class Cluster {
     }
     this.idleness = new Idleness(this.#processes, plan.regions !== undefined);
     this.faults = new FaultInjector(world, this.#network, this.#processes);
-    const lowDisks = plan.faults.flatMap((fault) => (fault.kind === 'disk-low' ? fault.node : []));
     this.maps = new MapObserver({
       disks,
       members,
@@ -177,7 +176,7 @@ export class Cluster {
         if (change?.step === 'both') this.#togetherMs = this.#nowMs;
         if (change?.step === 'tidy')
           this.acknowledgements.ownersReplaced(this.#togetherMs, (key) =>
-            this.maps.newOwnersOf(key, lowDisks),
+            this.maps.newOwnersOf(key, this.#lowDisksSince(this.#togetherMs)),
           );
         this.#notify(`map ${number}${change === undefined ? '' : `, ${change.step}`}`);
         for (const connections of this.#connections) this.#leadToMembers(connections);
@@ -394,6 +393,14 @@ export class Cluster {
     this.#connections.push(connections);
     this.#leadToMembers(connections);
     return connections.ofMembers;
+  }
+
+  #lowDisksSince(sinceMs: number): readonly string[] {
+    // A node keeps rejecting data until it next measures its free space.
+    const noticedWithinMs = 2_000;
+    return this.faults.periods
+      .filter(({ kind, untilMs }) => kind === 'disk-low' && untilMs + noticedWithinMs >= sinceMs)
+      .map(({ target }) => target);
   }
 
   #leadToMembers({ all, ofMembers }: ConnectionsOfOne): void {

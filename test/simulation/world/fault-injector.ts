@@ -10,6 +10,13 @@ import type { SimulatedNetwork } from './simulated-network.ts';
 import type { SimulatedProcess } from './simulated-process.ts';
 import { eventKind, type World } from './world.ts';
 
+interface FaultPeriod {
+  readonly kind: FaultPlan['kind'];
+  readonly target: string;
+  readonly fromMs: number;
+  readonly untilMs: number;
+}
+
 /** How long a slow process runs between its pauses. */
 const slowTurnMicros = 10_000;
 
@@ -22,6 +29,8 @@ type CrashFault = Extract<FaultPlan, { readonly kind: 'crash' }>;
 export class FaultInjector {
   /** The data losses so far, for the checkers. */
   readonly memoryLosses: MemoryLoss[] = [];
+  /** The faults with an intensity, such as freezes and low disks, in the order in which they began. */
+  readonly periods: FaultPeriod[] = [];
   injected = 0;
   readonly #world: World;
   readonly #network: SimulatedNetwork;
@@ -345,6 +354,8 @@ export class FaultInjector {
     const active = this.#active.get(name) ?? [];
     this.#active.set(name, active);
     active.push(value);
+    const fromMs = this.#world.scheduler.nowMicros / 1000;
+    this.periods.push({ kind: fault.kind, target, fromMs, untilMs: fromMs + fault.forMs });
     set(Math.max(none, ...active));
     this.#lasts(fault.id, fault.forMs, () => {
       active.splice(active.indexOf(value), 1);
