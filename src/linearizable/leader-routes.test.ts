@@ -85,3 +85,15 @@ test('keeps avoiding a leader that stepped down while peers report it for the sa
   routes.named(place, n3, { node: n2, round: 7 });
   expect(routes.to(place)?.node).toBe(n3);
 });
+
+test('asks for an election if two replicas name each other as the leader of one ballot', () => {
+  const routes = new LeaderRoutes({ env: new FakeEnv(), self, replicasOf: () => others, isUp: () => true });
+  routes.named(place, n2, { node: n3, round: 7 });
+  // Concurrent requests get the same redirect.
+  for (let request = 0; request < 2; request++) {
+    routes.named(place, n3, { node: n2, round: 7 });
+    expect(routes.to(place)).toEqual({ node: n2, replaces: 7, relay: false });
+  }
+  routes.led(place, n2);
+  expect(routes.to(place)).toEqual({ node: n2, replaces: 0, relay: false });
+});

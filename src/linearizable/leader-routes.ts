@@ -40,6 +40,11 @@ interface Known {
   round: number;
   /** The node that reported the leader. */
   namedBy: NodeId | undefined;
+  /**
+   * True if a node that was reported as the ballot's leader has named another one. After a tied election, two candidates can name
+   * each other, and only a new election ends the redirects.
+   */
+  isDisputed?: boolean;
 }
 
 /** A node's report that it can't lead a partition. */
@@ -77,7 +82,7 @@ export class LeaderRoutes {
     const known = this.#known.get(place);
     const { leader, namedBy, round = 0 } = known ?? {};
     if (leader !== undefined && this.#isReachable(leader, place))
-      return { node: leader, replaces: 0, relay: false };
+      return { node: leader, replaces: known?.isDisputed === true ? round : 0, relay: false };
     const isCutOff = regions?.isCutOff(place) === true;
     const detour = isCutOff ? this.#detours.get(place) : undefined;
     if (
@@ -127,7 +132,10 @@ export class LeaderRoutes {
       if (known.leader === by) Object.assign(known, { leader: undefined, namedBy: undefined });
       return;
     }
-    this.#known.set(place, { leader, round, namedBy: leader === undefined ? undefined : by });
+    const isRedirect = leader !== undefined && leader !== by;
+    const isDisputed =
+      known?.round === round && (known.isDisputed === true || (known.leader === by && isRedirect));
+    this.#known.set(place, { leader, round, namedBy: leader === undefined ? undefined : by, isDisputed });
   }
 
   /** Records that a node executed an operation as the leader. */
@@ -136,6 +144,7 @@ export class LeaderRoutes {
     const known = this.#known.get(place);
     if (known === undefined) this.#known.set(place, { leader: node, round: 0, namedBy: undefined });
     else if (known.leader !== node) Object.assign(known, { leader: node, namedBy: undefined });
+    if (known?.isDisputed === true) known.isDisputed = false;
   }
 
   /** Records that a node did not respond or did not execute the operation. */
