@@ -272,9 +272,13 @@ export class GossipState {
       this.counters.unknownMembers++;
       return undefined;
     }
-    if (generation > wallMicros + futureMicrosMax) {
-      this.counters.futureGenerations++;
-      return undefined;
+    if (generation !== member.generation) {
+      const generationMax = wallMicros + futureMicrosMax;
+      if (generation > generationMax) {
+        this.counters.futureGenerations++;
+        return undefined;
+      }
+      if (member.generation > generationMax) this.#dropFutureGeneration(member, generation, wallMicros);
     }
     if (member === this.#own && isNewer({ generation, version }, member)) {
       // The digest comes from an earlier run of this node whose clock was ahead. Switch to a higher generation to supersede it.
@@ -283,6 +287,16 @@ export class GossipState {
       this.#revision++;
     }
     return member;
+  }
+
+  /**
+   * Gives up a generation that began while the clocks were far ahead. Nodes that lack it would never accept it, and nodes that have
+   * it would ignore the member's later processes. `theirs` is the generation that another node has.
+   */
+  #dropFutureGeneration(member: Member, theirs: number, wallMicros: number): void {
+    if (member === this.#own) member.generation = Math.max(1, wallMicros);
+    else if (theirs > 0) Object.assign(member, { generation: 0, version: 0 });
+    this.#revision++;
   }
 
   #fitting(digests: readonly MemberDigest[], bytesMax: number, from: number): MemberDigest[] {
