@@ -218,22 +218,22 @@ test('a response never exceeds the size limit, and a truncated one holds a prefi
 
 test('unknown members and generations from the far future are ignored, and counted', () => {
   const a = state('a');
-  const dayMicros = 24 * 60 * 60 * 1_000_000;
+  const centuryMicros = 100 * 365 * 24 * 60 * 60 * 1_000_000;
   const entries = [{ key: 'zone', value: 'x', version: 1 }];
   expect(
     a.merge(
       [
         { node: 'stranger', generation: nowMicros, entries },
-        { node: 'b', generation: nowMicros + dayMicros + 1, entries },
+        { node: 'b', generation: nowMicros + centuryMicros + 1, entries },
       ],
       nowMicros,
     ),
   ).toEqual([]);
   a.response([{ node: 'stranger', generation: 1, version: 1 }], roomy, 0, nowMicros);
-  a.response([{ node: 'b', generation: nowMicros + dayMicros + 1, version: 1 }], roomy, 0, nowMicros);
+  a.response([{ node: 'b', generation: nowMicros + centuryMicros + 1, version: 1 }], roomy, 0, nowMicros);
   expect(a.counters).toMatchObject({ unknownMembers: 2, futureGenerations: 2 });
   expect(a.digestOf('b')).toEqual({ node: 'b', generation: 0, version: 0 });
-  expect(a.merge([{ node: 'b', generation: nowMicros + dayMicros, entries }], nowMicros)).toEqual([
+  expect(a.merge([{ node: 'b', generation: nowMicros + centuryMicros, entries }], nowMicros)).toEqual([
     { node: 'b', restarted: true, entries },
   ]);
 });

@@ -45,7 +45,7 @@ export interface MemberNews {
 /** Cumulative counts of ignored input and truncated messages. */
 export interface GossipStateCounters {
   unknownMembers: number;
-  /** The number of generations that were ignored for being more than a day ahead of this node's clock. */
+  /** The number of generations that were ignored for being more than a century ahead of this node's clock. */
   futureGenerations: number;
   /**
    * The number of digests that claimed a newer state for this node than it actually has. Such a digest describes an earlier process
@@ -66,8 +66,11 @@ export interface GossipStateOptions {
   readonly generation: number;
 }
 
-/** How far a generation may be ahead of this node's clock. */
-const futureMicrosMax = 24 * 60 * 60 * 1_000_000;
+/**
+ * How far a generation may be ahead of this node's clock. The limit only leaves room for a member to supersede any generation. A
+ * tighter one would silence a member that started while the clocks were ahead.
+ */
+const futureMicrosMax = 100 * 365 * 24 * 60 * 60 * 1_000_000;
 const none: readonly StateEntry[] = [];
 
 interface Member {
@@ -272,13 +275,9 @@ export class GossipState {
       this.counters.unknownMembers++;
       return undefined;
     }
-    if (generation !== member.generation) {
-      const generationMax = wallMicros + futureMicrosMax;
-      if (generation > generationMax) {
-        this.counters.futureGenerations++;
-        return undefined;
-      }
-      if (member.generation > generationMax) this.#dropFutureGeneration(member, generation, wallMicros);
+    if (generation > wallMicros + futureMicrosMax) {
+      this.counters.futureGenerations++;
+      return undefined;
     }
     if (member === this.#own && isNewer({ generation, version }, member)) {
       // The digest comes from an earlier run of this node whose clock was ahead. Switch to a higher generation to supersede it.
@@ -287,16 +286,6 @@ export class GossipState {
       this.#revision++;
     }
     return member;
-  }
-
-  /**
-   * Gives up a generation that began while the clocks were far ahead. Nodes that lack it would never accept it, and nodes that have
-   * it would ignore the member's later processes. `theirs` is the generation that another node has.
-   */
-  #dropFutureGeneration(member: Member, theirs: number, wallMicros: number): void {
-    if (member === this.#own) member.generation = Math.max(1, wallMicros);
-    else if (theirs > 0) Object.assign(member, { generation: 0, version: 0 });
-    this.#revision++;
   }
 
   #fitting(digests: readonly MemberDigest[], bytesMax: number, from: number): MemberDigest[] {
