@@ -97,3 +97,11 @@ test('asks for an election if two replicas name each other as the leader of one 
   routes.led(place, n2);
   expect(routes.to(place)).toEqual({ node: n2, replaces: 0, relay: false });
 });
+
+test('a late redirect to the loser of an election does not replace the winner', () => {
+  const routes = new LeaderRoutes({ env: new FakeEnv(), self, replicasOf: () => others, isUp: () => true });
+  routes.named(place, self, { node: n2, round: 7 });
+  routes.named(place, n2, { node: n3, round: 7 });
+  routes.named(place, self, { node: n2, round: 7 });
+  expect(routes.to(place)).toEqual({ node: n2, replaces: 0, relay: false });
+});

@@ -40,11 +40,8 @@ interface Known {
   round: number;
   /** The node that reported the leader. */
   namedBy: NodeId | undefined;
-  /**
-   * True if a node that was reported as the ballot's leader has named another one. After a tied election, two candidates can name
-   * each other, and only a new election ends the redirects.
-   */
-  isDisputed?: boolean;
+  /** The other node that each node has reported as this ballot's leader, since the last operation that a leader executed. */
+  redirects?: Map<NodeId, NodeId> | undefined;
 }
 
 /** A node's report that it can't lead a partition. */
@@ -82,7 +79,7 @@ export class LeaderRoutes {
     const known = this.#known.get(place);
     const { leader, namedBy, round = 0 } = known ?? {};
     if (leader !== undefined && this.#isReachable(leader, place))
-      return { node: leader, replaces: known?.isDisputed === true ? round : 0, relay: false };
+      return { node: leader, replaces: isInCycle(leader, known?.redirects) ? round : 0, relay: false };
     const isCutOff = regions?.isCutOff(place) === true;
     const detour = isCutOff ? this.#detours.get(place) : undefined;
     if (
@@ -132,10 +129,10 @@ export class LeaderRoutes {
       if (known.leader === by) Object.assign(known, { leader: undefined, namedBy: undefined });
       return;
     }
-    const isRedirect = leader !== undefined && leader !== by;
-    const isDisputed =
-      known?.round === round && (known.isDisputed === true || (known.leader === by && isRedirect));
-    this.#known.set(place, { leader, round, namedBy: leader === undefined ? undefined : by, isDisputed });
+    const redirects = new Map(known?.round === round ? known.redirects : undefined);
+    if (leader === undefined || leader === by) redirects.delete(by);
+    else redirects.set(by, leader);
+    this.#known.set(place, { leader, round, namedBy: leader === undefined ? undefined : by, redirects });
   }
 
   /** Records that a node executed an operation as the leader. */
@@ -144,7 +141,7 @@ export class LeaderRoutes {
     const known = this.#known.get(place);
     if (known === undefined) this.#known.set(place, { leader: node, round: 0, namedBy: undefined });
     else if (known.leader !== node) Object.assign(known, { leader: node, namedBy: undefined });
-    if (known?.isDisputed === true) known.isDisputed = false;
+    if (known?.redirects !== undefined) known.redirects = undefined;
   }
 
   /** Records that a node did not respond or did not execute the operation. */
@@ -178,4 +175,15 @@ export class LeaderRoutes {
     const untilMs = Math.max(this.#unable.get(place)?.get(node)?.untilMs ?? 0, this.#avoided.get(node) ?? 0);
     return untilMs === 0 || env.clock.monotonicMs() >= untilMs;
   }
+}
+
+/** After a tied election, the candidates can name each other as the leader. Only a new election ends such a cycle. */
+function isInCycle(start: NodeId, redirects: ReadonlyMap<NodeId, NodeId> | undefined): boolean {
+  if (redirects === undefined) return false;
+  let node = redirects.get(start);
+  for (let hops = 0; node !== undefined && hops < redirects.size; hops++) {
+    if (node === start) return true;
+    node = redirects.get(node);
+  }
+  return false;
 }
