@@ -76,6 +76,10 @@ export class Convergence {
       'all corrupt records are repaired',
       corruption,
     );
+    if (plan.transactors !== undefined) {
+      const areEqual = time.seldom(10 * pollMs, () => cluster.areLinearizableKeysEqual);
+      await time.until(areEqual, boundMs, 'the records of all transactions converge');
+    }
     const written = [...keys, ...resenderKeys(plan)];
     const differing = time.seldom(pollMs, () => cluster.differing(written));
     await this.#untilIdle(

@@ -55,7 +55,7 @@ const faults = z.discriminatedUnion('kind', [
   kind('loss', { node: name }),
   kind('restore', { node: name, ageMs: count, downMs: count, belowFileSystem: z.boolean().optional() }),
   kind('clock-jump', { node: name, byMs: signed }),
-  kind('clock-step', { nodes: group, byMs: signed, forMs: count }),
+  kind('clock-step', { nodes: group, byMs: z.int(), forMs: count }),
   kind('clock-stop', lasting),
 ]);
 

@@ -373,6 +373,15 @@ export class Cluster {
     });
   }
 
+  /** True if all replicas of each linearizable key have the same record. */
+  get areLinearizableKeysEqual(): boolean {
+    return this.observer.linearizableKeys().every(({ engineKey, recordKey }) => {
+      const recordOn = (id: string): string =>
+        Buffer.from(this.#process(id).disk.entryNow(engineKey) ?? []).toString('latin1');
+      return new Set(this.maps.ownersOf(recordKey).homes.map(recordOn)).size === 1;
+    });
+  }
+
   /** Describes a corrupt record on a member's disk, if there is one. */
   get corruption(): string | undefined {
     for (const id of this.maps.members) {

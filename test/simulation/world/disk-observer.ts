@@ -71,6 +71,7 @@ export class DiskObserver {
   readonly #mortal = new Map<string, Map<string, DeadRecord>>();
   readonly #seen = new Map<string, Witnessed>();
   readonly #coordinatingReplicas = new Map<number, string>();
+  readonly #linearizable = new Set<string>();
   readonly #closed = new Set<string>();
 
   readonly #onMalformed: (node: string, problem: string) => void;
@@ -90,6 +91,14 @@ export class DiskObserver {
   /** The number of keys that had a compacted record. */
   get keysClosed(): number {
     return this.#closed.size;
+  }
+
+  /** Lists every linearizable record that any replica stored, including the status records of transactions. */
+  linearizableKeys(): readonly { readonly engineKey: Uint8Array; readonly recordKey: Uint8Array }[] {
+    return [...this.#linearizable].map((name) => {
+      const engineKey = Buffer.from(name, 'latin1');
+      return { engineKey, recordKey: engineKey.subarray(headerLength) };
+    });
   }
 
   /** Returns every version of the key that any replica stored, in order of first appearance. */
@@ -132,8 +141,12 @@ export class DiskObserver {
 
   #stored(node: string, engineKey: Uint8Array, sealed: Uint8Array, sealedBefore?: Uint8Array): void {
     const bytes = openValue(crc32, engineKey, sealed);
+    if (bytes === undefined) return;
     // Linearizable keys have their own checker.
-    if (bytes === undefined || isLinearizableRecord(bytes)) return;
+    if (isLinearizableRecord(bytes)) {
+      this.#linearizable.add(Buffer.from(engineKey).toString('latin1'));
+      return;
+    }
     const name = splitRecordKey(engineKey.subarray(headerLength));
     const key = textOfKey(name);
     const record = openedRecord(bytes);
