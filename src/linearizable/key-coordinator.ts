@@ -134,7 +134,9 @@ export class KeyCoordinator implements KeyOperations {
     const key = this.keyOf(recordKey, ownerClass);
     let route = this.#routes.to(key);
     if (route?.isCutOff === true) route = await this.#detour(key);
-    if (route === undefined || route.relay) return;
+    // A repair isn't relayed. It still goes to the replica that named an unreachable leader, which takes over if that leader is gone.
+    // On an idle partition, no other request would replace the leader.
+    if (route === undefined || (route.relay && route.relayedRound === undefined)) return;
     if (route.node !== this.#deps.self) {
       const call = { damagedStore: corruption?.owner ?? 0, damage: corruption?.damage ?? 0 };
       const asked = { ...call, operation: nothing, key: recordKey, replaces: route.replaces, relay: false };
@@ -142,7 +144,8 @@ export class KeyCoordinator implements KeyOperations {
       if (led.kind === 'not-leading') this.#routes.named(key, route.node, led.leader);
       return;
     }
-    await this.repairHere(key, route.replaces, begin, deadlineMs);
+    const leader = await this.repairHere(key, route.replaces, begin, deadlineMs);
+    if (leader !== undefined) this.#routes.named(key, route.node, leader);
   }
 
   /**
