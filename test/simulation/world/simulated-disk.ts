@@ -204,7 +204,8 @@ export class SimulatedDisk {
       const at = this.#random.below(value.length);
       value[at] = (value[at] as number) ^ (1 << this.#random.below(8));
       this.#state.replaceValue(entry, value);
-      if (prefix === keyPrefix.record) this.#flippedRecords.push({ key: entry.key, value });
+      // A second flip of the same bit restores the record.
+      if (prefix === keyPrefix.record && openValue(crc32, entry.key, value) === undefined) this.#flippedRecords.push({ key: entry.key, value });
       this.#trace(() => `flipped a bit in ${nameOf(entry.key)}`, [entry.key]);
       flipped.push(...concernedBy(entry.key));
     }
