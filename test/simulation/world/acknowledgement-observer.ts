@@ -91,9 +91,10 @@ export class AcknowledgementObserver {
     const { acked, synced } = copiesOf(place, write);
     const owners = ownersOf(place);
     const losses = this.#lossesOf(write, place).filter(({ atMs }) => atMs >= write.invokedMs);
-    const lost = new Set(losses.map(({ node }) => node)).size;
+    const cleaned = this.#cleanedUp(write, place);
+    const lost = new Set([...cleaned, ...losses.map(({ node }) => node)]).size;
     const ofFsynced = losses.filter((loss) => loss.lost !== 'unsynced');
-    const lostFsynced = new Set(ofFsynced.map(({ node }) => node)).size;
+    const lostFsynced = new Set([...cleaned, ...ofFsynced.map(({ node }) => node)]).size;
 
     const holding = owners.filter((node) => this.#replica(node, place, write, 'entryNow') === 'holds');
     if (holding.length < acked - lost) {
@@ -127,6 +128,16 @@ export class AcknowledgementObserver {
         excused,
       );
     }
+  }
+
+  /** Lists the former replicas that may have dropped the key while the response was in flight. Without regions, `copiesOf` covers this. */
+  #cleanedUp({ outcome: { mapNumber } }: DoneWrite, place: KeyPlace): readonly string[] {
+    const { groupsOf, disks } = this.#deps;
+    const isOutdated = mapNumber !== undefined && groupsOf(place.recordKey, mapNumber) === undefined;
+    if (!isOutdated || place.placements === undefined) return [];
+    return (place.formerReplicas ?? []).filter(
+      (node) => disks.get(node)?.entryNow(place.engineKey) === undefined,
+    );
   }
 
   /** Checks a successful read. Call it in the same event in which the client receives the response. */

@@ -205,7 +205,8 @@ export class SimulatedDisk {
       value[at] = (value[at] as number) ^ (1 << this.#random.below(8));
       this.#state.replaceValue(entry, value);
       // A second flip of the same bit restores the record.
-      if (prefix === keyPrefix.record && openValue(crc32, entry.key, value) === undefined) this.#flippedRecords.push({ key: entry.key, value });
+      if (prefix === keyPrefix.record && openValue(crc32, entry.key, value) === undefined)
+        this.#flippedRecords.push({ key: entry.key, value });
       this.#trace(() => `flipped a bit in ${nameOf(entry.key)}`, [entry.key]);
       flipped.push(...concernedBy(entry.key));
     }
