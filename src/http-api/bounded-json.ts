@@ -34,7 +34,7 @@ export function boundedJsonText(body: Buffer): string {
   );
 }
 
-/** Returns a name that one object in valid JSON has twice. `JSON.parse` silently keeps only the last of these members. */
+/** Returns the first duplicate member name in valid JSON. `JSON.parse` silently keeps only the last of these members. */
 export function duplicateMember(json: Buffer): string | undefined {
   const objects: Set<string>[] = [];
   let stringStart = 0;

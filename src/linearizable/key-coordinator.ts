@@ -134,7 +134,7 @@ export class KeyCoordinator implements KeyOperations {
     const key = this.keyOf(recordKey, ownerClass);
     let route = this.#routes.to(key);
     if (route?.isCutOff === true) route = await this.#detour(key);
-    // A repair isn't relayed. It still goes to the replica that named an unreachable leader, which takes over if that leader is gone.
+    // If the leader is unreachable, ask the replica that reported it. That replica takes over or reports the current leader.
     // On an idle partition, no other request would replace the leader.
     if (route === undefined || (route.relay && route.relayedRound === undefined)) return;
     if (route.node !== this.#deps.self) {

@@ -40,7 +40,7 @@ interface Known {
   round: number;
   /** The node that reported the leader. */
   namedBy: NodeId | undefined;
-  /** The other node that each node has reported as this ballot's leader, since the last operation that a leader executed. */
+  /** Maps each node to the leader that it reported for this ballot. A successful operation clears the map. */
   redirects?: Map<NodeId, NodeId> | undefined;
 }
 

@@ -67,8 +67,8 @@ export interface GossipStateOptions {
 }
 
 /**
- * How far a generation may be ahead of this node's clock. The limit only leaves room for a member to supersede any generation. A
- * tighter one would silence a member that started while the clocks were ahead.
+ * How far a generation may be ahead of this node's clock. The limit keeps generations within the range of safe integers. A
+ * tighter limit would silence a member that started while the clocks were ahead.
  */
 const futureMicrosMax = 100 * 365 * 24 * 60 * 60 * 1_000_000;
 const none: readonly StateEntry[] = [];
