@@ -3,6 +3,8 @@
  * length (4 bytes) followed by its bytes. This format is never stored.
  */
 
+import type { EngineOperation } from '../../engine.ts';
+
 const fieldHeaderBytes = 4;
 const absentLength = -1;
 
@@ -32,6 +34,14 @@ export class FieldWriter {
     this.#view.setInt32(this.#length, field?.length ?? absentLength, true);
     if (field !== undefined) this.#bytes.set(field, start);
     this.#length = end;
+  }
+
+  /** Adds the key and the value of each operation. The value of a delete is absent. */
+  addOperations(operations: readonly EngineOperation[]): void {
+    for (const operation of operations) {
+      this.add(operation.key);
+      this.add(operation.kind === 'put' ? operation.value : undefined);
+    }
   }
 
   clear(): void {

@@ -16,17 +16,26 @@ export type EntryVisitor = (entry: Found, at: number) => void;
 const entriesPerSeek = 8;
 
 export class Cursor {
-  readonly #snapshot: Transaction;
+  readonly #database: RocksDatabase;
+  readonly #snapshot: Transaction | undefined;
   readonly #ranges: readonly KeyRange[];
   #iterator: Iterator<Found> | undefined;
   #at = 0;
   /** The number of entries that the iterator has read in the gap before the current range. */
   #skipped = 0;
 
-  /** The ranges must be sorted and disjoint. A reverse range must be the only one. Their limits are ignored. */
-  constructor(database: RocksDatabase, ranges: readonly KeyRange[]) {
-    this.#snapshot = takeSnapshot(database);
+  /**
+   * The ranges must be sorted and disjoint. A reverse range must be the only one. Their limits are ignored. A cursor without a
+   * snapshot may see later writes, but it doesn't keep compactions from dropping old values.
+   */
+  constructor(database: RocksDatabase, ranges: readonly KeyRange[], options: { readonly snapshot: boolean }) {
+    this.#database = database;
+    this.#snapshot = options.snapshot ? takeSnapshot(database) : undefined;
     this.#ranges = ranges;
+  }
+
+  get hasSnapshot(): boolean {
+    return this.#snapshot !== undefined;
   }
 
   get isDone(): boolean {
@@ -44,7 +53,7 @@ export class Cursor {
 
   close(): void {
     this.#closeIterator();
-    this.#snapshot.abort();
+    this.#snapshot?.abort();
   }
 
   get #range(): KeyRange {
@@ -65,7 +74,7 @@ export class Cursor {
     const from = boundOf(this.#range.from);
     const { to } = this.#ranges.at(-1) as KeyRange;
     if (Buffer.compare(from, to) >= 0) return [].values();
-    const entries = this.#snapshot.getRange({
+    const entries = (this.#snapshot ?? this.#database).getRange({
       start: reverse ? to : from,
       end: reverse ? from : to,
       reverse,

@@ -64,15 +64,16 @@ async function write({ buffer, length, sync }: Call<'write'>): Promise<void> {
   batchBuffer = buffer ?? batchBuffer;
   commit(batchBuffer, length);
   if (!sync) return;
-  // Syncing on this thread saves two thread hops, but it would hold up the cursors.
-  if (cursors.size === 0) return database.syncWalSync();
+  // Syncing on this thread saves two thread hops, but it would hold up the cursors. Only the scrubber's cursor can wait.
+  if (!cursors.values().some((cursor) => cursor.hasSnapshot)) return database.syncWalSync();
   syncing = database.syncWal();
   await syncing;
 }
 
 /** Atomically applies packed pairs of a key and a value. An absent value deletes its key. */
 function commit(buffer: ArrayBufferLike, length: number): void {
-  for (let attempt = 1; length > 0; attempt++) {
+  if (length === 0 || commitSinglePut(new FieldReader(buffer, length))) return;
+  for (let attempt = 1; ; attempt++) {
     const transaction = new Transaction(database.store, { disableSnapshot: true });
     for (const batch = new FieldReader(buffer, length); !batch.atEnd; ) {
       const key = batch.take();
@@ -91,9 +92,21 @@ function commit(buffer: ArrayBufferLike, length: number): void {
   }
 }
 
+/** One put is atomic without the cost of a transaction. Returns false, and writes nothing, if the batch is anything else. */
+function commitSinglePut(batch: FieldReader): boolean {
+  const key = batch.take();
+  const value = batch.takeOptional();
+  if (value === undefined || !batch.atEnd) return false;
+  database.putSync(key, value);
+  return true;
+}
+
 async function nextPage(call: Call<'page'>): Promise<Page> {
   if (call.start !== undefined) {
-    cursors.set(call.cursor, new Cursor(database, rangesOf(call.start)));
+    cursors.set(
+      call.cursor,
+      new Cursor(database, rangesOf(call.start), { snapshot: call.action !== 'verify' }),
+    );
     // The snapshot may contain a batch that isn't durable yet.
     await syncing;
   }

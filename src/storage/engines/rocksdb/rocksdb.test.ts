@@ -73,6 +73,38 @@ describe('RocksDB', { tags: 'slow' }, () => {
     expect(text(engine.get(bytes('key')))).toBe('new');
   });
 
+  test('gets see exactly the acknowledged state, whichever batches and removals came before', async () => {
+    const path = temporaryStore();
+    const engine = await open(path);
+    const raw = RocksDatabase.open(join(path, 'rocksdb'), { encoding: 'binary', keyEncoding: 'binary' });
+    onTestFinished(() => raw.close());
+    const keys = [...'abcdefg'];
+    const model = new Map<string, string | undefined>();
+    const check = () =>
+      expect(keys.map((key) => text(engine.get(bytes(key))))).toEqual(
+        keys.map((key) => model.get(key) ?? '(absent)'),
+      );
+    for (let step = 0; step < 400; step++) {
+      const [written, deleted] = [keys[step % 7] as string, keys[(3 * step) % 5] as string];
+      const value = step % 13 === 0 ? '' : `${step}`.repeat(step);
+      const filler = step % 37 === 0 ? batch(40, 1_000) : [];
+      const sync = step % 4 !== 0;
+      const done = engine.write(
+        [{ kind: 'delete', key: bytes(deleted) }, put(written, value), put('step', `${step}`), ...filler],
+        { sync },
+      );
+      while (text(raw.getSync('step')) !== `${step}`) await undefined;
+      if (sync) check();
+      await done;
+      model.set(deleted, undefined).set(written, value);
+      if (step % 53 === 52) {
+        await engine.removeRange?.(all);
+        model.clear();
+      }
+      check();
+    }
+  });
+
   test('an iterator excludes a write that starts right after it', async () => {
     const engine = await open(temporaryStore());
     const [entries] = await Promise.all([
@@ -151,6 +183,18 @@ describe('RocksDB', { tags: 'slow' }, () => {
     const engine = await open(await closedStore(batch(2_000, 1_000)));
     const before = await engine.sizeBytes();
     await engine.removeRange?.(all);
+    await engine.reclaim?.(all);
+    await expect.poll(() => engine.sizeBytes()).toBeLessThan(before / 10);
+  });
+
+  test('reclaims the space of synced deletes', async () => {
+    const records = batch(2_000, 1_000);
+    const engine = await open(await closedStore(records));
+    const before = await engine.sizeBytes();
+    await engine.write(
+      records.map(({ key }) => ({ kind: 'delete', key })),
+      { sync: true },
+    );
     await engine.reclaim?.(all);
     await expect.poll(() => engine.sizeBytes()).toBeLessThan(before / 10);
   });

@@ -5,7 +5,7 @@
 
 import { statfs } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { RocksDatabase, Transaction } from '@harperfast/rocksdb-js';
+import type { RocksDatabase } from '@harperfast/rocksdb-js';
 import { planStorageDescriptors } from '../../../config/descriptor-budget.ts';
 import { copyBytes } from '../../../core/byte-slab.ts';
 import { Semaphore } from '../../../env/async.ts';
@@ -29,9 +29,10 @@ import { corruptError, engineError, FailStop } from '../engine-failure.ts';
 import { BatchedReads } from '../pooled-read.ts';
 import { blobBytesMin, isLargeValue } from './large-values.ts';
 import { FieldReader } from './packed-fields.ts';
-import { boundOf, type DatabaseSettings, isInMemory, openDatabase, takeSnapshot } from './rocksdb-binding.ts';
+import { boundOf, type DatabaseSettings, isInMemory, openDatabase } from './rocksdb-binding.ts';
 import { checkRocksFiles } from './rocksdb-check.ts';
 import { type Page, StorageThread } from './storage-thread.ts';
+import { SyncedReads } from './synced-reads.ts';
 import { TableScrubber } from './table-scrubber.ts';
 
 type RocksOptions = Omit<EngineOptions, 'kind'>;
@@ -106,6 +107,7 @@ class RocksEngine implements StorageEngine {
   readonly mark: DirectoryMark;
   readonly tailDropped: boolean;
   readonly #database: RocksDatabase;
+  readonly #reads: SyncedReads;
   readonly #thread: StorageThread;
   readonly #lock: DirectoryLock;
   readonly #folder: string;
@@ -115,14 +117,13 @@ class RocksEngine implements StorageEngine {
   readonly #prefetches = new BatchedReads(async (keys) => await this.#database.getManyBinary(keys));
   readonly #failure = Promise.withResolvers<EngineError>();
   #writeFailure: EngineError | undefined;
-  /** RocksDB shows a batch before its log is synced. While a synced write is in flight, gets read this earlier snapshot. */
-  #beforeWrite: Transaction | undefined;
   #scrubber: TableScrubber | undefined;
 
   constructor(parts: RocksParts) {
     this.mark = parts.mark;
     this.tailDropped = parts.tailDropped;
     this.#database = parts.database;
+    this.#reads = new SyncedReads(parts.database);
     this.#thread = parts.thread;
     this.#lock = parts.lock;
     this.#folder = parts.folder;
@@ -143,7 +144,7 @@ class RocksEngine implements StorageEngine {
   get(key: Uint8Array): Uint8Array | undefined {
     this.#state.check();
     try {
-      const value: Uint8Array | undefined = (this.#beforeWrite ?? this.#database).getSync(key);
+      const value = this.#reads.get(key);
       return value === undefined ? undefined : copyBytes(value);
     } catch (cause) {
       throw this.#readError(cause);
@@ -165,13 +166,11 @@ class RocksEngine implements StorageEngine {
     await this.#writes.run(async () => {
       if (this.#writeFailure !== undefined) throw this.#writeFailure;
       try {
-        if (sync) this.#beforeWrite = takeSnapshot(this.#database);
+        if (sync) this.#reads.hide(operations);
         await this.#thread.write(operations, sync);
+        this.#reads.show(operations);
       } catch (cause) {
         throw this.#fail(cause, 'writing to');
-      } finally {
-        this.#beforeWrite?.abort();
-        this.#beforeWrite = undefined;
       }
     });
   }
@@ -189,11 +188,12 @@ class RocksEngine implements StorageEngine {
       throw this.#fail(cause, 'writing to');
     }
     // Gets may be reading a snapshot that still has the keys.
-    if (removed > 0) await this.#writesDone();
+    if (removed > 0) await this.#releaseSnapshot();
   }
 
   reclaim({ from, to }: Pick<KeyRange, 'from' | 'to'>): Promise<void> {
     return this.#compactions.run(async () => {
+      await this.#releaseSnapshot();
       this.#state.check();
       try {
         await this.#database.compact({ start: boundOf(from), end: boundOf(to), bottommost: true });
@@ -245,7 +245,7 @@ class RocksEngine implements StorageEngine {
   async close(): Promise<void> {
     if (!this.#state.close()) return;
     this.#scrubber?.stop();
-    await this.#writesDone();
+    await this.#releaseSnapshot();
     try {
       try {
         this.#database.close();
@@ -260,8 +260,9 @@ class RocksEngine implements StorageEngine {
     }
   }
 
-  #writesDone(): Promise<void> {
-    return this.#writes.run(async () => {});
+  /** Waits for all earlier writes first. */
+  #releaseSnapshot(): Promise<void> {
+    return this.#writes.run(async () => this.#reads.releaseSnapshot());
   }
 
   /** A corrupt block can't be repaired, because its keys are unknown. Only with the `quick` check does the engine keep running. */

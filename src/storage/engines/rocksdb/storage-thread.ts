@@ -94,10 +94,7 @@ export class StorageThread {
     const batch = this.#batch;
     const known = batch.buffer;
     batch.clear();
-    for (const operation of operations) {
-      batch.add(operation.key);
-      batch.add(operation.kind === 'put' ? operation.value : undefined);
-    }
+    batch.addOperations(operations);
     const buffer = batch.buffer === known ? undefined : batch.buffer;
     return this.#call({ kind: 'write', buffer, length: batch.length, sync });
   }
@@ -107,7 +104,7 @@ export class StorageThread {
     action: CursorAction,
     ranges: readonly KeyRange[],
     expected: number = pageEntriesMax,
-  ): AsyncIterable<Page> {
+  ): AsyncGenerator<Page, void> {
     const { limit = Number.POSITIVE_INFINITY, reverse = false, keysOnly = false } = ranges[0] ?? {};
     const cursor = ++this.#lastId;
     let start: CursorStart | undefined = { bounds: packBounds(ranges), reverse, keysOnly };

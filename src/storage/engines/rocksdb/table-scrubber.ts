@@ -1,16 +1,18 @@
 /**
  * Finds corruption in data that no request reads. RocksDB verifies the checksum of every block that an iterator passes, so the
- * scrubber iterates over all keys. Each slice uses a new snapshot, because an old one would keep obsolete tables on disk.
+ * scrubber iterates over all keys.
  */
 
 import type { Timer, Timers } from '../../../env/env.ts';
 import { FieldReader } from './packed-fields.ts';
 import { beyondKeys } from './rocksdb-binding.ts';
-import type { StorageThread } from './storage-thread.ts';
+import type { Page, StorageThread } from './storage-thread.ts';
 
-/** A slice starts with a seek in every level, so a few long slices are cheaper than many short ones. */
-const sliceIntervalMs = 1_000;
-const sliceEntries = 4_000;
+/** Slices are short, because requests may have to wait for the core that a slice is using. */
+const sliceIntervalMs = 50;
+const sliceEntries = 200;
+/** A new cursor must seek in every level, and an old one keeps obsolete tables on disk. Each one lasts for about a second. */
+const cursorEntries = 5_000;
 const passIntervalMs = 24 * 60 * 60 * 1000;
 /** A store with up to this many entries is verified in full before it opens. */
 const startupEntries = 50_000;
@@ -20,6 +22,9 @@ export class TableScrubber {
   readonly #thread: Pick<StorageThread, 'pages'>;
   /** The next key to verify, or `undefined` between two passes. */
   #from: Uint8Array | undefined = firstKey;
+  #cursor: AsyncIterator<Page, void> | undefined;
+  /** Negative if the last page went beyond its slice. */
+  #entriesDue = 0;
   #isBusy = false;
   #sliceTimer: Timer | undefined;
   #passTimer: Timer | undefined;
@@ -29,8 +34,10 @@ export class TableScrubber {
   }
 
   /** Verifies the first entries without a pause. Rejects if one is unreadable. */
-  verifyFirst(): Promise<void> {
-    return this.#verify(startupEntries);
+  async verifyFirst(): Promise<void> {
+    await this.#verify(startupEntries);
+    await this.#cursor?.return?.();
+    this.#cursor = undefined;
   }
 
   /** Finishes the current pass in the background, and starts another one every day unless a pass is still running. */
@@ -54,18 +61,23 @@ export class TableScrubber {
     this.#passTimer?.cancel();
   }
 
-  async #verify(entriesMin: number): Promise<void> {
-    const range = { from: this.#from ?? firstKey, to: beyondKeys, keysOnly: true };
-    let verified = 0;
+  async #verify(entries: number): Promise<void> {
     this.#isBusy = true;
     try {
-      for await (const { fields, count, isLast } of this.#thread.pages('verify', [range])) {
-        this.#from = isLast ? undefined : Uint8Array.of(...new FieldReader(fields).take(), 0);
-        verified += count;
-        if (verified >= entriesMin) return;
-      }
+      for (this.#entriesDue += entries; this.#entriesDue > 0 && this.#from !== undefined; )
+        await this.#verifyPage(this.#from);
     } finally {
       this.#isBusy = false;
     }
+  }
+
+  async #verifyPage(from: Uint8Array): Promise<void> {
+    const range = { from, to: beyondKeys, keysOnly: true, limit: cursorEntries };
+    this.#cursor ??= this.#thread.pages('verify', [range]);
+    const { done, value: page } = await this.#cursor.next();
+    if (done === true || page.isLast) this.#cursor = undefined;
+    if (done === true) return;
+    this.#from = page.isLast ? undefined : Uint8Array.of(...new FieldReader(page.fields).take(), 0);
+    this.#entriesDue = page.isLast ? 0 : this.#entriesDue - page.count;
   }
 }
