@@ -51,3 +51,9 @@ test('a disk that turns slow blocks four reads, and then one read in each period
   const periods = 7;
   expect(Math.round(share * 12_000) - fastReads).toBe(4 + periods);
 });
+
+test('a slow CPU does not count as a slow disk', () => {
+  let diskReads = 0;
+  expect(blockingShare(new SlowReads(() => 0), 0, () => 0.3)).toBe(1);
+  expect(blockingShare(new SlowReads(() => diskReads++), 0, () => 0.3)).toBeLessThan(0.005);
+});

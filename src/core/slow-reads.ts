@@ -6,6 +6,8 @@
 /** Copying a value takes time too, so the threshold grows with the value's size. */
 const slowMs = 0.2;
 const slowMsPerByte = 2e-6;
+/** A slow CPU can need this long for a read from the page cache, so a shorter read is slow only if it did read from a disk. */
+const cachedMsMax = 0.5;
 const slowReadsMin = 6;
 /**
  * On a busy machine, a few percent of the reads are slow because the operating system pauses the thread. Below this share, slow reads
@@ -20,7 +22,6 @@ const periodMsMax = 16_000;
 
 export class SlowReads {
   readonly #diskReadCount: () => number;
-  /** The count at the most recent slow read. */
   #lastCount = 0;
   #reads = 0;
   #slowReads = 0;
@@ -41,9 +42,11 @@ export class SlowReads {
   record(startMs: number, endMs: number, bytes: number): void {
     if (this.isSlow(endMs)) return;
     this.#reads++;
+    const tookMs = endMs - startMs - bytes * slowMsPerByte;
+    const wasSlow = tookMs > slowMs && (this.#countDiskRead() || tookMs > cachedMsMax);
     // The streak isn't reset when a period ends, so a disk that is still slow blocks only one more read.
-    this.#streak = endMs - startMs > slowMs + bytes * slowMsPerByte ? this.#streak + 1 : 0;
-    const isSlow = this.#streak > 0 && (this.#countSlowRead() || this.#streak >= certainStreak);
+    this.#streak = wasSlow ? this.#streak + 1 : 0;
+    const isSlow = wasSlow && (this.#countSlowRead() || this.#streak >= certainStreak);
     if (this.#reads < windowReads && !isSlow) return;
     // The duration of an asynchronous read includes the event loop's delay, so it can't show that the disk is fast again. Instead,
     // the period ends, and the next one is longer if the disk is still slow.
@@ -54,11 +57,17 @@ export class SlowReads {
     this.#diskReads = 0;
   }
 
+  /** Returns true if the process has read from a disk since the previous call. */
+  #countDiskRead(): boolean {
+    const count = this.#diskReadCount();
+    if (count === this.#lastCount) return false;
+    this.#lastCount = count;
+    this.#diskReads++;
+    return true;
+  }
+
   /** Returns true if the window's slow reads show that the disk is slow. */
   #countSlowRead(): boolean {
-    const count = this.#diskReadCount();
-    if (count !== this.#lastCount) this.#diskReads++;
-    this.#lastCount = count;
     this.#slowReads++;
     return (
       this.#diskReads >= slowReadsMin || this.#slowReads >= Math.max(slowReadsMin, this.#reads * certainShare)
