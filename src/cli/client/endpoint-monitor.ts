@@ -71,9 +71,13 @@ export class EndpointMonitor {
       isLast ? undefined : () => abandon.abort(),
       windowMs,
     );
-    const response = await send(sent, abandon.signal).finally(() => this.#monitor.end(flight));
-    flight.health.succeededMs = performance.now();
-    return response;
+    let response: Uint8Array | undefined;
+    try {
+      response = await send(sent, abandon.signal);
+      return response;
+    } finally {
+      this.#monitor.end(flight, response !== undefined);
+    }
   }
 
   /** Yields the messages of `open`, whose signal is also aborted if the endpoint is unresponsive. */
