@@ -109,18 +109,24 @@ class Comparison {
     const { callers, perSecond, putPercent, valueBytes, distribution, isCold } = workload;
     const seconds = isCold ? coldSeconds : this.#options.seconds;
     const runs = this.#sides(client).map((side) => ({ side, rounds: [] as Figures[] }));
+    const jobOf = ({ bucket }: Side, seconds: number): Job => {
+      // Each job gets new keys, so that it doesn't find those of the previous job in a cache.
+      const keysPath = drawKeys(this.#session.directory, distribution, { keys, seconds });
+      return { callers, perSecond, putPercent, valueBytes, seconds, keysPath, bucket };
+    };
     if (!isCold) {
       // Fill both stores first, so that neither sits idle for long after its warm-up.
       for (const { side } of runs) await this.#filled(side);
       for (const { side } of runs) await this.#program(this.#fastestClient(), side);
       for (const { side } of runs) await this.#program(client, side);
     }
+    // At a fixed rate, a client sends single calls, whose code the batches of the general warm-up don't reach.
+    for (const { side } of perSecond > 0 ? runs : [])
+      await (await this.#program(client, side)).run(jobOf(side, this.#options.warmUpSeconds));
     for (let round = 0; round < this.#options.rounds; round++) {
       // The machine's speed drifts, so alternate the order.
       for (const { side, rounds } of round % 2 === 0 ? runs : runs.toReversed()) {
-        // Each job gets new keys, so that it doesn't find those of the previous job in a cache.
-        const keysPath = drawKeys(this.#session.directory, distribution, { keys, seconds });
-        const job = { callers, perSecond, putPercent, valueBytes, seconds, keysPath, bucket: side.bucket };
+        const job = jobOf(side, seconds);
         rounds.push(
           isCold
             ? await this.#runCold(client, side, job)
