@@ -71,6 +71,8 @@ const settings = [
   'reads.repair_chance=0',
   'reads.hedge_factor=0',
   'heartbeat.interval_ms=100',
+  // Some cases need a request to wait for a paused node, so the other nodes must not declare it failed in the meantime.
+  'failure_detector.acceptable_pause_ms=20000',
   'peers.reconnect_ms=50',
   'peers.reconnect_ms_max=300',
   // Leave time for an error to reach the client on a busy machine. The two timeouts exceed their defaults by the same amount.
