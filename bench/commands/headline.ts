@@ -120,7 +120,7 @@ class Comparison {
       for (const { side } of runs) await this.#program(this.#fastestClient(), side);
       for (const { side } of runs) await this.#program(client, side);
     }
-    // At a fixed rate, a client sends single calls, whose code the batches of the general warm-up don't reach.
+    // At a fixed rate, a client sends single calls. The general warm-up sends batches, so it doesn't run that code.
     for (const { side } of perSecond > 0 ? runs : [])
       await (await this.#program(client, side)).run(jobOf(side, this.#options.warmUpSeconds));
     for (let round = 0; round < this.#options.rounds; round++) {

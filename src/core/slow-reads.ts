@@ -8,10 +8,13 @@ const slowMs = 0.2;
 const slowMsPerByte = 2e-6;
 /** A slow CPU can need this long for a read from the page cache, so a shorter read is slow only if it did read from a disk. */
 const cachedMsMax = 0.5;
+/** Reading the count of disk reads is expensive too. After it has shown no change, this many of the shorter reads skip it. */
+const uncheckedReads = 15;
 const slowReadsMin = 6;
 /**
  * On a busy machine, a few percent of the reads are slow because the operating system pauses the thread. Below this share, slow reads
- * therefore count only if they did read from a disk. Not every file system reports that, so a larger share always counts.
+ * therefore count only if they did read from a disk. Not every file system reports that, so a larger share of reads
+ * above `cachedMsMax` always counts.
  */
 const certainShare = 1 / 4;
 /** The disk counts as slow after this many consecutive slow reads, because pauses rarely affect that many in a row. */
@@ -23,6 +26,7 @@ const periodMsMax = 16_000;
 export class SlowReads {
   readonly #diskReadCount: () => number;
   #lastCount = 0;
+  #uncheckedLeft = 0;
   #reads = 0;
   #slowReads = 0;
   #diskReads = 0;
@@ -42,8 +46,7 @@ export class SlowReads {
   record(startMs: number, endMs: number, bytes: number): void {
     if (this.isSlow(endMs)) return;
     this.#reads++;
-    const tookMs = endMs - startMs - bytes * slowMsPerByte;
-    const wasSlow = tookMs > slowMs && (this.#countDiskRead() || tookMs > cachedMsMax);
+    const wasSlow = this.#wasSlow(endMs - startMs - bytes * slowMsPerByte);
     // The streak isn't reset when a period ends, so a disk that is still slow blocks only one more read.
     this.#streak = wasSlow ? this.#streak + 1 : 0;
     const isSlow = wasSlow && (this.#countSlowRead() || this.#streak >= certainStreak);
@@ -57,7 +60,14 @@ export class SlowReads {
     this.#diskReads = 0;
   }
 
-  /** Returns true if the process has read from a disk since the previous call. */
+  #wasSlow(tookMs: number): boolean {
+    if (tookMs <= slowMs || (tookMs <= cachedMsMax && this.#uncheckedLeft-- > 0)) return false;
+    const isFromDisk = this.#countDiskRead();
+    this.#uncheckedLeft = isFromDisk ? 0 : uncheckedReads;
+    return isFromDisk || tookMs > cachedMsMax;
+  }
+
+  /** Returns true if the count of disk reads has risen since the previous call. */
   #countDiskRead(): boolean {
     const count = this.#diskReadCount();
     if (count === this.#lastCount) return false;

@@ -1,4 +1,4 @@
-/** Reads ranges from one snapshot in short steps. The binding's iterators are synchronous, so this runs on the storage thread. */
+/** Reads ranges in short steps. The binding's iterators are synchronous, so this runs on the storage thread. */
 
 import type { RocksDatabase, Transaction } from '@harperfast/rocksdb-js';
 import type { KeyRange } from '../../engine.ts';
@@ -26,7 +26,7 @@ export class Cursor {
 
   /**
    * The ranges must be sorted and disjoint. A reverse range must be the only one. Their limits are ignored. A cursor without a
-   * snapshot may see later writes, but it doesn't keep compactions from dropping old values.
+   * snapshot may see later writes. It lets compactions drop old values, but still keeps their input tables on disk.
    */
   constructor(database: RocksDatabase, ranges: readonly KeyRange[], options: { readonly snapshot: boolean }) {
     this.#database = database;

@@ -3,6 +3,7 @@
 import { randomBytes } from 'node:crypto';
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
+import { setImmediate } from 'node:timers/promises';
 import { RocksDatabase } from '@harperfast/rocksdb-js';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { all, bytes, collect, put, text } from '../../../../test/acceptance/engine/engine-entries.ts';
@@ -105,6 +106,17 @@ describe('RocksDB', { tags: 'slow' }, () => {
     }
   });
 
+  test('a key that is already removed does not reappear during a later flush', async () => {
+    const engine = await open(await closedStore(batch(20_000)));
+    const first = bytes('key-100000');
+    await engine.flush();
+    const removal = engine.removeRange?.(all);
+    while (engine.get(first) !== undefined) await setImmediate();
+    const flushed = engine.flush();
+    for (let turn = 0; turn < 20; turn++) expect(await engine.get(first)).toBeUndefined();
+    await Promise.all([removal, flushed]);
+  });
+
   test('an iterator excludes a write that starts right after it', async () => {
     const engine = await open(temporaryStore());
     const [entries] = await Promise.all([
@@ -195,6 +207,22 @@ describe('RocksDB', { tags: 'slow' }, () => {
       records.map(({ key }) => ({ kind: 'delete', key })),
       { sync: true },
     );
+    await engine.reclaim?.(all);
+    await expect.poll(() => engine.sizeBytes()).toBeLessThan(before / 10);
+  });
+
+  test('reclaims the tables that the scrubber is reading', async () => {
+    const { timers } = systemEnv();
+    const slice = Promise.withResolvers<void>();
+    // Each timer fires only ten times, so the scrubber stays in the middle of a table.
+    const every = (intervalMs: number, task: () => void) => {
+      let left = 10;
+      return timers.every(intervalMs, () => (left-- > 0 ? task() : slice.resolve()));
+    };
+    const engine = await open(await closedStore(batch(70_000)), { timers: { ...timers, every } });
+    const before = await engine.sizeBytes();
+    await slice.promise;
+    await engine.removeRange?.(all);
     await engine.reclaim?.(all);
     await expect.poll(() => engine.sizeBytes()).toBeLessThan(before / 10);
   });

@@ -192,7 +192,7 @@ class RocksEngine implements StorageEngine {
   }
 
   reclaim({ from, to }: Pick<KeyRange, 'from' | 'to'>): Promise<void> {
-    return this.#compactions.run(async () => {
+    const compact = async (): Promise<void> => {
       await this.#releaseSnapshot();
       this.#state.check();
       try {
@@ -200,7 +200,8 @@ class RocksEngine implements StorageEngine {
       } catch (cause) {
         throw this.#readError(cause, 'compacting');
       }
-    });
+    };
+    return this.#compactions.run(() => this.#scrubber?.whilePaused(compact) ?? compact());
   }
 
   async *entries(range: KeyRange): AsyncIterable<Entry> {
@@ -260,7 +261,7 @@ class RocksEngine implements StorageEngine {
     }
   }
 
-  /** Waits for all earlier writes first. */
+  /** Waits for all earlier writes, and then releases the snapshot that gets use. */
   #releaseSnapshot(): Promise<void> {
     return this.#writes.run(async () => this.#reads.releaseSnapshot());
   }

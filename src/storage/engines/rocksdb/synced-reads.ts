@@ -28,6 +28,7 @@ export class SyncedReads {
   get(key: Uint8Array): Uint8Array | undefined {
     const snapshot = this.#snapshot;
     if (snapshot === undefined || this.#hidden === undefined) return this.#database.getSync(key);
+    // In this case, the snapshot was taken for the hidden batch, which may be too large to search.
     if (this.#completed.length === 0) return snapshot.getSync(key);
     if (!this.#hidden.some((each) => equalBytes(each.key, key))) return this.#database.getSync(key);
     let latest: { readonly value: Uint8Array | undefined } | undefined;
@@ -41,7 +42,7 @@ export class SyncedReads {
 
   /** Call this before committing a batch that will be synced. Only one batch may be in flight. */
   hide(operations: readonly EngineOperation[]): void {
-    if (!this.#fits(operations)) this.releaseSnapshot();
+    if (this.#completed.length === 0 || !this.#fits(operations)) this.releaseSnapshot();
     this.#snapshot ??= takeSnapshot(this.#database);
     this.#hidden = operations;
   }

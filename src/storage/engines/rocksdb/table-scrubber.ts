@@ -3,6 +3,7 @@
  * scrubber iterates over all keys.
  */
 
+import { Semaphore } from '../../../env/async.ts';
 import type { Timer, Timers } from '../../../env/env.ts';
 import { FieldReader } from './packed-fields.ts';
 import { beyondKeys } from './rocksdb-binding.ts';
@@ -10,6 +11,7 @@ import type { Page, StorageThread } from './storage-thread.ts';
 
 /** Slices are short, because requests may have to wait for the core that a slice is using. */
 const sliceIntervalMs = 50;
+/** This is an average, because a slice ends only after a whole page. */
 const sliceEntries = 200;
 /** A new cursor must seek in every level, and an old one keeps obsolete tables on disk. Each one lasts for about a second. */
 const cursorEntries = 5_000;
@@ -20,10 +22,11 @@ const firstKey = new Uint8Array(0);
 
 export class TableScrubber {
   readonly #thread: Pick<StorageThread, 'pages'>;
+  readonly #turns = new Semaphore(1);
   /** The next key to verify, or `undefined` between two passes. */
   #from: Uint8Array | undefined = firstKey;
   #cursor: AsyncIterator<Page, void> | undefined;
-  /** Negative if the last page went beyond its slice. */
+  /** The number of entries left to verify. It is negative if the last page went beyond its slice. */
   #entriesDue = 0;
   #isBusy = false;
   #sliceTimer: Timer | undefined;
@@ -36,17 +39,28 @@ export class TableScrubber {
   /** Verifies the first entries without a pause. Rejects if one is unreadable. */
   async verifyFirst(): Promise<void> {
     await this.#verify(startupEntries);
-    await this.#cursor?.return?.();
-    this.#cursor = undefined;
+    await this.#closeCursor();
+  }
+
+  /** Runs `work` while the scrubber keeps no table on disk. */
+  whilePaused(work: () => Promise<void>): Promise<void> {
+    return this.#turns.run(async () => {
+      await this.#closeCursor();
+      await work();
+    });
   }
 
   /** Finishes the current pass in the background, and starts another one every day unless a pass is still running. */
   start(timers: Pick<Timers, 'every'>, onError: (cause: unknown) => void): void {
+    const fail = (cause: unknown): void => {
+      this.stop();
+      onError(cause);
+    };
     const resume = (): void => {
       this.#sliceTimer?.cancel();
       this.#sliceTimer = timers.every(sliceIntervalMs, () => {
         if (this.#from === undefined) this.#sliceTimer?.cancel();
-        else if (!this.#isBusy) this.#verify(sliceEntries).catch(onError);
+        else if (!this.#isBusy) this.#verify(sliceEntries).catch(fail);
       });
     };
     resume();
@@ -64,11 +78,18 @@ export class TableScrubber {
   async #verify(entries: number): Promise<void> {
     this.#isBusy = true;
     try {
-      for (this.#entriesDue += entries; this.#entriesDue > 0 && this.#from !== undefined; )
-        await this.#verifyPage(this.#from);
+      await this.#turns.run(async () => {
+        for (this.#entriesDue += entries; this.#entriesDue > 0 && this.#from !== undefined; )
+          await this.#verifyPage(this.#from);
+      });
     } finally {
       this.#isBusy = false;
     }
+  }
+
+  async #closeCursor(): Promise<void> {
+    await this.#cursor?.return?.();
+    this.#cursor = undefined;
   }
 
   async #verifyPage(from: Uint8Array): Promise<void> {
