@@ -1,5 +1,7 @@
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
 import { type CallContext, Status } from 'nice-grpc';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { reject, ScriptedServer } from '../../../test/support/grpc/scripted-server.ts';
@@ -56,11 +58,17 @@ describe('a command with a frozen node', { tags: 'slow' }, () => {
       (client) => Array.fromAsync(resumedScan(client, ScanRequest.create(), new AbortController().signal)),
     ],
   ])('%s elsewhere if the node was frozen from the start, and leaves no socket open', async (_, call) => {
-    const frozen = createServer((socket) => socket.resume());
+    let timedOut = 0;
+    const frozen = createServer((socket) => socket.resume().on('end', () => timedOut++));
     await once(frozen.listen(0, '127.0.0.1'), 'listening');
     const address = `127.0.0.1:${(frozen.address() as AddressInfo).port}`;
     const client = clientOf([{ address }, await nodeOf(undefined)]);
+    // A garbage collection must not drop the listener that ends the wait for the connection.
+    setFlagsFromString('--expose-gc');
+    const collections = setInterval(runInNewContext('gc'), 100);
+    onTestFinished(() => clearInterval(collections));
     await call(client);
+    expect(timedOut).toBe(0);
     expect([...client.candidates()].at(-1)).toBe(address);
     client.close();
     await once(frozen.close(), 'close');

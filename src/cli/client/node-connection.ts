@@ -5,8 +5,8 @@
 
 import { type ClientHttp2Session, type ClientHttp2Stream, connect as connectHttp2 } from 'node:http2';
 import { connect as connectSocket, type Socket } from 'node:net';
-import { aborted } from 'node:util';
 import { UNRESPONSIVE } from '../../../clients/typescript/src/monitor.ts';
+import { resolvedOrAborted } from '../../../clients/typescript/src/waiting.ts';
 import { isLoopback } from '../../config/host.ts';
 import { frameMessage } from '../../http2/grpc-framing.ts';
 import { type CallEnd, receiveMessages, receiveResponse, type StreamOptions } from './call-response.ts';
@@ -71,7 +71,7 @@ export class NodeConnection {
     const { timeoutMs } = this.#options;
     // The server normally times out first and returns a more detailed error. This signal is a fallback in case it doesn't.
     const giveUp = AbortSignal.timeout(timeoutMs + responseGraceMs);
-    this.#session ??= this.#connect();
+    if (abandon === undefined) this.#session ??= this.#connect();
     const session = await (abandon === undefined ? this.#session : this.connect(abandon));
     if (session === undefined) throw this.#errorOf({ ...abandoned, isRejected: true });
     const stream = this.#open(session, path, { 'grpc-timeout': `${timeoutMs}m` });
@@ -110,8 +110,10 @@ export class NodeConnection {
 
   /** Connects if necessary. Resolves with undefined if `stop` is aborted first. Throws CallError. */
   async connect(stop: AbortSignal): Promise<ClientHttp2Session | undefined> {
+    if (stop.aborted) return undefined;
     this.#session ??= this.#connect();
-    const session = await Promise.race([this.#session, aborted(stop, this.#session)]);
+    // `util.aborted` won't do: if several calls wait for one connection, a garbage collection drops all listeners but the last.
+    const session = await resolvedOrAborted(this.#session, stop);
     return session && !stop.aborted ? session : undefined;
   }
 
