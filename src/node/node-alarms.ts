@@ -117,7 +117,7 @@ function slowDiskAlarms({ peers, store }: NodeParts, { node }: Config): readonly
   return [
     {
       summary: `the disk is slow: writes wait ${delayMs} ms for it`,
-      problem: `This node's disk is slow: writes wait ${delayMs} ms for it. Requests use other replicas where they can.`,
+      problem: `The disk of ${node} is slow: writes wait ${delayMs} ms for it. Requests use other replicas where they can.`,
       remedy: "Check the disk's health and I/O limits. If the disk doesn't recover, replace it.",
     },
   ];

@@ -260,7 +260,12 @@ describe('against a three-node cluster', () => {
     dev.type('add cart milk');
     await dev.until(/takes no arguments/, before);
     dev.type('nonsense');
+    await dev.until(/unknown or incomplete command: nonsense/, before);
     await dev.until(/commands: kill n2/, before);
+    for (const line of ['slow n2 2s', 'status', 'resume n2']) dev.type(line);
+    await dev.until(/slow takes one node, so it ignores 2s/, before);
+    await dev.until(/n2 +ready, slow disk/, before);
+    await dev.until(/n2 has resumed/, before);
   });
 
   test('rejects a second cluster on the same ports before starting any node', async () => {

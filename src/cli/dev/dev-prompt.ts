@@ -17,7 +17,7 @@ import { parseDelayMs } from './region-flags.ts';
 export const COMMAND_HELP =
   'kill n2 (like kill -9), stop n2, start n2, add, remove n2, replace n2, status, quit';
 export const EXPERIMENT_HELP =
-  'pause n2, slow n2, resume n2, cut n3, cut n1 n2, heal, load 20, load off, conflict';
+  'pause n2, slow n2 (its disk), resume n2, cut n3, cut n1 n2, heal, load 20, load off, conflict';
 export const CLIENT_HELP = `put greeting "hello world", get greeting, delete greeting, scan --values, help`;
 
 /** Returns no lines unless the cluster has several regions. */
@@ -73,9 +73,12 @@ async function runCommand(words: readonly string[], parts: PromptParts): Promise
     return say('add starts a new node and takes no arguments. To store a value, type: put KEY VALUE');
   const action = actionOf(verb, rest);
   if (action !== undefined) {
+    if ('node' in action && rest.length > 1)
+      say(`warning: ${verb} takes one node, so it ignores ${escapeControls(rest.slice(1).join(' '))}`);
     await actions.perform(action);
     return;
   }
+  if (verb !== 'help') say(`unknown or incomplete command: ${escapeControls(verb)}`);
   say(`commands: ${COMMAND_HELP}; nodes: ${cluster.ids.join(', ')}`);
   say(`experiments: ${EXPERIMENT_HELP}`);
   for (const line of regionHelp(regions.names)) say(`regions: ${line}`);
@@ -128,7 +131,7 @@ function statusText({ cluster, cuts, regions }: PromptParts): string {
   const rows = cluster.ids.map((id) => [
     id,
     ...(hasRegions ? [regions.of(id) ?? '-'] : []),
-    cluster.state(id),
+    cluster.hasSlowDisk(id) ? `${cluster.state(id)}, slow disk` : cluster.state(id),
     String(cluster.processId(id) ?? '-'),
   ]);
   const table = plainTable(['node', ...(hasRegions ? ['region'] : []), 'state', 'pid'], rows).trimEnd();
