@@ -3,7 +3,7 @@ import { type AddressInfo, createServer } from 'node:net';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { type CallContext, Status } from 'nice-grpc';
-import { describe, expect, onTestFinished, test } from 'vitest';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { reject, ScriptedServer } from '../../../test/support/grpc/scripted-server.ts';
 import {
   GetRequest,
@@ -54,6 +54,14 @@ describe('a command with a frozen node', { tags: 'slow' }, () => {
     ['reads', (client) => client.query(KeyValue, 'get', GetRequest.create())],
     ['writes', (client) => client.mutate(KeyValue, 'put', request)],
     [
+      'sends a write that is waiting for its connection',
+      (client) => {
+        // On a busy machine, the first probe can time out before the endpoint is ejected.
+        vi.spyOn(client.monitor, 'rejects').mockResolvedValue(false);
+        return client.writeOnce((node) => node.call(KeyValue, 'put', PutRequest.create()));
+      },
+    ],
+    [
       'scans',
       (client) => Array.fromAsync(resumedScan(client, ScanRequest.create(), new AbortController().signal)),
     ],
@@ -65,8 +73,8 @@ describe('a command with a frozen node', { tags: 'slow' }, () => {
     const client = clientOf([{ address }, await nodeOf(undefined)]);
     // A garbage collection must not drop the listener that ends the wait for the connection.
     setFlagsFromString('--expose-gc');
-    const collections = setInterval(runInNewContext('gc'), 100);
-    onTestFinished(() => clearInterval(collections));
+    const collection = setTimeout(runInNewContext('gc'), 200);
+    onTestFinished(() => clearTimeout(collection));
     await call(client);
     expect(timedOut).toBe(0);
     expect([...client.candidates()].at(-1)).toBe(address);

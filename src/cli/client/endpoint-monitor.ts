@@ -20,9 +20,11 @@ const keyWritePath = /KeyValueService\/(Put|Delete|Touch|Update)$/;
 export class EndpointMonitor {
   readonly #endpoints = new Map<string, Monitored>();
   readonly #monitor = new Monitor(() => [...this.#endpoints.values()]);
+  readonly #connection: (endpoint: string) => NodeConnection;
 
   /** A single endpoint isn't monitored, because its calls have nowhere else to go. */
   constructor(endpoints: readonly string[], connection: (endpoint: string) => NodeConnection) {
+    this.#connection = connection;
     for (const endpoint of endpoints.length > 1 ? endpoints : [])
       this.#endpoints.set(endpoint, {
         health: new EndpointHealth(),
@@ -58,19 +60,22 @@ export class EndpointMonitor {
   ): Promise<Uint8Array> {
     const monitored = this.#endpoints.get(endpoint);
     if (monitored === undefined) return await send(request);
+    const abandon = new AbortController();
+    const cancel = isLast ? undefined : (): void => abandon.abort();
+    if (writes && !isLast) {
+      // Any write can move elsewhere while it waits for the connection, because it hasn't been sent.
+      const connecting = this.#monitor.begin(monitored, 'call', cancel);
+      await this.#connection(endpoint)
+        .connect(abandon.signal)
+        .finally(() => this.#monitor.end(connecting));
+    }
     let sent = request as KeyWrite & { readonly options?: WriteOptions };
     let windowMs = writes && !path.endsWith('/Transact') ? Number.POSITIVE_INFINITY : 0;
     if (keyWritePath.test(path) && sent.options?.requestId.length) {
       sent = { ...sent, options: { ...sent.options, ...(isUncertain && { retry: true }) } };
       windowMs = deadline.prepare(sent, isLast);
     }
-    const abandon = new AbortController();
-    const flight = this.#monitor.begin(
-      monitored,
-      'call',
-      isLast ? undefined : () => abandon.abort(),
-      windowMs,
-    );
+    const flight = this.#monitor.begin(monitored, 'call', cancel, windowMs);
     let response: Uint8Array | undefined;
     try {
       response = await send(sent, abandon.signal);
