@@ -16,8 +16,8 @@ import { runCommand } from '../../../tools/command.ts';
 import { type HashRun, hashComparisonText } from './hash-comparison.ts';
 
 const installMs = 180_000;
-/** The time allowed per seed on a busy machine. */
-const seedMs = 5_000;
+/** This limit only catches hangs. In the release run, a seed gets a small share of a core. */
+const seedMs = 60_000;
 const simulate = join(import.meta.dirname, 'main.ts');
 
 process.exitCode = await main();
