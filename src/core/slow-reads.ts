@@ -47,7 +47,7 @@ export class SlowReads {
     if (this.isSlow(endMs)) return;
     this.#reads++;
     const wasSlow = this.#wasSlow(endMs - startMs - bytes * slowMsPerByte);
-    // The streak isn't reset when a period ends, so a disk that is still slow blocks only one more read.
+    // The streak isn't reset when a period ends, so a disk that is still slow usually blocks only one more read.
     this.#streak = wasSlow ? this.#streak + 1 : 0;
     const isSlow = wasSlow && (this.#countSlowRead() || this.#streak >= certainStreak);
     if (this.#reads < windowReads && !isSlow) return;

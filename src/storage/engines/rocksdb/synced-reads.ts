@@ -28,7 +28,7 @@ export class SyncedReads {
   get(key: Uint8Array): Uint8Array | undefined {
     const snapshot = this.#snapshot;
     if (snapshot === undefined || this.#hidden === undefined) return this.#database.getSync(key);
-    // In this case, the snapshot was taken for the hidden batch, which may be too large to search.
+    // If no batch has completed, the snapshot was taken for the hidden batch, which may be too large to search.
     if (this.#completed.length === 0) return snapshot.getSync(key);
     if (!this.#hidden.some((each) => equalBytes(each.key, key))) return this.#database.getSync(key);
     let latest: { readonly value: Uint8Array | undefined } | undefined;

@@ -26,7 +26,7 @@ export class TableScrubber {
   /** The next key to verify, or `undefined` between two passes. */
   #from: Uint8Array | undefined = firstKey;
   #cursor: AsyncIterator<Page, void> | undefined;
-  /** The number of entries left to verify. It is negative if the last page went beyond its slice. */
+  /** The number of entries left to verify in this slice. It is negative if the last page went beyond its slice. */
   #entriesDue = 0;
   #isBusy = false;
   #sliceTimer: Timer | undefined;
@@ -42,7 +42,7 @@ export class TableScrubber {
     await this.#closeCursor();
   }
 
-  /** Runs `work` while the scrubber keeps no table on disk. */
+  /** Releases the cursor, which keeps tables on disk, and opens no new one until `work` has finished. */
   whilePaused(work: () => Promise<void>): Promise<void> {
     return this.#turns.run(async () => {
       await this.#closeCursor();
