@@ -66,7 +66,7 @@ async function write({ buffer, length, sync }: Call<'write'>): Promise<void> {
   if (!sync) return;
   // Syncing on this thread saves two thread hops, but it would hold up the cursors. Delaying the scrubber is harmless, and
   // its cursor is the only one without a snapshot.
-  if (!cursors.values().some((cursor) => cursor.hasSnapshot)) return database.syncWalSync();
+  if (![...cursors.values()].some((cursor) => cursor.hasSnapshot)) return database.syncWalSync();
   syncing = database.syncWal();
   await syncing;
 }
