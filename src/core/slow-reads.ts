@@ -6,9 +6,9 @@
 /** Copying a value takes time too, so the threshold grows with the value's size. */
 const slowMs = 0.2;
 const slowMsPerByte = 2e-6;
-/** A slow CPU can need this long for a read from the page cache, so a shorter read is slow only if it did read from a disk. */
+/** On a slow CPU, a read from the page cache can take this long. A shorter read counts as slow only if it accessed the disk. */
 const cachedMsMax = 0.5;
-/** Reading the count of disk reads is expensive too. After it has shown no change, this many of the shorter reads skip it. */
+/** Checking the disk read counter is expensive. If the counter hasn't changed, this many reads below `cachedMsMax` skip the check. */
 const uncheckedReads = 15;
 const slowReadsMin = 6;
 /**

@@ -112,7 +112,7 @@ export class NodeConnection {
   async connect(stop: AbortSignal): Promise<ClientHttp2Session | undefined> {
     if (stop.aborted) return undefined;
     this.#session ??= this.#connect();
-    // `util.aborted` won't do: if several calls wait for one connection, a garbage collection drops all listeners but the last.
+    // Don't use `util.aborted`. If several calls wait for one connection, a garbage collection drops all listeners but the last.
     const session = await resolvedOrAborted(this.#session, stop);
     return session && !stop.aborted ? session : undefined;
   }

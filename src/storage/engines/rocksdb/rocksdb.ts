@@ -261,7 +261,7 @@ class RocksEngine implements StorageEngine {
     }
   }
 
-  /** Waits for all earlier writes, and then releases the snapshot that gets use. */
+  /** Waits for all earlier writes, and then releases the read snapshot. */
   #releaseSnapshot(): Promise<void> {
     return this.#writes.run(async () => this.#reads.releaseSnapshot());
   }
