@@ -19,36 +19,40 @@ import { Loops } from '../support/loops.ts';
 
 const migrate = ['--set', 'storage.migrate=true'];
 const buckets = [{ name: 'default' }, { name: 'locks', conflict_policy: 'linearizable' }];
+const levelDbReleases = releases.slice(0, releases.indexOf('0.4.0'));
 
-test.for(releases)('the data of release %s reads the same before and after a migration', async (release) => {
-  const checkout = await checkoutOfRelease(releaseCommits[release]);
-  await using cluster = await RealCluster.start({
-    nodes: 1,
-    checkout,
-    flags: [...quickFlags, '--replication', '1'],
-    buckets: release === '0.1.0' ? undefined : buckets,
-  });
-  const node = cluster.node(0);
-  const read = await writeSample(node, release);
-  const sample = await read();
-  const replica = /"replica":"\w+"/.exec(node.log)?.[0];
+test.for(levelDbReleases)(
+  'the data of release %s reads the same before and after a migration',
+  async (release) => {
+    const checkout = await checkoutOfRelease(releaseCommits[release]);
+    await using cluster = await RealCluster.start({
+      nodes: 1,
+      checkout,
+      flags: [...quickFlags, '--replication', '1'],
+      buckets: release === '0.1.0' ? undefined : buckets,
+    });
+    const node = cluster.node(0);
+    const read = await writeSample(node, release);
+    const sample = await read();
+    const replica = /"replica":"\w+"/.exec(node.log)?.[0];
 
-  await restart(node, root);
-  expect(await read()).toEqual(sample);
-  await restart(node, checkout);
-  expect(await read()).toEqual(sample);
+    await restart(node, root);
+    expect(await read()).toEqual(sample);
+    await restart(node, checkout);
+    expect(await read()).toEqual(sample);
 
-  await restart(node, root, migrate);
-  expect(node.log).toMatch(/repairedKeys.*reading.*copying.*verifying.*migrated to RocksDB/s);
-  expect(node.log).toContain(replica);
-  expect(await read()).toEqual(sample);
+    await restart(node, root, migrate);
+    expect(node.log).toMatch(/repairedKeys.*reading.*copying.*verifying.*migrated to RocksDB/s);
+    expect(node.log).toContain(replica);
+    expect(await read()).toEqual(sample);
 
-  await expect(restart(node, checkout)).rejects.toThrow('has storage format 12');
-  expect(await node.exited).toBe(SERVER_EXIT.storage);
-  await restart(node, root, migrate);
-  expect(node.log).not.toContain('migrating');
-  expect(await read()).toEqual(sample);
-});
+    await expect(restart(node, checkout)).rejects.toThrow('has storage format 12');
+    expect(await node.exited).toBe(SERVER_EXIT.storage);
+    await restart(node, root, migrate);
+    expect(node.log).not.toContain('migrating');
+    expect(await read()).toEqual(sample);
+  },
+);
 
 test('a cluster migrates under load without a failed request', { timeout: 600_000 }, async () => {
   const checkout = await checkoutOfRelease(releaseCommits['0.3.0']);

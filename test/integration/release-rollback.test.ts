@@ -1,4 +1,4 @@
-/** Real processes: this release and 0.3.0 take turns serving one data directory. */
+/** Real processes: this release and an earlier one take turns serving one data directory. */
 
 import { expect, test } from 'vitest';
 import { root } from '../../tools/command.ts';
@@ -11,17 +11,22 @@ const buckets =
 /** This many writes push request IDs out of a linearizable record and into the request history. */
 const overwrites = 40;
 
-test.for(['lsm', 'btree'] as const)(
-  '%s: a node keeps its data when it rolls back to 0.3.0 and upgrades again',
+test.for([
+  ['lsm', '0.3.0'],
+  ['lsm', '0.4.0'],
+  ['btree', '0.3.0'],
+  ['btree', '0.4.0'],
+] as const)(
+  '%s: a node keeps its data when it rolls back to %s and upgrades again',
   { tags: 'slow' },
-  async (engine) => {
-    const released = await checkoutOfRelease(releaseCommits['0.3.0']);
+  async ([engine, release]) => {
+    const released = await checkoutOfRelease(releaseCommits[release]);
     const flags = [...quickFlags, '--set', `buckets=${buckets}`];
     await using cluster = await RealCluster.plan({ nodes: 1, engine, flags });
     const [node] = cluster.nodes as [RealNode];
     const written = new Map<string, string>();
     // This release would create an `lsm` directory with RocksDB, which 0.3.0 can't read.
-    const checkouts = [...(engine === 'lsm' ? [released] : []), root, released, root];
+    const checkouts = [...(engine === 'lsm' && release === '0.3.0' ? [released] : []), root, released, root];
     for (const [run, checkout] of checkouts.entries()) {
       node.runsFrom(checkout);
       node.start();

@@ -26,11 +26,16 @@ test.each([1, 2, 3, 4])(
 );
 
 // The upgrade profile uses only the features that release 0.1.0 has.
-test.each(['updates', 'linearizable', 'scans', 'grow', 'regions'] as const)(
-  'a cluster that mixes release 0.3.0 with this one passes the %s profile',
+const laterProfiles = ['updates', 'linearizable', 'scans', 'grow', 'regions'] as const;
+
+test.each([
+  ...laterProfiles.map((profile) => ['0.3.0', profile] as const),
+  ...[...laterProfiles, 'transactions' as const].map((profile) => ['0.4.0', profile] as const),
+])(
+  'a cluster that mixes release %s with this one passes the %s profile',
   needsHistory,
-  async (profile) => {
-    const earlier = await releasedProgram(releaseCommits['0.3.0']);
+  async (release, profile) => {
+    const earlier = await releasedProgram(releaseCommits[release]);
     const plan = planOf(2, profile);
     const { violations, crash } = await runSeed(plan, {
       programOf: (node, life) => ((plan.nodes.indexOf(node) + life) % 2 === 0 ? thisRelease : earlier),
