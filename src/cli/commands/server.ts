@@ -136,7 +136,7 @@ async function runNode(
   const finishLimitingHeap = limitHeap(planMemory(config.memory.budgetBytes));
   const { log } = nodeLog;
   const { Node, StartAbortedError } = await import('../../node/node.ts');
-  const ending = nextEnding(log, exitWithParent);
+  const ending = nextEnding(nodeLog, exitWithParent);
   const migration = new AbortController();
   void ending.then(() => migration.abort(new StartAbortedError()));
   const { startTracing } = await import('../server/node-tracing.ts');
@@ -173,7 +173,7 @@ async function runNode(
     node.removed.then((): Ending => ({ kind: 'removed' })),
   ]);
   const code = logEnding(log, end);
-  const exitCode = await stopNode(node, code, log, config.timeouts.drainMs);
+  const exitCode = await stopNode(node, code, nodeLog, config.timeouts.drainMs);
   await tracing?.close();
   return exitCode;
 }
@@ -200,7 +200,7 @@ type Ending =
   | { readonly kind: 'failed'; readonly error: Error };
 
 /** Resolves on a stop signal, or when the parent process exits. */
-function nextEnding(log: Logger, exitWithParent: boolean): Promise<Ending> {
+function nextEnding({ log, forceExit }: NodeLog, exitWithParent: boolean): Promise<Ending> {
   const { promise, resolve } = Promise.withResolvers<Ending>();
   let signals = 0;
   onStopSignal((signal) => {
@@ -212,7 +212,7 @@ function nextEnding(log: Logger, exitWithParent: boolean): Promise<Ending> {
         { signal },
         'received a second signal: exiting immediately and dropping the requests in flight',
       );
-      process.exit(SERVER_EXIT.killed);
+      forceExit(SERVER_EXIT.killed);
     }
     resolve({ kind: 'asked', signal });
   });
@@ -256,10 +256,15 @@ function logEnding(log: Logger, end: Ending): number {
 /**
  * Drains and closes the node. Returns `code`, unless `code` is 0 and the shutdown fails, in which case it returns an error code.
  */
-async function stopNode(node: NodeType, code: number, log: Logger, deadlineMs: number): Promise<number> {
+async function stopNode(
+  node: NodeType,
+  code: number,
+  { log, forceExit }: NodeLog,
+  deadlineMs: number,
+): Promise<number> {
   const tooLong = setTimeout(() => {
     log.error({ waitedMs: deadlineMs + CLOSE_GRACE_MS }, 'shutdown timed out: exiting anyway');
-    process.exit(code === SERVER_EXIT.ok ? SERVER_EXIT.failed : code);
+    forceExit(code === SERVER_EXIT.ok ? SERVER_EXIT.failed : code);
   }, deadlineMs + CLOSE_GRACE_MS);
   try {
     await node.stop({ deadlineMs });

@@ -3,6 +3,7 @@ import type { Config } from '../../config/config.ts';
 import { systemEnv } from '../../env/system-env.ts';
 import { createLogger, type Logger } from '../../observe/log.ts';
 import { SERVER_EXIT } from '../exit-code.ts';
+import { forceExit } from './forced-exit.ts';
 import { openServingOutput } from './serving-output.ts';
 import { surviveBrokenConnections } from './uncaught-errors.ts';
 
@@ -10,6 +11,8 @@ export interface NodeLog {
   readonly log: Logger;
   /** Returns the number of lines that this process or its parent failed to write. */
   linesLost(): number;
+  /** Writes the buffered lines, and then ends the process without waiting for the store. */
+  forceExit(code: number): void;
 }
 
 /** An IPC message that tells a node how many of its log lines the parent process failed to write. */
@@ -31,13 +34,20 @@ export function openNodeLog(config: Config): NodeLog {
   });
   // Redirect warnings from Node.js and libraries to the log. If nothing reads standard error, its buffer grows without limit.
   console.warn = console.error = (...words) => log.warn(format(...words));
+  const finishAndExit = (code: number): void => {
+    output.finish();
+    forceExit(code);
+  };
   surviveBrokenConnections({
     onBrokenConnection: (error) => log.warn({ error }, 'unhandled connection error'),
-    onBug: (error) => log.fatal({ error, exitCode: SERVER_EXIT.failed }, 'exiting after an internal error'),
+    onBug: (error) => {
+      log.fatal({ error, exitCode: SERVER_EXIT.failed }, 'exiting after an internal error');
+      finishAndExit(SERVER_EXIT.failed);
+    },
   });
   let lostAbove = 0;
   process.on('message', (message) => {
     lostAbove = (message as Partial<LinesLostMessage>).logLinesLost ?? lostAbove;
   });
-  return { log, linesLost: () => output.linesLost + lostAbove };
+  return { log, linesLost: () => output.linesLost + lostAbove, forceExit: finishAndExit };
 }

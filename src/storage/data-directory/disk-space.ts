@@ -13,8 +13,10 @@ export type MeasureSpace = () => Promise<Space | undefined>;
 /** Resolves with `undefined` if the directory is gone, or if its file system reports no size. */
 export async function measureSpace(path: string): Promise<Space | undefined> {
   try {
-    const { bavail, blocks, bsize } = await statfs(path);
-    return blocks === 0 ? undefined : { free: bavail * bsize, size: blocks * bsize };
+    const { bavail, blocks, bsize, frsize } = await statfs(path);
+    // The counts are in units of `frsize`, which older versions of Node.js don't report. On virtiofs, `bsize` is 256 times as large.
+    const unit = frsize || bsize;
+    return blocks === 0 ? undefined : { free: bavail * unit, size: blocks * unit };
   } catch {
     return undefined;
   }

@@ -12,3 +12,13 @@ test.for([
     expect(stoppedBecause(error)).toBe('the node ran out of file descriptors');
   }
 });
+
+test.for(['corruption', 'no space left', 'too many open files', 'permission denied'])(
+  'a directory named "%s" does not change the kind of an error',
+  (name) => {
+    for (const file of [`/srv/${name}`, `/srv/${name}/lock`, `/srv/${name}/lsm/CURRENT`]) {
+      const error = engineError(new Error(`EIO: i/o error, open '${file}'`), 'opening', `/srv/${name}/lsm`);
+      expect(error).toMatchObject({ code: 'io-error', message: expect.stringContaining('Check the disk') });
+    }
+  },
+);

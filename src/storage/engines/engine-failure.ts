@@ -3,6 +3,7 @@
  * kernel may drop the dirty pages and report success for the next fsync (fsyncgate, Rebello et al., USENIX ATC 2020).
  */
 
+import { dirname } from 'node:path';
 import { raiseDescriptorLimit } from '../../config/descriptor-budget.ts';
 import { EngineError, type EngineErrorCode } from '../engine.ts';
 
@@ -15,13 +16,22 @@ export function engineError(
 ): EngineError {
   if (cause instanceof EngineError) return cause;
   const text = describe(cause);
+  const words = withoutPath(text, path);
   // A file that couldn't be opened is not corrupt, and the advice for corruption would make the operator discard a healthy store.
-  const code = outOfDescriptors.test(text) ? 'io-error' : (knownCode ?? codeOf(text));
+  const code = outOfDescriptors.test(words) ? 'io-error' : (knownCode ?? codeOf(words));
   const known =
-    code === 'io-error' ? causesOutsideTheDisk.find(({ pattern }) => pattern.test(text)) : undefined;
+    code === 'io-error' ? causesOutsideTheDisk.find(({ pattern }) => pattern.test(words)) : undefined;
   return new EngineError(code, `${doing} ${path} failed: ${text}. ${known?.advice ?? adviceFor(code)}`, {
     cause,
   });
+}
+
+/** Removes `path` and its parent from an error message, so that a directory named `corrupt-copy` doesn't decide the kind of error. */
+export function withoutPath(message: string, path: string): string {
+  return [path, dirname(path)].reduce(
+    (text, folder) => text.replaceAll(`${folder}/`, '/').replaceAll(`'${folder}'`, "''"),
+    message,
+  );
 }
 
 /** Returns the error for a corrupt file. `detail` describes the problem. */

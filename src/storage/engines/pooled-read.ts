@@ -16,6 +16,7 @@ export class BatchedReads {
   /** The batch that hasn't started yet. */
   #keys: Uint8Array[] | undefined;
   #done: Promise<void> = Promise.resolve();
+  readonly #pending = new Set<Promise<void>>();
 
   constructor(read: (keys: Uint8Array[]) => Promise<unknown>) {
     this.#read = read;
@@ -28,10 +29,17 @@ export class BatchedReads {
     }
     const keys = [key];
     this.#keys = keys;
-    this.#done = pooledRead(() => {
+    const done: Promise<void> = pooledRead(() => {
       if (this.#keys === keys) this.#keys = undefined;
       return this.#read(keys);
-    });
-    return this.#done;
+    }).then(() => void this.#pending.delete(done));
+    this.#pending.add(done);
+    this.#done = done;
+    return done;
+  }
+
+  /** Resolves when no read is queued or running. */
+  async idle(): Promise<void> {
+    while (this.#pending.size > 0) await Promise.all(this.#pending);
   }
 }

@@ -44,6 +44,8 @@ export interface RealClusterOptions {
   readonly program?: string;
   /** Another checkout for the founding members to run, such as an earlier release. */
   readonly checkout?: string | undefined;
+  /** Runs the nodes as a service manager would, so they obey a second signal and don't exit with this process. */
+  readonly standalone?: boolean;
   /** Flags for Node.js. */
   readonly nodeFlags?: readonly string[];
   /** The parent of the data directories. Defaults to a temporary directory that is removed afterward. */

@@ -8,7 +8,7 @@
  * commit amortizes the cost.
  */
 
-import { mkdir, statfs } from 'node:fs/promises';
+import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { open, type RootDatabase, type Transaction } from 'lmdb';
 import { assert } from '../../../core/assert.ts';
@@ -16,6 +16,7 @@ import { compareBytes, equalBytes } from '../../../core/bytes.ts';
 import { directorySizeBytes } from '../../data-directory/directories.ts';
 import { type DirectoryLock, lockDirectory } from '../../data-directory/directory-lock.ts';
 import { readDirectoryMark } from '../../data-directory/directory-marker.ts';
+import { measureSpace } from '../../data-directory/disk-space.ts';
 import type {
   DirectoryMark,
   EngineOperation,
@@ -264,15 +265,12 @@ class BtreeEngine implements StorageEngine {
     const reason = await causeOfCommitError(cause);
     const error = engineError(reason, 'writing to', this.#path);
     if (error.code !== 'io-error') return error;
-    const { bavail, bsize } = await statfs(this.#path).catch(() => ({
-      bavail: Number.POSITIVE_INFINITY,
-      bsize: 1,
-    }));
+    const free = (await measureSpace(this.#path))?.free ?? Number.POSITIVE_INFINITY;
     const wanted = operations.reduce(
       (bytes, one) => bytes + one.key.length + (one.kind === 'put' ? one.value.length : 0),
       2 ** 20,
     );
-    return bavail * bsize < wanted ? engineError(reason, 'writing to', this.#path, 'disk-full') : error;
+    return free < wanted ? engineError(reason, 'writing to', this.#path, 'disk-full') : error;
   }
 
   async #commit(operations: readonly EngineOperation[]): Promise<void> {

@@ -1,6 +1,6 @@
 /**
  * Verifies RocksDB's manifest and logs before the database is opened. RocksDB silently ignores a missing log, and everything that
- * follows a corrupt entry. It checks the presence and the size of its tables itself. The files have LevelDB's log format.
+ * follows a corrupt entry. live-tables.ts checks the tables. The files have LevelDB's log format.
  */
 
 import { readdir, readFile, rm, truncate, writeFile } from 'node:fs/promises';

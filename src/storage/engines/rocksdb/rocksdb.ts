@@ -3,9 +3,8 @@
  * thread, and batches and iterators run on the storage thread. ADR 30 lists what this engine adds to the binding.
  */
 
-import { statfs } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { RocksDatabase } from '@harperfast/rocksdb-js';
+import type { BackgroundError, RocksDatabase } from '@harperfast/rocksdb-js';
 import { planStorageDescriptors } from '../../../config/descriptor-budget.ts';
 import { copyBytes } from '../../../core/byte-slab.ts';
 import { Semaphore } from '../../../env/async.ts';
@@ -13,6 +12,7 @@ import { descriptorLimit } from '../../../env/descriptor-limit.ts';
 import { directorySizeBytes, syncDirectory } from '../../data-directory/directories.ts';
 import { type DirectoryLock, lockDirectory } from '../../data-directory/directory-lock.ts';
 import { readDirectoryMark } from '../../data-directory/directory-marker.ts';
+import { measureSpace } from '../../data-directory/disk-space.ts';
 import { makeDirectory } from '../../data-directory/make-directory.ts';
 import {
   type DirectoryMark,
@@ -25,9 +25,10 @@ import {
   type StorageEngine,
 } from '../../engine.ts';
 import { withLargeValues } from '../../value-files/large-value-engine.ts';
-import { corruptError, engineError, FailStop } from '../engine-failure.ts';
+import { corruptError, engineError, FailStop, withoutPath } from '../engine-failure.ts';
 import { BatchedReads } from '../pooled-read.ts';
 import { blobBytesMin, isLargeValue } from './large-values.ts';
+import { checkLiveTables } from './live-tables.ts';
 import { FieldReader } from './packed-fields.ts';
 import { boundOf, type DatabaseSettings, isInMemory, openDatabase } from './rocksdb-binding.ts';
 import { checkRocksFiles } from './rocksdb-check.ts';
@@ -57,7 +58,9 @@ export async function openRocksEngine(options: RocksOptions): Promise<StorageEng
     const mark = await readDirectoryMark(options.path);
     const settings = await settingsOf(folder, options);
     thread = await StorageThread.start(settings);
-    rocks = new RocksEngine({ database: openDatabase(settings), thread, lock, folder, mark, tailDropped });
+    const database = openDatabase(settings);
+    rocks = new RocksEngine({ database, thread, lock, folder, mark, tailDropped });
+    checkLiveTables(database, folder);
     if (options.integrityCheck !== 'quick') await rocks.scrub(options.timers);
     const engine = await withLargeValues(rocks, {
       folder: valueFolder,
@@ -79,9 +82,7 @@ async function settingsOf(
   folder: string,
   { memory = defaultMemory, random }: RocksOptions,
 ): Promise<DatabaseSettings> {
-  const disk = await statfs(folder);
-  // Some file systems report no size.
-  const diskBytes = disk.blocks * disk.bsize || Number.POSITIVE_INFINITY;
+  const diskBytes = (await measureSpace(folder))?.size ?? Number.POSITIVE_INFINITY;
   const averageBytes = Math.min(memory.writeBufferBytes, diskBytes * writeBufferDiskShareMax);
   return {
     folder,
@@ -128,6 +129,13 @@ class RocksEngine implements StorageEngine {
     this.#lock = parts.lock;
     this.#folder = parts.folder;
     this.#state = new FailStop(parts.folder);
+    // After a failed flush, RocksDB keeps a stalled write waiting instead of failing it.
+    const onError = (error: BackgroundError | null): void => {
+      if (error?.writesDisabled === true) this.#fail(error, 'writing to');
+    };
+    parts.database.on('error', onError);
+    onError(parts.database.getLastError());
+    void parts.thread.ended.then((cause) => this.#fail(cause, 'writing to'));
   }
 
   get failed(): Promise<EngineError> {
@@ -247,6 +255,8 @@ class RocksEngine implements StorageEngine {
     if (!this.#state.close()) return;
     this.#scrubber?.stop();
     await this.#releaseSnapshot();
+    // Closing blocks until the handle's asynchronous calls end. On a hung disk, the main thread would then ignore signals and timers.
+    await this.#compactions.run(() => this.#prefetches.idle());
     try {
       try {
         this.#database.close();
@@ -295,8 +305,10 @@ function blocksOf({ fields, ranges }: Page): readonly EntryBlock[] {
 function rocksError(cause: unknown, doing: string, folder: string): EngineError {
   if (cause instanceof EngineError) return cause;
   const text = (cause as Error).message;
-  const isIoError = text.includes('IO error');
-  if (isIoError ? /\.sst: No such file/.test(text) : /corrupt/i.test(text)) return corruptError(folder, text);
+  const words = withoutPath(text, folder);
+  const isIoError = words.includes('IO error');
+  if (isIoError ? /\.sst: No such file/.test(words) : /corrupt/i.test(words))
+    return corruptError(folder, text);
   const error = engineError(cause, doing, folder);
   return error.code === 'damaged' ? engineError(cause, doing, folder, 'io-error') : error;
 }

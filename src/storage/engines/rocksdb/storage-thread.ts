@@ -67,6 +67,7 @@ export class StorageThread {
   readonly #worker: Worker;
   readonly #calls = new RenewedMap<number, PromiseWithResolvers<Page | undefined>>();
   readonly #batch = new FieldWriter((bytes) => new SharedArrayBuffer(bytes));
+  readonly #exit = Promise.withResolvers<Error>();
   #lastId = 0;
   #ended: Error | undefined;
 
@@ -87,6 +88,11 @@ export class StorageThread {
     const thread = new StorageThread(settings);
     await thread.#call({ kind: 'ready' });
     return thread;
+  }
+
+  /** Resolves with the reason when the thread ends, whether it was stopped or has crashed. */
+  get ended(): Promise<Error> {
+    return this.#exit.promise;
   }
 
   /** Commits a batch. With `sync`, it also makes all earlier batches durable. Only one write may be in flight. */
@@ -155,6 +161,7 @@ export class StorageThread {
 
   #end(error: Error): void {
     this.#ended ??= error;
+    this.#exit.resolve(error);
     for (const { reject } of this.#calls.values()) reject(this.#ended);
     this.#calls.clear();
   }
