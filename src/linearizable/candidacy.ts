@@ -4,7 +4,7 @@ import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
 import { type KnownLeader, Leadership } from '../core/linearizable/leadership.ts';
 import { allOwners, areSameGroups, isMajority, type OwnerGroups } from '../core/linearizable/owner-groups.ts';
 import type { Leader, PartitionPromise } from '../core/linearizable/partition-promise.ts';
-import { roundMax } from '../core/linearizable/stamp.ts';
+import { firstCounterOf, roundMax } from '../core/linearizable/stamp.ts';
 import type { Slowness } from '../core/slowness.ts';
 import type { Timers } from '../env/env.ts';
 import type { OwnersQueryOptions, OwnersQueryParts, Shown } from './owners-query.ts';
@@ -112,7 +112,7 @@ export class Candidacy {
       if (!this.#isMajorityConnected(groups)) return undefined;
       const promised = await this.#askForPromises(ask, round, groups);
       if (promised !== undefined && areSameGroups(groups, owners.groupsOf(this.#place)))
-        return onTaken(new Leadership(round, groups));
+        return onTaken(new Leadership(round, groups, undefined, firstCounterOf(this.#place)));
       if (!this.#triesAgain(round)) return undefined;
     }
     return undefined;

@@ -17,6 +17,8 @@ export type KeyState = number;
 
 export type KeyTest =
   | { readonly kind: 'absent' | 'present' }
+  /** The key has a revision that it never reported, such as another key's. This is always false, even if the key is absent. */
+  | { readonly kind: 'foreign' }
   /** The key has not been written since a client saw this state. */
   | { readonly kind: 'unchanged'; readonly since: KeyState };
 
@@ -69,6 +71,8 @@ function holds(state: KeyState, test: KeyTest | undefined): boolean {
       return state === 0;
     case 'present':
       return state !== 0;
+    case 'foreign':
+      return false;
     case 'unchanged':
       return state === test.since;
   }

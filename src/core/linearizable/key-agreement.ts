@@ -6,10 +6,12 @@
  * model (`test/model/consensus`) run these generators.
  */
 
+import { idLength } from './applied-requests.ts';
 import type { Leadership, LedKey } from './leadership.ts';
 import { absentSince, type LinearizableRecord } from './linearizable-record.ts';
 import { allOwners, isMajority, meetsMajorities, type OwnerGroups } from './owner-groups.ts';
 import type { HistoryLookup } from './request-history.ts';
+import { roundOf } from './stamp.ts';
 
 /** A request that is sent to all acceptors at once, starting with the local store. */
 export type OwnersCall =
@@ -129,6 +131,23 @@ export function* latestState({ groups }: Leadership, key: LedKey): Asking<Linear
   // A key without a record is in its initial state, which doesn't need to be stored.
   if (newest.isCommitted || newest.stamp === 0) key.committed = newest.stamp;
   return key.latest;
+}
+
+/**
+ * Handles a condition whose `revision` differs from the revision floor that the leader found for a key without a record. An acceptor
+ * that misses the removal of a tombstone has a lower floor than the others, so the client may have read `revision` from another majority.
+ *
+ * If an acceptor has exactly that floor, the key gets a tombstone with the greater of the two floors. Either the condition is then true,
+ * or the client's next read returns a revision that matches. Any other revision doesn't belong to this key, and changes nothing.
+ */
+export function* reconcileFloors(lead: Leadership, key: LedKey, revision: number): Asking<void> {
+  // A record's revision must not exceed its version number.
+  if (roundOf(revision) > lead.round) return;
+  const isKnown = (shown: readonly ShownState[]): boolean => shown.some(({ floor }) => floor === revision);
+  // Unlike `compare`, this call succeeds while an acceptor is down. Only the floors in its responses matter.
+  const shown = yield { kind: 'recall', id: new Uint8Array(idLength), isEnough: isKnown };
+  if (shown === undefined || !isKnown(shown) || key.latest?.stamp !== 0) return;
+  key.latest = { ...absentSince(Math.max(revision, key.latest.revision)), stamp: lead.nextStamp() };
 }
 
 /** Makes a record the newest state of the key and sends it to all acceptors. Returns true once a majority has stored it. */

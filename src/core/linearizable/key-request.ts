@@ -28,8 +28,8 @@ export type Condition =
   /** The key was never written, was deleted, or has expired. */
   | { readonly kind: 'absent' }
   | { readonly kind: 'present' }
-  /** The key is unchanged since this revision. If `hasValue` is set, the key must also have a value. */
-  | { readonly kind: 'revision'; readonly revision: number; readonly hasValue?: boolean }
+  /** The key is unchanged since a read or write of it returned this revision. */
+  | { readonly kind: 'revision'; readonly revision: number }
   /** The key has a value that passes this test. */
   | { readonly kind: 'value'; readonly passes: (value: Uint8Array) => boolean };
 
@@ -145,20 +145,17 @@ export function revisionUnder(stamp: number, { revision }: LinearizableRecord): 
   return Math.min(stamp, revision);
 }
 
-export function holds(condition: Condition, { stamp, revision, value }: LinearizableRecord): boolean {
+export function holds(condition: Condition, { revision, value }: LinearizableRecord): boolean {
   switch (condition.kind) {
     case 'absent':
       return value === undefined;
     case 'present':
       return value !== undefined;
     case 'revision':
-      if (condition.hasValue === true && value === undefined) return false;
       // Revision 0 in a condition means "never written". That condition must still hold after a restore raises the revision floor,
       // and after a transaction has locked the key without writing it.
       if (condition.revision === 0) return isRevisionFloor(revision);
-      // A key without a record reports the revision floor as its revision, and the floor may differ between acceptors. Any expected
-      // revision at or above the floor therefore matches.
-      return stamp === 0 ? condition.revision >= revision : condition.revision === revision;
+      return condition.revision === revision;
     case 'value':
       return value !== undefined && condition.passes(value);
   }

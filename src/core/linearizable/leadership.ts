@@ -44,9 +44,11 @@ export class Leadership {
   readonly options: LeadershipOptions;
   /** The tracked keys. The Map is dropped when empty, to avoid the GC cost of a long-lived Map (see core/renewed-map.ts). */
   #keys: Map<string, LedKey> | undefined;
-  #counter = 0;
+  #counter: number;
 
-  constructor(round: number, groups: OwnerGroups, options: LeadershipOptions = usualOptions) {
+  /** The term's version numbers start after `counter`. See `firstCounterOf`. */
+  constructor(round: number, groups: OwnerGroups, options: LeadershipOptions = usualOptions, counter = 0) {
+    this.#counter = counter;
     this.round = round;
     this.groups = groups;
     this.options = options;

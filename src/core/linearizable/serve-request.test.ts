@@ -180,3 +180,34 @@ test('a write waits for the first commit of its ballot before it evicts a reques
   expect(second.next([]).value.kind).toBe('write');
   expect(start(3).next().value.kind).toBe('write');
 });
+
+/** Sends a conditional put for a key without a record. The leader's majority has the floor 20, and the third acceptor has `floor`. */
+function putIfRevision(revision: number, floor: number) {
+  const shown = [20, 20, floor].map((each, at) => ({ ...shownBy(at + 1, undefined), floor: each }));
+  const request = { ...put, condition: { kind: 'revision', revision } } as const;
+  const { asked, served } = play(new Leadership(2, groups), request, [shown.slice(0, 2), shown, []]);
+  return { calls: asked.map(({ kind }) => kind), served };
+}
+
+test.for([
+  ["the leader's floor needs no further query", 20, 30, ['read', 'write'], { kind: 'written' }],
+  ["another acceptor's greater floor matches", 30, 30, ['read', 'recall', 'write'], { kind: 'written' }],
+  ['a revision between the floors writes nothing', 25, 30, ['read', 'recall'], { kind: 'unchanged' }],
+  ['a revision above all floors writes nothing', 31, 30, ['read', 'recall'], { kind: 'unchanged' }],
+  [
+    'a revision from a later ballot writes nothing',
+    stampOf(3, 0),
+    stampOf(3, 0),
+    ['read'],
+    { kind: 'unchanged' },
+  ],
+  [
+    "another acceptor's lower floor fails, and a tombstone makes all reads agree",
+    10,
+    10,
+    ['read', 'recall', 'write'],
+    { kind: 'unchanged', state: { revision: 20, value: undefined } },
+  ],
+] as const)('a revision condition on a key without a record: %s', ([, revision, floor, calls, served]) => {
+  expect(putIfRevision(revision, floor)).toMatchObject({ calls, served });
+});

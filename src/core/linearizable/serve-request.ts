@@ -1,8 +1,14 @@
 import { mustWait } from '../transaction/intent.ts';
 import { hasEnded, needsLeaseCheck, withLeaseExpiry } from '../transaction/lease.ts';
 import { type ExpiryClock, expires, onCurrentClock, remainingMicros } from './expiry.ts';
-import { type Asking, latestState, settle, writeRecord } from './key-agreement.ts';
-import { decideRequest, type KeyRequest, type RequestRules, type WaitingRequest } from './key-request.ts';
+import { type Asking, latestState, reconcileFloors, settle, writeRecord } from './key-agreement.ts';
+import {
+  decideRequest,
+  holds,
+  type KeyRequest,
+  type RequestRules,
+  type WaitingRequest,
+} from './key-request.ts';
 import type { Leadership, LedKey } from './leadership.ts';
 import type { LinearizableRecord } from './linearizable-record.ts';
 import { fetchHistories, mayEvict, type OwnHistory, recall } from './recall.ts';
@@ -37,6 +43,9 @@ export function* serveRequest(
   // If the key has to be read from the acceptors anyway, their responses also confirm that this node is still the leader.
   const isConfirmed = key.latest === undefined;
   if ((yield* latestState(lead, key)) === undefined) return notSent;
+  const { condition } = request;
+  if (condition?.kind === 'revision' && key.latest?.stamp === 0 && !holds(condition, key.latest))
+    yield* reconcileFloors(lead, key, condition.revision);
   if (request.joins === true) {
     const turn = yield* waitForTurn(lead, key, request);
     if (turn.kind === 'made') return { kind: 'written', revision: turn.revision, isReplayed: false };

@@ -22,3 +22,18 @@ export function stampOf(round: number, counter: number): number {
 export function roundOf(stamp: number): number {
   return Math.floor(stamp / stampsPerRound);
 }
+
+/**
+ * Returns where a partition's counter starts in each ballot, which is in the first quarter of the range. If all partitions started at
+ * zero, unrelated keys would often have equal revisions, and a fencing token would pass a check of the wrong key. Fibonacci hashing
+ * (Knuth, volume 3, section 6.4) spaces the partitions evenly.
+ */
+export function firstCounterOf({
+  ownerClass,
+  partition,
+}: {
+  readonly ownerClass: number;
+  readonly partition: number;
+}): number {
+  return Math.imul((ownerClass << 16) + partition, 0x9e3779b9) >>> 8;
+}

@@ -157,6 +157,19 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     ],
   },
   {
+    name: 'revision-matches-missing-key',
+    bug: 'an absent key matches every revision that is greater than its own',
+    repeats: 'a fencing token that is checked against the wrong key',
+    patches: [
+      {
+        file: request,
+        was: 'return condition.revision === revision;',
+        becomes:
+          'return value === undefined ? condition.revision >= revision : condition.revision === revision;',
+      },
+    ],
+  },
+  {
     name: 'old-total-counts-again',
     bug: 'a counter accepts a running total that is older than the stored one',
     repeats: 'retried increments: riak#415, and Cassandra counters',

@@ -3,6 +3,7 @@
  * results.
  */
 
+import { roundOf, stampOf, stampsPerRound } from '../../../src/core/linearizable/stamp.ts';
 import type { GetResponse, PutRequest } from '../../../src/gen/kindred/v1/kv.ts';
 import { ErrorReason, WriteOutcome } from '../../../src/gen/kindred/v1/types.ts';
 import type { KeyAttempt, KeyState, KeyTest } from '../../checkers/linearizable-keys.ts';
@@ -169,11 +170,16 @@ function drawTest({ random }: ClientCalls, kind: KeyAttempt['kind'], seen: Seen)
   const drawn = random.below(100);
   if (drawn < 45) return { kind: 'unchanged', since: seen.state };
   if (drawn < 75) return { kind: kind === 'put' ? 'absent' : 'present' };
-  return undefined;
+  return drawn >= 90 && seen.state === 0 ? { kind: 'foreign' } : undefined;
 }
 
 function conditionOf(test: KeyTest, { revision }: Seen): PutRequest['condition'] {
   if (test.kind === 'unchanged') return { test: { $case: 'revision', value: revision } };
+  // Leaders never issue the last version number of a ballot.
+  if (test.kind === 'foreign')
+    return {
+      test: { $case: 'revision', value: stampOf(Math.max(1, roundOf(revision)), stampsPerRound - 1) },
+    };
   return { test: { $case: test.kind, value: true } };
 }
 

@@ -1,0 +1,95 @@
+/** A revision condition must match the revision that a read of the same key returns, and no other. */
+
+import { beforeEach, describe, expect, test } from 'vitest';
+import { AskOwner_Step } from '../../../src/gen/kindred/peer/v1/peer.ts';
+import { bank, check, key, put } from '../../support/transaction-parts.ts';
+import { names, ttl } from './harness/requests.ts';
+import { shortGrace } from './harness/settings.ts';
+import { SimulatedCluster } from './harness/simulated-cluster.ts';
+
+let cluster: SimulatedCluster;
+
+const ifRevision = (value: number) => ({ condition: { test: { $case: 'revision', value } } }) as const;
+const read = (via: string, name: string) => cluster.node(via).keyValue.get({ key: key(name) });
+const revisionOf = async (via: string, name: string) => (await read(via, name)).revision as number;
+const collected = (name: string) => cluster.until(() => cluster.holders(`bank:${name}`).length === 0);
+
+type Guard = (via: string, name: string, revision: number) => Promise<{ applied?: boolean | undefined }>;
+
+const guardedPut: Guard = (via, name, revision) =>
+  cluster.put(via, `bank:${name}`, 'new', ifRevision(revision));
+const guards: Readonly<Record<string, Guard>> = {
+  put: guardedPut,
+  delete: (via, name, revision) => cluster.delete(via, `bank:${name}`, ifRevision(revision)),
+  transaction: (via, name, revision) =>
+    cluster.node(via).keyValue.transact({ checks: [check(name, revision)], mutations: [put('other', '1')] }),
+  'transaction without writes': (via, name, revision) =>
+    cluster.node(via).keyValue.transact({ checks: [check(name, revision)] }),
+};
+
+beforeEach(async () => {
+  cluster = await SimulatedCluster.start({ buckets: [bank], settings: shortGrace });
+});
+
+describe.each(Object.entries(guards))('a guarded %s', (_, guard) => {
+  test("fails with another key's revision", async () => {
+    const { revision: token = 0 } = await cluster.put('n1', 'bank:lock', 'holder');
+    for (const name of names(12)) {
+      await cluster.put('n1', `bank:present/${name}`, 'old');
+      expect((await guard('n2', `present/${name}`, token)).applied).toBe(false);
+    }
+    for (const name of names(12)) expect((await guard('n2', name, token)).applied).toBe(false);
+  });
+
+  test('succeeds with the revision from a read of an absent key', async () => {
+    await cluster.put('n1', 'bank:collected', 'old');
+    await cluster.delete('n1', 'bank:collected');
+    await collected('collected');
+    await cluster.put('n1', 'bank:expired', 'old', ttl(1));
+    await cluster.put('n1', 'bank:deleted', 'old');
+    await cluster.delete('n1', 'bank:deleted');
+    await cluster.advance(1_100);
+    for (const name of ['collected', 'expired', 'deleted', ...names(12)])
+      expect((await guard('n2', name, await revisionOf('n3', name))).applied, name).toBe(true);
+  });
+});
+
+test('a lease on a key that was never written has ended', async () => {
+  const { revision } = await cluster.put('n1', 'bank:lock', 'holder', ttl(60));
+  const request = { mutations: [put('a', '1')], lease: { key: key('no lock'), revision } };
+  expect((await cluster.node('n1').keyValue.transact(request)).applied).toBe(false);
+});
+
+describe.each([0, 1, 2])('when only replica %i has collected a tombstone', (position) => {
+  /** Keys that were never written, in the tombstone's partition. */
+  let neighbors: string[];
+
+  beforeEach(async () => {
+    const locate = (name: string) => cluster.anyNode.topology.locate({ key: key(name) });
+    const { partition, replicas } = await locate('gone');
+    neighbors = [];
+    for (const name of names(100)) if ((await locate(name)).partition === partition) neighbors.push(name);
+    const ahead = replicas[position]?.nodeId;
+    cluster.hold(
+      ({ to, call }) =>
+        to !== ahead && call.$case === 'askOwner' && call.value.step === AskOwner_Step.STEP_REMOVE,
+    );
+    await cluster.put('n1', 'bank:gone', 'old');
+    await cluster.delete('n1', 'bank:gone');
+    await cluster.until(() => !cluster.holders('bank:gone').includes(ahead as string));
+  });
+
+  test('the greatest revision that a read returns matches', async () => {
+    const [name = ''] = neighbors;
+    const revisions = await Promise.all(cluster.ids.map((via) => revisionOf(via, name)));
+    expect((await guardedPut('n1', name, Math.max(...revisions))).applied).toBe(true);
+  });
+
+  test('an update loop finishes through every node', async () => {
+    for (const [at, via] of cluster.ids.entries()) {
+      const name = neighbors[at] as string;
+      const update = async () => guardedPut(via, name, await revisionOf(via, name));
+      expect((await update()).applied || (await update()).applied, via).toBe(true);
+    }
+  });
+});
