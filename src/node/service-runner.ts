@@ -31,6 +31,7 @@ export class ServiceRunner {
       parts.waitingNodes,
       parts.leaders,
       parts.blocked,
+      parts.quotaSweep,
       parts.changePart,
       parts.droppedBuckets,
       parts.storeRebuild,

@@ -4,7 +4,8 @@
  * incrementally. The estimate is too low until the scan finishes.
  *
  * Deleted and expired records don't count, although they stay on disk until garbage collection. A client can't remove them, so
- * counting them could keep an empty bucket over its quota.
+ * counting them could keep an empty bucket over its quota. A record with a lease or an intent doesn't show whether its data is dead, so
+ * it counts until `linearizable/transaction/quota-sweep.ts` finds out.
  */
 
 import type { ClusterLayout } from '../config/cluster-layout.ts';
@@ -12,6 +13,7 @@ import type { PartitionId } from '../core/identity.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
 import {
   decodeLinearizableRecord,
+  isDependentRecord,
   isLinearizableRecord,
   mayGo,
 } from '../core/linearizable/linearizable-record-codec.ts';
@@ -126,6 +128,11 @@ export class StoredBytes implements BackgroundService {
     });
   }
 
+  /** Returns the partitions in which a bucket with a storage quota has records with a lease or an intent. */
+  dependentPartitions(name: string): readonly PartitionId[] {
+    return [...(this.#buckets.get(name)?.dependents.keys() ?? [])];
+  }
+
   async #count(signal: AbortSignal): Promise<void> {
     this.#isCounting = true;
     try {
@@ -169,6 +176,8 @@ export class StoredBytes implements BackgroundService {
 class CountedBucket {
   bytesMax = 0;
   uncounted: PartitionId[] = [];
+  /** The number of records with a lease or an intent in each partition that has any. */
+  readonly dependents = new Map<PartitionId, number>();
   /** The partitions whose scan has started or finished. */
   readonly #counted = new Set<PartitionId>();
   readonly #bytes = new ExpiringBytes();
@@ -200,7 +209,12 @@ class CountedBucket {
   }
 
   add(partition: PartitionId, record: Uint8Array, bytes: number): void {
-    if (this.#counted.has(partition)) this.#bytes.add(record, bytes, this.#clock.wallMicros());
+    if (!this.#counted.has(partition)) return;
+    this.#bytes.add(record, bytes, this.#clock.wallMicros());
+    if (!isDependentRecord(record)) return;
+    const count = (this.dependents.get(partition) ?? 0) + Math.sign(bytes);
+    if (count === 0) this.dependents.delete(partition);
+    else this.dependents.set(partition, count);
   }
 
   /** Estimates the bucket's size across the cluster, counting each key once. */

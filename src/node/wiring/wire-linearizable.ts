@@ -1,6 +1,8 @@
 /** Sets up the acceptor, leader and coordinator for linearizable keys. */
 
 import type { KeyValueService } from '../../api/key-value/key-value-service.ts';
+import { readFromLeader, unlessFailed } from '../../api/watch/watched-reads.ts';
+import type { ContextTokens } from '../../core/causality/record-codec.ts';
 import { bucketsToForget } from '../../core/cluster-map/deleted-buckets.ts';
 import type { DiskLevels } from '../../core/disk-reserve.ts';
 import { KeyCollection } from '../../linearizable/key-collection.ts';
@@ -13,6 +15,7 @@ import { PartitionRegions } from '../../linearizable/partition-regions.ts';
 import type { StoreRebuild } from '../../linearizable/store-rebuild.ts';
 import { BlockedRequests } from '../../linearizable/transaction/blocked-requests.ts';
 import { KeySteps } from '../../linearizable/transaction/key-steps.ts';
+import { QuotaSweep } from '../../linearizable/transaction/quota-sweep.ts';
 import { TransactionCoordinator } from '../../linearizable/transaction/transaction-coordinator.ts';
 import { VotingOwners } from '../../linearizable/voting-owners.ts';
 import type { Peers } from '../../membership/peers.ts';
@@ -29,20 +32,28 @@ export interface LinearizableParts {
   readonly steps: KeySteps;
   readonly blocked: BlockedRequests;
   readonly transactions: TransactionCoordinator;
+  readonly quotaSweep: QuotaSweep;
 }
 
 type Rebuilt = { readonly storeRebuild: Pick<StoreRebuild, 'isCopying'> };
 
 export function wireLinearizable(
-  { env, log, layout, keyHash64, background, metrics, admission }: Foundation,
+  foundation: Foundation,
   {
     replica,
     peers,
     storeRebuild,
     disks,
-  }: { readonly disks: DiskLevels; readonly replica: ReplicaParts; readonly peers: Peers } & Rebuilt,
+    tokens,
+  }: {
+    readonly tokens: ContextTokens;
+    readonly disks: DiskLevels;
+    readonly replica: ReplicaParts;
+    readonly peers: Peers;
+  } & Rebuilt,
   options: { readonly startedAtMicros: number; readonly heartbeatMs: number; readonly graceMs: number },
 ): LinearizableParts {
+  const { env, log, layout, keyHash64, background, metrics, admission } = foundation;
   const { store: disk, acceptor: records } = replica;
   const store = disk.identity.replicaId;
   const base = { env, self: layout.self.id, layout, peers, records, owners: new VotingOwners(layout) };
@@ -95,7 +106,29 @@ export function wireLinearizable(
   const keyCollection = new KeyCollection({ ...shared, leaders, blocked }, options);
   layout.onChange((map, before) => leaders.forgetBuckets(bucketsToForget(map, before)));
   disk.records.onCorrupt((recordKey) => keyMaintenance.foundCorrupt(recordKey));
-  return { keyCoordinator, leaders, keyMaintenance, keyCollection, steps, blocked, transactions };
+  const quotaSweep = wireQuotaSweep(foundation, replica, { steps, keyCoordinator }, tokens);
+  return { keyCoordinator, leaders, keyMaintenance, keyCollection, steps, blocked, transactions, quotaSweep };
+}
+
+function wireQuotaSweep(
+  { env, log, layout, background }: Foundation,
+  { store, storedBytes }: ReplicaParts,
+  { steps, keyCoordinator: keyOperations }: Pick<LinearizableParts, 'steps' | 'keyCoordinator'>,
+  tokens: ContextTokens,
+): QuotaSweep {
+  const sweep = new QuotaSweep({
+    env,
+    layout,
+    storedBytes,
+    steps,
+    records: store.records,
+    throttle: background.throttle('comparison'),
+    read: ({ bucket, deadlineMs }, recordKey) =>
+      unlessFailed(readFromLeader({ keyOperations, tokens }, { bucket, recordKey }, true, deadlineMs)),
+    onError: logFailure(log, 'cleanup of ended leases'),
+  });
+  background.onMeasurement(() => sweep.poll());
+  return sweep;
 }
 
 /** The handlers for this node's acceptor and leader roles. */

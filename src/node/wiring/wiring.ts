@@ -111,9 +111,10 @@ export async function wireNode(
     { env, log, layout, copyPartitions, copyHistories, comparing: () => antiEntropy },
     opened,
   );
+  const tokens = new ContextTokens(new TextEncoder().encode(config.cluster.id), digest64, crc32);
   const paxos = wireLinearizable(
     foundation,
-    { replica, peers, storeRebuild, disks },
+    { replica, peers, storeRebuild, disks, tokens },
     { startedAtMicros, heartbeatMs: config.heartbeat.intervalMs, graceMs: config.tombstones.graceMs },
   );
   linearizable = paxos;
@@ -124,7 +125,6 @@ export async function wireNode(
         : coordinator.repairLater(bucket, recordKey),
   };
   const reportIncident = incidentsOf(foundation);
-  const tokens = new ContextTokens(new TextEncoder().encode(config.cluster.id), digest64, crc32);
   const { keyCoordinator: keyOperations, transactions } = paxos;
   const changes = wireChangeFeed(foundation, replica, { keyOperations, tokens, reportIncident }, config);
   const hooks = { coordinator: repairs, onEqual: changes.onEqual, passOn: relay.passOn };
