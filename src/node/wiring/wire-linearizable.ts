@@ -78,7 +78,9 @@ export function wireLinearizable(
     onUnsettled: (key) => keyMaintenance.later(key.recordKey, key.ownerClass),
   });
   const { partitions } = layout;
+  const space = { disks, self: layout.self.id };
   const steps: KeySteps = new KeySteps({
+    ...space,
     env,
     keyOperations: prefetchingKeyOperations(replica.prefetcher, (operation) =>
       keyCoordinator.execute(operation),
@@ -92,7 +94,7 @@ export function wireLinearizable(
     onError: logFailure(log, 'cleanup of a transaction'),
   };
   const blocked = new BlockedRequests({ ...resolving, regions });
-  const transactions = new TransactionCoordinator({ ...resolving, admission });
+  const transactions = new TransactionCoordinator({ ...resolving, ...space, admission });
   const keyCoordinator = new KeyCoordinator({
     ...shared,
     client,

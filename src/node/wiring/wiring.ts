@@ -131,8 +131,8 @@ export async function wireNode(
   const comparing = { replica, peers, storeRebuild, startedAtMicros, ...hooks };
   const antiEntropy: AntiEntropyParts = wireAntiEntropy(foundation, comparing, config);
   const isLevel = (): boolean => antiEntropy.storeCatchUp.isLevel;
-  const rebalancing = { ...antiEntropy, replica, peers, copyPartitions, copyHistories, replay, isLevel };
-  changing = wireReconfiguration(foundation, rebalancing, config);
+  const rebalancing = { replica, peers, copyPartitions, copyHistories, replay, isLevel, disks };
+  changing = wireReconfiguration(foundation, { ...antiEntropy, ...rebalancing }, config);
   const services = { replica, keyOperations, tokens };
   const { scans, scanCalls } = wireScan(foundation, { replica, peers }, config);
   const hotSpots = new HotSpots(env.clock.monotonicMs());
