@@ -1,11 +1,14 @@
 /** A revision condition must match the revision that a read of the same key returns, and no other. */
 
 import { beforeEach, describe, expect, test } from 'vitest';
+import { recordKeyOf } from '../../../src/core/layout/record-key.ts';
+import { partitionOf, tokenOf } from '../../../src/core/layout/token.ts';
+import { hash64 } from '../../../src/env/xxhash.ts';
 import { AskOwner_Step } from '../../../src/gen/kindred/peer/v1/peer.ts';
 import { bank, check, key, put } from '../../support/transaction-parts.ts';
 import { names, ttl } from './harness/requests.ts';
 import { shortGrace } from './harness/settings.ts';
-import { SimulatedCluster } from './harness/simulated-cluster.ts';
+import { partitions, SimulatedCluster } from './harness/simulated-cluster.ts';
 
 let cluster: SimulatedCluster;
 
@@ -13,6 +16,9 @@ const ifRevision = (value: number) => ({ condition: { test: { $case: 'revision',
 const read = (via: string, name: string) => cluster.node(via).keyValue.get({ key: key(name) });
 const revisionOf = async (via: string, name: string) => (await read(via, name)).revision as number;
 const collected = (name: string) => cluster.until(() => cluster.holders(`bank:${name}`).length === 0);
+
+const partitionOfKey = (name: string) =>
+  partitionOf(tokenOf(hash64, recordKeyOf(bank.name, Buffer.from(name))), partitions);
 
 type Guard = (via: string, name: string, revision: number) => Promise<{ applied?: boolean | undefined }>;
 
@@ -55,7 +61,7 @@ describe.each(Object.entries(guards))('a guarded %s', (_, guard) => {
 });
 
 test('a lease on a key that was never written has ended', async () => {
-  const { revision } = await cluster.put('n1', 'bank:lock', 'holder', ttl(60));
+  const { revision = 0 } = await cluster.put('n1', 'bank:lock', 'holder', ttl(60));
   const request = { mutations: [put('a', '1')], lease: { key: key('no lock'), revision } };
   expect((await cluster.node('n1').keyValue.transact(request)).applied).toBe(false);
 });
@@ -65,10 +71,8 @@ describe.each([0, 1, 2])('when only replica %i has collected a tombstone', (posi
   let neighbors: string[];
 
   beforeEach(async () => {
-    const locate = (name: string) => cluster.anyNode.topology.locate({ key: key(name) });
-    const { partition, replicas } = await locate('gone');
-    neighbors = [];
-    for (const name of names(100)) if ((await locate(name)).partition === partition) neighbors.push(name);
+    const { replicas } = await cluster.anyNode.topology.locate({ key: key('gone') });
+    neighbors = names(100).filter((name) => partitionOfKey(name) === partitionOfKey('gone'));
     const ahead = replicas[position]?.nodeId;
     cluster.hold(
       ({ to, call }) =>

@@ -29,7 +29,7 @@ function setQuota(bucket: string, storedBytes: number): Promise<unknown> {
 
 /** Takes a lock and attaches a value to it. */
 async function register(name: string, text: string, seconds: number): Promise<void> {
-  const { revision } = await cluster.put('n1', `bank:lock/${name}`, 'holder', ttl(seconds));
+  const { revision = 0 } = await cluster.put('n1', `bank:lock/${name}`, 'holder', ttl(seconds));
   const lease = { key: key(`lock/${name}`), revision };
   await cluster.node('n1').keyValue.transact({ mutations: [put(name, text)], lease });
   await cluster.advance(100);
