@@ -3,13 +3,14 @@
 import { beforeEach, describe, expect, test } from 'vitest';
 import { recordKeyOf } from '../../../src/core/layout/record-key.ts';
 import { partitionOf, tokenOf } from '../../../src/core/layout/token.ts';
-import { hash64 } from '../../../src/env/xxhash.ts';
+import { loadHash64 } from '../../../src/env/xxhash.ts';
 import { AskOwner_Step } from '../../../src/gen/kindred/peer/v1/peer.ts';
 import { bank, check, key, put } from '../../support/transaction-parts.ts';
 import { names, ttl } from './harness/requests.ts';
 import { shortGrace } from './harness/settings.ts';
 import { partitions, SimulatedCluster } from './harness/simulated-cluster.ts';
 
+const hash64 = await loadHash64();
 let cluster: SimulatedCluster;
 
 const ifRevision = (value: number) => ({ condition: { test: { $case: 'revision', value } } }) as const;
