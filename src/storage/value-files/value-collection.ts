@@ -92,12 +92,13 @@ export class ValueCollection implements BackgroundService {
 
   /**
    * Calls `seal`, and then removes the values of the keys that match `isGone`. Their files are rewritten even if mostly live. If a
-   * file's live values don't fit on the disk, the purge continues with the other files and then waits for room.
+   * file's live values don't fit on the disk, the purge continues with the other files, calls `onNoRoom`, and waits for room.
    */
   async purge(
     seal: () => Promise<void>,
     isGone: (key: Uint8Array) => boolean,
     signal: AbortSignal,
+    onNoRoom?: () => void,
   ): Promise<void> {
     const { timers, roomBytes } = this.#deps;
     const waiting = new Set<number>();
@@ -111,6 +112,7 @@ export class ValueCollection implements BackgroundService {
       if (await this.#mayHold(file, isGone)) await rewrite(file);
     });
     while (timers !== undefined && waiting.size > 0) {
+      onNoRoom?.();
       // Wait without the lock, because other collections may be what frees the room.
       const stop = AbortSignal.any([signal, this.#tasks.signal]);
       await sleep({ after: (delayMs, wake) => timers.every(delayMs, wake) }, purgeRetryMs, stop);
