@@ -12,6 +12,7 @@ export class JsonRow implements Row {
   readonly line: number;
   readonly name?: string;
   readonly #json: string;
+  readonly #ambiguous = new Set<string>();
   #members: ReadonlyMap<string, string> | undefined;
 
   constructor(json: string, line: number, name?: string) {
@@ -21,19 +22,25 @@ export class JsonRow implements Row {
   }
 
   fieldNames(): readonly string[] {
-    this.#members ??= membersOf(this.#json);
+    this.#members ??= membersOf(this.#json, this.#ambiguous);
     return [...this.#members.keys()];
   }
 
   /** A dotted name selects a field of a nested object, unless a member has exactly that name. */
   field(name: string): Field | undefined {
-    this.#members ??= membersOf(this.#json);
+    this.#members ??= membersOf(this.#json, this.#ambiguous);
     let json = this.#members.get(name);
+    let isAmbiguous = this.#ambiguous.has(name);
     if (json === undefined && name.includes('.')) {
       json = this.#json;
-      for (const step of name.split('.')) json = json === undefined ? undefined : membersOf(json).get(step);
+      for (const step of name.split('.')) {
+        const ambiguous = new Set<string>();
+        json = json === undefined ? undefined : membersOf(json, ambiguous).get(step);
+        isAmbiguous ||= ambiguous.has(step);
+      }
     }
-    return json === undefined ? undefined : fieldOf(json);
+    if (json === undefined) return undefined;
+    return isAmbiguous ? { ...fieldOf(json), isAmbiguous } : fieldOf(json);
   }
 
   whole(): Field {

@@ -47,18 +47,21 @@ export function compact(text: string): string {
   return /\s/.test(text) ? text.replace(/("[^"\\]*(?:\\.[^"\\]*)*")|\s+/gs, '$1') : text;
 }
 
-/** Returns the members of a compact object as source text. The elements of an array are named 1, 2 and so on. */
-export function membersOf(json: string): Map<string, string> {
+/**
+ * Returns the members of a compact object as source text. The elements of an array are named 1, 2 and so on. A name that appears with
+ * several values is added to `ambiguous`.
+ */
+export function membersOf(json: string, ambiguous?: Set<string>): Map<string, string> {
   const members = new Map<string, string>();
   const isObject = json[0] === '{';
   if (!isObject && json[0] !== '[') return members;
   for (let at = 1; at < json.length - 1; ) {
     const start = isObject ? stringEnd(json, at) + 1 : at;
     const end = valueEnd(json, start);
-    members.set(
-      isObject ? stringOf(json.slice(at, start - 1)) : String(members.size + 1),
-      json.slice(start, end),
-    );
+    const name = isObject ? stringOf(json.slice(at, start - 1)) : String(members.size + 1);
+    const value = json.slice(start, end);
+    if ((members.get(name) ?? value) !== value) ambiguous?.add(name);
+    members.set(name, value);
     at = end + 1;
   }
   return members;

@@ -320,3 +320,20 @@ test('spaces around a key are kept, with one warning', async () => {
   expect(entries).toEqual(['1=a', ' 2 =b', '3 =c']);
   expect(notes.slice(1)).toEqual([expect.stringContaining('line 3: the key " 2 " starts or ends with')]);
 });
+
+test.each<[string, string, Options?]>([
+  ['{"key":"a","value":1,"key":"b"}', 'key'],
+  [String.raw`{"key":"a","value":1,"v\u0061lue":2}`, 'value'],
+  ['{"key":"a","value":1,"keyGroup":"g","keyGroup":""}', 'keyGroup'],
+  ['{"key":"a","value":1,"expireTime":"2030-01-31T12:00:00Z","expireTime":null}', 'expireTime'],
+  ['{"key":"a","value":1,"metadata":{"m":"1","m":"2"}}', 'metadata.m'],
+  ['{"user":{"id":1,"id":2}}', 'user.id', { keyField: 'user.id' }],
+])('reports a row that has two values for a field that the import uses: %s', async (row, name, options) => {
+  const { entries, bad } = await read(`${row}\n`, { format: 'jsonl', ...options });
+  expect([entries, bad]).toEqual([[], [expect.stringContaining(`"${name}" appears twice`)]]);
+});
+
+test('keeps the duplicate members of a value', async () => {
+  const row = '{"id":1,"id":1,"n":1,"n":2}';
+  expect((await read(`${row}\n`, { format: 'jsonl' })).entries).toEqual([`1=${row}`]);
+});

@@ -207,7 +207,7 @@ class RowMapping {
 
   #groupOf(row: Row): Buffer | undefined {
     if (this.#group === undefined) return undefined;
-    if (this.#group === plainGroup && !fieldIn(row, this.#group)?.text) return undefined;
+    if (this.#group === plainGroup && isBlank(fieldIn(row, this.#group))) return undefined;
     const group = keyPart(row, this.#group);
     checkLength('group', group, groupBytesMax);
     return group;
@@ -220,6 +220,7 @@ class RowMapping {
   #extrasOf(row: Row): Pick<Entry, 'metadata' | 'expiresMs'> & { readonly contentType: string | undefined } {
     const [contentType, metadata, expires] = ['contentType', 'metadata', 'expireTime'].map((name) => {
       const field = row.field(name);
+      if (field?.isAmbiguous) throw duplicateField(name);
       return field === undefined || field.type === 'null' || field.text === '' ? undefined : field;
     });
     return {
@@ -240,10 +241,19 @@ function fieldIn(row: Row, name: string): Field | undefined {
   return name === 'key' && row.name !== undefined ? { text: row.name, type: 'string' } : undefined;
 }
 
+function isBlank(field: Field | undefined): boolean {
+  return field === undefined || (field.text === '' && !field.isAmbiguous);
+}
+
 function required(row: Row, name: string): Field {
   const field = fieldIn(row, name);
   if (field === undefined) throw new RowError(`the field ${namesText([name])} is missing`);
+  if (field.isAmbiguous) throw duplicateField(name);
   return field;
+}
+
+function duplicateField(name: string): RowError {
+  return new RowError(`the field ${namesText([name])} appears twice with different values. Keep only one`);
 }
 
 function keyPart(row: Row, name: string): Buffer {
@@ -284,6 +294,10 @@ function metadataOf({ text, type }: Field): Record<string, string> {
     throw new RowError(
       '"metadata" must be an object of strings. Use --whole-row to store it as part of the value',
     );
+  const ambiguous = new Set<string>();
+  membersOf(text, ambiguous);
+  const [name] = ambiguous;
+  if (name !== undefined) throw duplicateField(`metadata.${name}`);
   return metadata as Record<string, string>;
 }
 

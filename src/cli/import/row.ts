@@ -3,6 +3,8 @@ export interface Field {
   readonly text: string;
   /** For `binary`, `text` is base64. `json` means an object or array, and `literal` means a number or boolean. */
   readonly type: 'string' | 'binary' | 'json' | 'literal' | 'null';
+  /** True if the row has this field twice, with different values. */
+  readonly isAmbiguous?: boolean;
 }
 
 /** A CSV row, a JSON object, or an entry of an etcd or DynamoDB export. */
