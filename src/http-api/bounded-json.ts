@@ -7,8 +7,7 @@ import { Rejection } from './problem.ts';
 const jsonDepthMax = 100;
 const jsonValuesMax = 200_000;
 
-const [quote, backslash, comma, colon, openArray, closeArray, openObject, closeObject] =
-  Buffer.from('"\\,:[]{}');
+const [quote, backslash, comma, openArray, closeArray, openObject, closeObject] = Buffer.from('"\\,[]{}');
 
 /** Returns the text of a JSON body whose size and depth are safe to parse. Throws Rejection. */
 export function boundedJsonText(body: Buffer): string {
@@ -34,27 +33,8 @@ export function boundedJsonText(body: Buffer): string {
   );
 }
 
-/** Returns the first duplicate member name in valid JSON. `JSON.parse` silently keeps only the last of these members. */
-export function duplicateMember(json: Buffer): string | undefined {
-  const objects: Set<string>[] = [];
-  let stringStart = 0;
-  for (let at = 0; at < json.length; at++) {
-    const byte = json[at];
-    if (byte === quote) {
-      stringStart = at;
-      at = endOfString(json, at);
-    } else if (byte === openObject) objects.push(new Set());
-    else if (byte === closeObject) objects.pop();
-    else if (byte === colon) {
-      const name = JSON.parse(json.toString('utf8', stringStart, at)) as string;
-      if (objects.at(-1)?.has(name)) return name;
-      objects.at(-1)?.add(name);
-    }
-  }
-  return undefined;
-}
-
-function endOfString(body: Buffer, start: number): number {
+/** Returns the position of the quotation mark that closes the string at `start`. */
+export function endOfString(body: Buffer, start: number): number {
   let at = start + 1;
   while (at < body.length && body[at] !== quote) at += body[at] === backslash ? 2 : 1;
   return at;

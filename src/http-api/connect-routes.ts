@@ -4,13 +4,21 @@
  */
 
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
-import { type DescMethod, fromBinary, fromJsonString, toBinary, toJsonString } from '@bufbuild/protobuf';
+import {
+  type DescMethod,
+  fromBinary,
+  fromJson,
+  type JsonValue,
+  toBinary,
+  toJsonString,
+} from '@bufbuild/protobuf';
 import { compressedFlag, encodeEnvelope } from '@connectrpc/connect/protocol';
 import { timeoutMsOf } from '../grpc-server/grpc-protocol.ts';
 import { prefixBytes } from '../http2/grpc-framing.ts';
 import { codingOf, unsupportedCoding } from './body-reader.ts';
 import { boundedJsonText } from './bounded-json.ts';
 import { endCall, type Protocol, protocolOf, registry, startEnvelopes } from './connect-protocols.ts';
+import { duplicateProblem, duplicatesIn, parseExactly } from './exact-json.ts';
 import type { Exchange } from './exchange.ts';
 import { Rejection, rpcErrorOf, sendProblem } from './problem.ts';
 import type { Target } from './request-span.ts';
@@ -168,10 +176,14 @@ function openEnvelope(body: Buffer): Buffer {
 }
 
 /** Unknown fields are errors, because ignoring a misspelled condition or consistency level would change the meaning of a write. */
-function binaryOf({ input }: DescMethod, json: Buffer): Buffer {
-  const text = boundedJsonText(json);
+function binaryOf({ input }: DescMethod, body: Buffer): Buffer {
+  const text = boundedJsonText(body);
   try {
-    const bytes = toBinary(input, fromJsonString(input, text));
+    // The library's own `fromJsonString` would round a 64-bit integer that is written as a number.
+    const json = parseExactly(text) as JsonValue;
+    const [duplicate] = duplicatesIn(body);
+    if (duplicate !== undefined) throw new Error(`the request ${duplicateProblem(duplicate)}`);
+    const bytes = toBinary(input, fromJson(input, json));
     return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   } catch (error) {
     throw new Rejection(400, (error as Error).message, 'body');

@@ -307,7 +307,7 @@ describe('CRDTs', () => {
     ['text', 'count=1', /JSON/],
     ['no change', '{}', /must contain a change/],
     ['a typo', '{"cuont": 1}', /did you mean "count"/],
-    ['a rounded number', '{"count": 9007199254740993}', /body.count.*as a string/],
+    ['a number beyond 64 bits', '{"count": 9223372036854775808}', /body.count.*whole number/],
     ['an overflow', '{"count": "9223372036854775808"}', /body.count.*whole number/],
     ['a lone surrogate', '{"assign": "\\ud800"}', /body.assign/],
     ['one level too many', nested(9), /limit is 8/],

@@ -30,7 +30,7 @@ RULES = [
     r"^ttl: (?!must be a number with a unit)",
     r"^Kindred-Metadata: ",
     r"^(checks|writes|get)\[\d+\]\S*\.(key|group|group_key|path)\S*: (?!must be an? )",
-    r"^(checks|writes)\[\d+\]\.(atLeast|add): must be a whole number from",
+    r"^((checks|writes)\[\d+\]|lease)\.(atLeast|add|revision): must be a whole number from",
     r"^writes\[\d+\]\.ttl: (?!must be a number with a unit)",
     r"^changes\[\d+\]\S*: (must not be empty|is required to remove a field)",
     r"^changes\S*: has .* the limit is",

@@ -100,6 +100,7 @@ async function readJson(
   const input = await (file === undefined || file === '-'
     ? openStream(terminal.stdin, 'standard input', encoding)
     : openFile(expandHome(file), encoding));
+  const { parseExactly } = await import('../../http-api/exact-json.ts');
   let text = '';
   try {
     for await (const chunk of input.chunks) {
@@ -107,9 +108,10 @@ async function readJson(
       if (text.length > textLengthMax)
         throw new UsageError(`${input.name} is too large; a transaction can be at most 4 MiB`);
     }
-    return { json: JSON.parse(text), text };
+    return { json: parseExactly(text), text };
   } catch (cause) {
-    if (!(cause instanceof SyntaxError)) throw cause;
+    // Deeply nested input overflows the stack, which is a RangeError.
+    if (!(cause instanceof SyntaxError || cause instanceof RangeError)) throw cause;
     throw new UsageError(`${input.name} must contain one JSON object: ${cause.message}`, { cause });
   } finally {
     input.close();

@@ -9,28 +9,33 @@ import { z } from '@hono/zod-openapi';
 import { invalid } from '../../core/coordinator/failure.ts';
 import type { Change, SetChange } from '../../gen/kindred/v1/kv.ts';
 import type { Value } from '../../gen/kindred/v1/types.ts';
+import { type Duplicate, duplicateProblem, duplicatesIn } from '../exact-json.ts';
 import { bytesSchema, recordOf, wellFormedText } from './key-json.ts';
 import { validate } from './validate.ts';
 
 /** The limit of `Change.path`, which also bounds the recursion here. */
 const depthMax = 8;
 
-function integer(min: bigint, max: bigint, description: string) {
-  const problem = `must be a whole number from ${min} to ${max}; write it as a string if it is beyond 2^53`;
+/** A 64-bit integer, written as a JSON number or as a string, which is how the JSON form of gRPC prints it. */
+export function integer(min: bigint, max: bigint) {
+  const problem = `must be a whole number from ${min} to ${max}`;
+  const digits = min === 0n ? /^[0-9]{1,20}$/ : /^-?[0-9]{1,19}$/;
+  // The document itself is written with JavaScript's numbers, so it states larger bounds as a format.
+  const bounds =
+    max <= Number.MAX_SAFE_INTEGER ? { maximum: Number(max) } : { format: min === 0n ? 'uint64' : 'int64' };
   const number = z
-    .int(problem)
-    .min(min === 0n ? 0 : Number.MIN_SAFE_INTEGER, problem)
-    .max(Number.MAX_SAFE_INTEGER, problem);
-  const text = z.string().regex(min === 0n ? /^[0-9]{1,20}$/ : /^-?[0-9]{1,19}$/, problem);
+    .custom<number | bigint>((value) => typeof value === 'bigint' || Number.isSafeInteger(value), problem)
+    .openapi({ type: 'integer', ...(min === 0n && { minimum: 0 }), ...bounds });
   return z
-    .union([number, text], problem)
+    .union([number, z.string().regex(digits, problem)], problem)
     .transform((value) => BigInt(value))
-    .refine((value) => value >= min && value <= max, problem)
-    .optional()
-    .openapi({ description });
+    .refine((value) => value >= min && value <= max, problem);
 }
 
-export const signed = (description: string) => integer(-(2n ** 63n), 2n ** 63n - 1n, description);
+export const signed = (description: string) =>
+  integer(-(2n ** 63n), 2n ** 63n - 1n)
+    .optional()
+    .openapi({ description });
 
 const members = z
   .array(z.unknown(), 'must be an array')
@@ -59,7 +64,9 @@ export const changesSchema = z
         .optional()
         .openapi({ description: 'Removes this field of a map, before any other change to it.' }),
       count: signed('Adds to a counter. A negative number subtracts.'),
-      countUp: integer(0n, 2n ** 64n - 1n, 'Adds to a grow-only counter.'),
+      countUp: integer(0n, 2n ** 64n - 1n)
+        .optional()
+        .openapi({ description: 'Adds to a grow-only counter.' }),
       atLeast: signed('Raises a maximum to at least this number.'),
       atMost: signed('Lowers a minimum to at most this number.'),
       flag: z
@@ -83,11 +90,18 @@ export const changesSchema = z
   )
   .openapi('Changes', { minProperties: 1, example: { count: 1 } });
 
-/** Throws an OperationError that names the invalid member. */
-export function changesOf(json: unknown): Change[] {
+/** `source` is the text that `json` was parsed from. Throws an OperationError that names the invalid member. */
+export function changesOf(json: unknown, source: Buffer): Change[] {
+  for (const duplicate of duplicatesIn(source))
+    if (!isRedundant(duplicate)) throw invalid('body', duplicateProblem(duplicate));
   const changes: Change[] = [];
   collect(json, [], ['body'], changes);
   return changes;
+}
+
+/** Parsing drops the earlier member. That is harmless only if the later one is the same change, and isn't an increment. */
+function isRedundant({ name, earlier, later }: Duplicate): boolean {
+  return earlier === later && !/"count(?:Up)?":[^{]/.test(JSON.stringify({ [name]: JSON.parse(later) }));
 }
 
 function collect(json: unknown, path: string[], at: readonly string[], changes: Change[]): void {

@@ -11,11 +11,10 @@ import {
   type TransactResponse,
 } from '../../gen/kindred/v1/kv.ts';
 import type { Key } from '../../gen/kindred/v1/types.ts';
-import { duplicateMember } from '../bounded-json.ts';
-import { bytesOfJson, signed } from './crdt-changes.ts';
+import { duplicateProblem, duplicatesIn } from '../exact-json.ts';
+import { bytesOfJson, integer, signed } from './crdt-changes.ts';
 import { bytesSchema, wellFormedText } from './key-json.ts';
 import { exclusive, noBytes, ttl } from './parameters.ts';
-import { quoted } from './url-bytes.ts';
 import { validate } from './validate.ts';
 
 export type JsonTransaction =
@@ -25,8 +24,9 @@ export type JsonTransaction =
 const itemsMax = 100;
 const named = { key: bytesSchema, group: bytesSchema.optional() };
 const yes = (description: string) => z.literal(true).optional().openapi({ description });
-const revisionProblem = 'must be the revision from an earlier response, as a JSON number';
-const revision = z.int(revisionProblem).min(0, revisionProblem).max(Number.MAX_SAFE_INTEGER, revisionProblem);
+const revision = integer(0n, BigInt(Number.MAX_SAFE_INTEGER))
+  .transform(Number)
+  .openapi({ description: 'The revision from an earlier response.' });
 const path = z
   .array(wellFormedText, 'must be an array of field names')
   .optional()
@@ -99,9 +99,8 @@ const outlineSchema = z.strictObject(
 /** `source` is the text that `json` was parsed from. Throws an OperationError that names the invalid member. */
 export function transactionOf(bucket: string, json: unknown, source: Buffer): JsonTransaction {
   // A second "checks" member would replace the first, and the writes would be applied without those checks.
-  const duplicate = duplicateMember(source);
-  if (duplicate !== undefined)
-    throw invalid('transaction', `has the member ${quoted(duplicate)} twice in one object; keep only one`);
+  const [duplicate] = duplicatesIn(source);
+  if (duplicate !== undefined) throw invalid('transaction', duplicateProblem(duplicate));
   const outline = validate(outlineSchema, json, ['transaction']);
   const each = <Item>(
     name: 'checks' | 'writes' | 'get',

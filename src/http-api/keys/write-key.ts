@@ -2,9 +2,15 @@
 
 import { z } from '@hono/zod-openapi';
 import { invalid } from '../../core/coordinator/failure.ts';
-import { type DeleteResponse, KeyValueServiceDefinition, type PutRequest } from '../../gen/kindred/v1/kv.ts';
+import {
+  type Change,
+  type DeleteResponse,
+  KeyValueServiceDefinition,
+  type PutRequest,
+} from '../../gen/kindred/v1/kv.ts';
 import { BlindWrite } from '../../gen/kindred/v1/types.ts';
 import { boundedJsonText } from '../bounded-json.ts';
+import { parseExactly } from '../exact-json.ts';
 import type { Exchange } from '../exchange.ts';
 import { unaryRpc } from '../rpc.ts';
 import { conditionHeaders, conditionOf, falseCondition } from './conditions.ts';
@@ -171,17 +177,22 @@ export const updateKey: Route = route(
       ttl: query.ttl,
       options: writeOptionsOf(query, headers),
       // The content type is ignored, so that `curl -d` works.
-      changes: changesOf(jsonOf(await exchange.body(), 'changes such as {"count": 1}')),
+      changes: await readChanges(exchange),
     });
     if (value === undefined) exchange.response.writeHead(204, keyHeaders(context)).end();
     else sendJson(exchange.response, 200, keyHeaders(context), crdtJson(value));
   },
 );
 
+async function readChanges(exchange: Exchange): Promise<Change[]> {
+  const body = await exchange.body();
+  return changesOf(jsonOf(body, 'changes such as {"count": 1}'), body);
+}
+
 export function jsonOf(body: Buffer, example: string): unknown {
   const text = boundedJsonText(body);
   try {
-    return JSON.parse(text);
+    return parseExactly(text);
   } catch {
     // The parser's message quotes the body, which may contain a secret.
     throw invalid('body', `is not valid JSON; send ${example}`);

@@ -3,6 +3,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { text } from 'node:stream/consumers';
 import * as z from 'zod';
+import { duplicateProblem, duplicatesIn } from '../../../http-api/exact-json.ts';
 import { Rejection, sendProblem } from '../../../http-api/problem.ts';
 import { CallFailure } from '../../client/failure.ts';
 import { UsageError } from '../../output/terminal.ts';
@@ -87,6 +88,8 @@ async function serveAction(
 function parseAction(body: string): Action | string {
   try {
     const { data, error } = actionSchema.safeParse(JSON.parse(body));
+    const [duplicate] = duplicatesIn(Buffer.from(body));
+    if (duplicate !== undefined) return `the body ${duplicateProblem(duplicate)}`;
     return (
       data ??
       `invalid action: ${error.issues.map(({ path, message }) => `${path.join('.') || 'body'}: ${message}`).join('; ')}`
