@@ -144,6 +144,7 @@ async function openStore(kind: EngineKind, path: string): Promise<Store> {
           clock,
           requests,
           wallMicros,
+          clusterMicros: wallMicros,
         },
         { recordBytesMax: 8 * 2 ** 20, membersMax: 1_000 },
       );

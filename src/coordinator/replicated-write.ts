@@ -159,10 +159,11 @@ export class ReplicatedWrite {
       else storing.add(stored, this);
       return;
     }
-    const isBehind = outcome.kind === 'refused' && outcome.why === 'context-not-reached';
+    const isOptional = outcome.kind === 'refused' && outcome.why === 'may-be-stale';
+    const isBehind = isOptional || (outcome.kind === 'refused' && outcome.why === 'context-not-reached');
     const made =
       repaired === undefined && (outcome.kind === 'damaged' || isBehind)
-        ? this.#catchUp(isBehind)
+        ? this.#catchUp(isBehind, isOptional)
         : this.#reject(outcome, stored);
     made.catch((error) => this.#fail(error));
   }
@@ -173,10 +174,13 @@ export class ReplicatedWrite {
    * replicas respond, the record stays corrupt, because their records might lack acknowledged writes. The
    * write starts from an empty record only if none of the responding replicas has a record.
    */
-  async #catchUp(isBehind: boolean): Promise<void> {
+  async #catchUp(isBehind: boolean, isOptional: boolean): Promise<void> {
     this.#state = 'waiting';
     this.#checkDiskLater();
-    this.#make(await this.#deps.repairs.catchUp(this.#operation, isBehind));
+    // If the write can proceed without the other replicas, leave time for that.
+    const reservedMs = isOptional ? this.#remainingMs() / 2 : 0;
+    const operation = { ...this.#operation, deadlineMs: this.#operation.deadlineMs - reservedMs };
+    this.#make(await this.#deps.repairs.catchUp(operation, isBehind));
   }
 
   /** Waits until the record that caused the rejection is on disk, then rejects with a client-facing error. */

@@ -6,10 +6,14 @@
 import { copyBytes } from '../core/byte-slab.ts';
 import { type Dot, type HybridClock, type OwnReplica, sameClock, sameDot } from '../core/causality/clocks.ts';
 import { type ClientIntent, decide } from '../core/causality/coordinated-update.ts';
-import { exceedsBounds, type WriteDecision } from '../core/causality/coordinated-write.ts';
+import {
+  exceedsBounds,
+  type WriteDecision,
+  withoutDeadVersions,
+} from '../core/causality/coordinated-write.ts';
 import { isStoredAsCopied } from '../core/causality/copied-record.ts';
 import { mayExceedContext } from '../core/causality/long-context.ts';
-import { type VersionedRecord, versionOfRequest } from '../core/causality/record.ts';
+import { hasLiveState, type VersionedRecord, versionOfRequest } from '../core/causality/record.ts';
 import { decodeRecord, encodeRecord } from '../core/causality/record-codec.ts';
 import { growsLiveData } from '../core/causality/record-growth.ts';
 import { type RequestMemory, receiveRecord } from '../core/causality/request-memory.ts';
@@ -51,6 +55,8 @@ export interface ReplicaDependencies {
   /** Compacts the record's vector clock. See repair/epoch-closing.ts. */
   readonly closeEpochs: (record: VersionedRecord) => VersionedRecord;
   readonly wallMicros: () => number;
+  /** The wall-clock time, corrected if this node's clock is ahead of the cluster's. See core/causality/cluster-time.ts. */
+  readonly clusterMicros: () => number;
   /** Returns true if the cluster allows CRDT values. */
   readonly hasStates: () => boolean;
   /** Returns true if the bucket has reached its storage quota. */
@@ -188,6 +194,8 @@ export class Replica {
       readonly forgetCorrupt: boolean;
       /** The identity that creates the version. Defaults to this replica. */
       readonly own?: OwnReplica;
+      /** The part of the local record that the write starts from. Defaults to the whole record. */
+      readonly from?: VersionedRecord;
     },
   ): Queued<CoordinatedWrite> {
     let begun = false;
@@ -197,7 +205,7 @@ export class Replica {
       if (current.kind === 'damaged' && !options.forgetCorrupt)
         return { outcome: { kind: 'damaged' }, stored: undefined };
       const held = current.kind === 'found' ? current : undefined;
-      const decision = this.#closed(this.#decide(key, held?.record, intent, own, options));
+      const decision = this.#closed(this.#decide(key, options.from ?? held?.record, intent, own, options));
       const bytes = decision.kind === 'write' ? encodeRecord(decision.record, crc32) : held?.bytes;
       const why =
         decision.kind === 'refused'
@@ -206,6 +214,11 @@ export class Replica {
       if (why !== undefined && 'others' in intent) {
         const { others, ...alone } = intent;
         return this.coordinate(key, alone, { ...options, own });
+      }
+      if ((why === 'too-many-siblings' || why === 'record-too-large') && held && options.from === undefined) {
+        const from = withoutDeadVersions(held.record, this.#deps.clusterMicros());
+        const again = decision.kind === 'write' ? withOneEpoch(own, decision.dot.epoch) : own;
+        if (from !== held.record) return this.coordinate(key, intent, { ...options, from, own: again });
       }
       if (why !== undefined || decision.kind === 'refused' || bytes === undefined) {
         const rejected = { kind: 'refused', why: why as RejectedWrite['why'], record: held?.record } as const;
@@ -378,12 +391,16 @@ export class Replica {
     own: OwnReplica,
     { hasAsked = false, hasQuorum = false, attempt }: Omit<Parameters<Replica['coordinate']>[2], 'sync'>,
   ): WriteDecision {
+    const wallMicros = this.#deps.wallMicros();
+    const mayEraseState =
+      ('changes' in intent || local?.state !== undefined) && !hasLiveState(local, wallMicros);
     return decide(local, intent, {
       bucket: key.bucket,
       own,
-      nowMicros: this.#deps.wallMicros(),
+      nowMicros: mayEraseState ? this.#deps.clusterMicros() : wallMicros,
       requests: { memory: this.#deps.requests, recordKey: key.recordKey },
       needsClosed: !hasAsked,
+      mayCatchUp: !hasAsked,
       hasQuorum,
       attempt,
       hasStates: this.#deps.hasStates(),
@@ -428,9 +445,9 @@ const absent: CurrentRecord = { kind: 'absent' };
  * Wraps `identity` so that `nextEpoch` always returns the same epoch. `prepare` guarantees only one available epoch, but a write
  * may ask for several if it is evaluated twice or contains several updates.
  */
-function withOneEpoch(identity: OwnReplica): OwnReplica {
+function withOneEpoch(identity: OwnReplica, epoch?: number): OwnReplica {
   const { replica, epochFloor } = identity;
-  let taken: number | undefined;
+  let taken = epoch;
   return {
     replica,
     epochFloor,

@@ -2,18 +2,22 @@
  * Touch changes a value's expiration time. It reads the key, then rewrites the value on the condition that the key has not changed.
  * If another write intervenes, the touch starts over. A retry is detected before the key is read, because the value may have been
  * replaced since the first attempt.
+ *
+ * A CRDT isn't rewritten. It gets an update without changes, which must reach a quorum in every region.
  */
 
 import type { ReadOperation, WriteOperation, WriteResult } from '../../coordinator/operation.ts';
-import type { ClientIntent, UpdateIntent } from '../../core/causality/coordinated-update.ts';
+import type { UpdateIntent } from '../../core/causality/coordinated-update.ts';
 import type { WriteIntent } from '../../core/causality/coordinated-write.ts';
 import {
   type CausalContext,
   contextAfterWrite,
   contextOf,
   emptyContext,
+  hasLiveState,
 } from '../../core/causality/record.ts';
 import {
+  crdtTouchLevelOf,
   isLocalLevel,
   quorumLevelOf,
   quorumOf,
@@ -42,13 +46,7 @@ const notYetRead: WriteIntent = {
 };
 
 /** The empty update that is used to touch a CRDT. Unlike rewriting the value, an update preserves concurrent changes. */
-const noChanges: Omit<UpdateIntent, 'expiresAt' | 'requestId'> = {
-  changes: [],
-  context: undefined,
-  setsExpiry: true,
-  fingerprint: 0,
-  isRetry: false,
-};
+const noChanges = { changes: [], setsExpiry: true, fingerprint: 0 } as const;
 
 export const touch: ClientOperation<'touch'> = {
   name: 'touch',
@@ -66,10 +64,9 @@ export const touch: ClientOperation<'touch'> = {
     const context = tokens.decode(request.context, recordKey, 'context');
     const requestId = requestIdOf(options?.requestId, 'options.request_id');
     const write = run.write(key, notYetRead, options);
-    if (requestId !== undefined) {
-      const replayed = await replayedTouch(write, requestId, context, node);
-      if (replayed !== undefined) return replayed;
-    }
+    const earlier = requestId && (await replayedTouch(write, requestId, context, node));
+    if (earlier !== undefined && earlier !== 'replicate-again') return earlier;
+    const isRetry = earlier !== undefined;
     const read: ReadOperation = {
       bucket,
       recordKey,
@@ -92,19 +89,26 @@ export const touch: ClientOperation<'touch'> = {
         const problem = `the key has ${count} concurrent versions, and Touch requires a single version`;
         throw new OperationError({ kind: 'conflict', record, problem });
       }
-      const intent: ClientIntent =
-        state.kind === 'merged'
-          ? { ...noChanges, expiresAt: expiry.kind === 'at' ? expiry.micros : undefined, requestId }
-          : {
-              value: state.version.value,
-              causality: { kind: 'context', context: context ?? seen, exact: true },
-              expiry,
-              requestId,
-              startByMicros: options?.startByMicros,
-            };
       let result: WriteResult;
       try {
-        result = await coordination.write({ ...write, intent });
+        if (state.kind === 'merged') {
+          const expiresAt = expiry.kind === 'at' ? expiry.micros : undefined;
+          // The context orders this touch after the touches that the read found, even on a stale replica.
+          result = await touchCrdt(
+            write,
+            { ...noChanges, context: seen, expiresAt, requestId, isRetry },
+            node,
+          );
+        } else {
+          const intent: WriteIntent = {
+            value: state.version.value,
+            causality: { kind: 'context', context: context ?? seen, exact: true },
+            expiry,
+            requestId,
+            startByMicros: options?.startByMicros,
+          };
+          result = await coordination.write({ ...write, intent });
+        }
       } catch (error) {
         const moved = error instanceof OperationError && error.failure.kind === 'conflict';
         // A caller that passed a context expects a conflict error if the key has changed.
@@ -121,13 +125,34 @@ export const touch: ClientOperation<'touch'> = {
   },
 };
 
-/** Returns the response to a retried touch, or `undefined` if no replica has seen its request ID. */
+/** Rejects with OperationError. */
+async function touchCrdt(
+  write: WriteOperation,
+  intent: UpdateIntent,
+  { coordination }: OperationDependencies,
+): Promise<WriteResult> {
+  const strength = crdtTouchLevelOf(write.strength, write.bucket.replication);
+  try {
+    // A hint on a fallback node doesn't count, because a quorum read wouldn't find it.
+    return await coordination.write({ ...write, intent, strength, handoff: 'strict' });
+  } catch (error) {
+    if (!(error instanceof OperationError) || error.failure.kind !== 'not-enough-replicas') throw error;
+    const scope = strength.region === undefined ? '' : ' in every region';
+    const advice = `A touch of a CRDT value needs a quorum${scope} at any level. Retry when more replicas are up`;
+    throw new OperationError({ ...error.failure, advice });
+  }
+}
+
+/**
+ * Returns the response to a retried touch, or `undefined` if no replica has seen its request ID. The touch of a CRDT must be
+ * replicated again, because its first attempt may not have reached enough replicas.
+ */
 async function replayedTouch(
   { bucket, recordKey, strength, deadlineMs, span }: WriteOperation,
   requestId: Uint8Array,
   context: CausalContext | undefined,
   { coordination, tokens, env, metrics, layoutVersion }: OperationDependencies,
-): Promise<TouchResponse | undefined> {
+): Promise<TouchResponse | 'replicate-again' | undefined> {
   const nowMs = env.clock.monotonicMs();
   const read: ReadOperation = {
     bucket,
@@ -143,6 +168,7 @@ async function replayedTouch(
   if (found.kind === 'not-seen') return undefined;
   // This read also triggers read repair, which propagates the original write if it reached only one replica.
   const current = await readAfterFound(coordination, { ...read, deadlineMs });
+  if (hasLiveState(current?.record, env.clock.wallMicros())) return 'replicate-again';
   const latest = contextOf(current?.record).writtenAt;
   metrics.replayedWrites.add();
   return {

@@ -4,11 +4,15 @@
  * A replica can remove only the elements that it has. Likewise, it can deduplicate a retry only if it has
  * seen the first attempt. The replica must therefore catch up with a quorum before it applies a retry, or a
  * removal that has no context.
+ *
+ * The same applies to a value that looks expired, because the replica may have missed a touch. A touch always reaches a quorum in
+ * every region (`crdtTouchLevelOf`), so any quorum can confirm the expiry.
  */
 
-import { type Change, sizeOf } from '../crdt/fields.ts';
+import { type Change, liveSizeOf } from '../crdt/fields.ts';
 import type { KnownUpdate } from '../crdt/known-update.ts';
-import { type Update, updateOfRequest, updateState } from '../crdt/typed-state.ts';
+import { withoutRemovedCounters } from '../crdt/removed-counters.ts';
+import { isExpiredState, type Update, updateOfRequest, updateState } from '../crdt/typed-state.ts';
 import { coordinatingActor, counterOf, covers, type Dot, emptyClock, withDot } from './clocks.ts';
 import {
   type AppliedUpdate,
@@ -27,6 +31,7 @@ import {
   contextCovers,
   contextOf,
   emptyContext,
+  hasLiveState,
   isLive,
   type VersionedRecord,
 } from './record.ts';
@@ -46,6 +51,8 @@ export interface UpdateIntent extends Update {
 export interface UpdateRules extends WriteRules {
   /** The maximum total number of members and fields in a value. */
   readonly membersMax: number;
+  /** True if this node is a replica of the key and hasn't tried to read the other replicas yet. */
+  readonly mayCatchUp?: boolean;
   /** An earlier attempt at this request, reported by another replica. */
   readonly attempt?: Dot | undefined;
 }
@@ -116,18 +123,29 @@ export function decideUpdate(
   // The context is usable only if all of its compacted epochs are also compacted in the local clock. Otherwise this replica may be
   // missing writes from those epochs.
   const isReported = context !== undefined && seen === context;
-  const needsQuorum = (removes && !isReported) || intent.isRetry;
-  const isReached = !removes || clockReaches(known, seen);
+  const isTouch = changes.length === 0;
+  const lives = hasLiveState(local, rules.nowMicros);
+  const startsOver = !isTouch && isExpiredState(state, rules.nowMicros);
+  const needsQuorum = (removes && !isReported) || intent.isRetry || startsOver;
+  const isReached = !(removes || isTouch) || clockReaches(known, seen);
   if (!isReached || (needsQuorum && rules.hasQuorum !== true))
     return { kind: 'refused', why: 'context-not-reached' };
+  // The update would create the value, but other replicas may have one whose expiry must apply. Unlike starting over, this erases
+  // nothing here, so it can proceed if no quorum responds.
+  if (!lives && !isTouch && rules.mayCatchUp === true) return { kind: 'refused', why: 'may-be-stale' };
 
   const actor = coordinatingActor(local?.clock, closureOf(seen), rules.own);
   const dot: Dot = { replica: actor.replica, epoch: actor.epoch, counter: counterOf(known, actor) + 1 };
   const writtenAt = rules.tick(latestWrittenAt(seen, local));
   const hasSeen = (change: Dot): boolean => context === undefined || contextCovers(seen, change);
-  const next = updateState(state, intent, { dot, writtenAt, hasSeen }, rules.nowMicros);
-  const size = sizeOf(next.fields);
-  const grows = size > sizeOf(state?.fields ?? []);
+  // Drop old removed counters only before adding new ones, so that the latest removals have time to reach all replicas.
+  const isClearing = state !== undefined && !isTouch && (!lives || removes);
+  const start = isClearing
+    ? { ...state, fields: withoutRemovedCounters(state.fields, rules.membersMax) }
+    : state;
+  const next = updateState(start, intent, { dot, writtenAt, hasSeen }, rules.nowMicros);
+  const size = liveSizeOf(next.fields);
+  const grows = size > (startsOver ? 0 : liveSizeOf(state?.fields ?? []));
   // Removals are always allowed.
   if (size > rules.membersMax && grows) return { kind: 'refused', why: 'too-many-members' };
   // Any remaining plain versions are tombstones or have expired. A last-write-wins bucket must keep them, or the old value could

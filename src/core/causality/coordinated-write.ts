@@ -3,7 +3,7 @@
  */
 
 import { assert } from '../assert.ts';
-import { deleteState, type TypedState } from '../crdt/typed-state.ts';
+import { deleteState, isExpiredState, type TypedState } from '../crdt/typed-state.ts';
 import type { BlindWrite, Bucket } from '../layout/bucket.ts';
 import {
   coordinatingActor,
@@ -110,6 +110,8 @@ export type WriteDecision =
        * - An epoch is compacted in the context but not in the local clock, and the other replicas haven't been read yet.
        * - The context has an individual dot whose version hasn't arrived here. Adding that dot to the clock would also cover the
        *   actor's earlier writes. Leaving it out would turn the version into a sibling of the write that was meant to supersede it.
+       *
+       * `may-be-stale` means that this replica should try to catch up, but can apply the write even if that fails.
        */
       readonly why:
         | 'key-exists'
@@ -119,7 +121,8 @@ export type WriteDecision =
         | 'too-many-members'
         | 'request-id-reused'
         | 'late'
-        | 'context-not-reached';
+        | 'context-not-reached'
+        | 'may-be-stale';
     };
 
 export interface WriteRules {
@@ -177,6 +180,9 @@ export function decideWrite(
     return { kind: 'refused', why: 'key-exists' };
   }
   if (isTyped && value !== undefined) return { kind: 'refused', why: 'type-mismatch' };
+  // The put would erase a CRDT that only looks expired if this replica has missed a touch.
+  if (value !== undefined && rules.hasQuorum !== true && isExpiredState(local?.state, rules.nowMicros))
+    return { kind: 'refused', why: 'context-not-reached' };
   const known = local?.clock ?? emptyClock;
   const reported = seenBy(causality, local);
   const seen = hasClosed(reported.clock) ? withKnownEpochs(reported, known) : reported;
@@ -315,6 +321,18 @@ function expiresAt(
       return latest;
     }
   }
+}
+
+/**
+ * Returns the record without its expired versions, so that they make room for a write that would exceed a limit. If no version is
+ * live, the tombstones are dropped too. This can't undo a touch that the replica has missed, because a touch creates a new version.
+ */
+export function withoutDeadVersions(record: VersionedRecord, nowMicros: number): VersionedRecord {
+  const hasLive = record.versions.some((version) => isLive(version, nowMicros));
+  const versions = record.versions.filter((version) =>
+    version.value === undefined ? hasLive : isLive(version, nowMicros),
+  );
+  return versions.length === record.versions.length ? record : { ...record, versions };
 }
 
 /**

@@ -150,6 +150,18 @@ export function quorumLevelOf(strength: Strength): Strength {
 }
 
 /**
+ * Returns the level for a touch of a CRDT with N replicas. It is at least the requested level, and overlaps every kind of quorum,
+ * because a quorum that has missed the touch would erase the value at its old expiration time (see `decideUpdate`).
+ */
+export function crdtTouchLevelOf(strength: Strength, n: number): Strength {
+  const { region } = strength;
+  const needed = responsesNeeded(strength, n, 'write');
+  const responses = needed.kind === 'required' ? needed.responses : 0;
+  if (region === undefined) return responses >= quorumOf(n) ? strength : quorum;
+  return { kind: 'level', level: responses > quorumOf(n) ? 'all' : 'each-quorum', region };
+}
+
+/**
  * Returns the highest number of responses that any group needs. The result has a region only if all groups
  * are limited to that region.
  */

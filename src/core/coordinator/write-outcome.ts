@@ -136,7 +136,8 @@ function failureOfRejection(
       return { kind: 'invalid', reason: why, field: 'options.request_id', problem };
     }
     case 'context-not-reached':
-      return { kind: why, required: 1, alive: 1, answered: 1, failures: [] };
+    case 'may-be-stale':
+      return { kind: 'context-not-reached', required: 1, alive: 1, answered: 1, failures: [] };
     case 'late':
       return { kind: why };
     case 'bucket-full':

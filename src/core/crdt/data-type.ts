@@ -26,6 +26,8 @@ export interface Write {
   readonly writtenAt: number;
   /** Returns true if the client has seen a dot. Removals affect only dots that the client has seen. */
   readonly hasSeen: HasSeen;
+  /** The count at which a new counter row starts (see removed-counters.ts). Defaults to 0. */
+  readonly rowStart?: bigint;
 }
 
 export type HasSeen = (dot: Dot) => boolean;

@@ -161,6 +161,14 @@ export function sizeOf(fields: Fields): number {
   return fields.reduce((size, field) => size + 1 + typeOf(field).sizeOf(field.state), 0);
 }
 
+/** Returns the total number of fields and members that count toward `data_types.members_max`, which excludes removed counters. */
+export function liveSizeOf(fields: Fields): number {
+  return fields.reduce(
+    (size, field) => (exists(field) ? size + 1 + typeOf(field).sizeOf(field.state) : size),
+    0,
+  );
+}
+
 export function encodeFields(fields: Fields, writer: StateWriter): void {
   writer.varint(fields.length);
   for (const field of fields) {
@@ -201,7 +209,7 @@ function isBelow(path: Path, top: Path): boolean {
   return path.length >= top.length && top.every((name, depth) => equalBytes(name, path[depth] as Uint8Array));
 }
 
-function compareFields(a: Pick<Field, 'path' | 'type'>, b: Pick<Field, 'path' | 'type'>): number {
+export function compareFields(a: Pick<Field, 'path' | 'type'>, b: Pick<Field, 'path' | 'type'>): number {
   const depth = Math.min(a.path.length, b.path.length);
   for (let i = 0; i < depth; i++) {
     const order = compareBytes(a.path[i] as Uint8Array, b.path[i] as Uint8Array);

@@ -36,13 +36,11 @@ export const gCounter: DataType<Rows, bigint, bigint> = {
     });
   },
 
-  change(rows: Rows, amount: bigint, { dot: { replica, epoch } }: Write): Rows {
+  change(rows: Rows, amount: bigint, { dot: { replica, epoch }, rowStart = 0n }: Write): Rows {
     if (amount === 0n) return rows;
-    const change: Row = { replica, epoch, counted: amount, removed: 0n };
+    const change: Row = { replica, epoch, counted: rowStart + amount, removed: rowStart };
     return mergeSorted(rows, [change], compareActors, (row, added) =>
-      row === undefined || added === undefined
-        ? (row ?? added)
-        : { ...row, counted: row.counted + added.counted },
+      row === undefined || added === undefined ? (row ?? added) : { ...row, counted: row.counted + amount },
     );
   },
 

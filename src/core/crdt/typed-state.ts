@@ -1,6 +1,7 @@
 /**
  * The state of a CRDT key: its fields, its expiry and its recent updates. A record has at most one state, and merging two states
- * needs only their records' vector clocks. The laws in data-type.ts apply, with the exception described at `hasEndedBefore`.
+ * needs only their records' vector clocks. The laws in data-type.ts apply, with the exceptions described at `hasEndedBefore`,
+ * at `hasOutlived` and in removed-counters.ts.
  *
  * A deleted key keeps its state, because other replicas may still increment its counters. The state is garbage-collected with the
  * record (core/repair/tombstone.ts).
@@ -21,6 +22,7 @@ import {
 } from './fields.ts';
 import { KnownUpdate } from './known-update.ts';
 import { mergeSorted } from './merge-sorted.ts';
+import { rowStartOf, withoutDroppedRows } from './removed-counters.ts';
 import type { StateReader, StateWriter } from './state-codec.ts';
 
 /**
@@ -86,6 +88,8 @@ export function mergeStates(
   if (a !== undefined && b !== undefined) {
     if (hasEndedBefore(a, b, clocks.a, clocks.b)) return mergeInto(endedBefore(a, b, clocks.b), b, clocks);
     if (hasEndedBefore(b, a, clocks.b, clocks.a)) return mergeInto(a, endedBefore(b, a, clocks.a), clocks);
+    if (hasOutlived(b, a, clocks.b, clocks.a)) return mergeInto(withExpiryOf(a, b), b, clocks);
+    if (hasOutlived(a, b, clocks.a, clocks.b)) return mergeInto(a, withExpiryOf(b, a), clocks);
     // Fast path: usually `b` descends from `a`, so the result is just `b`.
     if (!descends(clocks.a, clocks.b) && mergeInto(b, a, { a: clocks.b, b: clocks.a }) === b) return b;
   }
@@ -96,6 +100,7 @@ export function mergeStates(
   return mergeInto(b, merged, { a: clocks.b, b: clocks.b });
 }
 
+/** The caller must have confirmed with the other replicas that an expired state has really expired (see `decideUpdate`). */
 export function updateState(
   state: TypedState | undefined,
   update: Update,
@@ -112,8 +117,10 @@ export function updateState(
   const isFirst = state === undefined && !setsExpiry;
   const setAt = isFirst ? nowMicros : Math.max(writtenAt, (state?.expiry.setAt ?? -1) + 1);
   const known = requestId && new KnownUpdate(dot, dot.counter, writtenAt, fingerprint, requestId);
+  const rowStart = rowStartOf(start, dot);
+  const writing = rowStart === 0n ? write : { ...write, rowStart };
   return {
-    fields: changes.reduce((fields, change) => changeFields(fields, change, write), start),
+    fields: changes.reduce((fields, change) => changeFields(fields, change, writing), start),
     changedAt: writtenAt,
     expiry: lives && !setsExpiry ? before.expiry : { isFirst, setAt, expiresAt },
     updates: known === undefined ? before.updates : withLatest(before.updates, known),
@@ -129,6 +136,11 @@ export function deleteState(state: TypedState, hasSeen: HasSeen, writtenAt: numb
 /** Returns true if the state has at least one field and hasn't expired. */
 export function isLiveState({ fields, expiry: { expiresAt } }: TypedState, nowMicros: number): boolean {
   return (expiresAt === undefined || expiresAt > nowMicros) && fields.some(exists);
+}
+
+/** Returns true if the state has expired but still has its fields. */
+export function isExpiredState(state: TypedState | undefined, nowMicros: number): boolean {
+  return state !== undefined && !isLiveState(state, nowMicros) && state.fields.some(exists);
 }
 
 export function updateOfRequest(
@@ -230,7 +242,35 @@ function hasEndedBefore(
   if (expiry.expiresAt === undefined || expiry.expiresAt > next.setAt) return false;
   // The timestamp of a touch may be in the future. Even so, the touch must not apply to a value that shares
   // no history with the touched state.
-  return isSetLater || (!expiry.isFirst && nextClock.every((actor) => counterOf(clock, actor) === 0));
+  return isSetLater || (!expiry.isFirst && areUnrelated(clock, nextClock));
+}
+
+/**
+ * Returns true if `created` was created independently of `other`, and was still being changed after `other` had expired. This
+ * happens in a region that is cut off. The expiry of `other` would normally win, and would erase those changes.
+ */
+function hasOutlived(
+  created: TypedState,
+  other: TypedState,
+  clock: VectorClock,
+  otherClock: VectorClock,
+): boolean {
+  const { changedAt, expiry } = created;
+  const end = other.expiry.expiresAt;
+  if (!expiry.isFirst || end === undefined || changedAt < end) return false;
+  // A timestamp outside of the state's own lifetime comes from a hybrid clock that is ahead, so it proves nothing.
+  const isPlausible = createdAt(created) < end && changedAt < (expiry.expiresAt ?? Number.POSITIVE_INFINITY);
+  return isPlausible && areUnrelated(otherClock, clock);
+}
+
+/** Gives `state` the expiry of `other`. The result wins over both expiries, but loses to any later touch. */
+function withExpiryOf(state: TypedState, { expiry: { expiresAt } }: TypedState): TypedState {
+  return { ...state, expiry: { isFirst: false, setAt: state.expiry.setAt + 1, expiresAt } };
+}
+
+/** Returns true if `clock` covers none of the writes in `other`. */
+function areUnrelated(clock: VectorClock, other: VectorClock): boolean {
+  return other.every((actor) => counterOf(clock, actor) === 0);
 }
 
 /**
@@ -261,7 +301,11 @@ function endedBefore(state: TypedState, recreated: TypedState, known: VectorCloc
 
 /** Returns `a` itself if `b` adds nothing. */
 function mergeInto(a: TypedState, b: TypedState, clocks: Clocks): TypedState {
-  const fields = mergeFields(a.fields, b.fields, clocks);
+  const fields = mergeFields(
+    withoutDroppedRows(a.fields, b.fields, clocks.b),
+    withoutDroppedRows(b.fields, a.fields, clocks.a),
+    clocks,
+  );
   const changedAt = Math.max(a.changedAt, b.changedAt);
   const expiry = laterExpiry(a.expiry, b.expiry);
   const updates = latestUpdates(a.updates, b.updates);

@@ -75,6 +75,7 @@ export function wirePeers(
     },
     config,
   );
+  replica.clusterTime.follow(() => peers.liveness.view().map(({ clockOffsetMicros }) => clockOffsetMicros));
   background.onMeasurement((nowMs) => peers.slow.sample(nowMs));
   const formats = new FormatAgreement(
     {

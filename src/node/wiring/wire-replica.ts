@@ -3,6 +3,7 @@
 import type { Config } from '../../config/config.ts';
 import { unplannedBytes } from '../../config/memory-budget.ts';
 import { HybridClock } from '../../core/causality/clocks.ts';
+import { ClusterTime } from '../../core/causality/cluster-time.ts';
 import { RequestMemory } from '../../core/causality/request-memory.ts';
 import { dataTypesFormat, groupsFormat, transactionsFormat } from '../../core/format-numbers.ts';
 import { crc32 } from '../../env/crc32.ts';
@@ -44,6 +45,7 @@ export interface ReplicaParts extends RegionState {
   readonly gc: TombstoneTracking;
   readonly lateWrites: LateWrites;
   readonly closing: EpochClosing;
+  readonly clusterTime: ClusterTime;
   readonly storedBytes: StoredBytes;
   readonly reclaimer: SpaceReclaimer;
   /** The storage format that CRDTs need. */
@@ -77,6 +79,7 @@ export async function wireReplica(
   );
   const formats = onDemandFormats(foundation, store);
   const storedBytes = new StoredBytes({ env, log, layout, records: store.records, throttle });
+  const clusterTime = new ClusterTime(wallMicros);
   const replica = new Replica(
     {
       records: store.records,
@@ -90,6 +93,7 @@ export async function wireReplica(
       diskGuard,
       isFull: (bucket) => storedBytes.isFull(bucket),
       wallMicros,
+      clusterMicros: () => clusterTime.micros,
       serving: () => layout.serving,
     },
     { recordBytesMax: config.limits.recordBytesMax, membersMax: config.dataTypes.membersMax },
@@ -156,6 +160,7 @@ export async function wireReplica(
   return {
     store,
     clock,
+    clusterTime,
     identity,
     replica,
     acceptor,

@@ -188,6 +188,7 @@ export class ComparableReplica {
           { entriesMax: 1, windowMs: 1 },
         ),
         wallMicros: () => env.clock.wallMicros(),
+        clusterMicros: () => env.clock.wallMicros(),
       },
       { recordBytesMax: 1024 * 1024, membersMax: 1_000 },
     );

@@ -1,0 +1,98 @@
+/**
+ * Drops removed counters from a map, which would otherwise grow with every name that it has ever had.
+ *
+ * A removed counter normally keeps its rows (g-counter.ts), because a stale replica may still have them. If an actor counted from zero
+ * again, the old row would win the merge and hide the new increments. A state that drops rows therefore keeps a *floor*: the highest
+ * count that it has dropped for each actor. The actor's new rows start at that count, so they win over all of its dropped rows.
+ *
+ * The floor is stored as a removed counter under an empty name, which clients can't use. Releases up to 0.4.0 merge it like any other
+ * removed counter, and never show it.
+ */
+
+import { type Actor, compareActors, covers, type VectorClock } from '../causality/clocks.ts';
+import { noDots } from './dot-store.ts';
+import { compareFields, exists, type Field, type Fields, isSameField, withField } from './fields.ts';
+import { gCounter, type Row, type Rows } from './g-counter.ts';
+import { mergeSorted } from './merge-sorted.ts';
+import type { PnCounter } from './pn-counter.ts';
+
+const emptyFloor: Field = { path: [new Uint8Array(0)], type: 'countUp', dots: noDots, state: gCounter.empty };
+/** A removed counter counts once more for each this many bytes in its path, so that long names can't fill the record. */
+const pathBytesPerField = 256;
+
+/** Drops all removed counters if there are more than `removedMax`. */
+export function withoutRemovedCounters(fields: Fields, removedMax: number): Fields {
+  const removed = fields.filter((field) => !exists(field));
+  if (removed.reduce((weight, field) => weight + weightOf(field), 0) <= removedMax) return fields;
+  const floor = removed.flatMap(rowListsOf).reduce(higherRows, gCounter.empty);
+  return withField(fields.filter(exists), { ...emptyFloor, state: gCounter.clear(floor, () => true) });
+}
+
+/** Returns the count at which a new row of the actor must start. */
+export function rowStartOf(fields: Fields, actor: Actor): bigint {
+  return rowOf(floorOf(fields) ?? gCounter.empty, actor)?.counted ?? 0n;
+}
+
+/**
+ * Returns `fields` without the counter rows that another replica has dropped, so that a merge doesn't bring them back. `others` and
+ * `othersClock` belong to that replica.
+ */
+export function withoutDroppedRows(fields: Fields, others: Fields, othersClock: VectorClock): Fields {
+  const floor = floorOf(others);
+  if (floor === undefined) return fields;
+  const kept: Field[] = [];
+  let isSame = true;
+  mergeSorted(fields, others, compareFields, (field, other) => {
+    if (field === undefined) return undefined;
+    // The other replica can't have dropped a row that it has never seen.
+    const isSeen = isCounter(field) && field.dots.every((dot) => covers(othersClock, dot));
+    const rest = isSeen ? withoutRows(field, other, floor) : field;
+    if (rest !== field) isSame = false;
+    if (rest !== undefined) kept.push(rest);
+    return field;
+  });
+  return isSame ? fields : kept;
+}
+
+/** Removes the rows that `other` lacks and that the floor covers. Returns `undefined` if `other` is absent and no row is left. */
+function withoutRows(field: Field, other: Field | undefined, floor: Rows): Field | undefined {
+  const before = rowListsOf(field);
+  const held = other === undefined ? [] : rowListsOf(other);
+  const after = before.map((rows, index) =>
+    rows.filter(
+      (row) =>
+        rowOf(held[index] ?? gCounter.empty, row) !== undefined ||
+        row.counted > (rowOf(floor, row)?.counted ?? 0n),
+    ),
+  );
+  if (other === undefined && after.every((rows) => rows.length === 0)) return undefined;
+  if (after.every((rows, index) => rows.length === before[index]?.length)) return field;
+  const [added, subtracted] = after;
+  return { ...field, state: field.type === 'count' ? { added, subtracted } : added };
+}
+
+function floorOf(fields: Fields): Rows | undefined {
+  // The empty name sorts before all other names, so only the key's own value can precede it.
+  const first = fields.find(({ path }) => path.length > 0);
+  return first !== undefined && isSameField(first, emptyFloor) ? (first.state as Rows) : undefined;
+}
+
+function isCounter({ type }: Field): boolean {
+  return type === 'count' || type === 'countUp';
+}
+
+function rowListsOf({ type, state }: Field): readonly Rows[] {
+  return type === 'count' ? [(state as PnCounter).added, (state as PnCounter).subtracted] : [state as Rows];
+}
+
+function rowOf(rows: Rows, actor: Actor): Row | undefined {
+  return rows.find((row) => compareActors(row, actor) === 0);
+}
+
+function higherRows(a: Rows, b: Rows): Rows {
+  return mergeSorted(a, b, compareActors, (x, y) => (x && y && y.counted > x.counted ? y : (x ?? y)));
+}
+
+function weightOf({ path }: Field): number {
+  return 1 + Math.floor(path.reduce((bytes, name) => bytes + name.length, 0) / pathBytesPerField);
+}
