@@ -44,7 +44,7 @@ test.for([
   node.signal('SIGTERM');
   await until(async () => node.log.includes('stopping'));
   if (signals === 2) node.signal('SIGTERM');
-  expect(await node.exited).toBe(code);
+  expect(await node.exited, node.log).toBe(code);
 
   disk.clear('hang');
   node.start();

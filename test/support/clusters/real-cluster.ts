@@ -204,7 +204,7 @@ export class RealCluster {
       network?.commandPrefix?.(index) ?? [],
       [process.execPath, ...nodeFlags, ...(own.nodeFlags ?? []), options.program ?? program],
       // The IPC channel makes the node exit if the test process dies for any reason.
-      ['server', '--exit-with-parent', '--log-format', 'json'],
+      ['server', ...(options.standalone === true ? [] : ['--exit-with-parent']), '--log-format', 'json'],
       ['--node', id, '--data', data, '--engine', engine, '--cluster-id', clusterId],
       membershipFlags,
       await this.#routeFlags(member),
