@@ -28,7 +28,7 @@ export class Admission {
   readonly #options: AdmissionOptions;
   #requests = 0;
   #bytes = 0;
-  /** The portion of `#bytes` held by unread responses. */
+  /** The portion of `#bytes` held by unread responses and partial requests. */
   #responseBytes = 0;
   #expectedResponseBytes = 0;
   #full: () => void = () => {};
@@ -108,7 +108,15 @@ export class Admission {
     return this.#responseBytes === 0 || this.#bytes + bytes <= this.#options.bytesInFlightMax;
   }
 
-  /** Counts a buffered response. Pair each call with one `release` of the same size. */
+  /**
+   * Returns true if a request that already holds `heldBytes` can buffer another part. Partial requests can't take much more than
+   * half of the byte budget, because their clients may never finish them. A lone request can always grow.
+   */
+  hasRoomToGrow(heldBytes: number): boolean {
+    return (this.#bytes - heldBytes) * 2 <= this.#options.bytesInFlightMax;
+  }
+
+  /** Counts a buffered response or a partial request. Pair each call with one `release` of the same size. */
   hold(bytes: number): void {
     this.#bytes += bytes;
     this.#responseBytes += bytes;

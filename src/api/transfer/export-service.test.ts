@@ -7,11 +7,13 @@ import { memoryScans } from '../../../test/support/services/memory-scans.ts';
 import type { CallerRights } from '../../core/access/caller-rights.ts';
 import { removalsOf } from '../../core/export/removed-members.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
-import { ExportRequest, type ExportResponse } from '../../gen/kindred/v1/export.ts';
+import { ExportRequest, type ExportResponse, ImportRequest } from '../../gen/kindred/v1/export.ts';
+import { Admission } from '../../grpc-server/admission.ts';
 import type { StreamingCall } from '../../grpc-server/service.ts';
 import type { ScanningNode } from '../scan/scan-stream.ts';
 import { exportRecords, exportService } from './export-service.ts';
 import { recordOfExport } from './exported-record.ts';
+import { ImportRecords } from './import-records.ts';
 
 type Dependencies = Parameters<typeof exportService>[0];
 type Options = Parameters<typeof exportService>[1];
@@ -94,6 +96,43 @@ test('an import buffers no pieces for a caller that may not import', async () =>
   await expect(exports.import(requests())[Symbol.asyncIterator]().next()).rejects.toMatchObject({ code: 7 });
   channel.close();
   await port.stop();
+});
+
+test('the pieces of unfinished records count toward admission control until their streams end', async () => {
+  const admission = new Admission(ofNothing, { requestsInFlightMax: 100, bytesInFlightMax: 10_000 });
+  const dependencies = {
+    ...ofNothing,
+    admission,
+    layoutVersion: () => 1,
+    peerMessageBytesMax: () => 100_000,
+  };
+  const open = () => {
+    let respond: (code: number) => void = () => {};
+    const call = {
+      pause: () => {},
+      resume: () => {},
+      send: () => {
+        respond(0);
+        return true;
+      },
+      fail: ({ code }: { readonly code: number }) => respond(code),
+    } as unknown as ConstructorParameters<typeof ImportRecords>[1];
+    const stream = new ImportRecords(dependencies as unknown as Dependencies, call, {} as Options);
+    /** Resolves with the gRPC status code. */
+    const send = (bytes: number, continues = true): Promise<number> =>
+      new Promise((resolve) => {
+        respond = resolve;
+        stream.message(ImportRequest.create({ piece: new Uint8Array(bytes).fill(0xff), continues }), bytes);
+      });
+    return { stream, send };
+  };
+  const [first, second, third] = [open(), open(), open()];
+  expect([await first.send(3_000), await second.send(3_000), admission.bytes]).toEqual([0, 0, 6_000]);
+  expect(await third.send(3_000)).toBe(8);
+  second.stream.cancelled();
+  // A record that is larger than the whole budget can still be imported on its own.
+  expect([await first.send(9_000), await first.send(9_000), admission.bytes]).toEqual([0, 0, 21_000]);
+  expect([await first.send(1, false), admission.bytes, admission.requests]).toEqual([3, 0, 0]);
 });
 
 test('an export gets the removed members of a once-set from a leader on another node', async () => {

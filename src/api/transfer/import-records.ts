@@ -40,12 +40,23 @@ export interface ImportDependencies extends OperationDependencies {
 
 type Call = DuplexCall<ImportRequest, ImportResponse>;
 
+interface Message {
+  readonly records: readonly ExportedRecord[];
+  /** The bytes that must be admitted before the message is processed. This is 0 for a piece, which is admitted on arrival. */
+  readonly bytes: number;
+  /** For the last piece of a record, the bytes that admission control holds for all of its pieces. */
+  readonly heldBytes: number;
+}
+
 const recordsMax = 1_000;
 /** An exported record can be this many times as large as a stored one, because a CRDT is exported as both value and state. */
 const exportedGrowth = 2;
 /** The space that is reserved for the key and the other fields in a peer call that carries a record. */
 const callOverheadBytes = 4 * 1024;
 const messageBytesMax = 4 * 1024 * 1024;
+/** A smaller piece counts as this many bytes, which limits the number of pieces. */
+const pieceBytesMin = 256;
+const retryAfterMs = 500;
 const concurrency = 64;
 /**
  * An import needs all of these permissions, because it can replace and delete values, and it writes causal history as a repair
@@ -66,9 +77,10 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
   readonly #options: DeadlineOptions;
   readonly #call: Call;
   /** The message being processed, followed by any messages that arrived after the stream was paused. */
-  readonly #messages: { readonly records: readonly ExportedRecord[]; readonly bytes: number }[] = [];
+  readonly #messages: Message[] = [];
   /** The pieces of a record that is too large for one message. */
   readonly #pieces: Uint8Array[] = [];
+  /** The bytes that admission control holds for `#pieces`. */
   #pieceBytes = 0;
   /** The number of merged records per bucket. */
   readonly #merged = new Map<string, number>();
@@ -85,25 +97,24 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
   }
 
   message(request: ImportRequest, bytes: number): void {
-    const records = this.#recordsOf(request, bytes);
-    if (records instanceof OperationError) {
-      this.#fail(records.failure);
+    if (this.#ending.signal.aborted) return;
+    const message = this.#messageOf(request, bytes);
+    if (message instanceof OperationError) {
+      this.#fail(message.failure);
       return;
     }
-    this.#messages.push({ records, bytes });
+    this.#messages.push(message);
     this.#call.pause();
     this.#next();
   }
 
-  #recordsOf(
-    { records, piece, continues }: ImportRequest,
-    bytes: number,
-  ): readonly ExportedRecord[] | OperationError {
+  #messageOf({ records, piece, continues }: ImportRequest, bytes: number): Message | OperationError {
     const { length } = records;
     if (bytes > messageBytesMax) return tooLarge('records', bytes, messageBytesMax);
     if (piece.length === 0 && this.#pieces.length === 0) {
       if (length === 0) return invalid('records', `must not be empty; provide 1 to ${recordsMax} records`);
-      return length > recordsMax ? tooLarge('records', length, recordsMax, 'items') : records;
+      if (length > recordsMax) return tooLarge('records', length, recordsMax, 'items');
+      return { records, bytes, heldBytes: 0 };
     }
     if (length > 0)
       return invalid('records', 'must be empty until the last piece of the current record has been sent');
@@ -115,15 +126,25 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
         ? rejectionOf(rights, '*')
         : undefined;
     if (rejection !== undefined) return new OperationError(rejection);
-    this.#pieceBytes += piece.length;
+    const heldBytes = this.#pieceBytes + Math.max(pieceBytesMin, piece.length);
     const bytesMax = exportedGrowth * this.#recordBytesMax;
-    if (this.#pieceBytes > bytesMax) return importTooLarge('piece', this.#pieceBytes, bytesMax);
+    if (heldBytes > bytesMax) return importTooLarge('piece', heldBytes, bytesMax);
+    const { admission } = this.#deps;
+    // Reject instead of waiting. Streams that each hold a part of a record would wait for each other forever.
+    if (!admission.hasRoomToGrow(this.#pieceBytes)) {
+      admission.reportFull();
+      const problem = 'the node has no memory to spare for a large record';
+      return new OperationError({ kind: 'overloaded', retryAfterMs, problem });
+    }
+    admission.hold(heldBytes - this.#pieceBytes);
+    this.#pieceBytes = heldBytes;
     // Copy the bytes, because they are a view into the whole frame.
     this.#pieces.push(new Uint8Array(piece));
-    if (continues) return [];
-    this.#pieceBytes = 0;
+    if (continues) return { records: [], bytes: 0, heldBytes: 0 };
     try {
-      return [ExportedRecord.decode(Buffer.concat(this.#pieces.splice(0)))];
+      const record = ExportedRecord.decode(Buffer.concat(this.#pieces.splice(0)));
+      this.#pieceBytes = 0;
+      return { records: [record], bytes: 0, heldBytes };
     } catch {
       return invalid('piece', 'the pieces do not form a valid ExportedRecord');
     }
@@ -172,7 +193,8 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
     }
     this.#isWorking = true;
     const { admission, reportIncident } = this.#deps;
-    if (!admission.enter(message.bytes)) {
+    if (message.bytes === 0) admission.extend();
+    else if (!admission.enter(message.bytes)) {
       admission.onRoom(() => {
         this.#isWorking = false;
         this.#next();
@@ -182,6 +204,7 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
     this.#messages.shift();
     this.#import(message.records)
       .then((response) => {
+        if (message.heldBytes > 0) admission.release(message.heldBytes);
         admission.leave(message.bytes);
         this.#isWorking = false;
         if (!this.#ending.signal.aborted) this.#isBlocked = !this.#call.send(response);
@@ -251,6 +274,10 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
   /** Records the import in the audit log, like every other administrative operation. */
   #end(outcome: 'done' | 'failed'): void {
     this.#ending.abort();
+    const heldBytes = this.#messages.splice(0).reduce((sum, each) => sum + each.heldBytes, this.#pieceBytes);
+    this.#pieces.length = 0;
+    this.#pieceBytes = 0;
+    if (heldBytes > 0) this.#deps.admission.release(heldBytes);
     const identity = this.#call.rights?.describe().identity ?? '';
     const request = { records: Object.fromEntries(this.#merged) };
     this.#deps.audit?.record({ event: 'administration', method: 'Import', identity, request, outcome });
