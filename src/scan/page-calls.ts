@@ -81,7 +81,10 @@ export function pageCalls(pages: PartitionPages, layout: Pick<ClusterLayout, 'se
   };
 }
 
-function messageOf({ records, through, hash }: PartitionPage, reverse: boolean): ScannedPartition {
+function messageOf(
+  { records, through, hash, statusRecords }: PartitionPage,
+  reverse: boolean,
+): ScannedPartition {
   return {
     records: records.map(({ key, digest, isLive, record }) => ({
       key,
@@ -94,6 +97,7 @@ function messageOf({ records, through, hash }: PartitionPage, reverse: boolean):
     hash: bytesOf(hash),
     reverse,
     further: [],
+    hasStatusRecords: statusRecords === 'found',
   };
 }
 
@@ -204,11 +208,12 @@ function isPageOf({ records, through }: ScannedPartition, { range }: Pick<PagesR
   );
 }
 
-function pageOf({ records, through, hash }: ScannedPartition): PartitionPage {
+function pageOf({ records, through, hash, hasStatusRecords }: ScannedPartition): PartitionPage {
   return {
     records: records.map(pagedRecord),
     through: through.length === 0 ? undefined : through,
     hash: hash.length === 0 ? undefined : textOf(hash),
+    ...(hasStatusRecords !== false && { statusRecords: hasStatusRecords === true ? 'found' : 'unknown' }),
   };
 }
 

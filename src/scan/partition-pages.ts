@@ -44,7 +44,12 @@ export interface PartitionPage extends ListedPage<PagedRecord> {
    * still queued for the disk, or if the tree is being built.
    */
   readonly hash: string | undefined;
+  /** Undefined if the page's range has no status records. */
+  readonly statusRecords?: StatusRecords | undefined;
 }
+
+/** Whether a page skipped status records of transactions. It is `unknown` if the replica's release doesn't report them. */
+export type StatusRecords = 'found' | 'unknown';
 
 export type PageResponse = { readonly kind: 'page'; readonly page: PartitionPage } | FailedPage;
 
@@ -192,6 +197,7 @@ class PagesInProgress {
   #records: PagedRecord[] = [];
   /** The last key that was read. */
   #through: Uint8Array | undefined;
+  #statusRecords: StatusRecords | undefined;
   #listedRecords = 0;
   #listedBytes = 0;
   readonly #request: Pick<PageRequest, 'content' | 'withDeleted' | 'recordsMax'>;
@@ -228,8 +234,9 @@ class PagesInProgress {
 
   #end(through: Uint8Array | undefined): void {
     const hash = this.#hashes[this.pages.length];
-    this.pages.push({ records: this.#records, through, hash });
+    this.pages.push({ records: this.#records, through, hash, statusRecords: this.#statusRecords });
     this.#records = [];
+    this.#statusRecords = undefined;
     this.#through = undefined;
   }
 
@@ -246,7 +253,10 @@ class PagesInProgress {
     this.#through = key;
     this.readRecords++;
     this.readBytes += key.length + (read.kind === 'found' ? read.record.length : 0);
-    if (read.kind === 'found' && isStatusKey(key)) return;
+    if (read.kind !== 'absent' && isStatusKey(key)) {
+      this.#statusRecords = 'found';
+      if (read.kind === 'found') return;
+    }
     const isLive = this.#isLive(read);
     const { content, withDeleted } = this.#request;
     if (isLive === undefined) this.#list({ key, digest: undefined, isLive: false, record: undefined });

@@ -35,7 +35,13 @@ import { isStatusKey } from '../core/transaction/status-key.ts';
 import { sleep } from '../env/async.ts';
 import type { Env } from '../env/env.ts';
 import { digestName64 } from '../env/xxhash.ts';
-import type { PageClient, PagedRecord, PageRequest, PartitionPage } from './partition-pages.ts';
+import type {
+  PageClient,
+  PagedRecord,
+  PageRequest,
+  PartitionPage,
+  StatusRecords,
+} from './partition-pages.ts';
 
 /** A partition's replicas, and how many of them must respond. */
 export interface ScannedOwners {
@@ -67,6 +73,8 @@ export interface ScannedContent<Read> {
   readonly recordsMax: () => number;
   /** True to return only one key from each key group. */
   readonly groups?: boolean | undefined;
+  /** Called for each page that has, or may have, status records. */
+  readonly onStatusRecords?: (report: StatusRecords) => void;
 }
 
 export type FoundKey<Read> =
@@ -224,7 +232,9 @@ export class PartitionScan<Read> {
     first: PartitionPage,
     others: readonly PartitionPage[],
   ): Promise<ScannedPart<Read>> {
-    const { withDeleted, read } = this.#content;
+    const { withDeleted, read, onStatusRecords } = this.#content;
+    for (const { statusRecords } of [first, ...others])
+      if (statusRecords !== undefined) onStatusRecords?.(statusRecords);
     const { records, through } = joinPages(first, others, orderOf(range));
     const found: (FoundKey<Read> | undefined)[] = [];
     const differing: { readonly at: number; readonly recordKey: Uint8Array }[] = [];

@@ -58,6 +58,8 @@ export interface ScanStreamOptions<Read, Row, Response> {
   readonly read: (recordKey: Uint8Array) => Promise<Read | undefined>;
   /** Converts a key to a row, or returns `undefined` to skip the key. */
   readonly rowOf: (found: FoundKey<Read>) => MaybePromise<FoundRow<Row> | undefined>;
+  /** Called after the last key has been read, and before the last message is built. */
+  readonly onEnd?: () => Promise<void>;
   readonly messageOf: (message: FoundMessage<Row>) => Response;
 }
 
@@ -183,6 +185,7 @@ class FoundStream<Read, Row, Response> {
       if (this.#isDue) await this.#send(false);
       if (this.#call.cancelled) return false;
     }
+    if (this.#options.onEnd !== undefined) await this.#options.onEnd();
     await this.#send(true);
     return !this.#call.cancelled;
   }

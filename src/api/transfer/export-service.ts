@@ -24,6 +24,7 @@ import { namedRange } from '../scan/named-range.ts';
 import { type ScanningNode, type ScanStreamOptions, serveScan } from '../scan/scan-stream.ts';
 import { exportedRecord, exportedValue } from './exported-record.ts';
 import { type ImportDependencies, ImportRecords } from './import-records.ts';
+import { hasHadTransactions } from './past-transactions.ts';
 
 export function exportService(
   dependencies: ScanningNode & ImportDependencies,
@@ -63,7 +64,7 @@ export async function exportRecords(
   const bucket = request.range?.bucket || 'default';
   let isWhole = false;
   try {
-    isWhole = await serveScan('Export', bucket, call, node, () => exportOf(request, node));
+    isWhole = await serveScan('Export', bucket, call, node, () => exportOf(request, call, node));
   } finally {
     // Exports are audited, because they give the caller the contents of an entire bucket.
     const identity = call.rights?.describe().identity ?? '';
@@ -73,8 +74,9 @@ export async function exportRecords(
 }
 
 function exportOf(
-  { range, resumeToken, local }: ExportRequest,
-  node: OperationDependencies,
+  { range, resumeToken, local, reportTransactions }: ExportRequest,
+  call: StreamingCall<ExportResponse>,
+  node: ScanningNode,
 ): ScanStreamOptions<ExportedRecord, ExportedRecord, ExportResponse> {
   const named = namedRange(range, node.buckets, node.limits);
   const { bucket } = named;
@@ -83,6 +85,7 @@ function exportOf(
   const region = node.region?.();
   const strength =
     region === undefined ? quorum : inRegion({ kind: 'level', level: bulkLevelOf(local) }, region);
+  let hadTransactions: boolean | undefined;
   return {
     named,
     strength: isLinearizable ? linearizable : strength,
@@ -99,10 +102,18 @@ function exportOf(
       const row = heldRecord(bucket, found.recordKey, record);
       return row && { row, bytes: record.length };
     },
+    // Check only at the end, because the bucket's first transaction may run during the export.
+    ...(reportTransactions === true && {
+      onEnd: async () => {
+        hadTransactions =
+          isLinearizable && (await hasHadTransactions(node.scans.scanBucket, bucket.name, call));
+      },
+    }),
     messageOf: ({ rows: records, progress, ...message }) => ({
       ...message,
       records,
       progress: progress.fraction,
+      hadTransactions,
     }),
   };
 }

@@ -4,6 +4,7 @@
  */
 
 import { groupedRecordKeyOf } from '../layout/record-key.ts';
+import { groupsOf, type RecordRange } from '../scan/key-range.ts';
 
 const noBytes = new Uint8Array(0);
 
@@ -14,6 +15,11 @@ export function slotOf(requestIdHash: Uint8Array): number {
 
 export function statusKeyOf(bucket: string, slot: number): Uint8Array {
   return groupedRecordKeyOf(bucket, Uint8Array.of(slot >> 8, slot & 0xff), noBytes);
+}
+
+/** Returns a range that includes all of a bucket's status records. It covers the key groups with names of one or two bytes. */
+export function statusKeyRange(bucket: string): RecordRange {
+  return { from: groupsOf(bucket).from, to: groupedRecordKeyOf(bucket, new Uint8Array(3), noBytes) };
 }
 
 /** Returns true for the record key of a status record. Scans, watches and quotas must skip these keys. */

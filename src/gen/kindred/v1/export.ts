@@ -32,7 +32,14 @@ export interface ExportRequest {
    * unreachable, but it omits any writes from those regions that have not arrived yet. This field has no effect on a
    * linearizable bucket or in a cluster without regions. Default: false.
    */
-  local?: boolean | undefined;
+  local?:
+    | boolean
+    | undefined;
+  /**
+   * Whether to set `ExportResponse.had_transactions`. The server then checks every partition of a linearizable bucket
+   * before it sends the last message. Default: false.
+   */
+  reportTransactions?: boolean | undefined;
 }
 
 /**
@@ -54,6 +61,12 @@ export interface ExportResponse {
   progress: number;
   /** Whether all records have been sent. */
   done: boolean;
+  /**
+   * Whether the bucket has ever had a transaction. If it has, the export may contain only some of a transaction's
+   * writes. This field is set only in the last message, and only if the request had `report_transactions`. It is unset
+   * if the answer is unknown because a node runs release 0.4.0 or earlier.
+   */
+  hadTransactions?: boolean | undefined;
 }
 
 /** Everything that is stored for one key. `kindred export` writes one record per line in the protobuf JSON format. */
@@ -98,7 +111,8 @@ export interface ImportRequest {
   records: ExportedRecord[];
   /**
    * One piece of a record that is larger than 4 MiB, sent instead of `records`. Split the encoded `ExportedRecord` into
-   * pieces and send them in consecutive messages.
+   * pieces and send them in consecutive messages. If the node has no memory to spare for the pieces, the call fails with
+   * `RESOURCE_EXHAUSTED`. Send the record again from its first piece after `ErrorDetail.retry_after`.
    */
   piece: Uint8Array;
   /** Whether more pieces of the record follow. Default: false, which means that the record is complete. */
@@ -129,7 +143,7 @@ export interface ImportFailure {
 }
 
 function createBaseExportRequest(): ExportRequest {
-  return { range: undefined, resumeToken: noBytes, local: undefined };
+  return { range: undefined, resumeToken: noBytes, local: undefined, reportTransactions: undefined };
 }
 
 export const ExportRequest: MessageFns<ExportRequest> = {
@@ -142,6 +156,9 @@ export const ExportRequest: MessageFns<ExportRequest> = {
     }
     if (message.local !== undefined) {
       writer.uint32(24).bool(message.local);
+    }
+    if (message.reportTransactions !== undefined) {
+      writer.uint32(32).bool(message.reportTransactions);
     }
     return writer;
   },
@@ -183,6 +200,14 @@ export const ExportRequest: MessageFns<ExportRequest> = {
             message.local = reader.bool();
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.reportTransactions = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -204,6 +229,11 @@ export const ExportRequest: MessageFns<ExportRequest> = {
         ? bytesFromBase64(object.resume_token)
         : noBytes,
       local: isSet(object.local) ? globalThis.Boolean(object.local) : undefined,
+      reportTransactions: isSet(object.reportTransactions)
+        ? globalThis.Boolean(object.reportTransactions)
+        : isSet(object.report_transactions)
+        ? globalThis.Boolean(object.report_transactions)
+        : undefined,
     };
   },
 
@@ -218,6 +248,9 @@ export const ExportRequest: MessageFns<ExportRequest> = {
     if (message.local !== undefined) {
       obj.local = message.local;
     }
+    if (message.reportTransactions !== undefined) {
+      obj.reportTransactions = message.reportTransactions;
+    }
     return obj;
   },
 
@@ -231,12 +264,13 @@ export const ExportRequest: MessageFns<ExportRequest> = {
       : undefined;
     message.resumeToken = object.resumeToken ?? noBytes;
     message.local = object.local ?? undefined;
+    message.reportTransactions = object.reportTransactions ?? undefined;
     return message;
   },
 };
 
 function createBaseExportResponse(): ExportResponse {
-  return { records: [], resumeToken: noBytes, progress: 0, done: false };
+  return { records: [], resumeToken: noBytes, progress: 0, done: false, hadTransactions: undefined };
 }
 
 export const ExportResponse: MessageFns<ExportResponse> = {
@@ -252,6 +286,9 @@ export const ExportResponse: MessageFns<ExportResponse> = {
     }
     if (message.done !== false) {
       writer.uint32(32).bool(message.done);
+    }
+    if (message.hadTransactions !== undefined) {
+      writer.uint32(40).bool(message.hadTransactions);
     }
     return writer;
   },
@@ -301,6 +338,14 @@ export const ExportResponse: MessageFns<ExportResponse> = {
             message.done = reader.bool();
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.hadTransactions = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -325,6 +370,11 @@ export const ExportResponse: MessageFns<ExportResponse> = {
         : noBytes,
       progress: isSet(object.progress) ? globalThis.Number(object.progress) : 0,
       done: isSet(object.done) ? globalThis.Boolean(object.done) : false,
+      hadTransactions: isSet(object.hadTransactions)
+        ? globalThis.Boolean(object.hadTransactions)
+        : isSet(object.had_transactions)
+        ? globalThis.Boolean(object.had_transactions)
+        : undefined,
     };
   },
 
@@ -342,6 +392,9 @@ export const ExportResponse: MessageFns<ExportResponse> = {
     if (message.done !== false) {
       obj.done = message.done;
     }
+    if (message.hadTransactions !== undefined) {
+      obj.hadTransactions = message.hadTransactions;
+    }
     return obj;
   },
 
@@ -354,6 +407,7 @@ export const ExportResponse: MessageFns<ExportResponse> = {
     message.resumeToken = object.resumeToken ?? noBytes;
     message.progress = object.progress ?? 0;
     message.done = object.done ?? false;
+    message.hadTransactions = object.hadTransactions ?? undefined;
     return message;
   },
 };

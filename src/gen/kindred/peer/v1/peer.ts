@@ -1707,6 +1707,11 @@ export interface ScannedPartition {
    * field empty.
    */
   further: ScannedPartition[];
+  /**
+   * Whether the examined records include a status record of transactions, which is not listed. Releases up to 0.4.0
+   * omit this field.
+   */
+  hasStatusRecords?: boolean | undefined;
 }
 
 /** One record. */
@@ -11141,7 +11146,14 @@ export const ScanPartition: MessageFns<ScanPartition> = {
 };
 
 function createBaseScannedPartition(): ScannedPartition {
-  return { records: [], through: noBytes, hash: noBytes, reverse: false, further: [] };
+  return {
+    records: [],
+    through: noBytes,
+    hash: noBytes,
+    reverse: false,
+    further: [],
+    hasStatusRecords: undefined,
+  };
 }
 
 export const ScannedPartition: MessageFns<ScannedPartition> = {
@@ -11160,6 +11172,9 @@ export const ScannedPartition: MessageFns<ScannedPartition> = {
     }
     for (const v of message.further) {
       ScannedPartition.encode(v!, writer.uint32(42).fork()).join();
+    }
+    if (message.hasStatusRecords !== undefined) {
+      writer.uint32(48).bool(message.hasStatusRecords);
     }
     return writer;
   },
@@ -11217,6 +11232,14 @@ export const ScannedPartition: MessageFns<ScannedPartition> = {
             message.further.push(ScannedPartition.decode(reader, reader.uint32()));
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.hasStatusRecords = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -11240,6 +11263,11 @@ export const ScannedPartition: MessageFns<ScannedPartition> = {
       further: globalThis.Array.isArray(object?.further)
         ? object.further.map((e: any) => ScannedPartition.fromJSON(e))
         : [],
+      hasStatusRecords: isSet(object.hasStatusRecords)
+        ? globalThis.Boolean(object.hasStatusRecords)
+        : isSet(object.has_status_records)
+        ? globalThis.Boolean(object.has_status_records)
+        : undefined,
     };
   },
 
@@ -11260,6 +11288,9 @@ export const ScannedPartition: MessageFns<ScannedPartition> = {
     if (message.further?.length) {
       obj.further = message.further.map((e) => ScannedPartition.toJSON(e));
     }
+    if (message.hasStatusRecords !== undefined) {
+      obj.hasStatusRecords = message.hasStatusRecords;
+    }
     return obj;
   },
 
@@ -11273,6 +11304,7 @@ export const ScannedPartition: MessageFns<ScannedPartition> = {
     message.hash = object.hash ?? noBytes;
     message.reverse = object.reverse ?? false;
     message.further = object.further?.map((e) => ScannedPartition.fromPartial(e)) || [];
+    message.hasStatusRecords = object.hasStatusRecords ?? undefined;
     return message;
   },
 };
