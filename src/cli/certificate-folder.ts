@@ -1,12 +1,13 @@
 /** A directory with a cluster's CA and the certificates that it has signed: `ca.crt`, `ca.key`, `n1.crt`, `n1.key`. */
 
 import { X509Certificate } from 'node:crypto';
-import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { isIPv6 } from 'node:net';
-import { join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import type { Bearer } from '../core/tls/bearer.ts';
 import type { KeyPair, Validity } from '../tls/issue-certificate.ts';
 import { UsageError } from './output/terminal.ts';
+import { WorkDirectory } from './work-directory.ts';
 
 export interface PairPaths {
   readonly certificate: string;
@@ -44,7 +45,7 @@ export async function initAuthority(
   }
   const { createAuthority } = await import('../tls/issue-certificate.ts');
   const validity = validityOf(days);
-  writePair(paths, await createAuthority(cluster, validity));
+  await writePair(paths, await createAuthority(cluster, validity), force);
   return validity.notAfter;
 }
 
@@ -83,7 +84,7 @@ export async function issueInto(
   const validity = validityOf(days);
   const authorityEnd = new X509Certificate(authority.certificate).validToDate;
   const notAfter = new Date(Math.min(authorityEnd.getTime(), validity.notAfter.getTime()));
-  writePair(paths, await issueCertificate(authority, bearer, valid, { ...validity, notAfter }));
+  await writePair(paths, await issueCertificate(authority, bearer, valid, { ...validity, notAfter }), force);
   return { paths, bearer, hosts: valid, notAfter };
 }
 
@@ -123,14 +124,17 @@ function isTaken({ certificate, key }: PairPaths): boolean {
  * Writes each file atomically, readable only by its owner. A node may read the files between the two writes. It then finds that the
  * key doesn't match the certificate, and keeps using its current certificate.
  */
-function writePair({ certificate, key }: PairPaths, pair: KeyPair): void {
-  mkdirSync(join(certificate, '..'), { recursive: true, mode: 0o700 });
-  for (const [path, text] of [
-    [key, pair.key],
-    [certificate, pair.certificate],
-  ] as const) {
-    const unfinished = `${path}.new`;
-    writeFileSync(unfinished, text, { mode: 0o600 });
-    renameSync(unfinished, path);
-  }
+async function writePair(paths: PairPaths, pair: KeyPair, force: boolean): Promise<void> {
+  const { certificate, key } = paths;
+  const parent = dirname(certificate);
+  mkdirSync(parent, { recursive: true, mode: 0o700 });
+  const takenOver = `another command is writing ${certificate} at the same time`;
+  await WorkDirectory.use({ parent, subject: basename(certificate), takenOver }, async (work) => {
+    // Another command may have written the files while this one was generating its key.
+    if (!force && isTaken(paths)) throw new UsageError(`${certificate} already exists. --force replaces it`);
+    writeFileSync(join(work.path, basename(key)), pair.key, { mode: 0o600 });
+    writeFileSync(join(work.path, basename(certificate)), pair.certificate, { mode: 0o600 });
+    await work.publish(basename(key));
+    await work.publish(basename(certificate));
+  });
 }

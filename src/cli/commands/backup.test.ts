@@ -1,4 +1,4 @@
-import { mkdtempSync, readFileSync, rmSync, truncateSync } from 'node:fs';
+import { mkdtempSync, readdirSync, readFileSync, rmSync, truncateSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
@@ -29,6 +29,8 @@ let current = { epoch: 7, buckets: ['carts'] };
 /** Buckets whose next export fails with a transient error. */
 const unreachable = new Set<string>();
 const requested: string[] = [];
+/** Runs once, before the next export of the bucket "slow" responds. */
+let duringSlowExport: (() => Promise<void>) | undefined;
 
 beforeAll(async () => {
   server = createServer();
@@ -52,6 +54,11 @@ beforeAll(async () => {
       if (unreachable.delete(range?.bucket ?? ''))
         failureOf(Status.UNAVAILABLE, 'down', { reason: ErrorReason.ERROR_REASON_NODE_DRAINING })(context);
       if (range?.bucket === 'denied') throw new ServerError(Status.PERMISSION_DENIED, 'needs inspect');
+      if (range?.bucket === 'slow') {
+        const during = duringSlowExport;
+        duringSlowExport = undefined;
+        await during?.();
+      }
       const topologyEpoch = maps.shift() ?? 7;
       const reason = ErrorReason.ERROR_REASON_BUCKET_UNKNOWN;
       if (topologyEpoch !== 7)
@@ -149,4 +156,41 @@ test.each([
   expect((await runCommandLine(endpoint, ['restore', path, '--check'])).out).toContain('valid: 2 records');
   expect([code, err]).toEqual([0, expect.stringContaining('bucket default is saved again')]);
   expect(err.match(/\w+(?= was read with --local)/g)).toEqual(['carts']);
+});
+
+test('a backup that wakes up leaves the directory alone after another run has finished it', async () => {
+  const path = join(directory, 'shared');
+  const contents = (): unknown[] =>
+    readdirSync(path)
+      .sort()
+      .map((name) => [name, readFileSync(join(path, name))]);
+  current = { epoch: 7, buckets: ['carts', 'slow', 'users'] };
+  let second: unknown;
+  let finished: unknown;
+  duringSlowExport = async () => {
+    second = await runCommandLine(endpoint, ['backup', path]);
+    finished = contents();
+  };
+  const first = await runCommandLine(endpoint, ['backup', path]);
+  expect(second).toMatchObject({ code: 0 });
+  expect([first.code, first.err]).toEqual([2, expect.stringContaining('another backup has taken over')]);
+  expect(contents()).toEqual(finished);
+});
+
+test('a run that may not use the directory does not stop the backup that is using it', async () => {
+  const path = join(directory, 'contested');
+  current = { epoch: 7, buckets: ['slow'] };
+  duringSlowExport = async () => {
+    current.epoch = 6;
+    await runCommandLine(endpoint, ['backup', path]);
+  };
+  expect((await runCommandLine(endpoint, ['backup', path])).code).toBe(0);
+});
+
+test('of several backups that start together, one succeeds', async () => {
+  const path = join(directory, 'together');
+  current = { epoch: 7, buckets: ['carts', 'users'] };
+  const runs = await Promise.all([1, 2, 3, 4].map(() => runCommandLine(endpoint, ['backup', path])));
+  expect(runs.map(({ code }) => code).sort()).toEqual([0, 2, 2, 2]);
+  expect((await runCommandLine(endpoint, ['restore', path, '--check'])).out).toContain('valid: 2 records');
 });

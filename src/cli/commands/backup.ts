@@ -1,7 +1,8 @@
 import type { Command } from 'commander';
 import { addConnectionOptions, type ConnectionFlags, localOption } from '../client/request-options.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
-import { openBackup, runBackup } from '../export/backup-run.ts';
+import { transactionWarnings } from '../export/backup-folder.ts';
+import { runBackup, withBackup } from '../export/backup-run.ts';
 import { recordsText } from '../output/progress-line.ts';
 import { clusterCommand, optionWords } from '../output/suggested-command.ts';
 import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
@@ -32,21 +33,22 @@ async function backUp(
     notes.push(text);
     run.note(text);
   };
-  const opened = await openBackup(client, directory, note, (name) =>
-    run.progress.show(() => `checking ${name}`),
-  );
-  for (const { name, isLocal } of opened.buckets)
-    if (isLocal === true && flags.local !== true)
-      note(
-        `bucket ${name} was read with --local before the interruption, so it may lack writes from other regions`,
-      );
-  const { manifest, failures } = await runBackup(client, directory, opened, {
-    signal: run.catchInterrupt(),
-    local: flags.local,
-    note,
-    onProgress: (bucket, fraction, records) =>
-      run.progress.show(() => `${bucket}: ${Math.floor(fraction * 100)}%, ${recordsText(records)}`),
+  const onCheck = (name: string): void => run.progress.show(() => `checking ${name}`);
+  const { manifest, failures } = await withBackup(client, directory, { note, onCheck }, (work, opened) => {
+    for (const { name, isLocal } of opened.buckets)
+      if (isLocal === true && flags.local !== true)
+        note(
+          `bucket ${name} was read with --local before the interruption, so it may lack writes from other regions`,
+        );
+    return runBackup(client, work, opened, {
+      signal: run.catchInterrupt(),
+      local: flags.local,
+      note,
+      onProgress: (bucket, fraction, records) =>
+        run.progress.show(() => `${bucket}: ${Math.floor(fraction * 100)}%, ${recordsText(records)}`),
+    });
   });
+  for (const warning of transactionWarnings(manifest, manifest.buckets)) note(warning);
   const { cluster, begun, finished, access } = manifest;
   const buckets = manifest.buckets.map(({ name, files, isDone }) => ({
     name,

@@ -83,3 +83,8 @@ test('fails if the directory is not writable', async () => {
   expect(result.code).toBe(1);
   expect(result.err).toMatch(/^error: E/);
 });
+
+test('of two commands that create a CA at the same time, only one succeeds', async () => {
+  const runs = await Promise.all(['shop', 'bank'].map((id) => certs('init', '--cluster-id', id)));
+  expect(runs.map(({ code }) => code).sort()).toEqual([0, 2]);
+});

@@ -119,3 +119,37 @@ test('Ctrl-C stops an import and prints the command that resumes it', async () =
   expect(code).toBe(1);
   expect(err).toContain(`interrupted after 0 records. To resume: kindred import ${file} --bucket old\n`);
 });
+
+test('running the same resume command again never corrupts a finished export', async () => {
+  const file = join(directory, 'twice.jsonl');
+  /** Starts an export that hangs after one message. */
+  const hanging = async (args: readonly string[]) => {
+    after = { messages: 1, end: 'silence' };
+    isSilent = false;
+    const running = runCommandLine(endpoint, args);
+    await until(async () => isSilent);
+    return { running };
+  };
+  const first = await hanging(['export', '--output', file]);
+  await until(async () => linesIn(file) === 2);
+  process.emit('SIGINT');
+  const resume = [
+    'export',
+    '--output',
+    file,
+    '--resume',
+    /--resume (\S+)/.exec((await first.running).err)?.[1] ?? '',
+  ];
+
+  const slow = await hanging(resume);
+  after = { messages: 100, end: 'silence' };
+  expect((await runCommandLine(endpoint, resume)).code).toBe(0);
+  const finished = readFileSync(file, 'utf8');
+  const late = await hanging(resume);
+  process.emit('SIGINT');
+  expect([(await slow.running).code, (await late.running).code, readFileSync(file, 'utf8')]).toEqual([
+    2,
+    1,
+    finished,
+  ]);
+});

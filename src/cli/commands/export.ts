@@ -17,7 +17,7 @@ import {
   plainLine,
   type Warning,
 } from '../export/plain-lines.ts';
-import { fileOutput, standardOutput } from '../export/record-file.ts';
+import { fileOutput, type LineOutput, standardOutput, withResumedFile } from '../export/record-file.ts';
 import { recordLine } from '../export/record-json.ts';
 import { endLine, headerLine, noRecords, type RecordSum, withRecord } from '../export/record-lines.ts';
 import { recordsText } from '../output/progress-line.ts';
@@ -49,6 +49,8 @@ interface ExportState extends RecordSum {
   readonly options?: readonly string[];
   /** For a plain export, how many keys were omitted or changed, by reason. */
   readonly warnings?: Readonly<Partial<Record<Warning, number>>>;
+  /** See `ExportResponse.had_transactions`. */
+  readonly hadTransactions?: boolean | undefined;
 }
 
 /** A batch of output lines, and the state of the export once those lines have been written. */
@@ -114,7 +116,7 @@ function plainArguments(flags: ExportFlags): readonly string[] {
 }
 
 async function runExport(run: CommandRun<ExportFlags>, argument: string | undefined): Promise<number> {
-  const { client, flags, terminal } = run;
+  const { flags, terminal } = run;
   const bucket = bucketOf(argument, flags);
   const { output, json, format, prefix = '' } = flags;
   if (json === true && output === undefined)
@@ -126,14 +128,35 @@ async function runExport(run: CommandRun<ExportFlags>, argument: string | undefi
   if (plain === undefined && options.length > 0)
     throw new UsageError(`${options[0]} requires --format jsonl or --format csv`);
   const resumed = flags.resume === undefined ? undefined : stateOf(flags.resume, bucket, flags);
-  const file = output === undefined ? standardOutput(terminal) : await fileOutput(output, resumed?.bytes);
-  let state: ExportState = resumed ?? { ...noRecords, bucket, prefix, bytes: 0, token: '', options };
+  const start: ExportState = resumed ?? { ...noRecords, bucket, prefix, bytes: 0, token: '', options };
+  if (output === undefined) return await writeExport(run, standardOutput(terminal), start, plain);
+  if (resumed === undefined) return await writeExport(run, await fileOutput(output), start, plain);
+  return await withResumedFile(output, resumed.bytes, (copy, { hasMore, publish }) =>
+    writeExport(run, copy, start, plain, async (state, isDone) => {
+      // Another run may have finished the file, so don't replace it with a partial export.
+      if (hasMore && !isDone) return start;
+      await publish();
+      return state;
+    }),
+  );
+}
+
+/** Returns the exit code. `commit` is called once the output is closed, and returns the state from which to resume. */
+async function writeExport(
+  run: CommandRun<ExportFlags>,
+  file: LineOutput,
+  start: ExportState,
+  plain: PlainOptions | undefined,
+  commit?: (state: ExportState, isDone: boolean) => Promise<ExportState>,
+): Promise<number> {
+  const { client, flags, terminal } = run;
+  let state = start;
   const interrupted = run.catchInterrupt();
   let isDone = false;
   try {
-    if (resumed === undefined)
+    if (flags.resume === undefined)
       await file.write(
-        plain === undefined ? `${headerLine(await headerOf(client, bucket))}\n` : plainHeader(plain),
+        plain === undefined ? `${headerLine(await headerOf(client, state.bucket))}\n` : plainHeader(plain),
       );
     const parts =
       plain === undefined ? recordParts(run, state, interrupted) : plainParts(run, state, plain, interrupted);
@@ -147,6 +170,7 @@ async function runExport(run: CommandRun<ExportFlags>, argument: string | undefi
   } finally {
     run.progress.clear();
     state = { ...state, bytes: await file.close() };
+    if (commit !== undefined) state = await commit(state, isDone);
     if (!isDone) await printResumeCommand(state, flags, terminal);
   }
   if (!isDone) return CLIENT_EXIT.failed;
@@ -169,10 +193,11 @@ async function* recordParts(
   signal: AbortSignal,
 ): AsyncGenerator<ExportPart> {
   let sum: RecordSum = { records: state.records, crc32: state.crc32 };
-  for await (const part of exportRange(client, { ...requestOf(state), local: flags.local }, signal)) {
+  const request = { ...requestOf(state), local: flags.local, reportTransactions: true };
+  for await (const part of exportRange(client, request, signal)) {
     const lines = part.records.map(recordLine);
     for (const line of lines) sum = withRecord(sum, line);
-    yield { ...part, lines, changes: sum };
+    yield { ...part, lines, changes: { ...sum, hadTransactions: part.hadTransactions } };
   }
 }
 
@@ -234,14 +259,22 @@ async function headerOf(client: ClusterClient, bucket: string): Promise<Paramete
   return { format: 1, cluster: topology?.clusterId ?? '', bucket, begun };
 }
 
-function reportEnd(run: CommandRun<ExportFlags>, { records, bucket, bytes, warnings }: ExportState): void {
+function reportEnd(
+  run: CommandRun<ExportFlags>,
+  { records, bucket, bytes, warnings, hadTransactions }: ExportState,
+): void {
   const { format, output: file } = run.flags;
-  run.print({ bucket, records, file, bytes, warnings }, () =>
-    run.note(`exported ${recordsText(records)} from bucket ${bucket}`),
+  run.print(
+    { bucket, records, file, bytes, warnings, ...(hadTransactions === true && { hadTransactions }) },
+    () => run.note(`exported ${recordsText(records)} from bucket ${bucket}`),
   );
   for (const [reason, count] of Object.entries(warnings ?? {}))
     run.note(
       `${grouped(count)} ${count === 1 ? 'key was' : 'keys were'} ${PLAIN_WARNINGS[reason as Warning]}`,
+    );
+  if (hadTransactions === true)
+    run.note(
+      `bucket ${bucket} has had transactions, so the export may not hold whole transactions, unless the writers were paused`,
     );
   if (format === 'records' && /\.csv(\.gz)?$/i.test(file ?? ''))
     run.note(`${file} holds full records as JSON Lines. To write CSV, add --format csv`);

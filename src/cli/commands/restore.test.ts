@@ -36,6 +36,8 @@ let policy: object | undefined;
 /** The ChangeAccess requests, and the buckets that had been imported before each one. */
 let changed: { changes: AccessChange[]; after: string[] }[];
 let isMemberDown: boolean;
+/** The number of ChangeAccess requests that succeed before the rest fail. */
+let changesMax: number;
 
 beforeAll(async () => {
   server = createServer();
@@ -54,7 +56,7 @@ beforeAll(async () => {
       return policy;
     },
     changeAccess: async ({ changes }: { changes: AccessChange[] }, context) => {
-      if (isMemberDown)
+      if (isMemberDown || changed.length >= changesMax)
         failureOf(Status.FAILED_PRECONDITION, 'n3 is down', {
           writeOutcome: WriteOutcome.WRITE_OUTCOME_NOT_APPLIED,
         })(context);
@@ -90,6 +92,7 @@ beforeEach(() => {
   policy = undefined;
   changed = [];
   isMemberDown = false;
+  changesMax = Number.POSITIVE_INFINITY;
 });
 
 afterAll(async () => {
@@ -264,4 +267,60 @@ test('reports the region that it chooses for a bucket', async () => {
   const { err } = await run('restore', backup('regions'));
   expect(err).toContain('bucket carts had no regions, so its copies are eu=1');
   expect(err).not.toContain('bucket update users');
+});
+
+/** Returns the policy that the recorded ChangeAccess requests have created. */
+function createdPolicy(): Record<'roles' | 'identities' | 'bucketQuotas', unknown[]> {
+  const all = changed.flatMap(({ changes }) => changes);
+  const valuesOf = (kind: string): unknown[] =>
+    all.flatMap(({ change }) => (change?.$case === kind ? [change.value] : []));
+  return { roles: valuesOf('role'), identities: valuesOf('identity'), bucketQuotas: valuesOf('bucketQuota') };
+}
+
+const named = (count: number, prefix: string): { name: string }[] =>
+  Array.from({ length: count }, (_, n) => ({ name: `${prefix}-${n}` }));
+
+test.each([1, 2, 3])(
+  'a second run finishes a restore that stopped after %i access requests',
+  async (count) => {
+    const bucketQuotas = [{ bucket: 'carts', storedBytes: 1 }];
+    const saved = { roles: named(1_500, 'role'), identities: named(1_500, 'user'), bucketQuotas };
+    const folder = backup(`stopped-${count}`, { access: saved });
+    policy = {};
+    changesMax = count;
+    expect((await run('restore', folder)).code).toBe(1);
+    policy = createdPolicy();
+    changesMax = Number.POSITIVE_INFINITY;
+    expect((await run('restore', folder)).code).toBe(0);
+    expect(createdPolicy()).toMatchObject(saved);
+  },
+);
+
+test('a second run sets the quota that the first one withheld', async () => {
+  const saved = { identities: named(1, 'user'), bucketQuotas: [{ bucket: 'users', storedBytes: 1 }] };
+  const folder = backup('withheld-with-identity', { access: saved });
+  policy = {};
+  fate = { users: 'invalid' };
+  await run('restore', folder);
+  policy = createdPolicy();
+  fate = {};
+  expect(await run('restore', folder)).toMatchObject({ code: 0, err: 'restored 1 quota\n' });
+});
+
+test.each([
+  ['another identity', { identities: [{ name: 'root' }] }],
+  ['a deleted identity', { identities: named(1_001, 'user') }],
+  ['changed identities', { identities: named(1_000, 'user').map((one) => ({ ...one, roles: ['admin'] })) }],
+  ['a removed quota', { identities: named(1_002, 'user'), tokens: [{ identity: 'user-0' }] }],
+])('leaves the access rules alone in a cluster with %s', async (name, own) => {
+  policy = own;
+  const saved = { identities: named(1_002, 'user'), bucketQuotas: [{ bucket: 'carts', storedBytes: 1 }] };
+  const { code, err } = await run('restore', backup(name, { access: saved }));
+  expect([code, changed, err]).toEqual([0, [], expect.stringContaining('of its own')]);
+});
+
+test('warns about transactions in the linearizable buckets of a backup that does not record them', async () => {
+  const configuration = { buckets: [{ name: 'carts', conflict_policy: 'linearizable' }] };
+  const { code, err } = await run('restore', backup('released', { configuration }), '--check');
+  expect([code, err.match(/\w+(?= has had transactions)/g)]).toEqual([0, ['carts']]);
 });

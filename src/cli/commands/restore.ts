@@ -2,36 +2,34 @@ import { stat } from 'node:fs/promises';
 import { basename, dirname } from 'node:path';
 import { type Command, Option } from 'commander';
 import { grouped } from '../../core/coordinator/failure.ts';
-import type { AccessChange } from '../../gen/kindred/v1/access.ts';
+import { copiesMax } from '../../core/layout/owner-class.ts';
 import type { ClusterClient } from '../client/client.ts';
-import { addConnectionOptions, type ConnectionFlags } from '../client/request-options.ts';
+import { addConnectionOptions } from '../client/request-options.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
 import {
   type BackupBucket,
   type BackupManifest,
   backupProblems,
   readManifest,
+  transactionWarnings,
 } from '../export/backup-folder.ts';
 import type { ImportTotals } from '../export/import-run.ts';
-import { type PlannedBucket, textOf } from '../export/planned-bucket.ts';
+import type { PlannedBucket } from '../export/planned-bucket.ts';
+import { restoreAccess } from '../export/restore-access.ts';
 import {
-  advanceRevisions,
-  bucketImport,
-  createBucket,
-  planBuckets,
-  type RestoredAccess,
-  restoreAccess,
-} from '../export/restore-run.ts';
+  accessNotes,
+  bucketNotes,
+  changesText,
+  type RestoreFlags,
+  rejectOtherPolicy,
+  restoreCommand,
+} from '../export/restore-notes.ts';
+import { advanceRevisions, bucketImport, createBucket, planBuckets } from '../export/restore-run.ts';
+import { wholeNumber } from '../number-options.ts';
 import { recordsText } from '../output/progress-line.ts';
 import { clusterCommand, optionWords } from '../output/suggested-command.ts';
 import { type Terminal, UsageError } from '../output/terminal.ts';
 import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
-
-interface RestoreFlags extends ConnectionFlags {
-  readonly check?: boolean;
-  readonly bucket?: string;
-  readonly into?: string;
-}
 
 export function addRestoreCommand(program: Command, context: CommandContext): void {
   addConnectionOptions(
@@ -40,9 +38,16 @@ export function addRestoreCommand(program: Command, context: CommandContext): vo
       .description('verify a backup, then merge it into a cluster')
       .argument('<directory>', 'directory that "kindred backup" created'),
   )
-    .addOption(new Option('--check', 'verify the backup without restoring it').conflicts('into'))
+    .addOption(
+      new Option('--check', 'verify the backup without restoring it').conflicts(['into', 'replication']),
+    )
     .option('-b, --bucket <name>', 'restore only this bucket')
     .option('--into <name>', 'restore the --bucket under this name, creating the bucket if necessary')
+    .option(
+      '--replication <copies>',
+      'replication factor of the buckets that the restore creates, in each of their regions (default: as in the backup)',
+      wholeNumber(1, copiesMax),
+    )
     .action(clientAction(context, restore));
 }
 
@@ -63,20 +68,21 @@ async function restore(run: CommandRun<RestoreFlags>, directory: string): Promis
     throw new UsageError(`the backup has no bucket ${bucket}; its buckets are ${names}`);
   }
   await check(run, directory, manifest, buckets);
+  const note = (text: string): void => {
+    report.notes.push(text);
+    run.note(text);
+  };
+  for (const warning of transactionWarnings(manifest, buckets)) note(warning);
   if (flags.check === true) {
     const { cluster, begun } = manifest;
     const records = buckets.flatMap(({ files }) => files).reduce((sum, file) => sum + file.records, 0);
     run.print(
-      { cluster, begun, records, good: true },
+      { cluster, begun, records, good: true, notes: report.notes },
       `the backup is valid: ${recordsText(records)} from cluster ${cluster}, started at ${begun}\n`,
     );
     return CLIENT_EXIT.ok;
   }
 
-  const note = (text: string): void => {
-    report.notes.push(text);
-    run.note(text);
-  };
   const interrupted = run.catchInterrupt();
   let isWhole = false;
   let unfinished = 'the restore is incomplete. It is safe to run it again';
@@ -120,8 +126,7 @@ async function restore(run: CommandRun<RestoreFlags>, directory: string): Promis
     run.progress.clear();
     if (json !== true) reportBuckets(report, terminal);
     if (interrupted.aborted) unfinished = 'interrupted. It is safe to run the restore again';
-    if (!isWhole && report.buckets.length > 0)
-      run.note(`${unfinished}: ${restoreCommand(directory, flags, bucket, into)}`);
+    if (!isWhole && report.buckets.length > 0) run.note(`${unfinished}: ${restoreCommand(directory, flags)}`);
   }
   if (json === true) terminal.out(`${JSON.stringify(reportJson(report))}\n`);
   return isWhole && report.buckets.every(({ totals }) => totals.failed === 0)
@@ -137,11 +142,9 @@ async function rejectFile(path: string, flags: RestoreFlags): Promise<void> {
   // Ignore stat errors. Reading the manifest will report the problem.
   if ((await stat(path).catch(() => undefined))?.isFile() !== true) return;
   if (basename(path) === 'backup.json')
-    throw new UsageError(
-      `specify the backup's directory: ${restoreCommand(dirname(path), flags, flags.bucket, flags.into)}`,
-    );
+    throw new UsageError(`specify the backup's directory: ${restoreCommand(dirname(path), flags)}`);
   throw new UsageError(
-    `${path} is a file, but a backup is a directory. To load an export or another data file: ${clusterCommand(flags, 'import', path)}`,
+    `${path} is a file, but a backup is a directory. To load an export or another data file: ${clusterCommand(flags, 'import', path, ...optionWords({ bucket: flags.into ?? flags.bucket }, 'bucket'))}`,
   );
 }
 
@@ -155,7 +158,7 @@ async function prepare(
   note: (text: string) => void,
 ): Promise<readonly PlannedBucket[]> {
   const names = buckets.map(({ name }) => name);
-  const planned = await planBuckets(client, manifest, names, flags.into);
+  const planned = await planBuckets(client, manifest, names, flags);
   // With --into, the user has chosen the target bucket deliberately.
   if (flags.into === undefined) for (const one of planned) rejectOtherPolicy(one, directory, flags);
   // Advance the revision counter past the revisions that the source cluster used. Do this before creating the buckets, because
@@ -168,7 +171,7 @@ async function prepare(
   const isOld = Date.now() - Date.parse(manifest.begun) > dayMs;
   for (const one of planned) {
     if (!one.exists) await createBucket(client, one);
-    if (Object.keys(one.had).length > 0) note(settingsNote(one, flags));
+    for (const text of bucketNotes(one, directory, flags)) note(text);
     if (one.exists && (isOld || one.settings['conflict_policy'] === 'linearizable'))
       note(
         `bucket ${one.name} already exists, and the backup is from ${manifest.begun}: keys that were deleted since then may reappear`,
@@ -177,119 +180,8 @@ async function prepare(
   return planned;
 }
 
-/** For example: `2 roles and 1 quota`. */
-function changesText(changes: readonly AccessChange[]): string {
-  const nouns = [
-    ['role', 'role', 'roles'],
-    ['identity', 'identity', 'identities'],
-    ['bucketQuota', 'quota', 'quotas'],
-  ];
-  const counts = nouns.flatMap(([kind, one, many]) => {
-    const count = changes.filter(({ change }) => change?.$case === kind).length;
-    return count === 0 ? [] : [`${grouped(count)} ${count === 1 ? one : many}`];
-  });
-  return new Intl.ListFormat('en').format(counts);
-}
-
-function restoredNotes(changes: readonly AccessChange[]): readonly string[] {
-  if (changes.length === 0) return [];
-  const advice = changes.some(({ change }) => change?.$case === 'identity')
-    ? '. Backups contain no tokens, so create new ones (kindred token create), and then enforce permissions (kindred access mode enforce)'
-    : '';
-  return [`restored ${changesText(changes)}${advice}`];
-}
-
-function accessNotes(access: RestoredAccess, flags: RestoreFlags): readonly string[] {
-  switch (access.kind) {
-    case 'present':
-      return [];
-    case 'kept':
-      return [
-        'the backup has roles, identities or quotas that this cluster lacks. They were not restored, because the cluster already has roles or identities',
-      ];
-    case 'denied':
-      return [
-        'roles, identities and quotas were not restored, because that requires the administer permission on all buckets',
-      ];
-    case 'failed':
-      return [
-        `${changesText(access.missing)} ${access.failure.outcome === 'not-applied' ? 'could not be restored' : 'may be missing'}. Adding a cluster's first role, identity or quota requires every node to be up`,
-      ];
-    case 'restored':
-      return [
-        ...restoredNotes(access.changes),
-        ...access.withheld.map(({ bucket, quota, storedBytes }) => {
-          const limits = optionWords(
-            { ...quota, storedBytes },
-            'storedBytes',
-            'operationsPerSecond',
-            'bytesPerSecond',
-          );
-          return `bucket ${bucket} has no quota yet, because a quota could reject its missing records. To set it afterward: ${clusterCommand(flags, 'access', 'quota', bucket, ...limits)}`;
-        }),
-      ];
-  }
-}
-
 /** One day. Buckets that aren't linearizable keep tombstones for slightly longer than this. */
 const dayMs = 24 * 3_600_000;
-
-/**
- * Checks the bucket's conflict policy before anything is restored, because the policy can't be changed later. Throws UsageError.
- */
-function rejectOtherPolicy(
-  { name, exists, had }: PlannedBucket,
-  directory: string,
-  flags: RestoreFlags,
-): void {
-  const policy = had['conflict_policy'];
-  if (!exists || policy === undefined) return;
-  throw new UsageError(
-    `bucket ${name} already exists, but its conflict_policy is not ${policy} as in the backup. Nothing was restored. Your options are:
-  for a new cluster: restart its nodes with empty data directories, after setting "buckets": [{"name": "${name}", "conflict_policy": "${policy}"}] in their configuration files
-  to restore it under another name: ${restoreCommand(directory, flags, name, `${name}-old`)}
-  to merge it anyway: ${restoreCommand(directory, flags, name, name)}`,
-  );
-}
-
-function restoreCommand(
-  directory: string,
-  flags: RestoreFlags,
-  bucket: string | undefined,
-  into: string | undefined,
-): string {
-  return clusterCommand(flags, 'restore', directory, ...optionWords({ bucket, into }, 'bucket', 'into'));
-}
-
-function settingsNote({ name, exists, settings, had }: PlannedBucket, flags: RestoreFlags): string {
-  if (!exists) {
-    const levels = Object.keys(had).filter((field) => field.endsWith('_level'));
-    const lowered = levels.map(
-      (field) => `. Its ${field} was lowered from ${had[field]} to ${settings[field]}`,
-    );
-    if (had['copies'] === '')
-      return `bucket ${name} had no regions, so its copies are ${textOf(settings['copies'])}${lowered.join('')}`;
-    if ('copies' in had) {
-      const leader = 'leader_region' in settings ? `. Its leader region is ${settings['leader_region']}` : '';
-      const now = textOf(settings['copies'] ?? settings['replication']);
-      return `bucket ${name} had the copies ${had['copies']}, but this cluster has other regions or too few nodes, so its copies are ${now}${leader}${lowered.join('')}`;
-    }
-    return `bucket ${name} had a replication factor of ${had['replication']}, but this cluster has too few nodes for that${lowered.join('')}`;
-  }
-  if ('conflict_policy' in had)
-    return `bucket ${name} already exists with a different conflict_policy. In the backup it was ${had['conflict_policy']}`;
-  // Adding a second region to a bucket requires explicit consistency levels, even if they don't change.
-  const levels = 'copies' in had && {
-    read_level: settings['read_level'],
-    write_level: settings['write_level'],
-  };
-  const changes = Object.entries({ ...levels, ...had }).flatMap(([field, value]) => [
-    '--set',
-    `${field}=${value}`,
-  ]);
-  const command = clusterCommand(flags, 'bucket', 'update', name, ...changes);
-  return `bucket ${name} already exists and keeps its current settings. To apply the settings from the backup: ${command}`;
-}
 
 interface RestoreReport {
   readonly buckets: RestoredBucket[];

@@ -3,10 +3,10 @@
  * rewritten after each file, so an interrupted backup resumes after the last completed file.
  */
 
-import { open, readFile, rename, stat } from 'node:fs/promises';
+import { readFile, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { syncDirectory } from '../../storage/data-directory/directories.ts';
 import { UsageError } from '../output/terminal.ts';
+import type { WorkDirectory } from '../work-directory.ts';
 import { fileLines } from './line-reader.ts';
 import { crcText, ExportCheck, IncompleteExport, noRecords, withRecord } from './record-lines.ts';
 
@@ -26,6 +26,8 @@ export interface BackupBucket {
   readonly isDone: boolean;
   /** True if any of the files was read with `--local`. */
   readonly isLocal?: boolean;
+  /** See `ExportResponse.had_transactions`. Absent if it is unknown, as in backups from release 0.4.0 and earlier. */
+  readonly hadTransactions?: boolean | undefined;
 }
 
 /** A bucket's settings, in the format of the configuration file. */
@@ -78,18 +80,27 @@ export async function readManifest(directory: string): Promise<BackupManifest | 
 }
 
 /** Replaces the manifest atomically. */
-export async function writeManifest(directory: string, manifest: BackupManifest): Promise<void> {
-  const path = join(directory, manifestName);
-  const file = await open(`${path}.new`, 'w');
-  try {
-    await file.writeFile(`${JSON.stringify(manifest, undefined, 2)}\n`);
-    await file.sync();
-  } finally {
-    await file.close();
-  }
-  await rename(`${path}.new`, path);
-  // Windows can't fsync a directory.
-  if (process.platform !== 'win32') await syncDirectory(directory);
+export async function writeManifest(work: WorkDirectory, manifest: BackupManifest): Promise<void> {
+  await writeFile(join(work.path, manifestName), `${JSON.stringify(manifest, undefined, 2)}\n`, {
+    flush: true,
+  });
+  await work.publish(manifestName);
+}
+
+/** Returns a warning for each of the `buckets` whose files may hold only some of a transaction's writes. */
+export function transactionWarnings(
+  { configuration }: BackupManifest,
+  buckets: readonly BackupBucket[],
+): readonly string[] {
+  return buckets.flatMap(({ name, files, isDone, hadTransactions }) => {
+    if (!isDone || hadTransactions === false || files.length === 0) return [];
+    const risk =
+      'the backup may not hold whole transactions, unless the writers were paused while it was made';
+    if (hadTransactions === true) return [`bucket ${name} has had transactions, so ${risk}`];
+    const settings = configuration.buckets.find((one) => one.name === name);
+    if (settings?.['conflict_policy'] !== 'linearizable') return [];
+    return [`it is not known whether bucket ${name} has had transactions. If it has, ${risk}`];
+  });
 }
 
 /** Verifies a backup's files. Returns one message for each invalid file. */

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import type { ClusterClient } from '../client/client.ts';
 import { CallFailure } from '../client/failure.ts';
+import { WorkDirectory } from '../work-directory.ts';
 import type { BackupManifest } from './backup-folder.ts';
 import { runBackup } from './backup-run.ts';
 
@@ -36,7 +37,10 @@ test.each(['before', 'after'])(
     const buckets = ['a', 'b'].map((name) => ({ name, files: [], resumeToken: '', isDone: false }));
     const manifest = { cluster: 'shop', buckets } as unknown as BackupManifest;
     const options = { signal: new AbortController().signal, note: () => {}, onProgress: () => {} };
-    const { failures } = await runBackup(client, directory, manifest, options);
+    const { failures } = await WorkDirectory.use(
+      { parent: directory, subject: 'backup', takenOver: '' },
+      (work) => runBackup(client, work, manifest, options),
+    );
     expect([[...failures.keys()], waits]).toEqual([['a', 'b'], 1]);
   },
 );

@@ -1,7 +1,6 @@
 /** Exports all buckets of a cluster to a directory, in size-limited files that are verified after they are written. */
 
-import { existsSync } from 'node:fs';
-import { mkdir, readdir, rename, rm } from 'node:fs/promises';
+import { mkdir, readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { AccessServiceDefinition, GetAccessResponse } from '../../gen/kindred/v1/access.ts';
 import { ClusterServiceDefinition } from '../../gen/kindred/v1/cluster.ts';
@@ -9,6 +8,7 @@ import { TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';
 import type { ClusterClient } from '../client/client.ts';
 import { CallFailure } from '../client/failure.ts';
 import { UsageError } from '../output/terminal.ts';
+import { isWorkDirectory, WorkDirectory } from '../work-directory.ts';
 import {
   type BackupBucket,
   type BackupFile,
@@ -43,16 +43,29 @@ const earlierPrefix = 'earlier-';
 /** The approximate uncompressed size of a file. */
 const fileBytes = 256 * 1024 * 1024;
 
+/** What a manifest records about the cluster. */
+type BackupSource = Required<Omit<BackupManifest, 'kindredBackup' | 'begun' | 'finished' | 'buckets'>>;
+
 /**
- * Starts a backup, or resumes an interrupted one using the cluster's current list of buckets. Throws UsageError and CallFailure.
+ * Starts a backup, or resumes an unfinished one, and passes it to `save`. Any other backup that is still writing to the directory
+ * fails from then on. Throws UsageError and CallFailure.
  */
-export async function openBackup(
+export async function withBackup<Result>(
   client: ClusterClient,
   directory: string,
-  note: (text: string) => void,
-  onCheck: (file: string) => void,
-): Promise<BackupManifest> {
-  const found = await readManifest(directory);
+  { note, onCheck }: { readonly note: (text: string) => void; readonly onCheck: (file: string) => void },
+  save: (work: WorkDirectory, manifest: BackupManifest) => Promise<Result>,
+): Promise<Result> {
+  const source = await sourceOf(client);
+  // A run that can't use the directory must not stop the one that is using it.
+  await resumableBackup(directory, source);
+  const takenOver = `another backup has taken over ${directory}, so this one has stopped. Give each backup its own directory`;
+  return await WorkDirectory.use({ parent: directory, subject: 'backup', takenOver }, async (work) =>
+    save(work, await openBackup(work, source, note, onCheck)),
+  );
+}
+
+async function sourceOf(client: ClusterClient): Promise<BackupSource> {
   const { text, mapNumber, recentRevision } = await client.read(async (node) => {
     const exported = await node.call(ClusterServiceDefinition, 'exportConfiguration', {});
     const { configuration, recentRevision = 0 } = exported;
@@ -62,10 +75,24 @@ export async function openBackup(
   });
   const configuration = JSON.parse(text) as BackupManifest['configuration'] & { cluster: { id: string } };
   const cluster = configuration.cluster.id;
+  return { cluster, configuration, mapNumber, recentRevision, access: await accessOf(client) };
+}
+
+/** Returns the directory's unfinished backup, if any. Throws UsageError if the directory holds anything else. */
+async function resumableBackup(
+  directory: string,
+  { cluster, mapNumber }: BackupSource,
+): Promise<BackupManifest | undefined> {
+  // List the directory first. Another run that starts now writes its manifest before any other file.
+  const names = await mkdir(directory, { recursive: true })
+    .then(() => readdir(directory))
+    .catch((error: Error) => error);
+  const found = await readManifest(directory);
+  if (names instanceof Error)
+    throw new UsageError(`${directory} cannot be written: ${names.message}`, { cause: names });
   if (found === undefined) {
-    await mkdir(directory, { recursive: true });
-    // Allow a leftover temporary file, which remains if an earlier backup was killed while writing its first manifest.
-    if ((await readdir(directory)).some((name) => name !== 'backup.json.new'))
+    // Release 0.4.0 and earlier leave backup.json.new behind if they are killed while writing their first manifest.
+    if (names.some((name) => !isWorkDirectory(name) && name !== 'backup.json.new'))
       throw new UsageError(
         `${directory} is not empty and does not contain a backup: choose another directory`,
       );
@@ -81,6 +108,20 @@ export async function openBackup(
     throw new UsageError(
       `${directory} has an unfinished backup from cluster map ${found.mapNumber}, but this node has the older map ${mapNumber}. Try again when the node has caught up, or choose another directory if the cluster was rebuilt`,
     );
+  return found;
+}
+
+/** Writes the manifest of a new or resumed backup, using the cluster's current list of buckets. */
+async function openBackup(
+  work: WorkDirectory,
+  source: BackupSource,
+  note: (text: string) => void,
+  onCheck: (file: string) => void,
+): Promise<BackupManifest> {
+  const { cluster, configuration, mapNumber, recentRevision, access } = source;
+  const directory = work.parent;
+  // Read the manifest again, because another run may have changed it before it was fenced.
+  const found = await resumableBackup(directory, source);
   const names = configuration.buckets.map(({ name }) => name);
   const restarts = new Map<string, string>();
   for (const bucket of found?.buckets ?? []) {
@@ -100,15 +141,15 @@ export async function openBackup(
     configuration,
     mapNumber,
     recentRevision,
-    access: (await accessOf(client)) ?? found?.access ?? null,
+    access: access ?? found?.access ?? null,
     buckets,
   };
-  await writeManifest(directory, manifest);
+  await writeManifest(work, manifest);
   // Move the obsolete files instead of deleting them. If a bucket was re-created, they may be the only copy of its old keys.
-  const earlier = join(directory, `${earlierPrefix}${found?.mapNumber ?? 0}`);
-  if (obsolete.length > 0) await mkdir(earlier, { recursive: true });
-  for (const { name } of obsolete)
-    if (existsSync(join(directory, name))) await rename(join(directory, name), join(earlier, name));
+  await work.archive(
+    obsolete.map(({ name }) => name),
+    `${earlierPrefix}${found?.mapNumber ?? 0}`,
+  );
   return manifest;
 }
 
@@ -148,7 +189,7 @@ function bucketsToSave(
 /** Saves as many buckets as possible, until the signal is aborted. Throws UsageError if a file can't be written. */
 export async function runBackup(
   client: ClusterClient,
-  directory: string,
+  work: WorkDirectory,
   begun: BackupManifest,
   options: BackupOptions,
 ): Promise<BackupResult> {
@@ -161,14 +202,14 @@ export async function runBackup(
     for (;;) {
       const bucket = manifest.buckets.find((one) => one.name === name) as BackupBucket;
       if (bucket.isDone || options.signal.aborted) return;
-      const { saved, failure, hasWaited } = await writeFile(client, directory, manifest, bucket, {
+      const { saved, failure, hasWaited } = await writeFile(client, work, manifest, bucket, {
         ...options,
         waitsForFirst,
         mayWait,
       });
       if (hasWaited) mayWait = false;
       manifest = { ...manifest, buckets: manifest.buckets.map((one) => (one === bucket ? saved : one)) };
-      await writeManifest(directory, manifest);
+      await writeManifest(work, manifest);
       if (failure !== undefined) {
         failures.set(name, failure);
         return;
@@ -185,7 +226,7 @@ export async function runBackup(
   }
   if (manifest.buckets.every(({ isDone }) => isDone)) {
     manifest = { ...manifest, finished: new Date().toISOString() };
-    await writeManifest(directory, manifest);
+    await writeManifest(work, manifest);
   }
   return { manifest, failures };
 }
@@ -196,7 +237,7 @@ export async function runBackup(
  */
 async function writeFile(
   client: ClusterClient,
-  directory: string,
+  work: WorkDirectory,
   { cluster, mapNumber = 0 }: Pick<BackupManifest, 'cluster' | 'mapNumber'>,
   bucket: BackupBucket,
   {
@@ -213,12 +254,10 @@ async function writeFile(
   readonly hasWaited: boolean;
 }> {
   const name = `${bucket.name}-${String(bucket.files.length + 1).padStart(5, '0')}.jsonl.gz`;
-  const path = join(directory, name);
-  // A killed process may have left a partial file.
-  await rm(path, { force: true });
-  const output = await fileOutput(path, undefined);
+  const path = join(work.path, name);
+  const output = await fileOutput(path);
   const before = bucket.files.reduce((sum, { records }) => sum + records, 0);
-  let { resumeToken, isDone } = bucket;
+  let { resumeToken, isDone, hadTransactions } = bucket;
   let sum: RecordSum = noRecords;
   let written = 0;
   let hasStarted = false;
@@ -228,7 +267,12 @@ async function writeFile(
   );
   try {
     const range = { bucket: bucket.name, prefix: noBytes, start: noBytes, end: noBytes };
-    const request = { range, local, resumeToken: Buffer.from(resumeToken, 'base64') };
+    const request = {
+      range,
+      local,
+      reportTransactions: true,
+      resumeToken: Buffer.from(resumeToken, 'base64'),
+    };
     for await (const part of exportRange(client, request, signal, { mapNumber, waitsForFirst, mayWait })) {
       hasStarted = true;
       const lines = part.records.map(recordLine);
@@ -238,6 +282,7 @@ async function writeFile(
       written += text.length;
       resumeToken = Buffer.from(part.resumeToken).toString('base64');
       isDone = part.done;
+      hadTransactions = part.hadTransactions;
       onProgress(bucket.name, part.progress, before + sum.records);
       if (written >= fileBytes) break;
     }
@@ -266,12 +311,20 @@ async function writeFile(
     await rm(path);
     return { saved: bucket, failure, hasWaited };
   }
-  const problem = await fileProblem(directory, file);
+  const problem = await fileProblem(work.path, file);
   if (problem !== undefined)
     throw new UsageError(`verification failed right after writing: ${problem}. Check the disk`);
+  await work.publish(name);
   const files = [...bucket.files, file];
   return {
-    saved: { ...bucket, files, resumeToken, isDone, ...(local === true && { isLocal: true }) },
+    saved: {
+      ...bucket,
+      files,
+      resumeToken,
+      isDone,
+      hadTransactions,
+      ...(local === true && { isLocal: true }),
+    },
     failure,
     hasWaited,
   };

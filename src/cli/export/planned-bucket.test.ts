@@ -10,6 +10,9 @@ test('caps the replication factor and consistency levels of a new bucket in a sm
     exists: false,
     settings: { replication: 2, read_level: 'all', write_level: 'two', ttl_ms: 5 },
     had: { replication: '3', read_level: 'three' },
+    replicas: 2,
+    betterReplicas: undefined,
+    isLinearizable: false,
   });
   const oneNode = { ...twoNodes, members: [{}] };
   expect(planBucket(saved, 'old', oneNode).settings).toMatchObject({ read_level: 'all', write_level: 'all' });
@@ -50,4 +53,10 @@ test('restores a bucket without regions into a single region', () => {
 test('a linearizable bucket keeps its default leader region', () => {
   const locks = { name: 'locks', conflict_policy: 'linearizable', replication: 3, copies: { eu: 1, us: 2 } };
   expect(planBucket(locks, 'locks', inRegions('eu', 'us', 'us')).settings['leader_region']).toBe('us');
+});
+
+test('a chosen replication factor applies to each region that the bucket keeps', () => {
+  const cluster = inRegions('eu', 'eu', 'eu', 'us', 'us', 'us');
+  expect(planBucket(spread, 'locks', cluster, 3).settings['copies']).toEqual({ eu: 3, us: 3 });
+  expect(() => planBucket(spread, 'locks', cluster, 4)).toThrow('region eu has 3');
 });

@@ -17,7 +17,7 @@ test.each(['many.jsonl', 'many.jsonl.gz'])(
     process.on('warning', warned);
     try {
       const path = join(directory, name);
-      const file = await fileOutput(path, undefined);
+      const file = await fileOutput(path);
       for (let written = 0; written < 20; written++) await file.write(line);
       expect(await file.close()).toBeGreaterThan(0);
       const bytes = readFileSync(path);

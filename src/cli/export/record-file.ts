@@ -1,10 +1,12 @@
 /** The destination of an export: standard output or a file, which is compressed if its name ends in `.gz`. */
 
-import { createWriteStream } from 'node:fs';
-import { open, stat, truncate } from 'node:fs/promises';
+import { constants, createWriteStream } from 'node:fs';
+import { copyFile, open, realpath, stat, truncate } from 'node:fs/promises';
+import { basename, dirname, join } from 'node:path';
 import { finished } from 'node:stream/promises';
 import { createGzip } from 'node:zlib';
 import { printData, type Terminal, UsageError } from '../output/terminal.ts';
+import { WorkDirectory } from '../work-directory.ts';
 
 export interface LineOutput {
   /** Resolves when the output can accept more. */
@@ -26,13 +28,10 @@ export function standardOutput(terminal: Terminal): LineOutput {
 /** Use the fastest gzip level. At higher levels, compression would be the bottleneck of the export. */
 const compression = { level: 1 };
 
-/**
- * Opens a file for appending, after truncating it to `keepBytes`. Without `keepBytes`, the file must not exist. Throws UsageError.
- */
-export async function fileOutput(path: string, keepBytes: number | undefined): Promise<LineOutput> {
+/** Creates a file, which must not exist. Throws UsageError. */
+export async function fileOutput(path: string): Promise<LineOutput> {
   try {
-    if (keepBytes === undefined) await (await open(path, 'wx')).close();
-    else await cutTo(path, keepBytes);
+    await (await open(path, 'wx')).close();
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
     if (code === undefined) throw error;
@@ -40,9 +39,50 @@ export async function fileOutput(path: string, keepBytes: number | undefined): P
       code === 'EEXIST' ? 'already exists: choose another name' : `cannot be written: ${message}`;
     throw new UsageError(`${path} ${problem}`, { cause: error });
   }
-  const file = createWriteStream(path, { flags: 'a', flush: true });
+  return appendingOutput(path, 0);
+}
+
+/**
+ * Lets `write` continue an export after the first `keepBytes` of its file. The output goes to a copy, which replaces the file when
+ * `write` calls `publish`. Appending in place would corrupt the file if the same resume command ran twice. `hasMore` is true if the
+ * file is longer than `keepBytes`. Throws UsageError.
+ */
+export async function withResumedFile<Result>(
+  path: string,
+  keepBytes: number,
+  write: (
+    output: LineOutput,
+    file: { readonly hasMore: boolean; publish(): Promise<void> },
+  ) => Promise<Result>,
+): Promise<Result> {
+  const target = await realpath(path).catch((cause: Error) => {
+    throw new UsageError(`${path} cannot be written: ${cause.message}`, { cause });
+  });
+  const name = basename(target);
+  const takenOver = `another export has taken over ${path}, so this one has stopped`;
+  return await WorkDirectory.use({ parent: dirname(target), subject: name, takenOver }, async (work) => {
+    const { size } = await stat(target);
+    if (size < keepBytes)
+      throw new UsageError(
+        `${path} has ${size} bytes, but the export had written ${keepBytes}: start the export over`,
+      );
+    const copy = join(work.path, name);
+    await copyFile(target, copy, constants.COPYFILE_FICLONE);
+    await truncate(copy, keepBytes);
+    const file = { hasMore: size > keepBytes, publish: () => work.publish(name) };
+    return await write(appendingOutput(copy, keepBytes, path.endsWith('.gz')), file);
+  });
+}
+
+function appendingOutput(
+  path: string,
+  start: number,
+  isCompressed: boolean = path.endsWith('.gz'),
+): LineOutput {
+  // Never create the file here. If another run has removed it, the new file would lack its beginning.
+  const file = createWriteStream(path, { flags: 'r+', start, flush: true });
   // gzip treats concatenated streams as one file.
-  const input = path.endsWith('.gz') ? createGzip(compression) : file;
+  const input = isCompressed ? createGzip(compression) : file;
   if (input !== file) input.pipe(file);
   let failure: Error | undefined;
   file.on('error', (error) => {
@@ -72,13 +112,4 @@ export async function fileOutput(path: string, keepBytes: number | undefined): P
       return (await stat(path)).size;
     },
   };
-}
-
-async function cutTo(path: string, bytes: number): Promise<void> {
-  const { size } = await stat(path);
-  if (size < bytes)
-    throw new UsageError(
-      `${path} has ${size} bytes, but the export had written ${bytes}: start the export over`,
-    );
-  await truncate(path, bytes);
 }

@@ -1,12 +1,6 @@
-/** Restores a backup: creates missing buckets, imports their records, and restores permissions if the cluster has none. */
+/** Restores a backup: creates missing buckets and imports their records. See restore-access.ts for roles, identities and quotas. */
 
 import { join } from 'node:path';
-import {
-  type AccessChange,
-  AccessServiceDefinition,
-  type BucketQuota,
-  GetAccessResponse,
-} from '../../gen/kindred/v1/access.ts';
 import { ClusterServiceDefinition } from '../../gen/kindred/v1/cluster.ts';
 import type { ClusterClient } from '../client/client.ts';
 import { CallFailure } from '../client/failure.ts';
@@ -17,18 +11,18 @@ import { fileLines } from './line-reader.ts';
 import { type ClusterConfiguration, type PlannedBucket, planBucket } from './planned-bucket.ts';
 import { IncompleteExport, type RecordLine, recordsOf } from './record-lines.ts';
 
-/** Plans the restore of the named buckets without changing anything. `into` renames a single bucket. Throws CallFailure. */
+/** Plans the restore of the named buckets without changing anything. `into` renames a single bucket. Throws CallFailure and UsageError. */
 export async function planBuckets(
   client: ClusterClient,
   { configuration }: BackupManifest,
   names: readonly string[],
-  into: string | undefined,
+  { into, replication }: { readonly into?: string; readonly replication?: number },
 ): Promise<readonly PlannedBucket[]> {
   const { configuration: text } = await client.query(ClusterServiceDefinition, 'exportConfiguration', {});
   const present = JSON.parse(text) as ClusterConfiguration;
   return names.map((name) => {
     const saved = configuration.buckets.find((one) => one.name === name) ?? { name };
-    return planBucket(saved, into ?? name, present);
+    return planBucket(saved, into ?? name, present, replication);
   });
 }
 
@@ -84,73 +78,4 @@ export function bucketImport(
     }
   }
   return new ImportRun(client, records(), { ...options, bucket: options.into });
-}
-
-export type RestoredAccess =
-  /** `withheld` lists the quotas of the incomplete buckets. */
-  | {
-      readonly kind: 'restored';
-      readonly changes: readonly AccessChange[];
-      readonly withheld: readonly BucketQuota[];
-    }
-  /** `missing` lists the changes that the cluster hasn't confirmed. */
-  | { readonly kind: 'failed'; readonly missing: readonly AccessChange[]; readonly failure: CallFailure }
-  /** The cluster has everything that is in the backup. */
-  | { readonly kind: 'present' }
-  /** The cluster lacks something from the backup, but it has roles or identities of its own. */
-  | { readonly kind: 'kept' }
-  | { readonly kind: 'denied' };
-
-/** The maximum number of changes in one ChangeAccess request. */
-const accessChangesMax = 1_000;
-
-/**
- * Restores the backup's roles, identities and quotas. Call this after importing the records, which a quota could reject or throttle.
- * For the same reason, the `incomplete` buckets don't get their quotas.
- */
-export async function restoreAccess(
-  client: ClusterClient,
-  { access }: BackupManifest,
-  incomplete: readonly string[],
-): Promise<RestoredAccess> {
-  const saved = accessChanges(GetAccessResponse.fromJSON(access ?? {}));
-  if (saved.size === 0) return { kind: 'present' };
-  let unconfirmed: readonly AccessChange[] = [...saved.values()].map((change) => ({ change }));
-  try {
-    const present = accessChanges(await client.query(AccessServiceDefinition, 'getAccess', {}));
-    const missing = [...saved].filter(([name]) => !present.has(name));
-    if (missing.length === 0) return { kind: 'present' };
-    if ([...present.values()].some((change) => change?.$case !== 'bucketQuota')) return { kind: 'kept' };
-    const withheld: BucketQuota[] = [];
-    const changes: AccessChange[] = [];
-    for (const [, change] of missing) {
-      if (change?.$case === 'bucketQuota' && incomplete.includes(change.value.bucket))
-        withheld.push(change.value);
-      else changes.push({ change });
-    }
-    for (let from = 0; from < changes.length; from += accessChangesMax) {
-      unconfirmed = changes.slice(from);
-      const request = { changes: unconfirmed.slice(0, accessChangesMax) };
-      await client.write((node) => node.call(AccessServiceDefinition, 'changeAccess', request));
-    }
-    return { kind: 'restored', changes, withheld };
-  } catch (error) {
-    if (!(error instanceof CallFailure)) throw error;
-    if (error.code === 'PERMISSION_DENIED') return { kind: 'denied' };
-    return { kind: 'failed', missing: unconfirmed, failure: error };
-  }
-}
-
-/** Returns the changes that create a policy, keyed by what each one creates. Roles precede the identities that have them. */
-function accessChanges({
-  roles,
-  identities,
-  bucketQuotas,
-}: GetAccessResponse): ReadonlyMap<string, AccessChange['change']> {
-  const changes = new Map<string, AccessChange['change']>();
-  for (const value of roles)
-    if (value.name !== 'admin') changes.set(`role ${value.name}`, { $case: 'role', value });
-  for (const value of identities) changes.set(`identity ${value.name}`, { $case: 'identity', value });
-  for (const value of bucketQuotas) changes.set(`quota ${value.bucket}`, { $case: 'bucketQuota', value });
-  return changes;
 }
