@@ -16,6 +16,8 @@ import { eventKind } from './world/world.ts';
 export interface ConvergenceDependencies {
   readonly plan: SeedPlan;
   readonly keys: readonly KeyName[];
+  /** Keys without a history, which must only converge. */
+  readonly otherKeys: readonly KeyName[];
   readonly membersChange: boolean;
   readonly cluster: Cluster;
   readonly recorder: HistoryRecorder;
@@ -76,10 +78,17 @@ export class Convergence {
       'all corrupt records are repaired',
       corruption,
     );
-    if (plan.transactors !== undefined) {
+    if (plan.transactors !== undefined || plan.features !== undefined) {
       const areEqual = time.seldom(10 * pollMs, () => cluster.areLinearizableKeysEqual);
       await time.until(areEqual, boundMs, 'the records of all transactions converge');
     }
+    const otherDiffering = time.seldom(10 * pollMs, () => cluster.differing(this.#deps.otherKeys));
+    await time.until(
+      () => otherDiffering() === undefined,
+      boundMs,
+      'the keys without a history converge',
+      () => this.#differenceText(otherDiffering()),
+    );
     const written = [...keys, ...resenderKeys(plan)];
     const differing = time.seldom(pollMs, () => cluster.differing(written));
     await this.#untilIdle(

@@ -1,10 +1,11 @@
 /**
  * Runs the clients that work alongside the main workload: watchers, scanners, exporters, range deleters, lock holders, resenders,
- * transactors, a restorer and the monitors of regions.
+ * transactors, a restorer, the monitors of regions, and the clients for quotas, roles and small disks.
  */
 
 import type { RunHistory, Violation } from '../checkers/history.ts';
 import { Exporters } from './exporters.ts';
+import { LimitClients } from './limit-clients.ts';
 import { LockHolders } from './lock-holders.ts';
 import { RangeDeleters } from './range-deleters.ts';
 import { RegionMonitors } from './region-monitors.ts';
@@ -15,6 +16,7 @@ import { Transactors } from './transactors.ts';
 import { Watchers, type WatchersDependencies } from './watchers.ts';
 
 export class Onlookers {
+  readonly limits: LimitClients;
   readonly #watchers: Watchers;
   readonly #scanners: Scanners;
   readonly #exporters: Exporters;
@@ -26,6 +28,7 @@ export class Onlookers {
   readonly #regionMonitors: RegionMonitors;
 
   constructor(dependencies: WatchersDependencies) {
+    this.limits = new LimitClients(dependencies);
     this.#watchers = new Watchers(dependencies);
     this.#scanners = new Scanners(dependencies);
     this.#exporters = new Exporters(dependencies);
@@ -47,10 +50,12 @@ export class Onlookers {
     this.#transactors.start();
     this.#restorer.start();
     this.#regionMonitors.start();
+    this.limits.start();
   }
 
   /** Resolves when no call is in flight. */
   async stop(): Promise<void> {
+    await this.limits.stop();
     await this.#watchers.stop();
     await this.#scanners.stop();
     await this.#exporters.stop();
@@ -73,6 +78,7 @@ export class Onlookers {
       ...this.#resenders.end(),
       ...this.#transactors.end(),
       ...this.#restorer.end(),
+      ...this.limits.end(),
       ...this.#regionMonitors.end(history),
     ];
   }

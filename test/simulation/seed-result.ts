@@ -7,6 +7,8 @@ export interface SeedResult {
   readonly hash: string;
   readonly violations: readonly Violation[];
   readonly counts: RunCounts;
+  /** The features that a seed of the profile `combinations` turned on, and the limits that it reached. */
+  readonly coverage?: readonly string[];
   /** The virtual time from the first event to the last. */
   readonly virtualMs: number;
   /** The input of the checkers. */

@@ -49,6 +49,8 @@ const clientsWithinMs = 180_000;
 const silenceOfFaultsMs = 10_000;
 /** The time for nodes to connect before the first client call. */
 const settleMs = 1_500;
+/** The time in which a node measures its free space again. */
+const measuredWithinMs = 700;
 
 /** The interval between convergence checks. */
 const pollMs = 20;
@@ -92,6 +94,7 @@ class Simulation {
   #healedMs = Number.POSITIVE_INFINITY;
   #clockErrorMs: number | undefined;
   #history: RunHistory | undefined;
+  #reached: readonly string[] = [];
 
   constructor(plan: SeedPlan, { trace, programOf }: SimulationOptions) {
     this.#plan = plan;
@@ -127,12 +130,15 @@ class Simulation {
     await this.#time.until(() => this.#time.nowMs >= settleMs, settleMs + 1, 'time passes');
     // With regions, a new store serves no reads until it has compared with the other replicas.
     if (this.#plan.regions !== undefined) await this.#untilReady();
-    const startedMs = this.#plan.regions === undefined ? settleMs : this.#time.nowMs;
+    const onlookers = this.#onlookers();
+    await onlookers.limits.prepare();
+    await this.#shrinkDisks();
+    const isOnTime = this.#plan.regions === undefined && this.#plan.features === undefined;
+    const startedMs = isOnTime ? settleMs : this.#time.nowMs;
     const { faults } = cluster;
     const stopWatching = this.#plan.profile === 'quiet' ? this.#watchAssessments() : undefined;
     faults.schedule(this.#plan, scheduler.nowMicros);
     this.#startOperators();
-    const onlookers = this.#onlookers();
     onlookers.start();
     let working = 0;
     for (const plan of this.#plan.clients) {
@@ -156,6 +162,7 @@ class Simulation {
     );
 
     faults.heal();
+    cluster.space?.makeRoom();
     cluster.acknowledgements.faultsOver();
     this.#healedMs = this.#time.nowMs;
     this.#clockErrorMs = cluster.clockErrorMsMax;
@@ -177,7 +184,8 @@ class Simulation {
       time: this.#time,
       randomFor: this.#world.randomFor,
     });
-    await this.#convergence().run();
+    this.#reached = onlookers.limits.reached;
+    await this.#convergence(onlookers.limits.keys).run();
     healthy();
     const resting = cluster.idleness.resting(cluster.maps.members);
     for (const violation of resourcesAtRest(resting, this.#time.nowMs)) this.#violations.push(violation);
@@ -208,6 +216,13 @@ class Simulation {
         text: `${violation.checker}: ${violation.message}`,
       });
     }
+  }
+
+  async #shrinkDisks(): Promise<void> {
+    if (this.#cluster.space === undefined) return;
+    this.#cluster.space.shrink();
+    const measuredMs = this.#time.nowMs + measuredWithinMs;
+    await this.#time.until(() => this.#time.nowMs >= measuredMs, measuredMs + 100, 'time passes');
   }
 
   #untilReady(): Promise<void> {
@@ -277,11 +292,14 @@ class Simulation {
 
   result(crash: string | undefined): SeedResult {
     const history = this.#history ?? this.#makeHistory();
+    const { features } = this.#plan;
     const { restarts, faults, work } = this.#cluster;
     return {
       seed: this.#plan.seed,
       hash: this.#scheduler.hash,
-      violations: this.#violations,
+      // A full disk is listed first and even if the run was cut short, because it explains other failures.
+      violations: [...(this.#cluster.space?.violations ?? []), ...this.#violations],
+      ...(features !== undefined && { coverage: [...features, ...this.#reached] }),
       ...(crash !== undefined && { crash }),
       counts: {
         ...countAttempts(history),
@@ -313,10 +331,11 @@ class Simulation {
     });
   }
 
-  #convergence(): Convergence {
+  #convergence(otherKeys: readonly KeyName[]): Convergence {
     return new Convergence({
       plan: this.#plan,
       keys: this.#keys(),
+      otherKeys,
       membersChange: this.#operators.length > 0,
       cluster: this.#cluster,
       recorder: this.#recorder,
@@ -405,6 +424,7 @@ class Simulation {
     const { clients, scanners = 0 } = this.#plan;
     const mayBeCounter =
       scanners > 0 ||
+      this.#plan.features !== undefined ||
       this.#plan.regions !== undefined ||
       clients.some(({ profile }) => ['updater', 'linearizer'].includes(profile));
     const attempts = new Map(

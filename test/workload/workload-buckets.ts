@@ -15,8 +15,30 @@ export const workloadBuckets: readonly (Partial<RawBucket> & Pick<RawBucket, 'na
 /** The bucket for `linearizer` clients. Other runs omit it, because it requires a newer storage format. */
 export const linearizableBucket = { name: 'agreed', conflict_policy: 'linearizable' };
 
+type TestBucket = Pick<RawBucket, 'name' | 'conflict_policy'>;
+
+function pairOf(name: string): readonly [TestBucket, TestBucket] {
+  return [
+    { name, conflict_policy: 'siblings' },
+    { name: `${name}-linearizable`, conflict_policy: 'linearizable' },
+  ];
+}
+
+/** The buckets that have a storage quota. */
+export const meteredBuckets: readonly [TestBucket, TestBucket] = pairOf('metered');
+/** The buckets for callers that may only read. */
+export const catalogBuckets: readonly [TestBucket, TestBucket] = pairOf('catalog');
+/** The bucket whose values fill small disks. */
+export const bulkBucket: TestBucket = { name: 'bulk', conflict_policy: 'siblings' };
+/** The additional buckets of the profile `combinations`. */
+export const featureBuckets: readonly TestBucket[] = [...meteredBuckets, ...catalogBuckets, bulkBucket];
+
 /** The linearizable bucket that the operator of the profile `restores` creates, deletes and restores. */
 export const restoredBucket = 'ledger';
+
+export function isLinearizableBucket(bucket: string): boolean {
+  return bucket === linearizableBucket.name || bucket === restoredBucket || bucket.endsWith('-linearizable');
+}
 
 export function conflictPolicyOf(bucket: string): 'siblings' | 'last-write-wins' {
   return bucket === 'lww' ? 'last-write-wins' : 'siblings';

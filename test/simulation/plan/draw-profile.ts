@@ -43,6 +43,7 @@ const shares: Readonly<Record<PlanProfile, number>> = {
   // From seed 1,000 on, a fifth of the other seeds have transactions too.
   transactions: 0,
   regions: 0,
+  combinations: 0,
 };
 /** The percentage of all seeds that have membership changes. */
 const reconfigurationPercent = 20;

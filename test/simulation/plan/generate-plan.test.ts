@@ -48,6 +48,7 @@ test('every profile gets its share of seeds, without affecting the mixed plans',
             'restores',
             'everything',
             'regions',
+            'combinations',
           ].includes(profile),
       )
       .sort(),

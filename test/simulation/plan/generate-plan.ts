@@ -7,6 +7,7 @@ import type { RarePath } from '../../../src/env/rare-path.ts';
 import { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import { withMoves } from './address-moves.ts';
 import { withClockSteps } from './clock-steps.ts';
+import { combinationsPlanOf } from './combinations.ts';
 import { drawFaults, type FaultConstraints } from './draw-faults.ts';
 import { drawProfile, drawRepair, drawTrial, isLong, withClosedEpochs } from './draw-profile.ts';
 import { drawReconfiguration, isReconfiguration, reconfigurationProfiles } from './draw-reconfiguration.ts';
@@ -141,6 +142,7 @@ const rarePathMax: Readonly<Record<Exclude<RarePath, LaterPath>, number>> = {
 /** Returns the seed's deterministic plan. `about` overrides its profile. */
 export function planOf(seed: number, about?: PlanProfile): SeedPlan {
   if (about === 'regions') return regionsPlanOf(seed, (base) => planOf(seed, base));
+  if (about === 'combinations') return combinationsPlanOf(seed, (base) => planOf(seed, base));
   if (about === 'slow-nodes') return slowNodesPlanOf(seed, (base) => planOf(seed, base));
   if (about === 'transactions') return transactionsPlanOf(seed, stories, planOf);
   if (about === 'everything') {
@@ -291,6 +293,7 @@ function drawFaultsOf(
     case 'clock-steps':
     case 'slow-nodes':
     case 'regions':
+    case 'combinations':
     case 'mixed':
     case 'updates':
     case 'linearizable':

@@ -2,7 +2,7 @@
 
 import { z } from 'zod';
 import { checkPlan } from './check-plan.ts';
-import type { SeedPlan } from './seed-plan.ts';
+import { features, type SeedPlan } from './seed-plan.ts';
 
 /** Lists all problems with an invalid plan. */
 export class PlanError extends Error {
@@ -108,6 +108,7 @@ const planProfile = z.enum([
   'clock-steps',
   'slow-nodes',
   'transactions',
+  'combinations',
   'regions',
 ]);
 
@@ -191,6 +192,10 @@ const plan = z.strictObject({
   lockHolders: z.number().int().min(1).max(9).optional(),
   transactors: z.number().int().min(1).max(9).optional(),
   resenders: z.number().int().min(1).max(9).optional(),
+  features: z.array(z.enum(features)).optional(),
+  quotaBytes: count.min(1).optional(),
+  readers: z.number().int().min(1).max(9).optional(),
+  capacity: z.strictObject({ freeBytes: z.record(name, count), reserveBytes: count.min(1) }).optional(),
   restores: z.boolean().optional(),
   rangeDeleters: z.number().int().min(1).max(9).optional(),
   reconfiguration: z

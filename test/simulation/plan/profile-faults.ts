@@ -32,6 +32,7 @@ type Drawn = Exclude<
   | 'clock-steps'
   | 'slow-nodes'
   | 'regions'
+  | 'combinations'
 >;
 
 /** Returns the profile's faults in time order. */

@@ -274,7 +274,10 @@ function lateRelay(random: SeededRandom): StoryPlan {
 }
 
 /** Draws faults that destroy no synced data. */
-export function nodeFaults({ random, nodes, spanMs }: Scene, count: number): readonly Timed[] {
+export function nodeFaults(
+  { random, nodes, spanMs }: Pick<Scene, 'random' | 'nodes' | 'spanMs'>,
+  count: number,
+): readonly Timed[] {
   const kinds = [
     'crash',
     'partition',

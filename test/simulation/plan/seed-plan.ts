@@ -41,6 +41,36 @@ export interface SeedPlan {
   readonly restores?: boolean | undefined;
   readonly reconfiguration?: ReconfigurationPlan | undefined;
   readonly regions?: RegionsPlan | undefined;
+  /** The features that a seed of the profile `combinations` has turned on. */
+  readonly features?: readonly Feature[] | undefined;
+  /** The storage quota of a bucket that one client keeps filling. */
+  readonly quotaBytes?: number | undefined;
+  /** The number of clients that may only read. If it is set, the cluster enforces access control. */
+  readonly readers?: number | undefined;
+  /** If set, the disks are small, and one client keeps filling them. */
+  readonly capacity?: CapacityPlan | undefined;
+}
+
+export const features = [
+  'crdts',
+  'ttls',
+  'touches',
+  'transactions',
+  'leases',
+  'quotas',
+  'roles',
+  'regions',
+  'membership-changes',
+  'small-disks',
+] as const;
+
+export type Feature = (typeof features)[number];
+
+export interface CapacityPlan {
+  /** The free space of each node's disk when the clients start. The disks are enlarged when the faults end. */
+  readonly freeBytes: Readonly<Record<string, number>>;
+  /** See `storage.reserve_bytes`. */
+  readonly reserveBytes: number;
 }
 
 /** The number of replicas in each region. */
@@ -152,6 +182,7 @@ export type PlanProfile =
   | 'clock-steps'
   | 'slow-nodes'
   | 'transactions'
+  | 'combinations'
   | 'regions';
 
 export interface RepairPlan {

@@ -21,6 +21,8 @@ export interface Totals {
   virtualMs: number;
   cpuMs: number;
   readonly profiles: Map<PlanProfile, ProfileTotals>;
+  /** The number of seeds for each item of `SeedResult.coverage`. */
+  readonly coverage: Record<string, number>;
 }
 
 export interface ProfileTotals {
@@ -48,12 +50,13 @@ export function noTotals(): Totals {
     virtualMs: 0,
     cpuMs: 0,
     profiles: new Map(),
+    coverage: {},
   };
 }
 
 export function addReport(
   totals: Totals,
-  { profile, counts, violations, crash, virtualMs, cpuMs }: SeedReport,
+  { profile, counts, violations, crash, virtualMs, cpuMs, coverage = [] }: SeedReport,
 ): void {
   const hasFailed = violations.length > 0 || crash !== undefined;
   totals.seeds++;
@@ -65,6 +68,7 @@ export function addReport(
     if (hasFailed) ofProfile.failed++;
     if (counts.collected > 0) ofProfile.collecting++;
   }
+  for (const item of coverage) totals.coverage[item] = (totals.coverage[item] ?? 0) + 1;
   totals.operations += counts.operations;
   totals.acknowledged += counts.acknowledged;
   totals.unknown += counts.unknown;
@@ -106,6 +110,10 @@ export function summary(totals: Totals, elapsedMs: number): string {
       `${grouped(totals.keysRepaired)} keys repaired, ${grouped(totals.collected)} tombstones collected, ` +
       `clocks compacted in ${grouped(totals.closing)} seeds`,
     profilesText(totals.profiles),
+    Object.entries(totals.coverage)
+      .sort(([, a], [, b]) => b - a)
+      .map(([item, seeds]) => `${item} ${grouped(seeds)}`)
+      .join(', '),
   ]
     .filter((line) => line !== '')
     .join('\n');

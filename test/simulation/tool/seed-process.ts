@@ -25,6 +25,7 @@ export interface SeedReport {
   readonly violations: readonly Violation[];
   readonly crash?: string;
   readonly counts: RunCounts;
+  readonly coverage?: readonly string[];
   readonly virtualMs: number;
   readonly cpuMs: number;
   /** The human-readable history of a failed run. */

@@ -4,6 +4,7 @@
  */
 
 import type { StatusObject } from '@grpc/grpc-js';
+import { ChangeAccessRequest, ChangeAccessResponse } from '../../../src/gen/kindred/v1/access.ts';
 import {
   AbortChangeRequest,
   AbortChangeResponse,
@@ -91,6 +92,13 @@ export interface ClientPath {
   readonly lateFrom: (micros: number) => string;
 }
 
+export interface SimulatedClient {
+  readonly name: string;
+  readonly owner: EventOwner;
+  /** The access token that the client sends with every call. */
+  readonly token?: string | undefined;
+}
+
 /** Only watchers sleep. */
 type SleepyOptions = CallOptions & { readonly sleep?: Sleep | undefined };
 
@@ -113,16 +121,18 @@ export class ClientConnection implements ClientTransport {
   readonly #world: World;
   readonly #path: ClientPath;
   readonly #client: string;
+  readonly #token: string | undefined;
   readonly #owner: EventOwner;
   readonly #random: SeededRandom;
 
-  constructor(world: World, path: ClientPath, client: { readonly name: string; readonly owner: EventOwner }) {
+  constructor(world: World, path: ClientPath, client: SimulatedClient) {
     this.node = path.node;
     this.region = path.region;
     this.#world = world;
     this.#path = path;
     this.#client = client.name;
     this.#owner = client.owner;
+    this.#token = client.token;
     this.#random = world.randomFor(`connection ${client.name} ${path.node}`);
   }
 
@@ -326,6 +336,14 @@ export class ClientConnection implements ClientTransport {
     return this.#unary(path, UpdateBucketRequest, request, UpdateBucketResponse, options);
   }
 
+  changeAccess(
+    request: ChangeAccessRequest,
+    options: CallOptions,
+  ): Promise<CallResult<ChangeAccessResponse>> {
+    const path = '/kindred.v1.AccessService/ChangeAccess';
+    return this.#unary(path, ChangeAccessRequest, request, ChangeAccessResponse, options);
+  }
+
   clusterStatus(options: CallOptions): Promise<CallResult<GetClusterStatusResponse>> {
     const path = `${clusterService}GetClusterStatus`;
     return this.#unary(path, GetClusterStatusRequest, {}, GetClusterStatusResponse, options);
@@ -468,7 +486,7 @@ export class ClientConnection implements ClientTransport {
         const server = port.begin(
           method.startsWith('/') ? method : service + method,
           request,
-          { timeoutMs, attempts },
+          { timeoutMs, attempts, token: this.#token },
           {
             message: (bytes) => {
               scheduler.mix(bytes.length);

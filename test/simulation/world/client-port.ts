@@ -29,7 +29,7 @@ export class ServerCall extends EventEmitter {
   readonly metadata: Metadata = new Metadata();
   readonly request: Buffer;
   /** The part of the underlying HTTP/2 stream that the handlers use. */
-  readonly call: { readonly stream: { writableEnded: boolean; close: () => void } };
+  readonly call: { readonly stream: { writableEnded: boolean; close: () => void; session?: object } };
   cancelled = false;
   readonly #deadlineEpochMs: number;
   readonly #listener: CallListener;
@@ -171,7 +171,7 @@ export class SimulatedClientPort {
   begin(
     path: string,
     request: Buffer,
-    options: { readonly timeoutMs: number; readonly attempts: number },
+    options: { readonly timeoutMs: number; readonly attempts: number; readonly token?: string | undefined },
     listener: CallListener,
   ): ServerCall {
     const route = this.#routes.get(path);
@@ -185,6 +185,9 @@ export class SimulatedClientPort {
       },
     });
     this.#calls.add(call);
+    // The handlers cache a caller's rights by connection, so two processes must not share one.
+    call.call.stream.session = this;
+    if (options.token !== undefined) call.metadata.set('authorization', `Bearer ${options.token}`);
     if (options.attempts > 0) call.metadata.set('grpc-previous-rpc-attempts', String(options.attempts));
     switch (route.type) {
       case 'unary':

@@ -12,12 +12,13 @@ import { conflictPolicyOf } from '../../workload/workload-buckets.ts';
 import type { EventOwner } from '../kernel/scheduler.ts';
 import { epochMicros, SimulatedClock } from '../kernel/simulated-clock.ts';
 import { isLinearizable, type KeyName, type RegionsPlan, type SeedPlan } from '../plan/seed-plan.ts';
+import { tokenOf as accessTokenOf, type SimulatedIdentity } from './access-tokens.ts';
 import {
   AcknowledgementObserver,
   type AcknowledgementObserverDependencies,
   type KeyPlace,
 } from './acknowledgement-observer.ts';
-import { ClientConnection } from './client-connection.ts';
+import { ClientConnection, type SimulatedClient } from './client-connection.ts';
 import { CollectionObserver, heldLongEnoughMs, hybridAheadMs } from './collection-observer.ts';
 import { CorruptionObserver } from './corruption-observer.ts';
 import { allOf, DiskObserver, deadSinceMicros, replicaState } from './disk-observer.ts';
@@ -32,6 +33,7 @@ import { RegionObserver } from './region-observer.ts';
 import { keyPrefix, SimulatedDisk } from './simulated-disk.ts';
 import { SimulatedNetwork } from './simulated-network.ts';
 import { SimulatedProcess } from './simulated-process.ts';
+import { SpaceObserver } from './space-observer.ts';
 import type { World } from './world.ts';
 
 const hash64 = await loadHash64();
@@ -88,6 +90,9 @@ export class Cluster {
   readonly idleness: Idleness;
   /** Absent if the plan has no regions. */
   readonly regions: RegionObserver | undefined;
+  /** Absent if the disks are large. */
+  readonly space: SpaceObserver | undefined;
+  readonly disks: readonly SimulatedDisk[];
   /** See `LocalRun.lackedContext`. */
   readonly lackedContext: Set<number> = new Set();
   readonly #graceMs: number | undefined;
@@ -98,6 +103,7 @@ export class Cluster {
   readonly #network: SimulatedNetwork;
   readonly #processes = new Map<string, SimulatedProcess>();
   readonly #partitions: number;
+  readonly #hasRoles: boolean;
   readonly #regions: RegionsPlan | undefined;
   readonly #connections: ConnectionsOfOne[] = [];
 
@@ -113,6 +119,7 @@ export class Cluster {
     this.#regions = plan.regions;
     this.observer = new DiskObserver(world.scheduler, onBug);
     this.#partitions = plan.partitions;
+    this.#hasRoles = plan.readers !== undefined;
     const members = plan.nodes.filter((node) => plan.reconfiguration?.joining.includes(node) !== true);
     const rots = plan.faults.some(({ kind }) => kind === 'bit-flip');
     const disks = new Map<string, SimulatedDisk>();
@@ -123,6 +130,8 @@ export class Cluster {
       repair: plan.repair ?? defaultRepair,
       rebuildMs: readsAll ? rebuildMs : undefined,
       hasLinearizable: plan.clients.some(isLinearizable),
+      hasFeatureBuckets: plan.features !== undefined,
+      reserveBytes: plan.capacity?.reserveBytes,
       regions: plan.regions,
     };
     for (const id of plan.nodes) {
@@ -163,6 +172,8 @@ export class Cluster {
         ),
       );
     }
+    this.disks = [...disks.values()];
+    this.space = plan.capacity && new SpaceObserver(plan.capacity, disks, () => this.#nowMs);
     this.idleness = new Idleness(this.#processes, plan.regions !== undefined);
     this.faults = new FaultInjector(world, this.#network, this.#processes);
     this.maps = new MapObserver({
@@ -277,6 +288,11 @@ export class Cluster {
       if (reason !== undefined) return `${id} is not ready: ${reason}`;
     }
     return undefined;
+  }
+
+  /** True if every member uses the newest map. */
+  get isMapAdopted(): boolean {
+    return this.maps.members.every((id) => this.#process(id).mapNumber === this.maps.number);
   }
 
   /** Returns each node's view of the peers that it doesn't consider up. */
@@ -397,8 +413,13 @@ export class Cluster {
   }
 
   /** Returns a client's connections, one per member. The list is updated as the membership changes. */
-  connections(client: string, owner: EventOwner): readonly ClientConnection[] {
-    const connections = { all: this.#connect(client, owner), ofMembers: [] };
+  connections(
+    client: string,
+    owner: EventOwner,
+    identity: SimulatedIdentity = 'admin',
+  ): readonly ClientConnection[] {
+    const token = this.#hasRoles ? accessTokenOf(identity) : undefined;
+    const connections = { all: this.#connect({ name: client, owner, token }), ofMembers: [] };
     this.#connections.push(connections);
     this.#leadToMembers(connections);
     return connections.ofMembers;
@@ -407,16 +428,18 @@ export class Cluster {
   #lowDisksSince(sinceMs: number): readonly string[] {
     // A node keeps rejecting data until it next measures its free space.
     const noticedWithinMs = 2_000;
-    return this.faults.periods
+    const injected = this.faults.periods
       .filter(({ kind, untilMs }) => kind === 'disk-low' && untilMs + noticedWithinMs >= sinceMs)
       .map(({ target }) => target);
+    return [...injected, ...(this.space?.lowSince(sinceMs - noticedWithinMs) ?? [])];
   }
 
   #leadToMembers({ all, ofMembers }: ConnectionsOfOne): void {
     ofMembers.splice(0, ofMembers.length, ...all.filter(({ node }) => this.maps.members.includes(node)));
   }
 
-  #connect(client: string, owner: EventOwner): readonly ClientConnection[] {
+  #connect(caller: SimulatedClient): readonly ClientConnection[] {
+    const client = caller.name;
     const network = this.#network;
     return [...this.#processes.values()].map((process) => {
       const { id } = process;
@@ -433,7 +456,7 @@ export class Cluster {
           lateTo: (micros) => network.lateText(client, id, micros),
           lateFrom: (micros) => network.lateText(id, client, micros),
         },
-        { name: client, owner },
+        caller,
       );
     });
   }

@@ -21,7 +21,7 @@ import { openValue } from '../../../src/storage/value-envelope.ts';
 import { coversParts, partsOf } from '../../checkers/clock-floor.ts';
 import type { ClockEntries, MemoryLoss, ReplicaState, Violation } from '../../checkers/history.ts';
 import { textOfKey } from '../../workload/key-text.ts';
-import { linearizableBucket, restoredBucket } from '../../workload/workload-buckets.ts';
+import { isLinearizableBucket } from '../../workload/workload-buckets.ts';
 import { allOf, deadSinceMicros, lastExpiryMicros, openedRecord, replicaState } from './disk-observer.ts';
 import { type DiskCopy, keyPrefix, type SimulatedDisk } from './simulated-disk.ts';
 
@@ -144,7 +144,7 @@ export class CollectionObserver {
     const split = splitRecordKey(engineKey.subarray(recordHeaderLength));
     const path = { bucket: split.bucket, key: textOfKey(split) };
     // Leaders collect linearizable records by other rules, and clients would notice an early removal.
-    if (split.bucket === linearizableBucket.name || split.bucket === restoredBucket) return;
+    if (isLinearizableBucket(split.bucket)) return;
     const removed = replicaState(node, engineKey, sealed);
     if (!this.#deps.replicasOf(path.bucket, path.key).includes(node)) {
       this.#dropped(node, engineKey, { ...path, ...removed });

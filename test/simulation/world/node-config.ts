@@ -1,7 +1,7 @@
 /** The configuration file of a simulated node. */
 
 import type { Config } from '../../../src/config/config.ts';
-import { linearizableBucket, workloadBuckets } from '../../workload/workload-buckets.ts';
+import { featureBuckets, linearizableBucket, workloadBuckets } from '../../workload/workload-buckets.ts';
 import type { RegionsPlan, RepairPlan } from '../plan/seed-plan.ts';
 import type { NodeProgram } from './node-program.ts';
 
@@ -29,6 +29,9 @@ export interface PlannedNode {
   readonly rebuildMs: number | undefined;
   /** True if the cluster has a linearizable bucket. */
   readonly hasLinearizable: boolean;
+  /** True if the cluster has the buckets of the profile `combinations`. */
+  readonly hasFeatureBuckets?: boolean | undefined;
+  readonly reserveBytes?: number | undefined;
   readonly regions?: RegionsPlan | undefined;
 }
 
@@ -51,7 +54,7 @@ export function parsedConfig(program: NodeProgram, text: string, cacheKey: strin
 
 export function plannedConfig(node: PlannedNode, program: NodeProgram, edits: FileEdits): Config {
   const { ports, swappedRegions, joins } = edits;
-  const text = configText(withSwappedRegions(node, swappedRegions), program.knobs, ports) + ownText(node.id);
+  const text = configText(withSwappedRegions(node, swappedRegions), program.knobs, ports) + ownText(node);
   const join = joins ? joinText(node, ports) : '';
   return parsedConfig(
     program,
@@ -61,9 +64,10 @@ export function plannedConfig(node: PlannedNode, program: NodeProgram, edits: Fi
 }
 
 /** Returns the node-specific configuration. One node in three uses the B-tree engine, which syncs every commit. */
-function ownText(id: string): string {
+function ownText({ id, reserveBytes }: PlannedNode): string {
   const engine = Number(id.slice(1)) % 3 === 0 ? 'btree' : 'lsm';
-  return `node: ${id}\nstorage: { engine: ${engine}, path: /simulated/${id} }\n`;
+  const reserve = reserveBytes === undefined ? '' : `, reserve_bytes: ${reserveBytes}`;
+  return `node: ${id}\nstorage: { engine: ${engine}, path: /simulated/${id}${reserve} }\n`;
 }
 
 /** Returns the configuration of a joining node, whose seeds are the initial members. */
@@ -114,9 +118,9 @@ ${own.join('')}log: { level: silent }
 `;
 }
 
-function bucketsOf({ hasLinearizable, regions }: PlannedNode): readonly object[] {
+function bucketsOf({ hasLinearizable, hasFeatureBuckets, regions }: PlannedNode): readonly object[] {
   const buckets = hasLinearizable ? [...workloadBuckets, linearizableBucket] : workloadBuckets;
-  return buckets.map((bucket) => ({
+  return [...buckets, ...(hasFeatureBuckets === true ? featureBuckets : [])].map((bucket) => ({
     ...bucket,
     copies: regions?.copies?.[bucket.name],
     leader_region: bucket === linearizableBucket ? regions?.leaderRegion : undefined,

@@ -23,8 +23,15 @@ import { textOfKey } from '../../workload/key-text.ts';
 import type { EventOwner } from '../kernel/scheduler.ts';
 import { concerning } from '../kernel/trace.ts';
 import type { DiskWeather } from '../plan/seed-plan.ts';
+import { DiskCapacity, type DiskCapacityOptions } from './disk-capacity.ts';
 import { type DiskCopy, type DiskEntry, DiskState } from './disk-state.ts';
-import { type DiskInterface, type DiskTask, SimulatedEngine, type WriteTask } from './simulated-engine.ts';
+import {
+  type DiskInterface,
+  type DiskTask,
+  noSpace,
+  SimulatedEngine,
+  type WriteTask,
+} from './simulated-engine.ts';
 import { eventKind, type World } from './world.ts';
 
 export type { DiskCopy } from './disk-state.ts';
@@ -80,6 +87,7 @@ export class SimulatedDisk {
   #holder: { readonly owner: EventOwner; engine: SimulatedEngine | undefined } | undefined;
   /** The engine that created the files. Any engine can open an empty disk. */
   #kind: EngineKind | undefined;
+  #capacity: DiskCapacity | undefined;
   #tailDropped = false;
   #slowFactor = 1;
   #full = false;
@@ -98,6 +106,17 @@ export class SimulatedDisk {
     this.#node = options.node;
     this.#weather = options.weather;
     this.#random = world.randomFor(`disk ${options.node}`);
+  }
+
+  /** Absent if the disk has room for any amount of data. */
+  get capacity(): DiskCapacity | undefined {
+    return this.#capacity;
+  }
+
+  /** Gives the disk a size. A write that doesn't fit fails with `disk-full`. */
+  limit(options: DiskCapacityOptions): DiskCapacity {
+    this.#capacity = new DiskCapacity(this.#state, options);
+    return this.#capacity;
   }
 
   /** Returns the function with which one process opens its store. */
@@ -312,6 +331,7 @@ export class SimulatedDisk {
         }
         if (this.#holder !== holder) return;
         this.#kind = options.kind;
+        if (this.#capacity !== undefined) this.#capacity.kind = options.kind;
         const tailDropped = this.#tailDropped && options.kind !== 'btree';
         this.#tailDropped = false;
         holder.engine = new SimulatedEngine(this.#door, owner, {
@@ -319,6 +339,7 @@ export class SimulatedDisk {
           path: options.path,
           tailDropped,
           mark: this.#markFor(owner),
+          capacity: this.#capacity,
         });
         this.#trace(() => (tailDropped ? 'opened; its log had lost its tail' : 'opened'));
         resolve(holder.engine);
@@ -343,7 +364,7 @@ export class SimulatedDisk {
     },
     range: ({ from, to, limit, reverse = false }) =>
       reverse ? this.#state.range(from, to).reverse().slice(0, limit) : this.#state.range(from, to, limit),
-    sizeBytes: () => this.#state.bytes,
+    sizeBytes: () => this.#capacity?.usedBytes ?? this.#state.bytes,
     closed: (engine) => {
       if (this.#holder?.engine === engine) this.#holder = undefined;
     },
@@ -393,6 +414,14 @@ export class SimulatedDisk {
   #failureOf(operations: readonly EngineOperation[], sinceMicros: number): Error | undefined {
     const planned = this.#failNext;
     this.#failNext = undefined;
+    if (planned === undefined && this.#capacity?.admits(operations) === false) {
+      this.#trace(
+        () => 'a write did not fit',
+        operations.map(({ key }) => key),
+        sinceMicros,
+      );
+      return noSpace();
+    }
     if (planned === undefined && !this.#full) return undefined;
     const applied =
       planned === undefined ? this.#random.percent(25) : (planned.applied ?? this.#random.percent(50));
@@ -459,7 +488,9 @@ export class SimulatedDisk {
       return this.#state.get(key) ?? [];
     });
     const before = operations.map(({ key }, at) => this.#recordBefore(operations, at, key));
-    this.#state.apply(operations, scheduler.nowMicros);
+    const apply = (): void => this.#state.apply(operations, scheduler.nowMicros);
+    if (this.#capacity === undefined) apply();
+    else this.#capacity.write(operations, apply);
     for (const { key, value } of removed) {
       const listeners = key[0] === keyPrefix.record ? this.#removedListeners : this.#hintListeners;
       for (const listener of listeners) listener(key, value);
@@ -491,6 +522,7 @@ export class SimulatedDisk {
     if (copy === undefined) this.#kind = undefined;
     this.#failNext = undefined;
     this.#state.reset(copy, keepsMarks);
+    this.#capacity?.clear();
     for (const listener of this.#replacedListeners) listener(copy);
   }
 
@@ -550,10 +582,6 @@ function concernedBy(key: Uint8Array): readonly string[] {
 
 function ioError(): Error {
   return Object.assign(new Error('Input/output error'), { code: 'EIO' });
-}
-
-function noSpace(): Error {
-  return Object.assign(new Error('No space left on device'), { code: 'ENOSPC' });
 }
 
 function textOf(task: WriteTask): string {

@@ -13,6 +13,7 @@ import {
 } from '../../../src/storage/engine.ts';
 import { engineError, FailStop } from '../../../src/storage/engines/engine-failure.ts';
 import type { EventOwner } from '../kernel/scheduler.ts';
+import type { DiskCapacity } from './disk-capacity.ts';
 
 export type DiskTask = WriteTask | FlushTask;
 
@@ -47,6 +48,7 @@ export interface SimulatedEngineOptions {
   readonly path: string;
   readonly tailDropped: boolean;
   readonly mark: DirectoryMark;
+  readonly capacity?: DiskCapacity | undefined;
 }
 
 export class SimulatedEngine implements StorageEngine {
@@ -54,6 +56,9 @@ export class SimulatedEngine implements StorageEngine {
   readonly tailDropped: boolean;
   readonly mark: DirectoryMark;
   readonly owner: EventOwner;
+  /** Present only on a disk with a capacity. */
+  readonly reclaim?: (range: Pick<KeyRange, 'from' | 'to'>) => Promise<void>;
+  readonly reusableBytes?: () => number;
   readonly #disk: DiskInterface;
   readonly #path: string;
   readonly #state: FailStop;
@@ -70,6 +75,10 @@ export class SimulatedEngine implements StorageEngine {
     this.mark = options.mark;
     this.#path = options.path;
     this.#state = new FailStop(options.path);
+    const { capacity } = options;
+    if (capacity === undefined) return;
+    if (options.kind === 'btree') this.reusableBytes = () => capacity.reusableBytes;
+    else this.reclaim = (range) => this.#reclaim(capacity, range);
   }
 
   get(key: Uint8Array): Uint8Array | undefined {
@@ -136,6 +145,11 @@ export class SimulatedEngine implements StorageEngine {
     return this.#tasks.splice(0);
   }
 
+  async #reclaim(capacity: DiskCapacity, range: Pick<KeyRange, 'from' | 'to'>): Promise<void> {
+    await this.flush();
+    if (!capacity.reclaim(range)) throw this.#state.fail(noSpace(), 'compacting');
+  }
+
   #check(): void {
     // A caller that gets here is using the engine of a dead process.
     if (this.#dead) throw new EngineError('closed', `the process that had ${this.#path} open is gone`);
@@ -170,6 +184,10 @@ export class SimulatedEngine implements StorageEngine {
       this.#next();
     });
   }
+}
+
+export function noSpace(): Error {
+  return Object.assign(new Error('No space left on device'), { code: 'ENOSPC' });
 }
 
 function never(): Promise<never> {

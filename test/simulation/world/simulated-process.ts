@@ -82,7 +82,7 @@ const bugText = 'failed unexpectedly';
 const freeBytes: Readonly<Record<DiskLevel, number>> = { ok: 2 ** 30, low: 400 * 2 ** 20, full: 2 ** 20 };
 
 export class SimulatedProcess {
-  /** Determines the free space that the node measures. The disk itself keeps working. */
+  /** Determines the free space that the node measures, unless the disk has a capacity. The disk itself keeps working. */
   diskLevel: DiskLevel = 'ok';
   readonly id: string;
   readonly disk: SimulatedDisk;
@@ -191,7 +191,10 @@ export class SimulatedProcess {
         env,
         network: observe(network.endpoint(this.id, owner)),
         openEngine: disk.engineFor(owner),
-        measureSpace: async () => ({ free: freeBytes[this.diskLevel], size: 2 ** 30 }),
+        measureSpace: async () => ({
+          free: disk.capacity?.freeBytes ?? freeBytes[this.diskLevel],
+          size: disk.capacity?.bytes ?? 2 ** 30,
+        }),
         quarantine: async (path, stamp) => {
           this.#notify('quarantines its outdated data');
           disk.wipe();
