@@ -9,6 +9,7 @@ import manifest from '../../package.json' with { type: 'json' };
 import { root } from '../../tools/command.ts';
 import { checkers } from '../checkers/all-checkers.ts';
 import { planProfiles } from './plan/draw-profile.ts';
+import { features } from './plan/seed-plan.ts';
 import { usage } from './tool/arguments.ts';
 
 const page = read('test/simulation/README.md');
@@ -47,12 +48,16 @@ const simulatorCheckers = [
   'barrier-holds',
   'local-stays-local',
   'one-wan-copy',
+  'quota-holds',
+  'readers-change-nothing',
+  'disk-never-fills',
 ];
 
 test.each([
   ['checker', [...checkers.keys(), ...simulatorCheckers]],
   ['kind of fault', namesIn(shapes, /readonly kind: '([a-z-]+)'/g, 17)],
   ['profile of plans', planProfiles],
+  ['feature', features],
   ['client profile', namesIn(profiles, /'([a-z-]+)'/g, 10)],
 ])('every %s has a table row', (_, names) => {
   expect(names.filter((name) => !tableNames.has(name))).toEqual([]);

@@ -2,7 +2,8 @@
  * Counts the space that a node's writes take on a disk of limited size.
  *
  * An `lsm` engine keeps overwritten and deleted entries until it compacts them. It does so after each write buffer, or when the node
- * reclaims a range, which needs room for a copy of the range's live entries. A `btree` engine reuses space, but its file never shrinks.
+ * reclaims a range. A `btree` engine reuses space, but its file never shrinks. The temporary space of a compaction isn't counted, because
+ * it depends on the size of real tables.
  */
 
 import { mapKeyOf } from '../../../src/core/bytes.ts';
@@ -12,7 +13,7 @@ import type { DiskState } from './disk-state.ts';
 export interface DiskCapacityOptions {
   readonly bytes: number;
   readonly writeBufferBytes: number;
-  /** Called for each write or compaction that doesn't fit. */
+  /** Called for each write that doesn't fit. */
   readonly onOverflow: (problem: string) => void;
 }
 
@@ -48,7 +49,11 @@ export class DiskCapacity {
 
   /** Returns false, and reports an overflow, if the disk has no room for the batch. */
   admits(operations: readonly EngineOperation[]): boolean {
-    return this.#fits(sum(operations.map(sizeOf)), 'a write');
+    const bytes = operations.reduce((total, operation) => total + sizeOf(operation), 0);
+    const roomBytes = this.freeBytes + this.reusableBytes;
+    if (bytes <= roomBytes) return true;
+    this.#options.onOverflow(`a write of ${bytes} bytes found only ${roomBytes} of ${this.bytes} bytes free`);
+    return false;
   }
 
   /** Counts a batch, and calls `apply` to store it. */
@@ -75,16 +80,14 @@ export class DiskCapacity {
     if (this.#bufferedBytes >= this.#options.writeBufferBytes) this.clear();
   }
 
-  /** Compacts a range. Returns false, and reports an overflow, if a copy of its live entries doesn't fit. */
-  reclaim({ from, to }: Pick<KeyRange, 'from' | 'to'>): boolean {
-    if (!this.#fits(sum(this.#state.range(from, to).map(sizeOf)), 'a compaction')) return false;
+  /** Compacts a range. */
+  reclaim({ from, to }: Pick<KeyRange, 'from' | 'to'>): void {
     const [first, end] = [mapKeyOf(from), mapKeyOf(to)];
     for (const [mapKey, bytes] of this.#garbage) {
       if (mapKey < first || mapKey >= end) continue;
       this.#garbage.delete(mapKey);
       this.#deadBytes -= bytes;
     }
-    return true;
   }
 
   /** Frees all space except that of the live entries. */
@@ -93,19 +96,8 @@ export class DiskCapacity {
     this.#deadBytes = 0;
     this.#bufferedBytes = 0;
   }
-
-  #fits(bytes: number, what: string): boolean {
-    const roomBytes = this.freeBytes + this.reusableBytes;
-    if (bytes <= roomBytes) return true;
-    this.#options.onOverflow(`${what} of ${bytes} bytes found only ${roomBytes} of ${this.bytes} bytes free`);
-    return false;
-  }
 }
 
 function sizeOf({ key, value }: { readonly key: Uint8Array; readonly value?: Uint8Array }): number {
   return key.length + (value?.length ?? 0);
-}
-
-function sum(numbers: readonly number[]): number {
-  return numbers.reduce((total, number) => total + number, 0);
 }

@@ -25,13 +25,7 @@ import { concerning } from '../kernel/trace.ts';
 import type { DiskWeather } from '../plan/seed-plan.ts';
 import { DiskCapacity, type DiskCapacityOptions } from './disk-capacity.ts';
 import { type DiskCopy, type DiskEntry, DiskState } from './disk-state.ts';
-import {
-  type DiskInterface,
-  type DiskTask,
-  noSpace,
-  SimulatedEngine,
-  type WriteTask,
-} from './simulated-engine.ts';
+import { type DiskInterface, type DiskTask, SimulatedEngine, type WriteTask } from './simulated-engine.ts';
 import { eventKind, type World } from './world.ts';
 
 export type { DiskCopy } from './disk-state.ts';
@@ -582,6 +576,10 @@ function concernedBy(key: Uint8Array): readonly string[] {
 
 function ioError(): Error {
   return Object.assign(new Error('Input/output error'), { code: 'EIO' });
+}
+
+function noSpace(): Error {
+  return Object.assign(new Error('No space left on device'), { code: 'ENOSPC' });
 }
 
 function textOf(task: WriteTask): string {

@@ -78,7 +78,7 @@ export class SimulatedEngine implements StorageEngine {
     const { capacity } = options;
     if (capacity === undefined) return;
     if (options.kind === 'btree') this.reusableBytes = () => capacity.reusableBytes;
-    else this.reclaim = (range) => this.#reclaim(capacity, range);
+    else this.reclaim = (range) => this.flush().then(() => capacity.reclaim(range));
   }
 
   get(key: Uint8Array): Uint8Array | undefined {
@@ -145,11 +145,6 @@ export class SimulatedEngine implements StorageEngine {
     return this.#tasks.splice(0);
   }
 
-  async #reclaim(capacity: DiskCapacity, range: Pick<KeyRange, 'from' | 'to'>): Promise<void> {
-    await this.flush();
-    if (!capacity.reclaim(range)) throw this.#state.fail(noSpace(), 'compacting');
-  }
-
   #check(): void {
     // A caller that gets here is using the engine of a dead process.
     if (this.#dead) throw new EngineError('closed', `the process that had ${this.#path} open is gone`);
@@ -184,10 +179,6 @@ export class SimulatedEngine implements StorageEngine {
       this.#next();
     });
   }
-}
-
-export function noSpace(): Error {
-  return Object.assign(new Error('No space left on device'), { code: 'ENOSPC' });
 }
 
 function never(): Promise<never> {

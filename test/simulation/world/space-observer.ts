@@ -1,6 +1,6 @@
 /**
  * Gives the disks the sizes in a plan, and checks `disk-never-fills`: a node keeps enough of its reserve that none of its own writes
- * or compactions fails for lack of space, which would stop the node.
+ * fails for lack of space, which would stop the node.
  */
 
 import type { Violation } from '../../checkers/history.ts';
