@@ -20,7 +20,11 @@ import {
   type LedKey,
   NotLeadingError,
 } from '../core/linearizable/leadership.ts';
-import { dependsOnOtherKey, type LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
+import {
+  absentSince,
+  dependsOnOtherKey,
+  type LinearizableRecord,
+} from '../core/linearizable/linearizable-record.ts';
 import { isMajority } from '../core/linearizable/owner-groups.ts';
 import type { AskedKey } from '../core/linearizable/owner-query.ts';
 import {
@@ -40,7 +44,13 @@ import { typedOutcome } from '../peer-link/peer-request.ts';
 import { tracedLink } from '../peer-link/traced-calls.ts';
 import { EngineError } from '../storage/engine.ts';
 import { findDetour } from './detours.ts';
-import type { KeyOperation, KeyOperations, KeyReport, KeyResult } from './key-operation.ts';
+import {
+  gatedRequest,
+  type KeyOperation,
+  type KeyOperations,
+  type KeyReport,
+  type KeyResult,
+} from './key-operation.ts';
 import { type Led, ledOf } from './leader-outcome.ts';
 import { type LeaderRoute, LeaderRoutes } from './leader-routes.ts';
 import type { Leaders } from './leaders.ts';
@@ -53,7 +63,7 @@ export interface KeyCoordinatorDependencies extends QuorumReadParts {
   readonly hash64: Hash64;
   readonly partitions: number;
   readonly leaders: Leaders;
-  readonly blocked: Pick<BlockedRequests, 'serve'>;
+  readonly blocked: Pick<BlockedRequests, 'serve' | 'updateHolds' | 'isHeld'>;
   readonly records: Pick<PartitionLeadParts['records'], 'ageMs'>;
 }
 
@@ -65,6 +75,7 @@ const majorityAdvice = 'A linearizable key needs a majority of its replicas. Try
 /** The delays are random, so that nodes that compete for leadership don't retry at the same time. */
 const retryDelays = { msMin: 2, msMax: 50 };
 const nothing = new Uint8Array(0);
+const heldForReader: BlockedRequest = { kind: 'blocked', state: absentSince(0) };
 
 interface PassedOperation {
   readonly key: AskedKey;
@@ -267,7 +278,7 @@ export class KeyCoordinator implements KeyOperations {
 
   /** Executes the operation if this node is or can become the key's leader. */
   async #leadHere(operation: KeyOperation, key: AskedKey, replaces: number): Promise<LedHere> {
-    const { leaders, env, self } = this.#deps;
+    const { leaders, blocked, env, self } = this.#deps;
     const { deadlineMs, span } = operation;
     let obstacle: Failure | undefined;
     const request = gatedRequest(operation, (found) => {
@@ -278,7 +289,9 @@ export class KeyCoordinator implements KeyOperations {
       partition.readyNow ?? (await endAfter(span?.child('find leader'), partition.ready(replaces)));
     if (!(lead instanceof Leadership)) return { kind: 'not-leading', leader: lead };
     const progress: RequestProgress = { acked: 0, hasReachedMajority: false, span };
+    if (request.step !== undefined) blocked.updateHolds(key, operation);
     const run = (asked: KeyRequest): Promise<ServedRequest | BlockedRequest> => {
+      if (blocked.isHeld(key, asked)) return Promise.resolve(heldForReader);
       const serve = (round: Leadership, ledKey: LedKey): Asking<ServedRequest | BlockedRequest> =>
         serveRequest(round, ledKey, asked, leaders.clockOf(key), leaders.historyOf(key));
       return partition.execute(lead, key, serve, deadlineMs, progress);
@@ -290,7 +303,7 @@ export class KeyCoordinator implements KeyOperations {
         // The term can end while the request waits.
         const rerun: typeof run = (asked) =>
           partition.present === lead ? run(asked) : Promise.resolve(notSent);
-        served = await this.#deps.blocked.serve(operation, key, request, rerun);
+        served = await blocked.serve(operation, key, request, rerun);
       }
     } catch (error) {
       storageFailed(error);
@@ -431,23 +444,6 @@ export class KeyCoordinator implements KeyOperations {
       failures: [],
     });
   }
-}
-
-/** Returns a request that changes nothing if its caller has given up by the time that the leader applies it. */
-function gatedRequest(
-  { request, gate }: KeyOperation,
-  onChecked: (obstacle: Failure | undefined) => void,
-): KeyOperation['request'] {
-  const { change } = request;
-  if (gate === undefined || change === undefined) return request;
-  return {
-    ...request,
-    change: (...call) => {
-      const obstacle = gate.obstacle();
-      onChecked(obstacle);
-      return obstacle === undefined ? change(...call) : undefined;
-    },
-  };
 }
 
 /** Throws NotLeadingError if this node is not the leader. The forwarding node then looks for the leader. */

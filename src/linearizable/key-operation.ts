@@ -1,4 +1,4 @@
-import type { StartGate } from '../core/coordinator/failure.ts';
+import type { Failure, StartGate } from '../core/coordinator/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import type { KeyRequest } from '../core/linearizable/key-request.ts';
@@ -37,6 +37,8 @@ export interface KeyOperation {
   readonly isRepaired?: boolean;
   /** For a read, true if the leader must serve it. Only the leader knows about all its uncommitted writes. */
   readonly isLeaderNeeded?: boolean;
+  /** For a read step, true if the leader must delay the key's writers afterward. See `ReadHolds`. */
+  readonly holdsKey?: boolean;
   /** The operation's span, if the request is sampled. */
   readonly span?: Span | undefined;
 }
@@ -64,4 +66,21 @@ export type KeyResult =
 export interface KeyOperations {
   /** Rejects with OperationError. A forwarded operation can also reject with NotLeadingError. */
   execute(operation: KeyOperation): Promise<KeyResult>;
+}
+
+/** Returns a request that changes nothing if its caller has given up by the time that the leader applies it. */
+export function gatedRequest(
+  { request, gate }: KeyOperation,
+  onChecked: (obstacle: Failure | undefined) => void,
+): KeyOperation['request'] {
+  const { change } = request;
+  if (gate === undefined || change === undefined) return request;
+  return {
+    ...request,
+    change: (...call) => {
+      const obstacle = gate.obstacle();
+      onChecked(obstacle);
+      return obstacle === undefined ? change(...call) : undefined;
+    },
+  };
 }

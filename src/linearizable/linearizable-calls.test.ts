@@ -11,6 +11,7 @@ const never = (): never => expect.unreachable();
 
 function handlers(records: OwnRecords, isCopying: boolean): LinearizableCalls {
   return linearizableHandlers({
+    leaders: { of: () => expect.unreachable() },
     steps: { serve: never },
     planOf: never,
     env: new FakeEnv(),

@@ -28,6 +28,7 @@ import type { PeerCallHandlers } from '../peer-link/served-calls.ts';
 import type { KeyCoordinator } from './key-coordinator.ts';
 import type { KeyMaintenance } from './key-maintenance.ts';
 import type { PassedOn } from './key-operation.ts';
+import type { Leaders } from './leaders.ts';
 import { leaderOf } from './peer-owner.ts';
 import type { KeyPlan, KeySteps } from './transaction/key-steps.ts';
 
@@ -41,6 +42,7 @@ export interface LinearizableCallsDependencies {
   readonly storeRebuild: { readonly isCopying: boolean };
   readonly keyCoordinator: Pick<KeyCoordinator, 'keyOf' | 'relayTargetOf'>;
   readonly keyMaintenance: Pick<KeyMaintenance, 'lead'>;
+  readonly leaders: Pick<Leaders, 'of'>;
   readonly steps: Pick<KeySteps, 'serve'>;
   /** Decodes `LockKey.plan`. */
   readonly planOf: (bytes: Uint8Array) => KeyPlan;
@@ -89,7 +91,11 @@ export function linearizableHandlers(deps: LinearizableCallsDependencies): Linea
               { ownerClass: call.replication as OwnerClass, partition: call.partition as PartitionId },
               query,
             )
-          : records.response(placeOf(call.key), query);
+          : records.response(
+              placeOf(call.key),
+              query,
+              () => deps.leaders.of(placeOf(call.key)).yieldsForSpace,
+            );
       const reply = wired(outcome);
       return stored === undefined ? reply : { reply, after: stored };
     },

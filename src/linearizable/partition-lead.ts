@@ -153,13 +153,14 @@ export class PartitionLead {
    */
   get #isBehind(): boolean {
     const { owners, leader, disk, storeRebuild } = this.#parts;
-    if (this.#parts.disks.isAnyLow && this.#yieldsForSpace) return true;
+    if (this.#parts.disks.isAnyLow && this.yieldsForSpace) return true;
     const isDiskBehind =
       disk.queuedBytes > queuedBytesMax || disk.load.isBacklogged || storeRebuild.isCopying;
     return isDiskBehind && isMajority(owners.groupsOf(this.place), (store) => store !== leader.store);
   }
 
-  get #yieldsForSpace(): boolean {
+  /** If this node's disk is low, this is true if a majority of the acceptors is reachable and has space. */
+  get yieldsForSpace(): boolean {
     const { owners, leader, disks, client } = this.#parts;
     const hasSpace = (store: number): boolean => disks.of(owners.nodeOf(store) ?? '') === 'ok';
     return yieldsForSpace(leader.store, owners.groupsOf(this.place), hasSpace, (store) => {

@@ -27,7 +27,7 @@ async function openOwner(roundsFrom: () => number = () => 0): Promise<Linearizab
   const pending = new PendingRecords(new RecordStore(shared), changes, new RecordCache(1_000));
   const promises = await openPromiseStore(shared, linearizableFormat);
   return new LinearizableRecords({
-    diskGuard: { checkAccept: () => {} },
+    diskGuard: { checkAccept: () => {}, isFull: false, problem: '' },
     pending,
     promises,
     requests: await openRequestStore({ ...shared, running: { now: () => 0 } }),
@@ -106,7 +106,7 @@ function ownerAfterReadErrors() {
   let isFailing = false;
   const nameOf = ({ recordKey }: Pick<AskedKey, 'recordKey'>): string => Buffer.from(recordKey).toString();
   const owner = new LinearizableRecords({
-    diskGuard: { checkAccept: () => {} },
+    diskGuard: { checkAccept: () => {}, isFull: false, problem: '' },
     pending: {
       newest: (key) =>
         isFailing ? { kind: 'damaged' } : (held.get(nameOf(key)) ?? { kind: 'absent', stored: undefined }),

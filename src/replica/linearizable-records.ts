@@ -14,6 +14,7 @@ import {
   type OwnerResponse,
 } from '../core/linearizable/acceptor.ts';
 import { findRequest, requestsMax } from '../core/linearizable/applied-requests.ts';
+import { expires } from '../core/linearizable/expiry.ts';
 import type { LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
 import {
   decodeLinearizableRecord,
@@ -30,8 +31,9 @@ import {
 import type { OwnHistory } from '../core/linearizable/recall.ts';
 import { historyChange, unreadableHistory } from '../core/linearizable/request-history.ts';
 import { revisionFloor } from '../core/linearizable/revision-floor.ts';
+import { isStatusKey } from '../core/transaction/status-key.ts';
 import { nameOf } from '../env/key-name.ts';
-import type { DiskGuard } from '../storage/disk-guard.ts';
+import { type DiskGuard, NoSpaceError } from '../storage/disk-guard.ts';
 import type { PromiseStore } from '../storage/stores/promise-store.ts';
 import type { RequestStore } from '../storage/stores/request-store.ts';
 import type { NewestRecord, PendingRecords } from './pending-records.ts';
@@ -40,7 +42,7 @@ export interface LinearizableRecordsDependencies {
   readonly pending: Pick<PendingRecords, 'newest' | 'write' | 'take'>;
   readonly promises: Pick<PromiseStore, 'get' | 'storing' | 'put'>;
   readonly requests: Pick<RequestStore, 'has' | 'lookUp' | 'add'>;
-  readonly diskGuard: Pick<DiskGuard, 'checkAccept'>;
+  readonly diskGuard: Pick<DiskGuard, 'checkAccept' | 'isFull' | 'problem'>;
   readonly crc32: (bytes: Uint8Array) => number;
   /** Returns the lower bound on ballots. Leaders must use a higher ballot. See `ClusterMap`. */
   readonly roundsFrom: () => number;
@@ -54,11 +56,14 @@ export interface LinearizableRecordsDependencies {
  * The maximum number of corrupt keys to track. If the limit is exceeded, all tracked keys are forgotten and their repairs restart.
  */
 const corruptionIdsMax = 10_000;
+const lockAgesMax = 10_000;
 
 export class LinearizableRecords {
   readonly #deps: LinearizableRecordsDependencies;
   /** Maps each corrupt key to a unique corruption ID. A write must include this ID to replace the record. See `HeldRecord`. */
   readonly #damages = new Map<string, number>();
+  /** For a locked key whose current and staged values both expire, the age of the current value when the key was locked. */
+  readonly #lockAgesMs = new Map<string, number>();
   #lastCorruption: number;
   /** Set when `#damages` overflows. From then until the next restart, the leader trusts none of this store's records. */
   #hasOverflowedCorruptionIds = false;
@@ -82,12 +87,12 @@ export class LinearizableRecords {
     return { outcome, stored: promises.storing(place) };
   }
 
-  /** Throws MalformedError if the record is not a linearizable record. */
-  response(key: AskedKey, query: OwnerQuery): Queued<OwnerReply> {
+  /** Throws MalformedError if the record is not a linearizable record. See `OwnRecords` for `isSpare`. */
+  response(key: AskedKey, query: OwnerQuery, isSpare?: () => boolean): Queued<OwnerReply> {
     const newest = this.#deps.pending.newest(key);
     const call = callOf(query, this.#deps.crc32);
     const record = query.kind === 'store' ? query.record : undefined;
-    const { outcome, stored } = this.#decide(key, newest, call, record);
+    const { outcome, stored } = this.#decide(key, newest, call, record, isSpare);
     const isWanted = query.kind === 'show' && !query.isStampEnough;
     const reply = this.#replyOf(key, outcome, newest, isWanted);
     if (query.kind !== 'show' || query.recalls === undefined || reply.kind !== 'done')
@@ -116,30 +121,53 @@ export class LinearizableRecords {
     newest: NewestRecord,
     call: OwnerCall,
     record: Uint8Array | undefined,
+    isSpare?: () => boolean,
   ): Queued<OwnerResponse> {
     const { pending, promises, requests } = this.#deps;
     const before = promises.get(key);
     const { response, promise, change } = handleCall(before, this.#heldOf(key.recordKey, newest), call);
     if (change === 'store' && record !== undefined && newest.kind !== 'damaged')
-      this.#deps.diskGuard.checkAccept(
-        key.recordKey,
-        newest.kind === 'found' ? newest.bytes : undefined,
-        record,
-      );
+      this.#checkSpace(key, newest.kind === 'found' ? newest.bytes : undefined, record, call, isSpare);
     // Queue the Paxos promise before the record, so that a crash can't leave the record on disk without the promise.
     if (promise !== before) void this.#keep(key, promise);
-    if (change !== undefined)
-      requests.add(
-        key,
-        historyChange(decoded(newest), record && decodeLinearizableRecord(record), requestsMax),
-      );
+    const after = change === 'store' && record !== undefined ? decodeLinearizableRecord(record) : undefined;
+    if (change !== undefined) requests.add(key, historyChange(decoded(newest), after, requestsMax));
     let stored = newest.kind === 'damaged' ? undefined : newest.stored;
     if (change === 'store' && record !== undefined) {
       // Copy the bytes, because they belong to a network frame and the record may be cached.
       stored = pending.write(key, newest, copyBytes(record), { sync: true });
+      this.#trackLockAge(key, record, after as LinearizableRecord);
       if (this.#damages.size > 0) this.#replaced(nameOf(key.recordKey), call);
     } else if (change === 'remove') stored = pending.take(key, newest);
     return { outcome: response, stored: both(promises.storing(key), stored) };
+  }
+
+  /**
+   * Throws NoSpaceError. A full store accepts locks, status records and new tombstones only from a leader that needs it for a majority.
+   * Otherwise, the traffic of a cluster that has space would use up the rest of this disk.
+   */
+  #checkSpace(
+    { recordKey }: AskedKey,
+    before: Uint8Array | undefined,
+    after: Uint8Array,
+    { kind }: OwnerCall,
+    isSpare: (() => boolean) | undefined,
+  ): void {
+    const { diskGuard } = this.#deps;
+    diskGuard.checkAccept(recordKey, before, after);
+    if (!diskGuard.isFull || after.length < (before?.length ?? 0)) return;
+    const isNewData = before === undefined || isStatusKey(recordKey);
+    const isDeletion = (): boolean => !isNewData && decodeLinearizableRecord(after).value === undefined;
+    if (kind === 'copy' ? isNewData : isSpare?.() === true && !isDeletion())
+      throw new NoSpaceError(diskGuard.problem);
+  }
+
+  #trackLockAge(key: AskedKey, bytes: Uint8Array, record: LinearizableRecord): void {
+    if (expires(record) && record.intent?.staged?.expiresAt !== undefined) {
+      if (this.#lockAgesMs.size >= lockAgesMax) this.#lockAgesMs.clear();
+      // The measured age can be up to a millisecond too low, which would make the staged value seem older.
+      this.#lockAgesMs.set(nameOf(key.recordKey), this.#deps.ageMs(key, bytes) + 2);
+    } else if (this.#lockAgesMs.size > 0) this.#lockAgesMs.delete(nameOf(key.recordKey));
   }
 
   /** Returns the local record, including pending writes, or `undefined` if it is missing, unreadable or untrusted. */
@@ -170,11 +198,17 @@ export class LinearizableRecords {
     };
   }
 
-  /** Returns how long this store has held an expiring record, or `undefined` if it doesn't hold that version. */
-  ageMs(key: AskedKey, { stamp }: LinearizableRecord): number | undefined {
+  /**
+   * Returns how long this store has held an expiring value, or `undefined` if it doesn't hold that version. If `revision` is that of the
+   * record's intent, the result is the age of the staged value.
+   */
+  ageMs(key: AskedKey, { stamp, revision, intent }: LinearizableRecord): number | undefined {
     const newest = this.#deps.pending.newest(key);
     if (newest.kind !== 'found' || stampOfRecord(newest.bytes) !== stamp) return undefined;
-    return this.#deps.ageMs(key, newest.bytes);
+    const ageMs = this.#deps.ageMs(key, newest.bytes);
+    if (revision !== intent?.stamp || !expires(decodeLinearizableRecord(newest.bytes))) return ageMs;
+    // After a restart, the time of the lock is unknown, and zero is the only safe age.
+    return Math.max(0, ageMs - (this.#lockAgesMs.get(nameOf(key.recordKey)) ?? ageMs));
   }
 
   /** Adopts another acceptor's promise. This is needed when this store becomes a new or replacement acceptor for a partition. */

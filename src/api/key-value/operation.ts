@@ -151,7 +151,7 @@ export interface OperationDependencies extends WriteStartDependencies {
   /** `isFull` returns whether a bucket has reached its storage quota. */
   readonly storedBytes: { isFull(bucket: string): boolean };
   /** See `DiskGuard`. */
-  readonly diskGuard: { readonly isLow: boolean; rejection(): OperationError };
+  readonly diskGuard: { readonly isLow: boolean; readonly isFull: boolean; rejection(): OperationError };
   readonly metrics: Pick<
     Metrics,
     | 'requestEnded'

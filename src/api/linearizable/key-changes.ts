@@ -28,7 +28,9 @@ export function putRejection(
   node: OperationDependencies,
 ): OperationError | undefined {
   if (state.value !== undefined && decodeContent(state.value).kind === 'merged') return typeMismatch(state);
-  return content.length > (state.value?.length ?? 0) ? growthRejection(bucket, node) : undefined;
+  return content.length > (state.value?.length ?? 0)
+    ? growthRejection(bucket, node)
+    : rewriteRejection(state, content, node);
 }
 
 export function putValue(
@@ -72,7 +74,7 @@ export function updatedValue(
       `the value would exceed ${grouped(recordBytesMax)} bytes; split it across several keys`,
       'too-large',
     );
-  const error = grows ? growthRejection(bucket, node) : undefined;
+  const error = grows ? growthRejection(bucket, node) : rewriteRejection(state, value, node);
   if (error !== undefined) return error;
   return {
     value,
@@ -80,6 +82,26 @@ export function updatedValue(
     expiresAt: state.value === undefined ? expiresAt(ttl, bucket, state, nowMicros) : state.expiresAt,
     lease: value && state.lease,
   };
+}
+
+/** Every write adds to the key's request history, so a full disk accepts only a write that makes the value smaller. */
+export function rewriteRejection(
+  state: LinearizableRecord,
+  value: Uint8Array | undefined,
+  { diskGuard }: OperationDependencies,
+): OperationError | undefined {
+  return diskGuard.isFull && (value?.length ?? 0) >= (state.value?.length ?? 0)
+    ? diskGuard.rejection()
+    : undefined;
+}
+
+/** Deleting an absent key frees nothing, and it adds a tombstone or an entry in the request history. */
+export function deleteRejection(
+  state: LinearizableRecord,
+  node: OperationDependencies,
+): OperationError | undefined {
+  if (state.stamp === 0 && node.diskGuard.isLow) return node.diskGuard.rejection();
+  return rewriteRejection(state, undefined, node);
 }
 
 /** Returns an error if there is no room for more data in the bucket or on the disk. */

@@ -21,7 +21,7 @@ import type { NamedKey } from '../key-value/named-key.ts';
 import { hasRequestId, type OperationRun } from '../key-value/operation.ts';
 import { expiryOf } from '../key-value/request-options.ts';
 import { encodeValue } from '../key-value/stored-value.ts';
-import { putRejection, putValue } from './key-changes.ts';
+import { deleteRejection, putRejection, putValue, rewriteRejection } from './key-changes.ts';
 import { bodySum, expiresAt, type WriteChoices, writeChoices } from './linearizable-options.ts';
 import { stateResponse } from './linearizable-reads.ts';
 
@@ -64,9 +64,14 @@ export async function deleteLinearizable(
   if (showsValue(request)) run.requireRead();
   const body = bodySum('delete');
   const choices = writeChoices(request, key, { tokens: node.tokens, isRetry: how.isRetry, body });
-  const change = (): ChangedValue => ({ value: undefined, expiresAt: undefined });
+  let error: OperationError | undefined;
+  const change = (state: LinearizableRecord): ChangedValue | undefined => {
+    error = deleteRejection(state, node);
+    return error === undefined ? { value: undefined, expiresAt: undefined } : undefined;
+  };
   const result = await node.keyOperations.execute(run.keyOperation(key, { ...choices, change }));
   if (result.kind === 'forwarded') return run.forwarded(result);
+  if (error !== undefined && result.kind === 'unchanged') throw error;
   return writeResponse(result, choices, request.returnCurrent === true, key, run);
 }
 
@@ -84,15 +89,19 @@ export async function touchLinearizable(
   // Use the condition only if it comes from a context. The blind write mode REJECT also implies a condition (that the key is
   // absent), but that condition must not apply to a touch.
   const condition = choices.from === 'context' ? choices.condition : undefined;
+  let error: OperationError | undefined;
   const change = (state: LinearizableRecord, _stamp: number, nowMicros: number): ChangedValue | undefined => {
     const { value } = state;
     if (value === undefined || state.lease !== undefined) return undefined;
+    error = rewriteRejection(state, value, node);
+    if (error !== undefined) return undefined;
     const asked = expiresAt(expiry, key.bucket, state, nowMicros);
     return { value, expiresAt: later(state.expiresAt, asked), keepsRevision: true };
   };
   const result = await node.keyOperations.execute(run.keyOperation(key, { ...choices, condition, change }));
   if (result.kind === 'forwarded') return run.forwarded(result);
   if (result.kind === 'unchanged') {
+    if (error !== undefined) throw error;
     const { state } = result;
     if (state.lease !== undefined)
       throw invalid(

@@ -89,7 +89,11 @@ export function planTransaction(request: TransactRequest, node: OperationDepende
     });
   }
   return {
-    keys: [...drafts.values()].map((draft) => ({ ...draft, plan: planOf(draft, request, node) })),
+    keys: [...drafts.values()].map((draft) => ({
+      ...draft,
+      isWritten: draft.change !== undefined,
+      plan: planOf(draft, request, node),
+    })),
     lease,
   };
 }
@@ -145,7 +149,14 @@ function planOf(
 ): KeyPlan {
   const mustBeAbsent =
     bucket.blindWrite === 'reject' && tests.length === 0 && mutation?.op?.$case !== 'update';
+  const [condition] = checks.flatMap((at) => {
+    const { test } = request.checks[at] as Check;
+    return test?.$case === 'condition' && test.value.test?.$case === 'revision'
+      ? conditionOf(test.value, bucket.valueBytesMax)
+      : [];
+  });
   return {
+    condition,
     encode: () =>
       encodeMessage(TransactRequest, {
         checks: checks.map((at) => request.checks[at] as Check),
@@ -171,6 +182,7 @@ function planOf(
 function rejected({ failure }: OperationError, { layoutVersion }: OperationDependencies): Evaluation {
   const attempt = { kind: 'write', hasRequestId: true, isRetry: false, encodeContext: undefined } as const;
   return {
+    needsRoom: failure.kind === 'disk-full' || failure.kind === 'bucket-full',
     rejection: encodeMessage(
       ItemStatus,
       itemStatusOf(failure, { ...attempt, layoutVersion: layoutVersion() }),

@@ -1,8 +1,3 @@
-/**
- * Reads several keys at a single instant. If two consecutive passes return the same revisions, all keys had those revisions between
- * the passes (Afek et al., 1993). Keys that keep changing are locked instead.
- */
-
 import { mapKeyOf } from '../../core/bytes.ts';
 import { invalid, OperationError, tooLarge } from '../../core/coordinator/failure.ts';
 import { splitRecordKey } from '../../core/layout/record-key.ts';
@@ -10,6 +5,7 @@ import { readRequest } from '../../core/linearizable/key-request.ts';
 import { forEachConcurrently } from '../../env/async.ts';
 import type { GetResponse, TransactGetRequest, TransactGetResponse } from '../../gen/kindred/v1/kv.ts';
 import type { Call } from '../../grpc-server/service.ts';
+import { concurrentReadsMax } from '../../linearizable/transaction/consistent-reads.ts';
 import type { StepScope } from '../../linearizable/transaction/key-steps.ts';
 import { endAfter } from '../../observe/tracing/span.ts';
 import { movedBytes } from '../admin/moved-bytes.ts';
@@ -23,10 +19,6 @@ import {
   transactionBytesMax,
   transactionKeysMax,
 } from './transaction-call.ts';
-
-const passesMax = 3;
-/** Limits the memory that a read uses before it turns out to be too large. */
-const readsMax = 32;
 
 export function transactGet(
   request: TransactGetRequest,
@@ -44,7 +36,9 @@ export function transactGet(
     const distinct = new Map(asked.map((key) => [mapKeyOf(key.recordKey), key]));
     const [names, keys] = [[...distinct.keys()], [...distinct.values()]];
     const scope = { bucket: served.begin(keys), deadlineMs: call.deadlineMs, span: served.span };
-    const found = await readTogether(keys, scope, served, node);
+    const recordKeys = keys.map(({ recordKey }) => recordKey);
+    const pass = (): Promise<readonly GetResponse[]> => readAll(keys, scope, served, node);
+    const found = await node.transactions.read({ ...scope, recordKeys, pass });
     const results = asked.map(({ recordKey }) => found[names.indexOf(mapKeyOf(recordKey))] as GetResponse);
     const bytes = results.reduce(addBytes, 0);
     call.rights?.moved(scope.bucket.name, call.requestBytes + bytes);
@@ -52,37 +46,23 @@ export function transactGet(
   });
 }
 
-async function readTogether(
+async function readAll(
   keys: readonly NamedKey[],
   scope: StepScope,
   served: TransactionCall,
   node: TransactionDependencies,
 ): Promise<readonly GetResponse[]> {
-  let before: readonly GetResponse[] = [];
-  // Locks need a storage format that prevents a downgrade, and a read must not enable it.
-  for (let pass = 0; pass < passesMax || !node.intents.isOpen; pass++) {
-    if (node.env.clock.monotonicMs() >= scope.deadlineMs)
-      throw new OperationError({ kind: 'expired', outcome: 'not-a-write' });
-    const found: GetResponse[] = [];
-    let bytes = 0;
-    await forEachConcurrently(keys.entries(), Math.min(readsMax, keys.length), async ([at, key]) => {
-      const span = served.keySpan('read key', key.recordKey);
-      const response = await endAfter(span, readKey(key, { ...scope, span }, node));
-      found[at] = response;
-      bytes = addBytes(bytes, response);
-    });
-    if (keys.length === 1 || found.every(({ revision }, at) => revision === before[at]?.revision))
-      return found;
-    before = found;
-  }
-  const states = await node.transactions.read(
-    scope,
-    keys.map(({ recordKey }) => recordKey),
-  );
-  return states.map((state, at) => ({
-    ...stateResponse(state, undefined, false, keys[at] as NamedKey, node),
-    report: before[at]?.report,
-  }));
+  if (node.env.clock.monotonicMs() >= scope.deadlineMs)
+    throw new OperationError({ kind: 'expired', outcome: 'not-a-write' });
+  const found: GetResponse[] = [];
+  let bytes = 0;
+  await forEachConcurrently(keys.entries(), Math.min(concurrentReadsMax, keys.length), async ([at, key]) => {
+    const span = served.keySpan('read key', key.recordKey);
+    const response = await endAfter(span, readKey(key, { ...scope, span }, node));
+    found[at] = response;
+    bytes = addBytes(bytes, response);
+  });
+  return found;
 }
 
 async function readKey(key: NamedKey, scope: StepScope, node: TransactionDependencies): Promise<GetResponse> {

@@ -135,10 +135,3 @@ test.each(['read', 'write', 'delete'])(
     await expect(clients.keyValue.transact(mixed)).rejects.toThrow(`lacks the permission ${verb}:bank`);
   },
 );
-
-test('a caller that can only read does not trigger the format upgrade', async () => {
-  const request = { checks: [check('a', 1)] };
-  await expect(clients.keyValue.transact(request)).rejects.toThrow('this test has no transactions');
-  deniedVerb = 'write';
-  await expect(clients.keyValue.transact(request)).rejects.toThrow('permission to write');
-});

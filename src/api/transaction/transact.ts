@@ -1,6 +1,6 @@
-import { keyTarget } from '../../core/access/permission.ts';
 import { invalid, OperationError, tooLarge } from '../../core/coordinator/failure.ts';
 import type { RequestFingerprint } from '../../core/linearizable/applied-requests.ts';
+import type { OwnedRequest } from '../../core/transaction/request-owner.ts';
 import { outcomes } from '../../core/transaction/status-record.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { digest64 } from '../../env/xxhash.ts';
@@ -40,26 +40,28 @@ export function transact(
     const { length } = planned.keys;
     if (length > transactionKeysMax) throw tooLarge('transaction', length, transactionKeysMax, 'keys');
     const fingerprint = requestFingerprint(request, planned, node);
-    if (call.isRetry && !hasRequestId(request)) throw new OperationError({ kind: 'retried-without-id' });
+    const isRead = request.mutations.length === 0;
+    if (call.isRetry && !isRead && !hasRequestId(request))
+      throw new OperationError({ kind: 'retried-without-id' });
     const bucket = served.begin(planned.keys);
+    const charge = (bytes: number): void => call.rights?.moved(bucket.name, bytes);
+    charge(requestBytes);
+    const transaction = {
+      ...planned,
+      bucket,
+      deadlineMs,
+      span: served.span,
+      spanOf: served.keySpan.bind(served),
+    };
+    // Checks need only read permission, so they must not raise the storage format or move the clock with a start deadline.
+    if (isRead) return responseOf(await node.transactions.check(transaction), request, node);
     const gate = new WriteStart(node, { call, deadlineMs }, served.startedMs, request.options);
     // The request must be valid before this point, because the cluster can't be downgraded afterward.
-    if (!node.intents.isOpen) {
-      requireWriter(request, call);
-      await node.intents.open(deadlineMs);
-    }
+    if (!node.intents.isOpen) await node.intents.open(deadlineMs);
     const result = await node.transactions.execute(
-      {
-        ...planned,
-        bucket,
-        deadlineMs,
-        gate,
-        span: served.span,
-        spanOf: (recordKey) => served.keySpan('lock key', recordKey),
-      },
-      fingerprint,
+      { ...transaction, gate, charge, isBucketFull: node.storedBytes.isFull(bucket.name) },
+      withOwner(fingerprint, call),
     );
-    call.rights?.moved(bucket.name, requestBytes);
     return responseOf(result, request, node);
   });
 }
@@ -72,15 +74,6 @@ function checkSize({ checks, mutations }: TransactRequest, bytes: number): void 
   if (mutations.length > transactionKeysMax)
     throw tooLarge('mutations', mutations.length, transactionKeysMax, 'items');
   if (bytes > transactionBytesMax) throw tooLarge('transaction', bytes, transactionBytesMax);
-}
-
-/** A transaction without mutations needs only read permission, which must not be enough to prevent a downgrade. */
-function requireWriter({ checks, mutations }: TransactRequest, { rights }: Call): void {
-  if (mutations.length > 0 || checks.some(({ key }) => rights?.allows('write', keyTarget(key)) !== false))
-    return;
-  const problem =
-    "the cluster's first transaction permanently upgrades its storage format, so it requires permission to write. To read keys, use TransactGet";
-  throw new OperationError({ kind: 'not-ready', problem });
 }
 
 function accessesOf({ checks, mutations, lease }: TransactRequest): readonly KeyAccess[] {
@@ -106,6 +99,14 @@ function requestFingerprint(
   for (const { recordKey } of keys) body = crc32(recordKey, body);
   const conditions = encodeMessage(TransactRequest, { ...request, mutations: [], options: undefined });
   return { id: digest64(requestId), body: conditions.length === 0 ? body : crc32(conditions, body) };
+}
+
+/** The owner is the caller's identity, which stays the same when its token or certificate is replaced. */
+function withOwner(fingerprint: RequestFingerprint, { rights }: Call): OwnedRequest {
+  const identity = rights?.describe().identity ?? '';
+  if (identity === '') return fingerprint;
+  const hash = digest64(Buffer.concat([fingerprint.id, Buffer.from(identity)]));
+  return { ...fingerprint, owner: Buffer.from(hash).readUInt32BE() };
 }
 
 function mutationSum({ op }: Mutation): number {

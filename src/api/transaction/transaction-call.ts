@@ -15,7 +15,7 @@ import { isOutcomeUnknown, type OperationDependencies } from '../key-value/opera
 import { describeKey, endOperationSpan } from '../key-value/operation-span.ts';
 
 export interface TransactionDependencies extends OperationDependencies {
-  readonly transactions: Pick<TransactionCoordinator, 'execute' | 'read'>;
+  readonly transactions: Pick<TransactionCoordinator, 'execute' | 'check' | 'read'>;
   /** `open` enables transactions. It rejects with OperationError if any member of the cluster can't store them yet. */
   readonly intents: { readonly isOpen: boolean; open(deadlineMs: number): Promise<void> };
 }

@@ -3,7 +3,7 @@
  * early nor keep it alive.
  *
  * A record's lifetime is `expiresAt - writtenAt`. Both timestamps come from a single reading of one clock. Each replica uses its
- * monotonic clock to measure how long it has stored the record. That measurement starts after the client sent the write, so no
+ * monotonic clock to measure how long it has stored the value. That measurement starts after the client sent the write, so no
  * replica overestimates the value's age.
  */
 
@@ -56,9 +56,15 @@ export function onCurrentClock(record: Expiring, nowMicros: number, remaining: n
   return Math.abs(expiresAt - record.expiresAt) < toleranceMicros ? record : { ...record, expiresAt };
 }
 
+/** Returns true if `after` only rewrites the expiring value in `before`, for example to lock it. The value then keeps its age. */
+export function keepsAge(before: LinearizableRecord, after: LinearizableRecord): boolean {
+  const isSameLifetime = before.writtenAt === after.writtenAt && before.expiresAt === after.expiresAt;
+  return expires(after) && before.revision === after.revision && isSameLifetime;
+}
+
 /**
- * Prepares a record to be stored again without extending its life. A replica restarts the age of every record that it stores, so
- * the new record's lifetime must be what remains of the old one's.
+ * Prepares a value to be stored under a new revision without extending its life. A replica starts the age of a new revision at zero,
+ * so the new record's lifetime must be what remains of the old one's.
  */
 export function withRemainingLifetime(record: LinearizableRecord, clock: ExpiryClock): LinearizableRecord {
   if (!expires(record)) return record;

@@ -70,5 +70,6 @@ export type AskedResponse =
 /** This node's own store. Its methods throw EngineError if the storage engine fails. */
 export interface OwnRecords {
   promise(place: KeyPartition, query: PromiseQuery): Queued<OwnerReply>;
-  response(key: AskedKey, query: OwnerQuery): Queued<OwnerReply>;
+  /** `isSpare` returns true if the other acceptors have enough disk space to commit without this one. */
+  response(key: AskedKey, query: OwnerQuery, isSpare?: () => boolean): Queued<OwnerReply>;
 }

@@ -8,7 +8,7 @@ import type { KeyRequest, Stamps } from '../linearizable/key-request.ts';
 import type { Attempt, LinearizableRecord } from '../linearizable/linearizable-record.ts';
 
 /** How long a first attempt may keep a request waiting before its coordinator is presumed dead. */
-const abandonedMs = 500;
+export const abandonedMs = 500;
 /** How long an attempt may keep an older transaction waiting before the two are presumed to be deadlocked. */
 const deadlockedMs = 20;
 
@@ -44,6 +44,8 @@ export function withoutIntent(
   if (intent?.attempt.id !== attempt.id) return undefined;
   const staged = intent.stamp === committed ? intent.staged : undefined;
   const resolved =
-    staged === undefined ? state : { ...state, ...staged, lease: staged.lease, revision: intent.stamp };
-  return { ...withRemainingLifetime(resolved, clock), stamp: stamps.nextStamp(), intent: undefined };
+    staged === undefined
+      ? state
+      : withRemainingLifetime({ ...state, ...staged, lease: staged.lease, revision: intent.stamp }, clock);
+  return { ...resolved, stamp: stamps.nextStamp(), intent: undefined };
 }

@@ -22,6 +22,15 @@ export function hasEnded({ lease }: LinearizableRecord, { checkedLease }: KeyReq
   return checkedLease?.isAlive === false && isSameLease(checkedLease, lease);
 }
 
+/**
+ * Returns the state that a check sees if the lease `ended` is known to have ended. The key's leader hasn't deleted the value yet, so
+ * the deletion has no revision that a check could name.
+ */
+export function withoutEndedLease(state: LinearizableRecord, ended: Lease | undefined): LinearizableRecord {
+  if (ended === undefined || !isSameLease(ended, state.lease)) return state;
+  return { ...state, revision: Number.POSITIVE_INFINITY, value: undefined, lease: undefined };
+}
+
 /** Returns the state that clients see, in which an attached value has the expiration time of its lease. */
 export function withLeaseExpiry(
   state: LinearizableRecord,

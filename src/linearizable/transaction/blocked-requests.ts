@@ -1,6 +1,6 @@
 /**
- * Serves the requests that find their key locked or attached to a lease. They wait here, outside `PartitionLead.execute`, so that
- * they don't keep a leader from stepping down. If a lock is held for too long, the leader resolves it from the status record.
+ * Serves the requests that find their key locked, held for a reader or attached to a lease. They wait outside `PartitionLead.execute`,
+ * so that they don't keep a leader from stepping down. If a lock is held for too long, the leader resolves it from the status record.
  */
 
 import { OperationError } from '../../core/coordinator/failure.ts';
@@ -8,14 +8,16 @@ import { type KeyRequest, readRequest } from '../../core/linearizable/key-reques
 import type { Attempt, Intent } from '../../core/linearizable/linearizable-record.ts';
 import type { AskedKey } from '../../core/linearizable/owner-query.ts';
 import { type BlockedRequest, notSent, type ServedRequest } from '../../core/linearizable/serve-request.ts';
-import { isOlder, lockTimeoutMs } from '../../core/transaction/intent.ts';
+import { abandonedMs, isOlder, lockTimeoutMs } from '../../core/transaction/intent.ts';
 import { checkLease, needsLeaseCheck } from '../../core/transaction/lease.ts';
+import { ReadHolds } from '../../core/transaction/read-holds.ts';
 import { committedStamp } from '../../core/transaction/status-record.ts';
 import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
 import type { Env, Timer } from '../../env/env.ts';
 import { nameOf } from '../../env/key-name.ts';
 import type { LinearizableMetrics } from '../../observe/linearizable-metrics.ts';
 import { endAfter } from '../../observe/tracing/span.ts';
+import type { KeyOperation } from '../key-operation.ts';
 import type { PartitionRegions } from '../partition-regions.ts';
 import type { KeySteps, StepScope } from './key-steps.ts';
 
@@ -54,6 +56,7 @@ export class BlockedRequests implements BackgroundService {
   readonly #waiters = new Map<string, Set<Waiter>>();
   /** A recovery outlives the request that scheduled it, so that clients with short deadlines also get a key unlocked. */
   readonly #recoveries = new Map<string, Recovery>();
+  readonly #holds = new ReadHolds();
 
   constructor(dependencies: BlockedRequestsDependencies) {
     this.#deps = dependencies;
@@ -114,12 +117,36 @@ export class BlockedRequests implements BackgroundService {
     return notSent;
   }
 
-  /** Wakes all requests that won't lock the key, and then the oldest transaction. */
+  /** Adds or removes a reader's hold if the step asks for that. */
+  updateHolds(key: AskedKey, { request: { step }, holdsKey }: KeyOperation): void {
+    const { env, regions } = this.#deps;
+    if (step?.attempt === undefined) return;
+    if (holdsKey === true) {
+      const untilMs = env.clock.monotonicMs() + abandonedMs + 2 * regions.allowanceMs(key);
+      this.#holds.add(nameOf(key.recordKey), step.attempt, untilMs);
+    } else if (step.kind === 'resolve' && !this.#holds.isEmpty) {
+      const name = nameOf(key.recordKey);
+      this.#holds.remove(name, step.attempt);
+      this.#wake(name);
+    }
+  }
+
+  /** Returns true if the request must wait for a reader. */
+  isHeld({ recordKey }: AskedKey, request: KeyRequest): boolean {
+    if (this.#holds.isEmpty) return false;
+    return this.#holds.delays(nameOf(recordKey), request, this.#deps.env.clock.monotonicMs());
+  }
+
   unlocked(recordKey: Uint8Array): void {
     if (this.#waiters.size + this.#recoveries.size === 0) return;
     const name = nameOf(recordKey);
     this.#recoveries.get(name)?.timer.cancel();
     this.#recoveries.delete(name);
+    this.#wake(name);
+  }
+
+  /** Wakes all requests that won't lock the key, and then the oldest transaction. */
+  #wake(name: string): void {
     let oldest: Waiter | undefined;
     for (const waiter of this.#waiters.get(name) ?? []) {
       if (waiter.locker === undefined) waiter.woken.resolve();

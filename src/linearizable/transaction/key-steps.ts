@@ -2,9 +2,12 @@
 
 import { MalformedError } from '../../core/binary.ts';
 import { OperationError } from '../../core/coordinator/failure.ts';
+import type { DiskLevels } from '../../core/disk-reserve.ts';
+import type { NodeId } from '../../core/identity.ts';
 import { type ExpiryClock, withRemainingLifetime } from '../../core/linearizable/expiry.ts';
 import {
   type ChangedValue,
+  type Condition,
   readRequest,
   type Stamps,
   type TransactionStep,
@@ -27,28 +30,35 @@ import {
 } from '../../core/transaction/status-record.ts';
 import { sleep } from '../../env/async.ts';
 import type { Env } from '../../env/env.ts';
-import { KeyStep, KeyStepResult } from '../../gen/kindred/peer/v1/transaction.ts';
+import { KeyStep, KeyStepResult, type LockKey } from '../../gen/kindred/peer/v1/transaction.ts';
 import type { KeyOperation, KeyOperations } from '../key-operation.ts';
 
 /** What a transaction does with one key. */
 export interface KeyPlan {
+  /** The key's first revision check. The leader needs it if the acceptors report different revisions for an absent key. */
+  readonly condition?: Condition | undefined;
   /** Encodes the plan as `LockKey.plan`. */
   encode(): Uint8Array;
   /** `stamp` and `nowMicros` are the revision and timestamp that a new value would have. */
   evaluate(state: LinearizableRecord, stamp: number, nowMicros: number): Evaluation;
 }
 
-/** At most one field is set. None is set if the key passes its checks and has no mutation. */
+/** At most one of `failedCheck`, `rejection` and `changed` is set. None is set if the key passes its checks and has no mutation. */
 export interface Evaluation extends Pick<KeyStepResult, 'failedCheck' | 'rejection'> {
   readonly changed?: ChangedValue;
+  /** True if the reason for `rejection` is a full disk or a storage quota. */
+  readonly needsRoom?: boolean;
 }
 
 export type StepScope = Pick<KeyOperation, 'bucket' | 'deadlineMs' | 'span'>;
 type StepTarget = StepScope & Pick<KeyOperation, 'recordKey' | 'passedOn'>;
+type SentStep = Omit<KeyStep, 'holdsKey'> & Partial<Pick<KeyStep, 'holdsKey'>>;
 type Step = NonNullable<KeyStep['step']>;
 
 export interface KeyStepsDependencies {
   readonly env: Pick<Env, 'clock' | 'timers' | 'random'>;
+  readonly self: NodeId;
+  readonly disks: DiskLevels;
   readonly keyOperations: KeyOperations;
   /** Called when this node, as the key's leader, removes an intent. */
   readonly onUnlocked: (recordKey: Uint8Array) => void;
@@ -58,8 +68,8 @@ const nothing = new Uint8Array(0);
 const resendMs = 20;
 const readStep: Step = { $case: 'read', value: true };
 
-/** The plan of a locking read. */
-export const readPlan: KeyPlan = { encode: () => nothing, evaluate: () => ({}) };
+/** The plan of every step that neither checks nor changes its key. */
+const readPlan: KeyPlan = { encode: () => nothing, evaluate: () => ({}) };
 
 /** Each step is resent until it succeeds. It rejects with OperationError if its key is unavailable or its deadline passes. */
 export class KeySteps {
@@ -75,15 +85,25 @@ export class KeySteps {
     return stateOf(await this.#send(scope, recordKey, { attempt, step: readStep, wantsValue: false }));
   }
 
+  /** Reads a key and its value. Like `readLease`, it ignores the key's lease and the attempt's own lock. */
+  read(scope: StepScope, recordKey: Uint8Array, attempt: Attempt): Promise<KeyStepResult> {
+    return this.#send(scope, recordKey, { attempt, step: readStep, wantsValue: true });
+  }
+
+  /** Makes the leader delay the key's writers until `resolve` is called, and waits until the key is unlocked. See `ReadHolds`. */
+  async hold(scope: StepScope, recordKey: Uint8Array, attempt: Attempt): Promise<void> {
+    await this.#send(scope, recordKey, { attempt, step: readStep, wantsValue: false, holdsKey: true });
+  }
+
   /** Reads or changes a status record, and returns its committed state. */
   async status(scope: StepScope, slot: number, attempt?: Attempt, step: Step = readStep): Promise<Status> {
     const recordKey = statusKeyOf(scope.bucket.name, slot);
     return decodeStatus((await this.#send(scope, recordKey, { attempt, step, wantsValue: true })).value);
   }
 
-  async forget(scope: StepScope, attempt: Attempt): Promise<void> {
+  forget(scope: StepScope, attempt: Attempt): Promise<KeyStepResult> {
     const step = { $case: 'forget', value: true } as const;
-    await this.#send(scope, statusKeyOf(scope.bucket.name, attempt.slot), {
+    return this.#send(scope, statusKeyOf(scope.bucket.name, attempt.slot), {
       attempt,
       step,
       wantsValue: false,
@@ -95,10 +115,10 @@ export class KeySteps {
     recordKey: Uint8Array,
     attempt: Attempt,
     plan: KeyPlan,
-    endedLease: Lease | undefined,
+    options: Omit<LockKey, 'plan'>,
   ): Promise<KeyStepResult> {
-    const step = { $case: 'lock', value: { plan: nothing, endedLease } } as const;
-    return this.#send(scope, recordKey, { attempt, step, wantsValue: plan === readPlan }, plan);
+    const step = { $case: 'lock', value: { ...options, plan: nothing } } as const;
+    return this.#send(scope, recordKey, { attempt, step, wantsValue: false }, plan);
   }
 
   /** Applies the attempt's intent if its version number is `stamp`, and otherwise discards it. */
@@ -131,7 +151,7 @@ export class KeySteps {
   async #send(
     { bucket, deadlineMs, span }: StepScope,
     recordKey: Uint8Array,
-    message: KeyStep,
+    message: SentStep,
     plan: KeyPlan = readPlan,
   ): Promise<KeyStepResult> {
     // The loop ends because `#execute` rejects after the deadline.
@@ -146,8 +166,8 @@ export class KeySteps {
     }
   }
 
-  async #execute(target: StepTarget, message: KeyStep, plan: KeyPlan): Promise<KeyStepResult> {
-    const { step, attempt, wantsValue } = message;
+  async #execute(target: StepTarget, message: SentStep, plan: KeyPlan): Promise<KeyStepResult> {
+    const { step, attempt, wantsValue, holdsKey = false } = message;
     if (step === undefined || (attempt === undefined && step.$case !== 'read'))
       throw new MalformedError('a transaction step needs a kind and an attempt');
     let evaluation: Evaluation = {};
@@ -158,25 +178,29 @@ export class KeySteps {
       const [stamp, writtenAt] = [stamps.nextStamp(), clock.wallMicros()];
       evaluation = plan.evaluate(current, stamp, writtenAt);
       // A duplicate must not replace the intent, because the coordinator may already have committed it.
-      if (state.intent !== undefined) return undefined;
+      if (state.intent !== undefined || step.value.isDryRun) return undefined;
       const staged = evaluation.changed && { ...evaluation.changed, writtenAt };
-      return { ...current, stamp, intent: { attempt, stamp, staged } };
+      return { ...state, stamp, intent: { attempt, stamp, staged } };
     };
     const lock = step.$case === 'lock' ? step.value : undefined;
     const checkedLease = lock?.endedLease && { ...lock.endedLease, isAlive: false };
+    // A dry run omits the condition, because reconciling the revisions of an absent key writes a tombstone.
+    const condition = lock?.isDryRun === true ? undefined : plan.condition;
     const result = await this.#deps.keyOperations.execute({
       ...target,
-      request: { ...readRequest, step: { kind: step.$case, attempt, apply }, checkedLease },
-      isLeaderNeeded: step.$case !== 'read',
+      request: { ...readRequest, condition, step: { kind: step.$case, attempt, apply }, checkedLease },
+      isLeaderNeeded: step.$case !== 'read' || holdsKey,
+      holdsKey,
       encodeForwarded: () => {
         const sent: Step =
           lock === undefined ? step : { $case: 'lock', value: { ...lock, plan: plan.encode() } };
-        return KeyStep.encode({ ...message, step: sent }).finish();
+        return KeyStep.encode({ ...message, holdsKey, step: sent }).finish();
       },
     });
     if (result.kind === 'forwarded') return KeyStepResult.decode(result.result);
     if (result.kind === 'written') throw new Error('assertion failed: a step returned a write result');
-    return resultOf(result.state, evaluation, wantsValue);
+    const { disks, self } = this.#deps;
+    return { ...resultOf(result.state, evaluation, wantsValue), isDiskLow: disks.of(self) !== 'ok' };
   }
 
   #decide(
@@ -213,9 +237,9 @@ export class KeySteps {
 
 function resultOf(
   { revision, value, writtenAt, expiresAt, lease, intent }: LinearizableRecord,
-  { changed, failedCheck, rejection }: Evaluation,
+  { changed, failedCheck, rejection, needsRoom = false }: Evaluation,
   wantsValue: boolean,
-): KeyStepResult {
+): Omit<KeyStepResult, 'isDiskLow'> {
   // An earlier copy of the lock request may have staged nothing, for example because the bucket was full at the time.
   const isUnusable = intent === undefined || (changed !== undefined && intent.staged === undefined);
   return {
@@ -228,6 +252,9 @@ function resultOf(
     intentStamp: isUnusable ? 0 : intent.stamp,
     failedCheck,
     rejection,
+    needsRoom,
+    freesSpace: changed !== undefined && (changed.value?.length ?? 0) < (value?.length ?? 0),
+    valueBytes: value?.length ?? 0,
   };
 }
 

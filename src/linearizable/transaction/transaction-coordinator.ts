@@ -1,47 +1,62 @@
 /**
- * Runs two-phase commit over linearizable keys: lock every key, check the leases, commit in the status record, and then resolve the
- * intents. The coordinator stores nothing, so any leader can finish its work. See docs/internals/transactions.md.
+ * Runs two-phase commit over linearizable keys: lock the written keys, read the checked keys and the leases, commit in the status
+ * record, and then resolve the intents. The coordinator stores nothing, so any leader can finish its work. See
+ * docs/internals/transactions.md.
  */
 
 import { mapKeyOf } from '../../core/bytes.ts';
 import { invalid, OperationError, type StartGate } from '../../core/coordinator/failure.ts';
-import type { RequestFingerprint } from '../../core/linearizable/applied-requests.ts';
+import type { DiskLevels } from '../../core/disk-reserve.ts';
 import type { Attempt, Lease, LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
-import { checkLease, withLeaseExpiry } from '../../core/transaction/lease.ts';
+import { checkLease, withoutEndedLease } from '../../core/transaction/lease.ts';
+import { attemptIdOf, earlierReceipt, type OwnedRequest } from '../../core/transaction/request-owner.ts';
+import { encodeStatus } from '../../core/transaction/status-codec.ts';
 import { slotOf } from '../../core/transaction/status-key.ts';
 import {
   type ListedIntent,
   outcomes,
   type Receipt,
-  receiptOf,
   receiptsMax,
   type Status,
 } from '../../core/transaction/status-record.ts';
+import { forEachConcurrently } from '../../env/async.ts';
 import type { Env } from '../../env/env.ts';
 import type { KeyStepResult } from '../../gen/kindred/peer/v1/transaction.ts';
 import type { LinearizableMetrics } from '../../observe/linearizable-metrics.ts';
 import { endAfter, type Span } from '../../observe/tracing/span.ts';
-import { type KeyPlan, type KeySteps, readPlan, type StepScope, stateOf } from './key-steps.ts';
+import {
+  type ConsistentRead,
+  concurrentReadsMax,
+  type Revised,
+  readConsistently,
+} from './consistent-reads.ts';
+import { type KeyPlan, type KeySteps, type StepScope, stateOf } from './key-steps.ts';
 
 export interface TransactionKey {
   readonly recordKey: Uint8Array;
   readonly plan: KeyPlan;
+  /** False if the key is only checked. Such a key is read instead of locked. */
+  readonly isWritten: boolean;
   /** The position of each of the key's checks in the request. */
   readonly checks: readonly number[];
 }
 
 export interface Transaction extends StepScope {
-  /** No key appears twice. */
+  /** No key appears twice, and the written keys come first. */
   readonly keys: readonly TransactionKey[];
   readonly lease: Lease | undefined;
   /** Prevents the commit if the client has stopped waiting. */
   readonly gate?: Pick<StartGate, 'obstacle'>;
-  /** Starts the span for locking a key, if the request is sampled. */
-  readonly spanOf?: (recordKey: Uint8Array) => Span | undefined;
+  /** Starts the span for a step on a key, if the request is sampled. */
+  readonly spanOf?: (name: string, recordKey: Uint8Array) => Span | undefined;
+  /** Charges the bytes that locks and status records write to the caller's quota. */
+  readonly charge?: (bytes: number) => void;
+  /** True if this node estimates that the bucket has reached its storage quota. */
+  readonly isBucketFull?: boolean;
 }
 
 export type TransactionResult =
-  /** See `Receipt` for `outcome`. `stamps` has each key's intent, and is undefined if an earlier call decided the outcome. */
+  /** See `Receipt` for `outcome`. `stamps` has each written key's intent, and is undefined if an earlier call decided the outcome. */
   | { readonly kind: 'decided'; readonly outcome: number; readonly stamps: readonly number[] | undefined }
   /** Nothing was written, because the mutation of the key at position `at` is not allowed. */
   | { readonly kind: 'rejected'; readonly at: number; readonly rejection: Uint8Array }
@@ -51,6 +66,7 @@ export type TransactionResult =
 export interface TransactionCoordinatorDependencies {
   readonly env: Pick<Env, 'clock' | 'random'>;
   readonly steps: KeySteps;
+  readonly disks: Pick<DiskLevels, 'isAnyLow'>;
   /** Cleanup counts as an in-flight request, so that it can't pile up and a graceful shutdown waits for it. */
   readonly admission: { extend(): void; leave(bytes: number): void };
   readonly metrics: Pick<LinearizableMetrics, 'transactionRestarted'>;
@@ -58,23 +74,27 @@ export interface TransactionCoordinatorDependencies {
 }
 
 /** What an attempt has learned while holding all of its locks. */
-interface Locked {
-  readonly locks: readonly KeyStepResult[];
-  readonly states: readonly LinearizableRecord[];
+interface Prepared {
+  /** The result for each of the transaction's keys. */
+  readonly results: readonly KeyStepResult[];
   readonly hasLeaseEnded: boolean;
 }
 
 const cleanupMsMax = 5_000;
+/** After a leader has had no room for a mutation, the bucket's transactions start with a dry run for this long. */
+const dryRunsMs = 60_000;
 
 export class TransactionCoordinator {
   readonly #deps: TransactionCoordinatorDependencies;
+  /** When each bucket's dry runs end. A leader's estimate of a bucket's size can be higher than this node's. */
+  readonly #dryRunsUntilMs = new Map<string, number>();
 
   constructor(dependencies: TransactionCoordinatorDependencies) {
     this.#deps = dependencies;
   }
 
   /** Rejects with OperationError only if this call has not applied the transaction and never will. */
-  async execute(transaction: Transaction, request: RequestFingerprint): Promise<TransactionResult> {
+  async execute(transaction: Transaction, request: OwnedRequest): Promise<TransactionResult> {
     const { env, steps } = this.#deps;
     const slot = slotOf(request.id);
     const startedAt = env.clock.wallMicros();
@@ -82,54 +102,112 @@ export class TransactionCoordinator {
     // Every step rejects after the deadline, which ends the loop.
     for (let restarts = 0; ; restarts++) {
       const status = await steps.status(transaction, slot);
-      const attempt = { id: env.random.id53(), slot, base: status.sequence, startedAt, restarts };
-      const receipt = receiptOf(status, request.id);
+      const id = attemptIdOf(request, env.random.id53());
+      const attempt = { id, slot, base: status.sequence, startedAt, restarts };
+      const receipt = earlierReceipt(status, request);
       if (receipt !== undefined) {
         this.#finishDecisions(transaction, attempt, status);
         return replayed(receipt, request);
       }
-      const locked = await this.#lock(transaction, attempt, endedLeases);
-      const result = locked && (await this.#commit(transaction, attempt, locked, request));
+      let result = this.#mayLackRoom(transaction)
+        ? await this.#dryRun(transaction, attempt, endedLeases)
+        : 'admitted';
+      if (result === 'admitted') {
+        const prepared = await this.#prepare(transaction, attempt, endedLeases, false);
+        result = prepared && (await this.#commit(transaction, attempt, prepared, request));
+      }
       if (result !== undefined) return result;
       await this.#restart(transaction, attempt);
     }
   }
 
-  /** Reads distinct keys at a single instant by locking them. Rejects with OperationError. */
-  async read(scope: StepScope, recordKeys: readonly Uint8Array[]): Promise<readonly LinearizableRecord[]> {
-    const { env, steps } = this.#deps;
-    const keys = recordKeys.map((recordKey) => ({ recordKey, plan: readPlan, checks: [] }));
-    const transaction = { ...scope, keys, lease: undefined };
-    const startedAt = env.clock.wallMicros();
+  /** Evaluates a transaction that has no mutations. It is only a read, so it leaves no receipt. Rejects with OperationError. */
+  async check(transaction: Transaction): Promise<TransactionResult> {
     const endedLeases: Lease[] = [];
-    for (let restarts = 0; ; restarts++) {
-      const id = env.random.id53();
-      const slot = id % 2 ** 16;
-      const attempt = { id, slot, base: (await steps.status(scope, slot)).sequence, startedAt, restarts };
-      const locked = await this.#lock(transaction, attempt, endedLeases);
-      // A waiter may have broken one lock before another was acquired. It would have had to fence the attempt first.
-      if (locked !== undefined && (await steps.status(scope, slot)).sequence === attempt.base) {
-        this.#abort(transaction, attempt);
-        return locked.states;
-      }
-      await this.#restart(transaction, attempt);
+    for (;;) {
+      const prepared = await this.#prepare(transaction, this.#reader(), endedLeases, false);
+      if (prepared !== undefined)
+        return { kind: 'decided', outcome: outcomeOf(transaction, prepared), stamps: [] };
     }
   }
 
+  /** Reads keys at a single instant. Rejects with OperationError. */
+  read<State extends Revised>(
+    read: ConsistentRead<State>,
+    attempt: Attempt = this.#reader(),
+  ): Promise<readonly State[]> {
+    const held = read.recordKeys.map((recordKey) => ({ recordKey, stamp: 0 }));
+    const release = (): void => this.#cleanUp(read, (scope) => this.#resolve(scope, attempt, held));
+    return readConsistently(this.#deps.steps, read, attempt, release);
+  }
+
+  /** A reader never locks a key, so it needs an age but no status record. */
+  #reader(): Attempt {
+    const { clock, random } = this.#deps.env;
+    return { id: random.id53(), slot: 0, base: 0, startedAt: clock.wallMicros(), restarts: 0 };
+  }
+
+  #mayLackRoom({ bucket, isBucketFull }: Transaction): boolean {
+    const { env, disks } = this.#deps;
+    if ((this.#dryRunsUntilMs.get(bucket.name) ?? 0) > env.clock.monotonicMs()) return true;
+    this.#dryRunsUntilMs.delete(bucket.name);
+    return isBucketFull === true || disks.isAnyLow;
+  }
+
+  /**
+   * Evaluates the transaction without writing, because even a rejected attempt leaves locks and tombstones on the disk. A receipt is
+   * new data too, so a low disk admits only a transaction that frees space. Returns `undefined` if the attempt must start over.
+   */
+  async #dryRun(
+    transaction: Transaction,
+    attempt: Attempt,
+    endedLeases: Lease[],
+  ): Promise<TransactionResult | 'admitted' | undefined> {
+    // The attempt has no decision yet, so this step only asks the status record's leader about its disk.
+    const statusLeader = await this.#deps.steps.forget(transaction, attempt);
+    const prepared = await this.#prepare(transaction, attempt, endedLeases, true);
+    if (prepared === undefined) return undefined;
+    const { results } = prepared;
+    const passes = outcomeOf(transaction, prepared) === outcomes.applied;
+    const at = results.findIndex(
+      ({ needsRoom, rejection }) => needsRoom || (passes && rejection !== undefined),
+    );
+    if (at >= 0) return await this.#reject(transaction, attempt, results, at);
+    const isDiskLow = [statusLeader, ...results].some((result) => result.isDiskLow);
+    if (!isDiskLow || (passes && results.some(({ freesSpace }) => freesSpace))) return 'admitted';
+    if (!(await this.#abandon(transaction, attempt))) return undefined;
+    const problem = passes
+      ? "a replica's disk is almost full, so it accepts only transactions that delete or shrink a value"
+      : "a check failed or the lease has ended, but a replica's disk is almost full, so that outcome can't be recorded";
+    throw new OperationError({ kind: 'disk-full', outcome: 'not-applied', problem });
+  }
+
   /** Returns `undefined` if the attempt must start over. `endedLeases` collects each key's ended lease for the next attempt. */
-  async #lock(transaction: Transaction, attempt: Attempt, endedLeases: Lease[]): Promise<Locked | undefined> {
-    const { bucket, deadlineMs, keys, spanOf } = transaction;
-    const locking = keys.map(({ recordKey, plan }, at) => {
-      const span = spanOf?.(recordKey);
-      return endAfter(
+  async #prepare(
+    transaction: Transaction,
+    attempt: Attempt,
+    endedLeases: Lease[],
+    isDryRun: boolean,
+  ): Promise<Prepared | undefined> {
+    const { bucket, deadlineMs, spanOf, charge } = transaction;
+    const keys = writtenKeys(transaction);
+    const locking = keys.map(async ({ recordKey, plan }, at) => {
+      const span = spanOf?.('lock key', recordKey);
+      const options = { endedLease: endedLeases[at], isDryRun };
+      const lock = await endAfter(
         span,
-        this.#deps.steps.lock({ bucket, deadlineMs, span }, recordKey, attempt, plan, endedLeases[at]),
+        this.#deps.steps.lock({ bucket, deadlineMs, span }, recordKey, attempt, plan, options),
       );
+      if (!isDryRun) charge?.(recordKey.length + lock.valueBytes);
+      return lock;
     });
     try {
-      const locks = await Promise.all(locking);
-      if (locks.some(({ intentStamp }) => intentStamp === 0)) return undefined;
-      return await this.#checkLeases(transaction, attempt, locks, endedLeases);
+      // The checks must be read while all locks are held. The transaction takes effect at the instant of that read.
+      const locked = keys.length === 0 ? undefined : Promise.all(locking);
+      const checked = await this.#readChecked(transaction, attempt, endedLeases, locked);
+      const locks = (await locked) ?? [];
+      if (!isDryRun && locks.some(({ intentStamp }) => intentStamp === 0)) return undefined;
+      return await this.#checkLeases(transaction, attempt, [...locks, ...checked], endedLeases);
     } catch (error) {
       // A key that is released while its lock request is still in flight could end up locked.
       for (const [at, key] of keys.entries()) {
@@ -140,15 +218,50 @@ export class TransactionCoordinator {
     }
   }
 
-  /** Leases must be read after locking. A lease that is alive now was also alive when the last lock was acquired. */
+  /** Evaluates the keys that are only checked, as they were at a single instant. */
+  #readChecked(
+    transaction: Transaction,
+    attempt: Attempt,
+    endedLeases: readonly Lease[],
+    after: Promise<unknown> | undefined,
+  ): Promise<readonly KeyStepResult[]> {
+    const { env, steps } = this.#deps;
+    const { bucket, deadlineMs, spanOf } = transaction;
+    const first = writtenKeys(transaction).length;
+    const keys = transaction.keys.slice(first);
+    if (keys.length === 0) return Promise.resolve([]);
+    const pass = async (): Promise<readonly KeyStepResult[]> => {
+      if (env.clock.monotonicMs() >= deadlineMs)
+        throw new OperationError({ kind: 'expired', outcome: 'not-applied' });
+      const results: KeyStepResult[] = [];
+      await forEachConcurrently(
+        keys.entries(),
+        Math.min(concurrentReadsMax, keys.length),
+        async ([at, { recordKey, plan }]) => {
+          const span = spanOf?.('read key', recordKey);
+          const read = await endAfter(span, steps.read({ bucket, deadlineMs, span }, recordKey, attempt));
+          const state = withoutEndedLease(stateOf(read), endedLeases[first + at]);
+          const { failedCheck } = plan.evaluate(state, 0, 0);
+          results[at] = { ...read, value: undefined, lease: state.lease, failedCheck, isDiskLow: false };
+        },
+      );
+      return results;
+    };
+    return this.read(
+      { ...transaction, recordKeys: keys.map(({ recordKey }) => recordKey), pass, after },
+      attempt,
+    );
+  }
+
+  /** Leases must be read last. A lease that is alive now was also alive when the keys were locked and checked. */
   async #checkLeases(
     transaction: Transaction,
     attempt: Attempt,
-    locks: readonly KeyStepResult[],
+    results: readonly KeyStepResult[],
     endedLeases: Lease[],
-  ): Promise<Locked | undefined> {
+  ): Promise<Prepared | undefined> {
     const { lease } = transaction;
-    const leaseKeys = await this.#readLeases(transaction, attempt, locks);
+    const leaseKeys = await this.#readLeases(transaction, attempt, results);
     const keyOf = ({ recordKey }: Lease): LinearizableRecord =>
       leaseKeys.get(mapKeyOf(recordKey)) as LinearizableRecord;
     const hasLeaseEnded = lease !== undefined && !checkLease(lease, keyOf(lease)).isAlive;
@@ -157,20 +270,19 @@ export class TransactionCoordinator {
         'lease.key',
         'must have a TTL of its own; use a lock, or put the key with a TTL and without a lease',
       );
-    const checked = locks.map((lock) => lock.lease && checkLease(lock.lease, keyOf(lock.lease)));
+    const checked = results.map((each) => each.lease && checkLease(each.lease, keyOf(each.lease)));
     for (const [at, each] of checked.entries()) if (each?.isAlive === false) endedLeases[at] = each;
     if (!hasLeaseEnded && checked.some((each) => each?.isAlive === false)) return undefined;
-    const states = locks.map((lock, at) => withLeaseExpiry(stateOf(lock), { checkedLease: checked[at] }));
-    return { locks, states, hasLeaseEnded };
+    return { results, hasLeaseEnded };
   }
 
   async #readLeases(
     transaction: Transaction,
     attempt: Attempt,
-    locks: readonly KeyStepResult[],
+    results: readonly KeyStepResult[],
   ): Promise<ReadonlyMap<string, LinearizableRecord>> {
     const leases = new Map<string, Lease>();
-    for (const { lease } of [transaction, ...locks])
+    for (const { lease } of [transaction, ...results])
       if (lease !== undefined) leases.set(mapKeyOf(lease.recordKey), lease);
     // Read a lease key even if this attempt has locked it. The lock may have been broken, and its result would then make a newer
     // lease appear to have ended.
@@ -185,30 +297,29 @@ export class TransactionCoordinator {
   async #commit(
     transaction: Transaction,
     attempt: Attempt,
-    locked: Locked,
-    request: RequestFingerprint,
+    prepared: Prepared,
+    request: OwnedRequest,
   ): Promise<TransactionResult | undefined> {
     const obstacle = transaction.gate?.obstacle();
     if (obstacle !== undefined) {
       this.#abort(transaction, attempt);
       throw new OperationError(obstacle);
     }
-    const outcome = outcomeOf(transaction, locked);
-    const at = locked.locks.findIndex(({ rejection }) => rejection !== undefined);
-    const rejection = locked.locks[at]?.rejection;
-    if (outcome === outcomes.applied && rejection !== undefined) {
-      this.#abort(transaction, attempt);
-      // Another copy of the request may have committed while this attempt waited for its locks, and so caused the rejection.
-      const { sequence } = await this.#deps.steps.status(transaction, attempt.slot);
-      return sequence === attempt.base ? { kind: 'rejected', at, rejection } : undefined;
-    }
-    const stamps = locked.locks.map(({ intentStamp }) => intentStamp);
-    const intents = transaction.keys.map(({ recordKey }, index) => ({
+    const { results } = prepared;
+    const outcome = outcomeOf(transaction, prepared);
+    const at = results.findIndex(({ rejection }) => rejection !== undefined);
+    if (results.some(({ needsRoom }) => needsRoom)) this.#startDryRuns(transaction);
+    if (outcome === outcomes.applied && at >= 0) return await this.#reject(transaction, attempt, results, at);
+    const intents = writtenKeys(transaction).map(({ recordKey }, index) => ({
       recordKey,
-      stamp: stamps[index] as number,
+      stamp: (results[index] as KeyStepResult).intentStamp,
     }));
+    const stamps = intents.map(({ stamp }) => stamp);
     // A failed check is recorded too. Otherwise, a delayed copy of the request could succeed after the client saw it fail.
-    const commit = { $case: 'commit', value: { ...request, outcome, intents } } as const;
+    const commit = {
+      $case: 'commit',
+      value: { id: request.id, body: request.body, outcome, intents },
+    } as const;
     // Such an attempt applies nothing, so its locks aren't needed while it commits.
     if (outcome !== outcomes.applied) this.#abort(transaction, attempt);
     let status: Status;
@@ -219,7 +330,8 @@ export class TransactionCoordinator {
       this.#settle(transaction, attempt);
       return { kind: 'unknown' };
     }
-    if (receiptOf(status, request.id)?.attemptId === attempt.id) {
+    transaction.charge?.(encodeStatus(status).length);
+    if (status.receipts.some(({ attemptId }) => attemptId === attempt.id)) {
       this.#finishDecisions(transaction, attempt, status);
       return { kind: 'decided', outcome, stamps };
     }
@@ -228,6 +340,29 @@ export class TransactionCoordinator {
     const problem =
       'too many recent transactions have request IDs with the same hash; use random request IDs';
     throw new OperationError({ kind: 'overloaded', retryAfterMs: 1_000, problem });
+  }
+
+  /** Reports the rejection of the key at position `at`, or returns `undefined` if the attempt must start over. */
+  async #reject(
+    transaction: Transaction,
+    attempt: Attempt,
+    results: readonly KeyStepResult[],
+    at: number,
+  ): Promise<TransactionResult | undefined> {
+    const { rejection, needsRoom } = results[at] as KeyStepResult;
+    if (needsRoom) this.#startDryRuns(transaction);
+    if (!(await this.#abandon(transaction, attempt))) return undefined;
+    return { kind: 'rejected', at, rejection: rejection as Uint8Array };
+  }
+
+  /** Aborts a rejected attempt. Returns false if another copy of the request may have committed, and so caused the rejection. */
+  async #abandon(transaction: Transaction, attempt: Attempt): Promise<boolean> {
+    this.#abort(transaction, attempt);
+    return (await this.#deps.steps.status(transaction, attempt.slot)).sequence === attempt.base;
+  }
+
+  #startDryRuns({ bucket }: Transaction): void {
+    this.#dryRunsUntilMs.set(bucket.name, this.#deps.env.clock.monotonicMs() + dryRunsMs);
   }
 
   /** Releases the locks before the next attempt, which would otherwise wait for them. */
@@ -285,21 +420,25 @@ export class TransactionCoordinator {
   }
 }
 
-function outcomeOf({ keys }: Transaction, { locks, hasLeaseEnded }: Locked): number {
+function outcomeOf({ keys }: Transaction, { results, hasLeaseEnded }: Prepared): number {
   if (hasLeaseEnded) return outcomes.leaseEnded;
-  const failed = locks.flatMap(({ failedCheck }, at) =>
+  const failed = results.flatMap(({ failedCheck }, at) =>
     failedCheck === undefined ? [] : (keys[at]?.checks[failedCheck] as number),
   );
   return failed.length === 0 ? outcomes.applied : outcomes.checkFailed + Math.min(...failed);
 }
 
-function replayed({ body, outcome }: Receipt, request: RequestFingerprint): TransactionResult {
+function replayed({ body, outcome }: Receipt, request: OwnedRequest): TransactionResult {
   if (body === request.body) return { kind: 'decided', outcome, stamps: undefined };
   const problem =
     'this request ID was already used for a different transaction: use a new ID for each transaction';
   throw invalid('options.request_id', problem, 'request-id-reused');
 }
 
-function discarded({ keys }: Transaction): readonly ListedIntent[] {
-  return keys.map(({ recordKey }) => ({ recordKey, stamp: 0 }));
+function writtenKeys({ keys }: Transaction): readonly TransactionKey[] {
+  return keys.filter(({ isWritten }) => isWritten);
+}
+
+function discarded(transaction: Transaction): readonly ListedIntent[] {
+  return writtenKeys(transaction).map(({ recordKey }) => ({ recordKey, stamp: 0 }));
 }

@@ -15,7 +15,12 @@ import { stableClassOf } from '../../core/layout/owner-class.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
 import { hasSameOwners } from '../../core/layout/same-owners.ts';
 import { partitionOf, tokenOf } from '../../core/layout/token.ts';
-import { isLinearizableRecord, mayGo } from '../../core/linearizable/linearizable-record-codec.ts';
+import { keepsAge } from '../../core/linearizable/expiry.ts';
+import {
+  decodeLinearizableRecord,
+  isLinearizableRecord,
+  mayGo,
+} from '../../core/linearizable/linearizable-record-codec.ts';
 import { isHintOutdated } from '../../core/repair/hint.ts';
 import { SteadyClock } from '../../core/repair/steady-clock.ts';
 import {
@@ -123,7 +128,7 @@ export class TombstonePolicy {
 
   /**
    * Updates the index for a record change. Must be called synchronously just before the change is queued for the disk, so that the
-   * index entry is queued first. If a record is rewritten with identical bytes, its arrival time doesn't change.
+   * index entry is queued first. The arrival time doesn't change if the bytes are identical, or if a linearizable value keeps its age.
    */
   changed(
     { recordKey, partition }: Pick<CheckedPlace, 'recordKey' | 'partition'>,
@@ -138,7 +143,14 @@ export class TombstonePolicy {
     }
     if (isLinearizableRecord(after) ? !mayGo(after) : deathOfEncoded(after) === undefined) return;
     if (before instanceof Uint8Array && equalBytes(before, after)) return;
-    this.#arrived(partition, recordKey, digest64(after));
+    let keptMs: number | undefined;
+    try {
+      if (isRewrite(before, after)) keptMs = this.#arrivedAtMs(partition, recordKey, before);
+    } catch (error) {
+      // A failed read of the index must not fail the write. The value's age then starts again, which only delays its expiry.
+      onError(error);
+    }
+    this.#arrived(partition, recordKey, digest64(after), keptMs);
   }
 
   /**
@@ -190,10 +202,8 @@ export class TombstonePolicy {
 
   /** Returns a lower bound on how long this store has held an expiring record, excluding downtime. Throws EngineError. */
   ageMs({ recordKey, partition }: Omit<CheckedPlace, 'bucket'>, record: Uint8Array): number {
-    const { index, runningMs } = this.#deps;
-    const arrivedAtMs =
-      this.#arriving.get(mapKeyOf(recordKey))?.lastMs ??
-      index.arrivedAtMs(partition, recordKey, digest64(record));
+    const { runningMs } = this.#deps;
+    const arrivedAtMs = this.#arrivedAtMs(partition, recordKey, record);
     // Running time is rounded down, so the record may have arrived up to a millisecond later.
     if (arrivedAtMs !== undefined) return Math.max(0, runningMs() - arrivedAtMs - 1);
     this.#arrived(partition, recordKey.slice(), digest64(record));
@@ -259,18 +269,26 @@ export class TombstonePolicy {
     return this.#deps.layout.step !== undefined;
   }
 
-  #arrived(partition: PartitionId, recordKey: Uint8Array, digest: Uint8Array): void {
+  #arrivedAtMs(partition: PartitionId, recordKey: Uint8Array, record: Uint8Array): number | undefined {
+    return (
+      this.#arriving.get(mapKeyOf(recordKey))?.lastMs ??
+      this.#deps.index.arrivedAtMs(partition, recordKey, digest64(record))
+    );
+  }
+
+  #arrived(partition: PartitionId, recordKey: Uint8Array, digest: Uint8Array, keptMs?: number): void {
     const { index, wallMicros, runningMs, onError } = this.#deps;
     const atMs = runningMs();
     this.#steady.observe(wallMicros(), atMs);
     if (this.#arriving.size >= this.#checkAt) this.#dropStored();
     const name = mapKeyOf(recordKey);
+    const arrivedAtMs = keptMs ?? atMs;
     // If the key has two pending writes, keep the earlier time. Otherwise an exchange could appear to cover a write that isn't on
     // disk yet.
     const arriving = this.#arriving.get(name);
-    if (arriving === undefined) this.#arriving.set(name, { recordKey, atMs, lastMs: atMs });
-    else arriving.lastMs = atMs;
-    index.put({ partition, recordKey, arrivedAtMs: atMs, digest }).catch(onError);
+    if (arriving === undefined) this.#arriving.set(name, { recordKey, atMs, lastMs: arrivedAtMs });
+    else arriving.lastMs = arrivedAtMs;
+    index.put({ partition, recordKey, arrivedAtMs, digest }).catch(onError);
   }
 
   #dropStored(): void {
@@ -353,4 +371,10 @@ export class TombstonePolicy {
 
 function aheadMicros({ graceMs }: TombstoneRules): number {
   return Math.ceil(graceMs / 16) * 1_000;
+}
+
+function isRewrite(before: Uint8Array | 'damaged' | undefined, after: Uint8Array): before is Uint8Array {
+  if (!(before instanceof Uint8Array) || !isLinearizableRecord(before) || !isLinearizableRecord(after))
+    return false;
+  return keepsAge(decodeLinearizableRecord(before), decodeLinearizableRecord(after));
 }

@@ -1,4 +1,4 @@
-/** Bugs in transactions and leases. `test/model/transactions` plants the first seven too. */
+/** Bugs in transactions and leases. `test/model/transactions` plants the first six too. */
 
 import type { BrokenVersion } from './broken-version.ts';
 
@@ -78,22 +78,30 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
       {
         file: coordinator,
         was: 'new Map(await Promise.all(reads));',
-        becomes: 'new Map([...(await Promise.all(reads)), ...(locks.length > 0 ? transaction.early : [])]);',
+        becomes:
+          'new Map([...(await Promise.all(reads)), ...(results.length > 0 ? transaction.early : [])]);',
       },
     ],
   },
   {
-    name: 'locking-read-not-verified',
+    name: 'keys-read-once',
     caughtBy: scenarios,
-    bug: 'a locking read does not check that it still holds its locks',
-    repeats: 'read skew after a lock is broken',
+    bug: 'a consistent read returns its first pass without comparing it to a second one',
+    repeats: 'read skew',
     patches: [
       {
-        file: coordinator,
-        was: '(await steps.status(scope, slot)).sequence === attempt.base',
+        file: 'src/linearizable/transaction/consistent-reads.ts',
+        was: 'after === undefined && found.length <= 1',
         becomes: 'true',
       },
     ],
+  },
+  {
+    name: 'checks-read-before-locking',
+    caughtBy: scenarios,
+    bug: 'a transaction reads its checked keys before it has locked its written keys',
+    repeats: 'write skew under snapshot isolation',
+    patches: [{ file: coordinator, was: 'pass, after }', becomes: 'pass }' }],
   },
   {
     name: 'receipts-age-by-wall-clock',

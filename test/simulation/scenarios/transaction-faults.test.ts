@@ -2,9 +2,9 @@
 
 import { beforeEach, expect, test } from 'vitest';
 import { KeyStep } from '../../../src/gen/kindred/peer/v1/transaction.ts';
-import { add, bank, check, collidingIds, key, put, withId } from '../../support/transaction-parts.ts';
+import { add, bank, check, collidingIds, key, put, remove, withId } from '../../support/transaction-parts.ts';
 import type { PeerCall } from './harness/peer-traffic.ts';
-import { collect, names, textOf, ttl, valuesOf } from './harness/requests.ts';
+import { collect, names, textOf, ttl } from './harness/requests.ts';
 import { shortGrace } from './harness/settings.ts';
 import { SimulatedCluster } from './harness/simulated-cluster.ts';
 import type { SimulatedNode } from './harness/simulated-node.ts';
@@ -124,38 +124,48 @@ test('a transaction fails if its lease ends before it has all of its locks', asy
 
 test('a transaction that has lost its lock on a lease key does not end a newer lease', async () => {
   const lock = hold('lock', b);
-  const response = coordinator.keyValue.transact({ checks: [check(a, 'present'), check(b, 'present')] });
+  const response = coordinator.keyValue.transact({
+    checks: [check(a, 'present'), check(b, 'present')],
+    mutations: [remove(a), remove(b)],
+  });
   await cluster.until(() => cluster.holders(`bank:${a}`).length > 0);
   const { revision = 0 } = await cluster.put(leader.id, `bank:${a}`, '', ttl(60));
   await leader.keyValue.transact({ lease: { key: key(a), revision }, mutations: [put(b, '1')] });
   lock.release();
   expect((await response).applied).toBe(true);
-  expect(await get(b)).toEqual(['1']);
 });
 
-test('a locking read starts over if a writer breaks one of its locks', async () => {
-  const lock = hold('lock', b);
-  // Every read of an attached key goes to its leader. Changing the key before each one makes all three passes differ.
-  const { revision = 0 } = await cluster.put(leader.id, 'bank:lease', '', ttl(60));
-  const change = () =>
-    leader.keyValue.transact({ lease: { key: key('lease'), revision }, mutations: [put(b, '0')] });
-  const holdRead = () =>
-    cluster.hold(
-      ({ from, call }) => from === coordinator.id && call.$case === 'leadKey' && call.value.key.length === 0,
-    );
-  await change();
-  let pass = holdRead();
-  const read = coordinator.keyValue.transactGet({ keys: [a, b].map(key) });
-  for (let left = 3; left > 0; left--) {
-    await cluster.until(pass.hasCaught);
-    await change();
-    pass.release();
-    pass = holdRead();
-  }
-  await cluster.until(() => cluster.holders(`bank:${a}`).length > 0);
-  await leader.keyValue.transact({ mutations: [put(a, '1'), put(b, '1')] });
+test('a transaction reads its checks only after it has all of its locks', async () => {
+  const lock = hold('lock');
+  const response = coordinator.keyValue.transact({ checks: [check(a, 'absent')], mutations: [put(b, '1')] });
+  await cluster.until(lock.hasCaught);
+  const opposite = await leader.keyValue.transact({ checks: [check(b, 'absent')], mutations: [put(a, '1')] });
   lock.release();
-  expect((await read).results.map(valuesOf)).toEqual([['1'], ['1']]);
+  expect([opposite.applied, (await response).applied]).toEqual([true, false]);
+});
+
+test('checks fail if they were never true at the same instant', async () => {
+  const { revision = 0 } = await cluster.put(leader.id, 'bank:lease', '', ttl(60));
+  // Every read of an attached key goes to its leader.
+  await leader.keyValue.transact({ lease: { key: key('lease'), revision }, mutations: [put(b, '1')] });
+  await cluster.advance(50);
+  const read = hold('read', b);
+  const response = coordinator.keyValue.transact({ checks: [check(a, 'absent'), check(b, 'absent')] });
+  await cluster.until(read.hasCaught);
+  await cluster.advance(10);
+  await leader.keyValue.transact({ mutations: [put(a, '1'), remove(b)] });
+  read.release();
+  expect(await response).toMatchObject({ applied: false, failedCheck: 0 });
+});
+
+test('a staged TTL starts with the lock, even if the value that it replaces is older', async () => {
+  await cluster.put(leader.id, `bank:${a}`, 'old', ttl(60));
+  await cluster.advance(5_000);
+  await commitAndDie(ttl(3));
+  await cluster.advance(1_500);
+  expect(await get(a)).toEqual(['1']);
+  await cluster.advance(1_000);
+  expect(await get(a)).toEqual([]);
 });
 
 test('a step of the wall clocks evicts no receipt from a full status record', async () => {

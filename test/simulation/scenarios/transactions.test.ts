@@ -95,10 +95,14 @@ test('opposing transfers, single updates and consistent reads of the same keys a
   expect(await read('a', 'b')).toEqual(['136', '64']);
 });
 
-test('checking a key neither extends nor shortens its TTL', async () => {
+test.each([
+  ['checking', { checks: [check('lock', 'present')] }],
+  ['locking', { checks: [check('lock', 'absent')], mutations: [put('lock', '', ttl(9))] }],
+])('%s a key neither extends nor shortens its TTL', async (_, request) => {
   await via().transact({ mutations: [put('lock', '', ttl(1))] });
   const startMs = cluster.nowMs;
-  while ((await via().transact({ checks: [check('lock', 'present')] })).applied) await cluster.advance(5);
+  const { applied } = await via().transact(request);
+  while ((await via().transact(request)).applied === applied) await cluster.advance(5);
   expect(cluster.nowMs - startMs).toBeCloseTo(1_000, -2);
 });
 

@@ -79,7 +79,7 @@ export class InProcessStore {
         dataTypes: { open: async () => {} },
         groups: { open: async () => {} },
         storedBytes: { isFull: () => false },
-        diskGuard: { isLow: false, rejection: () => assert.fail('the disk is not low') },
+        diskGuard: { isLow: false, isFull: false, rejection: () => assert.fail('the disk is not low') },
         metrics: new Metrics({ processMetrics: false }),
         reportIncident: (error) => {
           this.incidents.push(error);

@@ -7,7 +7,7 @@ const unexpected = (): Promise<never> => Promise.reject(new Error('this test has
 export const noKeyOperations: KeyOperations = { execute: unexpected };
 
 export const noTransactions: Pick<TransactionDependencies, 'transactions' | 'intents'> = {
-  transactions: { execute: unexpected, read: unexpected },
+  transactions: { execute: unexpected, check: unexpected, read: unexpected },
   intents: {
     isOpen: false,
     open: () =>

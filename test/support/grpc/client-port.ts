@@ -136,7 +136,7 @@ export async function startClientPort(options: ClientPortOptions = {}): Promise<
       dataTypes: { open: async () => {} },
       groups: { open: async () => {} },
       storedBytes: { isFull: () => false },
-      diskGuard: { isLow: false, rejection: () => assert.fail('the disk is not low') },
+      diskGuard: { isLow: false, isFull: false, rejection: () => assert.fail('the disk is not low') },
       metrics,
       reportIncident,
       admission,

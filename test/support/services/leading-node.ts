@@ -140,7 +140,11 @@ export function leadingNode(options: LeadingNodeOptions): LeadingNode {
     },
     hash64: () => ({ high: 0, low: 0 }),
     partitions: 8,
-    blocked: { serve: () => expect.unreachable('unexpected lock or lease') },
+    blocked: {
+      updateHolds: () => {},
+      isHeld: () => false,
+      serve: () => expect.unreachable('unexpected lock or lease'),
+    },
     leaders,
   });
   return { env, coordinator, leaders, parts, ends };

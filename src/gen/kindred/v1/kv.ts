@@ -210,9 +210,9 @@ export interface Condition {
     { $case: "present"; value: boolean }
     | //
     /**
-     * Requires that the key has not been written since this revision was returned. Use 0 to require that the key was
-     * never written. If the key was absent when you read it, use `absent` instead. Tombstone garbage collection can
-     * change the revision of an absent key even without a new write.
+     * Requires that the key's revision is exactly this one, so the key has not been written since a read or write of
+     * it returned the revision. Use 0 to require that the key was never written. Tombstone garbage collection can
+     * change the revision of an absent key even without a write, so prefer `absent` to create a key.
      */
     { $case: "revision"; value: number }
     | //
@@ -638,7 +638,8 @@ export interface TransactRequest {
   /**
    * The write options. If you resend a transaction with the same `request_id` within 10 minutes, the server returns
    * the original outcome instead of running the transaction again. Default: the server generates a request ID, so
-   * the transaction is not safe to resend.
+   * the transaction is not safe to resend. Different identities can use the same ID for different transactions. A
+   * transaction without mutations is only a read, so resending it evaluates its checks again.
    */
   options:
     | WriteOptions
@@ -5930,8 +5931,8 @@ export const KeyValueServiceDefinition = {
     /**
      * Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
      * are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and backups show
-     * only committed values, but they can show part of a transaction. A cluster's first transaction fails with
-     * `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
+     * only committed values, but they can show part of a transaction. A cluster's first transaction with a mutation
+     * fails with `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
      */
     transact: {
       name: "Transact",
@@ -6012,8 +6013,8 @@ export interface KeyValueServiceImplementation<CallContextExt = {}> {
   /**
    * Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
    * are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and backups show
-   * only committed values, but they can show part of a transaction. A cluster's first transaction fails with
-   * `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
+   * only committed values, but they can show part of a transaction. A cluster's first transaction with a mutation
+   * fails with `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
    */
   transact(request: TransactRequest, context: CallContext & CallContextExt): Promise<DeepPartial<TransactResponse>>;
   /** Reads several keys of one linearizable bucket as they were at a single instant. */
@@ -6079,8 +6080,8 @@ export interface KeyValueServiceClient<CallOptionsExt = {}> {
   /**
    * Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
    * are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and backups show
-   * only committed values, but they can show part of a transaction. A cluster's first transaction fails with
-   * `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
+   * only committed values, but they can show part of a transaction. A cluster's first transaction with a mutation
+   * fails with `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
    */
   transact(request: DeepPartial<TransactRequest>, options?: CallOptions & CallOptionsExt): Promise<TransactResponse>;
   /** Reads several keys of one linearizable bucket as they were at a single instant. */

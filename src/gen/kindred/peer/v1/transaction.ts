@@ -42,6 +42,8 @@ export interface KeyStep {
     | undefined;
   /** Whether the result must include the key's value. */
   wantsValue: boolean;
+  /** For a read, whether the leader should delay the key's writers until the attempt is resolved. Release 0.4.0 ignores it. */
+  holdsKey: boolean;
 }
 
 /** One try at locking and committing a transaction. */
@@ -60,10 +62,17 @@ export interface TransactionAttempt {
 
 /** A request to evaluate a key's checks and to stage its mutation. */
 export interface LockKey {
-  /** An encoded kindred.v1.TransactRequest with only this key's checks and mutation. It is empty for a locking read. */
+  /**
+   * An encoded kindred.v1.TransactRequest with only this key's checks and mutation. It is empty for a locking read, which only
+   * release 0.4.0 sends.
+   */
   plan: Uint8Array;
   /** A lease that is known to have ended. If the key is attached to it, the key counts as absent. */
-  endedLease: KeyLease | undefined;
+  endedLease:
+    | KeyLease
+    | undefined;
+  /** Whether to evaluate the plan without writing an intent. Release 0.4.0 ignores it, and locks the key. */
+  isDryRun: boolean;
 }
 
 /** The lease that a key is attached to. */
@@ -121,11 +130,21 @@ export interface KeyStepResult {
     | number
     | undefined;
   /** After a lock, the reason why the mutation is not allowed, as an encoded kindred.v1.ItemStatus. */
-  rejection?: Uint8Array | undefined;
+  rejection?:
+    | Uint8Array
+    | undefined;
+  /** After a lock, whether the reason for the rejection is a full disk or a storage quota. */
+  needsRoom: boolean;
+  /** After a lock, whether the mutation deletes or shrinks a value. */
+  freesSpace: boolean;
+  /** The size of the key's current value, which a lock rewrites. */
+  valueBytes: number;
+  /** Whether the node that executed the step is low on disk space. */
+  isDiskLow: boolean;
 }
 
 function createBaseKeyStep(): KeyStep {
-  return { attempt: undefined, step: undefined, wantsValue: false };
+  return { attempt: undefined, step: undefined, wantsValue: false, holdsKey: false };
 }
 
 export const KeyStep: MessageFns<KeyStep> = {
@@ -155,6 +174,9 @@ export const KeyStep: MessageFns<KeyStep> = {
     }
     if (message.wantsValue !== false) {
       writer.uint32(64).bool(message.wantsValue);
+    }
+    if (message.holdsKey !== false) {
+      writer.uint32(72).bool(message.holdsKey);
     }
     return writer;
   },
@@ -236,6 +258,14 @@ export const KeyStep: MessageFns<KeyStep> = {
             message.wantsValue = reader.bool();
             continue;
           }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.holdsKey = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -269,6 +299,11 @@ export const KeyStep: MessageFns<KeyStep> = {
         : isSet(object.wants_value)
         ? globalThis.Boolean(object.wants_value)
         : false,
+      holdsKey: isSet(object.holdsKey)
+        ? globalThis.Boolean(object.holdsKey)
+        : isSet(object.holds_key)
+        ? globalThis.Boolean(object.holds_key)
+        : false,
     };
   },
 
@@ -292,6 +327,9 @@ export const KeyStep: MessageFns<KeyStep> = {
     }
     if (message.wantsValue !== false) {
       obj.wantsValue = message.wantsValue;
+    }
+    if (message.holdsKey !== false) {
+      obj.holdsKey = message.holdsKey;
     }
     return obj;
   },
@@ -343,6 +381,7 @@ export const KeyStep: MessageFns<KeyStep> = {
       }
     }
     message.wantsValue = object.wantsValue ?? false;
+    message.holdsKey = object.holdsKey ?? false;
     return message;
   },
 };
@@ -485,7 +524,7 @@ export const TransactionAttempt: MessageFns<TransactionAttempt> = {
 };
 
 function createBaseLockKey(): LockKey {
-  return { plan: noBytes, endedLease: undefined };
+  return { plan: noBytes, endedLease: undefined, isDryRun: false };
 }
 
 export const LockKey: MessageFns<LockKey> = {
@@ -495,6 +534,9 @@ export const LockKey: MessageFns<LockKey> = {
     }
     if (message.endedLease !== undefined) {
       KeyLease.encode(message.endedLease, writer.uint32(18).fork()).join();
+    }
+    if (message.isDryRun !== false) {
+      writer.uint32(24).bool(message.isDryRun);
     }
     return writer;
   },
@@ -528,6 +570,14 @@ export const LockKey: MessageFns<LockKey> = {
             message.endedLease = KeyLease.decode(reader, reader.uint32());
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.isDryRun = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -548,6 +598,11 @@ export const LockKey: MessageFns<LockKey> = {
         : isSet(object.ended_lease)
         ? KeyLease.fromJSON(object.ended_lease)
         : undefined,
+      isDryRun: isSet(object.isDryRun)
+        ? globalThis.Boolean(object.isDryRun)
+        : isSet(object.is_dry_run)
+        ? globalThis.Boolean(object.is_dry_run)
+        : false,
     };
   },
 
@@ -558,6 +613,9 @@ export const LockKey: MessageFns<LockKey> = {
     }
     if (message.endedLease !== undefined) {
       obj.endedLease = KeyLease.toJSON(message.endedLease);
+    }
+    if (message.isDryRun !== false) {
+      obj.isDryRun = message.isDryRun;
     }
     return obj;
   },
@@ -571,6 +629,7 @@ export const LockKey: MessageFns<LockKey> = {
     message.endedLease = (object.endedLease !== undefined && object.endedLease !== null)
       ? KeyLease.fromPartial(object.endedLease)
       : undefined;
+    message.isDryRun = object.isDryRun ?? false;
     return message;
   },
 };
@@ -881,6 +940,10 @@ function createBaseKeyStepResult(): KeyStepResult {
     intentStamp: 0,
     failedCheck: undefined,
     rejection: undefined,
+    needsRoom: false,
+    freesSpace: false,
+    valueBytes: 0,
+    isDiskLow: false,
   };
 }
 
@@ -912,6 +975,18 @@ export const KeyStepResult: MessageFns<KeyStepResult> = {
     }
     if (message.rejection !== undefined) {
       writer.uint32(74).bytes(message.rejection);
+    }
+    if (message.needsRoom !== false) {
+      writer.uint32(80).bool(message.needsRoom);
+    }
+    if (message.freesSpace !== false) {
+      writer.uint32(88).bool(message.freesSpace);
+    }
+    if (message.valueBytes !== 0) {
+      writer.uint32(96).uint32(message.valueBytes);
+    }
+    if (message.isDiskLow !== false) {
+      writer.uint32(104).bool(message.isDiskLow);
     }
     return writer;
   },
@@ -1001,6 +1076,38 @@ export const KeyStepResult: MessageFns<KeyStepResult> = {
             message.rejection = reader.bytes();
             continue;
           }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.needsRoom = reader.bool();
+            continue;
+          }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.freesSpace = reader.bool();
+            continue;
+          }
+          case 12: {
+            if (tag !== 96) {
+              break;
+            }
+
+            message.valueBytes = reader.uint32();
+            continue;
+          }
+          case 13: {
+            if (tag !== 104) {
+              break;
+            }
+
+            message.isDiskLow = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1044,6 +1151,26 @@ export const KeyStepResult: MessageFns<KeyStepResult> = {
         ? globalThis.Number(object.failed_check)
         : undefined,
       rejection: isSet(object.rejection) ? bytesFromBase64(object.rejection) : undefined,
+      needsRoom: isSet(object.needsRoom)
+        ? globalThis.Boolean(object.needsRoom)
+        : isSet(object.needs_room)
+        ? globalThis.Boolean(object.needs_room)
+        : false,
+      freesSpace: isSet(object.freesSpace)
+        ? globalThis.Boolean(object.freesSpace)
+        : isSet(object.frees_space)
+        ? globalThis.Boolean(object.frees_space)
+        : false,
+      valueBytes: isSet(object.valueBytes)
+        ? globalThis.Number(object.valueBytes)
+        : isSet(object.value_bytes)
+        ? globalThis.Number(object.value_bytes)
+        : 0,
+      isDiskLow: isSet(object.isDiskLow)
+        ? globalThis.Boolean(object.isDiskLow)
+        : isSet(object.is_disk_low)
+        ? globalThis.Boolean(object.is_disk_low)
+        : false,
     };
   },
 
@@ -1076,6 +1203,18 @@ export const KeyStepResult: MessageFns<KeyStepResult> = {
     if (message.rejection !== undefined) {
       obj.rejection = base64FromBytes(message.rejection);
     }
+    if (message.needsRoom !== false) {
+      obj.needsRoom = message.needsRoom;
+    }
+    if (message.freesSpace !== false) {
+      obj.freesSpace = message.freesSpace;
+    }
+    if (message.valueBytes !== 0) {
+      obj.valueBytes = Math.round(message.valueBytes);
+    }
+    if (message.isDiskLow !== false) {
+      obj.isDiskLow = message.isDiskLow;
+    }
     return obj;
   },
 
@@ -1095,6 +1234,10 @@ export const KeyStepResult: MessageFns<KeyStepResult> = {
     message.intentStamp = object.intentStamp ?? 0;
     message.failedCheck = object.failedCheck ?? undefined;
     message.rejection = object.rejection ?? undefined;
+    message.needsRoom = object.needsRoom ?? false;
+    message.freesSpace = object.freesSpace ?? false;
+    message.valueBytes = object.valueBytes ?? 0;
+    message.isDiskLow = object.isDiskLow ?? false;
     return message;
   },
 };
