@@ -112,6 +112,9 @@ export class LinearizableRecords {
       return { outcome: 'known', stored: newest.stored };
     const call = { kind: 'copy', stamp, roundsFrom: this.#deps.roundsFrom() } as const;
     const { outcome, stored } = this.#decide(key, newest, call, record);
+    // Report a lack of space first, because a rewrite by the leader wouldn't fit either.
+    if (outcome.kind === 'refused' && newest.kind !== 'damaged')
+      this.#checkSpace(key, newest.kind === 'found' ? newest.bytes : undefined, record, call);
     return { outcome: outcome.kind === 'done' ? 'stored' : 'refused', stored };
   }
 
@@ -151,7 +154,7 @@ export class LinearizableRecords {
     before: Uint8Array | undefined,
     after: Uint8Array,
     { kind }: OwnerCall,
-    isSpare: (() => boolean) | undefined,
+    isSpare?: () => boolean,
   ): void {
     const { diskGuard } = this.#deps;
     diskGuard.checkAccept(recordKey, before, after);
