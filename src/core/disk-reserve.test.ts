@@ -1,7 +1,5 @@
 import { expect, test } from 'vitest';
-import { mayStayBehind } from './cluster-map/change-duties.ts';
-import { type DiskLevel, defaultReserveBytes, diskLevelOf } from './disk-reserve.ts';
-import { nodeId } from './identity.ts';
+import { type DiskLevel, defaultReserveBytes, diskLevelOf, reserveOf } from './disk-reserve.ts';
 
 test.each([
   [100, 60],
@@ -15,26 +13,27 @@ test.each([
 test('a disk needs extra space to leave a level', () => {
   const levels: DiskLevel[] = [];
   for (const free of [80, 79, 40, 39, 44, 45, 89, 90])
-    levels.push(diskLevelOf(free, 80, levels.at(-1) ?? 'ok'));
+    levels.push(diskLevelOf(free, reserveOf(1_000, 900, 80), levels.at(-1) ?? 'ok'));
   expect(levels).toEqual(['ok', 'low', 'low', 'full', 'full', 'low', 'low', 'ok']);
-  expect(diskLevelOf(0, 0, 'ok')).toBe('ok');
+  expect(diskLevelOf(0, reserveOf(1_000, 900, 0), 'ok')).toBe('ok');
 });
 
-// Each letter is a node, and capital letters are in another region.
 test.each([
-  ['abc', 'abd', 'abc'],
-  ['abc', 'ab', 'c'],
-  ['ab', 'abc', ''],
-  ['abc', 'abD', 'c'],
-])('in a move from %s to %s, the full nodes that may stay behind are "%s"', (from, to, expected) => {
-  const [before, after] = [[...from].map(nodeId), [...to].map(nodeId)];
-  const nodes = [...new Set([...before, ...after])];
-  const regionOf = (node: string): string => (node < 'a' ? 'us' : 'eu');
-  const joint = nodes.filter((node) =>
-    mayStayBehind(node, 'both', { present: before, other: after }, regionOf),
-  );
-  const cleanup = nodes.filter((node) =>
-    mayStayBehind(node, 'tidy', { present: after, other: before }, regionOf),
-  );
-  expect([joint.join(''), cleanup.join('')]).toEqual([expected, expected]);
+  [100, 0, 60, 30],
+  [100, 45, 68, 60],
+  [2_000, 0, 512, 256],
+  [2_000, 576, 512, 448],
+  [2_000, 1_200, 928, 864],
+  [10_000, 8_000, 1_984, 1_920],
+  [1_000_000, 900_000, 2_048, 1_920],
+])(
+  'a disk of %i MiB with %i MiB of tables is low at %i MiB and full at %i MiB',
+  (disk, tables, low, full) => {
+    const { lowBytes, fullBytes } = reserveOf(disk * 2 ** 20, tables * 2 ** 20, undefined);
+    expect([lowBytes, fullBytes].map((bytes) => Math.round(bytes / 2 ** 20))).toEqual([low, full]);
+  },
+);
+
+test('a configured reserve does not grow with the tables', () => {
+  expect(reserveOf(2 ** 40, 2 ** 39, 1_000)).toEqual({ lowBytes: 1_000, fullBytes: 500 });
 });

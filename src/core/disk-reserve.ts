@@ -9,9 +9,15 @@ import type { VersionedRecord } from './causality/record.ts';
 import { growsRecord } from './causality/record-growth.ts';
 import { exists } from './crdt/fields.ts';
 import { isMajority, type OwnerGroups } from './linearizable/owner-groups.ts';
+import { ordinaryCompactionBytes } from './table-layout.ts';
 
-/** A disk is `low` if less than the reserve is free, and `full` if less than half of the reserve is free. */
 export type DiskLevel = 'ok' | 'low' | 'full';
+
+/** The free space below which a disk has each level. */
+export interface Reserve {
+  readonly lowBytes: number;
+  readonly fullBytes: number;
+}
 
 /** The last known disk level of each member, including this node. */
 export interface DiskLevels {
@@ -23,14 +29,39 @@ const mib = 2 ** 20;
 /** To leave a level, a disk needs this much more space than the level's threshold. Otherwise, every compaction would flip it. */
 const recoveryFactor = 1.125;
 
-/** Returns 5% of the disk, within the bounds that flushes and compactions need. A tiny disk must fit its data twice. */
+/** Returns the least default reserve: 5% of the disk, within the bounds that flushes and value files need. */
 export function defaultReserveBytes(diskBytes: number): number {
   return Math.floor(Math.min(Math.max(0.05 * diskBytes, 512 * mib), 2_048 * mib, 0.6 * diskBytes));
 }
 
-export function diskLevelOf(freeBytes: number, reserveBytes: number, before: DiskLevel): DiskLevel {
-  if (freeBytes < (reserveBytes / 2) * (before === 'full' ? recoveryFactor : 1)) return 'full';
-  return freeBytes < reserveBytes * (before === 'ok' ? 1 : recoveryFactor) ? 'low' : 'ok';
+/** Returns the free space that RocksDB needs for its own compactions, and for the writes that continue during one. */
+export function compactionReserveBytes(tableBytes: number): number {
+  const bytes = ordinaryCompactionBytes(tableBytes);
+  return Math.ceil(bytes + Math.min(bytes / 3, 64 * mib));
+}
+
+/**
+ * A disk is `full` at half of its reserve. The default reserve grows with RocksDB's tables, so that even a full disk has room for
+ * their compactions. `tableBytes` is 0 for the other engines.
+ */
+export function reserveOf(
+  diskBytes: number,
+  tableBytes: number,
+  configuredBytes: number | undefined,
+): Reserve {
+  if (configuredBytes !== undefined) return { lowBytes: configuredBytes, fullBytes: configuredBytes / 2 };
+  const leastBytes = defaultReserveBytes(diskBytes);
+  const fullBytes = Math.max(leastBytes / 2, compactionReserveBytes(tableBytes));
+  return { lowBytes: Math.max(leastBytes, fullBytes + Math.min(leastBytes / 8, 64 * mib)), fullBytes };
+}
+
+export function diskLevelOf(
+  freeBytes: number,
+  { lowBytes, fullBytes }: Reserve,
+  before: DiskLevel,
+): DiskLevel {
+  if (freeBytes < fullBytes * (before === 'full' ? recoveryFactor : 1)) return 'full';
+  return freeBytes < lowBytes * (before === 'ok' ? 1 : recoveryFactor) ? 'low' : 'ok';
 }
 
 /** Whether a change adds data to a key. A new key counts even if its value is empty. */
@@ -38,10 +69,13 @@ export function addsData(before: VersionedRecord | undefined, after: VersionedRe
   return hasData(after) && (!hasData(before) || growsRecord(before, after));
 }
 
-/** Whether a change deletes a key or shrinks its data. An overwrite of the same size takes space until the next compaction. */
+/**
+ * Whether a change deletes a key or shrinks its data. An overwrite of the same size takes space until the next compaction, and a
+ * tombstone for a key that has no record frees nothing.
+ */
 export function removesData(before: VersionedRecord | undefined, after: VersionedRecord): boolean {
-  if (!hasData(after)) return true;
-  return before !== undefined && !growsRecord(before, after) && growsRecord(after, before);
+  if (before === undefined) return false;
+  return !hasData(after) || (!growsRecord(before, after) && growsRecord(after, before));
 }
 
 function hasData(record: VersionedRecord | undefined): boolean {
@@ -68,6 +102,11 @@ export function yieldsForSpace(
 /** Returns the space that a rewrite may use. The rest is for concurrent writes, which stop the node if they don't fit. */
 export function rewriteRoomBytes(freeBytes: number): number {
   return (3 / 4) * freeBytes;
+}
+
+/** Returns the space that a compaction of RocksDB's tables may use. Concurrent writes need at most a log and a write buffer. */
+export function compactionRoomBytes(freeBytes: number): number {
+  return Math.max(rewriteRoomBytes(freeBytes), freeBytes - 48 * mib);
 }
 
 /** The space that deleted data occupies. */

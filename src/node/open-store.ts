@@ -60,7 +60,10 @@ async function openAsItIs(
     },
   );
   logRecovery(store, log, config.storage.path);
-  await diskGuard.open(() => store.reusableBytes());
+  await diskGuard.open(
+    () => store.reusableBytes(),
+    () => store.compaction?.tableBytes() ?? 0,
+  );
   background.onMeasurement(
     (nowMs) => void diskGuard.poll(nowMs).catch(logFailure(log, 'measuring the free disk space')),
   );

@@ -14,6 +14,7 @@ import type {
   OpenEngine,
   ReclaimLimits,
   StorageEngine,
+  TableCompaction,
 } from './engine.ts';
 import { type CommittedBatch, GroupCommit, type GroupCommitOptions } from './engines/group-commit.ts';
 import { ExchangeStore } from './stores/exchange-store.ts';
@@ -82,12 +83,14 @@ export interface DataStore {
    * Erases these buckets' deleted large values from the disk, for both records and hints. See
    * `StorageEngine.purgeValues`.
    */
-  purgeValues(buckets: readonly string[], signal: AbortSignal): Promise<void>;
+  purgeValues(buckets: readonly string[], signal: AbortSignal, onNoRoom?: () => void): Promise<void>;
   /** See `StorageEngine.indexBytes`. */
   indexBytes(): number;
   sizeBytes(): Promise<number>;
   /** See `StorageEngine.reclaim`. It also covers the deletes that are still queued. */
   readonly reclaim: ((range: Pick<KeyRange, 'from' | 'to'>) => Promise<void>) | undefined;
+  /** See `StorageEngine.compaction`. */
+  readonly compaction?: TableCompaction | undefined;
   /** See `StorageEngine.reclaimValues`. */
   reclaimValues(limits: ReclaimLimits, signal: AbortSignal): Promise<void>;
   /** See `StorageEngine.reusableBytes`. Throws EngineError. */
@@ -191,17 +194,18 @@ async function openStores(
     load: commit,
     written: () => commit.written(),
     flush: () => commit.flush(),
-    async purgeValues(buckets, signal) {
+    async purgeValues(buckets, signal, onNoRoom) {
       await commit.flush();
       const isGone = (key: Uint8Array): boolean =>
         buckets.includes(
           bucketNameOf(key[0] === hintPrefix ? recordKeyOfHint(key) : key.subarray(recordKeyOffset)),
         );
-      await engine.purgeValues?.(isGone, signal);
+      await engine.purgeValues?.(isGone, signal, onNoRoom);
     },
     indexBytes: () => engine.indexBytes?.() ?? 0,
     sizeBytes: () => engine.sizeBytes(),
     reclaim: engine.reclaim && ((range) => commit.written().then(() => engine.reclaim?.(range))),
+    compaction: engine.compaction,
     reclaimValues: (limits, signal) => commit.written().then(() => engine.reclaimValues?.(limits, signal)),
     reusableBytes: () => engine.reusableBytes?.() ?? 0,
     async close() {

@@ -5,10 +5,12 @@ import { bytesInPlaceMax } from '../core/causality/record-growth.ts';
 import { OperationError } from '../core/coordinator/failure.ts';
 import {
   addsData,
+  compactionReserveBytes,
   type DiskLevel,
-  defaultReserveBytes,
   diskLevelOf,
+  type Reserve,
   removesData,
+  reserveOf,
 } from '../core/disk-reserve.ts';
 import { decodeLinearizableRecord } from '../core/linearizable/linearizable-record-codec.ts';
 import { isStatusKey } from '../core/transaction/status-key.ts';
@@ -35,15 +37,18 @@ export class NoSpaceError extends EngineError {
 }
 
 const measureEveryMs = 500;
+const noReserve: Reserve = { lowBytes: 0, fullBytes: 0 };
 
 export class DiskGuard {
   readonly #deps: DiskGuardDependencies;
   readonly #options: DiskGuardOptions;
   #reusableBytes: () => number = () => 0;
+  #tableBytes: () => number = () => 0;
   #onLevel: ((level: DiskLevel) => void) | undefined;
   #level: DiskLevel = 'ok';
   #freeBytes = Number.POSITIVE_INFINITY;
-  #reserveBytes = 0;
+  #reserve: Reserve = noReserve;
+  #hasWarnedOfReserve = false;
   /** When the next measurement is due. It is infinite during a measurement, so that calls don't pile up on a hung disk. */
   #dueMs = 0;
 
@@ -67,11 +72,11 @@ export class DiskGuard {
   }
 
   get reserveBytes(): number {
-    return this.#reserveBytes;
+    return this.#reserve.lowBytes;
   }
 
   get problem(): string {
-    const [free, reserve] = [this.#freeBytes, this.#reserveBytes].map((bytes) => Math.round(bytes / 2 ** 20));
+    const [free, reserve] = [this.#freeBytes, this.reserveBytes].map((bytes) => Math.round(bytes / 2 ** 20));
     return `the disk of ${this.#options.node} is almost full (${free} MiB free, ${reserve} MiB reserved), so the node rejects new data`;
   }
 
@@ -81,8 +86,9 @@ export class DiskGuard {
     if (this.isLow) listener(this.#level);
   }
 
-  /** Takes the first measurement. `reusableBytes` returns the free space inside the engine's files. */
-  open(reusableBytes: () => number): Promise<void> {
+  /** Takes the first measurement. `reusableBytes` returns the free space inside the engine's files, and `tableBytes` the size of RocksDB's tables. */
+  open(reusableBytes: () => number, tableBytes: () => number = () => 0): Promise<void> {
+    this.#tableBytes = tableBytes;
     this.#reusableBytes = reusableBytes;
     return this.poll(0);
   }
@@ -93,8 +99,10 @@ export class DiskGuard {
     this.#dueMs = Number.POSITIVE_INFINITY;
     const space = await this.#deps.measure();
     this.#dueMs = nowMs + measureEveryMs;
-    this.#reserveBytes =
-      space === undefined ? 0 : (this.#options.reserveBytes ?? defaultReserveBytes(space.size));
+    const tableBytes = this.#tableBytes();
+    this.#reserve =
+      space === undefined ? noReserve : reserveOf(space.size, tableBytes, this.#options.reserveBytes);
+    this.#warnOfSmallReserve(compactionReserveBytes(tableBytes));
     this.#update(space === undefined ? Number.POSITIVE_INFINITY : space.free + this.#reusableBytes());
   }
 
@@ -127,10 +135,21 @@ export class DiskGuard {
     if (valueBytes(after) > (held === 0 ? 0 : held + bytesInPlaceMax)) throw new NoSpaceError(this.problem);
   }
 
+  #warnOfSmallReserve(neededBytes: number): void {
+    const { fullBytes } = this.#reserve;
+    if (this.#hasWarnedOfReserve || fullBytes === 0 || fullBytes >= neededBytes) return;
+    this.#hasWarnedOfReserve = true;
+    this.#deps.log.warn(
+      { reserveBytes: this.reserveBytes, neededBytes: 2 * neededBytes },
+      'storage.reserve_bytes is too small for the compactions of this store, so the node may stop if its disk fills up. Remove the ' +
+        'setting to let the reserve grow with the store',
+    );
+  }
+
   #update(freeBytes: number): void {
     const before = this.#level;
     this.#freeBytes = freeBytes;
-    this.#level = diskLevelOf(freeBytes, this.#reserveBytes, before);
+    this.#level = diskLevelOf(freeBytes, this.#reserve, before);
     if (this.#level === before) return;
     this.#onLevel?.(this.#level);
     if (this.isLow) this.#deps.log.warn({ disk: this.#level }, this.problem);

@@ -63,6 +63,22 @@ export interface ReclaimLimits {
   readonly onNoRoom?: (neededBytes: number) => void;
 }
 
+export type CompactionOutcome =
+  | { readonly kind: 'done' }
+  | { readonly kind: 'aborted' }
+  /** The next step was not started. It would fit into `neededBytes`. */
+  | { readonly kind: 'no-room'; readonly neededBytes: number };
+
+/** Controls an engine whose compactions can rewrite much more than the range that they were asked for. */
+export interface TableCompaction {
+  /** Returns the total size of the tables, which determines how much space a compaction can need. */
+  tableBytes(): number;
+  /** Returns true if further deletes could make the engine start its largest compaction. `compactInSteps` clears the backlog. */
+  hasDeleteBacklog(): boolean;
+  /** Frees the space of all deleted and overwritten entries, in steps that fit on the disk. Rejects with EngineError. */
+  compactInSteps(signal: AbortSignal): Promise<CompactionOutcome>;
+}
+
 export interface StorageEngine {
   readonly kind: EngineKind;
   /** The library behind an `lsm` engine. */
@@ -102,6 +118,8 @@ export interface StorageEngine {
    * method if it reuses the space instead.
    */
   reclaim?(range: Pick<KeyRange, 'from' | 'to'>): Promise<void>;
+  /** If this is present, `reclaim` may need as much space as the largest compaction (core/table-layout.ts). */
+  readonly compaction?: TableCompaction | undefined;
   /** Rewrites the value files that are within the limits. Stops early if `signal` is aborted. Rejects with EngineError. */
   reclaimValues?(limits: ReclaimLimits, signal: AbortSignal): Promise<void>;
   /** Returns the free space inside the engine's files. This method is absent if the engine doesn't reuse space. */
@@ -120,10 +138,14 @@ export interface StorageEngine {
   enableValueFiles?(): number;
   /**
    * Erases the deleted values of the keys that match `isGone`, by rewriting every value file that holds such
-   * a value. Waits while the disk has no room for a file's live values. Stops early if `signal` is aborted.
-   * Rejects with EngineError. This method is absent if the engine has no value files.
+   * a value. Waits while the disk has no room for a file's live values, and calls `onNoRoom` before it waits. Stops early if
+   * `signal` is aborted. Rejects with EngineError. This method is absent if the engine has no value files.
    */
-  purgeValues?(isGone: (key: Uint8Array) => boolean, signal: AbortSignal): Promise<void>;
+  purgeValues?(
+    isGone: (key: Uint8Array) => boolean,
+    signal: AbortSignal,
+    onNoRoom?: () => void,
+  ): Promise<void>;
   /** Returns the memory that the indexes and filters of tables use in addition to `EngineMemory`, as far as the engine knows. */
   indexBytes?(): number;
   /** Returns the approximate size on disk (or in memory). */

@@ -27,6 +27,7 @@ class Bed {
         for (const bytes of this.valueFiles) onNoRoom?.(bytes);
       },
       sizeBytes: async () => 512 * mib,
+      written: async () => {},
       hints: { bytes: 0 },
     };
     this.reclaimer = new SpaceReclaimer({ log: silentLogger(), store, diskGuard: this.diskGuard }, 8);

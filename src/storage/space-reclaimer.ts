@@ -1,20 +1,25 @@
 /**
  * Returns the space of deleted data to the file system. An LSM tree frees space only when new writes trigger a compaction, which may
  * never happen on a node that is idle or full. A forced compaction also rewrites live data, so it waits until it would free enough.
+ *
+ * A disk is *tight* if RocksDB's largest compaction wouldn't fit. The store is then compacted in steps, and bulk deletes wait for them.
  */
 
-import { isWorthReclaiming, rewriteRoomBytes } from '../core/disk-reserve.ts';
+import { compactionRoomBytes, isWorthReclaiming, rewriteRoomBytes } from '../core/disk-reserve.ts';
 import type { PartitionId } from '../core/identity.ts';
+import { largestCompactionBytes } from '../core/table-layout.ts';
+import { Semaphore } from '../env/async.ts';
 import { AbortableTasks, type BackgroundService } from '../env/background-service.ts';
 import type { Logger } from '../observe/log.ts';
 import type { DataStore } from './data-store.ts';
 import type { DiskGuard } from './disk-guard.ts';
+import type { TableCompaction } from './engine.ts';
 import { logFailure } from './log-failure.ts';
 import { partitionStart } from './stores/record-store.ts';
 
 export interface SpaceReclaimerDependencies {
   readonly log: Logger;
-  readonly store: Pick<DataStore, 'reclaim' | 'reclaimValues' | 'sizeBytes'> & {
+  readonly store: Pick<DataStore, 'reclaim' | 'compaction' | 'reclaimValues' | 'sizeBytes' | 'written'> & {
     readonly hints: { readonly bytes: number };
   };
   readonly diskGuard: Pick<DiskGuard, 'isLow' | 'freeBytes' | 'reserveBytes'>;
@@ -27,6 +32,10 @@ const sliceBytes = 128 * 2 ** 20;
 const tableBytes = 64 * 2 ** 20;
 /** A value file is rewritten if this much of it is dead. These are half of the shares that start a compaction. */
 const valueFileDeadShare = { usual: 0.05, low: 0.005 };
+/** RocksDB compacts any table after 30 days, however wide it is, so a tight disk is compacted in steps well before that. */
+const tightSweepEveryMs = 7 * 24 * 60 * 60 * 1000;
+/** Steps that didn't fit are tried again once the free space has grown by this factor, or after further deletes. */
+const retryGrowth = 1.1;
 /** Hints, the tombstone index and the other stores follow the records. */
 const afterRecords = { from: partitionStart(65_536), to: Uint8Array.of(0xff) };
 
@@ -48,6 +57,12 @@ export class SpaceReclaimer implements BackgroundService {
   /** If value files were skipped for lack of room, the least room that one of them needs. */
   #neededBytes: number | undefined;
   #dueMs = 0;
+  #tightSweepDueMs = 0;
+  /** If the last steps didn't fit, the free space at that time. */
+  #stuckFreeBytes: number | undefined;
+  readonly #steps = new Semaphore(1);
+  /** Resolves after the next check. */
+  #checked = Promise.withResolvers<void>();
 
   constructor(dependencies: SpaceReclaimerDependencies, partitions: number) {
     this.#deps = dependencies;
@@ -79,11 +94,32 @@ export class SpaceReclaimer implements BackgroundService {
     this.#deadShare += share;
   }
 
+  /**
+   * Resolves when a bulk delete may continue, or when `signal` is aborted. Call this between partitions, with no iterator open. It
+   * waits for as long as the disk has no room to compact the earlier deletes. Rejects with EngineError.
+   */
+  async keepUp(signal: AbortSignal = this.#tasks.signal): Promise<void> {
+    const { compaction } = this.#deps.store;
+    if (compaction === undefined || !this.#hasBacklog) return;
+    const stop = AbortSignal.any([signal, this.#tasks.signal]);
+    const stopped = Promise.withResolvers<void>();
+    stop.addEventListener('abort', () => stopped.resolve());
+    while (!stop.aborted) {
+      const isDone = await this.#steps.run(
+        async () => !this.#hasBacklog || (await this.#compactInSteps(compaction, stop)),
+      );
+      if (isDone) return;
+      await Promise.race([this.#checked.promise, stopped.promise]);
+    }
+  }
+
   /** Must be called regularly. Never rejects. */
   async poll(nowMs: number): Promise<void> {
     if (nowMs < this.#dueMs) return;
     this.#dueMs = Number.POSITIVE_INFINITY;
-    await this.#tasks.run((signal) => this.#check(signal));
+    await this.#tasks.run((signal) => this.#check(nowMs, signal));
+    this.#checked.resolve();
+    this.#checked = Promise.withResolvers();
     this.#dueMs = nowMs + checkEveryMs;
   }
 
@@ -91,13 +127,17 @@ export class SpaceReclaimer implements BackgroundService {
     return this.#tasks.stop();
   }
 
-  async #check(signal: AbortSignal): Promise<void> {
+  async #check(nowMs: number, signal: AbortSignal): Promise<void> {
     const { store, diskGuard } = this.#deps;
     if (store.reclaim === undefined) return;
     if (this.#neededBytes !== undefined && this.#neededBytes <= this.#roomBytes)
       await this.#reclaimValues(signal);
     this.#deadBytes += Math.max(0, this.#hintBytes - store.hints.bytes);
     this.#hintBytes = store.hints.bytes;
+    if (this.isTight && (nowMs >= this.#tightSweepDueMs || this.#hasBacklog)) {
+      this.#tightSweepDueMs = nowMs + tightSweepEveryMs;
+      this.#pendingShare ??= 0;
+    }
     const sweepsAll = diskGuard.isLow && this.#overwrittenBytes >= diskGuard.reserveBytes;
     if (sweepsAll) {
       this.#overwrittenBytes = 0;
@@ -112,6 +152,7 @@ export class SpaceReclaimer implements BackgroundService {
       this.#deadBytes = 0;
       this.#deadShare = 0;
       this.#checkedBytes = 0;
+      this.#stuckFreeBytes = undefined;
       await this.#reclaimValues(signal);
     }
     if (this.#pendingShare !== undefined) await this.#compact(storeBytes, 1 - this.#pendingShare, signal);
@@ -131,25 +172,70 @@ export class SpaceReclaimer implements BackgroundService {
     return rewriteRoomBytes(this.#deps.diskGuard.freeBytes);
   }
 
-  /** Does nothing until the live data of one slice fits on the disk. Otherwise, a full node would run out of space at every start. */
+  /** True if the largest compaction wouldn't fit. A bulk delete must then handle one partition at a time. */
+  get isTight(): boolean {
+    const { store, diskGuard } = this.#deps;
+    const tableBytes = store.compaction?.tableBytes() ?? 0;
+    return largestCompactionBytes(tableBytes) > compactionRoomBytes(diskGuard.freeBytes);
+  }
+
+  get #hasBacklog(): boolean {
+    return this.isTight && this.#deps.store.compaction?.hasDeleteBacklog() === true;
+  }
+
   async #compact(storeBytes: number, liveShare: number, signal: AbortSignal): Promise<void> {
     const { store, log } = this.#deps;
+    const { compaction } = store;
+    const isDone = await this.#steps.run(() =>
+      compaction !== undefined && this.isTight
+        ? this.#compactInSteps(compaction, signal)
+        : this.#compactSlices(storeBytes, liveShare, signal),
+    );
+    if (!isDone) return;
+    this.#pendingShare = undefined;
+    log.info(
+      { bytesBefore: storeBytes, bytes: await store.sizeBytes() },
+      'compacted the store to free disk space',
+    );
+  }
+
+  /** Returns whether all steps have run. */
+  async #compactInSteps(compaction: TableCompaction, signal: AbortSignal): Promise<boolean> {
+    const { store, diskGuard, log } = this.#deps;
+    if (this.#stuckFreeBytes !== undefined && diskGuard.freeBytes <= retryGrowth * this.#stuckFreeBytes)
+      return false;
+    await store.written();
+    const outcome = await compaction.compactInSteps(signal);
+    this.#stuckFreeBytes = outcome.kind === 'no-room' ? diskGuard.freeBytes : undefined;
+    if (outcome.kind === 'no-room') {
+      log.warn(
+        { freeBytes: diskGuard.freeBytes, neededBytes: outcome.neededBytes },
+        'the disk has no room to compact the store, so the space of deleted data is not freed yet. Enlarge the disk',
+      );
+    }
+    return outcome.kind === 'done';
+  }
+
+  /**
+   * Returns whether all slices were compacted. Does nothing until the live data of one slice fits on the disk. Otherwise, a full node
+   * would run out of space at every start.
+   */
+  async #compactSlices(storeBytes: number, liveShare: number, signal: AbortSignal): Promise<boolean> {
+    const { store } = this.#deps;
     const partitions = this.#dirty.length;
     const stepBytes = Math.min(sliceBytes, Math.max(tableBytes, this.#roomBytes / 2));
     const step = Math.max(1, Math.floor((partitions * stepBytes) / Math.max(stepBytes, storeBytes)));
-    if ((liveShare * storeBytes * step) / partitions > this.#roomBytes) return;
-    this.#pendingShare = undefined;
-    for (let first = 0; first < partitions && !signal.aborted; first += step) {
+    const neededBytes = store.compaction === undefined ? (liveShare * storeBytes * step) / partitions : 0;
+    if (neededBytes > this.#roomBytes) return false;
+    for (let first = 0; first < partitions; first += step) {
+      if (signal.aborted || this.isTight) return false;
       const slice = this.#dirty.subarray(first, first + step);
       if (!slice.includes(1)) continue;
       slice.fill(0);
       await store.reclaim?.({ from: partitionStart(first), to: partitionStart(first + slice.length) });
     }
-    if (signal.aborted) return;
+    if (signal.aborted || this.isTight) return false;
     await store.reclaim?.(afterRecords);
-    log.info(
-      { bytesBefore: storeBytes, bytes: await store.sizeBytes() },
-      'compacted the store to free disk space',
-    );
+    return true;
   }
 }

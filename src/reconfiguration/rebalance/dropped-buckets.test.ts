@@ -33,7 +33,7 @@ function nodeWith(held: number) {
     flush: async () => void node.flushes++,
   };
   const buckets = new DroppedBuckets({
-    reclaimer: { freed: () => {} },
+    reclaimer: { freed: () => {}, keepUp: async () => {} },
     env,
     log: silentLogger(),
     layout,

@@ -26,7 +26,7 @@ export interface DroppedBucketsDependencies {
     remove(place: RecordPlace, mayRemove: () => boolean): { readonly kind: 'removed' | 'absent' | 'kept' };
     removeCorrupt(place: RecordPlace): boolean;
   };
-  readonly reclaimer: Pick<SpaceReclaimer, 'freed'>;
+  readonly reclaimer: Pick<SpaceReclaimer, 'freed' | 'keepUp'>;
   readonly throttle: Throttle;
   /** How long in-flight writes can keep creating hints for a bucket after it has been deleted. */
   readonly writesEndMs: number;
@@ -133,6 +133,7 @@ export class DroppedBuckets implements BackgroundService {
     let dropped = 0;
     for (let id = 0; id < layout.partitions; id++) {
       const partition = partitionId(id);
+      await reclaimer.keepUp(signal);
       for (const name of names) {
         for await (const [recordKey, read] of store.records.bucketEntries(partition, name)) {
           if (signal?.aborted) return dropped;

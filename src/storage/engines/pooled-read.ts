@@ -10,6 +10,11 @@ export async function pooledRead(read: () => Promise<unknown>): Promise<void> {
   await reads.run(read).catch(() => undefined);
 }
 
+/** Runs a forced compaction, which holds one of libuv's threads, in place of a read. It never takes the place of the only read. */
+export function pooledCompaction(compact: () => Promise<void>): Promise<void> {
+  return poolThreads > 2 ? reads.run(compact) : compact();
+}
+
 /** Combines the keys that wait for a thread into one read, because a thread hop costs more than a lookup. */
 export class BatchedReads {
   readonly #read: (keys: Uint8Array[]) => Promise<unknown>;

@@ -20,7 +20,7 @@ import type {
   StorageEngine,
 } from '../engine.ts';
 import { engineError, FailStop } from '../engines/engine-failure.ts';
-import { pooledRead } from '../engines/pooled-read.ts';
+import { pooledCompaction, pooledRead } from '../engines/pooled-read.ts';
 import { ValueCollection, type ValueMove } from './value-collection.ts';
 import { type FoundValue, ValueFiles } from './value-files.ts';
 import { encodePointer, isSamePointer, placeIn } from './value-place.ts';
@@ -65,6 +65,7 @@ class LargeValueEngine implements StorageEngine {
   readonly kind: EngineKind;
   readonly library: StorageEngine['library'];
   readonly failed: StorageEngine['failed'];
+  readonly compaction: StorageEngine['compaction'];
   readonly tailDropped: boolean;
   readonly staleReadRepair: StaleReadRepair | undefined;
   readonly mark?: DirectoryMark;
@@ -87,6 +88,7 @@ class LargeValueEngine implements StorageEngine {
     this.kind = lsm.kind;
     this.library = lsm.library;
     this.failed = lsm.failed;
+    this.compaction = lsm.compaction;
     this.tailDropped = lsm.tailDropped;
     this.staleReadRepair = lsm.staleReadRepair;
     if (lsm.mark !== undefined) this.mark = lsm.mark;
@@ -201,7 +203,7 @@ class LargeValueEngine implements StorageEngine {
 
   async reclaim(range: Pick<KeyRange, 'from' | 'to'>): Promise<void> {
     this.#state.check();
-    await this.#lsm.reclaim?.(range);
+    await pooledCompaction(async () => await this.#lsm.reclaim?.(range));
   }
 
   async *entries(range: KeyRange): AsyncIterable<Entry> {
@@ -255,8 +257,12 @@ class LargeValueEngine implements StorageEngine {
     };
   }
 
-  purgeValues(isGone: (key: Uint8Array) => boolean, signal: AbortSignal): Promise<void> {
-    return this.#collectAll((seal) => this.#collection.purge(seal, isGone, signal));
+  purgeValues(
+    isGone: (key: Uint8Array) => boolean,
+    signal: AbortSignal,
+    onNoRoom?: () => void,
+  ): Promise<void> {
+    return this.#collectAll((seal) => this.#collection.purge(seal, isGone, signal, onNoRoom));
   }
 
   reclaimValues(limits: ReclaimLimits, signal: AbortSignal): Promise<void> {

@@ -23,15 +23,17 @@ import {
   type EntryBlock,
   type KeyRange,
   type StorageEngine,
+  type TableCompaction,
 } from '../../engine.ts';
 import { withLargeValues } from '../../value-files/large-value-engine.ts';
 import { corruptError, engineError, FailStop, withoutPath } from '../engine-failure.ts';
-import { BatchedReads } from '../pooled-read.ts';
+import { BatchedReads, pooledCompaction } from '../pooled-read.ts';
 import { blobBytesMin, isLargeValue } from './large-values.ts';
 import { checkLiveTables } from './live-tables.ts';
 import { FieldReader } from './packed-fields.ts';
 import { boundOf, type DatabaseSettings, isInMemory, openDatabase } from './rocksdb-binding.ts';
 import { checkRocksFiles } from './rocksdb-check.ts';
+import { StepwiseCompaction } from './stepwise-compaction.ts';
 import { type Page, StorageThread } from './storage-thread.ts';
 import { SyncedReads } from './synced-reads.ts';
 import { TableScrubber } from './table-scrubber.ts';
@@ -61,6 +63,7 @@ export async function openRocksEngine(options: RocksOptions): Promise<StorageEng
     const database = openDatabase(settings);
     rocks = new RocksEngine({ database, thread, lock, folder, mark, tailDropped });
     checkLiveTables(database, folder);
+    if (options.timers !== undefined) rocks.enableStepwiseCompaction(options.timers);
     if (options.integrityCheck !== 'quick') await rocks.scrub(options.timers);
     const engine = await withLargeValues(rocks, {
       folder: valueFolder,
@@ -117,6 +120,7 @@ class RocksEngine implements StorageEngine {
   readonly #compactions = new Semaphore(1);
   readonly #prefetches = new BatchedReads(async (keys) => await this.#database.getManyBinary(keys));
   readonly #failure = Promise.withResolvers<EngineError>();
+  compaction: TableCompaction | undefined;
   #writeFailure: EngineError | undefined;
   #scrubber: TableScrubber | undefined;
 
@@ -200,11 +204,31 @@ class RocksEngine implements StorageEngine {
   }
 
   reclaim({ from, to }: Pick<KeyRange, 'from' | 'to'>): Promise<void> {
+    return this.#compact(() =>
+      this.#database.compact({ start: boundOf(from), end: boundOf(to), bottommost: true }),
+    );
+  }
+
+  enableStepwiseCompaction(timers: NonNullable<RocksOptions['timers']>): void {
+    const database = this.#database;
+    const pooled = (run: () => Promise<void>): Promise<void> => pooledCompaction(() => this.#compact(run));
+    this.compaction = new StepwiseCompaction({
+      database,
+      engine: this,
+      timers,
+      measure: () => measureSpace(this.#folder),
+      flush: () => pooled(() => database.flush({ allowWriteStall: true })),
+      compactAt: (key) => pooled(() => database.compact({ start: key, end: key })),
+      releaseSnapshot: () => this.#releaseSnapshot(),
+    });
+  }
+
+  #compact(run: () => Promise<void>): Promise<void> {
     const compact = async (): Promise<void> => {
       await this.#releaseSnapshot();
       this.#state.check();
       try {
-        await this.#database.compact({ start: boundOf(from), end: boundOf(to), bottommost: true });
+        await run();
       } catch (cause) {
         throw this.#readError(cause, 'compacting');
       }
