@@ -20,6 +20,7 @@ import type { NodeId } from '../core/identity.ts';
 import type { SharedWait } from '../core/shared-wait.ts';
 import type { Deadlines } from '../env/deadlines.ts';
 import { EngineError } from '../storage/engine.ts';
+import { confirmAbsence } from './confirm-absence.ts';
 import type { DiskBypass } from './disk-bypass.ts';
 import type { WriteOperation, WriteResult } from './operation.ts';
 import type { RepairOutcome, Repairs } from './read-repair.ts';
@@ -159,12 +160,9 @@ export class ReplicatedWrite {
       else storing.add(stored, this);
       return;
     }
-    const isOptional = outcome.kind === 'refused' && outcome.why === 'may-be-stale';
-    const isBehind = isOptional || (outcome.kind === 'refused' && outcome.why === 'context-not-reached');
-    const made =
-      repaired === undefined && (outcome.kind === 'damaged' || isBehind)
-        ? this.#catchUp(isBehind, isOptional)
-        : this.#reject(outcome, stored);
+    const why = outcome.kind === 'refused' ? outcome.why : outcome.kind;
+    const mayCatchUp = why === 'damaged' || why === 'context-not-reached' || why === 'may-be-stale';
+    const made = repaired === undefined && mayCatchUp ? this.#catchUp(why) : this.#reject(outcome, stored);
     made.catch((error) => this.#fail(error));
   }
 
@@ -174,13 +172,11 @@ export class ReplicatedWrite {
    * replicas respond, the record stays corrupt, because their records might lack acknowledged writes. The
    * write starts from an empty record only if none of the responding replicas has a record.
    */
-  async #catchUp(isBehind: boolean, isOptional: boolean): Promise<void> {
+  async #catchUp(why: 'damaged' | 'context-not-reached' | 'may-be-stale'): Promise<void> {
     this.#state = 'waiting';
     this.#checkDiskLater();
-    // If the write can proceed without the other replicas, leave time for that.
-    const reservedMs = isOptional ? this.#remainingMs() / 2 : 0;
-    const operation = { ...this.#operation, deadlineMs: this.#operation.deadlineMs - reservedMs };
-    this.#make(await this.#deps.repairs.catchUp(operation, isBehind));
+    if (why === 'may-be-stale') this.#make(await confirmAbsence(this.#deps, this.#operation, this.#plan));
+    else this.#make(await this.#deps.repairs.catchUp(this.#operation, why !== 'damaged'));
   }
 
   /** Waits until the record that caused the rejection is on disk, then rejects with a client-facing error. */

@@ -59,7 +59,7 @@ test.for(['resolved', undefined])(
 test('a set with an oversized merged clock can still shrink', async () => {
   const store = await openReplica();
   const key = keyOf('long');
-  await coordinate(store, key, updateOf(1, set(['a', 'b'])), synced);
+  await coordinate(store, key, updateOf(1, set(['a', 'b'])), { ...synced, hasAsked: true });
   await lengthenClock(store, key);
   const outcome = await coordinate(store, key, updateOf(2, set([], ['a'])), { ...synced, hasQuorum: true });
   expect(outcome).toMatchObject({ kind: 'written' });

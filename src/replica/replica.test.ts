@@ -20,6 +20,7 @@ import { sealValue } from '../storage/value-envelope.ts';
 
 const records = { from: Uint8Array.of(1), to: Uint8Array.of(2) };
 const synced = { sync: true, forgetCorrupt: false };
+const caughtUp = { ...synced, hasAsked: true };
 const repair = { sync: true, restoreCorrupt: true };
 const write = { sync: true, restoreCorrupt: false };
 
@@ -307,7 +308,7 @@ const filling = updateOf(1, { path: [], type: 'assign', change: new Uint8Array(6
 test('a value at the size limit can still shrink', async () => {
   const store = await openReplica();
   const key = keyOf('full');
-  await coordinate(store, key, filling, synced);
+  await coordinate(store, key, filling, caughtUp);
   const hasQuorum = { ...synced, hasQuorum: true };
   const add = updateOf(2, set(['c']));
   expect(await coordinate(store, key, add, synced)).toMatchObject({ why: 'record-too-large' });
@@ -318,13 +319,13 @@ test('a value at the size limit can still shrink', async () => {
 test('applies only the first update if a combined batch is too large', async () => {
   const store = await openReplica();
   const key = keyOf('full');
-  await coordinate(store, key, filling, synced);
+  await coordinate(store, key, filling, caughtUp);
   const small = { ...updateOf(1, { path: [], type: 'atLeast', change: 1n }), requestId: undefined };
   const large = updateOf(5, { path: [], type: 'assign', change: new Uint8Array(70_000) });
   const outcome = await coordinate(store, key, { ...small, others: [large] }, synced);
   expect(outcome).toMatchObject({ kind: 'written' });
   expect(outcome).not.toHaveProperty('made');
   const both = { ...small, others: [small, updateOf(6, set(['a']))] };
-  expect(await coordinate(store, keyOf('other'), both, synced)).toMatchObject({ made: [{}, {}, {}] });
+  expect(await coordinate(store, keyOf('other'), both, caughtUp)).toMatchObject({ made: [{}, {}, {}] });
   expect(store.replica.findWrite(keyOf('other'), new Uint8Array(16).fill(6)).kind).toBe('found');
 });

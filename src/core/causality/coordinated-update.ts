@@ -131,7 +131,7 @@ export function decideUpdate(
   if (!isReached || (needsQuorum && rules.hasQuorum !== true))
     return { kind: 'refused', why: 'context-not-reached' };
   // The update would create the value, but other replicas may have one whose expiry must apply. Unlike starting over, this erases
-  // nothing here, so it can proceed if no quorum responds.
+  // nothing here, so a write below QUORUM can proceed if no quorum responds.
   if (!lives && !isTouch && rules.mayCatchUp === true) return { kind: 'refused', why: 'may-be-stale' };
 
   const actor = coordinatingActor(local?.clock, closureOf(seen), rules.own);

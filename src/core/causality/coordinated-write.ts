@@ -111,7 +111,7 @@ export type WriteDecision =
        * - The context has an individual dot whose version hasn't arrived here. Adding that dot to the clock would also cover the
        *   actor's earlier writes. Leaving it out would turn the version into a sibling of the write that was meant to supersede it.
        *
-       * `may-be-stale` means that this replica should try to catch up, but can apply the write even if that fails.
+       * `may-be-stale` means that this replica must try to catch up before it creates a CRDT.
        */
       readonly why:
         | 'key-exists'

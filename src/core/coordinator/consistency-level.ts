@@ -114,6 +114,10 @@ export function quorumOf(n: number): number {
   return Math.floor(n / 2) + 1;
 }
 
+export function areMajorities(groups: readonly ResponseGroup[]): boolean {
+  return groups.every(({ nodes, responses }) => responses >= quorumOf(nodes.length));
+}
+
 /**
  * Returns how many of the other N - 1 replicas must return intact records before a corrupt record may be replaced. Any set of that
  * size overlaps every majority that included the corrupt replica, so no acknowledged quorum write is lost.

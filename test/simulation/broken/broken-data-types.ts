@@ -48,6 +48,16 @@ export const brokenDataTypes: readonly BrokenVersion[] = [
     ],
   },
   {
+    name: 'expires-by-own-view',
+    bug: 'a replica that has missed a touch starts the value over without asking a quorum, which erases it everywhere',
+    repeats: 'expiry decided by a single replica: Kindred up to release 0.4.0',
+    profile: 'updates',
+    patches: [
+      { file: update, was: '|| intent.isRetry || startsOver;', becomes: '|| intent.isRetry;' },
+      { file: update, was: 'rules.mayCatchUp === true', becomes: 'false' },
+    ],
+  },
+  {
     name: 'merge-sums-rows',
     bug: 'merging two counter states adds their rows instead of taking the maximum',
     repeats: 'counters repaired by addition: Cassandra before 2.1',
