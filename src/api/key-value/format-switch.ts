@@ -1,0 +1,74 @@
+/**
+ * The first CRDT update and the first write to a key group raise the storage format, which rules out a downgrade. A request that is
+ * going to be rejected must not do that, so it is checked first.
+ */
+
+import type { Coordination, WriteOperation } from '../../coordinator/operation.ts';
+import { decideUpdate, type UpdateIntent } from '../../core/causality/coordinated-update.ts';
+import { quorumLevelOf } from '../../core/coordinator/consistency-level.ts';
+import { OperationError } from '../../core/coordinator/failure.ts';
+import { failureOfWrite } from '../../core/coordinator/write-outcome.ts';
+import { replicaId } from '../../core/identity.ts';
+import type { OperationDependencies } from './operation.ts';
+import { readAfterFound } from './write-outcome.ts';
+
+/** Stands in for the coordinating replica in a trial run. */
+const anyReplica = { replica: replicaId(1), epochFloor: 0, nextEpoch: () => 1 };
+
+/** Returns dependencies that enable key groups only once the operation has been validated and is about to write. */
+export function enablingGroups(node: OperationDependencies): OperationDependencies {
+  const { coordination, keyOperations, groups } = node;
+  const write: Coordination['write'] = async (operation) => {
+    await checkFirstWrite(node, operation);
+    await groups.open(operation.deadlineMs);
+    return await coordination.write(operation);
+  };
+  return {
+    ...node,
+    coordination: {
+      write,
+      read: (operation) => coordination.read(operation),
+      inspect: (...call) => coordination.inspect(...call),
+      findWrite: (...call) => coordination.findWrite(...call),
+    },
+    keyOperations: {
+      async execute(operation) {
+        await groups.open(operation.deadlineMs);
+        return await keyOperations.execute(operation);
+      },
+    },
+  };
+}
+
+/** Rejects with the OperationError that the write would get from its key's current record or from its bucket's quota. */
+export async function checkFirstWrite(node: OperationDependencies, write: WriteOperation): Promise<void> {
+  const { intent, bucket } = write;
+  if ('changes' in intent) await tryUpdate(node, write, intent);
+  // Nothing is stored in the new format yet, so every write except a delete adds data.
+  const addsData = 'changes' in intent || intent.value !== undefined;
+  if (addsData && node.storedBytes.isFull(bucket.name))
+    throw new OperationError({ kind: 'bucket-full', bucket: bucket.name });
+}
+
+async function tryUpdate(
+  { coordination, env, membersMax }: OperationDependencies,
+  { bucket, recordKey, strength, deadlineMs, span }: WriteOperation,
+  intent: UpdateIntent,
+): Promise<void> {
+  const nowMs = env.clock.monotonicMs();
+  // If the read fails, members are probably down. Leave time for the format switch, whose error names them.
+  const current = await readAfterFound(coordination, {
+    bucket,
+    recordKey,
+    strength: quorumLevelOf(strength),
+    fallback: [],
+    minContext: intent.context,
+    deadlineMs: nowMs + (deadlineMs - nowMs) / 2,
+    span,
+  });
+  const record = current?.record;
+  const nowMicros = env.clock.wallMicros();
+  const rules = { bucket, own: anyReplica, nowMicros, tick: () => nowMicros, membersMax, hasQuorum: true };
+  const decision = decideUpdate(record, intent, rules);
+  if (decision.kind === 'refused') throw new OperationError(failureOfWrite({ ...decision, record }, bucket));
+}
