@@ -12,6 +12,7 @@ const owner = 'src/linearizable/owner-client.ts';
 const promises = 'src/storage/stores/promise-store.ts';
 const reader = 'src/linearizable/quorum-read.ts';
 const records = 'src/replica/linearizable-records.ts';
+const sweep = 'src/linearizable/transaction/quota-sweep.ts';
 const voters = 'src/core/cluster-map/voting-stores.ts';
 
 const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
@@ -167,6 +168,15 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
         becomes:
           'return value === undefined ? condition.revision >= revision : condition.revision === revision;',
       },
+    ],
+  },
+  {
+    name: 'ended-lease-fills-quota',
+    caughtBy: 'test/simulation/scenarios/storage-quota.test.ts',
+    bug: 'the keys of an ended lease count toward a storage quota until a client reads them',
+    repeats: 'deleted data that keeps a store over its quota until it is compacted',
+    patches: [
+      { file: sweep, was: 'if (partitions.length === 0) continue;', becomes: 'continue;' },
     ],
   },
   {
