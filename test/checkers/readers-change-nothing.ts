@@ -6,7 +6,7 @@
  * - Every bookkeeping record belongs to one of the owner's transactions.
  * - A request ID that a reader has used remains free for the owner, and the reverse.
  *
- * Not checked: the write time of a linearizable value with a TTL, which a new leader resets to preserve the remaining lifetime.
+ * Not checked: the write times in a bucket with siblings, where a retry of the owner's put can leave a duplicate with its own time.
  */
 
 import type { Violation } from './history.ts';

@@ -118,6 +118,18 @@ export class TransactionCalls {
     return true;
   }
 
+  /** Sends a transaction that has only checks. It is a read, so it isn't retried, and a failure leaves no trace in the history. */
+  async check(node: ClientConnection, checks: readonly KeyCheck[]): Promise<void> {
+    const callMs = this.#time.nowMs;
+    const request = TransactRequest.create({
+      checks: checks.map((each) => ({ ...this.#checkOf(each), key: keyOf(each.key) })),
+    });
+    const result = await node.transact(request, patient);
+    if (result.kind === 'failed') return;
+    const outcome = result.response.failedCheck ?? 'applied';
+    this.#reads.push({ op: { checks, writes: {}, outcome }, callMs, returnMs: this.#time.nowMs });
+  }
+
   /** A scan counts as a separate read of each key. It hides the lease key by the wall clock, so that key isn't checked. */
   async scan(node: ClientConnection): Promise<void> {
     const callMs = this.#time.nowMs;

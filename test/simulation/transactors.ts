@@ -26,6 +26,8 @@ export class Transactors {
   /** Every content that the watch has reported, and the latest one of each key. */
   readonly #watched = { all: new Set<Content>(), latest: new Map<string, Content>() };
   #nodes: readonly ClientConnection[] = [];
+  /** The connections for transactions that have only checks. If the plan has roles, they may only read. */
+  #readerNodes: readonly ClientConnection[] = [];
   #sharedIds: number[] = [];
   #clients: Promise<unknown> | undefined;
   #watching: Promise<void> | undefined;
@@ -42,6 +44,7 @@ export class Transactors {
     if (plan.transactors === undefined || !plan.clients.some(isLinearizable)) return;
     const random = this.#random;
     this.#nodes = cluster.connections('transactors', owner);
+    if (plan.features !== undefined) this.#readerNodes = cluster.connections('checkers', owner, 'reader');
     // Random IDs would never compete for a status record, or fill one with enough receipts to evict any.
     if (random.percent(40)) this.#sharedIds = [...collidingIds];
     const faultsMs = [random.between(0, 8_000), ...plan.faults.map(({ atMs }) => atMs)];
@@ -105,6 +108,10 @@ export class Transactors {
 
   #operate(): Promise<unknown> {
     const [random, calls] = [this.#random, this.#calls];
+    if (this.#readerNodes.length > 0 && random.percent(15)) {
+      const checks = [1, 2].map(() => random.pick(['a', 'b', 'c'])).map((key) => ({ key, is: calls.seen[key] }));
+      return calls.check(random.pick(this.#readerNodes), checks);
+    }
     if (random.percent(4)) return calls.scan(this.#node);
     if (random.percent(4)) return calls.renewLease(this.#node);
     const decided = calls.writes.filter(({ kind, first }) => kind === 'transaction' && first !== undefined);

@@ -2,6 +2,7 @@
 
 import { brokenAddresses } from './broken-addresses.ts';
 import { brokenCausality } from './broken-causality.ts';
+import { brokenCombinations } from './broken-combinations.ts';
 import { brokenCoordination } from './broken-coordination.ts';
 import { brokenDataTypes } from './broken-data-types.ts';
 import { brokenHistory } from './broken-history.ts';
@@ -29,6 +30,7 @@ export const allBrokenVersions: readonly BrokenVersion[] = [
   ...brokenScans,
   ...brokenWatches,
   ...brokenRegions,
+  ...brokenCombinations,
 ];
 
 /** Throws for an unknown name, and lists the valid ones. */

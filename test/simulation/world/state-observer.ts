@@ -45,7 +45,7 @@ function stateOf(record: Uint8Array): Pick<StoredState, 'content' | 'isLocked'> 
     return { content: [...new Set(values)].join(', '), isLocked: false };
   }
   const { value, revision, writtenAt, expiresAt, intent } = decodeLinearizableRecord(record);
-  const time = expiresAt === undefined ? `written at ${writtenAt}` : 'with a TTL';
+  const time = `written at ${writtenAt}${expiresAt === undefined ? '' : `, expiring at ${expiresAt}`}`;
   return { content: `${textOf(value)} at revision ${revision}, ${time}`, isLocked: intent !== undefined };
 }
 
