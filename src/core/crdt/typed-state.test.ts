@@ -172,6 +172,22 @@ test('a key that is recreated on a replica that never saw it does not inherit th
   }
 });
 
+test.each<[string, Holding]>([
+  ['created', made(1, 10, 60)],
+  ['touched', touched(made(1, 10, 30), 1, 20, 60, 20)],
+])('a value that is still in use survives the expiry of one that another region %s', (_name, other) => {
+  const created = made(2, 50, 100);
+  const dot = dotAt(2, 2);
+  const update = { expiresAt: 120, setsExpiry: false, requestId: undefined, fingerprint: 0 };
+  const changes = [change('', 'count', 10n)];
+  const state = updateState(created.state, { ...update, changes }, { dot, writtenAt: 70, hasSeen: () => true }, 70);
+  const inUse = { clock: [dot], state };
+  const both = merged(other, inUse);
+  expect([shown(both.state)[0], both.state.expiry.expiresAt]).toEqual([' count 13', 100]);
+  expect(merged(inUse, other)).toEqual(both);
+  for (const part of [other, created, inUse]) expect(merged(both, part).state).toBe(both.state);
+});
+
 /** A hybrid time that is far ahead of the wall clock. */
 const ahead = 9_000;
 
