@@ -2,12 +2,12 @@
 
 import { crc32 } from 'node:zlib';
 import { expect, test } from 'vitest';
-import { SeededRandom } from '../support/fakes/seeded-random.ts';
 import { decideUpdate } from '../../src/core/causality/coordinated-update.ts';
 import { mergeRecords, type VersionedRecord } from '../../src/core/causality/record.ts';
 import { decodeRecord, encodeRecord } from '../../src/core/causality/record-codec.ts';
-import { replicaId } from '../../src/core/identity.ts';
 import { type Change, valuesOf } from '../../src/core/crdt/fields.ts';
+import { replicaId } from '../../src/core/identity.ts';
+import { SeededRandom } from '../support/fakes/seeded-random.ts';
 
 const membersMax = 2;
 const histories = Number(process.env['KINDRED_HISTORIES'] ?? 100);
@@ -44,7 +44,9 @@ function merged(a: VersionedRecord, b: VersionedRecord): VersionedRecord {
 }
 
 function counts({ state }: VersionedRecord): Record<string, unknown> {
-  return Object.fromEntries(valuesOf(state?.fields ?? []).map(({ path, value }) => [Buffer.from(path[0] ?? []).toString(), value]));
+  return Object.fromEntries(
+    valuesOf(state?.fields ?? []).map(({ path, value }) => [Buffer.from(path[0] ?? []).toString(), value]),
+  );
 }
 
 /** Adds and removes enough counters to make the replica drop the ones that were removed before. */

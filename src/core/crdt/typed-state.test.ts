@@ -180,7 +180,12 @@ test.each<[string, Holding]>([
   const dot = dotAt(2, 2);
   const update = { expiresAt: 120, setsExpiry: false, requestId: undefined, fingerprint: 0 };
   const changes = [change('', 'count', 10n)];
-  const state = updateState(created.state, { ...update, changes }, { dot, writtenAt: 70, hasSeen: () => true }, 70);
+  const state = updateState(
+    created.state,
+    { ...update, changes },
+    { dot, writtenAt: 70, hasSeen: () => true },
+    70,
+  );
   const inUse = { clock: [dot], state };
   const both = merged(other, inUse);
   expect([shown(both.state)[0], both.state.expiry.expiresAt]).toEqual([' count 13', 100]);
