@@ -88,7 +88,7 @@ function settingsPlan(
     const isChosen = Object.keys(copies ?? {}).some(
       (region) => !Object.hasOwn(saved['copies'] ?? {}, region),
     );
-    // A backup from a smaller cluster is no reason to give up replicas either.
+    // Also leave it out if applying it would remove replicas.
     const hasMore = Number(present['replication']) > Number(settings['replication']);
     const compared = isChosen || hasMore ? withoutPlacement(settings) : settings;
     // A bucket without a TTL omits the setting, and an empty value resets it.
