@@ -9,6 +9,7 @@ import type { EventOwner, Scheduler } from './kernel/scheduler.ts';
 import type { SimulatedEnv } from './kernel/simulated-env.ts';
 import { type KeyName, pathOf, type SeedPlan } from './plan/seed-plan.ts';
 import { resenderKeys } from './resenders.ts';
+import { ttlCounterKeys } from './ttl-counters.ts';
 import type { VirtualTime } from './virtual-time.ts';
 import type { Cluster } from './world/cluster.ts';
 import { eventKind } from './world/world.ts';
@@ -89,7 +90,7 @@ export class Convergence {
       'the keys without a history converge',
       () => this.#differenceText(otherDiffering()),
     );
-    const written = [...keys, ...resenderKeys(plan)];
+    const written = [...keys, ...resenderKeys(plan), ...ttlCounterKeys(plan.ttlCounters)];
     const differing = time.seldom(pollMs, () => cluster.differing(written));
     await this.#untilIdle(
       () => differing() === undefined,

@@ -48,6 +48,7 @@ const simulatorCheckers = [
   'barrier-holds',
   'local-stays-local',
   'one-wan-copy',
+  'increments-survive',
   'quota-holds',
   'readers-change-nothing',
   'disk-never-fills',

@@ -1,6 +1,6 @@
 /**
  * Runs the clients that work alongside the main workload: watchers, scanners, exporters, range deleters, lock holders, resenders,
- * transactors, a restorer, the monitors of regions, and the clients for quotas, roles and small disks.
+ * transactors, TTL counters, a restorer, the monitors of regions, and the clients for quotas, roles and small disks.
  */
 
 import type { RunHistory, Violation } from '../checkers/history.ts';
@@ -13,6 +13,7 @@ import { Resenders } from './resenders.ts';
 import { Restorer } from './restorer.ts';
 import { Scanners } from './scanners.ts';
 import { Transactors } from './transactors.ts';
+import { TtlCounters } from './ttl-counters.ts';
 import { Watchers, type WatchersDependencies } from './watchers.ts';
 
 export class Onlookers {
@@ -24,6 +25,7 @@ export class Onlookers {
   readonly #lockHolders: LockHolders;
   readonly #resenders: Resenders;
   readonly #transactors: Transactors;
+  readonly #ttlCounters: TtlCounters;
   readonly #restorer: Restorer;
   readonly #regionMonitors: RegionMonitors;
 
@@ -36,6 +38,7 @@ export class Onlookers {
     this.#lockHolders = new LockHolders(dependencies);
     this.#resenders = new Resenders(dependencies);
     this.#transactors = new Transactors(dependencies);
+    this.#ttlCounters = new TtlCounters(dependencies, dependencies.plan.ttlCounters);
     this.#restorer = new Restorer(dependencies);
     this.#regionMonitors = new RegionMonitors(dependencies);
   }
@@ -48,6 +51,7 @@ export class Onlookers {
     this.#lockHolders.start();
     this.#resenders.start();
     this.#transactors.start();
+    this.#ttlCounters.start();
     this.#restorer.start();
     this.#regionMonitors.start();
     this.limits.start();
@@ -63,6 +67,7 @@ export class Onlookers {
     await this.#lockHolders.stop();
     await this.#resenders.stop();
     await this.#transactors.stop();
+    await this.#ttlCounters.stop();
     await this.#restorer.stop();
     await this.#regionMonitors.stop();
   }
@@ -77,6 +82,7 @@ export class Onlookers {
       ...this.#lockHolders.end(),
       ...this.#resenders.end(),
       ...this.#transactors.end(),
+      ...this.#ttlCounters.end(),
       ...this.#restorer.end(),
       ...this.limits.end(),
       ...this.#regionMonitors.end(history),

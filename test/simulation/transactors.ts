@@ -109,7 +109,9 @@ export class Transactors {
   #operate(): Promise<unknown> {
     const [random, calls] = [this.#random, this.#calls];
     if (this.#readerNodes.length > 0 && random.percent(15)) {
-      const checks = [1, 2].map(() => random.pick(['a', 'b', 'c'])).map((key) => ({ key, is: calls.seen[key] }));
+      const checks = [1, 2]
+        .map(() => random.pick(['a', 'b', 'c']))
+        .map((key) => ({ key, is: calls.seen[key] }));
       return calls.check(random.pick(this.#readerNodes), checks);
     }
     if (random.percent(4)) return calls.scan(this.#node);

@@ -5,7 +5,12 @@
 
 import { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import { expiringKey } from '../../workload/profiles/updater-profile.ts';
-import { featureBuckets, linearizableBucket } from '../../workload/workload-buckets.ts';
+import {
+  bulkBucket,
+  featureBuckets,
+  linearizableBucket,
+  meteredBuckets,
+} from '../../workload/workload-buckets.ts';
 import { drawTimed, numbered, type Timed } from './draw-faults.ts';
 import { changeStories } from './region-changes.ts';
 import { nodeFaults } from './region-faults.ts';
@@ -69,6 +74,7 @@ export function combinationsPlanOf(seed: number, baseOf: (profile: PlanProfile) 
     faults: numbered(faults.filter(({ kind }) => kind !== 'disk-full')),
     repair: { comparisonMs: has('regions') ? 2_000 : 1_000, ...(hasShortGrace && { graceMs: 12_000 }) },
     clients: clientsOf(random, has, ground),
+    ...(has('crdts') && has('touches') && { ttlCounters: 1 }),
     ...(has('transactions') && { transactors: 2 }),
     ...(has('leases') && { lockHolders: 2 }),
     ...(has('quotas') && { quotaBytes: 6 * kib }),
@@ -88,7 +94,12 @@ function oneRegion(random: SeededRandom, hasChanges: boolean): Ground {
     { atMs, kind: 'remove', node },
     { atMs, kind: 'replace', node, by: 'n4', lost: false },
     { atMs, kind: 'weight', node, weight: random.pick([0.5, 2]) },
-    { atMs, kind: 'copies', bucket: random.pick(featureBuckets).name, copies: random.pick([2, 4]) },
+    {
+      atMs,
+      kind: 'copies',
+      bucket: random.pick([bulkBucket, meteredBuckets[0]]).name,
+      copies: random.pick([2, 4]),
+    },
   ]);
   const joining = act.kind === 'add' || act.kind === 'replace' ? ['n4'] : [];
   const faults = nodeFaults({ random, nodes, spanMs }, random.between(2, 8)).map((fault) =>

@@ -192,6 +192,7 @@ const plan = z.strictObject({
   lockHolders: z.number().int().min(1).max(9).optional(),
   transactors: z.number().int().min(1).max(9).optional(),
   resenders: z.number().int().min(1).max(9).optional(),
+  ttlCounters: z.number().int().min(1).max(9).optional(),
   features: z.array(z.enum(features)).optional(),
   quotaBytes: count.min(1).optional(),
   readers: z.number().int().min(1).max(9).optional(),

@@ -37,6 +37,8 @@ export interface SeedPlan {
   readonly resenders?: number | undefined;
   /** The number of clients that run transactions. */
   readonly transactors?: number | undefined;
+  /** The number of clients that touch and increment counters with a TTL. */
+  readonly ttlCounters?: number | undefined;
   /** True if an operator restores backups of a linearizable bucket. */
   readonly restores?: boolean | undefined;
   readonly reconfiguration?: ReconfigurationPlan | undefined;
