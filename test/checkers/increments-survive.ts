@@ -28,7 +28,7 @@ export interface CounterEnd {
   readonly atMs: number;
 }
 
-/** Returns true if the touch was acknowledged before the first TTL could have passed on any clock. */
+/** Returns true if the touch was acknowledged before the first TTL could have ended according to any clock. */
 export function neverExpired({ createdMs, ttlMs, touchedMs }: CounterHistory, clockErrorMs: number): boolean {
   return touchedMs + 2 * clockErrorMs < createdMs + ttlMs;
 }

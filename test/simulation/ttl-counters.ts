@@ -65,7 +65,7 @@ export class TtlCounters {
 
   end(): readonly Violation[] {
     const { plan, time } = this.#deps;
-    // A store that lost its data can form a quorum with a replica that missed the touch, and then nobody there knows of the touch.
+    // A store that lost its data can form a quorum with a replica that missed the touch, and that quorum confirms the expiry.
     const mayForgetTouch = plan.faults.some(({ kind }) => kind === 'wipe' || kind === 'restore');
     return this.#histories.flatMap((history) =>
       incrementsSurvive(mayForgetTouch ? { ...history, touchedMs: Number.POSITIVE_INFINITY } : history, {

@@ -12,7 +12,7 @@ import { replicaId } from '../../core/identity.ts';
 import type { OperationDependencies } from './operation.ts';
 import { readAfterFound } from './write-outcome.ts';
 
-/** Stands in for the coordinating replica in a trial run. */
+/** The coordinating replica of a trial run, whose result is never stored. */
 const anyReplica = { replica: replicaId(1), epochFloor: 0, nextEpoch: () => 1 };
 
 /** Returns dependencies that enable key groups only once the operation has been validated and is about to write. */
