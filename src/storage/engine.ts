@@ -65,7 +65,8 @@ export interface ReclaimLimits {
 
 export type CompactionOutcome =
   | { readonly kind: 'done' }
-  | { readonly kind: 'aborted' }
+  /** The signal was aborted, or the engine's own compactions got in the way. The caller may try again. */
+  | { readonly kind: 'interrupted' }
   /** The next step was not started. It would fit into `neededBytes`. */
   | { readonly kind: 'no-room'; readonly neededBytes: number };
 

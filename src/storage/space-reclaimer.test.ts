@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { partitionId } from '../core/identity.ts';
 import { silentLogger } from '../observe/log.ts';
-import type { KeyRange, ReclaimLimits } from './engine.ts';
+import type { CompactionOutcome, KeyRange, ReclaimLimits } from './engine.ts';
 import { SpaceReclaimer } from './space-reclaimer.ts';
 
 const mib = 2 ** 20;
@@ -13,14 +13,26 @@ class Bed {
   /** The live bytes of each value file that is worth rewriting. */
   valueFiles: number[] = [];
   valueSweeps = 0;
+  hasDeleteBacklog = false;
+  stepsOutcome: CompactionOutcome = { kind: 'done' };
   readonly #slices: string[] = [];
   #nowMs = 0;
 
-  constructor() {
+  constructor(library: 'leveldb' | 'rocksdb' = 'leveldb') {
+    const compaction = {
+      tableBytes: () => 512 * mib,
+      hasDeleteBacklog: () => this.hasDeleteBacklog,
+      compactInSteps: async () => {
+        this.#slices.push('steps');
+        this.hasDeleteBacklog &&= this.stepsOutcome.kind !== 'done';
+        return this.stepsOutcome;
+      },
+    };
     const reclaim = async ({ from, to }: KeyRange): Promise<void> =>
       void this.#slices.push(from[0] === 1 ? `${from[2]}-${to[2]}` : 'rest');
     const store = {
       reclaim,
+      compaction: library === 'rocksdb' ? compaction : undefined,
       reclaimValues: async ({ roomBytes, onNoRoom }: ReclaimLimits) => {
         this.valueSweeps++;
         this.valueFiles = this.valueFiles.filter((bytes) => bytes > roomBytes());
@@ -107,4 +119,51 @@ test('retries skipped value files once they fit on the disk', async () => {
   bed.diskGuard.freeBytes = 200 * mib;
   await bed.checks();
   expect([bed.valueFiles.length, bed.valueSweeps]).toEqual([0, 3]);
+});
+
+test('RocksDB is compacted in steps if the disk has no room for a copy of its tables', async () => {
+  const bed = new Bed('rocksdb');
+  bed.replace(300, undefined);
+  expect(await bed.checks()).toEqual(['2-4 rest', '']);
+  bed.diskGuard.freeBytes = 500 * mib;
+  bed.replace(300, undefined);
+  expect(await bed.checks()).toEqual(['steps', '']);
+});
+
+test('a disk that is tight at startup is compacted in steps once, before its tables grow old', async () => {
+  const bed = new Bed('rocksdb');
+  bed.diskGuard.freeBytes = 500 * mib;
+  expect(await bed.checks()).toEqual(['steps', '']);
+});
+
+test('a bulk delete on a tight disk waits until its earlier deletes are compacted', async () => {
+  const bed = new Bed('rocksdb');
+  bed.hasDeleteBacklog = true;
+  await bed.reclaimer.keepUp();
+  expect(await bed.checks()).toEqual(['', '']);
+
+  bed.diskGuard.freeBytes = 100 * mib;
+  bed.stepsOutcome = { kind: 'no-room', neededBytes: 200 * mib };
+  let mayContinue = false;
+  const waiting = bed.reclaimer.keepUp().then(() => {
+    mayContinue = true;
+  });
+  // Steps that didn't fit aren't repeated until there is more room.
+  expect([await bed.checks(), mayContinue]).toEqual([['steps', ''], false]);
+
+  bed.diskGuard.freeBytes = 300 * mib;
+  bed.stepsOutcome = { kind: 'done' };
+  await bed.checks();
+  await waiting;
+  expect(bed.hasDeleteBacklog).toBe(false);
+});
+
+test('a bulk delete that waits for room ends when the node stops', async () => {
+  const bed = new Bed('rocksdb');
+  Object.assign(bed, { hasDeleteBacklog: true, stepsOutcome: { kind: 'no-room', neededBytes: 200 * mib } });
+  bed.diskGuard.freeBytes = 100 * mib;
+  const waiting = bed.reclaimer.keepUp();
+  await bed.checks();
+  await bed.reclaimer.stop();
+  await expect(waiting).resolves.toBeUndefined();
 });

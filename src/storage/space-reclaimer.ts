@@ -134,10 +134,9 @@ export class SpaceReclaimer implements BackgroundService {
       await this.#reclaimValues(signal);
     this.#deadBytes += Math.max(0, this.#hintBytes - store.hints.bytes);
     this.#hintBytes = store.hints.bytes;
-    if (this.isTight && (nowMs >= this.#tightSweepDueMs || this.#hasBacklog)) {
-      this.#tightSweepDueMs = nowMs + tightSweepEveryMs;
-      this.#pendingShare ??= 0;
-    }
+    const isSweepDue = nowMs >= this.#tightSweepDueMs;
+    if (isSweepDue) this.#tightSweepDueMs = nowMs + tightSweepEveryMs;
+    if ((isSweepDue && this.isTight) || this.#hasBacklog) this.#pendingShare ??= 0;
     const sweepsAll = diskGuard.isLow && this.#overwrittenBytes >= diskGuard.reserveBytes;
     if (sweepsAll) {
       this.#overwrittenBytes = 0;

@@ -47,8 +47,10 @@ const beforeKeys = new Uint8Array(paddingKeyBytes);
 const entryOverheadBytes = 24;
 /** RocksDB compacts a level that weighs 256 MiB. The rest of that weight is left for data and padding. */
 const deleteWeightBytesMax = 64 * 2 ** 20;
+const mergeAttemptsMax = 4;
 const pollMs = 50;
 const done: CompactionOutcome = { kind: 'done' };
+const interrupted: CompactionOutcome = { kind: 'interrupted' };
 
 export class StepwiseCompaction implements TableCompaction {
   readonly #deps: StepwiseCompactionDependencies;
@@ -76,22 +78,24 @@ export class StepwiseCompaction implements TableCompaction {
     // With more levels, one call to RocksDB runs several compactions, and the later ones can't be predicted.
     if (this.#number('base-level') < lastLevel - 1)
       return { kind: 'no-room', neededBytes: largestCompactionBytes(this.tableBytes()) };
-    const merged = await this.#mergeNewTables(signal);
-    if (merged.kind !== 'done') return merged;
+    let outcome = await this.#mergeNewTables(signal);
+    if (outcome.kind !== 'done' || this.#upperTables().length === 0) return outcome;
+    const handles = handlesFor(this.#upperTables(), this.#tables());
+    await this.#delete(handles.map((handle) => Buffer.from(handle, 'hex')));
+    outcome = await this.#mergeNewTables(signal);
+    if (outcome.kind !== 'done') return outcome;
     // Moving the narrow tables first frees space for the wide ones.
-    await this.#moveDown(this.#upperTables(), Number.POSITIVE_INFINITY, signal);
-    for (const { first, last } of this.#upperTables()) {
-      const outcome = await this.#splitAndMoveDown({ first, last }, signal);
+    for (const table of await this.#moveDown(this.#upperTables(), { handles }, signal)) {
+      outcome = await this.#splitAndMoveDown(table, handles, signal);
       if (outcome.kind !== 'done') return outcome;
     }
-    return signal.aborted ? { kind: 'aborted' } : done;
+    return signal.aborted ? interrupted : done;
   }
 
   /** Merges the write buffer and level 0 into the next level, and no further. */
   async #mergeNewTables(signal: AbortSignal): Promise<CompactionOutcome> {
-    const { flush, compactAt, releaseSnapshot } = this.#deps;
-    await flush();
-    if (!(await this.#untilIdle(signal))) return { kind: 'aborted' };
+    await this.#deps.flush();
+    if (!(await this.#untilIdle(signal))) return interrupted;
     const baseLevel = this.#number('base-level');
     const inputBytes = totalBytes(this.#tables().filter(({ level }) => level <= baseLevel));
     // Deletes take up space in every level but the last.
@@ -100,42 +104,65 @@ export class StepwiseCompaction implements TableCompaction {
         ? await this.#fits(inputBytes, { from: beforeKeys, to: beyondKeys })
         : inputBytes <= (await this.#roomBytes());
     if (!fits) return { kind: 'no-room', neededBytes: inputBytes };
-    // The merge drops these two deletes, so no table of the next level covers `beyondKeys`, and the compaction ends there. They are
-    // flushed twice, because RocksDB would move a single table down unchanged.
+    for (let attempt = 0; attempt < mergeAttemptsMax; attempt++) {
+      const end = await this.#markEnd(signal);
+      if (end === undefined) break;
+      const covering = this.#tables().filter(({ last }) => last === end.toString('hex'));
+      // One of RocksDB's own compactions may have taken a marker first. If it kept the marker, compacting there would go too far.
+      if (covering.length === 0) return done;
+      if (covering.length === 1 || covering.some(({ level }) => level > 0)) continue;
+      await this.#deps.compactAt(end);
+      return done;
+    }
+    return interrupted;
+  }
+
+  /**
+   * Deletes a key before all tables and a key beyond them, and returns the latter, or `undefined` if `signal` is aborted. A compaction
+   * at that key takes all of level 0. It drops both deletes, so it finds no table to continue with in the next level.
+   */
+  async #markEnd(signal: AbortSignal): Promise<Buffer | undefined> {
+    const { flush, releaseSnapshot } = this.#deps;
+    const lastKeys = [Buffer.from(beyondKeys).toString('hex'), ...this.#tables().map(({ last }) => last)];
+    const end = Buffer.from(`${lastKeys.sort().at(-1)}00`, 'hex');
+    // RocksDB would move a single table down unchanged, so the deletes go into two.
     for (let round = 0; round < 2; round++) {
-      await this.#delete([beforeKeys, beyondKeys]);
+      await this.#delete([beforeKeys, end]);
       await flush();
     }
-    // An older snapshot would keep the two deletes, as well as the garbage.
+    // An older snapshot would keep the deletes, as well as the garbage.
     const newest = Math.max(0, ...this.#tables().map(({ sequence }) => sequence));
     await releaseSnapshot();
     const isReleased = (): boolean =>
       this.#number('num-snapshots') === 0 || this.#number('oldest-snapshot-sequence') >= newest;
-    if (!(await this.#until(isReleased, signal)) || !(await this.#untilIdle(signal)))
-      return { kind: 'aborted' };
-    await compactAt(beyondKeys);
-    return done;
+    return (await this.#until(isReleased, signal)) && (await this.#untilIdle(signal)) ? end : undefined;
   }
 
   async #splitAndMoveDown(
-    range: Pick<Table, 'first' | 'last'>,
+    wide: Table,
+    handles: readonly string[],
     signal: AbortSignal,
   ): Promise<CompactionOutcome> {
-    if (!(await this.#untilIdle(signal))) return { kind: 'aborted' };
-    const tablesInRange = (): readonly Table[] =>
-      this.#upperTables().filter(({ first, last }) => first <= range.last && last >= range.first);
-    const dataBytes = totalBytes(tablesInRange());
-    if (dataBytes === 0) return done;
-    const below = tablesBelow({ ...range, level: lastLevel - 1 }, this.#tables());
-    const splits = planSplits(below, (await this.#roomBytes()) - dataBytes);
-    if (splits === undefined) return { kind: 'no-room', neededBytes: dataBytes + totalBytes(below) };
+    if (!(await this.#untilIdle(signal))) return interrupted;
+    const parts = (): readonly Table[] =>
+      this.#upperTables().filter(({ first, last }) => first <= wide.last && last >= wide.first);
+    const dataBytesMax = totalBytes(parts());
+    if (dataBytesMax === 0) return done;
+    const below = tablesBelow(wide, this.#tables());
+    const noRoom = { kind: 'no-room', neededBytes: dataBytesMax + totalBytes(below) } as const;
+    const splits = planSplits(below, (await this.#roomBytes()) - dataBytesMax);
+    if (splits === undefined) return noRoom;
     for (const { first } of splits) await this.#pad(Buffer.from(first, 'hex'), signal);
     const merged = await this.#mergeNewTables(signal);
-    return merged.kind === 'done' ? await this.#moveDown(tablesInRange(), dataBytes, signal) : merged;
+    if (merged.kind !== 'done') return merged;
+    const left = await this.#moveDown(parts(), { handles, dataBytesMax }, signal);
+    // Each part that has moved has freed its padding, so the others may fit now.
+    return (await this.#moveDown(left, { handles, dataBytesMax }, signal)).length === 0 ? done : noRoom;
   }
 
   async #pad(after: Uint8Array, signal: AbortSignal): Promise<void> {
-    const prefix = Buffer.concat([after, Uint8Array.of(0)]);
+    // A table can start with padding, whose keys have no room for a suffix.
+    const prefix = Buffer.concat([after.subarray(0, paddingKeyBytes / 2), Uint8Array.of(0)]);
     // The rest of each key comes from a keystream, because padding must not compress.
     const noise = createCipheriv('aes-128-ctr', Buffer.alloc(16), Buffer.alloc(16));
     const noiseBytes = paddingKeyBytes - prefix.length;
@@ -144,28 +171,41 @@ export class StepwiseCompaction implements TableCompaction {
       await this.#delete(Array.from({ length: paddingKeysPerBatch }, newKey));
   }
 
-  /** Moves each table to the last level if its output fits. Apart from padding, no table holds more than `dataBytesMax`. */
+  /**
+   * Moves tables to the last level, and returns those whose output doesn't fit. Apart from padding, no table holds more than
+   * `dataBytesMax`. A table without a handle or padding is newer than the garbage, and stays.
+   */
   async #moveDown(
     tables: readonly Table[],
-    dataBytesMax: number,
+    {
+      handles,
+      dataBytesMax = Number.POSITIVE_INFINITY,
+    }: { readonly handles: readonly string[]; readonly dataBytesMax?: number },
     signal: AbortSignal,
-  ): Promise<CompactionOutcome> {
-    let outcome = done;
+  ): Promise<readonly Table[]> {
+    const left: Table[] = [];
     for (const table of tables) {
-      if (!(await this.#untilIdle(signal))) return { kind: 'aborted' };
-      const current = this.#tables();
-      if (!current.some(({ number, level }) => number === table.number && level === table.level)) continue;
-      const below = tablesBelow(table, current);
-      const neededBytes = Math.min(table.bytes, dataBytesMax) + totalBytes(below);
-      const bounds = [table, ...below].flatMap(({ first, last }) => [first, last]).sort();
+      if (!(await this.#untilIdle(signal))) break;
+      const { first, last } = table;
+      const key = [first, last, ...handles].find(
+        (each) => each.length === 2 * paddingKeyBytes && each >= first && each <= last,
+      );
+      if (key === undefined || !this.#isCurrent(table)) continue;
+      const below = tablesBelow(table, this.#tables());
+      const bounds = [table, ...below].flatMap((each) => [each.first, each.last]).sort();
       const range = {
-        from: Buffer.from(bounds[0] ?? '', 'hex'),
-        to: Buffer.from(bounds.at(-1) ?? '', 'hex'),
+        from: Buffer.from(bounds[0] ?? first, 'hex'),
+        to: Buffer.from(`${bounds.at(-1)}00`, 'hex'),
       };
-      if (await this.#fits(neededBytes, range)) await this.#deps.compactAt(quietKeyOf(table));
-      else outcome = { kind: 'no-room', neededBytes };
+      const fits = await this.#fits(Math.min(table.bytes, dataBytesMax) + totalBytes(below), range);
+      if (!fits) left.push(table);
+      else if (this.#isCurrent(table)) await this.#deps.compactAt(Buffer.from(key, 'hex'));
     }
-    return outcome;
+    return left;
+  }
+
+  #isCurrent({ number }: Table): boolean {
+    return this.#upperTables().some((table) => table.number === number);
   }
 
   /** Whether a compaction into the last level fits. If its input is too large, this measures the live entries of its range. */
@@ -193,7 +233,10 @@ export class StepwiseCompaction implements TableCompaction {
 
   /** Waits for RocksDB's own compactions, which change the tables and need room too. */
   #untilIdle(signal: AbortSignal): Promise<boolean> {
-    return this.#until(() => this.#number('num-running-compactions') === 0, signal);
+    return this.#until(
+      () => this.#number('num-running-compactions') + this.#number('compaction-pending') === 0,
+      signal,
+    );
   }
 
   /** Returns false if `signal` was aborted. */
@@ -220,11 +263,13 @@ export class StepwiseCompaction implements TableCompaction {
 }
 
 /**
- * Returns a key of the table that is unlikely to have been written since the merge, because RocksDB would then repeat the merge.
- * Padding is never written again. Of the other keys, it prefers a record (prefix 1) to the node's frequently written state.
+ * Returns keys that never existed, in hexadecimal: one wherever an upper table starts to overlap a table below it. Once their deletes
+ * are merged, each selects exactly one table for compaction. A real key wouldn't, because RocksDB would first merge any newer entry.
  */
-function quietKeyOf({ first, last }: Table): Uint8Array {
-  const keys = [first, last].map((key) => Buffer.from(key, 'hex'));
-  const quiet = keys.find(({ length }) => length === paddingKeyBytes) ?? keys.find((key) => key[0] === 1);
-  return quiet ?? Buffer.from(last, 'hex');
+function handlesFor(upper: readonly Table[], tables: readonly Table[]): readonly string[] {
+  return upper.flatMap((table) =>
+    tablesBelow(table, tables).map(({ first }) =>
+      ([first, table.first].sort()[1] ?? first).padEnd(2 * paddingKeyBytes, '0'),
+    ),
+  );
 }
