@@ -21,6 +21,7 @@ export interface SmallDisk extends NodeDisk {
   fill(): void;
   /** Frees the space that `fill` used. */
   makeRoom(): void;
+  resize(megabytes: number): Promise<void>;
 }
 
 export interface LoopDisk extends NodeDisk {
@@ -61,6 +62,9 @@ export async function smallDisk(directory: RunDirectory, node: string): Promise<
     data: join(path, 'data'),
     fill: () => fill(filler),
     makeRoom: () => rmSync(filler, { force: true }),
+    async resize(megabytes) {
+      await runProgram('mount', '-o', `remount,size=${megabytes}m`, path);
+    },
   };
 }
 
