@@ -175,9 +175,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     caughtBy: 'test/simulation/scenarios/storage-quota.test.ts',
     bug: 'the keys of an ended lease count toward a storage quota until a client reads them',
     repeats: 'deleted data that keeps a store over its quota until it is compacted',
-    patches: [
-      { file: sweep, was: 'if (partitions.length === 0) continue;', becomes: 'continue;' },
-    ],
+    patches: [{ file: sweep, was: 'if (partitions.length === 0) continue;', becomes: 'continue;' }],
   },
   {
     name: 'old-total-counts-again',

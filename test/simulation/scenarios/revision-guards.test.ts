@@ -90,11 +90,14 @@ describe.each([0, 1, 2])('when only replica %i has collected a tombstone', (posi
     expect((await guardedPut('n1', name, Math.max(...revisions))).applied).toBe(true);
   });
 
-  test('an update loop finishes through every node', async () => {
-    for (const [at, via] of cluster.ids.entries()) {
-      const name = neighbors[at] as string;
-      const update = async () => guardedPut(via, name, await revisionOf(via, name));
-      expect((await update()).applied || (await update()).applied, via).toBe(true);
-    }
-  });
+  test.for(Object.entries(guards))(
+    'a loop with a guarded %s finishes through every node',
+    async ([, guard]) => {
+      for (const [at, via] of cluster.ids.entries()) {
+        const name = neighbors[at] as string;
+        const update = async () => guard(via, name, await revisionOf(via, name));
+        expect((await update()).applied || (await update()).applied, via).toBe(true);
+      }
+    },
+  );
 });
