@@ -77,31 +77,23 @@ export class Coordinator {
   }
 
   *read(request: Request): Task<readonly KeyRecord[] | undefined> {
-    const [world, leaders, node] = [this.#world, this.#leaders, this.#node];
-    const { keys, slot } = request;
-    if (world.bug === 'one-batch-per-group') return yield* this.#batch(request, (states) => states);
+    if (this.#world.bug === 'one-batch-per-group') return yield* this.#batch(request, (states) => states);
+    return yield* this.#readTogether(request.keys, (key) => this.#leaders.get(this.#node, key));
+  }
+
+  /** Holds only help a read to finish, so the model leaves them out. */
+  *#readTogether(
+    keys: readonly string[],
+    read: (key: string) => Task<KeyRecord>,
+  ): Task<readonly KeyRecord[]> {
+    if (keys.length === 0) return [];
     let before: readonly KeyRecord[] = [];
-    // Three passes rarely all differ, so half of the reads skip them. Otherwise, hardly any run would test a locking read.
-    for (let left = keys.length > 1 && world.random.percent(50) ? 0 : 3; left > 0; left--) {
-      const states = yield* world.all(
-        node,
-        keys.map((key) => leaders.get(node, key)),
-      );
-      if (keys.length === 1 || states.every(({ revision }, at) => revision === before[at]?.revision))
-        return states;
+    for (;;) {
+      const states = yield* this.#world.all(this.#node, keys.map(read));
+      const isUnchanged = states.every(({ revision }, at) => revision === before[at]?.revision);
+      if (keys.length === 1 || isUnchanged || this.#world.bug === 'keys-read-once') return states;
       before = states;
     }
-    for (let restarts = 0; world.nowMs < this.#deadlineMs; restarts++) {
-      const attempt = this.#attempt(request, (yield* leaders.status(node, slot)).sequence, restarts);
-      const locked = yield* this.#lock(request, attempt);
-      if (locked === undefined) continue;
-      const isHeld =
-        world.bug === 'locking-read-not-verified' ||
-        (yield* leaders.status(node, slot)).sequence === attempt.base;
-      yield* this.#release(request, attempt);
-      if (isHeld) return locked.states;
-    }
-    return undefined;
   }
 
   /** Applies a decision's intents, and then removes the decision. */
@@ -120,7 +112,10 @@ export class Coordinator {
     return { id: this.#world.random.next(), slot, base, startedAt: this.#startedAt, restarts };
   }
 
-  /** Locks the keys and reads the lease. If a key's lease has ended, releases the locks and deletes that key instead. */
+  /**
+   * Locks the written keys, and then reads the checked keys and the lease. If a key's lease has ended, releases the locks and deletes
+   * that key instead.
+   */
   *#lock(
     request: Request,
     attempt: Attempt,
@@ -132,13 +127,21 @@ export class Coordinator {
       state.intent === undefined
         ? { ...state, intent: { attempt, stamp, staged: stagedFor(request, key, state) } }
         : undefined;
-    const states = yield* world.all(
+    const locked = request.keys.filter((key) => key in request.writes);
+    const checked = request.keys.filter((key) => !locked.includes(key));
+    const read = (key: string) => leaders.change(node, key, () => undefined, attempt);
+    const stale =
+      world.bug === 'checks-read-before-locking' ? yield* this.#readTogether(checked, read) : undefined;
+    const locks = yield* world.all(
       node,
-      request.keys.map((key) => leaders.change(node, key, lock(key), attempt)),
+      locked.map((key) => leaders.change(node, key, lock(key), attempt)),
+    );
+    const reads = stale ?? (yield* this.#readTogether(checked, read));
+    const states = request.keys.map(
+      (key) => (locks[locked.indexOf(key)] ?? reads[checked.indexOf(key)]) as KeyRecord,
     );
     if ([request, ...states].every((each) => each.lease === undefined)) return { states, lease: undefined };
-    const { content: lease } =
-      early ?? states[request.keys.indexOf(leaseKey)] ?? (yield* leaders.get(node, leaseKey));
+    const { content: lease } = early ?? (yield* read(leaseKey));
     const ended = request.keys.filter((_, at) => (states[at]?.lease ?? lease) !== lease);
     if (ended.length === 0) return { states, lease };
     yield* this.#release(request, attempt);

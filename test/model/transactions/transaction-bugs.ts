@@ -11,8 +11,10 @@ export const transactionBugs = {
     'one intent is applied and the decision is dropped; a waiter then discards another intent',
   'lease-checked-before-locking':
     'the lease ends between the check and the lock, so the transaction sees a key that has vanished',
-  'locking-read-not-verified':
-    'a writer breaks the first lock of a read, and changes both keys before the read gets its second lock',
+  'keys-read-once':
+    'a transaction changes two keys after a read has seen one of them, and before it sees the other',
+  'checks-read-before-locking':
+    'a checked key changes after it was read, and before the transaction has locked its other keys',
 } as const;
 
 export type TransactionBug = keyof typeof transactionBugs;

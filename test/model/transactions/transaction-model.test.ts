@@ -5,7 +5,7 @@ import { type TransactionBug, transactionBugs } from './transaction-bugs.ts';
 import { runTransactionModel } from './transaction-model.ts';
 
 const runs = 50;
-const bugRuns = 300;
+const bugRuns = 2_000;
 
 test(`${runs} random runs are strictly serializable`, () => {
   for (let seed = 1; seed <= runs; seed++) expect(runTransactionModel(seed), `seed ${seed}`).toBeUndefined();

@@ -1,4 +1,4 @@
-/** Bugs in transactions and leases. `test/model/transactions` plants the first six too. */
+/** Bugs in transactions and leases. `test/model/transactions` plants the first eight too. */
 
 import type { BrokenVersion } from './broken-version.ts';
 

@@ -153,6 +153,20 @@ test.each(['low', 'full'] as const)(
   },
 );
 
+test('a bucket that has reached its quota stores nothing for a rejected transaction', async () => {
+  await via().transact({ mutations: names(20).map((name) => put(name, 'x'.repeat(100))) });
+  const change = { $case: 'bucketQuota', value: { bucket: bank.name, storedBytes: 1_000 } } as const;
+  await cluster.node('n1').access.changeAccess({ changes: [{ change }] });
+  await cluster.advance(10_000);
+  const before = await records('n');
+  for (const node of [0, 1, 2])
+    await expect(via(node).transact({ mutations: [put('new', 'x'), remove('absent')] })).rejects.toThrow(
+      'quota',
+    );
+  expect(await records('n')).toEqual(before);
+  expect((await via().transact({ mutations: [remove('k0')] })).applied).toBe(true);
+});
+
 test('a full disk rejects overwrites and touches, which add to the request history', async () => {
   await cluster.put('n1', 'bank:a', 'old', ttl(60));
   await fill('low', 'n');
