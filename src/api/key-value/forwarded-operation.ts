@@ -48,7 +48,6 @@ export class ForwardedOperations {
     const run = new OperationRun(operation, op.value, how, node);
     try {
       run.checkRights();
-      if (run.needsGroups) await run.openGroups();
       const value = await operation.execute(op.value, run);
       run.answered(value);
       return { id, status: undefined, result: { $case: op.$case, value } as OperationResult['result'] };

@@ -95,7 +95,7 @@ test('the audit log includes the group of a key', async () => {
 
 test('only a valid grouped key enables key groups in the cluster', async () => {
   let opened = 0;
-  const groups = { open: async (): Promise<void> => void opened++ };
+  const groups = { isOpen: false, open: async (): Promise<void> => void opened++ };
   const node = { ...port.keyValue.node, groups };
   const group = Buffer.from('g');
   await execute(put, putOf({ key: key.key, group: Buffer.alloc(0) }), how, node);

@@ -47,6 +47,7 @@ import type { Metrics } from '../../observe/metrics.ts';
 import type { Span } from '../../observe/tracing/span.ts';
 import { movedBytes } from '../admin/moved-bytes.ts';
 import { auditWrite } from './audit-write.ts';
+import { enablingGroups } from './format-switch.ts';
 import { type NamedKey, namedKey } from './named-key.ts';
 import { type EndedOperation, endOperationSpan } from './operation-span.ts';
 import { durabilityOf, fallbackOf, handoffOf, strengthOf, strengthText } from './request-options.ts';
@@ -145,9 +146,9 @@ export interface OperationDependencies extends WriteStartDependencies {
   /** The maximum total number of members and fields in a CRDT value. */
   readonly membersMax: number;
   /** `open` enables CRDTs. It rejects with OperationError if any member of the cluster can't store them yet. */
-  readonly dataTypes: { open(deadlineMs: number): Promise<void> };
+  readonly dataTypes: { readonly isOpen: boolean; open(deadlineMs: number): Promise<void> };
   /** `open` enables key groups. It rejects with OperationError if any member of the cluster can't store them yet. */
-  readonly groups: { open(deadlineMs: number): Promise<void> };
+  readonly groups: { readonly isOpen: boolean; open(deadlineMs: number): Promise<void> };
   /** `isFull` returns whether a bucket has reached its storage quota. */
   readonly storedBytes: { isFull(bucket: string): boolean };
   /** See `DiskGuard`. */
@@ -180,7 +181,6 @@ export async function execute<Name extends OperationName>(
   const run = new OperationRun(operation, request, how, node);
   try {
     run.checkRights();
-    if (run.needsGroups) await run.openGroups();
     const response = await operation.execute(request, run);
     run.answered(response);
     return response;
@@ -209,7 +209,9 @@ export class OperationRun<Name extends OperationName> {
     this.#operation = operation;
     this.#request = request;
     this.how = how;
-    this.node = node;
+    // An empty group counts as no group.
+    const writesGroup = operation.kind === 'write' && (request.key?.group?.length ?? 0) > 0;
+    this.node = writesGroup && !node.groups.isOpen ? enablingGroups(node) : node;
     this.#startedMs = node.env.clock.monotonicMs();
     this.span = how.span?.child(this.#method);
   }
@@ -226,21 +228,6 @@ export class OperationRun<Name extends OperationName> {
     const rejection = this.#rights?.refusal(this.#operation.verb, keyTarget(this.#request.key));
     const wait = rejection ?? this.#rights?.begin(this.#bucketName);
     if (wait !== undefined) throw new OperationError(wait);
-  }
-
-  /** True for a write to a key in a key group. Key groups must be enabled in the cluster before such a write can run. */
-  get needsGroups(): boolean {
-    // An empty group counts as no group.
-    return this.#operation.kind === 'write' && (this.#request.key?.group?.length ?? 0) > 0;
-  }
-
-  /**
-   * Validates the key, then enables key groups. Validation comes first because a cluster can't be downgraded once key groups are
-   * enabled. Rejects with OperationError.
-   */
-  async openGroups(): Promise<void> {
-    this.key(this.#request.key);
-    await this.node.groups.open(this.how.deadlineMs);
   }
 
   get #bucketName(): string {

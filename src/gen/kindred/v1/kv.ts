@@ -5848,7 +5848,10 @@ export const KeyValueServiceDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Changes the expiration time of a key without changing its value. */
+    /**
+     * Changes the expiration time of a key without changing its value. A touch of a CRDT requires a quorum in every
+     * region that has copies of the bucket, even at a weaker consistency level.
+     */
     touch: {
       name: "Touch",
       requestType: TouchRequest as typeof TouchRequest,
@@ -5964,7 +5967,10 @@ export interface KeyValueServiceImplementation<CallContextExt = {}> {
    * deletion.
    */
   delete(request: DeleteRequest, context: CallContext & CallContextExt): Promise<DeepPartial<DeleteResponse>>;
-  /** Changes the expiration time of a key without changing its value. */
+  /**
+   * Changes the expiration time of a key without changing its value. A touch of a CRDT requires a quorum in every
+   * region that has copies of the bucket, even at a weaker consistency level.
+   */
   touch(request: TouchRequest, context: CallContext & CallContextExt): Promise<DeepPartial<TouchResponse>>;
   /**
    * Updates a CRDT, such as a counter or a set. You don't need to read the key first, and concurrent updates merge
@@ -6034,7 +6040,10 @@ export interface KeyValueServiceClient<CallOptionsExt = {}> {
    * deletion.
    */
   delete(request: DeepPartial<DeleteRequest>, options?: CallOptions & CallOptionsExt): Promise<DeleteResponse>;
-  /** Changes the expiration time of a key without changing its value. */
+  /**
+   * Changes the expiration time of a key without changing its value. A touch of a CRDT requires a quorum in every
+   * region that has copies of the bucket, even at a weaker consistency level.
+   */
   touch(request: DeepPartial<TouchRequest>, options?: CallOptions & CallOptionsExt): Promise<TouchResponse>;
   /**
    * Updates a CRDT, such as a counter or a set. You don't need to read the key first, and concurrent updates merge
