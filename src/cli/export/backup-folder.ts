@@ -72,7 +72,8 @@ export async function readManifest(directory: string): Promise<BackupManifest | 
   }
   try {
     const manifest = JSON.parse(text) as BackupManifest;
-    if (manifest.kindredBackup === 1 && Array.isArray(manifest.buckets)) return manifest;
+    const hasBuckets = Array.isArray(manifest.buckets) && Array.isArray(manifest.configuration?.buckets);
+    if (manifest.kindredBackup === 1 && hasBuckets) return manifest;
   } catch (error) {
     throw new UsageError(`${path} is corrupt: ${(error as Error).message}`, { cause: error });
   }
