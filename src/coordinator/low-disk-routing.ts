@@ -12,15 +12,22 @@ import type { WritePlan } from './write-plan.ts';
 
 /** Returns the suitable replicas in this region, best first, or `undefined` if disk space doesn't affect the choice. */
 export function coordinatorsBySpace(
-  { disks, lists }: { readonly disks: DiskLevels; readonly lists: PreferenceLists },
-  { placed, groups, fallbacks }: WritePlan,
+  {
+    self,
+    disks,
+    lists,
+  }: { readonly self: NodeId; readonly disks: DiskLevels; readonly lists: PreferenceLists },
+  { placed, groups, fallbacks, mayActAsFallback }: WritePlan,
   strength: Strength,
 ): readonly NodeId[] | undefined {
   if (!disks.isAnyLow) return undefined;
   const hasSpace = (node: NodeId): boolean => disks.of(node) === 'ok';
   const up = lists.up(placed.homes);
   if (up.every(hasSpace)) return undefined;
+  // `fallbacks` omits this node, but the replica that gets the write can use this node as a fallback.
+  const isFallback = mayActAsFallback && !placed.homes.includes(self);
   const fits =
+    (isFallback && hasSpace(self)) ||
     fallbacks.some(hasSpace) ||
     lackingGroup(groups, (node) => up.includes(node) && hasSpace(node)) === undefined;
   const suitable = lists
