@@ -5,6 +5,7 @@ import { parseConfig } from '../../config/parse-config.ts';
 import { partitionId } from '../../core/identity.ts';
 import { replicationOf } from '../../core/layout/regions.ts';
 import { loadHash64 } from '../../env/xxhash.ts';
+import { silentLogger } from '../../observe/log.ts';
 import type { DataStore } from '../../storage/data-store.ts';
 import { UnownedRecords } from './unowned-records.ts';
 
@@ -33,7 +34,8 @@ function recordsOf(partitions: number, clear: (partition: number, bucket?: strin
   const emptied: string[] = [];
   const dropped: unknown[] = [];
   const records = new UnownedRecords({
-    reclaimer: { dropped: (...call) => dropped.push(call) },
+    reclaimer: { dropped: (...call) => dropped.push(call), keepUp: async () => {}, isTight: false },
+    log: silentLogger(),
     env: new FakeEnv(),
     layout: layout as unknown as ClusterLayout,
     store: store as unknown as DataStore,
@@ -72,7 +74,7 @@ test.each([
   ['carts', []],
   ['locks', [0]],
 ])(
-  'a node that missed the move of %s to another region drops only that bucket',
+  'a node that missed the move of %s to another region drops only that bucket, and does not wait for disk space',
   async (moved, promisesGone) => {
     const text = `
     node: e1
@@ -98,10 +100,16 @@ test.each([
         remove: async ({ partition }: { partition: number }) => did.promises.push(partition),
       },
       flush: async () => {},
-      purgeValues: async (purged: string[]) => Object.assign(did, { purged }),
+      // The disk never has room for the purge.
+      purgeValues: (purged: string[], _: AbortSignal, onNoRoom?: () => void) => {
+        Object.assign(did, { purged });
+        onNoRoom?.();
+        return new Promise(() => {});
+      },
     };
     const records = new UnownedRecords({
-      reclaimer: { dropped: () => {} },
+      reclaimer: { dropped: () => {}, keepUp: async () => {}, isTight: false },
+      log: silentLogger(),
       env: new FakeEnv(),
       layout,
       store: store as unknown as DataStore,

@@ -12,17 +12,20 @@ import { replicationText } from '../../core/layout/regions.ts';
 import { partitionOf, tokenOf } from '../../core/layout/token.ts';
 import { forEachConcurrently, yieldToEventLoop } from '../../env/async.ts';
 import type { Env } from '../../env/env.ts';
+import type { Logger } from '../../observe/log.ts';
 import type { DataStore } from '../../storage/data-store.ts';
+import { logFailure } from '../../storage/log-failure.ts';
 import type { SpaceReclaimer } from '../../storage/space-reclaimer.ts';
 
 export interface UnownedRecordsDependencies {
   readonly env: Pick<Env, 'timers'>;
+  readonly log: Logger;
   readonly layout: ClusterLayout;
   readonly store: Pick<
     DataStore,
     'records' | 'tombstones' | 'promises' | 'requests' | 'flush' | 'purgeValues'
   >;
-  readonly reclaimer: Pick<SpaceReclaimer, 'dropped'>;
+  readonly reclaimer: Pick<SpaceReclaimer, 'dropped' | 'keepUp' | 'isTight'>;
   readonly trees: {
     emptied(
       partition: PartitionId,
@@ -87,8 +90,21 @@ export class UnownedRecords {
     await store.flush();
     const change = { step: 'tidy', other: layout.map.present } as const;
     const gone = layout.region === undefined ? [] : bucketsLeaving({ ...map, change }, layout.region);
-    if (gone.length > 0) await store.purgeValues(gone, new AbortController().signal);
+    if (gone.length > 0) await this.#purgeWhatFits(gone);
     return true;
+  }
+
+  /** Requests are paused, so the files that have no room to be rewritten are left to the background, until the store closes. */
+  async #purgeWhatFits(buckets: readonly string[]): Promise<void> {
+    const { store, log } = this.#deps;
+    const noRoom = Promise.withResolvers<'no-room'>();
+    const purged = store.purgeValues(buckets, new AbortController().signal, () => noRoom.resolve('no-room'));
+    if ((await Promise.race([purged, noRoom.promise])) !== 'no-room') return;
+    log.warn(
+      { buckets },
+      `the disk is too full to erase the large values of ${buckets.join(', ')}, which left this region: free some space before you restart this node, or the values may stay on the disk`,
+    );
+    purged.catch(logFailure(log, 'erasing the values of buckets that left this region'));
   }
 
   /**
@@ -119,7 +135,7 @@ export class UnownedRecords {
     splitOff: SplitOff,
     signal?: AbortSignal,
   ): Promise<void> {
-    const { env, layout, store, recordCache } = this.#deps;
+    const { env, layout, store, reclaimer, recordCache } = this.#deps;
     const hasLeft = (bucket: string, partition: PartitionId): boolean => {
       const ownerClass = layout.ownerClassOf(bucket);
       if (ownerClass === undefined) return false;
@@ -139,8 +155,12 @@ export class UnownedRecords {
     await store.tombstones.forget(isGone, signal);
     await forEachConcurrently(
       partitions,
-      concurrency,
-      (partition) => this.#clear(partition, owns, splitOff.get(partition)),
+      reclaimer.isTight ? 1 : concurrency,
+      async (partition) => {
+        // Without a signal, requests are paused, so the deletion can't wait for compactions.
+        if (signal !== undefined) await reclaimer.keepUp(signal);
+        if (signal?.aborted !== true) await this.#clear(partition, owns, splitOff.get(partition));
+      },
       signal,
     );
     // Delete the request history after the records. If a record remained without its history, the history
