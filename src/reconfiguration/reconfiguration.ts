@@ -21,7 +21,7 @@ import { ChangeDriver } from './rebalance/change-driver.ts';
 import type { ChangePart } from './rebalance/change-part.ts';
 
 export interface ReconfigurationDependencies
-  extends Pick<AdministrationDependencies, 'waitingNodes' | 'lastStoreOf'> {
+  extends Pick<AdministrationDependencies, 'waitingNodes' | 'lastStoreOf' | 'disks'> {
   readonly env: Pick<Env, 'clock' | 'timers' | 'random'>;
   readonly log: Logger;
   readonly layout: ClusterLayout;

@@ -60,24 +60,6 @@ export function mustCompare(
 }
 
 /**
- * Returns true if a change may finish although `node`, whose disk is full, lacks some of a partition's writes. Each new replica gets
- * every write. If it replaces an old replica in the same region, no write ends up with fewer copies than it had, so the replicas that
- * stay don't have to catch up. That isn't true if the number of replicas changes.
- */
-export function mayStayBehind(
-  node: NodeId,
-  step: ChangeStep,
-  { present, other }: Omit<ChangedPartition, 'partition'>,
-  regionOf: (node: NodeId) => string | undefined,
-): boolean {
-  const [before, after] = step === 'tidy' ? [other, present] : [present, other];
-  if (!after.includes(node)) return true;
-  const regions = (nodes: readonly NodeId[]): string =>
-    JSON.stringify(nodes.map((each) => regionOf(each)).sort());
-  return before.includes(node) && regions(before) === regions(after);
-}
-
-/**
  * Returns true if a member must drop its unowned records before it adopts the map `next`. A member that was declared lost or
  * restored from a backup can skip maps, and so miss the cleanup phase of a change. Its leftover records could resurrect deleted
  * values if it later regains their keys. Returns false if `next` is itself in the cleanup phase, because the member must then

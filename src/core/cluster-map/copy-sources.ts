@@ -18,6 +18,8 @@ export interface CopyRequest {
    * depends on its responses.
    */
   readonly isUrgent: boolean;
+  /** If true, the copy continues on a low disk, and stops only when the disk is full. See `mayCopyIntoReserve`. */
+  readonly mayUseReserve?: boolean;
 }
 
 export interface ReachableNodes {

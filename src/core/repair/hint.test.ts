@@ -1,14 +1,7 @@
 import { expect, test } from 'vitest';
 import { type ChangeStep, type ClusterMap, partitionOwners } from '../cluster-map/cluster-map.ts';
 import { type NodeId, nodeId } from '../identity.ts';
-import {
-  blocksChange,
-  hintReceivers,
-  isHintOutdated,
-  isLeaving,
-  lostTargets,
-  receiversWithout,
-} from './hint.ts';
+import { afterBypass, blocksChange, hintReceivers, isHintOutdated, isLeaving, lostTargets } from './hint.ts';
 
 const [a, b, c, d] = ['a', 'b', 'c', 'd'].map(nodeId) as [NodeId, NodeId, NodeId, NodeId];
 
@@ -67,13 +60,26 @@ test.each([
   },
 );
 
-test('hints bypass a full replica only if both an old and a new replica can take them', () => {
-  for (const step of ['copy', 'both'] as const) {
-    const owners = partitionOwners([a, b], step, [a, d]);
-    expect(receiversWithout(a, owners, [])).toEqual([b, d]);
-    expect(receiversWithout(a, owners, [b])).toBeUndefined();
-    expect(receiversWithout(d, owners, [])).toBeUndefined();
-    expect(receiversWithout(a, partitionOwners([a], step, [d]), [])).toBeUndefined();
-    expect(receiversWithout(a, partitionOwners([a, b], step, [a, b]), [])).toBeUndefined();
-  }
-});
+// Each letter is a node. The hint's target, `a`, is full.
+test.each([
+  ['abc', 'both', 'bcd', 'bcd', 'remove'],
+  ['abc', 'copy', 'bcd', 'bcd', 'remove'],
+  ['abc', 'both', 'bcd', 'bd', 'keep'],
+  ['abc', 'copy', 'bcd', 'd', 'keep'],
+  ['a', 'both', 'd', 'd', 'keep'],
+  ['abc', 'both', 'ab', '', 'keep'],
+  ['abc', 'both', 'bc', 'bc', 'keep'],
+  ['abc', 'both', 'cd', 'b', 'wait'],
+  ['abc', 'tidy', 'abc', 'bc', 'remove'],
+  ['abc', 'tidy', 'abc', 'b', 'wait'],
+] as const)(
+  'a hint that bypasses %s in the %s phase of a move to %s, and reaches "%s": %s',
+  (from, step, to, reached, expected) => {
+    const nodes = (letters: string): NodeId[] => [...letters].map(nodeId);
+    const owners = partitionOwners(nodes(from), step, nodes(to));
+    const sentTo = [...owners.homes, ...owners.learners].filter((node) => node !== a);
+    expect(
+      afterBypass({ target: a, owners, sentTo, confirmed: nodes(reached), mayStay: step !== 'tidy' }),
+    ).toBe(expected);
+  },
+);

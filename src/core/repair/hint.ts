@@ -1,10 +1,26 @@
 /** Hinted handoff (Dynamo, section 4.6): a node keeps a record for a replica that is unreachable. */
 
 import type { ClusterMap, PartitionOwners } from '../cluster-map/cluster-map.ts';
+import { quorumOf } from '../coordinator/consistency-level.ts';
 import type { NodeId } from '../identity.ts';
 
 /** The result of storing a hint: either the hint is on disk, or the node has no room and definitely stored nothing. */
 export type HintOutcome = { readonly kind: 'stored' } | { readonly kind: 'full' };
+
+/**
+ * The result of sending a hint.
+ * - `confirmed`: the record is durable on the target.
+ * - `refused`: the target's record of this key is corrupt and awaits repair. Other hints may still succeed.
+ * - `outdated`: the target has collected tombstones that may be newer than the hint.
+ * - `unreachable`: the target didn't respond.
+ */
+export type HintDelivery = 'confirmed' | 'refused' | 'outdated' | 'unreachable';
+
+/** Combines the results from several replicas. `confirmed` outranks `outdated`, because the write is safe if any replica has accepted it. */
+export function overallDelivery(deliveries: readonly HintDelivery[]): HintDelivery {
+  const order = ['unreachable', 'refused', 'confirmed', 'outdated'] as const;
+  return order.find((kind) => deliveries.includes(kind)) ?? 'unreachable';
+}
 
 type ChangingMap = Pick<ClusterMap, 'present' | 'change'>;
 
@@ -39,19 +55,38 @@ export function hintReceivers(
   return surviving.length === 0 ? homes : surviving;
 }
 
+/** A hint that a membership change waits for, and that was sent to the key's other replicas because a disk is full. */
+export interface BypassedHint {
+  readonly target: NodeId;
+  readonly owners: PartitionOwners;
+  readonly sentTo: readonly NodeId[];
+  /** The nodes in `sentTo` that have stored the write durably. */
+  readonly confirmed: readonly NodeId[];
+  /** False if this node is leaving the cluster, or its region is losing the bucket. */
+  readonly mayStay: boolean;
+}
+
 /**
- * Returns the nodes that take the hints of a replica whose disk is full, or `undefined` if the hints must wait for that replica. A
- * new replica takes its place, so the write keeps its number of copies. Another old replica must get the write too, because the
- * change may be aborted.
+ * Decides what becomes of a bypassed hint.
+ * - `remove`: the write no longer needs the hint.
+ * - `keep`: the change may continue. The hint remains one of the write's copies, and is replayed once there is space.
+ * - `wait`: the change must wait for the hint.
  */
-export function receiversWithout(
-  full: NodeId,
-  { homes, groups: [old = []], learners }: PartitionOwners,
-  lost: readonly NodeId[],
-): readonly NodeId[] | undefined {
-  const others = [...homes, ...learners].filter((replica) => replica !== full && !lost.includes(replica));
-  const oldCount = others.filter((replica) => old.includes(replica)).length;
-  return old.includes(full) && oldCount > 0 && oldCount < others.length ? others : undefined;
+export function afterBypass({
+  target,
+  owners,
+  sentTo,
+  confirmed,
+  mayStay,
+}: BypassedHint): 'remove' | 'keep' | 'wait' {
+  const { homes, learners } = owners;
+  const [old = [], next = learners] = owners.groups;
+  if (!mayStay) return confirmed.length >= quorumOf(homes.length) ? 'remove' : 'wait';
+  // A new replica takes the hint's place. An old replica must have the write too, because the change may be aborted.
+  const oldCount = confirmed.filter((node) => old.includes(node)).length;
+  if (confirmed.length === sentTo.length && oldCount > 0 && oldCount < confirmed.length) return 'remove';
+  // After the change, only a target that is still a replica is sure to accept the hint.
+  return [target, ...confirmed].some((node) => next.includes(node)) ? 'keep' : 'wait';
 }
 
 /** Whether the current membership change must wait for `self` to replay its hints for acknowledged writes to a key. */

@@ -39,7 +39,7 @@ test('a change waits for the hints of keys that move, and a leaving node waits f
   const { layout } = foundation;
   const { store, record } = await openWithRecord();
   const { hints } = store;
-  const replay = { rejectedMs: () => 0 } as unknown as HintReplay;
+  const replay = { rejectedMs: () => 0, bypassFullDisks: async () => false } as unknown as HintReplay;
   const transfer = new HintTransfer({ ...foundation, hints, replay });
   const waitsFor = () => transfer.waitsFor(new AbortController().signal);
 

@@ -1,6 +1,7 @@
 /** Builds the services that track the cluster map and move data during a membership change. */
 
 import type { Config } from '../../config/config.ts';
+import type { DiskLevels } from '../../core/disk-reserve.ts';
 import type { Peers } from '../../membership/peers.ts';
 import { WaitingNodes } from '../../reconfiguration/cluster-map/waiting-nodes.ts';
 import { ChangePart, type ChangePartDependencies } from '../../reconfiguration/rebalance/change-part.ts';
@@ -25,7 +26,7 @@ export interface ReconfigurationParts {
 }
 
 export function wireReconfiguration(
-  { env, log, layout, background, metrics, diskGuard }: Foundation,
+  { env, log, layout, background, metrics }: Foundation,
   parts: {
     readonly replica: ReplicaParts;
     readonly peers: Peers;
@@ -33,12 +34,13 @@ export function wireReconfiguration(
     readonly copyPartitions: CopyPartitions;
     readonly copyHistories: ChangePartDependencies['copyHistories'];
     readonly replay: HintReplay;
+    readonly disks: DiskLevels;
     /** See `StoreCatchUp`. */
     readonly isLevel: () => boolean;
   },
   { storage, timeouts }: Config,
 ): ReconfigurationParts {
-  const { replica, peers, replay } = parts;
+  const { replica, peers, replay, disks } = parts;
   const { store, trees, recordCache, lateWrites, gc } = replica;
   const { identity } = store;
   const shared = { env, log, layout, store, reclaimer: replica.reclaimer };
@@ -56,7 +58,6 @@ export function wireReconfiguration(
     unownedRecords: new UnownedRecords({ ...shared, trees, recordCache }),
     droppedBuckets,
     hints: new HintTransfer({ ...shared, metrics, hints: store.hints, replay }),
-    diskGuard,
     diskFree: () => space?.last?.free ?? 0,
     settledEpoch: () =>
       findSettledEpoch({
@@ -68,7 +69,14 @@ export function wireReconfiguration(
   });
   const waitingNodes = new WaitingNodes({ layout });
   const lastStoreOf = gc.exchanges.lastStoreOf.bind(gc.exchanges);
-  const reconfiguration = new Reconfiguration({ ...shared, peers, changePart, waitingNodes, lastStoreOf });
+  const reconfiguration = new Reconfiguration({
+    ...shared,
+    peers,
+    disks,
+    changePart,
+    waitingNodes,
+    lastStoreOf,
+  });
   return { reconfiguration, changePart, waitingNodes, droppedBuckets };
 }
 

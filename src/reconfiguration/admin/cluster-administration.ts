@@ -14,10 +14,12 @@ import {
 import { type ChangeRequest, planChange, startPlan } from '../../core/cluster-map/change-plan.ts';
 import { abortChange, type MapDraft, nextStepOf } from '../../core/cluster-map/change-steps.ts';
 import { type ClusterMap, type MapMember, membersOf } from '../../core/cluster-map/cluster-map.ts';
+import { lowDiskNotes } from '../../core/cluster-map/full-replicas.ts';
 import { formatOfMap } from '../../core/cluster-map/map-format.ts';
 import { clusterRecoveryAdvice } from '../../core/cluster-map/recovery-advice.ts';
 import { plannedLosses, regionsGivenUp } from '../../core/cluster-map/region-loss.ts';
 import { quorumOf } from '../../core/coordinator/consistency-level.ts';
+import type { DiskLevels } from '../../core/disk-reserve.ts';
 import { clusterMapFormat, regionsFormat } from '../../core/format-numbers.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
@@ -56,6 +58,7 @@ export interface AdministrationDependencies extends RecoveryDependencies {
   readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'locatedMap' | 'hash64' | 'onChange'>;
   readonly promises: Pick<PromiseStore, 'highestRound'>;
   readonly ask: AskMember;
+  readonly disks: Pick<DiskLevels, 'of'>;
   readonly plans: PlannedChanges;
   /** The nodes that are waiting to be added. */
   readonly waitingNodes: { readonly list: readonly MapMember[] };
@@ -83,7 +86,7 @@ export class ClusterAdministration implements Administration {
   }
 
   async plan(wish: ChangeSpec): Promise<ChangePlan | Rejection> {
-    const { layout, plans } = this.#deps;
+    const { layout, plans, disks } = this.#deps;
     const { map } = layout;
     const request = this.#requestOf(wish);
     if ('kind' in request) return request;
@@ -96,7 +99,7 @@ export class ClusterAdministration implements Administration {
         : this.#membersProblem(startPlan(map, request, planned, { nodes: [], stores: [] }));
     if (obstacle !== undefined) return obstacle;
     const { id } = plans.add(map, request);
-    const notes = [...planned.notes, ...this.#awayNotes(wish)];
+    const notes = [...planned.notes, ...this.#awayNotes(wish), ...lowDiskNotes(moves, disks)];
     const regionLosses = plannedLosses(map, next);
     return { kind: 'planned', id, mapNumber: map.number, present, next, moves, notes, regionLosses };
   }

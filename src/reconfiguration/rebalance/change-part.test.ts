@@ -76,7 +76,7 @@ function partOf(self: string, replication = 3, [oldNodes, nextNodes] = ['abc', '
     settledEpoch: async () => 77,
     isLevel: () => false,
     diskFree: () => 1,
-    diskGuard: { isLow: false },
+    disks: { of: () => 'ok' },
   };
   const part = new ChangePart(dependencies);
   const settle = async (): Promise<void> => {

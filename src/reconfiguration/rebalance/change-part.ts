@@ -11,13 +11,19 @@
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import {
   type CopyPlan,
-  mayStayBehind,
   mustCompare,
   mustRaiseEpochFloor,
   planCopy,
 } from '../../core/cluster-map/change-duties.ts';
 import type { ChangeStep, ClusterMap } from '../../core/cluster-map/cluster-map.ts';
 import type { CopyCounts } from '../../core/cluster-map/copy-sources.ts';
+import {
+  copiesToStayBehind,
+  diskSpaceAdvice,
+  mayCopyIntoReserve,
+  type RequiredCopies,
+} from '../../core/cluster-map/full-replicas.ts';
+import type { DiskLevels } from '../../core/disk-reserve.ts';
 import type { NodeId, PartitionId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
@@ -43,14 +49,18 @@ interface Exchange {
   readonly throttle: Throttle;
   readonly isTransfer: boolean;
   readonly keys: readonly Uint8Array[] | undefined;
-  readonly mayLack: (where: 'here' | 'there', recordKey: Uint8Array) => boolean;
+  readonly copiesToLack: (
+    where: 'here' | 'there',
+    recordKey: Uint8Array,
+  ) => readonly RequiredCopies[] | undefined;
   readonly signal: AbortSignal;
 }
 
 /** See `ExchangeOutcome`. */
 export type ExchangeEnd =
-  | { readonly kind: 'equal' | 'looked' | 'not-ready' | 'stopped' }
-  | { readonly kind: 'failed'; readonly message: string };
+  | { readonly kind: 'equal' }
+  | { readonly kind: 'looked' | 'not-ready' | 'stopped' }
+  | { readonly kind: 'failed'; readonly why?: string; readonly message: string };
 
 export interface ChangePartDependencies {
   readonly env: Pick<Env, 'timers'>;
@@ -72,7 +82,7 @@ export interface ChangePartDependencies {
    */
   readonly settledEpoch: () => Promise<number>;
   readonly diskFree: () => number;
-  readonly diskGuard: { readonly isLow: boolean };
+  readonly disks: Pick<DiskLevels, 'of'>;
   /** Returns true if this store is in sync, so that it can vote on linearizable keys in place of a lost store. */
   readonly isLevel: () => boolean;
 }
@@ -186,12 +196,14 @@ export class ChangePart implements BackgroundService {
 
   /** Returns true if this node has finished its work for the phase. */
   async #work(step: ChangeStep, signal: AbortSignal): Promise<boolean> {
-    const { hints, unownedRecords, settledEpoch } = this.#deps;
+    const { layout, disks, hints, unownedRecords, settledEpoch } = this.#deps;
     if (step === 'copy' && !(await this.#copy(signal))) return false;
     if (!(await this.#compareAll(step, signal))) return false;
     const target = await hints.waitsFor(signal);
     if (target !== undefined) {
-      this.#waitsFor = `replaying hints for ${target}`;
+      const cause =
+        disks.of(target) === 'full' ? `, whose disk is almost full; ${diskSpaceAdvice(step)}` : '';
+      this.#waitsFor = `replaying hints for ${target}${cause}`;
       return false;
     }
     if (step === 'both') {
@@ -205,6 +217,9 @@ export class ChangePart implements BackgroundService {
     if (signal.aborted) return false;
     if (step !== 'tidy') return true;
     this.#waitsFor = 'dropping the data that it has transferred';
+    // Erasing a bucket's large values from a region needs room for the other values in their files.
+    if (layout.region !== undefined && disks.of(layout.self.id) !== 'ok')
+      this.#waitsFor += `, on a disk that is almost full; if this doesn't finish, ${diskSpaceAdvice(step)}`;
     await unownedRecords.drop(signal);
     // A power failure could undo an unsynced removal.
     await this.#flush();
@@ -214,7 +229,7 @@ export class ChangePart implements BackgroundService {
 
   /** Returns true if all incoming partitions have been copied. */
   async #copy(signal: AbortSignal): Promise<boolean> {
-    const { layout, store, copyPartitions } = this.#deps;
+    const { layout, store, disks, copyPartitions } = this.#deps;
     const self = layout.self.id;
     if (this.#plan === undefined) {
       this.#before = this.copied;
@@ -226,7 +241,9 @@ export class ChangePart implements BackgroundService {
     this.#plan = plan;
     this.#counts.partitionsDone = incoming.size - missing.size;
     if (missing.size === 0) return true;
-    this.#waitsFor = this.#deps.diskGuard.isLow ? 'waiting for free disk space' : 'copying';
+    const mayUseReserve = mayCopyIntoReserve(self, changed);
+    const lacksSpace = mayUseReserve ? disks.of(self) === 'full' : disks.of(self) !== 'ok';
+    this.#waitsFor = lacksSpace ? `waiting for free disk space; ${diskSpaceAdvice('copy')}` : 'copying';
     if (mustRaiseEpochFloor(plan)) await store.identity.epochs.raiseFloor();
     plan.isEpochFloorRaised = true;
     // Exclude lost replicas. If they were the only nodes that stored all of a partition's owner classes, the
@@ -238,7 +255,7 @@ export class ChangePart implements BackgroundService {
         .map((replicas) => replicas.filter((node) => !this.#lost.includes(node)))
         .filter((replicas) => replicas.length > 0);
     const isUrgent = !layout.map.present.members.some(({ id }) => id === self);
-    return await copyPartitions({ missing, counts: this.#counts, ownersOf, isUrgent }, signal);
+    return await copyPartitions({ missing, counts: this.#counts, ownersOf, isUrgent, mayUseReserve }, signal);
   }
 
   /** Returns true if all of the phase's exchanges have succeeded. Skips those that already succeeded under this map. */
@@ -247,7 +264,7 @@ export class ChangePart implements BackgroundService {
     const self = layout.self.id;
     const isTransfer = step === 'tidy';
     const options = { scope: 'held', throttle: unthrottled, isTransfer, signal } as const;
-    let isComplete = true;
+    let problem: string | undefined;
     for (const ownerClass of layout.classNumbers) {
       const due = layout
         .changedPartitions(ownerClass)
@@ -259,27 +276,42 @@ export class ChangePart implements BackgroundService {
         if (this.#compared.has(name)) continue;
         this.#waitsFor = `running anti-entropy with ${peer}`;
         const keys = isTransfer ? this.#lateKeysFor(peer, ownerClass) : undefined;
-        const mayLack: Exchange['mayLack'] = (where, recordKey) =>
-          !signal.aborted && this.#mayLack(where === 'here' ? self : peer, step, ownerClass, recordKey);
-        const end = await antiEntropy.compare({ ...options, peer, replication: ownerClass, keys, mayLack });
+        const copiesToLack: Exchange['copiesToLack'] = (where, recordKey) => {
+          const [full, holder] = where === 'here' ? [self, peer] : [peer, self];
+          return signal.aborted
+            ? undefined
+            : this.#copiesToLack({ full, holder, step }, ownerClass, recordKey);
+        };
+        const end = await antiEntropy.compare({
+          ...options,
+          peer,
+          replication: ownerClass,
+          keys,
+          copiesToLack,
+        });
         // Fall back to a full exchange. For example, a local record may be corrupt and need repair from other replicas.
         if (end.kind === 'looked') lateWrites.forget();
         if (signal.aborted) return false;
         if (end.kind === 'equal') this.#compared.add(name);
         else {
-          this.#waitsFor = `anti-entropy with ${peer} did not complete: ${end.kind === 'failed' ? end.message : incompleteReasons[end.kind]}`;
-          isComplete = false;
+          problem = `anti-entropy with ${peer} did not complete: ${reasonOf(end, step)}`;
         }
       }
     }
-    return isComplete;
+    if (problem !== undefined) this.#waitsFor = problem;
+    return problem === undefined;
   }
 
-  #mayLack(node: NodeId, step: ChangeStep, ownerClass: OwnerClass, recordKey: Uint8Array): boolean {
+  #copiesToLack(
+    missing: { readonly full: NodeId; readonly holder: NodeId; readonly step: ChangeStep },
+    ownerClass: OwnerClass,
+    recordKey: Uint8Array,
+  ): readonly RequiredCopies[] | undefined {
     const { layout } = this.#deps;
     const id = partitionOf(tokenOf(layout.hash64, recordKey), layout.partitions);
     const changed = layout.changedPartitions(ownerClass).find(({ partition }) => partition === id);
-    return changed === undefined || mayStayBehind(node, step, changed, layout.regionOf);
+    if (changed === undefined) return [];
+    return copiesToStayBehind({ ...missing, ...changed, lost: this.#lost }, layout.regionOf);
   }
 
   /** Returns the keys that may still need to be transferred to a peer, or `undefined` if they're unknown. */
@@ -298,4 +330,9 @@ export class ChangePart implements BackgroundService {
     await store.flush();
     await store.identity.saveHighWater(store.identity.highWaterMicros + 1);
   }
+}
+
+function reasonOf(end: Exclude<ExchangeEnd, { readonly kind: 'equal' }>, step: ChangeStep): string {
+  if (end.kind !== 'failed') return incompleteReasons[end.kind];
+  return end.why === 'no-space' ? `${end.message}; ${diskSpaceAdvice(step)}` : end.message;
 }

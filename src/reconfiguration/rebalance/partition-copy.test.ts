@@ -73,7 +73,7 @@ class Copying {
         }),
       },
       throttle: unthrottled,
-      diskGuard: { isLow: false },
+      diskGuard: { isLow: false, isFull: false },
       keysPerSecond: 1e9,
     };
     const request = {

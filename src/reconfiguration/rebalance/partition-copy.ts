@@ -23,7 +23,7 @@ export interface PartitionCopyDependencies extends CopiedRecordsDependencies, Co
     latencyMs(node: NodeId): number;
   };
   readonly throttle: Throttle;
-  readonly diskGuard: { readonly isLow: boolean };
+  readonly diskGuard: { readonly isLow: boolean; readonly isFull: boolean };
 }
 
 /** Returns true if all partitions were copied. A newer map or a lack of disk space ends the copy early. Rejects with EngineError. */
@@ -69,7 +69,9 @@ export class PartitionCopy {
 
   /** Whether to stop copying. The copy stops as soon as this node starts storing a newer map, which may delete a bucket. */
   get #isOver(): boolean {
-    return this.#signal.aborted || this.#deps.diskGuard.isLow || this.#deps.layout.newest !== this.#mapNumber;
+    const { diskGuard, layout } = this.#deps;
+    const lacksSpace = this.#request.mayUseReserve === true ? diskGuard.isFull : diskGuard.isLow;
+    return this.#signal.aborted || lacksSpace || layout.newest !== this.#mapNumber;
   }
 
   /**

@@ -2,6 +2,7 @@
 
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { MalformedError } from '../../core/binary.ts';
+import type { RequiredCopies } from '../../core/cluster-map/full-replicas.ts';
 import type { NodeId, PartitionId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
@@ -26,6 +27,7 @@ import type { ComparedScope } from './held-partitions.ts';
 import type { HistoryTransfer } from './history-transfer.ts';
 import {
   checkKey,
+  holdsRecord,
   type KeyRepair,
   type KeyRepairDependencies,
   repairKey,
@@ -64,8 +66,11 @@ export interface ExchangeRequest {
   readonly isTransfer?: boolean;
   /** If true, the exchange succeeds even if the two nodes can't repair some keys. The outcome lists the affected partitions. */
   readonly mayLeaveKeys?: boolean;
-  /** Returns true if the exchange may succeed although this node or the peer has no space for the key. */
-  readonly mayLack?: (where: Side, recordKey: Uint8Array) => boolean;
+  /**
+   * Called if this node or the peer has no space for a record. Returns the copies that other nodes must hold for the exchange to
+   * succeed anyway, or `undefined` if it must fail.
+   */
+  readonly copiesToLack?: (where: Side, recordKey: Uint8Array) => readonly RequiredCopies[] | undefined;
   /** If true, the partitions that have trees are repaired while other trees are being built. The outcome is still `not-ready`. */
   readonly allowsPartial?: boolean;
   /** True if the peer is in another region. The exchange then keeps more requests in flight. */
@@ -180,15 +185,28 @@ class ExchangeRun {
     this.#deps = dependencies;
     this.#request = request;
     this.#counts = counts;
-    const { env, layout, trees, peers } = dependencies;
-    const { peer, ownerClass, scope = 'owned', throttle } = request;
+    const { peer, ownerClass, scope = 'owned' } = request;
     // Reset the traffic counters, because a retry may reuse `counts` and must not report the earlier attempt's traffic again.
-    const traffic = Object.assign(counts, { calls: 0, bytesExchanged: 0 });
-    const link = peers.background(peer);
-    const window = request.isRemote === true ? new KeyWindow() : undefined;
-    this.#window = window;
-    this.#peer = new ExchangePeer({ env, layout, link, throttle, ownerClass, scope, traffic, window });
-    this.#shared = trees.sharedPartitions(peer, ownerClass, scope);
+    Object.assign(counts, { calls: 0, bytesExchanged: 0 });
+    this.#window = request.isRemote === true ? new KeyWindow() : undefined;
+    this.#peer = this.#connect(peer, this.#window);
+    this.#shared = dependencies.trees.sharedPartitions(peer, ownerClass, scope);
+  }
+
+  #connect(node: NodeId, window?: KeyWindow): ExchangePeer {
+    const { env, layout, peers } = this.#deps;
+    const { ownerClass, scope = 'owned', throttle } = this.#request;
+    const link = peers.background(node);
+    return new ExchangePeer({
+      env,
+      layout,
+      link,
+      throttle,
+      ownerClass,
+      scope,
+      traffic: this.#counts,
+      window,
+    });
   }
 
   async run(): Promise<ExchangeOutcome> {
@@ -355,7 +373,7 @@ class ExchangeRun {
       const onPulled = this.#request.isRemote === true ? this.#deps.passOn : undefined;
       repair = await repairOne({ records, peer: this.#peer, tombstones, onPulled }, recordKey);
     } catch (error) {
-      if (error instanceof NoSpaceError) return this.#rejected('here', recordKey, error.message);
+      if (error instanceof NoSpaceError) return await this.#rejected('here', recordKey, error.message);
       if (!(error instanceof MalformedError)) throw error;
       // The record can't be decoded or its bucket is unknown, so the replicas can't sync it.
       this.#leave(partition);
@@ -375,7 +393,7 @@ class ExchangeRun {
         return;
       }
       case 'failed':
-        if (repair.why === 'no-space') return this.#rejected('there', recordKey, repair.message);
+        if (repair.why === 'no-space') return await this.#rejected('there', recordKey, repair.message);
         if (repair.why !== 'refused') return this.#end(repair);
         // The record is too large to send, or the peer isn't allowed to store it. Other records aren't affected, so continue.
         this.#leave(partition);
@@ -384,11 +402,28 @@ class ExchangeRun {
   }
 
   /** Handles a key that a node has no space for. The exchange continues, because that node can still apply deletes and send data. */
-  #rejected(where: Side, recordKey: Uint8Array, message: string): void {
-    if (this.#request.mayLack?.(where, recordKey) === true) return;
+  async #rejected(where: Side, recordKey: Uint8Array, message: string): Promise<void> {
+    if (await this.#mayLack(where, recordKey)) return;
     this.#leave(undefined);
     this.#noSpace ??= { kind: 'failed', why: 'no-space', message };
     if (this.#counts.keysLeft >= rejectedKeysMax) this.#end(this.#noSpace);
+  }
+
+  /** Returns true if enough other nodes hold the record that this node or the peer has no space for. */
+  async #mayLack(where: Side, recordKey: Uint8Array): Promise<boolean> {
+    const required = this.#request.copiesToLack?.(where, recordKey)?.filter(({ count }) => count > 0);
+    if (required === undefined || required.length === 0) return required !== undefined;
+    const held =
+      where === 'here' ? await this.#peer.read(recordKey) : this.#deps.records.readStored(recordKey);
+    if (held.kind !== 'found') return false;
+    const holders = new Set<NodeId>();
+    for (const node of new Set(required.flatMap(({ nodes }) => nodes))) {
+      if (this.#isOver) break;
+      if (await holdsRecord(this.#connect(node), recordKey, held.record)) holders.add(node);
+      if (required.every(({ nodes, count }) => nodes.filter((each) => holders.has(each)).length >= count))
+        return true;
+    }
+    return false;
   }
 
   /** Records a key that the two nodes can't repair on their own. */

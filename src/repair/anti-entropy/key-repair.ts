@@ -6,7 +6,7 @@
 import { equalBytes } from '../../core/bytes.ts';
 import { mergeRecords } from '../../core/causality/record.ts';
 import { decodeRecord } from '../../core/causality/record-codec.ts';
-import { isLinearizableRecord } from '../../core/linearizable/linearizable-record-codec.ts';
+import { isLinearizableRecord, stampOfRecord } from '../../core/linearizable/linearizable-record-codec.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { digest64 } from '../../env/xxhash.ts';
 import type { StoredRead } from '../../storage/stores/record-store.ts';
@@ -116,15 +116,30 @@ export async function transferKey(
   const theirs = await peer.read(recordKey);
   if (theirs.kind === 'failed') return theirs;
   if (theirs.kind === 'damaged') return { kind: 'damaged' };
-  if (theirs.kind === 'found') {
-    const [known, held] = [decodeRecord(theirs.record, crc32), decodeRecord(own.record, crc32)];
-    // Comparing clocks is not enough. Each attempt of a retried write has its own dot, and a replica drops all the attempts once
-    // any one of them is superseded.
-    if (mergeRecords(known, held, 'siblings') === known) return { kind: 'equal' };
-  }
+  if (theirs.kind === 'found' && covers(theirs.record, own.record)) return { kind: 'equal' };
   const sent = await peer.merge(recordKey, () => own.record);
   if (sent.kind !== 'merged') return sent;
   return { kind: sent.changed ? 'repaired' : 'equal' };
+}
+
+/** Returns true if the peer's record of a key covers `record`, and false if that is unknown. Rejects with MalformedError. */
+export async function holdsRecord(
+  peer: ExchangePeer,
+  recordKey: Uint8Array,
+  record: Uint8Array,
+): Promise<boolean> {
+  const theirs = await peer.read(recordKey);
+  return theirs.kind === 'found' && covers(theirs.record, record);
+}
+
+/** Returns true if merging `other` into `record` would change nothing. */
+function covers(record: Uint8Array, other: Uint8Array): boolean {
+  if (equalBytes(record, other)) return true;
+  if (isLinearizableRecord(other)) return stampOfRecord(record, crc32) >= stampOfRecord(other, crc32);
+  const known = decodeRecord(record, crc32);
+  // Comparing clocks is not enough. Each attempt of a retried write has its own dot, and a replica drops all the attempts once
+  // any one of them is superseded.
+  return mergeRecords(known, decodeRecord(other, crc32), 'siblings') === known;
 }
 
 function isSame(a: StoredRead, b: StoredRead): boolean {

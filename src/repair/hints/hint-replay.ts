@@ -16,7 +16,13 @@ import type { NodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
 import { TokenBucket } from '../../core/rate-limit/token-bucket.ts';
-import { hintReceivers, isRemoteTarget, lostTargets, receiversWithout } from '../../core/repair/hint.ts';
+import {
+  type HintDelivery,
+  hintReceivers,
+  isRemoteTarget,
+  lostTargets,
+  overallDelivery,
+} from '../../core/repair/hint.ts';
 import { ReplayWindow } from '../../core/repair/replay-window.ts';
 import { sleep } from '../../env/async.ts';
 import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
@@ -27,6 +33,7 @@ import type { Metrics } from '../../observe/metrics.ts';
 import { logFailure } from '../../storage/log-failure.ts';
 import type { HintOrder } from '../../storage/stores/hint-format.ts';
 import type { Hint, HintStore } from '../../storage/stores/hint-store.ts';
+import { FullDiskBypass } from './full-disk-bypass.ts';
 import type { DroppedHint, HintTargets } from './hint-keeper.ts';
 import { MisplacedHints } from './misplaced-hints.ts';
 import { RejectingTargets } from './rejecting-targets.ts';
@@ -62,15 +69,6 @@ export interface HintReplayDependencies {
   readonly coordinator: { repairLater(bucket: Bucket, recordKey: Uint8Array): void };
 }
 
-/**
- * The result of sending a hint.
- * - `confirmed`: the record is durable on the target.
- * - `refused`: the target's record of this key is corrupt and awaits repair. Other hints may still succeed.
- * - `outdated`: the target has collected tombstones that may be newer than the hint.
- * - `unreachable`: the target didn't respond.
- */
-export type HintDelivery = 'confirmed' | 'refused' | 'outdated' | 'unreachable';
-
 export interface HintReplayOptions {
   /** How often targets with hints are checked. */
   readonly intervalMs: number;
@@ -98,8 +96,6 @@ const sweepMsMin = 1_000;
 const sweepMsMax = 60_000;
 /** How often to log dropped hints that counted toward acknowledged writes. */
 const reportMs = 60_000;
-/** How long a target whose disk is full is treated as down during a membership change. */
-const fullMs = 10_000;
 
 /** The state of one replay to one target. */
 interface Run {
@@ -128,8 +124,7 @@ export class HintReplay implements BackgroundService {
   readonly #swept = new Map<NodeId, HintOrder>();
   /** For each target, the number of dropped hints that haven't been logged yet. Counts only hints for acknowledged writes. */
   readonly #countedDropped = new Map<NodeId, number>();
-  /** The targets that had no space for a hint during a membership change, and when to try them again. */
-  readonly #fullUntilMs = new Map<NodeId, number>();
+  readonly #bypass: FullDiskBypass;
   readonly #tasks: TaskGroup;
   #confirmed = 0;
 
@@ -139,6 +134,7 @@ export class HintReplay implements BackgroundService {
     this.#tasks = new TaskGroup(dependencies.env.timers, logFailure(dependencies.log, 'hint replay'));
     this.#rejecting = new RejectingTargets(dependencies, options.intervalMs);
     this.#strays = new MisplacedHints(dependencies, options.writesEndMs);
+    this.#bypass = new FullDiskBypass({ ...dependencies, deliver: this.#deliver.bind(this) });
   }
 
   start(): void {
@@ -159,6 +155,11 @@ export class HintReplay implements BackgroundService {
     return this.#rejecting.rejectedMs(target);
   }
 
+  /** See `FullDiskBypass.send`. */
+  bypassFullDisks(target: NodeId, recordKey: Uint8Array, mayStay: boolean): Promise<boolean> {
+    return this.#bypass.send(target, recordKey, mayStay);
+  }
+
   /** Stops replaying, and resolves once all in-flight hints have completed. The store can then be closed. */
   async stop(): Promise<void> {
     await this.#tasks.stop();
@@ -166,13 +167,11 @@ export class HintReplay implements BackgroundService {
   }
 
   #poll(): void {
-    const { env, hints, peers, layout } = this.#deps;
+    const { hints, peers, layout } = this.#deps;
     this.#rejecting.forgetAbsent();
-    for (const [target, untilMs] of this.#fullUntilMs)
-      if (env.clock.monotonicMs() >= untilMs && !this.#running.has(target)) this.#fullUntilMs.delete(target);
     for (const target of hints.targets().keys()) {
       if (this.#running.has(target) || this.#rejecting.isPaused(target)) continue;
-      const isUp = layout.isMember(target) && peers.isUp(target) && !this.#fullUntilMs.has(target);
+      const isUp = layout.isMember(target) && peers.isUp(target);
       if (isUp || this.#strays.begin(target)) void this.#tasks.run(() => this.#replay(target, isUp));
     }
   }
@@ -193,7 +192,7 @@ export class HintReplay implements BackgroundService {
     this.#running.add(target);
     try {
       for await (const hint of this.#hintsOf(target)) {
-        const replicas = this.#receiversOf(hint.recordKey, hint.counted ? target : undefined);
+        const replicas = this.#receiversOf(hint.recordKey);
         if (replicas === undefined) {
           await this.#drop(target, hint, 'no-bucket');
           continue;
@@ -218,17 +217,11 @@ export class HintReplay implements BackgroundService {
     }
   }
 
-  /**
-   * The nodes that may receive a hint for the key, or `undefined` if its bucket was deleted. `countedFor` is the target of a hint
-   * that counted toward a write. A membership change waits for such a hint, so the hint bypasses a target whose disk is full.
-   */
-  #receiversOf(recordKey: Uint8Array, countedFor?: NodeId): readonly NodeId[] | undefined {
+  /** The nodes that may receive a hint for the key, or `undefined` if its bucket was deleted. */
+  #receiversOf(recordKey: Uint8Array): readonly NodeId[] | undefined {
     const { layout } = this.#deps;
     const owners = layout.ownersOfKey(recordKey);
-    if (owners === undefined) return undefined;
-    const lost = lostTargets(layout.map, layout.self.id);
-    const isFull = countedFor !== undefined && this.#fullUntilMs.has(countedFor);
-    return (isFull ? receiversWithout(countedFor, owners, lost) : undefined) ?? hintReceivers(owners, lost);
+    return owners && hintReceivers(owners, lostTargets(layout.map, layout.self.id));
   }
 
   /** Yields a target's hints, oldest first, starting after `from` if given. */
@@ -272,7 +265,7 @@ export class HintReplay implements BackgroundService {
   /** Rereads a hint and sends it. While the hint was throttled, its key may have moved or its bucket may have been recreated. */
   #sendCurrent(target: NodeId, recordKey: Uint8Array, isUp: boolean, run: Run): void {
     const hint = this.#deps.hints.get(target, recordKey);
-    const replicas = this.#receiversOf(recordKey, hint?.counted === true ? target : undefined);
+    const replicas = this.#receiversOf(recordKey);
     if (hint === undefined || replicas === undefined) return;
     const isReplica = replicas.includes(target);
     if (isReplica && !isUp) return;
@@ -290,7 +283,9 @@ export class HintReplay implements BackgroundService {
     run.inFlight++;
     run.bytesInFlight += bytes;
     this.#deliver(target, hint, replicas)
-      .then((delivery) => this.#delivered(target, hint, delivery, replicas === undefined, run))
+      .then((deliveries) =>
+        this.#delivered(target, hint, overallDelivery(deliveries), replicas === undefined, run),
+      )
       .catch((error: unknown) => {
         run.ended = true;
         logFailure(this.#deps.log, 'hint replay')(error);
@@ -305,12 +300,16 @@ export class HintReplay implements BackgroundService {
       });
   }
 
-  async #deliver(target: NodeId, hint: Hint, replicas: readonly NodeId[] | undefined): Promise<HintDelivery> {
+  /** Returns the result for the target, or for each of `replicas` if they are given. */
+  async #deliver(
+    target: NodeId,
+    hint: Hint,
+    replicas: readonly NodeId[] | undefined,
+  ): Promise<readonly HintDelivery[]> {
     const { hints, peers, layout } = this.#deps;
     const { recordKey, record } = hint;
     // Read the version first, because the map may change while the hint is being marked as sent.
     const mapNumber = layout.version;
-    const isBypass = replicas !== undefined && this.#receiversOf(recordKey)?.includes(target) === true;
     // Don't trust `hint.unsent` if the cluster map shows that one of the hint's writes was already delivered. In that case, the
     // flag is set only because this store was rolled back.
     const isUnsent =
@@ -320,7 +319,8 @@ export class HintReplay implements BackgroundService {
       );
     // Only a hint's first delivery attempt can include the watermarks of the new replicas. Don't waste that attempt if all of them
     // are down.
-    if (isUnsent && replicas?.every((replica) => !peers.isUp(replica)) === true) return 'unreachable';
+    if (isUnsent && replicas?.every((replica) => !peers.isUp(replica)) === true)
+      return replicas.map(() => 'unreachable');
     // The watermark in a previously sent hint describes the original target's store, so it doesn't apply to these replicas.
     const marked = replicas?.map((replica) => ({
       home: replica,
@@ -329,19 +329,13 @@ export class HintReplay implements BackgroundService {
     if (isUnsent) await this.#aboutToSend(target, hint);
     if (marked === undefined) {
       const { receiverMark } = hint.unsent ? (hints.get(target, recordKey) ?? { receiverMark: 0 }) : hint;
-      return await this.#merge(target, { ...hint, receiverMark }, mapNumber);
+      return [await this.#merge(target, { ...hint, receiverMark }, mapNumber)];
     }
-    const deliveries = await Promise.all(
+    return await Promise.all(
       marked.map(({ home: replica, receiverMark }) =>
         this.#merge(replica, { ...hint, receiverMark }, mapNumber),
       ),
     );
-    // A full target is still a replica, and can accept the hint with its own watermark once it has space. Keep the hint for it
-    // unless all the other replicas have the write.
-    if (isBypass && deliveries.includes('outdated')) return 'unreachable';
-    // `confirmed` outranks `outdated`, because the write is safe if any replica has accepted it.
-    const order = ['unreachable', 'refused', 'confirmed', 'outdated'] as const;
-    return order.find((kind) => deliveries.includes(kind)) ?? 'unreachable';
   }
 
   async #merge(
@@ -349,7 +343,7 @@ export class HintReplay implements BackgroundService {
     { recordKey, record, receiverMark }: Hint,
     mapNumber: number,
   ): Promise<HintDelivery> {
-    const { env, layout, clientOf } = this.#deps;
+    const { layout, clientOf } = this.#deps;
     if (!layout.isMember(node)) return 'unreachable';
     const options = { origin: 'hint', sync: true, receiverMark } as const;
     const response = await new Promise<MergeResponse>((done) =>
@@ -358,10 +352,7 @@ export class HintReplay implements BackgroundService {
     if (response.kind === 'merged') return response.synced ? 'confirmed' : 'refused';
     const { reason } = response;
     if (reason === 'outdated') return 'outdated';
-    if (reason === 'disk-full' && layout.map.change !== undefined && !this.#fullUntilMs.has(node)) {
-      this.#fullUntilMs.set(node, env.clock.monotonicMs() + fullMs);
-      this.#strays.rescan(node);
-    }
+    if (reason === 'disk-full') this.#bypass.foundFull(node);
     return reason === 'refused' || reason === 'record-damaged' ? 'refused' : 'unreachable';
   }
 

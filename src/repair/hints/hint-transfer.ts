@@ -19,7 +19,7 @@ import type { HintReplay } from './hint-replay.ts';
 
 export interface HintTransferDependencies {
   readonly hints: Pick<HintStore, 'targets' | 'oldest' | 'at' | 'remove' | 'onCounted'>;
-  readonly replay: Pick<HintReplay, 'rejectedMs'>;
+  readonly replay: Pick<HintReplay, 'rejectedMs' | 'bypassFullDisks'>;
   readonly env: Pick<Env, 'clock'>;
   readonly log: Logger;
   readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'ownersOfKey' | 'onChange' | 'region' | 'regionOf'>;
@@ -31,6 +31,8 @@ export interface HintTransferDependencies {
  */
 const rejectedMsMax = 60_000;
 const pageSize = 128;
+/** The number of hints that are checked concurrently. Those that bypass a full disk share an fsync on each replica. */
+const batchSize = 16;
 
 export class HintTransfer {
   readonly #deps: HintTransferDependencies;
@@ -99,16 +101,33 @@ export class HintTransfer {
     while (!signal.aborted) {
       this.#goBack(target);
       const places = await hints.oldest(target, this.#passed.get(target), pageSize);
-      for (const place of places) {
-        if (place.keptAtMicros > untilMicros) return false;
-        const hint = await hints.at(target, place);
-        if (hint?.counted === true && this.#isDue(place.recordKey)) return true;
-        if (hint !== undefined && this.#isExpelled(hint) && !(await this.#expel(target, hint))) return true;
-        this.#passed.set(target, place);
+      const older = places.filter(({ keptAtMicros }) => keptAtMicros <= untilMicros);
+      for (let from = 0; from < older.length; from += batchSize) {
+        const batch = older.slice(from, from + batchSize);
+        const blocking = await Promise.all(batch.map((place) => this.#blocks(target, place)));
+        // A new map restarts the scan.
+        if (signal.aborted) return false;
+        for (const [index, place] of batch.entries()) {
+          if (blocking[index] === true) return true;
+          this.#passed.set(target, place);
+        }
       }
+      if (older.length < places.length) return false;
       if (places.length < pageSize && !this.#counted.has(target)) break;
     }
     return false;
+  }
+
+  /** Returns true if the change must wait for the hint. First tries to expel the hint, or to send it past a full disk. */
+  async #blocks(target: NodeId, place: HintOrder): Promise<boolean> {
+    const { hints, replay, layout } = this.#deps;
+    const hint = await hints.at(target, place);
+    if (hint === undefined) return false;
+    const isExpelled = this.#isExpelled(hint);
+    if (!hint.counted) return isExpelled && !(await this.#expel(target, hint));
+    if (!isExpelled && !this.#isDue(place.recordKey)) return false;
+    const mayStay = !isExpelled && !isLeaving(layout.map, layout.self.id);
+    return !(await replay.bypassFullDisks(target, place.recordKey, mayStay));
   }
 
   #isDue(recordKey: Uint8Array): boolean {
@@ -123,10 +142,10 @@ export class HintTransfer {
     return layout.ownersOfKey(recordKey) !== undefined && !isResident(layout, recordKey);
   }
 
-  /** Drops the hint, unless it counted toward an acknowledged write. Returns false if the hint may still exist. */
-  async #expel(target: NodeId, { recordKey, record, counted }: Hint): Promise<boolean> {
+  /** Drops the hint. Returns false if it may still exist. */
+  async #expel(target: NodeId, { recordKey, record }: Hint): Promise<boolean> {
     const { hints, metrics } = this.#deps;
-    if (counted || !(await hints.remove(target, recordKey, record))) return false;
+    if (!(await hints.remove(target, recordKey, record))) return false;
     metrics.hintsDropped(target, 'no-copies').add();
     return true;
   }

@@ -68,13 +68,14 @@ test.each(['outdated', 'confirmed'] as const)(
     const targets = { a: new Target(), b: new Target(), c: new Target() };
     const { record } = written(await (await openStore()).write('k', 'v'));
     await keep(store, 'k', record, { counted: true });
-    const { look: poll, layout, dropped } = startReplay(store.hints, targets);
+    const { look: poll, layout, dropped, replay } = startReplay(store.hints, targets);
     const owners = { homes: [a, b], groups: [[a, b]], learners: ['c'] };
     Object.assign(layout, { ownersOfKey: () => owners });
     Object.assign(targets.a, { response: 'disk-full' });
     targets.b.response = 'outdated';
     targets.c.response = response;
     for (let i = 0; i < 2; i++) await poll();
+    expect(await replay.bypassFullDisks(a, keyOf('k'), true)).toBe(response === 'confirmed');
     expect([targets.c.deliveries > 0, dropped]).toEqual([true, []]);
     targets.a.response = 'confirmed';
     for (let i = 0; i < 2; i++) await poll(10_000);

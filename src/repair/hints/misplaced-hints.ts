@@ -44,11 +44,6 @@ export class MisplacedHints {
     this.#settledMs = this.#deps.env.clock.monotonicMs() + this.#writesEndMs;
   }
 
-  /** Makes the next call of `begin` return true. */
-  rescan(target: NodeId): void {
-    this.#searchedMs.delete(target);
-  }
-
   /** Records that one of the target's misplaced hints is still undelivered. */
   leave(target: NodeId): void {
     this.#left.add(target);

@@ -70,7 +70,7 @@ export const brokenReconfiguration: readonly BrokenVersion[] = [
     patches: [
       {
         file: part,
-        was: 'const end = await antiEntropy.compare({ ...options, peer, replication: ownerClass, keys, mayLack });',
+        was: 'const end = await antiEntropy.compare({ ...options, peer, replication: ownerClass, keys, copiesToLack });',
         becomes: "const end: ExchangeEnd = { kind: 'equal' };",
       },
     ],
@@ -109,6 +109,32 @@ export const brokenReconfiguration: readonly BrokenVersion[] = [
     profile: 'replace',
     patches: [
       { file: part, was: 'for (const node of [self, ...this.#lost])', becomes: 'for (const node of [self])' },
+    ],
+  },
+  {
+    name: 'full-replica-always-stays-behind',
+    caughtBy: 'test/simulation/scenarios/full-disk-changes.test.ts',
+    bug: 'a lower replication factor takes effect although only departing replicas hold the writes that a full replica lacks',
+    repeats: 'Cassandra: lowering a replication factor without a repair',
+    patches: [
+      {
+        file: 'src/core/cluster-map/full-replicas.ts',
+        was: 'if (departing.length === 0) return [];',
+        becomes: 'return [];',
+      },
+    ],
+  },
+  {
+    name: 'bypassed-hint-always-removed',
+    caughtBy: 'test/simulation/scenarios/full-disk-changes.test.ts',
+    bug: 'a departing node discards the hints that full replicas have no space for',
+    repeats: 'Cassandra: a decommissioned node loses its hints',
+    patches: [
+      {
+        file: 'src/core/repair/hint.ts',
+        was: "return confirmed.length >= quorumOf(homes.length) ? 'remove' : 'wait';",
+        becomes: "return 'remove';",
+      },
     ],
   },
   {

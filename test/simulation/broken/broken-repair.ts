@@ -243,9 +243,9 @@ export const brokenRepair: readonly BrokenVersion[] = [
     patches: [
       {
         file: 'src/repair/hints/hint-replay.ts',
-        was: 'const replicas = this.#receiversOf(hint.recordKey,',
+        was: 'const replicas = this.#receiversOf(hint.recordKey);',
         becomes:
-          'if (hint.counted && !hint.madeHere) continue;\n        const replicas = this.#receiversOf(hint.recordKey,',
+          'if (hint.counted && !hint.madeHere) continue;\n        const replicas = this.#receiversOf(hint.recordKey);',
       },
     ],
   },

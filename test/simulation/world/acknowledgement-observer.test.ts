@@ -77,9 +77,13 @@ class Disks {
   /**
    * Returns the violations when `owners` take over a write that two replicas acknowledged. The joint phase began at `togetherMs`.
    */
-  replacedBy(owners: readonly string[], togetherMs = 95): readonly string[] {
+  replacedBy(owners: readonly string[], togetherMs = 95, low: readonly string[] = []): readonly string[] {
     this.#write({ acked: 2, synced: 2 });
-    this.#observer.ownersReplaced(togetherMs, () => owners);
+    this.#observer.ownersReplaced(
+      togetherMs,
+      () => owners,
+      () => low,
+    );
     return this.#messages;
   }
 
@@ -212,4 +216,13 @@ test('ignores a touch that found no value', () => {
   observer.writeDone(history.attempts[0] as WriteAttempt);
   observer.faultsOver();
   expect(observer.violations).toEqual([]);
+});
+
+test('a replica with a low disk may lack a write only if every read quorum still has it', () => {
+  const replacedBy = (owners: readonly string[]) =>
+    new Disks().holds('n1', 2).holds('n2', 2).replacedBy(owners, 95, ['n3']);
+  expect(replacedBy(['n1', 'n3'])).toEqual([]);
+  expect(replacedBy(['n3'])).toEqual([
+    expect.stringContaining('n3 became a replica of the key, but lacks it'),
+  ]);
 });

@@ -10,7 +10,8 @@
  * `copies-left.ts` requires. A corrupt record counts as a copy, because the corruption is detectable.
  *
  * `next-owners-filled`: when the joint phase ends, each new replica holds every write acknowledged before that phase, provided that
- * at least one copy must have survived.
+ * at least one copy must have survived. A remaining replica with a low disk may lack the write, but another replica must then hold
+ * it, and every read quorum must still include a quorum write.
  *
  * Replicas that lost data since the call started are exempt, though a power failure excuses only unsynced data. Hints on a lost
  * disk are exempt too.
@@ -21,7 +22,7 @@ import type { VersionedRecord } from '../../../src/core/causality/record.ts';
 import { decodeHint } from '../../../src/storage/stores/hint-format.ts';
 import { openValue } from '../../../src/storage/value-envelope.ts';
 import { attemptText, violationOf } from '../../checkers/attempt-text.ts';
-import { copiesOf, lossesOfReplicas } from '../../checkers/copies-left.ts';
+import { copiesOf, lossesOfReplicas, quorumOf } from '../../checkers/copies-left.ts';
 import type {
   KeyPlacement,
   MemoryLoss,
@@ -210,9 +211,13 @@ export class AcknowledgementObserver {
 
   /**
    * Checks `next-owners-filled` at the end of a joint phase that began at `togetherMs`, before any node uses the new map.
-   * `newOwnersOf` returns nothing for keys whose replicas are unchanged.
+   * `newOwnersOf` returns nothing for keys whose replicas are unchanged. `lowOwnersOf` returns the remaining replicas with low disks.
    */
-  ownersReplaced(togetherMs: number, newOwnersOf: (recordKey: Uint8Array) => readonly string[]): void {
+  ownersReplaced(
+    togetherMs: number,
+    newOwnersOf: (recordKey: Uint8Array) => readonly string[],
+    lowOwnersOf: (recordKey: Uint8Array) => readonly string[] = () => [],
+  ): void {
     const nowMs = this.#deps.nowMs();
     for (const write of this.writes) {
       if (write.outcome.acked === 0 || write.returnedMs >= togetherMs) continue;
@@ -220,12 +225,17 @@ export class AcknowledgementObserver {
       const owners = newOwnersOf(place.recordKey);
       if (owners.length === 0 || this.#deps.mayBeCollected(write, nowMs)) continue;
       const copies = copiesOf(place, write);
-      if (copiesKept(place, this.#lossesOf(write, place), { attempt: write, copies }, nowMs) === 0) continue;
+      const losses = this.#lossesOf(write, place);
+      if (copiesKept(place, losses, { attempt: write, copies }, nowMs) === 0) continue;
       const lacking = owners.filter(
         (node) =>
           this.#replica(node, place, write, 'entryNow') === 'lacks' && !this.#lostItsDisk(node, togetherMs),
       );
-      if (lacking.length === 0) continue;
+      const isOnQuorum =
+        ['quorum', 'all'].includes(write.level) && write.outcome.hinted === 0 && losses.length === 0;
+      const lackingMax = isOnQuorum ? quorumOf(owners.length) - 1 : owners.length - 1;
+      const low = lowOwnersOf(place.recordKey);
+      if (lacking.length <= lackingMax && lacking.every((node) => low.includes(node))) continue;
       const { bucket, key, id, outcome } = write;
       const message = `${attemptText(write)} was acknowledged as ${outcome.dot}: ${lacking.join(', ')} became a replica of the key, but lacks it`;
       this.violations.push({

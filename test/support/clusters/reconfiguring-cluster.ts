@@ -101,6 +101,7 @@ export class ReconfiguringCluster {
           state: { set: (_, plan) => this.#plans.set(id, plan), get: (node) => this.#plans.get(node) },
         },
       },
+      disks: { of: () => 'ok' },
       changePart: {
         get progress() {
           return progress();
