@@ -9,7 +9,6 @@ import type { EventOwner, Scheduler } from './kernel/scheduler.ts';
 import type { SimulatedEnv } from './kernel/simulated-env.ts';
 import { type KeyName, pathOf, type SeedPlan } from './plan/seed-plan.ts';
 import { resenderKeys } from './resenders.ts';
-import { ttlCounterKeys } from './ttl-counters.ts';
 import type { VirtualTime } from './virtual-time.ts';
 import type { Cluster } from './world/cluster.ts';
 import { eventKind } from './world/world.ts';
@@ -90,7 +89,7 @@ export class Convergence {
       'the keys without a history converge',
       () => this.#differenceText(otherDiffering()),
     );
-    const written = [...keys, ...resenderKeys(plan), ...ttlCounterKeys(plan.ttlCounters)];
+    const written = [...keys, ...resenderKeys(plan)];
     const differing = time.seldom(pollMs, () => cluster.differing(written));
     await this.#untilIdle(
       () => differing() === undefined,
@@ -106,7 +105,8 @@ export class Convergence {
       await time.until(() => misplaced() === undefined, boundMs, 'only replicas hold records', misplaced);
     }
     const workBefore = cluster.work;
-    const collectingBefore = new Set(keys.filter((key) => cluster.isBeingCollected(key)).map(pathOf));
+    const collected = [...keys, ...this.#deps.otherKeys].filter((key) => cluster.isBeingCollected(key));
+    const collectingBefore = new Set(collected.map(pathOf));
     const transports = cluster.connections('final', owner);
     const before = recorder.attempts;
     // A majority alone must have every acknowledged write.
@@ -165,7 +165,9 @@ export class Convergence {
         atMs: late.returnedMs,
       });
     }
-    if (collecting > 0) return;
+    const isCollecting = (key: KeyName): boolean =>
+      collectingBefore.has(pathOf(key)) || cluster.isBeingCollected(key);
+    if (collecting > 0 || this.#deps.otherKeys.some(isCollecting)) return;
     const { keysRepaired, keysCompared } = cluster.work;
     const repaired = keysRepaired - repairedBefore;
     if (repaired > 0) violate('repair-falls-silent', `anti-entropy repaired ${repaired} keys, ${message}`);

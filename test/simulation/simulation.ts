@@ -26,6 +26,7 @@ import { endLinearizable } from './linearizable-ending.ts';
 import { Onlookers } from './onlookers.ts';
 import { isLinearizable, type KeyName, pathOf, type SeedPlan } from './plan/seed-plan.ts';
 import type { RunCounts, SeedResult } from './seed-result.ts';
+import { ttlCounterKeys } from './ttl-counters.ts';
 import { LivenessFailure, VirtualTime } from './virtual-time.ts';
 import { Cluster } from './world/cluster.ts';
 import { clusterId } from './world/node-config.ts';
@@ -185,7 +186,7 @@ class Simulation {
       randomFor: this.#world.randomFor,
     });
     this.#reached = onlookers.limits.reached;
-    await this.#convergence(onlookers.limits.keys).run();
+    await this.#convergence([...onlookers.limits.keys, ...ttlCounterKeys(this.#plan.ttlCounters)]).run();
     healthy();
     const resting = cluster.idleness.resting(cluster.maps.members);
     for (const violation of resourcesAtRest(resting, this.#time.nowMs)) this.#violations.push(violation);

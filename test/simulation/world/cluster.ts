@@ -186,8 +186,10 @@ export class Cluster {
         this.faults.mapChanged();
         if (change?.step === 'both') this.#togetherMs = this.#nowMs;
         if (change?.step === 'tidy')
-          this.acknowledgements.ownersReplaced(this.#togetherMs, (key) =>
-            this.maps.newOwnersOf(key, this.#lowDisksSince(this.#togetherMs)),
+          this.acknowledgements.ownersReplaced(
+            this.#togetherMs,
+            (key) => this.maps.newOwnersOf(key),
+            (key) => this.maps.earlierOwnersAmong(key, this.#lowDisksSince(this.#togetherMs)),
           );
         this.#notify(`map ${number}${change === undefined ? '' : `, ${change.step}`}`);
         for (const connections of this.#connections) this.#leadToMembers(connections);

@@ -169,15 +169,17 @@ export class MapObserver {
   }
 
   /** Returns the key's replicas if the newest map changed them, and nothing otherwise. */
-  newOwnersOf(recordKey: Uint8Array, lowDisks: readonly string[]): readonly string[] {
+  newOwnersOf(recordKey: Uint8Array): readonly string[] {
     if (this.#before === this.#present) return [];
     const before = this.#replicasIn(this.#before, recordKey);
     const replicas = this.#replicasIn(this.#present, recordKey);
     const isSame = replicas.length === before.length && replicas.every((node) => before.includes(node));
-    // A replica that stays doesn't have to catch up while it has no space, because the incoming replica preserves the number of copies.
-    const mayStayBehind = (node: string): boolean =>
-      lowDisks.includes(node) && before.includes(node) && replicas.length === before.length;
-    return isSame ? [] : replicas.filter((node) => !mayStayBehind(node));
+    return isSame ? [] : replicas;
+  }
+
+  /** Returns those of `nodes` that were already replicas of the key in the previous map. */
+  earlierOwnersAmong(recordKey: Uint8Array, nodes: readonly string[]): readonly string[] {
+    return this.#replicasIn(this.#before, recordKey).filter((node) => nodes.includes(node));
   }
 
   /** Records that a process uses this map. Zero means a release without maps, whose configuration is equivalent to map 1. */
