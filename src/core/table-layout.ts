@@ -11,7 +11,7 @@ export interface Table {
   readonly bytes: number;
   /** The sequence number of its newest entry. */
   readonly sequence: number;
-  /** The first key in hexadecimal, which sorts like the bytes. */
+  /** The first key in lowercase hexadecimal, which sorts like the bytes. */
   readonly first: string;
   /** The last key in hexadecimal. */
   readonly last: string;

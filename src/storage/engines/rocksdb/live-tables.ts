@@ -26,7 +26,7 @@ export function liveTables(database: Pick<RocksDatabase, 'getDBProperty'>): read
   let level = 0;
   for (const line of (database.getDBProperty('rocksdb.sstables') ?? '').split('\n')) {
     level = Number(/^--- level (\d+)/.exec(line)?.[1] ?? level);
-    const [, number, bytes, sequence, first, last] = tableLine.exec(line) ?? [];
+    const [, number, bytes, sequence, first, last] = tableLine.exec(line.toLowerCase()) ?? [];
     if (first !== undefined && last !== undefined)
       tables.push({
         level,
