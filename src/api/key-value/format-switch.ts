@@ -5,18 +5,28 @@
 
 import type { Coordination, WriteOperation } from '../../coordinator/operation.ts';
 import { decideUpdate, type UpdateIntent } from '../../core/causality/coordinated-update.ts';
+import type { VersionedRecord } from '../../core/causality/record.ts';
 import { quorumLevelOf } from '../../core/coordinator/consistency-level.ts';
 import { OperationError } from '../../core/coordinator/failure.ts';
 import { failureOfWrite } from '../../core/coordinator/write-outcome.ts';
 import { replicaId } from '../../core/identity.ts';
-import type { OperationDependencies } from './operation.ts';
-import { readAfterFound } from './write-outcome.ts';
+import type { Env } from '../../env/env.ts';
+import type { KeyOperations } from '../../linearizable/key-operation.ts';
+
+export interface FormatSwitchDependencies {
+  readonly env: Env;
+  readonly coordination: Coordination;
+  readonly keyOperations: KeyOperations;
+  readonly groups: { open(deadlineMs: number): Promise<void> };
+  readonly storedBytes: { isFull(bucket: string): boolean };
+  readonly membersMax: number;
+}
 
 /** The coordinating replica of a trial run, whose result is never stored. */
 const anyReplica = { replica: replicaId(1), epochFloor: 0, nextEpoch: () => 1 };
 
 /** Returns dependencies that enable key groups only once the operation has been validated and is about to write. */
-export function enablingGroups(node: OperationDependencies): OperationDependencies {
+export function enablingGroups<Node extends FormatSwitchDependencies>(node: Node): Node {
   const { coordination, keyOperations, groups } = node;
   const write: Coordination['write'] = async (operation) => {
     await checkFirstWrite(node, operation);
@@ -41,7 +51,7 @@ export function enablingGroups(node: OperationDependencies): OperationDependenci
 }
 
 /** Rejects with the OperationError that the write would get from its key's current record or from its bucket's quota. */
-export async function checkFirstWrite(node: OperationDependencies, write: WriteOperation): Promise<void> {
+export async function checkFirstWrite(node: FormatSwitchDependencies, write: WriteOperation): Promise<void> {
   const { intent, bucket } = write;
   if ('changes' in intent) await tryUpdate(node, write, intent);
   // Nothing is stored in the new format yet, so every write except a delete adds data.
@@ -51,24 +61,31 @@ export async function checkFirstWrite(node: OperationDependencies, write: WriteO
 }
 
 async function tryUpdate(
-  { coordination, env, membersMax }: OperationDependencies,
+  { coordination, env, membersMax }: FormatSwitchDependencies,
   { bucket, recordKey, strength, deadlineMs, span }: WriteOperation,
   intent: UpdateIntent,
 ): Promise<void> {
   const nowMs = env.clock.monotonicMs();
-  // If the read fails, members are probably down. Leave time for the format switch, whose error names them.
-  const current = await readAfterFound(coordination, {
-    bucket,
-    recordKey,
-    strength: quorumLevelOf(strength),
-    fallback: [],
-    minContext: intent.context,
-    deadlineMs: nowMs + (deadlineMs - nowMs) / 2,
-    span,
-  });
-  const record = current?.record;
+  let record: VersionedRecord | undefined;
+  try {
+    ({ record } = await coordination.read({
+      bucket,
+      recordKey,
+      strength: quorumLevelOf(strength),
+      fallback: [],
+      minContext: undefined,
+      deadlineMs: nowMs + (deadlineMs - nowMs) / 2,
+      span,
+    }));
+  } catch (error) {
+    if (!(error instanceof OperationError)) throw error;
+    // Members are probably down. Continue with the format switch, whose error names them.
+    return;
+  }
   const nowMicros = env.clock.wallMicros();
   const rules = { bucket, own: anyReplica, nowMicros, tick: () => nowMicros, membersMax, hasQuorum: true };
   const decision = decideUpdate(record, intent, rules);
-  if (decision.kind === 'refused') throw new OperationError(failureOfWrite({ ...decision, record }, bucket));
+  // A replica may still find the writes of the context on a node that this read didn't include.
+  if (decision.kind === 'refused' && decision.why !== 'context-not-reached')
+    throw new OperationError(failureOfWrite({ ...decision, record }, bucket));
 }

@@ -3,6 +3,7 @@ import { crc32 } from '../../env/crc32.ts';
 import { type Change, UpdateRequest } from '../../gen/kindred/v1/kv.ts';
 import { encodeMessage } from '../../grpc-server/encode-message.ts';
 import { updateLinearizable } from '../linearizable/linearizable-update.ts';
+import { checkFirstWrite } from './format-switch.ts';
 import { responseValue } from './merged-value.ts';
 import type { ClientOperation } from './operation.ts';
 import { expiryOf, requestIdOf } from './request-options.ts';
@@ -43,7 +44,10 @@ export const update: ClientOperation<'update'> = {
       isRetry: isRetry && requestId !== undefined,
     };
     const write = run.write(key, intent, options);
-    await node.dataTypes.open(run.how.deadlineMs);
+    if (!node.dataTypes.isOpen) {
+      await checkFirstWrite(node, write);
+      await node.dataTypes.open(run.how.deadlineMs);
+    }
     const result = await node.coordination.write({
       ...write,
       encodeForwarded: () => run.encodeWithRetryFlag(),
