@@ -1,4 +1,4 @@
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
 import { clientsOf, startClientPort } from '../../../test/support/grpc/client-port.ts';
 import { requestLimits } from '../../../test/support/grpc/request-limits.ts';
@@ -133,6 +133,38 @@ test('the pieces of unfinished records count toward admission control until thei
   // A record that is larger than the whole budget can still be imported on its own.
   expect([await first.send(9_000), await first.send(9_000), admission.bytes]).toEqual([0, 0, 21_000]);
   expect([await first.send(1, false), admission.bytes, admission.requests]).toEqual([3, 0, 0]);
+});
+
+test('an import that a quota rejects does not raise the storage format', async () => {
+  const format = { isOpen: false, open: vi.fn() };
+  const dependencies = {
+    ...ofNothing,
+    admission: new Admission(ofNothing, { requestsInFlightMax: 100, bytesInFlightMax: 10_000 }),
+    dataTypes: format,
+    groups: format,
+    storedBytes: { isFull: () => true },
+    layoutVersion: () => 1,
+    peerMessageBytesMax: () => 100_000,
+    reportIncident: () => '',
+  } as unknown as Dependencies;
+  const dot = { replica: 1, epoch: 1, counter: 1 };
+  const body = { $case: 'value', value: { data: Buffer.from('tea') } } as const;
+  const record = {
+    key: { group: Buffer.from('ann'), groupKey: Buffer.from('cart') },
+    clock: { entries: [dot] },
+    versions: [{ version: { dot, body, writtenAt: { seconds: 1, nanos: 0 } } }],
+  };
+  const response = await new Promise((send) => {
+    const call = { pause: () => {}, send } as unknown as ConstructorParameters<typeof ImportRecords>[1];
+    new ImportRecords(dependencies, call, {} as Options).message(
+      ImportRequest.create({ records: [record] }),
+      100,
+    );
+  });
+  expect(format.open).not.toHaveBeenCalled();
+  expect(response).toMatchObject({
+    failures: [{ status: { code: 8, message: expect.stringContaining('quota') } }],
+  });
 });
 
 test('an export gets the removed members of a once-set from a leader on another node', async () => {

@@ -8,6 +8,7 @@ import { type ImportResult, importTooLarge } from '../../coordinator/record-impo
 import type { CallerRights } from '../../core/access/caller-rights.ts';
 import type { Verb } from '../../core/access/permission.ts';
 import { hasClosed } from '../../core/causality/closed-epochs.ts';
+import { growsRecord } from '../../core/causality/record-growth.ts';
 import { type Failure, invalid, OperationError, tooLarge } from '../../core/coordinator/failure.ts';
 import { revisionOfContext } from '../../core/linearizable/linearizable-record.ts';
 import { forEachConcurrently } from '../../env/async.ts';
@@ -263,11 +264,16 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
       const node = forTransfer(this.#deps);
       return await importLinearizable({ bucket, recordKey, record, deadlineMs, node });
     }
+    const mayGrow = !storedBytes.isFull(bucket.name);
+    const isGrouped = (message.key?.group?.length ?? 0) > 0;
+    // A rejected import must not raise the storage format. Nothing is stored in a format that isn't open, so the data would be new.
+    const needsSwitch = (record.state !== undefined && !dataTypes.isOpen) || (isGrouped && !groups.isOpen);
+    if (needsSwitch && !mayGrow && growsRecord(undefined, record))
+      throw new OperationError({ kind: 'bucket-full', bucket: bucket.name });
     // Members on an earlier release can't read CRDTs or compacted vector clocks.
     if (record.state !== undefined || hasClosed(record.clock)) await dataTypes.open(deadlineMs);
-    if ((message.key?.group?.length ?? 0) > 0) await groups.open(deadlineMs);
+    if (isGrouped) await groups.open(deadlineMs);
     const recordBytesMax = this.#recordBytesMax;
-    const mayGrow = !storedBytes.isFull(bucket.name);
     return await coordinator.import({ bucket, recordKey, record, deadlineMs, recordBytesMax, mayGrow });
   }
 
