@@ -55,7 +55,7 @@ export interface Intent {
   readonly attempt: Attempt;
   /** The version number of the write that locked the key. It becomes the revision of the staged value. */
   readonly stamp: number;
-  /** Undefined if the transaction only checks or reads the key. */
+  /** Undefined if a check has failed or the mutation was rejected. Release 0.4.0 also locks keys that it only checks or reads. */
   readonly staged: StagedValue | undefined;
 }
 

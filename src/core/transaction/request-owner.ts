@@ -23,7 +23,7 @@ export function attemptIdOf({ owner }: OwnedRequest, random: number): number {
 
 /**
  * Returns the request's receipt, or else the receipt of another transaction for which the caller has used the same ID. A receipt with
- * the same body matches whoever owns it, because a retry can come from another identity, and release 0.4.0 writes no tags.
+ * the same body matches for any caller, because a retry can come from another identity, and release 0.4.0 writes no tags.
  */
 export function earlierReceipt({ receipts }: Status, { id, body, owner }: OwnedRequest): Receipt | undefined {
   const sameId = receipts.filter((receipt) => equalBytes(receipt.id, id));
