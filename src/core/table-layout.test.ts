@@ -15,8 +15,8 @@ test('a table is merged with every table in the next level that it overlaps', ()
 });
 
 test.each([
-  [600, [7]],
-  [512, [6]],
+  [700, [6]],
+  [512, [4, 8]],
   [460, [4, 8]],
   [400, undefined],
   [100, undefined],

@@ -55,25 +55,28 @@ export function tablesBelow(
 }
 
 /**
- * Plans where to split a table that is too wide to compact, given the tables below it. Returns the fewest tables at whose first keys
- * to split, or `undefined` if no split fits into `roomBytes`. Each split takes one table's worth of padding. The padding is on disk
- * twice while it is merged, and the table below a split is rewritten with both parts.
+ * Plans where to split a table that is too wide to compact, given the tables below it. Returns the tables at whose first keys to
+ * split, or `undefined` if no plan fits into `roomBytes`. Each split takes one table's worth of padding, which is on disk twice while
+ * it is merged. The plan has the fewest splits that leave room for concurrent writes, or else the fewest that fit at all.
  */
 export function planSplits(below: readonly Table[], roomBytes: number): readonly Table[] | undefined {
-  for (let splits = 1; 2 * splits * tableBytesMax <= roomBytes; splits++) {
-    const partBytesMax = roomBytes - splits * tableBytesMax;
-    const starts: Table[] = [];
-    let part: Table[] = [];
-    for (const table of below) {
-      const shared = part.at(-1);
-      if (shared !== undefined && totalBytes(part) + table.bytes > partBytesMax) {
-        if (shared.bytes + table.bytes > partBytesMax) return undefined;
-        starts.push(shared);
-        part = [shared];
-      }
-      part.push(table);
+  for (const spareBytes of [tableBytesMax, 0]) {
+    for (let splits = 1; splits < below.length && 2 * splits * tableBytesMax <= roomBytes; splits++) {
+      const parts = evenParts(below, splits + 1);
+      const largestBytes = Math.max(...parts.map(totalBytes));
+      if (largestBytes + splits * tableBytesMax + spareBytes <= roomBytes)
+        return parts.slice(1).flatMap((part) => part.slice(0, 1));
     }
-    if (starts.length <= splits) return starts;
   }
   return undefined;
+}
+
+/** Each part ends with the table that the next one starts with, because both overlap the table below the split. */
+function evenParts(tables: readonly Table[], count: number): readonly (readonly Table[])[] {
+  const bounds = Array.from({ length: count + 1 }, (_, at) => {
+    const bytes = (at * totalBytes(tables)) / count;
+    const index = tables.findIndex((_, end) => totalBytes(tables.slice(0, end + 1)) > bytes);
+    return index < 0 ? tables.length - 1 : index;
+  });
+  return bounds.slice(1).map((end, at) => tables.slice(bounds[at], end + 1));
 }

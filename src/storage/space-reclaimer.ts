@@ -34,8 +34,9 @@ const tableBytes = 64 * 2 ** 20;
 const valueFileDeadShare = { usual: 0.05, low: 0.005 };
 /** RocksDB compacts any table after 30 days, however wide it is, so a tight disk is compacted in steps well before that. */
 const tightSweepEveryMs = 7 * 24 * 60 * 60 * 1000;
-/** Steps that didn't fit are tried again once the free space has grown by this factor, or after further deletes. */
+/** Steps that didn't fit are tried again once the free space has grown by this factor, after further deletes, or after this time. */
 const retryGrowth = 1.1;
+const retryAfterMs = 5 * 60_000;
 /** Hints, the tombstone index and the other stores follow the records. */
 const afterRecords = { from: partitionStart(65_536), to: Uint8Array.of(0xff) };
 
@@ -60,6 +61,11 @@ export class SpaceReclaimer implements BackgroundService {
   #tightSweepDueMs = 0;
   /** If the last steps didn't fit, the free space at that time. */
   #stuckFreeBytes: number | undefined;
+  #retryDueMs = 0;
+  /** True if a bulk delete has called `keepUp` since the last check. */
+  #isDeleting = false;
+  /** The number of bulk deletes that are waiting for steps. */
+  #deleters = 0;
   readonly #steps = new Semaphore(1);
   /** Resolves after the next check. */
   #checked = Promise.withResolvers<void>();
@@ -100,14 +106,17 @@ export class SpaceReclaimer implements BackgroundService {
    */
   async keepUp(signal: AbortSignal = this.#tasks.signal): Promise<void> {
     const { compaction } = this.#deps.store;
+    this.#isDeleting = true;
     if (compaction === undefined || !this.#hasBacklog) return;
     const stop = AbortSignal.any([signal, this.#tasks.signal]);
     const stopped = Promise.withResolvers<void>();
     stop.addEventListener('abort', () => stopped.resolve());
     while (!stop.aborted) {
-      const isDone = await this.#steps.run(
-        async () => !this.#hasBacklog || (await this.#compactInSteps(compaction, stop)),
-      );
+      this.#deleters++;
+      const isDone = await this.#steps
+        .run(async () => !this.#hasBacklog || (await this.#compactInSteps(compaction, stop)))
+        .finally(() => this.#deleters--);
+      this.#isDeleting = true;
       if (isDone) return;
       await Promise.race([this.#checked.promise, stopped.promise]);
     }
@@ -134,6 +143,10 @@ export class SpaceReclaimer implements BackgroundService {
       await this.#reclaimValues(signal);
     this.#deadBytes += Math.max(0, this.#hintBytes - store.hints.bytes);
     this.#hintBytes = store.hints.bytes;
+    if (nowMs >= this.#retryDueMs) this.#stuckFreeBytes = undefined;
+    if (this.#stuckFreeBytes === undefined) this.#retryDueMs = nowMs + retryAfterMs;
+    const isDeleting = this.#isDeleting;
+    this.#isDeleting = false;
     const isSweepDue = nowMs >= this.#tightSweepDueMs;
     if (isSweepDue) this.#tightSweepDueMs = nowMs + tightSweepEveryMs;
     if ((isSweepDue && this.isTight) || this.#hasBacklog) this.#pendingShare ??= 0;
@@ -154,6 +167,8 @@ export class SpaceReclaimer implements BackgroundService {
       this.#stuckFreeBytes = undefined;
       await this.#reclaimValues(signal);
     }
+    // A bulk delete on a tight disk starts its own compactions.
+    if ((isDeleting || this.#deleters > 0) && this.isTight) return;
     if (this.#pendingShare !== undefined) await this.#compact(storeBytes, 1 - this.#pendingShare, signal);
   }
 
@@ -206,7 +221,7 @@ export class SpaceReclaimer implements BackgroundService {
     await store.written();
     const outcome = await compaction.compactInSteps(signal);
     this.#stuckFreeBytes = outcome.kind === 'no-room' ? diskGuard.freeBytes : undefined;
-    if (outcome.kind === 'no-room') {
+    if (outcome.kind === 'no-room' && !signal.aborted) {
       log.warn(
         { freeBytes: diskGuard.freeBytes, neededBytes: outcome.neededBytes },
         'the disk has no room to compact the store, so the space of deleted data is not freed yet. Enlarge the disk',

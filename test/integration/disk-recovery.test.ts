@@ -43,8 +43,8 @@ test.for(cases)('%s: full disks recover (run %i)', { timeout: 4 * stepMs }, asyn
     readyWithinMs: stepMs,
     of: (id) => ({ data: disks.get(id)?.data }),
   });
-  const first = cluster.node('n1');
-  const preloaded = storeMib > 0 ? await preload(cluster, engine, disks.get('n1') as SmallDisk) : 0;
+  const [first, firstDisk] = [cluster.node('n1'), disks.get('n1') as SmallDisk];
+  const preloaded = storeMib > 0 ? await preload(cluster, engine, firstDisk) : 0;
   await using load = new MixedLoad(cluster.nodes);
 
   /** Fails at once if a node exits. */
@@ -62,19 +62,25 @@ test.for(cases)('%s: full disks recover (run %i)', { timeout: 4 * stepMs }, asyn
     });
     for (const node of cluster.nodes) expect(node.isRunning, node.log.slice(-2_000)).toBe(true);
   };
+  let fullMib = 0;
   const fill = async (): Promise<void> => {
     let since = { rejected: load.rejected, usedMib: 0 };
     load.writesLargeValues = true;
     await step('the disks are full', async (levels) => {
       // A compaction also makes a disk low, but only while the used space keeps changing.
-      const { usedMib } = await usageOf(disks.get('n1') as SmallDisk);
+      const { usedMib } = await usageOf(firstDisk);
       if (!levels.some(Boolean) || Math.abs(usedMib - since.usedMib) > 1)
         since = { rejected: load.rejected, usedMib };
       return load.rejected > since.rejected + 200;
     });
     load.writesLargeValues = false;
+    fullMib = since.usedMib;
   };
-  const recover = async (): Promise<void> => {
+  /** `btree` keeps its file, and reuses the pages. */
+  const recover = async (act: () => Promise<unknown>, freedMib: number): Promise<void> => {
+    await act();
+    if (engine === 'lsm' && freedMib > 0)
+      await step('the space is freed', async () => (await usageOf(firstDisk)).usedMib <= fullMib - freedMib);
     await step('the disks have room', (levels) => !levels.some(Boolean));
     const before = { ...load.acknowledged };
     const kinds = ['small', 'counter', 'linearizable', 'transaction'] as const;
@@ -88,18 +94,19 @@ test.for(cases)('%s: full disks recover (run %i)', { timeout: 4 * stepMs }, asyn
   first.start();
   await cluster.ready();
   load.writesLogs = false;
-  await first.admin.deleteBucket({ name: 'logs' });
-  await recover();
+  await recover(() => first.admin.deleteBucket({ name: 'logs' }), 5 + storeMib / 7);
 
   await fill();
-  await forEachConcurrently(load.files.splice(0), 8, async (key) => {
-    await retryingClient(first).delete({ key });
-  });
-  await recover();
+  const client = retryingClient(first);
+  await recover(
+    () => forEachConcurrently(load.files.splice(0), 8, async (key) => void (await client.delete({ key }))),
+    5,
+  );
 
   await fill();
-  for (const disk of disks.values()) await disk.resize((await usageOf(disk)).sizeMib * 2);
-  await recover();
+  const enlarge = async (disk: SmallDisk): Promise<void> =>
+    await disk.resize(2 * (await usageOf(disk)).sizeMib);
+  await recover(() => Promise.all([...disks.values()].map(enlarge)), 0);
 
   await load.stop();
   for (const node of cluster.nodes) {
@@ -126,11 +133,9 @@ async function preload(cluster: RealCluster, kind: 'lsm' | 'btree', disk: SmallD
     bytes: storeMib * mib,
     bucketOf,
   });
-  // Leave about 100 MiB more than the reserve.
+  // Leave about 60 MiB more than the reserve.
   const { usedMib } = await usageOf(disk);
-  await disk.resize(
-    usedMib + Math.round(kind === 'lsm' ? Math.max(512, (2 / 3) * usedMib + 128) : 512) + 100,
-  );
+  await disk.resize(usedMib + Math.round(kind === 'lsm' ? Math.max(512, (2 / 3) * usedMib + 128) : 512) + 80);
   node.start();
   await cluster.ready();
   return records;

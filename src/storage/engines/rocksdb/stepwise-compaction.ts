@@ -38,6 +38,15 @@ export interface StepwiseCompactionDependencies {
   readonly releaseSnapshot: () => Promise<void>;
 }
 
+interface MoveOptions {
+  /** See `handlesFor`. */
+  readonly handles: readonly string[];
+  /** No table holds more than this, apart from padding. */
+  readonly dataBytesMax?: number;
+  /** Reads the entries of a compaction whose input is too large, to see if its output fits. This is slow. */
+  readonly measuresLiveData?: boolean;
+}
+
 /** This is longer than any real key, and within the binding's limit. */
 const paddingKeyBytes = 4_000;
 const paddingKeysPerBatch = 64;
@@ -47,6 +56,7 @@ const beforeKeys = new Uint8Array(paddingKeyBytes);
 const entryOverheadBytes = 24;
 /** RocksDB compacts a level that weighs 256 MiB. The rest of that weight is left for data and padding. */
 const deleteWeightBytesMax = 64 * 2 ** 20;
+const tinyTableBytes = 4_096;
 const mergeAttemptsMax = 4;
 const pollMs = 50;
 const done: CompactionOutcome = { kind: 'done' };
@@ -101,7 +111,7 @@ export class StepwiseCompaction implements TableCompaction {
     // Deletes take up space in every level but the last.
     const fits =
       baseLevel === lastLevel
-        ? await this.#fits(inputBytes, { from: beforeKeys, to: beyondKeys })
+        ? await this.#fits(inputBytes, { from: beforeKeys, to: beyondKeys }, signal)
         : inputBytes <= (await this.#roomBytes());
     if (!fits) return { kind: 'no-room', neededBytes: inputBytes };
     for (let attempt = 0; attempt < mergeAttemptsMax; attempt++) {
@@ -151,13 +161,15 @@ export class StepwiseCompaction implements TableCompaction {
     const below = tablesBelow(wide, this.#tables());
     const noRoom = { kind: 'no-room', neededBytes: dataBytesMax + totalBytes(below) } as const;
     const splits = planSplits(below, (await this.#roomBytes()) - dataBytesMax);
-    if (splits === undefined) return noRoom;
-    for (const { first } of splits) await this.#pad(Buffer.from(first, 'hex'), signal);
-    const merged = await this.#mergeNewTables(signal);
-    if (merged.kind !== 'done') return merged;
+    if (splits !== undefined) {
+      for (const { first } of splits) await this.#pad(Buffer.from(first, 'hex'), signal);
+      const merged = await this.#mergeNewTables(signal);
+      if (merged.kind !== 'done') return merged;
+    }
+    // Each part that moves frees its padding, so the others may fit on the second try.
     const left = await this.#moveDown(parts(), { handles, dataBytesMax }, signal);
-    // Each part that has moved has freed its padding, so the others may fit now.
-    return (await this.#moveDown(left, { handles, dataBytesMax }, signal)).length === 0 ? done : noRoom;
+    const stuck = await this.#moveDown(left, { handles, dataBytesMax, measuresLiveData: true }, signal);
+    return stuck.length === 0 ? done : noRoom;
   }
 
   async #pad(after: Uint8Array, signal: AbortSignal): Promise<void> {
@@ -171,18 +183,13 @@ export class StepwiseCompaction implements TableCompaction {
       await this.#delete(Array.from({ length: paddingKeysPerBatch }, newKey));
   }
 
-  /**
-   * Moves tables to the last level, and returns those whose output doesn't fit. Apart from padding, no table holds more than
-   * `dataBytesMax`. A table without a handle or padding is newer than the garbage, and stays.
-   */
+  /** Moves tables to the last level, and returns those that don't fit. A table without a handle or padding stays where it is. */
   async #moveDown(
     tables: readonly Table[],
-    {
-      handles,
-      dataBytesMax = Number.POSITIVE_INFINITY,
-    }: { readonly handles: readonly string[]; readonly dataBytesMax?: number },
+    options: MoveOptions,
     signal: AbortSignal,
   ): Promise<readonly Table[]> {
+    const { handles, dataBytesMax = Number.POSITIVE_INFINITY, measuresLiveData = false } = options;
     const left: Table[] = [];
     for (const table of tables) {
       if (!(await this.#untilIdle(signal))) break;
@@ -197,7 +204,8 @@ export class StepwiseCompaction implements TableCompaction {
         from: Buffer.from(bounds[0] ?? first, 'hex'),
         to: Buffer.from(`${bounds.at(-1)}00`, 'hex'),
       };
-      const fits = await this.#fits(Math.min(table.bytes, dataBytesMax) + totalBytes(below), range);
+      const inputBytes = Math.min(table.bytes, dataBytesMax) + totalBytes(below);
+      const fits = await this.#fits(inputBytes, measuresLiveData ? range : undefined, signal);
       if (!fits) left.push(table);
       else if (this.#isCurrent(table)) await this.#deps.compactAt(Buffer.from(key, 'hex'));
     }
@@ -208,16 +216,16 @@ export class StepwiseCompaction implements TableCompaction {
     return this.#upperTables().some((table) => table.number === number);
   }
 
-  /** Whether a compaction into the last level fits. If its input is too large, this measures the live entries of its range. */
-  async #fits(inputBytes: number, range: KeyRange): Promise<boolean> {
+  /** Whether a compaction into the last level fits. If its input is too large, this measures the live entries in `range`. */
+  async #fits(inputBytes: number, range: KeyRange | undefined, signal: AbortSignal): Promise<boolean> {
     const roomBytes = await this.#roomBytes();
-    if (inputBytes <= roomBytes) return true;
+    if (inputBytes <= roomBytes || range === undefined) return inputBytes <= roomBytes;
     let liveBytes = 0;
     for await (const [key, value] of this.#deps.engine.entries(range)) {
       liveBytes += key.length + value.length + entryOverheadBytes;
-      if (liveBytes > roomBytes) return false;
+      if (liveBytes > roomBytes || signal.aborted) return false;
     }
-    return true;
+    return liveBytes <= (await this.#roomBytes());
   }
 
   async #roomBytes(): Promise<number> {
@@ -267,9 +275,12 @@ export class StepwiseCompaction implements TableCompaction {
  * are merged, each selects exactly one table for compaction. A real key wouldn't, because RocksDB would first merge any newer entry.
  */
 function handlesFor(upper: readonly Table[], tables: readonly Table[]): readonly string[] {
-  return upper.flatMap((table) =>
-    tablesBelow(table, tables).map(({ first }) =>
+  return upper.flatMap((table) => {
+    const below = tablesBelow(table, tables);
+    // A tiny table frees almost nothing, and a narrow one is safe to leave to RocksDB.
+    if (table.bytes < tinyTableBytes && below.length === 1) return [];
+    return below.map(({ first }) =>
       ([first, table.first].sort()[1] ?? first).padEnd(2 * paddingKeyBytes, '0'),
-    ),
-  );
+    );
+  });
 }
