@@ -1,9 +1,14 @@
-/** Checks the JSON contract (docs/develop/clients.md) by letting each client read and update what the others wrote. */
+/**
+ * Checks the JSON contract (docs/develop/clients.md) by letting each client read and update what the others wrote.
+ * `JSON_RECORDS` and `PROPERTY_SEED` select the generated values.
+ */
 
+import fc from 'fast-check';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import type { TestServer } from '../typescript/src/test-server.ts';
 import { startServer } from '../typescript/test/support/test-server.ts';
 import { plainEnvironment } from './bed-certificates.ts';
+import { distantRecords, meaningOf, records, timesIn } from './json-records.ts';
 import { type Language, languages, missingFor } from './languages.ts';
 import { startTestee } from './suite.ts';
 import type { Response, Testee } from './testee.ts';
@@ -13,6 +18,7 @@ const sample =
   '{"id":1234567890123456789,"paid":false,"note":"<é😀>","price":0.1,"coupon":null,"tags":[],"counts":{"a":1},"items":[{"name":"tea"}]}';
 const paid = (json: string): string => json.replace('false', 'true').replace('}]', '},{"name":"receipt"}]');
 const failure = (text: string): object => ({ error: { message: expect.stringContaining(text) } });
+const numRuns = Number(process.env['JSON_RECORDS'] ?? 40);
 const testees = new Map<Language, Testee>();
 let server: TestServer;
 
@@ -31,6 +37,16 @@ async function expectStored(key: string, json: string): Promise<void> {
 function order(language: Language, action: string, key: string, bucket = 'default'): Promise<Response> {
   const request = { op: 'typed', method: 'order', client: 'a', action, bucket, key: btoa(key) };
   return (testees.get(language) as Testee).ask(request);
+}
+
+/** Lets a client read a record into its own types, and returns what it writes for them. */
+async function copy(language: Language, key: string, json: string): Promise<string> {
+  await server.client.put('default', key, json);
+  expect(await order(language, 'copy', key), `${language} reads ${json}`).toMatchObject({ ok: {} });
+  const read = await server.client.get('default', key);
+  const written = read.state === 'found' ? read.value.text() : read.state;
+  expect(meaningOf(written), `${language} turns ${json} into ${written}`).toEqual(meaningOf(json));
+  return written;
 }
 
 describe('JSON values', { tags: 'slow' }, () => {
@@ -66,6 +82,32 @@ describe('JSON values', { tags: 'slow' }, () => {
         expect(await order(language, 'pay', key)).toMatchObject({ ok: { id: '1234567890123456789' } });
         await expectStored(key, paid(sample));
       }
+    });
+
+    check('writes generated values that every client reads unchanged', async (key) => {
+      const property = fc.asyncProperty(records, async (json) => {
+        const written = await copy(language, key, json);
+        for (const reader of testees.keys()) await copy(reader, key, written);
+      });
+      await fc.assert(property, { numRuns, endOnFailure: true });
+    });
+
+    if (language === 'go' || language === 'java')
+      check('writes every time with its seconds', async (key) => {
+        const property = fc.asyncProperty(records, async (json) => {
+          for (const time of timesIn(await copy(language, key, json)))
+            expect(time).toMatch(/^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d/);
+        });
+        await fc.assert(property, { numRuns, endOnFailure: true });
+      });
+
+    check('keeps or rejects a year that RFC 3339 lacks', async (key) => {
+      const property = fc.asyncProperty(distantRecords, async (json) => {
+        if (language !== 'go') return void (await copy(language, key, json));
+        await server.client.put('default', key, json);
+        expect(await order(language, 'copy', key)).toMatchObject(failure('$.time'));
+      });
+      await fc.assert(property, { numRuns: 10, endOnFailure: true });
     });
 
     check('keeps unknown fields', async (key) => {

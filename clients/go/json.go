@@ -45,7 +45,15 @@ func (jsonCodec[T]) Encode(value T) ([]byte, error) {
 	return data, err
 }
 
-func (jsonCodec[T]) Decode(data []byte) (value T, err error) {
+func (jsonCodec[T]) Decode(data []byte) (T, error) {
+	value, err := decodeOwn[T](data)
+	if err != nil {
+		return decodeTranslated[T](data, err)
+	}
+	return value, nil
+}
+
+func decodeOwn[T any](data []byte) (value T, err error) {
 	if !hasLongNumber(data) || !holdsAny(reflect.TypeFor[T](), map[reflect.Type]bool{}) || !json.Valid(data) {
 		err = json.Unmarshal(data, &value)
 		return value, err

@@ -159,7 +159,7 @@ func mergeArrays(stored, base, result []any) any {
 	return merged
 }
 
-// losesData reports whether the base lacks or has rounded a stored field.
+// losesData reports whether the base lacks, has rounded or has translated a stored field.
 func losesData(stored, base any) bool {
 	switch stored := stored.(type) {
 	case map[string]any:
@@ -176,6 +176,8 @@ func losesData(stored, base any) bool {
 				return true
 			}
 		}
+	case string:
+		return base == nil || isTranslated(stored, base)
 	case nil:
 	default:
 		number, _ := stored.(json.Number)

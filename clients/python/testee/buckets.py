@@ -85,6 +85,9 @@ async def _order(client: Any, bucket: str, key: str, action: str) -> Json:
         }
         await awaited(orders.put(key, sample))
         return {}
+    if action == "copy":
+        await awaited(orders.put(key, await awaited(orders.update(key, lambda record: record))))
+        return {}
     if action != "list":
         return {"id": str((await awaited(orders.update(key, change)))["id"])}
     keys: list[str] = []

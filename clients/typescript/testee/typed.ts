@@ -63,6 +63,12 @@ async function order(client: Client, { action, bucket, key }: Json): Promise<Jso
     await orders.put(bytes(key), action === 'put' ? sample : { ...sample, price: Number.NaN });
     return {};
   }
+  if (action === 'copy') {
+    const records = client.bucket<Json>(bucket);
+    const read = await records.update(bytes(key), (record = {}) => record);
+    await records.put(bytes(key), { ...read, date: read['date'] && new Date(read['date']) });
+    return {};
+  }
   if (action === 'list') {
     const keys: string[] = [];
     try {

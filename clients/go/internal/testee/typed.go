@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"time"
 
 	kindred "github.com/kindred-db/kindred/clients/go"
 )
@@ -98,6 +99,29 @@ type orderItem struct {
 	Name string `json:"name"`
 }
 
+type record struct {
+	Time     time.Time     `json:"time"`
+	Instant  time.Time     `json:"instant"`
+	Zoned    time.Time     `json:"zoned"`
+	Date     *time.Time    `json:"date"`
+	Local    string        `json:"local"`
+	Duration time.Duration `json:"duration"`
+	Bytes    []byte        `json:"bytes"`
+	Integer  int64         `json:"integer"`
+	Floats   []float64     `json:"floats"`
+	Text     *string       `json:"text"`
+	Untyped  any           `json:"untyped"`
+	Children []record      `json:"children"`
+}
+
+func copyRecord(ctx context.Context, records *kindred.Bucket[record], key string) (any, error) {
+	read, err := records.Update(ctx, key, func(r record, _ bool) (record, error) { return r, nil })
+	if err != nil {
+		return nil, err
+	}
+	return object{}, records.Put(ctx, key, read)
+}
+
 func onOrder(ctx context.Context, client *kindred.Client, a typedArguments) (any, error) {
 	orders := kindred.NewBucket[order](client, a.Bucket).WithResolver(func(all []order) (merged order, _ error) {
 		for _, next := range all {
@@ -107,6 +131,8 @@ func onOrder(ctx context.Context, client *kindred.Client, a typedArguments) (any
 		return merged, nil
 	})
 	switch a.Action {
+	case "copy":
+		return copyRecord(ctx, kindred.NewBucket[record](client, a.Bucket), string(a.Key))
 	case "put", "putNaN":
 		sample := order{1234567890123456789, false, "<é😀>", 0.1, nil, []string{}, map[string]int{"a": 1}, []orderItem{{"tea"}}}
 		if a.Action == "putNaN" {

@@ -74,6 +74,30 @@ struct Item {
     name: String,
 }
 
+#[derive(Default, Serialize, Deserialize)]
+struct Record {
+    time: String,
+    instant: String,
+    zoned: String,
+    date: Option<String>,
+    local: String,
+    duration: Option<Native<Duration>>,
+    bytes: Option<Native<Vec<u8>>>,
+    integer: i64,
+    floats: Vec<f64>,
+    text: Option<String>,
+    untyped: Json,
+    children: Vec<Record>,
+}
+
+/// serde reads only its own form of a duration or of bytes.
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+enum Native<T> {
+    Own(T),
+    Other(Json),
+}
+
 async fn order(client: &Client, request: &Json) -> Result {
     let orders = client.bucket::<Order>(text(request, "bucket"));
     let orders = orders.resolver(|mut all| Order {
@@ -94,6 +118,12 @@ async fn order(client: &Client, request: &Json) -> Result {
                 ..Order::default()
             };
             orders.put(key, &sample).await?;
+            json!({})
+        }
+        "copy" => {
+            let records = client.bucket::<Record>(text(request, "bucket"));
+            let read = records.update(key.clone(), Option::unwrap_or_default);
+            records.put(key, &read.await?).await?;
             json!({})
         }
         "list" => {

@@ -14,14 +14,6 @@ import java.io.IOException;
 import java.io.StringReader;
 import java.math.BigDecimal;
 import java.math.BigInteger;
-import java.time.Duration;
-import java.time.Instant;
-import java.time.LocalDate;
-import java.time.LocalDateTime;
-import java.time.LocalTime;
-import java.time.OffsetDateTime;
-import java.time.ZonedDateTime;
-import java.util.function.Function;
 
 /**
  * The default codec. It uses Gson because gRPC already depends on it. Frameworks choose the version
@@ -32,20 +24,13 @@ import java.util.function.Function;
 record JsonCodec<T>(TypeToken<T> type, Gson gson) implements ValueCodec<T> {
 
   static final Gson GSON =
-      new GsonBuilder()
+      JsonForms.register(new GsonBuilder())
           .disableHtmlEscaping()
           // Without this option, Gson drops the map entries whose value is null.
           .serializeNulls()
           .setObjectToNumberStrategy(JsonCodec::untypedNumber)
           .registerTypeAdapter(long.class, exactLong())
           .registerTypeAdapter(Long.class, exactLong())
-          .registerTypeAdapter(Instant.class, asText(Instant::parse))
-          .registerTypeAdapter(Duration.class, asText(Duration::parse))
-          .registerTypeAdapter(LocalDate.class, asText(LocalDate::parse))
-          .registerTypeAdapter(LocalTime.class, asText(LocalTime::parse))
-          .registerTypeAdapter(LocalDateTime.class, asText(LocalDateTime::parse))
-          .registerTypeAdapter(OffsetDateTime.class, asText(OffsetDateTime::parse))
-          .registerTypeAdapter(ZonedDateTime.class, asText(ZonedDateTime::parse))
           .create();
 
   JsonCodec {
@@ -160,20 +145,6 @@ record JsonCodec<T>(TypeToken<T> type, Gson gson) implements ValueCodec<T> {
       @Override
       public Long read(JsonReader in) throws IOException {
         return new BigDecimal(in.nextString()).longValueExact();
-      }
-    }.nullSafe();
-  }
-
-  private static <V> TypeAdapter<V> asText(Function<String, V> parse) {
-    return new TypeAdapter<V>() {
-      @Override
-      public void write(JsonWriter out, V value) throws IOException {
-        out.value(value.toString());
-      }
-
-      @Override
-      public V read(JsonReader in) throws IOException {
-        return parse.apply(in.nextString());
       }
     }.nullSafe();
   }

@@ -5,9 +5,16 @@ import com.google.gson.JsonObject;
 import io.kindred.client.DecodeException;
 import io.kindred.client.KindredClient;
 import io.kindred.client.TypedBucket;
+import java.time.Duration;
+import java.time.Instant;
+import java.time.LocalDateTime;
+import java.time.OffsetDateTime;
+import java.time.ZonedDateTime;
 import java.util.ArrayList;
+import java.util.Date;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 
 /** Uses a typed bucket whose values are records. */
 final class Orders {
@@ -28,6 +35,20 @@ final class Orders {
     }
   }
 
+  record Generated(
+      OffsetDateTime time,
+      Instant instant,
+      ZonedDateTime zoned,
+      Date date,
+      LocalDateTime local,
+      Duration duration,
+      byte[] bytes,
+      long integer,
+      List<Double> floats,
+      String text,
+      Object untyped,
+      List<Generated> children) {}
+
   private Orders() {}
 
   static JsonObject run(KindredClient client, String key, JsonObject request) {
@@ -38,6 +59,11 @@ final class Orders {
     switch (action) {
       case "put" -> orders.put(key, sample(0.1));
       case "putNaN" -> orders.put(key, sample(Double.NaN));
+      case "copy" -> {
+        TypedBucket<Generated> records =
+            client.bucket(Json.text(request, "bucket"), Generated.class);
+        records.put(key, records.update(key, Optional::orElseThrow));
+      }
       case "list" -> {
         JsonArray keys = new JsonArray();
         json.add("keys", keys);
