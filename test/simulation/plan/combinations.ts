@@ -122,7 +122,10 @@ function severalRegions(random: SeededRandom, hasChanges: boolean): Ground {
   return {
     nodes: scene.nodes,
     faults,
-    reconfiguration,
+    reconfiguration: reconfiguration && {
+      ...reconfiguration,
+      operators: reconfiguration.operators.map(({ name, acts }) => ({ name, acts: acts.filter(isAllowed) })),
+    },
     regions: {
       story,
       ofNodes: scene.ofNodes,
@@ -134,6 +137,11 @@ function severalRegions(random: SeededRandom, hasChanges: boolean): Ground {
       barriers: regions?.barriers?.slice(0, 1),
     },
   };
+}
+
+/** Linearizable buckets that share their leaders can't change their copies one at a time. */
+function isAllowed(act: OperatorAct): boolean {
+  return act.kind !== 'region-copies' || act.bucket !== linearizableBucket.name;
 }
 
 const stableRegions: Story = (random) => {
