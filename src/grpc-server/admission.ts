@@ -109,11 +109,16 @@ export class Admission {
   }
 
   /**
-   * Returns true if a request that already holds `heldBytes` can buffer another part. Partial requests can't take much more than
-   * half of the byte budget, because their clients may never finish them. A lone request can always grow.
+   * Lets a partial request that holds `heldBytes` grow to `bytes`, and returns what it holds now, or `undefined` if the node is too
+   * busy. Its client may never finish it, so it holds at most half of the byte budget, and grows only while others hold at most a
+   * quarter. A lone request can therefore reach any size without shutting out other requests.
    */
-  hasRoomToGrow(heldBytes: number): boolean {
-    return (this.#bytes - heldBytes) * 2 <= this.#options.bytesInFlightMax;
+  grow(heldBytes: number, bytes: number): number | undefined {
+    const { bytesInFlightMax } = this.#options;
+    if ((this.#bytes - heldBytes) * 4 > bytesInFlightMax) return undefined;
+    const counted = Math.min(bytes, Math.ceil(bytesInFlightMax / 2));
+    this.hold(counted - heldBytes);
+    return counted;
   }
 
   /** Counts a buffered response or a partial request. Pair each call with one `release` of the same size. */

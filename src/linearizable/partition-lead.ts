@@ -20,6 +20,7 @@ import { type Span, sharesWork } from '../observe/tracing/span.ts';
 import { Candidacy, type CandidacyParts, type Query } from './candidacy.ts';
 import type { KeyWaits } from './key-waits.ts';
 import { OwnersQuery, type OwnersQueryParts, type Shown } from './owners-query.ts';
+import { quorumReadMs } from './quorum-read.ts';
 
 /** The reason that a leader's term ended. */
 export type LeadEnd =
@@ -370,7 +371,7 @@ export class PartitionLead {
     const asked = { key, groups: lead.groups, needs: call.kind, queryOf: query, deadlineMs };
     this.#ask(
       call.kind === 'recall'
-        ? { ...asked, isEnough: call.isEnough, deadlineMs: this.#halfwayTo(deadlineMs) }
+        ? { ...asked, isEnough: call.isEnough, deadlineMs: this.#recallDeadline(work, call.isBrief) }
         : asked,
       (shown) => {
         // A write that a majority has stored is committed, even if the term has since ended.
@@ -381,11 +382,14 @@ export class PartitionLead {
   }
 
   /**
-   * Returns a deadline halfway between now and `deadlineMs`. If an acceptor hangs during the query, the
+   * Returns a deadline that is at most halfway between now and the request's. If an acceptor hangs during the query, the
    * request still has time for its write.
    */
-  #halfwayTo(deadlineMs: number): number {
-    return (this.#parts.clock.monotonicMs() + deadlineMs) / 2;
+  #recallDeadline({ key, deadlineMs }: LedWork, isBrief = false): number {
+    const { clock, regions } = this.#parts;
+    const nowMs = clock.monotonicMs();
+    const halfwayMs = (nowMs + deadlineMs) / 2;
+    return isBrief ? Math.min(halfwayMs, nowMs + quorumReadMs + regions.allowanceMs(key)) : halfwayMs;
   }
 }
 

@@ -26,7 +26,7 @@ export interface QuorumRead {
 }
 
 /** After this timeout, the read falls back to the leader, which queries all acceptors. */
-const timeoutMs = 250;
+export const quorumReadMs = 250;
 
 /** Resolves with `undefined` if the acceptors disagree or too few respond. See `KeyOperation` for `seenRevision`. */
 export function readQuorum(
@@ -54,7 +54,7 @@ export function readQuorum(
   while (count <= nearest.length && !isEnough()) count++;
   if (count > nearest.length) return Promise.resolve(undefined);
   const { version } = layout;
-  const waitMs = timeoutMs + regions.allowanceMs(key);
+  const waitMs = quorumReadMs + regions.allowanceMs(key);
   return new Promise((resolve) => {
     const shown: ShownState[] = [];
     const hear = (owner: number, response: AskedResponse): void => {

@@ -127,11 +127,13 @@ test('the pieces of unfinished records count toward admission control until thei
     return { stream, send };
   };
   const [first, second, third] = [open(), open(), open()];
-  expect([await first.send(3_000), await second.send(3_000), admission.bytes]).toEqual([0, 0, 6_000]);
+  expect([await first.send(2_000), await second.send(2_000), admission.bytes]).toEqual([0, 0, 4_000]);
   expect(await third.send(3_000)).toBe(8);
   second.stream.cancelled();
-  // A record that is larger than the whole budget can still be imported on its own.
-  expect([await first.send(9_000), await first.send(9_000), admission.bytes]).toEqual([0, 0, 21_000]);
+  // A record that is larger than the whole budget can still be imported, and leaves room for other requests.
+  expect([await first.send(9_000), await first.send(9_000), admission.bytes]).toEqual([0, 0, 5_000]);
+  expect(admission.enter(4_000)).toBe(true);
+  admission.leave(4_000);
   expect([await first.send(1, false), admission.bytes, admission.requests]).toEqual([3, 0, 0]);
 });
 

@@ -81,8 +81,9 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
   readonly #messages: Message[] = [];
   /** The pieces of a record that is too large for one message. */
   readonly #pieces: Uint8Array[] = [];
-  /** The bytes that admission control holds for `#pieces`. */
   #pieceBytes = 0;
+  /** The bytes that admission control holds for `#pieces`. */
+  #heldBytes = 0;
   /** The number of merged records per bucket. */
   readonly #merged = new Map<string, number>();
   #isWorking = false;
@@ -127,24 +128,26 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
         ? rejectionOf(rights, '*')
         : undefined;
     if (rejection !== undefined) return new OperationError(rejection);
-    const heldBytes = this.#pieceBytes + Math.max(pieceBytesMin, piece.length);
+    const pieceBytes = this.#pieceBytes + Math.max(pieceBytesMin, piece.length);
     const bytesMax = exportedGrowth * this.#recordBytesMax;
-    if (heldBytes > bytesMax) return importTooLarge('piece', heldBytes, bytesMax);
+    if (pieceBytes > bytesMax) return importTooLarge('piece', pieceBytes, bytesMax);
     const { admission } = this.#deps;
     // Reject instead of waiting. Streams that each hold a part of a record would wait for each other forever.
-    if (!admission.hasRoomToGrow(this.#pieceBytes)) {
+    const heldBytes = admission.grow(this.#heldBytes, pieceBytes);
+    if (heldBytes === undefined) {
       admission.reportFull();
       const problem = 'the node has no memory to spare for a large record';
       return new OperationError({ kind: 'overloaded', retryAfterMs, problem });
     }
-    admission.hold(heldBytes - this.#pieceBytes);
-    this.#pieceBytes = heldBytes;
+    this.#pieceBytes = pieceBytes;
+    this.#heldBytes = heldBytes;
     // Copy the bytes, because they are a view into the whole frame.
     this.#pieces.push(new Uint8Array(piece));
     if (continues) return { records: [], bytes: 0, heldBytes: 0 };
     try {
       const record = ExportedRecord.decode(Buffer.concat(this.#pieces.splice(0)));
       this.#pieceBytes = 0;
+      this.#heldBytes = 0;
       return { records: [record], bytes: 0, heldBytes };
     } catch {
       return invalid('piece', 'the pieces do not form a valid ExportedRecord');
@@ -280,9 +283,9 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
   /** Records the import in the audit log, like every other administrative operation. */
   #end(outcome: 'done' | 'failed'): void {
     this.#ending.abort();
-    const heldBytes = this.#messages.splice(0).reduce((sum, each) => sum + each.heldBytes, this.#pieceBytes);
+    const heldBytes = this.#messages.splice(0).reduce((sum, each) => sum + each.heldBytes, this.#heldBytes);
     this.#pieces.length = 0;
-    this.#pieceBytes = 0;
+    this.#heldBytes = 0;
     if (heldBytes > 0) this.#deps.admission.release(heldBytes);
     const identity = this.#call.rights?.describe().identity ?? '';
     const request = { records: Object.fromEntries(this.#merged) };

@@ -3,11 +3,12 @@
  * its writes become visible, and status records are never deleted.
  */
 
+import { OperationError } from '../../core/coordinator/failure.ts';
 import { statusKeyRange } from '../../core/transaction/status-key.ts';
 import type { StatusRecords } from '../../scan/partition-pages.ts';
 import { type ScanBucket, scanStart } from '../../scan/range-scan.ts';
 
-/** Resolves with `undefined` if a replica's release can't tell, or if the call is canceled. Rejects with OperationError. */
+/** Resolves with `undefined` if a replica's release can't tell, a partition is unavailable or the call is canceled. */
 export async function hasHadTransactions(
   scanBucket: ScanBucket,
   bucket: string,
@@ -28,9 +29,15 @@ export async function hasHadTransactions(
       onStatusRecords: (report) => reports.add(report),
     },
   );
-  for await (const _ of batches) {
-    if (reports.has('found')) return true;
-    if (call.cancelled) return undefined;
+  try {
+    for await (const _ of batches) {
+      if (reports.has('found')) return true;
+      if (call.cancelled) return undefined;
+    }
+  } catch (error) {
+    // The export is complete, so an unavailable partition must not fail it.
+    if (error instanceof OperationError) return undefined;
+    throw error;
   }
   return reports.has('unknown') ? undefined : false;
 }

@@ -311,6 +311,7 @@ test.each([
   ['another identity', { identities: [{ name: 'root' }] }],
   ['a deleted identity', { identities: named(1_001, 'user') }],
   ['changed identities', { identities: named(1_000, 'user').map((one) => ({ ...one, roles: ['admin'] })) }],
+  ['two deleted identities', { identities: named(1_000, 'user'), tokens: [{ identity: 'user-0' }] }],
   ['a removed quota', { identities: named(1_002, 'user'), tokens: [{ identity: 'user-0' }] }],
 ])('leaves the access rules alone in a cluster with %s', async (name, own) => {
   policy = own;

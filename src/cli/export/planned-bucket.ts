@@ -89,7 +89,11 @@ function settingsPlan(
       (region) => !Object.hasOwn(saved['copies'] ?? {}, region),
     );
     // Also leave it out if applying it would remove replicas.
-    const hasMore = Number(present['replication']) > Number(settings['replication']);
+    const hasMore =
+      Number(present['replication']) > Number(settings['replication']) ||
+      Object.entries((copies && present['copies']) ?? {}).some(
+        ([region, count]) => count > (copies?.[region] ?? 0),
+      );
     const compared = isChosen || hasMore ? withoutPlacement(settings) : settings;
     // A bucket without a TTL omits the setting, and an empty value resets it.
     const ttl = present['ttl_ms'] !== undefined && { ttl_ms: '' };

@@ -85,8 +85,8 @@ function hasOwnRules(policy: GetAccessResponse, saved: NamedChanges): boolean {
     .slice(0, restored)
     .every(([name, rule]) => textOf(present.get(name)) === textOf(rule));
   if (restored === 0 || !isPrefix) return true;
-  if (restored < saved.size) return restored % accessChangesMax !== 0;
-  // Only quotas are missing. If the cluster is already in use, an operator may have removed them.
+  if (restored < saved.size && restored % accessChangesMax !== 0) return true;
+  // If the cluster is already in use, an operator may have removed what is missing.
   return (
     present.size > restored || policy.tokens.length > 0 || policy.mode === AccessMode.ACCESS_MODE_ENFORCE
   );

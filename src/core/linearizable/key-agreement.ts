@@ -29,6 +29,8 @@ export type OwnersCall =
       readonly kind: 'recall';
       readonly id: Uint8Array;
       readonly isEnough: (shown: readonly ShownState[]) => boolean;
+      /** True if the call should give up on a slow acceptor as quickly as a quorum read does. */
+      readonly isBrief?: boolean;
     }
   | {
       readonly kind: 'write';
@@ -145,7 +147,7 @@ export function* reconcileFloors(lead: Leadership, key: LedKey, revision: number
   if (roundOf(revision) > lead.round) return;
   const isKnown = (shown: readonly ShownState[]): boolean => shown.some(({ floor }) => floor === revision);
   // Unlike `compare`, this call succeeds while an acceptor is down. Only the floors in its responses matter.
-  const shown = yield { kind: 'recall', id: new Uint8Array(idLength), isEnough: isKnown };
+  const shown = yield { kind: 'recall', id: new Uint8Array(idLength), isEnough: isKnown, isBrief: true };
   if (shown === undefined || !isKnown(shown) || key.latest?.stamp !== 0) return;
   key.latest = { ...absentSince(Math.max(revision, key.latest.revision)), stamp: lead.nextStamp() };
 }

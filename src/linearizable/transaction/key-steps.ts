@@ -60,6 +60,8 @@ export interface KeyStepsDependencies {
   readonly self: NodeId;
   readonly disks: DiskLevels;
   readonly keyOperations: KeyOperations;
+  /** See revision-floors.ts. */
+  readonly hasFloor: (key: Pick<KeyOperation, 'bucket' | 'recordKey'>, revision: number) => Promise<boolean>;
   /** Called when this node, as the key's leader, removes an intent. */
   readonly onUnlocked: (recordKey: Uint8Array) => void;
 }
@@ -88,6 +90,22 @@ export class KeySteps {
   /** Reads a key and its value. Like `readLease`, it ignores the key's lease and the attempt's own lock. */
   read(scope: StepScope, recordKey: Uint8Array, attempt: Attempt): Promise<KeyStepResult> {
     return this.#send(scope, recordKey, { attempt, step: readStep, wantsValue: true });
+  }
+
+  /**
+   * Returns the state to check a key against, without writing. An acceptor that missed the removal of a tombstone has a lower revision
+   * floor, so the client may have read a greater revision of an absent key from another majority.
+   */
+  async checkedState(
+    { bucket }: StepScope,
+    recordKey: Uint8Array,
+    state: LinearizableRecord,
+    { condition }: KeyPlan,
+  ): Promise<LinearizableRecord> {
+    if (state.value !== undefined || condition?.kind !== 'revision') return state;
+    const { revision } = condition;
+    const isFloor = revision > state.revision && (await this.#deps.hasFloor({ bucket, recordKey }, revision));
+    return isFloor ? { ...state, revision } : state;
   }
 
   /** Makes the leader delay the key's writers until `resolve` is called, and waits until the key is unlocked. See `ReadHolds`. */

@@ -149,8 +149,6 @@ export class QuotaSweep implements BackgroundService {
 
 /** The pause grows with the duration of a sweep, so that a large bucket doesn't keep the node busy. */
 function isDue({ endedMs, tookMs }: LastSweep, isUrgent: boolean, nowMs: number): boolean {
-  const waitMs = isUrgent
-    ? Math.min(pauseMs, Math.max(urgentPauseMs, 4 * tookMs))
-    : Math.max(pauseMs, 50 * tookMs);
+  const waitMs = isUrgent ? Math.max(urgentPauseMs, 4 * tookMs) : Math.max(pauseMs, 50 * tookMs);
   return nowMs >= endedMs + waitMs;
 }

@@ -230,6 +230,7 @@ export class TransactionCoordinator {
     const first = writtenKeys(transaction).length;
     const keys = transaction.keys.slice(first);
     if (keys.length === 0) return Promise.resolve([]);
+    let previous: readonly KeyStepResult[] = [];
     const pass = async (): Promise<readonly KeyStepResult[]> => {
       if (env.clock.monotonicMs() >= deadlineMs)
         throw new OperationError({ kind: 'expired', outcome: 'not-applied' });
@@ -241,10 +242,15 @@ export class TransactionCoordinator {
           const span = spanOf?.('read key', recordKey);
           const read = await endAfter(span, steps.read({ bucket, deadlineMs, span }, recordKey, attempt));
           const state = withoutEndedLease(stateOf(read), endedLeases[first + at]);
-          const { failedCheck } = plan.evaluate(state, 0, 0);
+          const earlier = previous[at];
+          const { failedCheck } =
+            earlier?.revision === read.revision
+              ? earlier
+              : plan.evaluate(await steps.checkedState(transaction, recordKey, state, plan), 0, 0);
           results[at] = { ...read, value: undefined, lease: state.lease, failedCheck, isDiskLow: false };
         },
       );
+      previous = results;
       return results;
     };
     return this.read(

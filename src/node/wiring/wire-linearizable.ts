@@ -5,6 +5,7 @@ import { readFromLeader, unlessFailed } from '../../api/watch/watched-reads.ts';
 import type { ContextTokens } from '../../core/causality/record-codec.ts';
 import { bucketsToForget } from '../../core/cluster-map/deleted-buckets.ts';
 import type { DiskLevels } from '../../core/disk-reserve.ts';
+import { stableClassOf } from '../../core/layout/owner-class.ts';
 import { KeyCollection } from '../../linearizable/key-collection.ts';
 import { KeyCoordinator } from '../../linearizable/key-coordinator.ts';
 import { KeyMaintenance } from '../../linearizable/key-maintenance.ts';
@@ -12,6 +13,7 @@ import { Leaders } from '../../linearizable/leaders.ts';
 import { type LinearizableCalls, linearizableHandlers } from '../../linearizable/linearizable-calls.ts';
 import { OwnerClient } from '../../linearizable/owner-client.ts';
 import { PartitionRegions } from '../../linearizable/partition-regions.ts';
+import { hasFloor } from '../../linearizable/revision-floors.ts';
 import type { StoreRebuild } from '../../linearizable/store-rebuild.ts';
 import { BlockedRequests } from '../../linearizable/transaction/blocked-requests.ts';
 import { KeySteps } from '../../linearizable/transaction/key-steps.ts';
@@ -85,6 +87,8 @@ export function wireLinearizable(
     keyOperations: prefetchingKeyOperations(replica.prefetcher, (operation) =>
       keyCoordinator.execute(operation),
     ),
+    hasFloor: ({ bucket, recordKey }, revision) =>
+      hasFloor({ ...shared, client }, keyCoordinator.keyOf(recordKey, stableClassOf(bucket)), revision),
     onUnlocked: (recordKey) => blocked.unlocked(recordKey),
   });
   const resolving = {
@@ -124,7 +128,7 @@ function wireQuotaSweep(
     storedBytes,
     steps,
     records: store.records,
-    throttle: background.throttle('comparison'),
+    throttle: background.throttle('scan'),
     read: ({ bucket, deadlineMs }, recordKey) =>
       unlessFailed(readFromLeader({ keyOperations, tokens }, { bucket, recordKey }, true, deadlineMs)),
     onError: logFailure(log, 'cleanup of ended leases'),

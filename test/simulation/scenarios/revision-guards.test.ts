@@ -48,6 +48,18 @@ describe.each(Object.entries(guards))('a guarded %s', (_, guard) => {
     for (const name of names(12)) expect((await guard('n2', name, token)).applied).toBe(false);
   });
 
+  test("fails long before its deadline if a replica doesn't respond", async () => {
+    await cluster.put('n1', 'bank:other', 'old');
+    const { revision: token = 0 } = await cluster.put('n1', 'bank:lock', 'holder');
+    const { replicas } = await cluster.anyNode.topology.locate({ key: key('absent') });
+    const [leader = '', , silent] = replicas.map(({ nodeId }) => nodeId);
+    await guard(leader, 'absent', token);
+    cluster.hold(({ to, call }) => to === silent && call.$case === 'askOwner');
+    const startMs = cluster.nowMs;
+    expect((await guard(leader, 'absent', token)).applied).toBe(false);
+    expect(cluster.nowMs - startMs).toBeLessThan(1_500);
+  });
+
   test('succeeds with the revision from a read of an absent key', async () => {
     await cluster.put('n1', 'bank:collected', 'old');
     await cluster.delete('n1', 'bank:collected');
@@ -84,11 +96,16 @@ describe.each([0, 1, 2])('when only replica %i has collected a tombstone', (posi
     await cluster.until(() => !cluster.holders('bank:gone').includes(ahead as string));
   });
 
-  test('the greatest revision that a read returns matches', async () => {
-    const [name = ''] = neighbors;
-    const revisions = await Promise.all(cluster.ids.map((via) => revisionOf(via, name)));
-    expect((await guardedPut('n1', name, Math.max(...revisions))).applied).toBe(true);
-  });
+  test.for(Object.entries(guards))(
+    'a guarded %s matches the greatest revision that a read returns',
+    async ([, guard]) => {
+      for (const [at, via] of cluster.ids.entries()) {
+        const name = neighbors[at] as string;
+        const revisions = await Promise.all(cluster.ids.map((reader) => revisionOf(reader, name)));
+        expect((await guard(via, name, Math.max(...revisions))).applied, via).toBe(true);
+      }
+    },
+  );
 
   test.for(Object.entries(guards))(
     'a loop with a guarded %s finishes through every node',
