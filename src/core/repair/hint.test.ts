@@ -62,24 +62,23 @@ test.each([
 
 // Each letter is a node. The hint's target, `a`, is full.
 test.each([
-  ['abc', 'both', 'bcd', 'bcd', 'remove'],
-  ['abc', 'copy', 'bcd', 'bcd', 'remove'],
+  ['abc', 'both', 'bcd', 'bcd', 'keep'],
   ['abc', 'both', 'bcd', 'bd', 'keep'],
   ['abc', 'copy', 'bcd', 'd', 'keep'],
   ['a', 'both', 'd', 'd', 'keep'],
   ['abc', 'both', 'ab', '', 'keep'],
   ['abc', 'both', 'bc', 'bc', 'keep'],
   ['abc', 'both', 'cd', 'b', 'wait'],
-  ['abc', 'tidy', 'abc', 'bc', 'remove'],
+  ['abc', 'tidy', 'abc', 'bc', 'keep'],
+  ['bcd', 'tidy', 'abc', 'bc', 'remove'],
   ['abc', 'tidy', 'abc', 'b', 'wait'],
 ] as const)(
   'a hint that bypasses %s in the %s phase of a move to %s, and reaches "%s": %s',
   (from, step, to, reached, expected) => {
     const nodes = (letters: string): NodeId[] => [...letters].map(nodeId);
     const owners = partitionOwners(nodes(from), step, nodes(to));
-    const sentTo = [...owners.homes, ...owners.learners].filter((node) => node !== a);
-    expect(
-      afterBypass({ target: a, owners, sentTo, confirmed: nodes(reached), mayStay: step !== 'tidy' }),
-    ).toBe(expected);
+    expect(afterBypass({ target: a, owners, confirmed: nodes(reached), mayStay: step !== 'tidy' })).toBe(
+      expected,
+    );
   },
 );

@@ -59,8 +59,7 @@ export function hintReceivers(
 export interface BypassedHint {
   readonly target: NodeId;
   readonly owners: PartitionOwners;
-  readonly sentTo: readonly NodeId[];
-  /** The nodes in `sentTo` that have stored the write durably. */
+  /** The other replicas that have stored the write durably. */
   readonly confirmed: readonly NodeId[];
   /** False if this node is leaving the cluster, or its region is losing the bucket. */
   readonly mayStay: boolean;
@@ -75,16 +74,16 @@ export interface BypassedHint {
 export function afterBypass({
   target,
   owners,
-  sentTo,
   confirmed,
   mayStay,
 }: BypassedHint): 'remove' | 'keep' | 'wait' {
   const { homes, learners } = owners;
-  const [old = [], next = learners] = owners.groups;
-  if (!mayStay) return confirmed.length >= quorumOf(homes.length) ? 'remove' : 'wait';
-  // A new replica takes the hint's place. An old replica must have the write too, because the change may be aborted.
-  const oldCount = confirmed.filter((node) => old.includes(node)).length;
-  if (confirmed.length === sentTo.length && oldCount > 0 && oldCount < confirmed.length) return 'remove';
+  const next = owners.groups[1] ?? learners;
+  if (!mayStay) {
+    if (confirmed.length < quorumOf(homes.length)) return 'wait';
+    // A departing node keeps offering the hint to a replica until the node exits.
+    return homes.includes(target) ? 'keep' : 'remove';
+  }
   // After the change, only a target that is still a replica is sure to accept the hint.
   return [target, ...confirmed].some((node) => next.includes(node)) ? 'keep' : 'wait';
 }

@@ -50,7 +50,7 @@ export class FullDiskBypass {
     const sentTo = [...owners.homes, ...owners.learners].filter((node) => !skipped.includes(node));
     const deliveries = await deliver(target, { ...hint, recordKey }, sentTo);
     const confirmed = sentTo.filter((_, index) => deliveries[index] === 'confirmed');
-    const next = afterBypass({ target, owners, sentTo, confirmed, mayStay });
+    const next = afterBypass({ target, owners, confirmed, mayStay });
     if (next !== 'remove') return next === 'keep';
     // The hint isn't removed if a newer write was merged into it.
     if (!(await hints.remove(target, recordKey, hint.record))) return false;

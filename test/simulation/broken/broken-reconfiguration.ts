@@ -125,15 +125,15 @@ export const brokenReconfiguration: readonly BrokenVersion[] = [
     ],
   },
   {
-    name: 'bypassed-hint-always-removed',
+    name: 'departing-node-abandons-hints',
     caughtBy: 'test/simulation/scenarios/full-disk-changes.test.ts',
-    bug: 'a departing node discards the hints that full replicas have no space for',
+    bug: 'a node leaves with the hints that full replicas have no space for',
     repeats: 'Cassandra: a decommissioned node loses its hints',
     patches: [
       {
         file: 'src/core/repair/hint.ts',
-        was: "return confirmed.length >= quorumOf(homes.length) ? 'remove' : 'wait';",
-        becomes: "return 'remove';",
+        was: "if (confirmed.length < quorumOf(homes.length)) return 'wait';",
+        becomes: '',
       },
     ],
   },
