@@ -34,6 +34,8 @@ const tableBytes = 64 * 2 ** 20;
 const valueFileDeadShare = { usual: 0.05, low: 0.005 };
 /** RocksDB compacts any table after 30 days, however wide it is, so a tight disk is compacted in steps well before that. */
 const tightSweepEveryMs = 7 * 24 * 60 * 60 * 1000;
+/** Even the smallest steps write a few tables and a log. */
+const stepsFreeBytesMin = 2 ** 20;
 /** Steps that didn't fit are tried again once the free space has grown by this factor, after further deletes, or after this time. */
 const retryGrowth = 1.1;
 const retryAfterMs = 5 * 60_000;
@@ -59,7 +61,7 @@ export class SpaceReclaimer implements BackgroundService {
   #neededBytes: number | undefined;
   #dueMs = 0;
   #tightSweepDueMs = 0;
-  /** If the last steps didn't fit, the free space at that time. */
+  /** If the last steps didn't fit, the free space at that time, or the free space that they need if that is less. */
   #stuckFreeBytes: number | undefined;
   #retryDueMs = 0;
   /** True if a bulk delete has called `keepUp` since the last check. */
@@ -216,11 +218,13 @@ export class SpaceReclaimer implements BackgroundService {
   /** Returns whether all steps have run. */
   async #compactInSteps(compaction: TableCompaction, signal: AbortSignal): Promise<boolean> {
     const { store, diskGuard, log } = this.#deps;
+    if (diskGuard.freeBytes < stepsFreeBytesMin) return false;
     if (this.#stuckFreeBytes !== undefined && diskGuard.freeBytes <= retryGrowth * this.#stuckFreeBytes)
       return false;
     await store.written();
     const outcome = await compaction.compactInSteps(signal);
-    this.#stuckFreeBytes = outcome.kind === 'no-room' ? diskGuard.freeBytes : undefined;
+    this.#stuckFreeBytes =
+      outcome.kind === 'no-room' ? Math.min(diskGuard.freeBytes, outcome.neededBytes * (4 / 3)) : undefined;
     if (outcome.kind === 'no-room' && !signal.aborted) {
       log.warn(
         { freeBytes: diskGuard.freeBytes, neededBytes: outcome.neededBytes },

@@ -104,6 +104,9 @@ export class StepwiseCompaction implements TableCompaction {
 
   /** Merges the write buffer and level 0 into the next level, and no further. */
   async #mergeNewTables(signal: AbortSignal): Promise<CompactionOutcome> {
+    // A flush that doesn't fit would stop the engine.
+    const flushBytes = this.#number('cur-size-all-mem-tables');
+    if (flushBytes > (await this.#roomBytes())) return { kind: 'no-room', neededBytes: flushBytes };
     await this.#deps.flush();
     if (!(await this.#untilIdle(signal))) return interrupted;
     const baseLevel = this.#number('base-level');
@@ -239,12 +242,13 @@ export class StepwiseCompaction implements TableCompaction {
     );
   }
 
-  /** Waits for RocksDB's own compactions, which change the tables and need room too. */
+  /** Waits for RocksDB's own compactions, which change the tables and need room too, and until replaced tables have been deleted. */
   #untilIdle(signal: AbortSignal): Promise<boolean> {
-    return this.#until(
-      () => this.#number('num-running-compactions') + this.#number('compaction-pending') === 0,
-      signal,
-    );
+    const work = ['num-running-compactions', 'compaction-pending', 'obsolete-sst-files-size'];
+    const isIdle = (): boolean =>
+      work.every((property) => this.#number(property) === 0) &&
+      this.#number('total-sst-files-size') <= this.tableBytes();
+    return this.#until(isIdle, signal);
   }
 
   /** Returns false if `signal` was aborted. */
