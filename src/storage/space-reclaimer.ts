@@ -243,8 +243,7 @@ export class SpaceReclaimer implements BackgroundService {
     const partitions = this.#dirty.length;
     const stepBytes = Math.min(sliceBytes, Math.max(tableBytes, this.#roomBytes / 2));
     const step = Math.max(1, Math.floor((partitions * stepBytes) / Math.max(stepBytes, storeBytes)));
-    const neededBytes = store.compaction === undefined ? (liveShare * storeBytes * step) / partitions : 0;
-    if (neededBytes > this.#roomBytes) return false;
+    if ((liveShare * storeBytes * step) / partitions > this.#roomBytes) return false;
     for (let first = 0; first < partitions; first += step) {
       if (signal.aborted || this.isTight) return false;
       const slice = this.#dirty.subarray(first, first + step);

@@ -132,3 +132,10 @@ test('adding a node finishes although a full node cannot store the hints of slop
     expect(cluster.holders(key)).toEqual(replicas.sort());
   }
 });
+
+test('a full disk stores no tombstone for a key that has no record', async () => {
+  const cluster = await SimulatedCluster.start();
+  await fill(cluster, 'full', 'n');
+  await expect(cluster.delete('n1', 'never-written')).rejects.toThrow(rejected);
+  expect(cluster.holders('never-written')).toEqual([]);
+});

@@ -3,6 +3,7 @@
  * thread, and batches and iterators run on the storage thread. ADR 30 lists what this engine adds to the binding.
  */
 
+import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { BackgroundError, RocksDatabase } from '@harperfast/rocksdb-js';
 import { planStorageDescriptors } from '../../../config/descriptor-budget.ts';
@@ -217,6 +218,8 @@ class RocksEngine implements StorageEngine {
       engine: this,
       timers,
       measure: () => measureSpace(this.#folder),
+      countTableFiles: async () =>
+        (await readdir(this.#folder)).filter((name) => name.endsWith('.sst')).length,
       flush: () => pooled(() => database.flush({ allowWriteStall: true })),
       compactAt: (key) => pooled(() => database.compact({ start: key, end: key })),
       releaseSnapshot: () => this.#releaseSnapshot(),

@@ -31,6 +31,7 @@ export interface StepwiseCompactionDependencies {
   readonly engine: Pick<StorageEngine, 'write' | 'entries'>;
   readonly timers: Pick<Timers, 'every'>;
   readonly measure: MeasureSpace;
+  readonly countTableFiles: () => Promise<number>;
   /** Writes the write buffer to a table. */
   readonly flush: () => Promise<void>;
   /** Compacts the tables that cover `key`, from the first level that has an entry for it down to the last level. */
@@ -244,17 +245,16 @@ export class StepwiseCompaction implements TableCompaction {
 
   /** Waits for RocksDB's own compactions, which change the tables and need room too, and until replaced tables have been deleted. */
   #untilIdle(signal: AbortSignal): Promise<boolean> {
-    const work = ['num-running-compactions', 'compaction-pending', 'obsolete-sst-files-size'];
-    const isIdle = (): boolean =>
-      work.every((property) => this.#number(property) === 0) &&
-      this.#number('total-sst-files-size') <= this.tableBytes();
+    const isIdle = async (): Promise<boolean> =>
+      (await this.#deps.countTableFiles()) <= this.#tables().length &&
+      this.#number('num-running-compactions') + this.#number('compaction-pending') === 0;
     return this.#until(isIdle, signal);
   }
 
   /** Returns false if `signal` was aborted. */
-  async #until(condition: () => boolean, signal: AbortSignal): Promise<boolean> {
+  async #until(condition: () => boolean | Promise<boolean>, signal: AbortSignal): Promise<boolean> {
     const { timers } = this.#deps;
-    while (!signal.aborted && !condition())
+    while (!signal.aborted && !(await condition()))
       await sleep({ after: (delayMs, wake) => timers.every(delayMs, wake) }, pollMs, signal);
     return !signal.aborted;
   }
