@@ -54,6 +54,7 @@ export class GroupCommit implements DiskLoad {
   readonly #engine: StorageEngine;
   readonly #env: Env;
   readonly #observe: ((batch: CommittedBatch) => void) | undefined;
+  readonly #onQueued: ((bytes: number) => void) | undefined;
   readonly #options: GroupCommitOptions;
   readonly #failureListeners: ((error: EngineError) => void)[] = [];
   /** Only the last batch accepts new operations. */
@@ -83,12 +84,15 @@ export class GroupCommit implements DiskLoad {
       readonly engine: StorageEngine;
       readonly env: Env;
       readonly observe?: (batch: CommittedBatch) => void;
+      /** Called with the size of each operation. `observe` reports the same bytes again once they are written. */
+      readonly onQueued?: ((bytes: number) => void) | undefined;
     },
     options: Partial<GroupCommitOptions> = {},
   ) {
     this.#engine = deps.engine;
     this.#env = deps.env;
     this.#observe = deps.observe;
+    this.#onQueued = deps.onQueued;
     this.#options = { ...defaults, ...options };
     void deps.engine.failed?.then((error) => this.#fail(error, []));
   }
@@ -158,6 +162,7 @@ export class GroupCommit implements DiskLoad {
       // Wait for the end of the tick, so that all of its writes share the batch.
       this.#env.timers.endOfTick(() => void this.#writeBatches());
     }
+    this.#onQueued?.(bytes);
     return batch.done.promise;
   }
 
