@@ -32,7 +32,7 @@ export function largestCompactionBytes(tableBytes: number): number {
 }
 
 /**
- * Returns the space for the compactions that RocksDB starts by itself. It starts them only when a level is full, and then picks the
+ * Returns the space for the compactions that RocksDB starts automatically. It starts them only when a level is full, and then picks the
  * table with the least overlap. A large store gets two more tables than its largest compaction needs.
  */
 export function ordinaryCompactionBytes(tableBytes: number): number {
