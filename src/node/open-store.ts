@@ -40,6 +40,7 @@ async function openAsItIs(
       openEngine: overrides.openEngine ?? openEngine,
       ...(overrides.quarantine !== undefined && { quarantine: overrides.quarantine }),
       hasSpace: () => !diskGuard.isLow,
+      onQueued: (bytes) => diskGuard.queued(bytes),
       onCommit: (batch) => {
         diskGuard.wrote(batch.bytes);
         if (batch.sync) metrics.walFsyncSeconds.observe(batch.seconds);

@@ -33,6 +33,8 @@ export interface DataStoreDependencies {
   readonly openEngine: OpenEngine;
   /** Called after each batch is written, with its size and duration. */
   readonly onCommit: (batch: CommittedBatch) => void;
+  /** Called with the size of each write when it is queued. */
+  readonly onQueued?: (bytes: number) => void;
   /** See `HintStoreOptions`. */
   readonly hasSpace?: () => boolean;
   /** Quarantines an outdated data directory. Defaults to `quarantineDirectory`. */
@@ -148,7 +150,8 @@ async function openStores(
   quarantinedAt: string | undefined,
 ): Promise<DataStore> {
   // All stores share one queue, so that the writes of one tick share an fsync.
-  const commit = new GroupCommit({ engine, env, observe: dependencies.onCommit }, options.commit);
+  const { onCommit, onQueued } = dependencies;
+  const commit = new GroupCommit({ engine, env, observe: onCommit, onQueued }, options.commit);
   const shared = { engine, crc32, env, commit };
   const hasForgotten = (): Promise<boolean> => hasForgottenPromises(engine, crc32);
   const identity = await openIdentityStore(shared, { ...options, hasForgotten });

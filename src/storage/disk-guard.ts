@@ -47,6 +47,8 @@ export class DiskGuard {
   #onLevel: ((level: DiskLevel) => void) | undefined;
   #level: DiskLevel = 'ok';
   #freeBytes = Number.POSITIVE_INFINITY;
+  /** The writes that the disk hasn't stored yet. A slow disk can have a long queue, which no measurement shows. */
+  #queuedBytes = 0;
   #reserve: Reserve = noReserve;
   #hasWarnedOfReserve = false;
   /** When the next measurement is due. It is infinite during a measurement, so that calls don't pile up on a hung disk. */
@@ -103,12 +105,19 @@ export class DiskGuard {
     this.#reserve =
       space === undefined ? noReserve : reserveOf(space.size, tableBytes, this.#options.reserveBytes);
     this.#warnOfSmallReserve(compactionReserveBytes(tableBytes));
-    this.#update(space === undefined ? Number.POSITIVE_INFINITY : space.free + this.#reusableBytes());
+    const freeBytes = space === undefined ? Number.POSITIVE_INFINITY : space.free + this.#reusableBytes();
+    this.#update(Math.max(0, freeBytes - this.#queuedBytes));
   }
 
   /** Counts a write immediately, because a fast writer could use up a small reserve between two measurements. */
-  wrote(bytes: number): void {
+  queued(bytes: number): void {
+    this.#queuedBytes += bytes;
     this.#update(Math.max(0, this.#freeBytes - bytes));
+  }
+
+  /** Reports that queued writes have reached the disk, where the next measurement includes them. */
+  wrote(bytes: number): void {
+    this.#queuedBytes -= bytes;
   }
 
   /** Returns the error for a client whose write would add data while the disk is low. */
