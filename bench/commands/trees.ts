@@ -133,6 +133,7 @@ async function openStore(kind: EngineKind, path: string): Promise<Store> {
       const replica = new Replica(
         {
           closeEpochs: (record) => record,
+          hasOlderMember: () => false,
           hasStates: () => false,
           isFull: () => false,
           diskGuard: { checkWrite: () => {}, checkMerge: () => {} },

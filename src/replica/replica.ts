@@ -59,6 +59,7 @@ export interface ReplicaDependencies {
   readonly clusterMicros: () => number;
   /** Returns true if the cluster allows CRDT values. */
   readonly hasStates: () => boolean;
+  readonly hasOlderMember: () => boolean;
   /** Returns true if the bucket has reached its storage quota. */
   readonly isFull: (bucket: string) => boolean;
   readonly diskGuard: Pick<DiskGuard, 'checkWrite' | 'checkMerge'>;
@@ -404,6 +405,7 @@ export class Replica {
       hasQuorum,
       attempt,
       hasStates: this.#deps.hasStates(),
+      hasOlderMember: this.#deps.hasOlderMember,
       membersMax: this.#options.membersMax,
       tick: (after) => this.#deps.clock.tick(after),
     });

@@ -53,16 +53,22 @@ test('identities have their own request IDs, and a retry counts once across rele
     ...withId(id),
   });
   await released.transact(order('ann', 1), ann);
-  await node.kill('SIGTERM');
-  node.runsFrom(root);
-  node.start();
-  await cluster.ready();
+  const upgrade = async (old: RealNode): Promise<void> => {
+    await old.kill('SIGTERM');
+    old.runsFrom(root);
+    old.start();
+    await cluster.ready();
+  };
+  await upgrade(node);
 
   const replayed = { applied: true, replayed: true };
   expect(await upgraded.transact(order('ann', 1), ann)).toMatchObject(replayed);
   await upgraded.transact(order('ann', 2), ann);
   expect(await released.transact(order('ann', 2), ann)).toMatchObject(replayed);
 
+  // A 0.4.0 node would reject the retry of a second transaction with this ID, although it was applied.
+  await expect(upgraded.transact(order('ben', 2), ben)).rejects.toThrow('already used');
+  await upgrade(cluster.node(1));
   for (const id of [1, 2]) await upgraded.transact(order('ben', id), ben);
   const rotated = await signIn(node, 'ben');
   expect(await upgraded.transact(order('ben', 2), rotated)).toMatchObject(replayed);

@@ -1,7 +1,7 @@
 /** Checks that dropping removed counters from a map never changes a count. */
 
 import { crc32 } from 'node:zlib';
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test } from 'vitest';
 import { decideUpdate } from '../../src/core/causality/coordinated-update.ts';
 import { mergeRecords, type VersionedRecord } from '../../src/core/causality/record.ts';
 import { decodeRecord, encodeRecord } from '../../src/core/causality/record-codec.ts';
@@ -10,6 +10,7 @@ import { replicaId } from '../../src/core/identity.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
 
 const membersMax = 2;
+let hasOlderMember = false;
 const histories = Number(process.env['KINDRED_HISTORIES'] ?? 100);
 
 const add = (name: string, change: bigint): Change => ({ path: [Buffer.from(name)], type: 'count', change });
@@ -29,6 +30,7 @@ function updated(local: VersionedRecord | undefined, replica: number, ...changes
         tick: (after) => after + 1,
         membersMax,
         hasQuorum: true,
+        hasOlderMember: () => hasOlderMember,
       },
     );
     if (decision.kind !== 'write') throw new Error(`the update was not applied: ${JSON.stringify(decision)}`);
@@ -61,6 +63,14 @@ test('removed counters neither count toward the limit nor pile up', () => {
   expect(record.state?.fields.length).toBeLessThanOrEqual(1 + 2 * membersMax);
 });
 
+test('no counter is dropped during a rolling upgrade', () => {
+  hasOlderMember = true;
+  onTestFinished(() => {
+    hasOlderMember = false;
+  });
+  expect(churned(updated(undefined, 1, add('a', 1n), remove('a')), 1).state?.fields).toHaveLength(5);
+});
+
 test('a stale replica does not bring dropped counters back', () => {
   const stale = updated(undefined, 1, add('a', 100n));
   const dropped = churned(updated(stale, 2, remove('a')), 2);
@@ -78,6 +88,40 @@ test('an increment survives if it is concurrent with the dropping of its counter
   const removed = updated(updated(undefined, 1, add('a', 100n)), 1, remove('a'));
   const concurrent = updated(removed, 1, add('a', 1n));
   expect(counts(merged(churned(removed, 2), concurrent))).toEqual({ a: 1n });
+});
+
+test("a stale replica's increment doesn't bring back a row that would hide later increments", () => {
+  const early = updated(undefined, 1, add('x', 3n));
+  const removed = updated(early, 1, add('x', 2n), remove('x'));
+  const both = merged(churned(removed, 1), updated(early, 3, add('x', 10n)));
+  expect(counts(merged(updated(both, 1, add('x', 2n)), removed))).toEqual({ x: 12n });
+});
+
+test('replicas that update without syncing converge, and lose no increment made after the last removal', () => {
+  for (let seed = 1; seed <= histories; seed++) {
+    const random = new SeededRandom(seed);
+    const first = updated(undefined, 1, add('x', 1n));
+    const replicas = [first, first, first];
+    const snapshots = [first];
+    let expected = 0n;
+    for (let step = 0; step < 30; step++) {
+      const here = random.below(3);
+      const local = replicas[here] as VersionedRecord;
+      const action = random.pick(['add', 'merge', 'merge', step < 15 ? 'remove' : 'add']);
+      // Each late increment has its own bit, above the sum of the early ones.
+      const amount = step < 15 ? 1n : 1n << BigInt(step);
+      if (action === 'add' && step >= 15) expected += amount;
+      if (action === 'add') replicas[here] = updated(local, here + 1, add('x', amount));
+      else if (action === 'merge') replicas[here] = merged(local, random.pick(snapshots));
+      else replicas[here] = churned(updated(local, here + 1, remove('x')), here + 1);
+      snapshots.push(replicas[here]);
+    }
+    const all = replicas.reduce(merged);
+    const surplus = ((counts(all)['x'] ?? 0n) as bigint) - expected;
+    expect(surplus, `seed ${seed}`).toBeGreaterThanOrEqual(0n);
+    expect(surplus, `seed ${seed}`).toBeLessThan(16n);
+    for (const record of replicas) expect(merged(record, all), `seed ${seed}`).toEqual(all);
+  }
 });
 
 test('replicas converge on the right counts while old records keep arriving', () => {

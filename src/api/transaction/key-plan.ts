@@ -157,6 +157,10 @@ function planOf(
   });
   return {
     condition,
+    readsValue: checks.some((at) => {
+      const { test } = request.checks[at] as Check;
+      return test?.$case !== 'condition' || test.value.test?.$case === 'data';
+    }),
     encode: () =>
       encodeMessage(TransactRequest, {
         checks: checks.map((at) => request.checks[at] as Check),

@@ -50,6 +50,7 @@ export function transact(
       ...planned,
       bucket,
       deadlineMs,
+      charge,
       span: served.span,
       spanOf: served.keySpan.bind(served),
     };
@@ -59,8 +60,8 @@ export function transact(
     // The request must be valid before this point, because the cluster can't be downgraded afterward.
     if (!node.intents.isOpen) await node.intents.open(deadlineMs);
     const result = await node.transactions.execute(
-      { ...transaction, gate, charge, isBucketFull: node.storedBytes.isFull(bucket.name) },
-      withOwner(fingerprint, call),
+      { ...transaction, gate, isBucketFull: node.storedBytes.isFull(bucket.name) },
+      { ...withOwner(fingerprint, call), isIdShared: node.hasOlderMember() },
     );
     return responseOf(result, request, node);
   });

@@ -16,6 +16,8 @@ import { describeKey, endOperationSpan } from '../key-value/operation-span.ts';
 
 export interface TransactionDependencies extends OperationDependencies {
   readonly transactions: Pick<TransactionCoordinator, 'execute' | 'check' | 'read'>;
+  /** See `MemberReleases`. */
+  readonly hasOlderMember: () => boolean;
   /** `open` enables transactions. It rejects with OperationError if any member of the cluster can't store them yet. */
   readonly intents: { readonly isOpen: boolean; open(deadlineMs: number): Promise<void> };
 }

@@ -53,6 +53,8 @@ export interface UpdateRules extends WriteRules {
   readonly membersMax: number;
   /** True if this node is a replica of the key and hasn't tried to read the other replicas yet. */
   readonly mayCatchUp?: boolean;
+  /** Returns true if a member runs a release that would keep the counters which this one drops. See `MemberReleases`. */
+  readonly hasOlderMember?: () => boolean;
   /** An earlier attempt at this request, reported by another replica. */
   readonly attempt?: Dot | undefined;
 }
@@ -140,9 +142,10 @@ export function decideUpdate(
   const hasSeen = (change: Dot): boolean => context === undefined || contextCovers(seen, change);
   // Drop old removed counters only before adding new ones, so that the latest removals have time to reach all replicas.
   const isClearing = state !== undefined && !isTouch && (!lives || removes);
-  const start = isClearing
-    ? { ...state, fields: withoutRemovedCounters(state.fields, rules.membersMax) }
-    : state;
+  const start =
+    isClearing && rules.hasOlderMember?.() !== true
+      ? { ...state, fields: withoutRemovedCounters(state.fields, rules.membersMax) }
+      : state;
   const next = updateState(start, intent, { dot, writtenAt, hasSeen }, rules.nowMicros);
   const size = liveSizeOf(next.fields);
   const grows = size > (startsOver ? 0 : liveSizeOf(state?.fields ?? []));

@@ -6,10 +6,10 @@
  * count that it has dropped for each actor. The actor's new rows start at that count, so they win over all of its dropped rows.
  *
  * The floor is stored as a removed counter under an empty name, which clients can't use. Releases up to 0.4.0 merge it like any other
- * removed counter, and never show it.
+ * removed counter, and never show it. They don't drop rows, so no replica starts to drop them while such a release is a member.
  */
 
-import { type Actor, compareActors, covers, type VectorClock } from '../causality/clocks.ts';
+import { type Actor, compareActors, counterOf, covers, type VectorClock } from '../causality/clocks.ts';
 import { noDots } from './dot-store.ts';
 import { compareFields, exists, type Field, type Fields, isSameField, withField } from './fields.ts';
 import { gCounter, type Row, type Rows } from './g-counter.ts';
@@ -17,7 +17,7 @@ import { mergeSorted } from './merge-sorted.ts';
 import type { PnCounter } from './pn-counter.ts';
 
 const emptyFloor: Field = { path: [new Uint8Array(0)], type: 'countUp', dots: noDots, state: gCounter.empty };
-/** A removed counter counts once more for each this many bytes in its path, so that long names can't fill the record. */
+/** Each 256 bytes of a removed counter's path count as one more field, so that long names can't fill the record. */
 const pathBytesPerField = 256;
 
 /** Drops all removed counters if there are more than `removedMax`. */
@@ -37,35 +37,47 @@ export function rowStartOf(fields: Fields, actor: Actor): bigint {
  * Returns `fields` without the counter rows that another replica has dropped, so that a merge doesn't bring them back. `others` and
  * `othersClock` belong to that replica.
  */
-export function withoutDroppedRows(fields: Fields, others: Fields, othersClock: VectorClock): Fields {
+export function withoutDroppedRows(
+  fields: Fields,
+  clock: VectorClock,
+  others: Fields,
+  othersClock: VectorClock,
+): Fields {
   const floor = floorOf(others);
   if (floor === undefined) return fields;
   const kept: Field[] = [];
   let isSame = true;
   mergeSorted(fields, others, compareFields, (field, other) => {
     if (field === undefined) return undefined;
-    // The other replica can't have dropped a row that it has never seen.
-    const isSeen = isCounter(field) && field.dots.every((dot) => covers(othersClock, dot));
-    const rest = isSeen ? withoutRows(field, other, floor) : field;
+    // The other replica can't have dropped a row that it has never seen. An actor has always seen its own rows, so it never gets back
+    // an old row that would hide its next increments.
+    const isSeen = field.dots.every((dot) => covers(othersClock, dot));
+    const isDropped = (row: Row): boolean =>
+      (isSeen || counterOf(othersClock, row) >= counterOf(clock, row)) &&
+      row.counted <= (rowOf(floor, row)?.counted ?? 0n);
+    const rest = isCounter(field) ? withoutRows(field, other, isDropped) : field;
     if (rest !== field) isSame = false;
-    if (rest !== undefined) kept.push(rest);
+    kept.push(rest);
     return field;
   });
   return isSame ? fields : kept;
 }
 
-/** Removes the rows that `other` lacks and that the floor covers. Returns `undefined` if `other` is absent and no row is left. */
-function withoutRows(field: Field, other: Field | undefined, floor: Rows): Field | undefined {
+/** Removes the removed counters that a merge has left without rows. Returns `fields` itself if there are none. */
+export function withoutEmptyCounters(fields: Fields): Fields {
+  if (floorOf(fields) === undefined) return fields;
+  const isEmpty = (field: Field): boolean =>
+    !exists(field) && rowListsOf(field).every((rows) => rows.length === 0);
+  return fields.some(isEmpty) ? fields.filter((field) => !isEmpty(field)) : fields;
+}
+
+/** Removes the dropped rows that `other` lacks. */
+function withoutRows(field: Field, other: Field | undefined, isDropped: (row: Row) => boolean): Field {
   const before = rowListsOf(field);
   const held = other === undefined ? [] : rowListsOf(other);
   const after = before.map((rows, index) =>
-    rows.filter(
-      (row) =>
-        rowOf(held[index] ?? gCounter.empty, row) !== undefined ||
-        row.counted > (rowOf(floor, row)?.counted ?? 0n),
-    ),
+    rows.filter((row) => rowOf(held[index] ?? gCounter.empty, row) !== undefined || !isDropped(row)),
   );
-  if (other === undefined && after.every((rows) => rows.length === 0)) return undefined;
   if (after.every((rows, index) => rows.length === before[index]?.length)) return field;
   const [added, subtracted] = after;
   return { ...field, state: field.type === 'count' ? { added, subtracted } : added };

@@ -22,7 +22,7 @@ import {
 } from './fields.ts';
 import { KnownUpdate } from './known-update.ts';
 import { mergeSorted } from './merge-sorted.ts';
-import { rowStartOf, withoutDroppedRows } from './removed-counters.ts';
+import { rowStartOf, withoutDroppedRows, withoutEmptyCounters } from './removed-counters.ts';
 import type { StateReader, StateWriter } from './state-codec.ts';
 
 /**
@@ -97,7 +97,7 @@ export function mergeStates(
   if (merged === a || b === undefined) return merged;
   // Merge the result into `b` so that, if the two are equal, the function returns the `b` object instead of a copy. It is safe to
   // pass `clocks.b` for both sides, because that clock covers everything in `b`.
-  return mergeInto(b, merged, { a: clocks.b, b: clocks.b });
+  return mergeInto(b, merged, { a: clocks.b, b: clocks.b }, true);
 }
 
 /** The caller must have confirmed with the other replicas that an expired state has really expired (see `decideUpdate`). */
@@ -299,12 +299,14 @@ function endedBefore(state: TypedState, recreated: TypedState, known: VectorCloc
   return { ...state, fields, expiry: { isFirst: false, setAt, expiresAt } };
 }
 
-/** Returns `a` itself if `b` adds nothing. */
-function mergeInto(a: TypedState, b: TypedState, clocks: Clocks): TypedState {
-  const fields = mergeFields(
-    withoutDroppedRows(a.fields, b.fields, clocks.b),
-    withoutDroppedRows(b.fields, a.fields, clocks.a),
-    clocks,
+/** Returns `a` itself if `b` adds nothing. If `b` already `isMerged` with `a`, it has no rows left that `a` has dropped. */
+function mergeInto(a: TypedState, b: TypedState, clocks: Clocks, isMerged = false): TypedState {
+  const fields = withoutEmptyCounters(
+    mergeFields(
+      withoutDroppedRows(a.fields, clocks.a, b.fields, clocks.b),
+      isMerged ? b.fields : withoutDroppedRows(b.fields, clocks.b, a.fields, clocks.a),
+      clocks,
+    ),
   );
   const changedAt = Math.max(a.changedAt, b.changedAt);
   const expiry = laterExpiry(a.expiry, b.expiry);

@@ -11,6 +11,8 @@ import type { Receipt, Status } from './status-record.ts';
 export interface OwnedRequest extends RequestFingerprint {
   /** A hash of the identity and the request ID. It is undefined for an anonymous caller, which shares its IDs with all callers. */
   readonly owner?: number | undefined;
+  /** True while a member runs release 0.4.0. It finds only the first receipt with an ID, so no identity may add a second one. */
+  readonly isIdShared?: boolean;
 }
 
 /** This number must not change. It leaves 33 random bits to tell apart the attempts of one request. */
@@ -25,10 +27,13 @@ export function attemptIdOf({ owner }: OwnedRequest, random: number): number {
  * Returns the request's receipt, or else the receipt of another transaction for which the caller has used the same ID. A receipt with
  * the same body matches for any caller, because a retry can come from another identity, and release 0.4.0 writes no tags.
  */
-export function earlierReceipt({ receipts }: Status, { id, body, owner }: OwnedRequest): Receipt | undefined {
+export function earlierReceipt(
+  { receipts }: Status,
+  { id, body, owner, isIdShared }: OwnedRequest,
+): Receipt | undefined {
   const sameId = receipts.filter((receipt) => equalBytes(receipt.id, id));
   return (
     sameId.find((receipt) => receipt.body === body) ??
-    sameId.find(({ attemptId }) => owner === undefined || attemptId % tags === owner % tags)
+    sameId.find(({ attemptId }) => isIdShared || owner === undefined || attemptId % tags === owner % tags)
   );
 }

@@ -37,6 +37,8 @@ import type { KeyOperation, KeyOperations } from '../key-operation.ts';
 export interface KeyPlan {
   /** The key's first revision check. The leader needs it if the acceptors report different revisions for an absent key. */
   readonly condition?: Condition | undefined;
+  /** True if a check needs the key's value, and not just its revision or its presence. */
+  readonly readsValue?: boolean;
   /** Encodes the plan as `LockKey.plan`. */
   encode(): Uint8Array;
   /** `stamp` and `nowMicros` are the revision and timestamp that a new value would have. */
@@ -87,9 +89,9 @@ export class KeySteps {
     return stateOf(await this.#send(scope, recordKey, { attempt, step: readStep, wantsValue: false }));
   }
 
-  /** Reads a key and its value. Like `readLease`, it ignores the key's lease and the attempt's own lock. */
-  read(scope: StepScope, recordKey: Uint8Array, attempt: Attempt): Promise<KeyStepResult> {
-    return this.#send(scope, recordKey, { attempt, step: readStep, wantsValue: true });
+  /** Reads a key, with its value if the plan needs it. Like `readLease`, it ignores the key's lease and the attempt's own lock. */
+  read(scope: StepScope, recordKey: Uint8Array, attempt: Attempt, plan: KeyPlan): Promise<KeyStepResult> {
+    return this.#send(scope, recordKey, { attempt, step: readStep, wantsValue: plan.readsValue === true });
   }
 
   /**

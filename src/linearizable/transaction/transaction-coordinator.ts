@@ -49,7 +49,7 @@ export interface Transaction extends StepScope {
   readonly gate?: Pick<StartGate, 'obstacle'>;
   /** Starts the span for a step on a key, if the request is sampled. */
   readonly spanOf?: (name: string, recordKey: Uint8Array) => Span | undefined;
-  /** Charges the bytes that locks and status records write to the caller's quota. */
+  /** Charges the bytes that checks read, and that locks and status records write, to the caller's quota. */
   readonly charge?: (bytes: number) => void;
   /** True if this node estimates that the bucket has reached its storage quota. */
   readonly isBucketFull?: boolean;
@@ -240,7 +240,11 @@ export class TransactionCoordinator {
         Math.min(concurrentReadsMax, keys.length),
         async ([at, { recordKey, plan }]) => {
           const span = spanOf?.('read key', recordKey);
-          const read = await endAfter(span, steps.read({ bucket, deadlineMs, span }, recordKey, attempt));
+          const read = await endAfter(
+            span,
+            steps.read({ bucket, deadlineMs, span }, recordKey, attempt, plan),
+          );
+          transaction.charge?.(read.value?.length ?? 0);
           const state = withoutEndedLease(stateOf(read), endedLeases[first + at]);
           const earlier = previous[at];
           const { failedCheck } =

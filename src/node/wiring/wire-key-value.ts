@@ -38,6 +38,7 @@ export function wireKeyValue(
       dataTypes,
       groups,
       intents,
+      hasOlderMember: replica.releases.hasOlderMember,
       storedBytes,
       diskGuard,
       buckets: layout.buckets,

@@ -76,6 +76,11 @@ export function wirePeers(
     config,
   );
   replica.clusterTime.follow(() => peers.liveness.view().map(({ clockOffsetMicros }) => clockOffsetMicros));
+  replica.releases.follow(() =>
+    layout.others.map(
+      ({ id }) => peers.processOf(id)?.softwareVersion ?? peers.gossip.state.get(id, 'version'),
+    ),
+  );
   background.onMeasurement((nowMs) => peers.slow.sample(nowMs));
   const formats = new FormatAgreement(
     {

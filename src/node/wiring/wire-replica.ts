@@ -6,6 +6,7 @@ import { HybridClock } from '../../core/causality/clocks.ts';
 import { ClusterTime } from '../../core/causality/cluster-time.ts';
 import { RequestMemory } from '../../core/causality/request-memory.ts';
 import { dataTypesFormat, groupsFormat, transactionsFormat } from '../../core/format-numbers.ts';
+import { MemberReleases } from '../../core/membership/member-releases.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { nameOf } from '../../env/key-name.ts';
 import { FormatOnDemand } from '../../membership/format-on-demand.ts';
@@ -46,6 +47,7 @@ export interface ReplicaParts extends RegionState {
   readonly lateWrites: LateWrites;
   readonly closing: EpochClosing;
   readonly clusterTime: ClusterTime;
+  readonly releases: MemberReleases;
   readonly storedBytes: StoredBytes;
   readonly reclaimer: SpaceReclaimer;
   /** The storage format that CRDTs need. */
@@ -80,6 +82,7 @@ export async function wireReplica(
   const formats = onDemandFormats(foundation, store);
   const storedBytes = new StoredBytes({ env, log, layout, records: store.records, throttle });
   const clusterTime = new ClusterTime(wallMicros);
+  const releases = new MemberReleases();
   const replica = new Replica(
     {
       records: store.records,
@@ -90,6 +93,7 @@ export async function wireReplica(
       requests: requestMemory(foundation),
       closeEpochs: (record) => closing.close(record),
       hasStates: () => formats.dataTypes.isOpen,
+      hasOlderMember: releases.hasOlderMember,
       diskGuard,
       isFull: (bucket) => storedBytes.isFull(bucket),
       wallMicros,
@@ -161,6 +165,7 @@ export async function wireReplica(
     store,
     clock,
     clusterTime,
+    releases,
     identity,
     replica,
     acceptor,

@@ -6,7 +6,8 @@ const unexpected = (): Promise<never> => Promise.reject(new Error('this test has
 
 export const noKeyOperations: KeyOperations = { execute: unexpected };
 
-export const noTransactions: Pick<TransactionDependencies, 'transactions' | 'intents'> = {
+export const noTransactions: Pick<TransactionDependencies, 'transactions' | 'intents' | 'hasOlderMember'> = {
+  hasOlderMember: () => false,
   transactions: { execute: unexpected, check: unexpected, read: unexpected },
   intents: {
     isOpen: false,

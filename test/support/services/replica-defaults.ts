@@ -4,10 +4,11 @@ import type { ReplicaDependencies } from '../../../src/replica/replica.ts';
 /** The dependencies of a replica in a cluster without CRDTs, quotas, vector clock compaction or map changes. */
 export const replicaDefaults: Pick<
   ReplicaDependencies,
-  'closeEpochs' | 'hasStates' | 'isFull' | 'diskGuard' | 'serving'
+  'closeEpochs' | 'hasStates' | 'hasOlderMember' | 'isFull' | 'diskGuard' | 'serving'
 > = {
   closeEpochs: (record) => record,
   hasStates: () => false,
+  hasOlderMember: () => false,
   isFull: () => false,
   diskGuard: { checkWrite: () => {}, checkMerge: () => {} },
   serving: () => 1,

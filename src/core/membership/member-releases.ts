@@ -1,0 +1,16 @@
+/**
+ * Tracks whether a rolling upgrade is in progress. It holds back behavior that needs no new storage format, but that an earlier release
+ * would handle differently.
+ */
+export class MemberReleases {
+  #versions: () => readonly (string | undefined)[] = () => [];
+
+  /** Called once the other members are known. A member's version is undefined until this node has heard of it. */
+  follow(versions: () => readonly (string | undefined)[]): void {
+    this.#versions = versions;
+  }
+
+  /** Returns true if a member runs release 0.4.0 or earlier, or did when it was last seen. */
+  readonly hasOlderMember = (): boolean =>
+    this.#versions().some((version) => /^0\.[0-4]\./.test(version ?? ''));
+}
