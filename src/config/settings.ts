@@ -414,7 +414,7 @@ export const settings = z.strictObject({
     /**
      * The free disk space that the node keeps for compactions and deletes. With less than this, the node
      * [rejects new data](docs/operating/troubleshooting.md#a-disk-is-full). 0 lets the disk fill up, which stops the node.
-     * @default 5% of the disk, from 512 MiB to 2 GiB, but at most 60% of the disk; more if RocksDB's compactions need it, up to 2 GiB
+     * @default 5% of the disk, from 512 MiB to 2 GiB, but at most 60% of the disk; more if RocksDB's compactions need it, up to 2,432 MiB
      */
     reserve_bytes: integer(0, 1024 * gib).optional(),
   }),

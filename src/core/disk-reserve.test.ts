@@ -23,9 +23,9 @@ test.each([
   [100, 45, 68, 60],
   [2_000, 0, 512, 256],
   [2_000, 576, 512, 448],
-  [2_000, 1_200, 928, 864],
-  [10_000, 8_000, 1_984, 1_920],
-  [1_000_000, 900_000, 2_048, 1_920],
+  [2_000, 1_200, 1_040, 864],
+  [10_000, 8_000, 2_432, 1_920],
+  [1_000_000, 900_000, 2_432, 1_920],
 ])(
   'a disk of %i MiB with %i MiB of tables is low at %i MiB and full at %i MiB',
   (disk, tables, low, full) => {
@@ -33,6 +33,10 @@ test.each([
     expect([lowBytes, fullBytes].map((bytes) => Math.round(bytes / 2 ** 20))).toEqual([low, full]);
   },
 );
+
+test('a disk with more than its reserve is no longer full', () => {
+  expect(diskLevelOf(100, { lowBytes: 100, fullBytes: 95 }, 'full')).toBe('low');
+});
 
 test('a configured reserve does not grow with the tables', () => {
   expect(reserveOf(2 ** 40, 2 ** 39, 1_000)).toEqual({ lowBytes: 1_000, fullBytes: 500 });

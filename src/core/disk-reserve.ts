@@ -41,8 +41,8 @@ export function compactionReserveBytes(tableBytes: number): number {
 }
 
 /**
- * A disk is `full` at half of its reserve. The default reserve grows with RocksDB's tables, so that even a full disk has room for
- * their compactions. `tableBytes` is 0 for the other engines.
+ * A disk is `full` at half of a configured reserve. By default, both limits grow with RocksDB's tables, so that even a full disk has
+ * room for their compactions. `tableBytes` is 0 for the other engines.
  */
 export function reserveOf(
   diskBytes: number,
@@ -52,7 +52,12 @@ export function reserveOf(
   if (configuredBytes !== undefined) return { lowBytes: configuredBytes, fullBytes: configuredBytes / 2 };
   const leastBytes = defaultReserveBytes(diskBytes);
   const fullBytes = Math.max(leastBytes / 2, compactionReserveBytes(tableBytes));
-  return { lowBytes: Math.max(leastBytes, fullBytes + Math.min(leastBytes / 8, 64 * mib)), fullBytes };
+  // A low disk still stores what other nodes send, and a larger store needs more room for that.
+  const lowBandBytes = Math.max(
+    Math.min(leastBytes / 8, 64 * mib),
+    Math.min(fullBytes / 2 - 256 * mib, 512 * mib),
+  );
+  return { lowBytes: Math.max(leastBytes, fullBytes + lowBandBytes), fullBytes };
 }
 
 export function diskLevelOf(
@@ -60,7 +65,8 @@ export function diskLevelOf(
   { lowBytes, fullBytes }: Reserve,
   before: DiskLevel,
 ): DiskLevel {
-  if (freeBytes < fullBytes * (before === 'full' ? recoveryFactor : 1)) return 'full';
+  if (freeBytes < (before === 'full' ? Math.min(fullBytes * recoveryFactor, lowBytes) : fullBytes))
+    return 'full';
   return freeBytes < lowBytes * (before === 'ok' ? 1 : recoveryFactor) ? 'low' : 'ok';
 }
 

@@ -133,7 +133,7 @@ async function preload(cluster: RealCluster, kind: 'lsm' | 'btree', disk: SmallD
     bytes: storeMib * mib,
     bucketOf,
   });
-  // Leave about 60 MiB more than the reserve.
+  // Leave about 80 MiB more than the reserve.
   const { usedMib } = await usageOf(disk);
   await disk.resize(usedMib + Math.round(kind === 'lsm' ? Math.max(512, (2 / 3) * usedMib + 128) : 512) + 80);
   node.start();

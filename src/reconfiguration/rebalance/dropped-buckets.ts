@@ -133,7 +133,8 @@ export class DroppedBuckets implements BackgroundService {
     let dropped = 0;
     for (let id = 0; id < layout.partitions; id++) {
       const partition = partitionId(id);
-      await reclaimer.keepUp(signal);
+      // Without a signal, requests are paused, so this must not wait for room.
+      if (signal !== undefined) await reclaimer.keepUp(signal);
       for (const name of names) {
         for await (const [recordKey, read] of store.records.bucketEntries(partition, name)) {
           if (signal?.aborted) return dropped;
