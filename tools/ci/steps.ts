@@ -48,6 +48,7 @@ const staticChecks: readonly Omit<Step, 'phase'>[] = [
   { name: 'seeds', command: seeds(1, 30) },
   { name: 'seeds-regions', command: seeds(1, 17, '--profile', 'regions') },
   { name: 'seeds-upgrade', command: seeds(1, 8, '--profile', 'upgrade') },
+  { name: 'seeds-combinations', command: seeds(1, 15, '--profile', 'combinations') },
   { name: 'lint-workflows', command: ['actionlint'], needs: ['conda-packages'] },
 ];
 
@@ -116,7 +117,7 @@ export const testGroups: readonly TestGroup[] = [
     paths: ['clients/conformance/recipes.test.ts', ...integration('http-clients')],
     gate: ['clients/recipes/'],
   },
-  { name: 'engines', paths: ['test/acceptance/'], gate: ['src/storage/'] },
+  { name: 'engines', paths: ['test/acceptance/', ...integration('stuck-disk')], gate: ['src/storage/'] },
   { name: 'tls-migration', paths: integration('securing'), gate: ['src/tls/'] },
   {
     name: 'export',
@@ -183,6 +184,7 @@ const simulations: readonly Omit<Step, 'phase'>[] = [
   { name: 'more-seeds', command: seeds(31, 70) },
   { name: 'more-seeds-regions', command: seeds(18, 43, '--profile', 'regions') },
   { name: 'more-seeds-upgrade', command: seeds(9, 32, '--profile', 'upgrade') },
+  { name: 'more-seeds-combinations', command: seeds(16, 85, '--profile', 'combinations') },
   { name: 'node-versions', command: npm('simulate:hashes', '--first', '1', '--seeds', '20') },
 ];
 
@@ -221,6 +223,11 @@ export const steps: readonly Step[] = [
     gate: ['tools/packaging/'],
   },
   ...allGroups.map(testStep),
+  {
+    name: 'large-disk-recovery',
+    phase: 'clusters',
+    command: ['env', 'RECOVERY_STORE_MIB=750', ...npm('test:slow', ...integration('disk-recovery'))],
+  },
   {
     name: 'client-mutations',
     phase: 'clusters',
