@@ -655,9 +655,9 @@ type Condition_Present struct {
 }
 
 type Condition_Revision struct {
-	// Requires that the key has not been written since this revision was returned. Use 0 to require that the key was
-	// never written. If the key was absent when you read it, use `absent` instead. Tombstone garbage collection can
-	// change the revision of an absent key even without a new write.
+	// Requires that the key's revision is exactly this one, so the key has not been written since a read or write of
+	// it returned the revision. Use 0 to require that the key was never written. Tombstone garbage collection can
+	// change the revision of an absent key even without a write, so prefer `absent` to create a key.
 	Revision uint64 `protobuf:"varint,3,opt,name=revision,proto3,oneof"`
 }
 
@@ -2185,7 +2185,8 @@ type TransactRequest struct {
 	Mutations []*Mutation `protobuf:"bytes,2,rep,name=mutations,proto3" json:"mutations,omitempty"`
 	// The write options. If you resend a transaction with the same `request_id` within 10 minutes, the server returns
 	// the original outcome instead of running the transaction again. Default: the server generates a request ID, so
-	// the transaction is not safe to resend.
+	// the transaction is not safe to resend. Different identities can use the same ID for different transactions. A
+	// transaction without mutations is only a read, so resending it evaluates its checks again.
 	Options *WriteOptions `protobuf:"bytes,3,opt,name=options,proto3" json:"options,omitempty"`
 	// A lease that must be alive for the transaction to be applied. Every put is attached to the lease, and can't have
 	// its own expiration time. A lease requires permission to read its key. Default: none.

@@ -52,7 +52,8 @@ type KeyValueServiceClient interface {
 	// Deletes a key. The call succeeds even if the key is absent. A value that is written concurrently survives the
 	// deletion.
 	Delete(ctx context.Context, in *DeleteRequest, opts ...grpc.CallOption) (*DeleteResponse, error)
-	// Changes the expiration time of a key without changing its value.
+	// Changes the expiration time of a key without changing its value. A touch of a CRDT requires a quorum in every
+	// region that has copies of the bucket, even at a weaker consistency level.
 	Touch(ctx context.Context, in *TouchRequest, opts ...grpc.CallOption) (*TouchResponse, error)
 	// Updates a CRDT, such as a counter or a set. You don't need to read the key first, and concurrent updates merge
 	// automatically instead of creating siblings.
@@ -75,8 +76,8 @@ type KeyValueServiceClient interface {
 	GetWriteOutcome(ctx context.Context, in *GetWriteOutcomeRequest, opts ...grpc.CallOption) (*GetWriteOutcomeResponse, error)
 	// Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
 	// are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and backups show
-	// only committed values, but they can show part of a transaction. A cluster's first transaction fails with
-	// `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
+	// only committed values, but they can show part of a transaction. A cluster's first transaction with a mutation
+	// fails with `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
 	Transact(ctx context.Context, in *TransactRequest, opts ...grpc.CallOption) (*TransactResponse, error)
 	// Reads several keys of one linearizable bucket as they were at a single instant.
 	TransactGet(ctx context.Context, in *TransactGetRequest, opts ...grpc.CallOption) (*TransactGetResponse, error)
@@ -257,7 +258,8 @@ type KeyValueServiceServer interface {
 	// Deletes a key. The call succeeds even if the key is absent. A value that is written concurrently survives the
 	// deletion.
 	Delete(context.Context, *DeleteRequest) (*DeleteResponse, error)
-	// Changes the expiration time of a key without changing its value.
+	// Changes the expiration time of a key without changing its value. A touch of a CRDT requires a quorum in every
+	// region that has copies of the bucket, even at a weaker consistency level.
 	Touch(context.Context, *TouchRequest) (*TouchResponse, error)
 	// Updates a CRDT, such as a counter or a set. You don't need to read the key first, and concurrent updates merge
 	// automatically instead of creating siblings.
@@ -280,8 +282,8 @@ type KeyValueServiceServer interface {
 	GetWriteOutcome(context.Context, *GetWriteOutcomeRequest) (*GetWriteOutcomeResponse, error)
 	// Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
 	// are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and backups show
-	// only committed values, but they can show part of a transaction. A cluster's first transaction fails with
-	// `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
+	// only committed values, but they can show part of a transaction. A cluster's first transaction with a mutation
+	// fails with `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
 	Transact(context.Context, *TransactRequest) (*TransactResponse, error)
 	// Reads several keys of one linearizable bucket as they were at a single instant.
 	TransactGet(context.Context, *TransactGetRequest) (*TransactGetResponse, error)

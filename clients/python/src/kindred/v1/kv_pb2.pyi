@@ -257,9 +257,9 @@ class Condition(_message.Message):
     present: _builtins.bool
     """Requires that the key has a value. If you set this field, it must be true."""
     revision: _builtins.int
-    """Requires that the key has not been written since this revision was returned. Use 0 to require that the key was
-    never written. If the key was absent when you read it, use `absent` instead. Tombstone garbage collection can
-    change the revision of an absent key even without a new write.
+    """Requires that the key's revision is exactly this one, so the key has not been written since a read or write of
+    it returned the revision. Use 0 to require that the key was never written. Tombstone garbage collection can
+    change the revision of an absent key even without a write, so prefer `absent` to create a key.
     """
     data: _builtins.bytes
     """Requires that the key's current `Value.data` equals these bytes. This condition doesn't detect a value that was
@@ -1093,7 +1093,8 @@ class TransactRequest(_message.Message):
     def options(self) -> _types_pb2.WriteOptions:
         """The write options. If you resend a transaction with the same `request_id` within 10 minutes, the server returns
         the original outcome instead of running the transaction again. Default: the server generates a request ID, so
-        the transaction is not safe to resend.
+        the transaction is not safe to resend. Different identities can use the same ID for different transactions. A
+        transaction without mutations is only a read, so resending it evaluates its checks again.
         """
 
     @_builtins.property

@@ -132,7 +132,8 @@ class KeyValueServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def Touch(self, request, context):
-        """Changes the expiration time of a key without changing its value.
+        """Changes the expiration time of a key without changing its value. A touch of a CRDT requires a quorum in every
+        region that has copies of the bucket, even at a weaker consistency level.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -190,8 +191,8 @@ class KeyValueServiceServicer(object):
     def Transact(self, request, context):
         """Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
         are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and backups show
-        only committed values, but they can show part of a transaction. A cluster's first transaction fails with
-        `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
+        only committed values, but they can show part of a transaction. A cluster's first transaction with a mutation
+        fails with `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

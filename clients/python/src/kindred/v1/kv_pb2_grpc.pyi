@@ -47,7 +47,9 @@ class KeyValueServiceStub:
     deletion.
     """
     Touch: _grpc.UnaryUnaryMultiCallable[_kv_pb2.TouchRequest, _kv_pb2.TouchResponse]
-    """Changes the expiration time of a key without changing its value."""
+    """Changes the expiration time of a key without changing its value. A touch of a CRDT requires a quorum in every
+    region that has copies of the bucket, even at a weaker consistency level.
+    """
     Update: _grpc.UnaryUnaryMultiCallable[_kv_pb2.UpdateRequest, _kv_pb2.UpdateResponse]
     """Updates a CRDT, such as a counter or a set. You don't need to read the key first, and concurrent updates merge
     automatically instead of creating siblings.
@@ -75,8 +77,8 @@ class KeyValueServiceStub:
     Transact: _grpc.UnaryUnaryMultiCallable[_kv_pb2.TransactRequest, _kv_pb2.TransactResponse]
     """Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
     are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and backups show
-    only committed values, but they can show part of a transaction. A cluster's first transaction fails with
-    `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
+    only committed values, but they can show part of a transaction. A cluster's first transaction with a mutation
+    fails with `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
     """
     TransactGet: _grpc.UnaryUnaryMultiCallable[_kv_pb2.TransactGetRequest, _kv_pb2.TransactGetResponse]
     """Reads several keys of one linearizable bucket as they were at a single instant."""
@@ -100,7 +102,9 @@ class KeyValueServiceAsyncStub(KeyValueServiceStub):
     deletion.
     """
     Touch: _aio.UnaryUnaryMultiCallable[_kv_pb2.TouchRequest, _kv_pb2.TouchResponse]  # type: ignore[assignment]
-    """Changes the expiration time of a key without changing its value."""
+    """Changes the expiration time of a key without changing its value. A touch of a CRDT requires a quorum in every
+    region that has copies of the bucket, even at a weaker consistency level.
+    """
     Update: _aio.UnaryUnaryMultiCallable[_kv_pb2.UpdateRequest, _kv_pb2.UpdateResponse]  # type: ignore[assignment]
     """Updates a CRDT, such as a counter or a set. You don't need to read the key first, and concurrent updates merge
     automatically instead of creating siblings.
@@ -128,8 +132,8 @@ class KeyValueServiceAsyncStub(KeyValueServiceStub):
     Transact: _aio.UnaryUnaryMultiCallable[_kv_pb2.TransactRequest, _kv_pb2.TransactResponse]  # type: ignore[assignment]
     """Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
     are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and backups show
-    only committed values, but they can show part of a transaction. A cluster's first transaction fails with
-    `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
+    only committed values, but they can show part of a transaction. A cluster's first transaction with a mutation
+    fails with `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
     """
     TransactGet: _aio.UnaryUnaryMultiCallable[_kv_pb2.TransactGetRequest, _kv_pb2.TransactGetResponse]  # type: ignore[assignment]
     """Reads several keys of one linearizable bucket as they were at a single instant."""
@@ -170,7 +174,9 @@ class KeyValueServiceServicer:
         request: _kv_pb2.TouchRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_kv_pb2.TouchResponse, _abc.Awaitable[_kv_pb2.TouchResponse]]:
-        """Changes the expiration time of a key without changing its value."""
+        """Changes the expiration time of a key without changing its value. A touch of a CRDT requires a quorum in every
+        region that has copies of the bucket, even at a weaker consistency level.
+        """
 
     def Update(
         self,
@@ -233,8 +239,8 @@ class KeyValueServiceServicer:
     ) -> _typing.Union[_kv_pb2.TransactResponse, _abc.Awaitable[_kv_pb2.TransactResponse]]:
         """Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
         are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and backups show
-        only committed values, but they can show part of a transaction. A cluster's first transaction fails with
-        `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
+        only committed values, but they can show part of a transaction. A cluster's first transaction with a mutation
+        fails with `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
         """
 
     def TransactGet(
