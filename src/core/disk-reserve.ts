@@ -27,7 +27,7 @@ export interface DiskLevels {
 
 const mib = 2 ** 20;
 /** To leave a level, a disk needs this much more space than the level's threshold. Otherwise, every compaction would flip it. */
-const recoveryFactor = 1.125;
+export const recoveryFactor = 1.125;
 
 /** Returns the least default reserve: 5% of the disk, within the bounds that flushes and value files need. */
 export function defaultReserveBytes(diskBytes: number): number {

@@ -79,7 +79,7 @@ const statuses: {
     notApplied(
       status.UNAVAILABLE,
       ErrorReason.ERROR_REASON_CONTEXT_NOT_REACHED,
-      'the replicas that responded have not caught up with the context, or too few responded to determine which versions the write must see; ' +
+      'the replicas that responded have not caught up with the context, or too few responded to determine which versions the write must see or whether its value has expired; ' +
         'the request was not executed. Retry, or read the key again',
     ),
   conflict: (failure) =>

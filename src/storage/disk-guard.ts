@@ -9,6 +9,7 @@ import {
   type DiskLevel,
   diskLevelOf,
   type Reserve,
+  recoveryFactor,
   removesData,
   reserveOf,
 } from '../core/disk-reserve.ts';
@@ -78,8 +79,9 @@ export class DiskGuard {
   }
 
   get problem(): string {
-    const [free, reserve] = [this.#freeBytes, this.reserveBytes].map((bytes) => Math.round(bytes / 2 ** 20));
-    return `the disk of ${this.#options.node} is almost full (${free} MiB free, ${reserve} MiB reserved), so the node rejects new data`;
+    const sizes = [this.#freeBytes, this.reserveBytes, this.reserveBytes * recoveryFactor];
+    const [free, reserve, needed] = sizes.map((bytes) => Math.round(bytes / 2 ** 20));
+    return `the disk of ${this.#options.node} is almost full (${free} MiB free, ${reserve} MiB reserved), so the node rejects new data until ${needed} MiB is free`;
   }
 
   /** Calls `listener` whenever the level changes, and immediately if the disk is already low. */

@@ -78,7 +78,7 @@ export const touch: ClientOperation<'touch'> = {
       span: write.span,
     };
     for (let attempt = 1; ; attempt++) {
-      const { record } = await coordination.read(read);
+      const { record } = await coordination.read(read).catch(explainQuorum);
       const state = readStateOf(record, env.clock.wallMicros());
       const seen = contextOf(record);
       if (state.kind === 'absent') {
@@ -124,6 +124,14 @@ export const touch: ClientOperation<'touch'> = {
     }
   },
 };
+
+/** Replaces the usual advice to use a weaker level, which doesn't help a touch. */
+function explainQuorum(error: unknown): never {
+  if (!(error instanceof OperationError) || error.failure.kind !== 'not-enough-replicas') throw error;
+  const advice =
+    error.failure.advice ?? 'A touch reads a quorum at any level. Retry when more replicas are up';
+  throw new OperationError({ ...error.failure, advice });
+}
 
 /** Rejects with OperationError. */
 async function touchCrdt(

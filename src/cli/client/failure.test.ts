@@ -168,6 +168,7 @@ test.each<[string, Code, string, Partial<ErrorDetail>, RegExp | undefined]>([
     /--level local-quorum if the bucket spans regions.*otherwise --level one/,
   ],
   ['NOT_ENOUGH_REPLICAS', Code.UNAVAILABLE, 'needs a majority', { alive: 1 }, /and start them$/],
+  ['NOT_ENOUGH_REPLICAS', Code.UNAVAILABLE, 'a quorum in every region', { region: 'us' }, /and start them$/],
   ['CONTEXT_NOT_REACHED', Code.UNAVAILABLE, '', {}, /^check which nodes are down/],
   ['NOT_READY', Code.FAILED_PRECONDITION, '', {}, /up and upgraded/],
   ['OPERATION_RUNNING', Code.FAILED_PRECONDITION, '', {}, /kindred repair --cancel$/],

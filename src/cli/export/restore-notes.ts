@@ -151,7 +151,7 @@ export function changesText(changes: readonly AccessChange[]): string {
 function restoredNotes(changes: readonly AccessChange[]): readonly string[] {
   if (changes.length === 0) return [];
   const advice = changes.some(({ change }) => change?.$case === 'identity')
-    ? '. Backups contain no tokens, so create new ones (kindred token create IDENTITY), and then enforce permissions (kindred access mode enforce)'
+    ? ". Backups contain no tokens, so create new ones (kindred token create IDENTITY), and then enforce permissions (kindred access mode enforce) with an administrator's token in KINDRED_TOKEN"
     : '';
   return [`restored ${changesText(changes)}${advice}`];
 }

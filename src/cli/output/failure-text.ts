@@ -178,7 +178,7 @@ function adviceFor(failure: CallFailure, { flags, key }: FailedCommand): string 
     case 'CONNECTION':
       return connectionAdvice(failure);
     case 'NOT_ENOUGH_REPLICAS':
-      if (failure.detail?.region !== undefined)
+      if (failure.detail?.region !== undefined && !failure.message.includes('in every region'))
         return `${nodesDown}. To work without region ${failure.detail.region}, use a node in another region with ${key === undefined ? '--local or ' : ''}--level local-quorum`;
       // If the level isn't regional, the error doesn't show whether the cluster has regions. The advice
       // therefore covers both cases.

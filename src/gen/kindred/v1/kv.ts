@@ -64,7 +64,8 @@ export interface GetResponse {
     | undefined;
   /**
    * The revision of the key. This field is set only in linearizable buckets. The revision increases with every write,
-   * even if the key is deleted and re-created. It is 0 if the key was never written.
+   * even if the key is deleted and re-created. A key that was never written has the revision 0 at first, and a greater
+   * one after a restore or garbage collection.
    */
   revision?: number | undefined;
 }

@@ -272,7 +272,8 @@ type GetResponse struct {
 	// Details of how the read was served.
 	Report *ReadReport `protobuf:"bytes,4,opt,name=report,proto3" json:"report,omitempty"`
 	// The revision of the key. This field is set only in linearizable buckets. The revision increases with every write,
-	// even if the key is deleted and re-created. It is 0 if the key was never written.
+	// even if the key is deleted and re-created. A key that was never written has the revision 0 at first, and a greater
+	// one after a restore or garbage collection.
 	Revision      *uint64 `protobuf:"varint,5,opt,name=revision,proto3,oneof" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -106,7 +106,8 @@ class GetResponse(_message.Message):
     """
     revision: _builtins.int
     """The revision of the key. This field is set only in linearizable buckets. The revision increases with every write,
-    even if the key is deleted and re-created. It is 0 if the key was never written.
+    even if the key is deleted and re-created. A key that was never written has the revision 0 at first, and a greater
+    one after a restore or garbage collection.
     """
     @_builtins.property
     def versions(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.Version]:

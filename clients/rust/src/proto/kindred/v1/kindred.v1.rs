@@ -1686,7 +1686,8 @@ pub struct GetResponse {
     #[prost(message, optional, tag="4")]
     pub report: ::core::option::Option<ReadReport>,
     /// The revision of the key. This field is set only in linearizable buckets. The revision increases with every write,
-    /// even if the key is deleted and re-created. It is 0 if the key was never written.
+    /// even if the key is deleted and re-created. A key that was never written has the revision 0 at first, and a greater
+    /// one after a restore or garbage collection.
     #[prost(uint64, optional, tag="5")]
     pub revision: ::core::option::Option<u64>,
 }
@@ -1811,9 +1812,9 @@ pub mod condition {
         /// Requires that the key has a value. If you set this field, it must be true.
         #[prost(bool, tag="2")]
         Present(bool),
-        /// Requires that the key has not been written since this revision was returned. Use 0 to require that the key was
-        /// never written. If the key was absent when you read it, use `absent` instead. Tombstone garbage collection can
-        /// change the revision of an absent key even without a new write.
+        /// Requires that the key's revision is exactly this one, so the key has not been written since a read or write of
+        /// it returned the revision. Use 0 to require that the key was never written. Tombstone garbage collection can
+        /// change the revision of an absent key even without a write, so prefer `absent` to create a key.
         #[prost(uint64, tag="3")]
         Revision(u64),
         /// Requires that the key's current `Value.data` equals these bytes. This condition doesn't detect a value that was
@@ -2226,7 +2227,8 @@ pub struct TransactRequest {
     pub mutations: ::prost::alloc::vec::Vec<Mutation>,
     /// The write options. If you resend a transaction with the same `request_id` within 10 minutes, the server returns
     /// the original outcome instead of running the transaction again. Default: the server generates a request ID, so
-    /// the transaction is not safe to resend.
+    /// the transaction is not safe to resend. Different identities can use the same ID for different transactions. A
+    /// transaction without mutations is only a read, so resending it evaluates its checks again.
     #[prost(message, optional, tag="3")]
     pub options: ::core::option::Option<WriteOptions>,
     /// A lease that must be alive for the transaction to be applied. Every put is attached to the lease, and can't have
