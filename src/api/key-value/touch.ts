@@ -78,7 +78,9 @@ export const touch: ClientOperation<'touch'> = {
       span: write.span,
     };
     for (let attempt = 1; ; attempt++) {
-      const { record } = await coordination.read(read).catch(explainQuorum);
+      const { record } = await coordination
+        .read(read)
+        .catch((error) => explainQuorum(error, bucket.replication, 'A touch reads a quorum'));
       const state = readStateOf(record, env.clock.wallMicros());
       const seen = contextOf(record);
       if (state.kind === 'absent') {
@@ -125,11 +127,11 @@ export const touch: ClientOperation<'touch'> = {
   },
 };
 
-/** Replaces the usual advice to use a weaker level, which doesn't help a touch. */
-function explainQuorum(error: unknown): never {
+/** Replaces the usual advice to use a weaker level if too few replicas are up for any touch. */
+function explainQuorum(error: unknown, replication: number, need: string): never {
   if (!(error instanceof OperationError) || error.failure.kind !== 'not-enough-replicas') throw error;
-  const advice =
-    error.failure.advice ?? 'A touch reads a quorum at any level. Retry when more replicas are up';
+  const { region, alive, advice = `${need} at any level. Retry when more replicas are up` } = error.failure;
+  if (region === undefined && alive >= quorumOf(replication)) throw error;
   throw new OperationError({ ...error.failure, advice });
 }
 
@@ -144,10 +146,8 @@ async function touchCrdt(
     // A hint on a fallback node doesn't count, because a quorum read wouldn't find it.
     return await coordination.write({ ...write, intent, strength, handoff: 'strict' });
   } catch (error) {
-    if (!(error instanceof OperationError) || error.failure.kind !== 'not-enough-replicas') throw error;
     const scope = strength.region === undefined ? '' : ' in every region';
-    const advice = `A touch of a CRDT value needs a quorum${scope} at any level. Retry when more replicas are up`;
-    throw new OperationError({ ...error.failure, advice });
+    return explainQuorum(error, write.bucket.replication, `A touch of a CRDT value needs a quorum${scope}`);
   }
 }
 

@@ -10,7 +10,7 @@ export class MemberReleases {
     this.#versions = versions;
   }
 
-  /** Returns true if a member runs release 0.4.0 or earlier, or did when it was last seen. */
+  /** Returns true if a member runs release 0.4.0 or earlier, did when it was last seen, or hasn't been heard of yet. */
   readonly hasOlderMember = (): boolean =>
-    this.#versions().some((version) => /^0\.[0-4]\./.test(version ?? ''));
+    this.#versions().some((version) => version === undefined || /^0\.[0-4]\./.test(version));
 }

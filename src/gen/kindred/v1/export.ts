@@ -64,7 +64,7 @@ export interface ExportResponse {
   /**
    * Whether the bucket has ever had a transaction. If it has, the export may contain only some of a transaction's
    * writes. This field is set only in the last message, and only if the request had `report_transactions`. It is unset
-   * if this is unknown because a node runs release 0.4.0 or earlier.
+   * if this is unknown, because a node runs release 0.4.0 or earlier or a partition is unavailable.
    */
   hadTransactions?: boolean | undefined;
 }
