@@ -17,6 +17,9 @@ export type Release = keyof typeof releaseCommits;
 /** The versions of all earlier releases, oldest first. */
 export const releases: readonly Release[] = Object.keys(releaseCommits) as Release[];
 
+/** The releases that can't open a RocksDB directory. */
+export const levelDbReleases: readonly Release[] = releases.slice(0, releases.indexOf('0.4.0'));
+
 /** The commits of all earlier releases, oldest first. */
 export const untaggedReleases: readonly string[] = Object.values(releaseCommits);
 

@@ -11,7 +11,7 @@ import { Client } from '../../clients/typescript/src/index.ts';
 import { SERVER_EXIT } from '../../src/cli/exit-code.ts';
 import { BlindWrite } from '../../src/gen/kindred/v1/types.ts';
 import { root } from '../../tools/command.ts';
-import { checkoutOfRelease, type Release, releaseCommits, releases } from '../../tools/releases.ts';
+import { checkoutOfRelease, levelDbReleases, type Release, releaseCommits } from '../../tools/releases.ts';
 import { quickFlags, RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
 import { runCommandLine } from '../support/fakes/scripted-node.ts';
 import { retryingClient } from '../support/grpc/retrying-client.ts';
@@ -19,7 +19,6 @@ import { Loops } from '../support/loops.ts';
 
 const migrate = ['--set', 'storage.migrate=true'];
 const buckets = [{ name: 'default' }, { name: 'locks', conflict_policy: 'linearizable' }];
-const levelDbReleases = releases.slice(0, releases.indexOf('0.4.0'));
 
 test.for(levelDbReleases)(
   'the data of release %s reads the same before and after a migration',

@@ -18,7 +18,7 @@ import { syncBuiltinESMExports } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join, relative } from 'node:path';
 import { beforeEach, expect, onTestFinished, test, vi } from 'vitest';
-import { checkoutOfRelease, untaggedReleases } from '../../../tools/releases.ts';
+import { checkoutOfRelease, levelDbReleases, releaseCommits } from '../../../tools/releases.ts';
 import type { OpenEngine } from '../engine.ts';
 import { openLsmEngine } from '../engines/lsm/lsm.ts';
 import { openEngine } from '../engines/open-engine.ts';
@@ -153,8 +153,8 @@ async function contentsOf(directory: string, open: OpenEngine = openEngine): Pro
 
 /** Each release must either fail to open the engine, or find only the placeholder's storage format. */
 async function expectReleasesToReject(directory: string): Promise<void> {
-  for (const commit of untaggedReleases) {
-    const storage = join(await checkoutOfRelease(commit), 'src/storage');
+  for (const release of levelDbReleases) {
+    const storage = join(await checkoutOfRelease(releaseCommits[release]), 'src/storage');
     const file = ['engines/open-engine.ts', 'open-engine.ts']
       .map((name) => join(storage, name))
       .find(existsSync);
