@@ -47,6 +47,8 @@ export interface ChaosLoadOptions {
    * True if the node array changes, which moves keys. The array is then reread for each round and at the end. Defaults to false.
    */
   readonly membersChange?: boolean;
+  /** See `ClientPlan.hasOlderNodes`. */
+  readonly hasOlderNodes?: boolean;
   /** True if the cluster has the workload's linearizable bucket and clients should use it. */
   readonly linearizable?: boolean;
 }
@@ -115,12 +117,14 @@ export class ChaosLoad {
       recorder: this.#recorder,
       transports: sets[index % connectionSets] as readonly ClientTransport[],
     });
-    const { random, pauseMs, linearizable } = this.#options;
+    const { random, pauseMs, linearizable, hasOlderNodes } = this.#options;
     const plans = [
       ...roundClients(round, random, pauseMs),
       ...(linearizable ? linearizers(round, random) : []),
     ];
-    this.#clients = plans.map((plan, index) => new WorkloadClient(plan, dependencies(index)));
+    this.#clients = plans.map(
+      (plan, index) => new WorkloadClient({ ...plan, hasOlderNodes }, dependencies(index)),
+    );
     this.#running = Promise.all(this.#clients.map((client) => client.run().catch(this.#noteSenseless)));
   }
 

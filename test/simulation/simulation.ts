@@ -86,6 +86,7 @@ class Simulation {
   readonly #scheduler = new Scheduler();
   readonly #world: World;
   readonly #cluster: Cluster;
+  readonly #mixesReleases: boolean;
   readonly #recorder: HistoryRecorder;
   readonly #clientOwner = new EventOwner('clients', 63);
   readonly #clientEnv: SimulatedEnv;
@@ -106,6 +107,7 @@ class Simulation {
       randomFor: (name) => new SeededRandom(plan.seed * 0x1_0000 + hashOf(name)),
     };
     const onBug = (node: string, problem: string): void => this.violate('defect', `${node}: ${problem}`);
+    this.#mixesReleases = programOf !== undefined;
     this.#cluster = new Cluster(this.#world, plan, onBug, programOf);
     this.#clientEnv = new SimulatedEnv(this.#world, {
       owner: this.#clientOwner,
@@ -144,11 +146,14 @@ class Simulation {
     let working = 0;
     for (const plan of this.#plan.clients) {
       working++;
-      const client = new WorkloadClient(plan, {
-        env: this.#clientEnv,
-        recorder: this.#recorder,
-        transports: cluster.connections(plan.name, this.#clientOwner),
-      });
+      const client = new WorkloadClient(
+        { ...plan, hasOlderNodes: this.#mixesReleases },
+        {
+          env: this.#clientEnv,
+          recorder: this.#recorder,
+          transports: cluster.connections(plan.name, this.#clientOwner),
+        },
+      );
       scheduler.at(scheduler.nowMicros, this.#clientOwner, eventKind.client, () => {
         void client.run().then(() => {
           working--;

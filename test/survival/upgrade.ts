@@ -42,6 +42,7 @@ async function upgradeFrom(release: Release, options: CampaignOptions): Promise<
     random: new SeededRandom(options.seed),
     linearizable: hasMaps,
     membersChange: hasMaps,
+    hasOlderNodes: true,
   });
   // Until the last node is upgraded, the cluster writes nothing that the earlier release can't read.
   const allButOne = options.nodes - 1;

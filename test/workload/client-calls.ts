@@ -48,6 +48,7 @@ export class ClientCalls {
   readonly bufferedPercent: number | undefined;
   readonly syncOnePercent: number | undefined;
   readonly writeTimeoutMs: number | undefined;
+  readonly hasOlderNodes: boolean;
   readonly #transports: readonly ClientTransport[];
   readonly #region: ClientRegion | undefined;
   readonly #env: Pick<Env, 'clock' | 'timers'>;
@@ -67,13 +68,22 @@ export class ClientCalls {
       syncOnePercent,
       region,
       writeTimeoutMs,
+      hasOlderNodes = false,
     }: Pick<
       ClientPlan,
-      'name' | 'keys' | 'operations' | 'bufferedPercent' | 'syncOnePercent' | 'region' | 'writeTimeoutMs'
+      | 'name'
+      | 'keys'
+      | 'operations'
+      | 'bufferedPercent'
+      | 'syncOnePercent'
+      | 'region'
+      | 'writeTimeoutMs'
+      | 'hasOlderNodes'
     >,
     dependencies: ClientCallsDependencies,
   ) {
     this.name = name;
+    this.hasOlderNodes = hasOlderNodes;
     this.keys = keys.map((key) => new KnownKey(key));
     this.#operations = operations;
     this.bufferedPercent = bufferedPercent;

@@ -250,6 +250,8 @@ export interface ClientPlan {
   /** The percentage of the remaining writes that use SYNC_ONE. The default is low. */
   readonly syncOnePercent?: number | undefined;
   readonly region?: ClientRegionPlan | undefined;
+  /** True if nodes may run an earlier release, which accepts any revision for a key that was never written. */
+  readonly hasOlderNodes?: boolean | undefined;
   /** The timeout of writes, unless the client's profile sets one. By default, it is random and sometimes very short. */
   readonly writeTimeoutMs?: number | undefined;
 }
