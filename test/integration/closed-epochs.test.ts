@@ -121,7 +121,8 @@ test('compacts the context of an idle key on all nodes', { timeout: 60_000 }, as
   // Compaction depends on anti-entropy, so it can't start earlier.
   for (const { antiEntropy } of nodes) antiEntropy.start();
   await expect.poll(readAgain, { timeout: 50_000 }).toBeLessThan(100);
-  for (const { store } of nodes) expect(store.identity.writtenFormat).toBe(closedEpochsFormat);
+  for (const { store } of nodes)
+    await expect.poll(() => store.identity.writtenFormat).toBe(closedEpochsFormat);
   // All replicas must store the same bytes, so that their Merkle trees match.
   await expect.poll(() => new Set(contextLengths()).size).toBe(1);
 });
