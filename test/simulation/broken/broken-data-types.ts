@@ -51,7 +51,7 @@ export const brokenDataTypes: readonly BrokenVersion[] = [
     name: 'expires-by-own-view',
     bug: 'a replica that has missed a touch starts the value over without asking a quorum, which erases it everywhere',
     repeats: 'expiry decided by a single replica: Kindred up to release 0.4.0',
-    profile: 'combinations',
+    caughtBy: 'test/simulation/ttl-counters.test.ts',
     patches: [
       { file: update, was: '|| intent.isRetry || startsOver;', becomes: '|| intent.isRetry;' },
       { file: update, was: 'rules.mayCatchUp === true', becomes: 'false' },
