@@ -20,21 +20,10 @@ const churn = `
   console.log(peak / 2 ** 20);
 `;
 
-/** Prints the size of the young generation of a busy thread that has a limit of its own. */
-const threadChurn = `
-  import { Worker } from 'node:worker_threads';
-  import { limitHeap } from ${JSON.stringify(join(import.meta.dirname, 'heap-limits.ts'))};
-  limitHeap({ semiSpaceBytes: 4 * 2 ** 20, garbageBytesMin: 8 * 2 ** 20, garbageBytesMax: 8 * 2 ** 20 });
-  const program = \`const used = [];
-    for (let i = 0; i < 100_000; i++) used[i % 25_000] = new Array(100).fill(i);
-    console.log(require('v8').getHeapSpaceStatistics().find((space) => space.space_name === 'new_space').space_size / 2 ** 20);\`;
-  new Worker(program, { eval: true, execArgv: [], resourceLimits: { maxYoungGenerationSizeMb: 3 } });
-`;
-
-async function youngMib(flag: string, program = churn): Promise<number> {
+async function youngMib(...flags: string[]): Promise<number> {
   const { stdout, stderr } = await promisify(execFile)(
     process.execPath,
-    [flag, '--input-type=module', '--eval', program],
+    [...flags, '--input-type=module', '--eval', churn],
     { env: { NODE_NO_WARNINGS: '1' } },
   );
   expect(stderr).toBe('');
@@ -46,6 +35,5 @@ test.runIf(Number.parseInt(process.versions.node, 10) <= 24)(
   async () => {
     expect(await youngMib('--max-semi-space-size=16')).toBeLessThan(12);
     expect(await youngMib('--max-semi-space-size=32')).toBeGreaterThan(12);
-    expect(await youngMib('--max-semi-space-size=32', threadChurn)).toBeLessThan(4);
   },
 );

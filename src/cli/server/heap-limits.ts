@@ -19,8 +19,6 @@ const nodeMajorMax = 24;
 export function limitHeap(plan: MemoryPlan): () => void {
   const nodeMajor = Number.parseInt(process.versions.node, 10);
   if (nodeMajor > nodeMajorMax) return () => {};
-  // The main thread's heap already exists. If this flag stayed set, it would override the smaller limit of the storage thread.
-  setFlagsFromString('--max-semi-space-size=0');
   const given = [...process.execArgv, process.env['NODE_OPTIONS']].join(' ').replaceAll('_', '-');
   if (!given.includes('heap-growing-percent')) limitOldGeneration(plan);
   // The deployment files set the semi-space size to 16 MiB, because V8 would choose 1 MiB in a small
