@@ -59,6 +59,7 @@ export interface ReplicaDependencies {
   readonly clusterMicros: () => number;
   /** Returns true if the cluster allows CRDT values. */
   readonly hasStates: () => boolean;
+  /** See `MemberReleases`. */
   readonly hasOlderMember: () => boolean;
   /** Returns true if the bucket has reached its storage quota. */
   readonly isFull: (bucket: string) => boolean;

@@ -5,12 +5,12 @@
 export class MemberReleases {
   #versions: () => readonly (string | undefined)[] = () => [];
 
-  /** Called once the other members are known. A member's version is undefined until this node has heard of it. */
+  /** Called once the other members are known. A member's version is undefined until this node learns it. */
   follow(versions: () => readonly (string | undefined)[]): void {
     this.#versions = versions;
   }
 
-  /** Returns true if a member runs release 0.4.0 or earlier, did when it was last seen, or hasn't been heard of yet. */
+  /** Returns true if any member's last known release is 0.4.0 or earlier, or if its release is unknown. */
   readonly hasOlderMember = (): boolean =>
     this.#versions().some((version) => version === undefined || /^0\.[0-4]\./.test(version));
 }
