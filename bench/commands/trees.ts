@@ -26,7 +26,6 @@ import { systemEnv } from '../../src/env/system-env.ts';
 import { loadHash64 } from '../../src/env/xxhash.ts';
 import { ReplicaTrees } from '../../src/repair/anti-entropy/replica-trees.ts';
 import type { RecordChanges } from '../../src/replica/pending-records.ts';
-import { RecordCache } from '../../src/replica/record-cache.ts';
 import { type PlacedKey, Replica } from '../../src/replica/replica.ts';
 import type { EngineKind, StorageEngine } from '../../src/storage/engine.ts';
 import { GroupCommit } from '../../src/storage/engines/group-commit.ts';
@@ -35,6 +34,7 @@ import { openIdentityStore } from '../../src/storage/stores/identity-store.ts';
 import { RecordStore } from '../../src/storage/stores/record-store.ts';
 import { TreeStore } from '../../src/storage/stores/tree-store.ts';
 import { sealValue } from '../../src/storage/value-envelope.ts';
+import { recordCacheOf } from '../../test/support/services/record-cache.ts';
 import { median } from '../report/median.ts';
 
 const env = systemEnv();
@@ -125,7 +125,7 @@ async function openStore(kind: EngineKind, path: string): Promise<Store> {
     engine,
     trees,
     replica(kept) {
-      const cache = new RecordCache(recordCacheBytes);
+      const cache = recordCacheOf(recordCacheBytes);
       const requests = new RequestMemory(
         { monotonicMs: () => env.clock.monotonicMs(), crc32, nameOf },
         { entriesMax: 1, windowMs: 1 },

@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest';
 import {
   budgetBytesMin,
+  cacheSizes,
   chooseBudget,
   heapGrowthPercent,
   nextGarbageBytes,
@@ -36,18 +37,42 @@ test('the parts fit in every budget, and grow gradually with it', () => {
   let before = planMemory(budgetBytesMin);
   for (let budget = budgetBytesMin; budget <= 4096 * mib; budget += 7 * mib) {
     const plan = planMemory(budget);
-    const caches = plan.recordCacheBytes + plan.blockCacheBytes + 3 * plan.writeBufferBytes;
+    const caches =
+      plan.recordCacheBytes + plan.digestTableBytes + plan.blockCacheBytes + 3 * plan.writeBufferBytes;
     const queues = plan.bytesInFlight + plan.hintQueueBytes + plan.watchLogBytes;
     expect(128 * mib + caches + queues + 2 * plan.semiSpaceBytes + plan.garbageBytesMax).toBeLessThan(budget);
     for (const [name, bytes] of Object.entries(before)) {
+      if (name === 'digestTableBytes' && bytes === 0) continue;
       expect(bytes).toBeGreaterThanOrEqual(mib);
       const growth = plan[name as keyof typeof plan] / bytes;
       expect(growth >= 1 && growth <= 2, `${name} at ${budget}`).toBe(true);
     }
     before = plan;
   }
-  expect(planMemory(1024 * 1024 * mib)).toEqual(before);
+  const caches = { recordCacheBytes: 262_112 * mib, digestTableBytes: 262_112 * mib };
+  expect(planMemory(1024 * 1024 * mib)).toEqual({ ...before, ...caches });
 });
+
+test.each([
+  [192, undefined, 16, 0],
+  [256, undefined, 32, 0],
+  [384, undefined, 64, 0],
+  [1_024, undefined, 224, 220],
+  [12_288, undefined, 3_040, 3_040],
+  [1_024, 0, 0, 0],
+  [1_024, 300, 300, 144],
+  [1_024, 500, 500, 0],
+])(
+  'a budget of %i MiB with a setting of %s caches %i MiB of records and %i of digests',
+  (budget, setting, records, digests) => {
+    const storage = setting === undefined ? '' : `storage: { record_cache_bytes: ${setting * mib} }`;
+    const { config } = parsed(`memory: { budget_bytes: ${budget * mib} }\n${storage}`);
+    expect(cacheSizes(config.memory.budgetBytes, config.storage.recordCacheBytes)).toEqual({
+      recordBytes: records * mib,
+      digestBytes: digests * mib,
+    });
+  },
+);
 
 test.each([
   ['rare collections', 64, 300_000, 16],
@@ -70,7 +95,7 @@ test('a large machine gets the largest sizes, and a small container gets smaller
     [storage.recordCacheBytes, limits.bytesInFlightMax, peers.queueBytesMax, watch.logBytes].map(
       (bytes) => bytes / mib,
     );
-  expect(sizes(parsed(''))).toEqual([64, 256, 64, 64]);
+  expect(sizes(parsed(''))).toEqual([2_016, 256, 64, 64]);
   expect(sizes(parsed('', 256))).toEqual([16, 8, 40, 4]);
   const explicit = `
 storage: { record_cache_bytes: 0 }

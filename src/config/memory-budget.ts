@@ -31,10 +31,7 @@ export interface MemoryBudget {
   readonly source: 'setting' | 'container' | 'machine' | 'minimum';
 }
 
-/**
- * A machine that has enough memory for every cache and buffer to reach its maximum size. Tests and the
- * simulator use it, so that they behave the same everywhere.
- */
+/** A machine on which every queue and buffer reaches its maximum size. Tests and the simulator use it to behave the same everywhere. */
 const largeMachine: AvailableMemory = { machineBytes: 8192 * mib, containerBytes: 0, nodes: 1 };
 
 export function chooseBudget(
@@ -50,6 +47,8 @@ export function chooseBudget(
 
 export interface MemoryPlan {
   readonly recordCacheBytes: number;
+  /** The digest table gets only the memory that the limits of the other parts leave, so a small budget has none. */
+  readonly digestTableBytes: number;
   readonly blockCacheBytes: number;
   /** The average size of the engine's write buffer. A buffer can be 50% larger, and two exist during a flush. */
   readonly writeBufferBytes: number;
@@ -71,14 +70,15 @@ export interface MemoryPlan {
 }
 
 /**
- * Gives each component a share of the budget. Each share is capped at the point where more memory no longer
- * makes a typical node faster.
+ * Gives each component a share of the budget. The record cache and the digest table grow with the budget. Every other share is capped
+ * at the point where more memory no longer makes a typical node faster.
  */
 export function planMemory(budgetBytes: number): MemoryPlan {
-  const part = (share: number, mibMax: number): number =>
+  const part = (share: number, mibMax = Number.POSITIVE_INFINITY): number =>
     Math.min(mibMax, Math.floor((share * (budgetBytes - fixedBytes)) / mib)) * mib;
-  return {
-    recordCacheBytes: part(1 / 4, 64),
+  const plan = {
+    recordCacheBytes: part(1 / 4),
+    digestTableBytes: 0,
     blockCacheBytes: part(1 / 32, 8),
     writeBufferBytes: part(1 / 16, 16),
     bytesInFlight: part(1 / 8, 256),
@@ -91,15 +91,34 @@ export function planMemory(budgetBytes: number): MemoryPlan {
     garbageBytesMin: part(1 / 8, 16),
     garbageBytesMax: part(1 / 8, 256),
   };
+  // Rounding can leave a few MiB in any budget, which isn't worth a table.
+  const spareBytes = budgetBytes - plannedBytes(plan) - part(1 / 32);
+  const digestTableBytes =
+    spareBytes < 16 * mib ? 0 : Math.min(part(1 / 4), Math.floor(spareBytes / mib) * mib);
+  return { ...plan, digestTableBytes };
 }
 
-/** Returns what the plan leaves for the indexes and filters of tables. Larger indexes shrink the record cache. */
-export function unplannedBytes(budgetBytes: number): number {
-  const plan = planMemory(budgetBytes);
-  const storageBytes = plan.recordCacheBytes + plan.blockCacheBytes + 3 * plan.writeBufferBytes;
+function plannedBytes(plan: MemoryPlan): number {
+  const cacheBytes = plan.recordCacheBytes + plan.digestTableBytes + plan.blockCacheBytes;
   const queueBytes = plan.bytesInFlight + plan.hintQueueBytes + plan.watchLogBytes;
   const heapBytes = 2 * plan.semiSpaceBytes + plan.garbageBytesMax;
-  return budgetBytes - fixedBytes - storageBytes - queueBytes - heapBytes;
+  return fixedBytes + cacheBytes + 3 * plan.writeBufferBytes + queueBytes + heapBytes;
+}
+
+/** Returns what the plan leaves for the indexes and filters of tables. Larger indexes shrink the caches. */
+export function unplannedBytes(budgetBytes: number): number {
+  return budgetBytes - plannedBytes(planMemory(budgetBytes));
+}
+
+/** Returns the sizes of the caches. The digest table is never larger than the record cache, so one setting can turn both off. */
+export function cacheSizes(
+  budgetBytes: number,
+  recordBytes: number,
+): { readonly recordBytes: number; readonly digestBytes: number } {
+  const plan = planMemory(budgetBytes);
+  // A record cache that was set above its share takes the difference from the digest table.
+  const spareBytes = plan.digestTableBytes - Math.max(0, recordBytes - plan.recordCacheBytes);
+  return { recordBytes, digestBytes: Math.max(0, Math.min(recordBytes, spareBytes)) };
 }
 
 /**

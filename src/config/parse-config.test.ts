@@ -57,7 +57,7 @@ test('an empty configuration is a single node with one replica', () => {
     path: './data/n1',
     migrate: false,
     integrityCheck: 'full',
-    recordCacheBytes: 64 * 1024 * 1024,
+    recordCacheBytes: 992 * 1024 * 1024,
   });
   expect(config.timeouts.requestMsMax).toBe(10_000);
   expect(config.log).toEqual({ level: 'info', format: 'json' });

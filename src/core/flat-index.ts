@@ -36,6 +36,11 @@ export class FlatIndex {
     return this.#words.byteLength;
   }
 
+  /** True if the next entry doubles the table. */
+  get isFull(): boolean {
+    return 4 * this.#size >= this.#words.length;
+  }
+
   find(hash: number): number {
     if (this.#size === 0) return noEntry;
     return this.#findIn(this.#bucketOf(hash), hash) || this.#findIn(this.#bucketOf(secondHash(hash)), hash);
@@ -52,8 +57,7 @@ export class FlatIndex {
   }
 
   add(hash: number, entry: number): void {
-    const slots = this.#words.length / 2;
-    if (2 * this.#size >= slots) this.#resize(Math.max(slotsMin, 2 * slots));
+    if (this.isFull) this.#resize(Math.max(slotsMin, this.#words.length));
     this.#place(hash, entry);
   }
 

@@ -23,14 +23,17 @@ export interface FlatMapOptions {
   readonly chunkBytes: number;
   /** Converts bytes to a Map key. */
   readonly nameOf: (bytes: Uint8Array) => string;
+  /**
+   * Puts the full-grown chunks in shared memory, which V8 doesn't count toward its heap limit. Otherwise, a large map would trigger
+   * full collections as it grows, and would distort the limit afterward. Released chunks then stay in memory for longer.
+   */
+  readonly isLongLived?: boolean;
 }
 
-/** An entry's number consists of its chunk's ID and, in the low 13 bits, its offset in units of 8 bytes. */
+/** An entry's number consists of its chunk's ID and, in the low 13 bits, its offset in units of 8 bytes. A map can therefore hold 8 GiB. */
 const offsetBits = 13;
 const offsetMask = 2 ** offsetBits - 1;
 export const chunkBytesMax: number = 8 * 2 ** offsetBits;
-/** The caller must keep `bytes` below this limit, so that chunk IDs fit in an entry's number. */
-export const flatBytesMax: number = 8 * 2 ** 30;
 const chunkBytesMin = 512;
 /** An upper bound on the size of a chunk's objects on the heap. */
 const chunkObjectBytes = 640;
@@ -61,8 +64,20 @@ interface Chunk {
  * word at a time. All maps share this buffer.
  */
 const sought = { bytes: new Uint8Array(0), words: new Int32Array(0), length: 0, wordCount: 0, hash: 0 };
+/** The arrays that `sought` was built from. An operation looks up the same key several times. */
+let soughtKey: Uint8Array | undefined;
+let soughtSuffix: Uint8Array | undefined;
+
+/** Returns the 32-bit hash under which a map finds `key` followed by `suffix`. */
+export function hashOfKey(key: Uint8Array, suffix: Uint8Array | undefined): number {
+  seek(key, suffix);
+  return sought.hash;
+}
 
 function seek(key: Uint8Array, suffix: Uint8Array | undefined): void {
+  if (key === soughtKey && suffix === soughtSuffix) return;
+  soughtKey = key;
+  soughtSuffix = suffix;
   const length = key.length + (suffix === undefined ? 0 : suffix.length);
   if (length + 4 > sought.bytes.length) {
     sought.words = new Int32Array(length + 1);
@@ -84,7 +99,7 @@ function offsetOf(entry: number): number {
   return (entry & offsetMask) << 3;
 }
 
-/** Methods refer to an entry by its number, which is valid until the entry is deleted or moved. */
+/** Methods refer to an entry by its number, which is valid until the entry is deleted or moved. Keys must be immutable. */
 export class FlatMap {
   readonly #options: FlatMapOptions;
   readonly #keyOffset: number;
@@ -122,6 +137,11 @@ export class FlatMap {
   /** The memory that the next chunk will add, which is 0 if a released chunk is waiting to be reused. */
   get nextChunkBytes(): number {
     return this.#spare === undefined ? aligned(this.#options.chunkBytes) + chunkObjectBytes : 0;
+  }
+
+  /** The memory that the index will add if it must grow for the next entry. */
+  get nextIndexBytes(): number {
+    return this.#index.isFull ? this.#index.bytes : 0;
   }
 
   /** Returns the entry whose key is `key` followed by `suffix`, or `noEntry`. */
@@ -214,22 +234,6 @@ export class FlatMap {
     return true;
   }
 
-  /**
-   * Yields a copy of each key, oldest first. The map may change during the iteration, but entries that are added or moved after the
-   * iteration has started may be skipped.
-   */
-  *keys(): IterableIterator<Uint8Array> {
-    const chunks: Chunk[] = [];
-    for (let chunk = this.#first; chunk !== undefined; chunk = chunk.next) chunks.push(chunk);
-    for (const chunk of chunks) {
-      for (let at = 0; at < chunk.end; ) {
-        const entry = (chunk.id << offsetBits) | (at >> 3);
-        at += this.#word(entry, sizeWord);
-        if (this.#word(entry, valueLengthWord) !== deleted) yield this.#keyOf(entry).slice();
-      }
-    }
-  }
-
   #chunkOf(entry: number): Chunk {
     return this.#chunks[entry >> offsetBits] as Chunk;
   }
@@ -282,7 +286,6 @@ export class FlatMap {
     else spare = undefined;
     const { bytes, words, numbers } = spare ?? this.#allocate(size);
     const id = this.#freeIds.pop() ?? this.#chunks.length;
-    // Reuse only the spare chunk's buffer, because an iterator may still refer to the old `Chunk` object.
     const chunk: Chunk = { id, bytes, words, numbers, end: 0, next: undefined };
     this.#chunks[id] = chunk;
     if (this.#last === undefined) this.#first = chunk;
@@ -294,7 +297,8 @@ export class FlatMap {
   /** Chunks start small and grow with the map, because the simulator creates thousands of maps that stay nearly empty. */
   #allocate(size: number): Pick<Chunk, 'bytes' | 'words' | 'numbers'> {
     const usual = Math.min(Math.max(chunkBytesMin, this.#bytes), this.#options.chunkBytes);
-    const buffer = new ArrayBuffer(Math.max(size, aligned(usual)));
+    const isShared = this.#options.isLongLived === true && usual === chunkBytesMax;
+    const buffer = new (isShared ? SharedArrayBuffer : ArrayBuffer)(Math.max(size, aligned(usual)));
     this.#bytes += buffer.byteLength + chunkObjectBytes;
     return {
       bytes: new Uint8Array(buffer),

@@ -11,9 +11,14 @@ const { h64Raw } = await xxhash();
 const halves = new DataView(new ArrayBuffer(8));
 const halvesBytes: Buffer = Buffer.from(halves.buffer);
 
-function hash64(bytes: Uint8Array): Token {
-  halves.setBigUint64(0, h64Raw(bytes));
-  return { high: halves.getUint32(0), low: halves.getUint32(4) };
+/** Returns xxh64 with seed 0. */
+export const hash64: Hash64 = seededHash64(0n);
+
+export function seededHash64(seed: bigint): Hash64 {
+  return (bytes) => {
+    halves.setBigUint64(0, h64Raw(bytes, seed));
+    return { high: halves.getUint32(0), low: halves.getUint32(4) };
+  };
 }
 
 /** Returns the xxh64 hash function, with seed 0. */
@@ -39,6 +44,13 @@ export function rememberingLast(hash: Hash64): Hash64 {
 /** Returns xxh64 (seed 0) as a new big-endian array. It detects accidental differences, but not forgeries. */
 export function digest64(bytes: Uint8Array): Uint8Array {
   halves.setBigUint64(0, h64Raw(bytes));
+  return new Uint8Array(halvesBytes);
+}
+
+/** Converts the result of `hash64` to that of `digest64`. */
+export function digestOfHash({ high, low }: Token): Uint8Array {
+  halves.setUint32(0, high);
+  halves.setUint32(4, low);
   return new Uint8Array(halvesBytes);
 }
 

@@ -171,7 +171,7 @@ export class Peers {
     const address = { host: this.#config.listen.host, port: this.#deps.layout.self.peerPort };
     this.#listener = await this.#deps.network.listen(address, (channel, stream) => {
       if (channel === 'data') server.accept(stream);
-      else if (channel === 'background') backgroundServer.accept(stream);
+      else if (channel === 'background') backgroundServer.accept(stream, channel);
       else if (channel === 'control') this.#heartbeats.accept(stream);
       else if (channel === 'joining') this.#deps.onJoining(stream);
       else this.gossip.accept(stream);

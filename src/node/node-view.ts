@@ -133,10 +133,10 @@ export function readGauges(
   readCluster(metrics.cluster, parts);
   metrics.linearizable.partitionsLed.readWith(() => parts.leaders.count);
   metrics.recordReads.readWith(() => {
-    const { found, missed } = recordCache.counts;
+    const { lookups, hits } = recordCache.counts;
     return [
-      ['memory', found],
-      ['disk', missed],
+      ['memory', hits],
+      ['disk', lookups - hits],
     ];
   });
   metrics.hottestKeyShare.readWith(() => {

@@ -9,7 +9,7 @@ import { type ReplyBody, replicaError } from '../peer-link/peer-calls.ts';
 import type { PeerCallHandler, PeerCallHandlers, ServedLayout } from '../peer-link/served-calls.ts';
 import type { RecordPrefetcher } from '../replica/record-prefetcher.ts';
 
-type Prefetcher = Pick<RecordPrefetcher, 'wait'>;
+type Prefetcher = Pick<RecordPrefetcher, 'wait' | 'hasDigest'>;
 
 interface KeyedOperation {
   readonly recordKey: Uint8Array;
@@ -60,9 +60,13 @@ export function prefetchingCalls(
       });
     };
   const { read, merge, find, askOwner, relay } = handlers;
+  const delayedRead = delayed(read);
   return {
     ...handlers,
-    read: delayed(read),
+    read: (call, context) =>
+      call.digestOnly && context.isBackground !== true && prefetcher.hasDigest(call.key)
+        ? read(call, context)
+        : delayedRead(call, context),
     merge: delayed(merge),
     find: delayed(find),
     ...(askOwner && { askOwner: delayed(askOwner) }),

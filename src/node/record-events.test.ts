@@ -20,7 +20,7 @@ function notifiedBy(act: (events: RecordEvents) => void): string {
     lateWrites: tracker('lateWrites'),
     storedBytes: tracker('storedBytes'),
     reclaimer: tracker('reclaimer'),
-    recordCache: { delete: note('recordCache') },
+    recordCache: { evict: note('recordCache') },
     closing: { resetHistory: note('closing'), shouldClose: (_, record) => record === long },
     compactClock: note('compactClock'),
   }));

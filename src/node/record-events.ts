@@ -2,7 +2,6 @@
 
 import type { ClusterMap } from '../core/cluster-map/cluster-map.ts';
 import type { PartitionId } from '../core/identity.ts';
-import { nameOf } from '../env/key-name.ts';
 import type { LateWrites } from '../reconfiguration/rebalance/late-writes.ts';
 import type { ReplicaTrees } from '../repair/anti-entropy/replica-trees.ts';
 import type { EpochClosing } from '../repair/epoch-closing.ts';
@@ -20,7 +19,7 @@ export interface RecordTrackers {
   readonly lateWrites: Pick<LateWrites, 'changed' | 'layoutChanged'>;
   readonly storedBytes: Pick<StoredBytes, 'changed' | 'layoutChanged'>;
   readonly reclaimer: Pick<SpaceReclaimer, 'changed'>;
-  readonly recordCache: Pick<RecordCache, 'delete'>;
+  readonly recordCache: Pick<RecordCache, 'evict'>;
   readonly closing: Pick<EpochClosing, 'resetHistory' | 'shouldClose'>;
   /** Rewrites a record with a compacted vector clock, in the background. */
   readonly compactClock: (recordKey: Uint8Array) => void;
@@ -68,7 +67,7 @@ export class RecordEvents implements RecordChanges {
   foundCorrupt(recordKey: Uint8Array): void {
     const { recordCache, trees, closing } = this.#trackers();
     // The Merkle tree treats a corrupt record as missing, so the cache must not serve it either.
-    recordCache.delete(nameOf(recordKey));
+    recordCache.evict(recordKey);
     trees.damaged(recordKey);
     closing.resetHistory();
   }

@@ -24,6 +24,7 @@ export class ServiceRunner {
       parts.tombstones.collection,
       parts.storedBytes,
       parts.indexMemory,
+      parts.cacheWarmer,
       parts.reclaimer,
     ];
     this.#controlServices = [

@@ -63,6 +63,7 @@ interface ReceivedFrame {
 }
 
 export interface StreamOwner {
+  readonly isBackground: boolean;
   /** Checks the handshake in the first frame, and returns the reply. */
   handshake(hello: Hello | undefined): HelloReply;
   /** Called once, when the stream has ended or must be closed. */
@@ -272,7 +273,14 @@ export class IncomingStream {
     const handler = handlers[call.$case] as PeerCallHandler<CallBody['value'], PeerResponse>;
     let response: PeerResponse | Promise<PeerResponse>;
     try {
-      response = handler(call.value, { node: this.caller?.nodeId ?? '', deadlineMs, placedBy, trace });
+      const node = this.caller?.nodeId ?? '';
+      response = handler(call.value, {
+        node,
+        deadlineMs,
+        placedBy,
+        isBackground: this.#owner.isBackground,
+        trace,
+      });
     } catch (error) {
       response = this.#failed(error);
     }

@@ -64,10 +64,10 @@ export class PeerServer {
     Object.assign(this.#limits, limits);
   }
 
-  /** Serves a `data` or `background` stream. */
-  accept(stream: FrameStream): void {
+  accept(stream: FrameStream, channel: 'data' | 'background' = 'data'): void {
     if (!this.#acceptor.accept(stream)) return;
     const incoming: IncomingStream = new IncomingStream(stream, this.#deps, this.#limits, this.counters, {
+      isBackground: channel === 'background',
       handshake: (hello) => this.#handshake(stream, incoming, hello),
       closed: () => {
         this.#acceptor.close(stream);

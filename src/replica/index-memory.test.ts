@@ -1,6 +1,6 @@
 import { expect, test, vi } from 'vitest';
+import { recordCacheOf } from '../../test/support/services/record-cache.ts';
 import { IndexMemory } from './index-memory.ts';
-import { RecordCache } from './record-cache.ts';
 
 const kib = 1024;
 
@@ -11,15 +11,12 @@ test.each([
 ])(
   '$indexKib KiB of indexes leave $cacheKib KiB for the record cache',
   ({ indexKib, cacheKib, warnings }) => {
-    const cache = new RecordCache(1024 * kib);
+    const cache = recordCacheOf(1024 * kib);
     for (let index = 0; index < 2_000; index++) cache.set(Buffer.from(`key-${index}`), new Uint8Array(kib));
     const log = { warn: vi.fn() };
     const timers = { every: () => ({ cancel: () => {} }) };
     const store = { indexBytes: () => indexKib * kib };
-    new IndexMemory(
-      { timers, log, store, cache },
-      { indexBytes: 100 * kib, recordCacheBytes: 1024 * kib },
-    ).start();
+    new IndexMemory({ timers, log, store, cache }, { indexBytes: 100 * kib, sizes: cache.sizes }).start();
     expect(cache.bytes).toBeLessThanOrEqual(cacheKib * kib);
     expect(cache.bytes).toBeGreaterThan((cacheKib * kib) / 2);
     expect(log.warn).toHaveBeenCalledTimes(warnings);

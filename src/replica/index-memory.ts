@@ -1,9 +1,9 @@
-/** Charges the indexes and filters of tables to the memory budget. The engine can't evict them, so the record cache makes room. */
+/** Charges the indexes and filters of tables to the memory budget. The engine can't evict them, so the caches make room. */
 
 import type { BackgroundService } from '../env/background-service.ts';
 import type { Timer, Timers } from '../env/env.ts';
 import type { Logger } from '../observe/log.ts';
-import type { RecordCache } from './record-cache.ts';
+import type { CacheSizes, RecordCache } from './record-cache.ts';
 
 export interface IndexMemoryDependencies {
   readonly timers: Pick<Timers, 'every'>;
@@ -13,14 +13,15 @@ export interface IndexMemoryDependencies {
 }
 
 interface IndexMemoryOptions {
-  /** The memory that indexes can use without shrinking the record cache. */
+  /** The memory that indexes can use without shrinking the caches. */
   readonly indexBytes: number;
-  readonly recordCacheBytes: number;
+  readonly sizes: CacheSizes;
 }
 
 const checkIntervalMs = 10_000;
-/** The record cache keeps the rest for hot keys. */
-const cacheShareMax = 3 / 4;
+/** The record cache keeps this share for hot keys, up to `keptBytesMax`. */
+const keptShare = 1 / 4;
+const keptBytesMax = 16 * 2 ** 20;
 
 export class IndexMemory implements BackgroundService {
   readonly #deps: IndexMemoryDependencies;
@@ -44,11 +45,17 @@ export class IndexMemory implements BackgroundService {
 
   #check(): void {
     const { store, cache, log } = this.#deps;
-    const { recordCacheBytes } = this.#options;
+    const { recordBytes, digestBytes } = this.#options.sizes;
     const indexBytes = store.indexBytes();
     const neededBytes = Math.max(0, indexBytes - this.#options.indexBytes);
-    const takenBytes = Math.min(neededBytes, Math.floor(recordCacheBytes * cacheShareMax));
-    cache.resize(recordCacheBytes - takenBytes);
+    // A digest serves more keys per byte than a record, so the record cache shrinks first.
+    const fromRecords = Math.min(
+      neededBytes,
+      recordBytes - Math.min(keptBytesMax, Math.ceil(recordBytes * keptShare)),
+    );
+    const fromDigests = Math.min(neededBytes - fromRecords, digestBytes);
+    const takenBytes = fromRecords + fromDigests;
+    cache.resize({ recordBytes: recordBytes - fromRecords, digestBytes: digestBytes - fromDigests });
     if (takenBytes === neededBytes || this.#hasWarned) return;
     this.#hasWarned = true;
     log.warn(

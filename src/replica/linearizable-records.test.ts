@@ -1,6 +1,7 @@
 import { crc32 } from 'node:zlib';
 import { expect, test } from 'vitest';
 import { ControlledEngine } from '../../test/support/fakes/controlled-engine.ts';
+import { recordCacheOf } from '../../test/support/services/record-cache.ts';
 import { linearizableFormat } from '../core/format-numbers.ts';
 import { partitionId } from '../core/identity.ts';
 import { stableOwnerClass } from '../core/layout/owner-class.ts';
@@ -16,7 +17,6 @@ import { RecordStore } from '../storage/stores/record-store.ts';
 import { openRequestStore } from '../storage/stores/request-store.ts';
 import { LinearizableRecords } from './linearizable-records.ts';
 import { type NewestRecord, PendingRecords } from './pending-records.ts';
-import { RecordCache } from './record-cache.ts';
 
 /** Opens an acceptor with an empty store. */
 async function openOwner(roundsFrom: () => number = () => 0): Promise<LinearizableRecords> {
@@ -24,7 +24,7 @@ async function openOwner(roundsFrom: () => number = () => 0): Promise<Linearizab
   const env = systemEnv();
   const shared = { engine, crc32, env, commit: new GroupCommit({ engine, env }) };
   const changes = { changed: () => undefined, isWalked: () => false };
-  const pending = new PendingRecords(new RecordStore(shared), changes, new RecordCache(1_000));
+  const pending = new PendingRecords(new RecordStore(shared), changes, recordCacheOf(1_000));
   const promises = await openPromiseStore(shared, linearizableFormat);
   return new LinearizableRecords({
     diskGuard: { checkAccept: () => {}, isFull: false, problem: '' },

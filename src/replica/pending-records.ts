@@ -10,6 +10,7 @@ import { MalformedError } from '../core/binary.ts';
 import type { VersionedRecord } from '../core/causality/record.ts';
 import { decodeRecord } from '../core/causality/record-codec.ts';
 import type { PartitionId } from '../core/identity.ts';
+import type { Token } from '../core/layout/token.ts';
 import { SharedWait } from '../core/shared-wait.ts';
 import { nameOf } from '../env/key-name.ts';
 import type { RecordStore, StoredRead } from '../storage/stores/record-store.ts';
@@ -105,25 +106,27 @@ export class PendingRecords {
   /** Returns true if the key has a pending change. */
   has(recordKey: Uint8Array): boolean {
     this.#enterNew();
-    return this.#cache.get(recordKey)?.kind === 'pending';
+    return this.#cache.change(recordKey) !== undefined;
   }
 
   /** Returns a promise for the key's latest pending change, or `undefined` if there is none. */
   storing(recordKey: Uint8Array): Promise<void> | undefined {
     this.#enterNew();
-    const held = this.#cache.get(recordKey);
-    return held?.kind === 'pending' ? held.stored : undefined;
+    return this.#cache.change(recordKey)?.stored;
   }
 
-  /** Returns the key's latest state. A record that passes its checksum but can't be decoded is corrupt. Throws EngineError. */
-  current(partition: PartitionId, recordKey: Uint8Array): CurrentRecord {
+  /**
+   * Returns the key's latest state. A record that passes its checksum but can't be decoded is corrupt. See `write` for `unread`.
+   * Throws EngineError.
+   */
+  current(partition: PartitionId, recordKey: Uint8Array, unread = false): CurrentRecord {
     this.#enterNew(partition);
-    const held = this.#cache.get(recordKey);
+    const held = unread ? this.#cache.change(recordKey) : this.#cache.get(recordKey);
     if (held?.kind === 'pending') {
       const { bytes, stored } = held;
       return bytes === undefined ? absent : { kind: 'found', record: decodeRecord(bytes), bytes, stored };
     }
-    if (held === undefined || !this.#changes.isWalked(partition))
+    if (!unread && (held === undefined || !this.#changes.isWalked(partition)))
       return this.#decoded(recordKey, this.#read(partition, recordKey, held));
     return this.#decoded(recordKey, this.readDisk(partition, recordKey));
   }
@@ -177,12 +180,25 @@ export class PendingRecords {
   ): ReadRecord {
     if (this.#records.failure !== undefined) throw this.#records.failure;
     if (held?.kind === 'found') return held;
-    const stored = this.#records.read(partition, recordKey);
-    if (stored.kind === 'damaged') this.#rememberCorruption(nameOf(recordKey));
-    if (stored.kind !== 'found') return stored;
+    const read = this.#readStored(partition, recordKey);
     // Don't cache the record while a change is pending, because it may be about to go stale.
-    if (held === undefined) this.#cache.set(recordKey, stored.record);
-    return new CachedRecord(stored.record);
+    if (read.kind === 'found' && held === undefined) this.#cache.missed(recordKey, read.record);
+    return read;
+  }
+
+  #readStored(partition: PartitionId, recordKey: Uint8Array): ReadRecord {
+    const stored = this.#records.read(partition, recordKey);
+    if (stored.kind === 'found') return new CachedRecord(stored.record);
+    if (stored.kind === 'damaged') this.#rememberCorruption(nameOf(recordKey));
+    // The disk may have lost a record that the cache still knows.
+    this.#cache.evict(recordKey);
+    return stored;
+  }
+
+  /** Returns the digest of the record that `read` would return, if it is known without reading the record. Throws EngineError. */
+  knownDigest(recordKey: Uint8Array): Token | undefined {
+    if (this.#records.failure !== undefined) throw this.#records.failure;
+    return this.#cache.digest(recordKey);
   }
 
   #rememberCorruption(name: string): void {
@@ -204,18 +220,20 @@ export class PendingRecords {
   }
 
   /**
-   * Evicts the record from the cache and reads it from disk. Anti-entropy and garbage collection use this so that they notice lost
-   * or corrupt data while other replicas can still repair it. Throws EngineError.
+   * Reads the record from disk, and corrects the cache without adding the record to it. Anti-entropy and garbage collection use this
+   * so that they notice lost or corrupt data while other replicas can still repair it. Throws EngineError.
    */
   readDisk(partition: PartitionId, recordKey: Uint8Array): ReadRecord {
-    this.#cache.evict(recordKey);
-    return this.read(partition, recordKey);
+    const read = this.#readStored(partition, recordKey);
+    if (read.kind === 'found' && this.#cache.change(recordKey) === undefined)
+      this.#cache.refresh(recordKey, read.record);
+    return read;
   }
 
   /**
    * Makes `bytes` the key's current record, and resolves when the record is stored. The caller must not modify `bytes`. `current`
-   * must come from `current()` or `newest()` in the same synchronous step. Set `unread` to bypass the cache for a record that
-   * won't be read soon.
+   * must come from `current()` or `newest()` in the same synchronous step. Set `unread` for background work, so that the
+   * record doesn't take the place of one that clients use.
    */
   write(
     place: RecordPlace,
@@ -269,8 +287,7 @@ export class PendingRecords {
   remove(place: RecordPlace, mayRemove: (record: VersionedRecord) => boolean): RemovedRecord {
     if (this.has(place.recordKey)) return { kind: 'kept' };
     // Bypass the cache. If the record is corrupt on disk, it must be repaired before it can be considered for removal.
-    this.#cache.evict(place.recordKey);
-    const current = this.stored(place.partition, place.recordKey);
+    const current = this.#decoded(place.recordKey, this.readDisk(place.partition, place.recordKey));
     if (current.kind === 'absent') return { kind: 'absent' };
     if (current.kind === 'damaged' || !mayRemove(current.record)) return { kind: 'kept' };
     return { kind: 'removed', stored: this.#remove(place, current.bytes, false) };
@@ -284,8 +301,7 @@ export class PendingRecords {
   /** Returns true if the record is corrupt on disk and no pending change will replace it. Throws EngineError. */
   isCorrupt({ partition, recordKey }: RecordPlace): boolean {
     if (this.has(recordKey)) return false;
-    this.#cache.evict(recordKey);
-    return this.stored(partition, recordKey).kind === 'damaged';
+    return this.#decoded(recordKey, this.readDisk(partition, recordKey)).kind === 'damaged';
   }
 
   /**
@@ -315,7 +331,7 @@ export class PendingRecords {
     // If the key has a newer pending change, cache nothing, because the disk may hold either version.
     if (!this.#cache.isLatest(pending)) return;
     // It's safe to drop a failed change. The store rejects all operations after a failure, so no later write can build on it.
-    this.#cache.end(pending, error === undefined && !pending.unread ? pending.bytes : undefined);
+    this.#cache.end(pending, error === undefined ? pending.bytes : undefined, pending.unread);
   }
 }
 

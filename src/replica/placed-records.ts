@@ -6,7 +6,7 @@ import type { Bucket } from '../core/layout/bucket.ts';
 import { stableClassOf } from '../core/layout/owner-class.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
 import { type Hash64, partitionOf, tokenOf } from '../core/layout/token.ts';
-import { digest64 } from '../env/xxhash.ts';
+import { digest64, digestOfHash } from '../env/xxhash.ts';
 import { Origin, ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
 import { type CallOf, type ReplyBody, replicaError } from '../peer-link/peer-calls.ts';
 import type { PeerCallHandlers, PeerResponse } from '../peer-link/served-calls.ts';
@@ -56,13 +56,19 @@ export class PlacedRecords {
 
   /**
    * Reads a record, treating garbage-collectable tombstones as absent. Throws EngineError, or MalformedError if the record key is
-   * invalid or its bucket doesn't exist.
+   * invalid or its bucket doesn't exist. See `PendingRecords.readDisk` for `fromDisk`.
    */
-  read(recordKey: Uint8Array): ReadRecord {
+  read(recordKey: Uint8Array, fromDisk = false): ReadRecord {
     const place = this.place(recordKey);
-    const read = this.#deps.replica.read(place);
+    const read = fromDisk ? this.#deps.replica.readDisk(place) : this.#deps.replica.read(place);
     if (read.kind !== 'found' || !read.isPerishable) return read;
     return this.#deps.isCollectable(place, read.record) ? { kind: 'absent' } : read;
+  }
+
+  /** Returns the digest of the record that `read` would return, if the digest table has it. Throws the same errors as `read`. */
+  knownDigest(recordKey: Uint8Array): Uint8Array | undefined {
+    const hash = this.#deps.replica.pending.knownDigest(this.place(recordKey).recordKey);
+    return hash && digestOfHash(hash);
   }
 
   /** Reads the record from disk, even if it is a garbage-collectable tombstone. Throws the same errors as `read`. */
@@ -153,8 +159,10 @@ function responseToMerge(
 /** Returns the handlers for peer requests that read and write records. */
 export function replicaCalls(records: PlacedRecords): Pick<PeerCallHandlers, 'read' | 'merge' | 'find'> {
   return {
-    read: ({ key, digestOnly }) => {
-      const stored = records.read(key);
+    read: ({ key, digestOnly }, { isBackground }) => {
+      const digest = digestOnly && !isBackground ? records.knownDigest(key) : undefined;
+      if (digest !== undefined) return { $case: 'stored', value: { found: true, record: nothing, digest } };
+      const stored = records.read(key, isBackground);
       switch (stored.kind) {
         case 'absent':
           return { $case: 'stored', value: { found: false, record: nothing, digest: nothing } };
@@ -179,8 +187,9 @@ export function replicaCalls(records: PlacedRecords): Pick<PeerCallHandlers, 're
         const message = 'the hint may be older than deletions that this replica has garbage-collected';
         return replicaError(ReplicaError_Kind.KIND_OUTDATED, message);
       }
-      const { sync } = call;
-      const queued = records.queueMerge(call.key, call.record, { sync, restoreCorrupt, placedBy });
+      const { sync, origin } = call;
+      const unread = origin === Origin.ORIGIN_HINT || origin === Origin.ORIGIN_ANTI_ENTROPY;
+      const queued = records.queueMerge(call.key, call.record, { sync, restoreCorrupt, placedBy, unread });
       return queued instanceof Promise
         ? queued.then((later) => responseToMerge(call, later))
         : responseToMerge(call, queued);

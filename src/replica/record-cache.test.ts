@@ -1,6 +1,7 @@
 import { crc32 } from 'node:zlib';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
+import { recordCacheOf } from '../../test/support/services/record-cache.ts';
 import { MalformedError } from '../core/binary.ts';
 import type { Version, VersionedRecord } from '../core/causality/record.ts';
 import { decodeRecord, encodeRecord } from '../core/causality/record-codec.ts';
@@ -10,7 +11,6 @@ import { EngineError } from '../storage/engine.ts';
 import type { StoredRead } from '../storage/stores/record-store.ts';
 import { CachedRecord } from './cached-record.ts';
 import { PendingRecords, type Records } from './pending-records.ts';
-import { RecordCache } from './record-cache.ts';
 
 const p1 = partitionId(1);
 
@@ -84,7 +84,7 @@ class Disk implements Records {
   }
 }
 
-function pendingOf(disk: Disk, cache = new RecordCache(2 ** 20)): PendingRecords {
+function pendingOf(disk: Disk, cache = recordCacheOf(2 ** 20)): PendingRecords {
   return new PendingRecords(disk, { changed: () => undefined, isWalked: () => disk.isWalked }, cache);
 }
 
@@ -124,7 +124,7 @@ test('reads are monotonic and match the disk under concurrent writes', async () 
   await fc.assert(
     fc.asyncProperty(fc.array(step, { maxLength: 60, size: 'max' }), async (steps) => {
       const disk = new Disk();
-      const cache = new RecordCache(2 ** 20);
+      const cache = recordCacheOf(2 ** 20);
       const pending = pendingOf(disk, cache);
       const seen: Record<string, number> = {};
       let counter = 0;
@@ -136,7 +136,7 @@ test('reads are monotonic and match the disk under concurrent writes', async () 
           if (removed.kind === 'removed') seen[name] = 0;
         } else if (kind === 'apply') disk.apply();
         else if (kind === 'confirm') await disk.confirm();
-        else if (kind === 'drop') cache.delete(name);
+        else if (kind === 'drop') cache.evict(recordKey);
         else {
           const now = counterOf(pending, name);
           if (now !== 0) {
@@ -153,7 +153,7 @@ test('reads are monotonic and match the disk under concurrent writes', async () 
 
 test('after a failed write, cached reads fail too and the unstored record is not cached', async () => {
   const disk = new Disk();
-  const cache = new RecordCache(2 ** 20);
+  const cache = recordCacheOf(2 ** 20);
   const pending = pendingOf(disk, cache);
   for (const key of ['a', 'b']) {
     void put(pending, key, 1);
@@ -243,7 +243,7 @@ test('a cached record is unaffected by later changes to its frame', async () => 
 
 test.each([0, 64 * 1024])('a cache of %i bytes never evicts a pending change', async (bytesMax) => {
   const disk = new Disk();
-  const cache = new RecordCache(bytesMax);
+  const cache = recordCacheOf(bytesMax);
   const pending = pendingOf(disk, cache);
   void put(pending, 'a', 1);
   for (let i = 0; i < 1_000; i++) cache.set(Buffer.from(`key-${i}`), new Uint8Array(100));
@@ -259,7 +259,7 @@ test.each([0, 64 * 1024])('a cache of %i bytes never evicts a pending change', a
 });
 
 test('keeps recently used records, stays within its limit and skips large records', () => {
-  const cache = new RecordCache(64 * 1024);
+  const cache = recordCacheOf(64 * 1024);
   cache.set(Buffer.from('asked for'), new Uint8Array(100));
   for (let i = 0; i < 1_000; i++) {
     cache.set(Buffer.from(`key-${i}`), new Uint8Array(100));
@@ -270,33 +270,10 @@ test('keeps recently used records, stays within its limit and skips large record
   expect(cache.get(Buffer.from('key-999'))).toBeDefined();
   cache.set(Buffer.from('large'), new Uint8Array(10_000));
   expect(cache.get(Buffer.from('large'))).toBeUndefined();
-  const off = new RecordCache(0);
+  const off = recordCacheOf(0);
   off.set(Buffer.from('a'), new Uint8Array(1));
   expect([off.get(Buffer.from('a')), off.bytes]).toEqual([undefined, 0]);
   expect(() => new CachedRecord(Uint8Array.of(1, 2, 3)).decoded).toThrow(MalformedError);
-});
-
-test('evicts all matching records while others are accessed and added concurrently', async () => {
-  const record = encodeRecord(recordOf(1), crc32);
-  const cache = new RecordCache(4_000 * 120);
-  const gone = Array.from({ length: 2_500 }, (_, at) => `gone-${at}`);
-  for (const [at, name] of gone.entries()) {
-    cache.set(Buffer.from(name), record);
-    cache.set(Buffer.from(`kept-${at}`), record);
-  }
-  const held = gone.filter((name) => cache.get(Buffer.from(name)) !== undefined);
-  expect(held.length).toBeGreaterThan(1_000);
-  let turns = 0;
-  const nextTurn = async (): Promise<void> => {
-    turns++;
-    for (let at = 0; at < 300; at++) {
-      cache.set(Buffer.from(`new-${turns}-${at}`), record);
-      cache.get(Buffer.from(gone[(turns * 977 + at * 7) % gone.length] as string));
-    }
-  };
-  await cache.forget((recordKey) => Buffer.from(recordKey).toString().startsWith('gone'), nextTurn);
-  expect(turns).toBeGreaterThan(5);
-  expect(gone.filter((name) => cache.get(Buffer.from(name)) !== undefined)).toEqual([]);
 });
 
 test('all lookups of pending changes see bulk-written records', async () => {
@@ -369,7 +346,7 @@ test.each([
 });
 
 test('a record with a 100-byte value takes less than 300 bytes', () => {
-  const cache = new RecordCache(4 * 2 ** 20);
+  const cache = recordCacheOf(4 * 2 ** 20);
   const keys = Array.from({ length: 20_000 }, (_, at) => Buffer.from(`users\0${String(at).padStart(16)}`));
   for (const key of keys) cache.set(key, new Uint8Array(184));
   expect(cache.bytes).toBeLessThanOrEqual(4 * 2 ** 20);
@@ -377,7 +354,7 @@ test('a record with a 100-byte value takes less than 300 bytes', () => {
 });
 
 test('keeps hot and large records as objects until they are overwritten', () => {
-  const cache = new RecordCache(2 ** 20);
+  const cache = recordCacheOf(2 ** 20);
   const [hot, large] = [Buffer.from('hot'), Buffer.from('large')];
   cache.set(hot, Uint8Array.of(1));
   cache.set(large, new Uint8Array(10_000));
@@ -390,7 +367,7 @@ test('keeps hot and large records as objects until they are overwritten', () => 
 });
 
 test('overwriting one key does not evict the others', () => {
-  const cache = new RecordCache(64 * 1024);
+  const cache = recordCacheOf(64 * 1024);
   cache.set(Buffer.from('other'), new Uint8Array(100));
   for (let i = 0; i < 5_000; i++) cache.set(Buffer.from('busy'), new Uint8Array(100 - (i % 20)));
   expect(cache.get(Buffer.from('other'))).toBeDefined();

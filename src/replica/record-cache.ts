@@ -1,49 +1,27 @@
 /**
- * Caches stored records, and tracks each key's latest pending change. A hit saves an engine read and a checksum.
- * src/replica/pending-records.ts keeps the cache consistent with the disk.
+ * Caches stored records, and tracks each key's latest pending change. A hit saves an engine read and a checksum. Once the records no
+ * longer fit, the cache also keeps the digests of many more keys, so that this replica can respond to digest reads without the disk.
  *
- * Most records are kept as bytes in a `FlatMap`, and a hit returns a copy. Large records are kept as objects
- * instead, because they are expensive to copy. A few hot records are also kept as objects, to avoid decoding
- * and hashing them repeatedly.
- *
- * Eviction is first in, first out, with a second chance for records that have been used (CLOCK: Corbató, 1968).
+ * Every cached record and digest equals what is on disk, unless the key has a pending change. src/replica/pending-records.ts
+ * reports each change.
  */
 
-import { noEntry } from '../core/flat-index.ts';
-import { chunkBytesMax, FlatMap, flatBytesMax } from '../core/flat-map.ts';
+import { MalformedError } from '../core/binary.ts';
+import { DigestTable } from '../core/digest-table.ts';
+import { hashOfKey } from '../core/flat-map.ts';
 import type { PartitionId } from '../core/identity.ts';
+import type { Hash64, Token } from '../core/layout/token.ts';
 import { RenewedMap } from '../core/renewed-map.ts';
-import { bytesOfName, nameOf } from '../env/key-name.ts';
-import { CachedRecord } from './cached-record.ts';
+import { deathOfEncoded } from '../core/repair/tombstone.ts';
+import { nameOf } from '../env/key-name.ts';
+import { hash64, seededHash64 } from '../env/xxhash.ts';
+import { CacheShard } from './cache-shard.ts';
+import type { CachedRecord } from './cached-record.ts';
 
-/** Larger records are kept as objects. */
-const flatRecordBytesMax = 4 * 1024;
-/** An upper bound on the heap memory of a `CachedRecord` with its digest and decoded form. */
-const objectBytes = 4 * 1024;
-/** A record becomes hot if it is hit twice within this many cache lookups, with no write to it in between. */
-const hotLookupsMax = 256;
-/**
- * Two limits on the memory used by hot records: a number of bytes and a fraction of the cache. The lower one
- * applies.
- */
-const hotBytesMax = 4 * 2 ** 20;
-const hotShareMax = 1 / 16;
-/** The maximum number of second chances per insertion. It bounds the pause when every cached record has been used. */
-const secondChancesMax = 1_024;
-/** The number of keys that `forget` checks per event-loop iteration. */
-const keysPerIteration = 500;
-/** Records larger than this share of the cache are not cached, because they would evict too many others. */
-const shareMax = 1 / 32;
-/** The allowance for an entry's overhead when a record is checked against `shareMax`. */
-const entryBytesMax = 512;
-
-/**
- * The index of each entry's only numeric field. The field holds the cache's lookup count at the entry's last
- * hit, or one of the markers `unused` and `overwritten`.
- */
-const lastHit = 0;
-const unused = 0;
-const overwritten = Number.NEGATIVE_INFINITY;
+/** A shard is between one and two times this size. Its index can then double in a few milliseconds. */
+const shardBytesMin = 64 * 2 ** 20;
+/** A fill gives up if this many keys change while it reads. */
+const changedKeysMax = 100_000;
 
 /** The subset of `PlacedKey` that this layer needs. */
 export interface RecordPlace {
@@ -62,60 +40,80 @@ export interface PendingChange {
   readonly stored: Promise<void>;
 }
 
-/** The records that are kept as objects, keyed by their `FlatMap` entry number. */
-class RecordObjects {
-  readonly #records = new Map<number, CachedRecord>();
-  bytes = 0;
+export interface CacheSizes {
+  /** 0 disables the caching of records. */
+  readonly recordBytes: number;
+  /** 0 disables the digest table. */
+  readonly digestBytes: number;
+}
 
-  get(entry: number): CachedRecord | undefined {
-    return this.bytes === 0 ? undefined : this.#records.get(entry);
-  }
+export interface RecordCacheDependencies {
+  readonly partitionOf: (recordKey: Uint8Array) => PartitionId;
+  /** A random number. Without it, a client could choose two keys that share an entry in the digest table. */
+  readonly seed: number;
+  /** Evicts the record that is being looked up whenever it returns true. */
+  readonly misses?: () => boolean;
+}
 
-  add(entry: number, record: CachedRecord): void {
-    this.#records.set(entry, record);
-    this.bytes += objectBytes + record.record.buffer.byteLength;
-  }
-
-  take(entry: number): CachedRecord | undefined {
-    const record = this.get(entry);
-    if (record === undefined) return undefined;
-    this.#records.delete(entry);
-    this.bytes -= objectBytes + record.record.buffer.byteLength;
-    return record;
-  }
+/** Adds records that were read from a snapshot. Each method ignores a record that may have changed since the snapshot. */
+export interface CacheFill {
+  /** Returns false if the record doesn't fit without evicting another one. */
+  addRecord(recordKey: Uint8Array, bytes: Uint8Array): boolean;
+  /** Returns false if the digest table is full. */
+  addDigest(recordKey: Uint8Array, bytes: Uint8Array): boolean;
 }
 
 /**
- * A record of up to 4 KiB takes 24 bytes plus its record key and its encoding, each rounded up to a multiple
- * of 8. The index adds 16 to 32 bytes. For a 100-byte value, that is about 260 bytes, all outside the
- * JavaScript heap. A large or hot record is charged an extra 4 KiB for its heap objects. `bytes` includes all
- * of this and any unused space, and never exceeds the limit.
+ * The entries of a partition are found only under its current generation. Starting a new one drops them all without a walk through
+ * the cache. Their memory is reused as they reach the end of the eviction queue.
  */
-export class RecordCache {
-  #bytesMax: number;
-  readonly #misses: () => boolean;
-  /** A pending change hides the key's entry until `end` overwrites or deletes the entry. */
-  readonly #changes = new RenewedMap<string, PendingChange>();
-  /** The entry of a large record has an empty value. */
-  readonly #entries: FlatMap;
-  readonly #large = new RecordObjects();
-  #hot = new RecordObjects();
-  /** The number of `forget` calls in progress. */
-  #scans = 0;
-  #found = 0;
-  #missed = 0;
+interface Generation {
+  readonly suffix: Uint8Array;
+  readonly hashKey: Hash64;
+  /** The number of range removals in progress. Nothing is cached during a removal. */
+  readonly removals: number;
+}
 
-  /** A `bytesMax` of 0 disables record caching. `misses` forces a cache miss whenever it returns true. */
-  constructor(bytesMax: number, misses: () => boolean = () => false) {
-    this.#bytesMax = bytesMax;
-    this.#misses = misses;
-    const chunkBytes = Math.min(chunkBytesMax, Math.floor(bytesMax / 16));
-    this.#entries = new FlatMap({ numbers: 1, chunkBytes, nameOf });
+export class RecordCache {
+  readonly #deps: RecordCacheDependencies;
+  /** A pending change hides the key's entries until `end` overwrites or deletes them. */
+  readonly #changes = new RenewedMap<string, PendingChange>();
+  readonly #shards: readonly CacheShard[];
+  readonly #digests: DigestTable;
+  readonly #firstGeneration: Generation;
+  readonly #generations = new Map<PartitionId, Generation>();
+  #generationCount = 0;
+  #sizes: CacheSizes;
+  /** False while all records fit, because digests would then only cost time and memory. */
+  #keepsDigests = false;
+  /** The names of the keys that have changed since the current fill began. */
+  #changedInFill: Set<string> | undefined;
+  #lookups = 0;
+  #hits = 0;
+  #misses = 0;
+
+  constructor(dependencies: RecordCacheDependencies, sizes: CacheSizes) {
+    this.#deps = dependencies;
+    this.#sizes = sizes;
+    const length = Math.max(1, Math.floor(sizes.recordBytes / shardBytesMin));
+    this.#shards = Array.from({ length }, () => new CacheShard(sizes.recordBytes / length, length));
+    this.#digests = new DigestTable(sizes.digestBytes);
+    this.#firstGeneration = this.#newGeneration(0);
   }
 
   /** The memory used by cached records. It excludes pending changes, which can't be evicted. */
   get bytes(): number {
-    return this.#entries.bytes + this.#large.bytes + this.#hot.bytes;
+    return this.#shards.reduce((sum, { bytes }) => sum + bytes, 0);
+  }
+
+  /** The memory used by the digest table. */
+  get digestBytes(): number {
+    return this.#digests.bytes;
+  }
+
+  /** The current limits. */
+  get sizes(): CacheSizes {
+    return this.#sizes;
   }
 
   /** The number of keys with a pending change. */
@@ -123,9 +121,14 @@ export class RecordCache {
     return this.#changes.size;
   }
 
-  /** The numbers of cache hits and misses. */
-  get counts(): { readonly found: number; readonly missed: number } {
-    return { found: this.#found, missed: this.#missed };
+  /** A lookup of an absent key is neither a hit nor a miss, because a larger cache wouldn't avoid it. */
+  get counts(): { readonly lookups: number; readonly hits: number; readonly misses: number } {
+    return { lookups: this.#lookups, hits: this.#hits, misses: this.#misses };
+  }
+
+  /** Returns the key's latest pending change. */
+  change(recordKey: Uint8Array): PendingChange | undefined {
+    return this.#changes.size === 0 ? undefined : this.#changes.get(nameOf(recordKey));
   }
 
   /**
@@ -133,85 +136,73 @@ export class RecordCache {
    * record's bytes may be in a shared slab, so copy them before keeping them for a long time.
    */
   get(recordKey: Uint8Array): PendingChange | CachedRecord | undefined {
-    // Fault injection point. Safe because the disk holds the same record.
-    if (this.#misses()) this.evict(recordKey);
-    const change = this.#changes.size === 0 ? undefined : this.#changes.get(nameOf(recordKey));
-    const entry = change === undefined ? this.#entries.find(recordKey) : noEntry;
-    if (entry === noEntry) {
-      this.#missed++;
-      return change;
-    }
-    const lookups = ++this.#found + this.#missed;
-    const before = this.#entries.number(entry, lastHit);
-    this.#entries.setNumber(entry, lastHit, lookups);
-    const kept = this.#hot.get(entry) ?? this.#large.get(entry);
-    if (kept !== undefined) return kept;
-    const bytes = this.#entries.value(entry);
-    const isHot = before !== unused && lookups - before <= hotLookupsMax;
-    return isHot ? this.#keepHot(entry, bytes) : new CachedRecord(bytes);
+    const lookups = ++this.#lookups;
+    const change = this.change(recordKey);
+    if (change !== undefined) return change;
+    const { suffix } = this.#generationOf(recordKey);
+    const record = this.#lookUp(recordKey, suffix).get(recordKey, suffix, lookups);
+    if (record !== undefined) this.#hits++;
+    return record;
+  }
+
+  /** Returns the digest of the stored record if the digest table has it. Records that can expire are never in the table. */
+  digest(recordKey: Uint8Array): Token | undefined {
+    const digest = this.peekDigest(recordKey);
+    if (digest === undefined) return undefined;
+    this.#lookups++;
+    this.#hits++;
+    return digest;
+  }
+
+  /** Like `digest`, but doesn't count as a lookup. */
+  peekDigest(recordKey: Uint8Array): Token | undefined {
+    if (this.#digests.size === 0 || this.change(recordKey) !== undefined) return undefined;
+    return this.#digests.get(this.#generationOf(recordKey).hashKey(recordKey));
   }
 
   /** Returns true if the key has a cached record or a pending change. This doesn't count as a use. */
   has(recordKey: Uint8Array): boolean {
-    if (this.#misses()) this.evict(recordKey);
-    return this.#entries.find(recordKey) !== noEntry || this.#changes.get(nameOf(recordKey)) !== undefined;
+    const { suffix } = this.#generationOf(recordKey);
+    return this.#lookUp(recordKey, suffix).has(recordKey, suffix) || this.change(recordKey) !== undefined;
   }
 
-  /** Changes the limit, and evicts the records that no longer fit. */
-  resize(bytesMax: number): void {
-    this.#bytesMax = bytesMax;
-    this.#makeRoom();
+  /** Changes the limits, and evicts what no longer fits. */
+  resize(sizes: CacheSizes): void {
+    this.#sizes = sizes;
+    for (const shard of this.#shards) shard.resize(sizes.recordBytes / this.#shards.length);
+    this.#digests.resize(sizes.digestBytes);
   }
 
-  #keepHot(entry: number, bytes: Uint8Array): CachedRecord {
-    const bytesMax = Math.min(hotBytesMax, this.#bytesMax * hotShareMax) - objectBytes - bytes.length;
-    if (bytesMax < 0) return new CachedRecord(bytes);
-    // Drop all hot records instead of tracking which one is the coldest. A record that is still hot is added
-    // again on its next hit.
-    if (this.#hot.bytes > bytesMax) this.#hot = new RecordObjects();
-    const record = new CachedRecord(new Uint8Array(bytes));
-    this.#hot.add(entry, record);
-    this.#makeRoom();
-    return record;
+  /** Counts a miss, and caches the record that a request had to read from disk. The key must have no pending change. */
+  missed(recordKey: Uint8Array, bytes: Uint8Array): void {
+    this.#misses++;
+    this.set(recordKey, bytes);
   }
 
   /** Caches the record that is on disk for a key with no pending change. The caller must not modify a large record's bytes. */
   set(recordKey: Uint8Array, bytes: Uint8Array): void {
-    const entries = this.#entries;
-    const known = entries.find(recordKey);
-    const isSmall = bytes.length <= flatRecordBytesMax;
-    if (known !== noEntry) {
-      this.#dropObjects(known);
-      if (isSmall && entries.setValue(known, bytes)) {
-        entries.setNumber(known, lastHit, overwritten);
-        return;
-      }
-      entries.delete(known);
-    }
-    if (recordKey.length + bytes.length + entryBytesMax > this.#bytesMax * shareMax) return;
-    const entry = entries.add(recordKey, undefined, isSmall ? bytes : undefined);
-    entries.setNumber(entry, lastHit, known === noEntry ? unused : overwritten);
-    if (!isSmall) {
-      // If `bytes` is a view of a much larger buffer, copy it, because caching the view would retain the
-      // whole buffer. A record that was read from disk needs no copy, because its buffer holds only the
-      // record and a checksum.
-      const isView = bytes.buffer.byteLength - bytes.length > entryBytesMax;
-      this.#large.add(entry, new CachedRecord(isView ? new Uint8Array(bytes) : bytes));
-    }
-    this.#makeRoom();
+    const generation = this.#generationOf(recordKey);
+    if (generation.removals > 0) return;
+    const shard = this.#shardOf(recordKey, generation.suffix);
+    shard.set(recordKey, generation.suffix, bytes);
+    if (shard.hasOverflowed) this.#keepsDigests = true;
+    if (this.#keepsDigests) this.#setDigest(recordKey, generation, bytes);
   }
 
-  /** Evicts a record, but never a pending change. */
+  /** Like `set`, but never adds a record, so background work can't evict the records that clients use. */
+  refresh(recordKey: Uint8Array, bytes: Uint8Array): void {
+    const generation = this.#generationOf(recordKey);
+    const { suffix } = generation;
+    if (this.#shardOf(recordKey, suffix).has(recordKey, suffix)) this.set(recordKey, bytes);
+    else if (this.#keepsDigests) this.#setDigest(recordKey, generation, bytes);
+  }
+
+  /** Evicts a record and its digest, but never a pending change. */
   evict(recordKey: Uint8Array): void {
-    const entry = this.#entries.find(recordKey);
-    if (entry === noEntry) return;
-    this.#dropObjects(entry);
-    this.#entries.delete(entry);
-  }
-
-  /** Like `evict`, but takes the result of `nameOf`. */
-  delete(name: string): void {
-    this.evict(bytesOfName(name));
+    const { suffix, hashKey } = this.#generationOf(recordKey);
+    this.#shardOf(recordKey, suffix).delete(recordKey, suffix);
+    if (this.#digests.size > 0) this.#digests.delete(hashKey(recordKey));
+    this.#noteChange(recordKey);
   }
 
   /** Makes `change` the key's latest pending change until `end` is called. */
@@ -223,56 +214,105 @@ export class RecordCache {
     return this.#changes.get(change.name) === change;
   }
 
-  /** Marks a key's latest pending change as complete. Pass the newly stored record as `bytes` to cache it. */
-  end({ name, place }: PendingChange, bytes: Uint8Array | undefined): void {
+  /** Marks a key's latest pending change as complete. `bytes` is the stored record, if there is one. See `refresh` for `unread`. */
+  end({ name, place: { recordKey } }: PendingChange, bytes: Uint8Array | undefined, unread = false): void {
     this.#changes.delete(name);
-    if (bytes === undefined) this.evict(place.recordKey);
-    else this.set(place.recordKey, bytes);
+    if (bytes === undefined) this.evict(recordKey);
+    else if (unread) this.refresh(recordKey, bytes);
+    else this.set(recordKey, bytes);
+    this.#noteChange(recordKey);
   }
 
-  /** Evicts the records that match `isGone`, calling `nextTurn` periodically to yield. Records added concurrently may remain. */
-  async forget(isGone: (recordKey: Uint8Array) => boolean, nextTurn: () => Promise<void>): Promise<void> {
-    this.#scans++;
+  /** Runs `remove`, which deletes a range of the partition's records from disk, and drops the partition's entries. */
+  async whileRemoving(partition: PartitionId, remove: () => Promise<void>): Promise<void> {
+    const renew = (more: number): void => {
+      const removals = (this.#generations.get(partition)?.removals ?? 0) + more;
+      this.#generations.set(partition, this.#newGeneration(removals));
+      this.#changedInFill = undefined;
+    };
+    renew(1);
     try {
-      let checked = 0;
-      for (const recordKey of this.#entries.keys()) {
-        if (checked++ % keysPerIteration === 0) await nextTurn();
-        if (isGone(recordKey)) this.evict(recordKey);
-      }
+      await remove();
     } finally {
-      this.#scans--;
+      renew(-1);
     }
   }
 
-  #dropObjects(entry: number): void {
-    this.#hot.take(entry);
-    this.#large.take(entry);
-  }
-
-  #isOverLimit(): boolean {
-    const entries = this.#entries;
-    // Leave room for the next chunk, so that a full cache reuses its oldest chunk instead of allocating one.
-    return this.bytes + entries.nextChunkBytes > this.#bytesMax || entries.bytes > flatBytesMax;
-  }
-
-  #makeRoom(): void {
-    const entries = this.#entries;
-    // Give no second chances while `forget` is running. A second chance moves the entry, so `forget` could
-    // miss it.
-    let chances = this.#scans === 0 ? secondChancesMax : 0;
-    while (this.#isOverLimit()) {
-      const entry = entries.oldest();
-      // `oldest` may have released enough memory.
-      if (entry === noEntry || !this.#isOverLimit()) return;
-      this.#hot.take(entry);
-      const large = this.#large.take(entry);
-      if (entries.number(entry, lastHit) === unused || chances-- <= 0) {
-        entries.delete(entry);
-        continue;
-      }
-      const moved = entries.moveToEnd(entry);
-      entries.setNumber(moved, lastHit, unused);
-      if (large !== undefined) this.#large.add(moved, large);
+  /** Runs `read`, which must take its snapshot after this call. Starting another fill makes this one ignore all further records. */
+  async fill<Result>(read: (fill: CacheFill) => Promise<Result>): Promise<Result> {
+    const changed = new Set<string>();
+    this.#changedInFill = changed;
+    const isCurrent = (recordKey: Uint8Array): boolean =>
+      this.#changedInFill === changed &&
+      this.change(recordKey) === undefined &&
+      (changed.size === 0 || !changed.has(nameOf(recordKey)));
+    try {
+      return await read({
+        addRecord: (recordKey, bytes) => {
+          const { suffix } = this.#generationOf(recordKey);
+          const shard = this.#shardOf(recordKey, suffix);
+          if (!shard.hasRoom(bytes.length)) return false;
+          if (isCurrent(recordKey) && !shard.has(recordKey, suffix)) this.set(recordKey, bytes);
+          return true;
+        },
+        addDigest: (recordKey, bytes) => {
+          if (this.#digests.isFull) return false;
+          this.#keepsDigests = true;
+          if (isCurrent(recordKey)) this.#setDigest(recordKey, this.#generationOf(recordKey), bytes);
+          return true;
+        },
+      });
+    } finally {
+      if (this.#changedInFill === changed) this.#changedInFill = undefined;
     }
+  }
+
+  #noteChange(recordKey: Uint8Array): void {
+    const changed = this.#changedInFill?.add(nameOf(recordKey));
+    if (changed !== undefined && changed.size > changedKeysMax) this.#changedInFill = undefined;
+  }
+
+  #setDigest(recordKey: Uint8Array, { hashKey, removals }: Generation, bytes: Uint8Array): void {
+    if (removals > 0 || this.#sizes.digestBytes === 0) return;
+    if (isPermanent(bytes)) this.#digests.set(hashKey(recordKey), hash64(bytes));
+    else this.#digests.delete(hashKey(recordKey));
+  }
+
+  #lookUp(recordKey: Uint8Array, suffix: Uint8Array): CacheShard {
+    const shard = this.#shardOf(recordKey, suffix);
+    // This fault injection is safe because the disk holds the same record.
+    if (this.#deps.misses?.() === true) {
+      shard.delete(recordKey, suffix);
+      this.#keepsDigests = true;
+    }
+    return shard;
+  }
+
+  #shardOf(recordKey: Uint8Array, suffix: Uint8Array): CacheShard {
+    // A shard's index uses the low bits of the same hash.
+    const share = (hashOfKey(recordKey, suffix) >>> 0) / 2 ** 32;
+    return this.#shards[Math.floor(share * this.#shards.length)] as CacheShard;
+  }
+
+  #generationOf(recordKey: Uint8Array): Generation {
+    if (this.#generations.size === 0) return this.#firstGeneration;
+    return this.#generations.get(this.#deps.partitionOf(recordKey)) ?? this.#firstGeneration;
+  }
+
+  #newGeneration(removals: number): Generation {
+    const number = this.#generationCount++;
+    const suffix = new Uint8Array(Uint32Array.of(number).buffer);
+    return { suffix, hashKey: seededHash64(BigInt(this.#deps.seed) + BigInt(number)), removals };
+  }
+}
+
+/** Returns false for a record that can be garbage-collected, because a read reports it as absent from a certain time on. */
+function isPermanent(record: Uint8Array): boolean {
+  try {
+    return deathOfEncoded(record) === undefined;
+  } catch (error) {
+    // A read of the record reports the corruption.
+    if (error instanceof MalformedError) return false;
+    throw error;
   }
 }

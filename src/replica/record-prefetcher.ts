@@ -15,7 +15,7 @@ export interface RecordPrefetcherDependencies {
   readonly layout: Pick<ClusterLayout, 'partitions'>;
   readonly hash64: Hash64;
   readonly records: Pick<RecordStore, 'areReadsSlow' | 'prefetch'>;
-  readonly cache: Pick<RecordCache, 'has'>;
+  readonly cache: Pick<RecordCache, 'has' | 'peekDigest'>;
 }
 
 /** Beyond this many queued keys, requests read on the main thread, which slows down their arrival. */
@@ -28,6 +28,12 @@ export class RecordPrefetcher {
 
   constructor(dependencies: RecordPrefetcherDependencies) {
     this.#deps = dependencies;
+  }
+
+  /** Returns true if a digest read of this key needs no prefetch, because the digest table can serve it. */
+  hasDigest(recordKey: Uint8Array): boolean {
+    const { records, cache } = this.#deps;
+    return records.areReadsSlow && cache.peekDigest(recordKey) !== undefined;
   }
 
   /** Returns `undefined` if the request can continue now. Otherwise, resolves when it can, or at its deadline. Never rejects. */

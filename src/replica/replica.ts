@@ -257,11 +257,11 @@ export class Replica {
    * can be redone after a crash. Rejects with EngineError.
    */
   async closeEpochs(key: PlacedKey): Promise<void> {
-    const current = this.#pending.current(key.partition, key.recordKey);
+    const current = this.#pending.current(key.partition, key.recordKey, true);
     if (current.kind !== 'found') return;
     const record = this.#deps.closeEpochs(current.record);
     if (record === current.record) return;
-    await this.#pending.write(key, current, encodeRecord(record, crc32), { sync: false });
+    await this.#pending.write(key, current, encodeRecord(record, crc32), { sync: false, unread: true });
   }
 
   /** Like `queueMerge`, but resolves when the record is stored and reports all errors as rejections. */
@@ -325,7 +325,9 @@ export class Replica {
     incoming: VersionedRecord,
     options: MergeOptions,
   ): Queued<MergedRecord> {
-    const current = options.isNew ? absent : this.#pending.current(key.partition, key.recordKey);
+    const current = options.isNew
+      ? absent
+      : this.#pending.current(key.partition, key.recordKey, options.unread);
     if (current.kind === 'damaged' && !options.restoreCorrupt)
       return { outcome: { kind: 'damaged' }, stored: undefined };
     const held = current.kind === 'found' ? current : undefined;

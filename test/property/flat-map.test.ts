@@ -8,8 +8,9 @@ import { hashOfWords, noEntry } from '../../src/core/flat-index.ts';
 import { FlatMap } from '../../src/core/flat-map.ts';
 import { partitionId, replicaId } from '../../src/core/identity.ts';
 import { crc32 } from '../../src/env/crc32.ts';
-import { nameOf } from '../../src/env/key-name.ts';
-import { type PendingChange, RecordCache } from '../../src/replica/record-cache.ts';
+import { bytesOfName, nameOf } from '../../src/env/key-name.ts';
+import type { PendingChange } from '../../src/replica/record-cache.ts';
+import { recordCacheOf } from '../support/services/record-cache.ts';
 
 /** Returns one of many 8-byte keys with the same hash. Its second word cancels the first word's effect on MurmurHash3. */
 function collidingKey(first: number): Uint8Array {
@@ -70,31 +71,18 @@ test('a flat map behaves like a Map, including its order, even if keys collide',
         flat.setNumber(entry, 0, 2 ** 52 + at);
         reference.set(name, [2 ** 52 + at, nameOf(value)]);
       }
-      expect([...flat.keys()].map((key) => [nameOf(key), read(flat.find(key))])).toEqual([...reference]);
       expect(flat.size).toBe(reference.size);
-      for (let entry = flat.oldest(); entry !== noEntry; entry = flat.oldest()) flat.delete(entry);
+      for (const [name, known] of reference) {
+        const entry = flat.oldest();
+        expect([flat.find(bytesOfName(name)), read(entry)]).toEqual([entry, known]);
+        flat.delete(entry);
+      }
+      expect(flat.oldest()).toBe(noEntry);
       // Only a spare chunk and the smallest index remain.
       expect(flat.bytes).toBeLessThanOrEqual(512 + 640 + 128);
     }),
     { numRuns: 60 },
   );
-});
-
-test('an iteration yields every key that stays in the map, while chunks are released and reused', () => {
-  const flat = new FlatMap({ numbers: 0, chunkBytes: 512, nameOf });
-  const keyOf = (at: number): Uint8Array => Buffer.from(String(at));
-  let added = 0;
-  for (; added < 1_000; added++) flat.add(keyOf(added), undefined, filled(added % 40, added));
-  const seen = new Set<number>();
-  for (const key of flat.keys()) {
-    expect(flat.find(key)).not.toBe(noEntry);
-    seen.add(Number(nameOf(key)));
-    for (; added < 1_500 && added < 1_000 + 50 * seen.size; added++) {
-      flat.delete(flat.oldest());
-      flat.add(keyOf(added), undefined, filled(added % 50, added));
-    }
-  }
-  expect(Array.from({ length: 500 }, (_, at) => 500 + at).filter((at) => !seen.has(at))).toEqual([]);
 });
 
 test('the request memory remembers the same attempts as a Map', () => {
@@ -152,7 +140,7 @@ test('the record cache returns the latest change or record or nothing, and stays
   const limits = fc.constantFrom(0, 20_000, 100_000, 180_000);
   fc.assert(
     fc.property(fc.array(step, { maxLength: 500, size: 'max' }), limits, (steps, bytesMax) => {
-      const cache = new RecordCache(bytesMax);
+      const cache = recordCacheOf(bytesMax);
       const reference = new Map<string, PendingChange | string>();
       const returned: [Uint8Array, unknown][] = [];
       for (const [at, { kind, key, length }] of steps.entries()) {

@@ -1,11 +1,12 @@
 /** Constructs this node's replica and everything that tracks its changes, such as the Merkle trees and the tombstone index. */
 
 import type { Config } from '../../config/config.ts';
-import { unplannedBytes } from '../../config/memory-budget.ts';
+import { cacheSizes, unplannedBytes } from '../../config/memory-budget.ts';
 import { HybridClock } from '../../core/causality/clocks.ts';
 import { ClusterTime } from '../../core/causality/cluster-time.ts';
 import { RequestMemory } from '../../core/causality/request-memory.ts';
 import { dataTypesFormat, groupsFormat, transactionsFormat } from '../../core/format-numbers.ts';
+import { partitionOf, tokenOf } from '../../core/layout/token.ts';
 import { MemberReleases } from '../../core/membership/member-releases.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { nameOf } from '../../env/key-name.ts';
@@ -13,6 +14,7 @@ import { FormatOnDemand } from '../../membership/format-on-demand.ts';
 import { LateWrites } from '../../reconfiguration/rebalance/late-writes.ts';
 import { ReplicaTrees } from '../../repair/anti-entropy/replica-trees.ts';
 import { EpochClosing, longClock } from '../../repair/epoch-closing.ts';
+import { CacheWarmer } from '../../replica/cache-warmer.ts';
 import { IndexMemory } from '../../replica/index-memory.ts';
 import { LinearizableRecords } from '../../replica/linearizable-records.ts';
 import { PlacedRecords } from '../../replica/placed-records.ts';
@@ -42,6 +44,7 @@ export interface ReplicaParts extends RegionState {
   readonly recordCache: RecordCache;
   readonly prefetcher: RecordPrefetcher;
   readonly indexMemory: IndexMemory;
+  readonly cacheWarmer: CacheWarmer;
   readonly trees: ReplicaTrees;
   readonly gc: TombstoneTracking;
   readonly lateWrites: LateWrites;
@@ -71,8 +74,8 @@ export async function wireReplica(
   const wallMicros = (): number => env.clock.wallMicros();
   const clock = new HybridClock(wallMicros, store.identity.highWaterMicros, config.clock.aheadMsMax * 1_000);
   const identity = identityOf(store, env);
-  const missesCache = (): boolean => env.rarePath('record-cache-misses');
-  const recordCache = new RecordCache(config.storage.recordCacheBytes, missesCache);
+  const caching = wireCaching(foundation, store, config);
+  const { recordCache } = caching;
   // Nothing is written until the trackers below exist.
   const events = new RecordEvents(() => trackers);
   const closing = new EpochClosing(
@@ -175,20 +178,31 @@ export async function wireReplica(
     ...tracking,
     ...formats,
     ...regions,
-    ...wireCaching(foundation, store, recordCache, config),
+    ...caching,
   };
 }
 
 function wireCaching(
   { env, log, layout, keyHash64 }: Foundation,
   store: DataStore,
-  cache: RecordCache,
-  { memory, storage: { recordCacheBytes } }: Config,
-): Pick<ReplicaParts, 'prefetcher' | 'indexMemory'> {
+  { memory, storage, background }: Config,
+): Pick<ReplicaParts, 'recordCache' | 'prefetcher' | 'indexMemory' | 'cacheWarmer'> {
+  const { records } = store;
+  const sizes = cacheSizes(memory.budgetBytes, storage.recordCacheBytes);
+  const cache = new RecordCache(
+    {
+      partitionOf: (recordKey) => partitionOf(tokenOf(keyHash64, recordKey), layout.partitions),
+      seed: env.random.id53(),
+      misses: () => env.rarePath('record-cache-misses'),
+    },
+    sizes,
+  );
   const indexBytes = unplannedBytes(memory.budgetBytes);
   return {
-    prefetcher: new RecordPrefetcher({ env, layout, hash64: keyHash64, records: store.records, cache }),
-    indexMemory: new IndexMemory({ timers: env.timers, log, store, cache }, { indexBytes, recordCacheBytes }),
+    recordCache: cache,
+    prefetcher: new RecordPrefetcher({ env, layout, hash64: keyHash64, records, cache }),
+    indexMemory: new IndexMemory({ timers: env.timers, log, store, cache }, { indexBytes, sizes }),
+    cacheWarmer: new CacheWarmer({ env, log, records, cache }, background),
   };
 }
 

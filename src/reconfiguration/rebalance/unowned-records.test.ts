@@ -45,7 +45,7 @@ function recordsOf(partitions: number, clear: (partition: number, bucket?: strin
         return remove();
       },
     },
-    recordCache: { forget: async () => {} },
+    recordCache: { whileRemoving: (_, remove) => remove() },
   });
   return { records, emptied, dropped };
 }
@@ -119,7 +119,7 @@ test.each([
           return remove();
         },
       },
-      recordCache: { forget: async () => {} },
+      recordCache: { whileRemoving: (_, remove) => remove() },
     });
     const buckets = shared.map((each) =>
       each.name === moved ? { ...each, ...replicationOf({ us: 1 }) } : each,

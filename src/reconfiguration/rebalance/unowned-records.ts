@@ -10,7 +10,7 @@ import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
 import { replicationText } from '../../core/layout/regions.ts';
 import { partitionOf, tokenOf } from '../../core/layout/token.ts';
-import { forEachConcurrently, yieldToEventLoop } from '../../env/async.ts';
+import { forEachConcurrently } from '../../env/async.ts';
 import type { Env } from '../../env/env.ts';
 import type { Logger } from '../../observe/log.ts';
 import type { DataStore } from '../../storage/data-store.ts';
@@ -35,7 +35,7 @@ export interface UnownedRecordsDependencies {
     ): Promise<void>;
   };
   readonly recordCache: {
-    forget(isGone: (recordKey: Uint8Array) => boolean, pause: () => Promise<void>): Promise<void>;
+    whileRemoving(partition: PartitionId, remove: () => Promise<void>): Promise<void>;
   };
 }
 
@@ -135,7 +135,7 @@ export class UnownedRecords {
     splitOff: SplitOff,
     signal?: AbortSignal,
   ): Promise<void> {
-    const { env, layout, store, reclaimer, recordCache } = this.#deps;
+    const { layout, store, reclaimer } = this.#deps;
     const hasLeft = (bucket: string, partition: PartitionId): boolean => {
       const ownerClass = layout.ownerClassOf(bucket);
       if (ownerClass === undefined) return false;
@@ -172,8 +172,6 @@ export class UnownedRecords {
         if (isPromiseGone(ownerClass, partition)) await store.promises.remove({ ownerClass, partition });
     }
     this.#reclaim(owns);
-    // Evict the cached records, or they would reappear if this node regained their keys.
-    await recordCache.forget(isGone, () => yieldToEventLoop(env.timers));
   }
 
   #reclaim(owns: Owns): void {
@@ -188,7 +186,7 @@ export class UnownedRecords {
 
   /** Deletes unowned records. Deleted buckets are left for `DroppedBuckets` to handle, unless the whole partition is cleared. */
   async #clear(partition: PartitionId, owns: Owns, splitOff: readonly Bucket[] = []): Promise<void> {
-    const { layout, store, trees } = this.#deps;
+    const { layout, store, trees, recordCache } = this.#deps;
     const unowned = layout.classNumbers.filter((ownerClass) => !owns(ownerClass, partition));
     if (unowned.length === 0 && splitOff.length === 0) return;
     const buckets = [...layout.classes].filter(([, ownerClass]) => unowned.includes(ownerClass));
@@ -199,6 +197,8 @@ export class UnownedRecords {
       else for (const [name] of buckets) await store.records.clear(partition, name);
       for (const { name } of splitOff) await store.records.clear(partition, name);
     };
-    await trees.emptied(partition, unowned, remove, splitOff.length > 0);
+    // Drop the cached records too, or they would reappear if this node regained their keys.
+    const removeAndEvict = (): Promise<void> => recordCache.whileRemoving(partition, remove);
+    await trees.emptied(partition, unowned, removeAndEvict, splitOff.length > 0);
   }
 }

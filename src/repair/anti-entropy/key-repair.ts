@@ -20,7 +20,7 @@ export interface RepairedRecords {
   merge(
     recordKey: Uint8Array,
     record: Uint8Array,
-    options: { readonly sync: boolean; readonly restoreCorrupt: boolean },
+    options: { readonly sync: boolean; readonly restoreCorrupt: boolean; readonly unread: boolean },
   ): Promise<{ readonly kind: 'merged'; readonly changed: boolean } | { readonly kind: 'damaged' }>;
 }
 
@@ -82,7 +82,11 @@ export async function repairKey(
 
   let changed = false;
   if (theirs.kind === 'found') {
-    const merged = await records.merge(recordKey, theirs.record, { sync: true, restoreCorrupt: false });
+    const merged = await records.merge(recordKey, theirs.record, {
+      sync: true,
+      restoreCorrupt: false,
+      unread: true,
+    });
     if (merged.kind === 'damaged') return { kind: 'damaged' };
     changed = merged.changed;
     if (changed) onPulled?.(recordKey);

@@ -38,6 +38,14 @@ export interface StoredBlock {
   readonly entries: readonly StoredEntry[];
 }
 
+/** Consecutive records of the whole store. */
+export interface StoredPage {
+  readonly entries: readonly StoredEntry[];
+  readonly bytes: number;
+  /** The position after the last entry, or `undefined` at the end of the store. */
+  readonly next: Uint8Array | undefined;
+}
+
 const absent: StoredRead = { kind: 'absent' };
 const corrupt: StoredRead = { kind: 'damaged' };
 const headerLength = 3;
@@ -152,7 +160,7 @@ export class RecordStore {
 
   /** Iterates over a partition in key order, starting after `after` if given. Uses a snapshot taken at the first `next()`. */
   entries(partition: PartitionId, after?: Uint8Array): AsyncIterable<StoredEntry> {
-    const from = after === undefined ? partitionStart(partition) : behind(partition, after);
+    const from = after === undefined ? partitionStart(partition) : successorOf(engineKeyOf(partition, after));
     return this.#walk({ from, to: partitionStart(partition + 1) });
   }
 
@@ -183,6 +191,29 @@ export class RecordStore {
       }));
       await yieldToEventLoop(this.#env.timers);
     }
+  }
+
+  /**
+   * Reads the records from a position, or from the start of the store, until it reaches about one of the limits. Each page has its own
+   * snapshot, so a slow reader keeps no old data on disk. Rejects with EngineError.
+   */
+  async page(
+    from: Uint8Array | undefined,
+    limits: { readonly keys: number; readonly bytes: number },
+  ): Promise<StoredPage> {
+    const range = { from: from ?? partitionStart(0), to: partitionStart(65_536) };
+    const entries: StoredEntry[] = [];
+    let bytes = 0;
+    for await (const blocks of entryBlocks(this.#engine, [range], limits.keys)) {
+      if (this.#commit.failure !== undefined) throw this.#commit.failure;
+      for (const [key, value] of blocks.flatMap((block) => block.entries)) {
+        entries.push([key.subarray(headerLength), this.#open(key, value)]);
+        bytes += key.length + value.length;
+        if (entries.length >= limits.keys || bytes >= limits.bytes)
+          return { entries, bytes, next: successorOf(key) };
+      }
+    }
+    return { entries, bytes, next: undefined };
   }
 
   async *#walk(range: Pick<KeyRange, 'from' | 'to'>): AsyncIterable<StoredEntry> {
@@ -250,9 +281,8 @@ function engineKeyOf(partition: PartitionId, recordKey: Uint8Array): Uint8Array 
   return key;
 }
 
-/** Returns the engine key that immediately follows this record's engine key in sort order. */
-function behind(partition: PartitionId, recordKey: Uint8Array): Uint8Array {
-  const key = engineKeyOf(partition, recordKey);
+/** Returns the key that immediately follows this one in sort order. */
+function successorOf(key: Uint8Array): Uint8Array {
   const next = new Uint8Array(key.length + 1);
   next.set(key);
   return next;

@@ -28,12 +28,12 @@ import type { ExchangeRunDependencies } from '../../../src/repair/anti-entropy/e
 import type { History } from '../../../src/repair/anti-entropy/history-transfer.ts';
 import { ReplicaTrees } from '../../../src/repair/anti-entropy/replica-trees.ts';
 import { PlacedRecords, replicaCalls } from '../../../src/replica/placed-records.ts';
-import { RecordCache } from '../../../src/replica/record-cache.ts';
 import { Replica } from '../../../src/replica/replica.ts';
 import { GroupCommit } from '../../../src/storage/engines/group-commit.ts';
 import { openMemoryEngine } from '../../../src/storage/engines/memory.ts';
 import { RecordStore } from '../../../src/storage/stores/record-store.ts';
 import { TreeStore } from '../../../src/storage/stores/tree-store.ts';
+import { recordCacheOf } from './record-cache.ts';
 import { replicaDefaults } from './replica-defaults.ts';
 
 const hash64 = await loadHash64();
@@ -146,9 +146,9 @@ export class ComparableReplica {
       },
       { partitions: options.partitions, rebuildEveryMs: 1e9 },
     );
-    const cache = new RecordCache(2 ** 20);
+    const cache = recordCacheOf(2 ** 20);
     this.store.onCorrupt((recordKey) => {
-      cache.delete(nameOf(recordKey));
+      cache.evict(recordKey);
       this.trees.damaged(recordKey);
     });
     const own = replicaId(++replicas);

@@ -12,12 +12,12 @@ import type { Change } from '../../../src/core/crdt/fields.ts';
 import { nodeId, partitionId } from '../../../src/core/identity.ts';
 import { nameOf } from '../../../src/env/key-name.ts';
 import { systemEnv } from '../../../src/env/system-env.ts';
-import { RecordCache } from '../../../src/replica/record-cache.ts';
 import { type PlacedKey, Replica } from '../../../src/replica/replica.ts';
 import { GroupCommit } from '../../../src/storage/engines/group-commit.ts';
 import { openIdentityStore } from '../../../src/storage/stores/identity-store.ts';
 import { RecordStore } from '../../../src/storage/stores/record-store.ts';
 import { ControlledEngine } from '../fakes/controlled-engine.ts';
+import { recordCacheOf } from './record-cache.ts';
 import { siblingBucket as bucket, replicaDefaults } from './replica-defaults.ts';
 
 export interface Store {
@@ -51,7 +51,7 @@ export async function openReplica(
       ...replicaDefaults,
       records: new RecordStore(shared),
       changes: { changed: () => undefined, isWalked: () => false },
-      cache: new RecordCache(cacheBytes),
+      cache: recordCacheOf(cacheBytes),
       // Matches the production wiring.
       identity: {
         replica: identity.replicaId,

@@ -17,16 +17,16 @@ import {
   leavesPerPartition,
 } from '../../../src/core/repair/merkle-tree.ts';
 import type { Env } from '../../../src/env/env.ts';
-import { nameOf } from '../../../src/env/key-name.ts';
 import { systemEnv } from '../../../src/env/system-env.ts';
 import { loadHash64 } from '../../../src/env/xxhash.ts';
 import { ReplicaTrees } from '../../../src/repair/anti-entropy/replica-trees.ts';
 import { PendingRecords } from '../../../src/replica/pending-records.ts';
-import { RecordCache, type RecordPlace } from '../../../src/replica/record-cache.ts';
+import type { RecordCache, RecordPlace } from '../../../src/replica/record-cache.ts';
 import type { StorageEngine } from '../../../src/storage/engine.ts';
 import { GroupCommit } from '../../../src/storage/engines/group-commit.ts';
 import { RecordStore } from '../../../src/storage/stores/record-store.ts';
 import { TreeStore } from '../../../src/storage/stores/tree-store.ts';
+import { recordCacheOf } from './record-cache.ts';
 
 const hash64 = await loadHash64();
 
@@ -125,11 +125,11 @@ export class TreeNode {
       },
       { partitions, rebuildEveryMs: 8_000_000, storeEveryMs: 10_000 },
     );
-    this.#cache = new RecordCache(2 ** 20);
+    this.#cache = recordCacheOf(2 ** 20, { partitionOf: (key) => partitionOf(hash64(key), partitions) });
     const cache = this.#cache;
     this.pending = new PendingRecords(this.records, this.trees, cache);
     this.records.onCorrupt((recordKey) => {
-      cache.delete(nameOf(recordKey));
+      cache.evict(recordKey);
       this.trees.damaged(recordKey);
     });
   }
@@ -171,13 +171,11 @@ export class TreeNode {
   /** Drops a partition's records for this replication factor, as a node does after transferring them. */
   async empty(partition: PartitionId, replication: number): Promise<void> {
     const names = [...this.#layout.buckets].filter(([, ownerClass]) => ownerClass === replication);
-    await this.trees.emptied(partition, [replication], async () => {
-      for (const [name] of names) await this.records.clear(partition, name);
-    });
-    const isGone = (recordKey: Uint8Array): boolean =>
-      partitionOf(hash64(recordKey), partitions) === partition &&
-      names.some(([name]) => name === splitRecordKey(recordKey).bucket);
-    await this.#cache.forget(isGone, () => new Promise((resolve) => setImmediate(resolve)));
+    await this.trees.emptied(partition, [replication], () =>
+      this.#cache.whileRemoving(partition, async () => {
+        for (const [name] of names) await this.records.clear(partition, name);
+      }),
+    );
   }
 
   /** Returns the leaves of all shared partitions as text, for each replication factor. */

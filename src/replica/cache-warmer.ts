@@ -1,0 +1,114 @@
+/**
+ * Fills the record cache after a start, because misses alone would take many minutes to fill a large one. The warmer reads the store
+ * in order until the cache is full. If the records don't all fit, it reads the store again to fill the digest table.
+ */
+
+import { sleep } from '../env/async.ts';
+import { type BackgroundService, TaskGroup } from '../env/background-service.ts';
+import type { Env } from '../env/env.ts';
+import type { Logger } from '../observe/log.ts';
+import { logFailure } from '../storage/log-failure.ts';
+import type { RecordStore } from '../storage/stores/record-store.ts';
+import type { CacheFill, RecordCache } from './record-cache.ts';
+
+export interface CacheWarmerDependencies {
+  readonly env: Pick<Env, 'clock' | 'timers'>;
+  readonly log: Logger;
+  readonly records: Pick<RecordStore, 'page'>;
+  readonly cache: Pick<RecordCache, 'fill' | 'counts' | 'sizes'>;
+}
+
+export interface CacheWarmerOptions {
+  /** See `background.keys_per_second`. */
+  readonly keysPerSecond: number;
+  /** See `background.bytes_per_second`. */
+  readonly bytesPerSecond: number;
+}
+
+/** A page is small, because requests wait while the node adds it to the cache. */
+const pageLimits = { keys: 256, bytes: 256 * 1024 } as const;
+/** The multiples of the background rates at which the warmer reads, depending on whether the node is serving requests. */
+const rateFactors = { serving: 3, idle: 20 } as const;
+/** The node counts as idle if its cache has had no lookup for this long. */
+const idleMs = 500;
+/** The warmer reads at most this many bytes for each byte of the digest table, so that it doesn't read all of a store of large values. */
+const bytesPerDigestByte = 32;
+
+export class CacheWarmer implements BackgroundService {
+  readonly #deps: CacheWarmerDependencies;
+  readonly #options: CacheWarmerOptions;
+  readonly #tasks: TaskGroup;
+  #lookups = 0;
+  #lookedUpMs = 0;
+
+  constructor(dependencies: CacheWarmerDependencies, options: CacheWarmerOptions) {
+    this.#deps = dependencies;
+    this.#options = options;
+    this.#tasks = new TaskGroup(dependencies.env.timers, logFailure(dependencies.log, 'filling the cache'));
+  }
+
+  start(): void {
+    if (this.#deps.cache.sizes.recordBytes > 0) void this.#tasks.run((signal) => this.#warm(signal));
+  }
+
+  stop(): Promise<void> {
+    return this.#tasks.stop();
+  }
+
+  async #warm(signal: AbortSignal): Promise<void> {
+    const { env, log, cache } = this.#deps;
+    const startMs = env.clock.monotonicMs();
+    this.#lookedUpMs = startMs;
+    const { recordBytes, digestBytes } = cache.sizes;
+    const records = await this.#pass('addRecord', 2 * recordBytes, signal);
+    const needsDigests = !records.isComplete && digestBytes > 0;
+    const digests = needsDigests
+      ? await this.#pass('addDigest', bytesPerDigestByte * digestBytes, signal)
+      : undefined;
+    if (signal.aborted || records.keys === 0) return;
+    const durationMs = Math.round(env.clock.monotonicMs() - startMs);
+    log.info(
+      { records: records.keys, digests: digests?.keys ?? 0, allRecordsFit: records.isComplete, durationMs },
+      'filled the record cache',
+    );
+  }
+
+  /** Offers records to the cache until it is full, the store ends or `bytesMax` bytes have been read. */
+  async #pass(
+    add: keyof CacheFill,
+    bytesMax: number,
+    signal: AbortSignal,
+  ): Promise<{ readonly keys: number; readonly isComplete: boolean }> {
+    const { env, records, cache } = this.#deps;
+    let [keys, bytes, isFull] = [0, 0, false];
+    let from: Uint8Array | undefined;
+    let dueMs = env.clock.monotonicMs();
+    while (!signal.aborted && !isFull && bytes < bytesMax) {
+      const page = await cache.fill(async (fill) => {
+        const read = await records.page(from, pageLimits);
+        for (const [recordKey, stored] of read.entries) {
+          isFull ||= stored.kind === 'found' && !fill[add](recordKey, stored.record);
+          if (!isFull) keys++;
+        }
+        return read;
+      });
+      if (page.next === undefined) return { keys, isComplete: !isFull };
+      from = page.next;
+      bytes += page.bytes;
+      const nowMs = env.clock.monotonicMs();
+      dueMs = Math.max(nowMs, dueMs + this.#durationMs(page.entries.length, page.bytes, nowMs));
+      await sleep(env.timers, dueMs - nowMs, signal);
+    }
+    return { keys, isComplete: false };
+  }
+
+  /** Returns how long a page should take at the current rate. */
+  #durationMs(keys: number, bytes: number, nowMs: number): number {
+    const { lookups } = this.#deps.cache.counts;
+    if (lookups !== this.#lookups) this.#lookedUpMs = nowMs;
+    this.#lookups = lookups;
+    const { keysPerSecond, bytesPerSecond } = this.#options;
+    const factor = rateFactors[nowMs - this.#lookedUpMs < idleMs ? 'serving' : 'idle'];
+    return (1000 * Math.max(keys / keysPerSecond, bytes / bytesPerSecond)) / factor;
+  }
+}
