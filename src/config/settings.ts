@@ -367,7 +367,8 @@ export const settings = z.strictObject({
   memory: section({
     /**
      * The memory that the node aims to stay within, not counting the page cache. The sizes of its caches, buffers, queues and heap
-     * follow from the budget, and a smaller budget makes the node slower. The minimum is 192 MiB.
+     * follow from the budget. A larger budget makes the node faster until the records that clients use fit in its record cache. The
+     * caches take memory only as they fill. The minimum is 192 MiB.
      * @default 75% of the container's memory limit, or else half of the machine's memory
      */
     budget_bytes: z
@@ -407,8 +408,9 @@ export const settings = z.strictObject({
      */
     integrity_check: z.enum(['full', 'quick']).default('full'),
     /**
-     * The size of the in-memory cache of frequently read records. 64 MiB holds about 250,000 small records. 0 disables the cache.
-     * @default up to 64 MiB, depending on `memory.budget_bytes`
+     * The limit of the in-memory cache of records. 1 GiB holds about 4,000,000 records with 100-byte values. A value above the default
+     * takes the difference from the [digest table](docs/operating/memory.md#the-digest-table). 0 disables both.
+     * @default (`memory.budget_bytes` - 128 MiB) / 4
      */
     record_cache_bytes: integer(0, 64 * gib).optional(),
     /**
@@ -663,7 +665,8 @@ export const settings = z.strictObject({
   background: section({
     /**
      * The combined bandwidth of hint replay and repair. Anti-entropy has a separate budget of the same size. A higher limit syncs replicas
-     * sooner but leaves less disk and network bandwidth for clients.
+     * sooner but leaves less disk and network bandwidth for clients. This setting and `background.keys_per_second` also set the pace of the
+     * [cache warm-up](docs/operating/memory.md#warm-up-after-a-restart).
      */
     bytes_per_second: integer(kib, 1024 * gib).default(32 * mib),
     /**

@@ -82,7 +82,7 @@ export function snapshotOf(
   server: Pick<ClientServer, 'requestsInFlight' | 'bytesInFlight' | 'connections'> | undefined,
   unreadyReason: string | undefined,
 ): NodeSnapshot {
-  const { store, coordinator, peers, antiEntropy, trees, layout } = parts;
+  const { store, coordinator, peers, antiEntropy, trees, layout, recordCache } = parts;
   const comparedMs = oldestExchangeMs(parts);
   const chainDaysLeft = parts.security?.certificates.daysLeft.map(([, days]) => days);
   let hints = 0;
@@ -98,6 +98,10 @@ export function snapshotOf(
       hint_bytes: store.hints.bytes,
       hints_delivered: parts.replay.delivered,
       damaged_reads: store.records.corruptReads,
+      record_cache_bytes: recordCache.bytes,
+      record_cache_limit_bytes: recordCache.sizes.recordBytes,
+      record_cache_hits: recordCache.counts.hits,
+      record_cache_misses: recordCache.counts.misses,
       epochs_left: store.identity.epochs.epochsLeft,
       comparisons: antiEntropy.counters.exchangesEqual,
       keys_compared: antiEntropy.counters.keysCompared,
@@ -145,6 +149,9 @@ export function readGauges(
     return perSecond === 0 ? 0 : hottest / perSecond;
   });
   metrics.recordCacheBytes.readWith(() => recordCache.bytes);
+  metrics.recordCacheLimitBytes.readWith(() => recordCache.sizes.recordBytes);
+  metrics.recordCacheMisses.readWith(() => recordCache.counts.misses);
+  metrics.digestTableBytes.readWith(() => recordCache.digestBytes);
   metrics.tableIndexBytes.readWith(() => store.indexBytes());
   metrics.bucketStoredBytes.readWith(() =>
     parts.storedBytes.view().map(({ bucket, bytes }) => [bucket, bytes]),

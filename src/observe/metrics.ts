@@ -127,8 +127,13 @@ export class Metrics extends MetricSet {
   );
   readonly recordReads = this.reading(
     'kindred_record_reads_total',
-    'Local record reads. `from` is `memory` for the record cache, or `disk` for the storage engine and the page cache.',
+    'Local record reads. `from` is `memory` for the record cache and the digest table, or `disk` for the storage engine and the page cache.',
     'from',
+  );
+  readonly recordCacheMisses = this.reading(
+    'kindred_record_cache_misses_total',
+    'Local reads of records that exist but were not in the record cache. Reads of absent keys are excluded, because a larger cache ' +
+      "wouldn't avoid them.",
   );
   readonly memoryBudgetBytes = this.gauge(
     'kindred_memory_budget_bytes',
@@ -137,6 +142,14 @@ export class Metrics extends MetricSet {
   readonly recordCacheBytes = this.gauge(
     'kindred_record_cache_bytes',
     'Approximate size of the record cache, which `storage.record_cache_bytes` limits.',
+  );
+  readonly recordCacheLimitBytes = this.gauge(
+    'kindred_record_cache_limit_bytes',
+    'The current limit of the record cache. It is below `storage.record_cache_bytes` while the node needs the memory for something else.',
+  );
+  readonly digestTableBytes = this.gauge(
+    'kindred_digest_table_bytes',
+    'The memory used by the digest table. It is 0 until the records outgrow the record cache.',
   );
   readonly tableIndexBytes = this.gauge(
     'kindred_table_index_bytes',

@@ -1,13 +1,14 @@
 import { durationMs } from '@bufbuild/protobuf/wkt';
-import { type ReactElement, useEffect, useRef } from 'react';
+import { type ReactElement, useEffect, useRef, useState } from 'react';
 import { sentence } from '../../api/failure.ts';
 import type { MemberHealth } from '../../gen/kindred/v1/diagnostic_pb.ts';
 import { type Node, NodeState } from '../../gen/kindred/v1/topology_pb.ts';
-import { countText, durationText } from '../../text/format.ts';
+import { countText, durationText, percentText, sizeText } from '../../text/format.ts';
 import { lagsOf, lagText } from '../../text/regions.ts';
 import { NodeStateBadge } from '../../ui/node.tsx';
 import { Card } from '../../ui/page.tsx';
 import { Notice } from '../../ui/states.tsx';
+import { type CacheSample, type CacheUsage, cacheUsageOf, withReport } from './cache-usage.ts';
 
 interface DetailsProps {
   readonly node: Node;
@@ -22,6 +23,7 @@ export function NodeDetails({ node, health }: DetailsProps): ReactElement {
     if (shownId.current !== node.id) element.current?.scrollIntoView({ block: 'nearest' });
     shownId.current = node.id;
   }, [node.id]);
+  const cache = useCacheUsage(node.id, health);
   const problem =
     health?.error?.message ??
     (node.state === NodeState.UP ? '' : `${node.id} may be down: ${node.stateReason}`);
@@ -38,8 +40,14 @@ export function NodeDetails({ node, health }: DetailsProps): ReactElement {
               {problem} {remedy}
             </Notice>
           ))}
+        {cache?.needsMemory && (
+          <Notice tone="neutral">
+            The record cache is full, and many reads miss it. More memory would probably make this node
+            faster. See <code>memory.budget_bytes</code>.
+          </Notice>
+        )}
         <dl>
-          {factsOf(node, health).map(
+          {factsOf(node, health, cache).map(
             ([label, value]) =>
               value !== undefined && (
                 <div key={label}>
@@ -54,7 +62,21 @@ export function NodeDetails({ node, health }: DetailsProps): ReactElement {
   );
 }
 
-function factsOf(node: Node, health: MemberHealth | undefined): [string, string | bigint | undefined][] {
+/** Collects the reports of the selected node, and starts over when another node is selected. */
+function useCacheUsage(nodeId: string, health: MemberHealth | undefined): CacheUsage | undefined {
+  const [history, setHistory] = useState({ nodeId, samples: [] as readonly CacheSample[] });
+  useEffect(() => {
+    setHistory((before) => ({
+      nodeId,
+      samples: withReport(before.nodeId === nodeId ? before.samples : [], health),
+    }));
+  }, [nodeId, health]);
+  return cacheUsageOf(history.nodeId === nodeId ? history.samples : withReport([], health));
+}
+
+type Fact = [label: string, value: string | bigint | undefined];
+
+function factsOf(node: Node, health: MemberHealth | undefined, cache: CacheUsage | undefined): Fact[] {
   const { gauges = {}, counters, uptime } = health ?? {};
   const skewMs = node.clockSkew && durationMs(node.clockSkew);
   const delayMs = gauges['event_loop_delay_ms'];
@@ -72,6 +94,7 @@ function factsOf(node: Node, health: MemberHealth | undefined): [string, string 
     ['Clock', skewMs ? `${durationText(Math.abs(skewMs))} ${skewMs > 0 ? 'ahead' : 'behind'}` : undefined],
     ['Event loop delay', delayMs === undefined ? undefined : durationText(Number(delayMs))],
     ['Client connections', gauges['client_connections']],
+    ...cacheFactsOf(cache),
     ['Reads', counters?.reads],
     ['Writes', counters?.writes],
     ['Failed requests', counters?.errors],
@@ -80,5 +103,15 @@ function factsOf(node: Node, health: MemberHealth | undefined): [string, string 
     ['Read repairs', counters?.readRepairs],
     ['Anti-entropy repairs', counters?.antiEntropyRepairs],
     ['Certificate days left', gauges['certificate_days_left']],
+  ];
+}
+
+function cacheFactsOf(cache: CacheUsage | undefined): Fact[] {
+  if (cache === undefined) return [];
+  const { bytes, limitBytes, hitRate } = cache;
+  if (limitBytes === 0) return [['Record cache', 'Off']];
+  return [
+    ['Record cache', `${sizeText(bytes)} of ${sizeText(limitBytes)}`],
+    ['Cache hit rate', hitRate === undefined ? '–' : percentText(hitRate)],
   ];
 }
