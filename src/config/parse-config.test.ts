@@ -385,3 +385,11 @@ test.each([
   expect(problems({ flags })).toEqual([expect.stringContaining(message)]);
   expect(() => parseJoinFlag('http://10.0.0.1')).toThrow('must be host[:peer_port]');
 });
+
+test.each([
+  ['log.level', 'warn', true],
+  ['memory.budget_bytes', 2 ** 30, false],
+  ['storage.record_cache_bytes', 2 ** 20, false],
+])('reports whether the caches have their default sizes if %s is set', (path, value, isDefault) => {
+  expect(parseConfig({ flags: [{ path, value, name: '--set' }] }).hasDefaultCacheSizes).toBe(isDefault);
+});

@@ -52,6 +52,8 @@ export interface ConfigFlag {
 export interface ParsedConfig {
   readonly config: Config;
   readonly budget: MemoryBudget;
+  /** True if neither `memory.budget_bytes` nor `storage.record_cache_bytes` is set. */
+  readonly hasDefaultCacheSizes: boolean;
   readonly warnings: readonly string[];
 }
 
@@ -76,6 +78,7 @@ export function parseConfig(sources: ConfigSources): ParsedConfig {
   const budget = chooseBudget(raw.memory.budget_bytes, sources.memory);
   return {
     budget,
+    hasDefaultCacheSizes: budget.source !== 'setting' && raw.storage.record_cache_bytes === undefined,
     config: founding === undefined ? config : { ...config, founding },
     warnings: [
       ...gathered.warnings,

@@ -40,6 +40,8 @@ export interface NodeOverrides {
   readonly migrationSignal?: AbortSignal;
   /** The node's share of the process's file descriptors. By default, only the settings limit its connections. */
   readonly descriptorsMax?: number;
+  /** Returns the share of memory that is free, from 0 to 1. The caches stop growing while it's low. By default, they ignore it. */
+  readonly freeMemoryShare?: (() => number) | undefined;
   /** Also exports memory, CPU and event loop metrics. Use it only if the process runs a single node. */
   readonly processMetrics?: boolean;
 }

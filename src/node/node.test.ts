@@ -8,9 +8,10 @@ import type { ClientServer } from '../grpc-server/server.ts';
 import { createLogger } from '../observe/log.ts';
 import { openMemoryEngine } from '../storage/engines/memory.ts';
 import { Node } from './node.ts';
+import type { NodeOverrides } from './node-overrides.ts';
 
-/** Returns the log of a node that is configured to listen on this address. It opens no sockets. */
-async function logOf(host: string): Promise<string> {
+/** Starts and stops a node that is configured to listen on this address. It opens no sockets. */
+async function run(host: string, overrides: NodeOverrides = {}): Promise<{ node: Node; log: string }> {
   const text = JSON.stringify({ members: [{ id: 'n1', host }], storage: { engine: 'memory' } });
   const { config } = parseConfig({ file: { name: 'test', text } });
   const env = systemEnv();
@@ -35,16 +36,17 @@ async function logOf(host: string): Promise<string> {
     openEngine: async () => openMemoryEngine(),
     openClientPort: async () => server,
     openHttpPort: async () => ({ port: 7600, close: async () => {} }),
+    ...overrides,
   });
   await node.stop({ deadlineMs: 0 });
-  return log;
+  return { node, log };
 }
 
 test('a node warns when it accepts plaintext from other machines', async () => {
-  expect(await logOf('192.0.2.1')).toMatch(
+  expect((await run('192.0.2.1')).log).toMatch(
     /"ports":\["client","peer"\].*anyone who can reach these ports can read and change/,
   );
-  expect(await logOf('127.0.0.1')).toBe('');
+  expect((await run('127.0.0.1')).log).toBe('');
 });
 
 test('a node that cannot open its store closes the audit log', async () => {
@@ -57,4 +59,9 @@ test('a node that cannot open its store closes the audit log', async () => {
   });
   await expect(starting).rejects.toThrow('no disk');
   expect(stop).toHaveBeenCalledOnce();
+});
+
+test('a node that starts while memory is low limits its caches', async () => {
+  const { node } = await run('127.0.0.1', { freeMemoryShare: () => 0.1 });
+  expect(node.parts.recordCache.sizes).toEqual({ recordBytes: 64 * 2 ** 20, digestBytes: 0 });
 });

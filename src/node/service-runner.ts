@@ -23,7 +23,7 @@ export class ServiceRunner {
       parts.antiEntropy,
       parts.tombstones.collection,
       parts.storedBytes,
-      parts.indexMemory,
+      parts.cacheSizer,
       parts.cacheWarmer,
       parts.reclaimer,
     ];

@@ -11,6 +11,7 @@ import type { Logger } from '../../observe/log.ts';
 import { SERVER_EXIT } from '../exit-code.ts';
 import type { Terminal } from '../output/terminal.ts';
 import type { CommandContext } from '../run-command.ts';
+import { freeMemoryReader } from '../server/available-memory.ts';
 import { tuneGarbageCollection } from '../server/garbage-collection.ts';
 import { limitHeap } from '../server/heap-limits.ts';
 import { HostNodes, planHostNodes } from '../server/host-nodes.ts';
@@ -93,7 +94,7 @@ export function addServerCommand(program: Command, context: CommandContext): voi
         { budgetBytes, source },
         `the memory budget is ${Math.round(budgetBytes / 2 ** 20)} MiB`,
       );
-      context.exit(await runNode(loaded.config, nodeLog, flags.exitWithParent === true, links));
+      context.exit(await runNode(loaded, nodeLog, flags.exitWithParent === true, links));
     },
   );
 }
@@ -127,7 +128,7 @@ type HostFlags = ServerFlags & { readonly nodes?: string };
 
 /** Runs the node until it stops for any reason, and returns the exit code. */
 async function runNode(
-  config: Config,
+  { config, budget, hasDefaultCacheSizes }: ParsedConfig,
   nodeLog: NodeLog,
   exitWithParent: boolean,
   links: LinkOverrides,
@@ -155,6 +156,7 @@ async function runNode(
         migrationSignal: migration.signal,
         processMetrics: true,
         descriptorsMax: descriptorLimit(),
+        freeMemoryShare: hasDefaultCacheSizes ? freeMemoryReader(budget.source) : undefined,
       },
       ending,
     );

@@ -14,8 +14,8 @@ import { FormatOnDemand } from '../../membership/format-on-demand.ts';
 import { LateWrites } from '../../reconfiguration/rebalance/late-writes.ts';
 import { ReplicaTrees } from '../../repair/anti-entropy/replica-trees.ts';
 import { EpochClosing, longClock } from '../../repair/epoch-closing.ts';
+import { CacheSizer } from '../../replica/cache-sizer.ts';
 import { CacheWarmer } from '../../replica/cache-warmer.ts';
-import { IndexMemory } from '../../replica/index-memory.ts';
 import { LinearizableRecords } from '../../replica/linearizable-records.ts';
 import { PlacedRecords } from '../../replica/placed-records.ts';
 import { RecordCache } from '../../replica/record-cache.ts';
@@ -43,7 +43,7 @@ export interface ReplicaParts extends RegionState {
   readonly records: PlacedRecords;
   readonly recordCache: RecordCache;
   readonly prefetcher: RecordPrefetcher;
-  readonly indexMemory: IndexMemory;
+  readonly cacheSizer: CacheSizer;
   readonly cacheWarmer: CacheWarmer;
   readonly trees: ReplicaTrees;
   readonly gc: TombstoneTracking;
@@ -67,14 +67,14 @@ export async function wireReplica(
   foundation: Foundation,
   store: DataStore,
   config: Config,
-  overrides: Pick<NodeOverrides, 'epochClosing'> = {},
+  overrides: Pick<NodeOverrides, 'epochClosing' | 'freeMemoryShare'> = {},
 ): Promise<ReplicaParts> {
   const { env, log, layout, keyHash64, diskGuard } = foundation;
   const throttle = foundation.background.throttle('rebuild');
   const wallMicros = (): number => env.clock.wallMicros();
   const clock = new HybridClock(wallMicros, store.identity.highWaterMicros, config.clock.aheadMsMax * 1_000);
   const identity = identityOf(store, env);
-  const caching = wireCaching(foundation, store, config);
+  const caching = wireCaching(foundation, store, config, overrides);
   const { recordCache } = caching;
   // Nothing is written until the trackers below exist.
   const events = new RecordEvents(() => trackers);
@@ -186,7 +186,8 @@ function wireCaching(
   { env, log, layout, keyHash64 }: Foundation,
   store: DataStore,
   { memory, storage, background }: Config,
-): Pick<ReplicaParts, 'recordCache' | 'prefetcher' | 'indexMemory' | 'cacheWarmer'> {
+  { freeMemoryShare }: Pick<NodeOverrides, 'freeMemoryShare'>,
+): Pick<ReplicaParts, 'recordCache' | 'prefetcher' | 'cacheSizer' | 'cacheWarmer'> {
   const { records } = store;
   const sizes = cacheSizes(memory.budgetBytes, storage.recordCacheBytes);
   const cache = new RecordCache(
@@ -201,7 +202,10 @@ function wireCaching(
   return {
     recordCache: cache,
     prefetcher: new RecordPrefetcher({ env, layout, hash64: keyHash64, records, cache }),
-    indexMemory: new IndexMemory({ timers: env.timers, log, store, cache }, { indexBytes, sizes }),
+    cacheSizer: new CacheSizer(
+      { timers: env.timers, log, store, cache, freeMemoryShare },
+      { indexBytes, planned: sizes },
+    ),
     cacheWarmer: new CacheWarmer({ env, log, records, cache }, background),
   };
 }
