@@ -57,6 +57,8 @@ function settings(port: number): ConfigFlag[] {
     'cluster.partitions': 8,
     members: [{ id: 'n1', host, client_port: port }],
     'storage.engine': 'memory',
+    // The records are already in memory, so a large cache would only store them twice.
+    'storage.record_cache_bytes': 64 * 2 ** 20,
   }).map(([path, value]) => ({ path, value, name: 'test-server' }));
 }
 
