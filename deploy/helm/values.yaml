@@ -54,7 +54,8 @@ storage:
   keepRemoved: true
 
 # A node uses about one core. A CPU limit would only slow it down. The node's memory budget is 75% of the memory limit, which must be
-# at least 256Mi. To choose the budget yourself, set config.memory.budget_bytes.
+# at least 256Mi. To choose the budget yourself, set config.memory.budget_bytes. The caches grow with the data, so raise the request
+# to the limit if the pods hold a lot of data. Kubernetes evicts pods that exceed their request first.
 resources:
   requests:
     cpu: '1'

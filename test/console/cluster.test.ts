@@ -227,3 +227,24 @@ test('aborts a change that waits for a node that is down', async () => {
     .getByText(/rolled back/)
     .waitFor();
 });
+
+test('the Nodes page suggests more memory once a full cache misses often', async () => {
+  const settings = ['storage.record_cache_bytes=262144'];
+  await using small = await RealCluster.start({ nodes: 1, settings, flags: consoleFlags });
+  const { keyValue, ports } = small.nodes[0] as RealNode;
+  await using own = await openTab(browser, `http://127.0.0.1:${ports.http}/console/nodes`);
+  const details = own.page.getByRole('region', { name: 'Node n1', exact: true });
+  const hint = details.getByText('More memory would probably make this node faster.');
+  await details.getByText(/ of 256 KiB$/).waitFor();
+  expect(await hint.count()).toBe(0);
+
+  const keys = Array.from({ length: 500 }, (_, index) => ({ key: Buffer.from(`key-${index}`) }));
+  await Promise.all(keys.map((key) => keyValue.put({ key, value: { data: Buffer.alloc(1000) } })));
+  await until(async () => {
+    await Promise.all(keys.map((key) => keyValue.get({ key })));
+    return await hint.isVisible();
+  });
+  expect(await details.textContent()).toMatch(/Cache hit rate[\d.]+%/);
+  expect(await own.violations()).toEqual([]);
+  expect(own.errors).toEqual([]);
+});
