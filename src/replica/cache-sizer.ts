@@ -30,7 +30,7 @@ interface CacheSizerOptions {
 const indexIntervalMs = 10_000;
 /** A cache of large records can grow by hundreds of MiB per second. */
 const memoryIntervalMs = 500;
-/** Evicting this many bytes of small records takes about a millisecond. */
+/** Evicting this many bytes of small records takes a few milliseconds. */
 const stepBytes = 2 ** 20;
 
 export class CacheSizer implements BackgroundService {
