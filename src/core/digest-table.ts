@@ -45,7 +45,8 @@ export class DigestTable {
 
   /** True if the table holds about as many entries as it can. */
   get isFull(): boolean {
-    const isGrown = this.#bytes + this.#segmentBytes > this.#bytesMax;
+    const doublingBytes = Math.max(setBytes, this.#bytes / this.#segments.length);
+    const isGrown = this.#bytes + doublingBytes > this.#bytesMax;
     return isGrown && this.#size * entryBytes >= fullShare * this.#bytes;
   }
 

@@ -1,0 +1,148 @@
+/**
+ * `cache-matches-disk`: every record and digest that a node's cache would return equals the record on its disk.
+ *
+ * A key is checked as soon as a change to it has completed. The keys that a disk has ever held are also checked in rotation, one after
+ * each event, which finds the entries that a read or the cache warmer added.
+ *
+ * A cache can't know that the disk has corrupted or lost a record, so it may keep exactly the record that was there before. Once the
+ * node has read the corrupt record, the cache must hold nothing for the key. Earlier releases aren't checked.
+ */
+
+import { crc32 } from 'node:zlib';
+import { equalBytes, mapKeyOf } from '../../../src/core/bytes.ts';
+import { splitRecordKey } from '../../../src/core/layout/record-key.ts';
+import { hash64 } from '../../../src/env/xxhash.ts';
+import type { RecordCache } from '../../../src/replica/record-cache.ts';
+import type { RecordStore } from '../../../src/storage/stores/record-store.ts';
+import { openValue } from '../../../src/storage/value-envelope.ts';
+import type { Violation } from '../../checkers/history.ts';
+import { textOfKey } from '../../workload/key-text.ts';
+import type { Scheduler } from '../kernel/scheduler.ts';
+import { keyPrefix, type SimulatedDisk } from './simulated-disk.ts';
+
+/** The parts of one run of a node's process. */
+export interface CachingNode {
+  readonly recordCache: Pick<RecordCache, 'change' | 'peek' | 'peekDigest'>;
+  readonly store: { readonly records: Pick<RecordStore, 'onCorrupt'> };
+}
+
+export interface CachingMachine {
+  readonly id: string;
+  readonly disk: Pick<SimulatedDisk, 'onStored' | 'onRecordRemoved' | 'entryNow' | 'undamagedNow'>;
+  /** Absent unless this release is serving. */
+  readonly parts: CachingNode | undefined;
+}
+
+interface Watched {
+  readonly machine: CachingMachine;
+  /** Indexed by record key. */
+  readonly keys: Map<string, WatchedKey>;
+  parts: CachingNode | undefined;
+}
+
+interface WatchedKey {
+  readonly watched: Watched;
+  readonly engineKey: Uint8Array;
+  readonly recordKey: Uint8Array;
+  /** The value on the disk that the node last reported as corrupt. */
+  corruptValue: Uint8Array | undefined;
+  hasFailed: boolean;
+}
+
+/** The length of the header before the record key in an engine key. */
+const recordHeaderLength = 3;
+
+export class CacheObserver {
+  readonly violations: Violation[] = [];
+  readonly #scheduler: Pick<Scheduler, 'nowMicros'>;
+  readonly #keys: WatchedKey[] = [];
+  /** The keys that have changed on a disk and haven't been checked since. */
+  readonly #changed = new Set<WatchedKey>();
+  #turn = 0;
+
+  constructor(scheduler: Pick<Scheduler, 'nowMicros' | 'betweenEvents'>) {
+    this.#scheduler = scheduler;
+    scheduler.betweenEvents(() => this.#checkSome());
+  }
+
+  watch(machine: CachingMachine): void {
+    const watched: Watched = { machine, keys: new Map(), parts: undefined };
+    const onChanged = (engineKey: Uint8Array): void => {
+      if (engineKey[0] !== keyPrefix.record) return;
+      const recordKey = engineKey.subarray(recordHeaderLength);
+      const name = mapKeyOf(recordKey);
+      let key = watched.keys.get(name);
+      if (key === undefined) {
+        key = { watched, engineKey, recordKey, corruptValue: undefined, hasFailed: false };
+        watched.keys.set(name, key);
+        this.#keys.push(key);
+      }
+      this.#changed.add(key);
+    };
+    machine.disk.onStored(onChanged);
+    machine.disk.onRecordRemoved(onChanged);
+  }
+
+  #checkSome(): void {
+    for (const key of this.#changed) if (this.#check(key)) this.#changed.delete(key);
+    const next = this.#keys[this.#turn++ % this.#keys.length];
+    if (next !== undefined) this.#check(next);
+  }
+
+  /** Returns false if a pending change hides the key's entries. */
+  #check(key: WatchedKey): boolean {
+    const cache = this.#partsOf(key.watched)?.recordCache;
+    if (cache === undefined || key.hasFailed) return true;
+    if (cache.change(key.recordKey) !== undefined) return false;
+    const problem = problemOf(key, cache);
+    if (problem === undefined) return true;
+    key.hasFailed = true;
+    const name = splitRecordKey(key.recordKey);
+    this.violations.push({
+      checker: 'cache-matches-disk',
+      message: `${key.watched.machine.id} ${problem}`,
+      bucket: name.bucket,
+      key: textOfKey(name),
+      attempts: [],
+      atMs: this.#scheduler.nowMicros / 1_000,
+    });
+    return true;
+  }
+
+  /** Also subscribes to the corruption reports of each new process. */
+  #partsOf(watched: Watched): CachingNode | undefined {
+    const { parts, disk } = watched.machine;
+    if (parts === watched.parts) return parts;
+    watched.parts = parts;
+    parts?.store.records.onCorrupt((recordKey) => {
+      const key = watched.keys.get(mapKeyOf(recordKey));
+      // If the corrupt value belongs to a pending write, the cache gets that write's record afterward.
+      if (key === undefined || parts.recordCache.change(recordKey) !== undefined) return;
+      const value = disk.entryNow(key.engineKey);
+      // An iterator on an old snapshot can report a record that has been repaired since.
+      if (value === undefined || openValue(crc32, key.engineKey, value) !== undefined) return;
+      key.corruptValue = value;
+      this.#changed.add(key);
+    });
+    return parts;
+  }
+}
+
+function problemOf(key: WatchedKey, cache: CachingNode['recordCache']): string | undefined {
+  const { watched, engineKey, recordKey } = key;
+  const [record, digest] = [cache.peek(recordKey), cache.peekDigest(recordKey)];
+  if (record === undefined && digest === undefined) return undefined;
+  const entry = record === undefined ? 'a digest' : 'a record';
+  const { disk } = watched.machine;
+  const value = disk.undamagedNow(engineKey);
+  const expected = value && openValue(crc32, engineKey, value);
+  if (expected === undefined) return `caches ${entry}, but its disk has no record`;
+  if (key.corruptValue !== undefined && key.corruptValue === disk.entryNow(engineKey))
+    return `still caches ${entry} after it found the record corrupt`;
+  if (record !== undefined && !equalBytes(record, expected))
+    return 'caches a record that differs from the one on its disk';
+  if (digest === undefined) return undefined;
+  const { high, low } = hash64(expected);
+  if (digest.high === high && digest.low === low) return undefined;
+  return 'caches a digest that differs from that of the record on its disk';
+}
