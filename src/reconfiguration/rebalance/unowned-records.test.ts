@@ -26,7 +26,7 @@ function recordsOf(partitions: number, clear: (partition: number, bucket?: strin
     }),
   };
   const store = {
-    records: { clear },
+    records: { clear, keysIn: () => [] },
     tombstones: { forget: async () => {} },
     requests: { forget: async () => {} },
     promises: { partitionsOf: () => [] },
@@ -64,7 +64,9 @@ test('clears the buckets and trees of each partition that the node no longer own
 test('stops early on abort and propagates disk errors', async () => {
   const stop = new AbortController();
   let cleared = 0;
-  await recordsOf(1_000, async () => ++cleared === 10 && stop.abort()).records.drop(stop.signal);
+  const clear = async (_: number, bucket?: string) =>
+    bucket === undefined && ++cleared === 10 && stop.abort();
+  await recordsOf(1_000, clear).records.drop(stop.signal);
   expect(cleared).toBe(10);
   const { records } = recordsOf(1_000, () => Promise.reject(new Error('the disk')));
   await expect(records.drop(new AbortController().signal)).rejects.toThrow('the disk');
@@ -92,7 +94,7 @@ test.each([
       purged: [''],
     };
     const store = {
-      records: { clear: async (_: number, bucket?: string) => did.cleared.add(bucket) },
+      records: { clear: async (_: number, bucket?: string) => did.cleared.add(bucket), keysIn: () => [] },
       tombstones: { forget: async () => {} },
       requests: { forget: async () => {} },
       promises: {

@@ -7,7 +7,7 @@ import { bucketsLeaving } from '../../core/cluster-map/region-copies.ts';
 import { type PartitionId, partitionId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
-import { bucketNameOf } from '../../core/layout/record-key.ts';
+import { bucketNameOf, recordKeysOf } from '../../core/layout/record-key.ts';
 import { replicationText } from '../../core/layout/regions.ts';
 import { partitionOf, tokenOf } from '../../core/layout/token.ts';
 import { forEachConcurrently } from '../../env/async.ts';
@@ -197,8 +197,19 @@ export class UnownedRecords {
       else for (const [name] of buckets) await store.records.clear(partition, name);
       for (const { name } of splitOff) await store.records.clear(partition, name);
     };
-    // Drop the cached records too, or they would reappear if this node regained their keys.
-    const removeAndEvict = (): Promise<void> => recordCache.whileRemoving(partition, remove);
+    const names = [...buckets.map(([name]) => name), ...splitOff.map(({ name }) => name)];
+    const removeAndEvict = async (): Promise<void> => {
+      // Drop the cached records too, or they would reappear if this node regained their keys. The cache drops the whole partition,
+      // so leave it alone if the buckets that stay are the only ones with records.
+      const mayBeCached = ownsNothing || (await this.#hasRecords(partition, names));
+      await (mayBeCached ? recordCache.whileRemoving(partition, remove) : remove());
+    };
     await trees.emptied(partition, unowned, removeAndEvict, splitOff.length > 0);
+  }
+
+  async #hasRecords(partition: PartitionId, buckets: readonly string[]): Promise<boolean> {
+    for (const bucket of buckets)
+      for await (const _ of this.#deps.store.records.keysIn(partition, recordKeysOf(bucket))) return true;
+    return false;
   }
 }
