@@ -17,6 +17,8 @@ export type RarePath =
   | 'peer-replies-cut-short'
   /** A cached record is read from disk. */
   | 'record-cache-misses'
+  /** The cache warmer adds a page of records one second after it has read them. */
+  | 'cache-fill-late'
   /** A request waits for an asynchronous read of its record, as if the disk were slow. */
   | 'reads-seem-slow'
   /** A replica rejects a peer's call as if it were overloaded. */

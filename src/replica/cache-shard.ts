@@ -100,6 +100,13 @@ export class CacheShard {
     return this.#entries.find(recordKey, suffix) !== noEntry;
   }
 
+  /** Returns the record's bytes without marking the record as used. */
+  peek(recordKey: Uint8Array, suffix: Uint8Array): Uint8Array | undefined {
+    const entry = this.#entries.find(recordKey, suffix);
+    if (entry === noEntry) return undefined;
+    return (this.#hot.get(entry) ?? this.#large.get(entry))?.record ?? this.#entries.value(entry);
+  }
+
   /** Returns true if a record of this size can be added without evicting another one. */
   hasRoom(recordBytes: number): boolean {
     return !this.#isOverLimit(

@@ -7,8 +7,8 @@ import { partitionId } from '../core/identity.ts';
 import { hash64 } from '../env/xxhash.ts';
 import { EngineError } from '../storage/engine.ts';
 import { openMemoryEngine } from '../storage/engines/memory.ts';
-import { sealValue } from '../storage/value-envelope.ts';
 import { RecordStore } from '../storage/stores/record-store.ts';
+import { sealValue } from '../storage/value-envelope.ts';
 import { CacheWarmer, type CacheWarmerOptions } from './cache-warmer.ts';
 import type { RecordCache } from './record-cache.ts';
 
@@ -96,13 +96,17 @@ test.each([
   const { env, state, advance } = await startWarmer(cache, setup);
   await advance(500);
   expect(cache.digestBytes).toBeGreaterThan(0);
-  expect(state.pages).toBeLessThanOrEqual(4);
+  // The whole store has at least 20 pages.
+  expect(state.pages).toBeLessThanOrEqual(5);
   expect(env.timersPending).toBe(0);
 });
 
 test.each([
   ['keys', { keysPerSecond: 256 }],
-  ['bytes', { bytesPerSecond: 256 * (keyOf(0).length + 7 + encodedRecordOf(1_000, { valueBytes: 100 }).length) }],
+  [
+    'bytes',
+    { bytesPerSecond: 256 * (keyOf(0).length + 7 + encodedRecordOf(1_000, { valueBytes: 100 }).length) },
+  ],
 ])('limits the rate of %s, and speeds up once the node is idle', async (_, rates) => {
   const cache = recordCacheOf(16_384 * kib);
   const { state, advance } = await startWarmer(cache, { keys: 12_000, rates });

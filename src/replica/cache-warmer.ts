@@ -12,7 +12,7 @@ import type { RecordStore } from '../storage/stores/record-store.ts';
 import type { CacheFill, RecordCache } from './record-cache.ts';
 
 export interface CacheWarmerDependencies {
-  readonly env: Pick<Env, 'clock' | 'timers'>;
+  readonly env: Pick<Env, 'clock' | 'timers' | 'rarePath'>;
   readonly log: Logger;
   readonly records: Pick<RecordStore, 'page'>;
   readonly cache: Pick<RecordCache, 'fill' | 'counts' | 'sizes'>;
@@ -86,6 +86,8 @@ export class CacheWarmer implements BackgroundService {
     while (!signal.aborted && !isFull && bytes < bytesMax) {
       const page = await cache.fill(async (fill) => {
         const read = await records.page(from, pageLimits);
+        // This fault injection is safe because a slow disk can delay a page for any length of time.
+        if (env.rarePath('cache-fill-late')) await sleep(env.timers, 1_000, signal);
         for (const [recordKey, stored] of read.entries) {
           isFull ||= stored.kind === 'found' && !fill[add](recordKey, stored.record);
           if (!isFull) keys++;

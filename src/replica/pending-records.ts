@@ -132,14 +132,14 @@ export class PendingRecords {
   }
 
   /** Like `current`, but doesn't decode, so it works for any kind of record. Throws EngineError. */
-  newest({ partition, recordKey }: RecordPlace): NewestRecord {
+  newest({ partition, recordKey }: RecordPlace, unread = false): NewestRecord {
     this.#enterNew(partition);
-    const held = this.#cache.get(recordKey);
+    const held = unread ? this.#cache.change(recordKey) : this.#cache.get(recordKey);
     if (held?.kind === 'pending') {
       const { bytes, stored } = held;
       return bytes === undefined ? { kind: 'absent', stored } : { kind: 'found', bytes, stored };
     }
-    const isCached = held === undefined || !this.#changes.isWalked(partition);
+    const isCached = !unread && (held === undefined || !this.#changes.isWalked(partition));
     const read = isCached ? this.#read(partition, recordKey, held) : this.readDisk(partition, recordKey);
     if (read.kind === 'found') return { kind: 'found', bytes: read.record, stored: undefined };
     return read.kind === 'absent' ? { kind: 'absent', stored: undefined } : corrupt;

@@ -19,13 +19,19 @@ function cacheWithDigests(): RecordCache {
   const partitionOf = (key: Uint8Array) => (a.equals(key) ? p1 : p2);
   const cache = recordCacheOf(64 * kib, { digestBytes: 64 * kib, partitionOf });
   for (const key of keysOf(100)) cache.set(key, encodedRecordOf(1, { valueBytes: 1_000 }));
-  for (const key of keysOf(100)) cache.evict(key);
+  cache.resize({ recordBytes: mib, digestBytes: 64 * kib });
   return cache;
 }
 
 function begin(cache: RecordCache, recordKey: Uint8Array, bytes: Uint8Array | undefined): PendingChange {
   const place = { recordKey, partition: p1 };
-  const change = { kind: 'pending', name: nameOf(recordKey), place, bytes, stored: Promise.resolve() } as const;
+  const change = {
+    kind: 'pending',
+    name: nameOf(recordKey),
+    place,
+    bytes,
+    stored: Promise.resolve(),
+  } as const;
   cache.begin(change);
   return change;
 }

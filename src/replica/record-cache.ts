@@ -160,6 +160,12 @@ export class RecordCache {
     return this.#digests.get(this.#generationOf(recordKey).hashKey(recordKey));
   }
 
+  /** Returns the cached record without any side effect, so that the simulator can compare it with the disk. */
+  peek(recordKey: Uint8Array): Uint8Array | undefined {
+    const { suffix } = this.#generationOf(recordKey);
+    return this.#shardOf(recordKey, suffix).peek(recordKey, suffix);
+  }
+
   /** Returns true if the key has a cached record or a pending change. This doesn't count as a use. */
   has(recordKey: Uint8Array): boolean {
     const { suffix } = this.#generationOf(recordKey);

@@ -52,6 +52,7 @@ const simulatorCheckers = [
   'quota-holds',
   'readers-change-nothing',
   'disk-never-fills',
+  'cache-matches-disk',
 ];
 
 test.each([

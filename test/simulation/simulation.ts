@@ -299,12 +299,12 @@ class Simulation {
   result(crash: string | undefined): SeedResult {
     const history = this.#history ?? this.#makeHistory();
     const { features } = this.#plan;
-    const { restarts, faults, work } = this.#cluster;
+    const { restarts, faults, work, space, caches } = this.#cluster;
     return {
       seed: this.#plan.seed,
       hash: this.#scheduler.hash,
-      // A full disk is listed first and even if the run was cut short, because it explains other failures.
-      violations: [...(this.#cluster.space?.violations ?? []), ...this.#violations],
+      // A full disk and a wrong cache are listed first and even if the run was cut short, because they explain other failures.
+      violations: [...(space?.violations ?? []), ...caches.violations, ...this.#violations],
       ...(features !== undefined && { coverage: [...features, ...this.#reached] }),
       ...(crash !== undefined && { crash }),
       counts: {

@@ -1,6 +1,7 @@
 /** Every planted bug, in table order. */
 
 import { brokenAddresses } from './broken-addresses.ts';
+import { brokenCaches } from './broken-caches.ts';
 import { brokenCausality } from './broken-causality.ts';
 import { brokenCombinations } from './broken-combinations.ts';
 import { brokenCoordination } from './broken-coordination.ts';
@@ -20,6 +21,7 @@ export const allBrokenVersions: readonly BrokenVersion[] = [
   ...brokenCausality,
   ...brokenCoordination,
   ...brokenStorage,
+  ...brokenCaches,
   ...brokenRepair,
   ...brokenReconfiguration,
   ...brokenAddresses,

@@ -54,7 +54,9 @@ export const brokenCaches: readonly BrokenVersion[] = [
     name: 'fill-replaces-newer-write',
     bug: 'the cache warmer adds a record from its snapshot, although the key has been written since',
     repeats: 'stale sets: Nishtala et al., "Scaling Memcache at Facebook", section 3.2.1',
-    patches: [{ file: cache, was: '(changed.size === 0 || !changed.has(nameOf(recordKey)))', becomes: 'true' }],
+    patches: [
+      { file: cache, was: '(changed.size === 0 || !changed.has(nameOf(recordKey)))', becomes: 'true' },
+    ],
   },
   {
     name: 'cache-hides-known-corruption',

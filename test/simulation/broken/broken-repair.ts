@@ -71,9 +71,9 @@ export const brokenRepair: readonly BrokenVersion[] = [
       },
       {
         file: 'src/replica/placed-records.ts',
-        was: 'records.queueMerge(call.key, call.record, { sync, restoreCorrupt, placedBy })',
+        was: 'records.queueMerge(call.key, call.record, { sync, restoreCorrupt, placedBy, unread })',
         becomes:
-          'records.queueMerge(call.key, call.record, { sync, restoreCorrupt, placedBy, overwrites: call.origin === Origin.ORIGIN_ANTI_ENTROPY })',
+          'records.queueMerge(call.key, call.record, { sync, restoreCorrupt, placedBy, unread, overwrites: call.origin === Origin.ORIGIN_ANTI_ENTROPY })',
       },
       {
         file: 'src/replica/replica.ts',
@@ -121,8 +121,9 @@ export const brokenRepair: readonly BrokenVersion[] = [
       },
       {
         file: 'src/repair/anti-entropy/key-repair.ts',
-        was: 'await records.merge(recordKey, theirs.record, { sync: true, restoreCorrupt: false });',
-        becomes: 'await records.merge(recordKey, theirs.record, { sync: true, restoreCorrupt: true });',
+        was: 'await records.merge(recordKey, theirs.record, { sync: true, restoreCorrupt: false, unread: true });',
+        becomes:
+          'await records.merge(recordKey, theirs.record, { sync: true, restoreCorrupt: true, unread: true });',
       },
     ],
   },

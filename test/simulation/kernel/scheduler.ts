@@ -37,6 +37,7 @@ const batch = 64;
 
 export class Scheduler {
   readonly #heap: SimulatedEvent[] = [];
+  readonly #observers: (() => void)[] = [];
   #nowMicros = 0;
   #sequence = 0;
   #executed = 0;
@@ -101,6 +102,11 @@ export class Scheduler {
     owner.waiting.length = 0;
   }
 
+  /** Calls `observer` whenever the promises of an event have settled. It must not change the run. */
+  betweenEvents(observer: () => void): void {
+    this.#observers.push(observer);
+  }
+
   /** Runs events until `isDone` returns true. Rejects if an event throws or no events remain. */
   run(isDone: () => boolean): Promise<void> {
     return new Promise((resolve, reject) => {
@@ -109,6 +115,7 @@ export class Scheduler {
       const step = (): void => {
         if (over) return;
         try {
+          for (const observer of this.#observers) observer();
           if (isDone()) {
             over = true;
             resolve();

@@ -6,6 +6,7 @@
 import type { RarePath } from '../../../src/env/rare-path.ts';
 import { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import { withMoves } from './address-moves.ts';
+import { withCaches } from './caches.ts';
 import { withClockSteps } from './clock-steps.ts';
 import { combinationsPlanOf } from './combinations.ts';
 import { drawFaults, type FaultConstraints } from './draw-faults.ts';
@@ -111,7 +112,11 @@ const longRunProfiles: readonly ClientProfile[] = [
 const lateProfiles: readonly ClientProfile[] = ['deleter', 'deleter', 'session', 'blind', 'retrier', 'mixed'];
 
 /** Newer fault injection points are drawn separately, so that existing seeds keep their plans. */
-type LaterPath = `${'scan' | 'watch'}-${string}` | `reads-${string}` | 'comparison-ends-late';
+type LaterPath =
+  | `${'scan' | 'watch'}-${string}`
+  | `reads-${string}`
+  | 'comparison-ends-late'
+  | 'cache-fill-late';
 
 /** The maximum percentage for each fault injection point. Higher values would dominate the run or make it too slow. */
 const rarePathMax: Readonly<Record<Exclude<RarePath, LaterPath>, number>> = {
@@ -141,6 +146,10 @@ const rarePathMax: Readonly<Record<Exclude<RarePath, LaterPath>, number>> = {
 
 /** Returns the seed's deterministic plan. `about` overrides its profile. */
 export function planOf(seed: number, about?: PlanProfile): SeedPlan {
+  return withCaches(profilePlanOf(seed, about));
+}
+
+function profilePlanOf(seed: number, about: PlanProfile | undefined): SeedPlan {
   if (about === 'regions') return regionsPlanOf(seed, (base) => planOf(seed, base));
   if (about === 'combinations') return combinationsPlanOf(seed, (base) => planOf(seed, base));
   if (about === 'slow-nodes') return slowNodesPlanOf(seed, (base) => planOf(seed, base));

@@ -176,6 +176,7 @@ const plan = z.strictObject({
     .max(64),
   faults: z.array(faults).max(1000),
   rarePaths: z.record(name, percent),
+  cacheBytes: count.optional(),
   profile: planProfile.optional(),
   repair: z
     .strictObject({

@@ -15,6 +15,8 @@ export interface SeedPlan {
   readonly faults: readonly FaultPlan[];
   /** How often each fault injection point triggers, in percent. Unlisted points never trigger. */
   readonly rarePaths: Readonly<Record<string, number>>;
+  /** Every node's `storage.record_cache_bytes`, which also limits its digest table. By default, all records fit. */
+  readonly cacheBytes?: number | undefined;
   /** The profile that generated the plan, for reports and statistics. */
   readonly profile?: PlanProfile | undefined;
   /** Anti-entropy and garbage collection settings. If absent, tombstones are kept for a day. */

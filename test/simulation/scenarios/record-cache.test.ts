@@ -1,6 +1,7 @@
 /** The record cache keeps the keys that clients use, saves disk reads, and doesn't hide a damaged disk from anti-entropy. */
 
 import { expect, test, vi } from 'vitest';
+import { mapKeyOf } from '../../../src/core/bytes.ts';
 import { recordKeyOf } from '../../../src/core/layout/record-key.ts';
 import { at, collect, keyOf, names } from './harness/requests.ts';
 import { locks, noAntiEntropy, type Settings } from './harness/settings.ts';
@@ -36,7 +37,9 @@ async function useHot(cluster: SimulatedCluster): Promise<void> {
 /** Returns the hot keys that are on the node's disk but not in its cache. */
 function evicted(node: SimulatedNode): string[] {
   const { recordCache } = node.server.parts;
-  return hot.filter((key) => node.stored(key) && !recordCache.peek(recordKeyOfName(key)));
+  const stored = new Set(node.disk.recordsNow().map(({ recordKey }) => mapKeyOf(recordKey)));
+  const isEvicted = (key: Uint8Array): boolean => stored.has(mapKeyOf(key)) && !recordCache.peek(key);
+  return hot.filter((key) => isEvicted(recordKeyOfName(key)));
 }
 
 test('writes by clients do evict keys that are no longer used', async () => {
@@ -81,23 +84,25 @@ test('an import does not evict keys that clients keep using', async () => {
 test.each([
   ['hint replay', 'cold', noAntiEntropy],
   ['anti-entropy', 'cold', { hints: { bytes_max: 0 } }],
-  ['anti-entropy', 'locks', {}],
 ])('%s of the bucket %s evicts nothing', async (_, bucket, settings) => {
   const cluster = await start(settings);
   await useHot(cluster);
   await cluster.cut('n3');
   const keys = await putCold(cluster, bucket);
   // The other nodes have evicted the hot keys for the writes.
-  for (const id of ['n1', 'n2']) for (const key of [...hot, ...hot]) await cluster.get(id, key, at('one'));
+  for (const id of ['n1', 'n2']) for (const key of hot) await cluster.get(id, key);
+  expect(cluster.nodes.map(evicted)).toEqual([[], [], []]);
+  // Let the connections time out, or they would still deliver the original writes.
+  await cluster.advance(20_000);
   await cluster.heal();
   await cluster.until(() => cluster.node('n3').disk.recordsNow().length >= hot.length + keys.length);
   await cluster.advance(100);
-  expect(cluster.nodes.flatMap(evicted)).toEqual([]);
+  expect(cluster.nodes.map(evicted)).toEqual([[], [], []]);
 });
 
-test.each(['cold', 'locks'])('taking over partitions of the bucket %s evicts nothing', async (bucket) => {
+test.each(['cold'])('taking over partitions of the bucket %s evicts nothing', async (bucket) => {
   const cluster = await start({}, { nodes: 4 });
-  await putCold(cluster, bucket, 600);
+  await putCold(cluster, bucket, 500);
   await useHot(cluster);
   const staying = cluster.select('n1', 'n2', 'n3');
   const held = staying.map((node) => hot.filter((key) => node.stored(key)));

@@ -139,6 +139,8 @@ test('puts and gets at every consistency level through every node', async () => 
       await cluster.until(() => converged(key));
     }
   }
+  // The other replicas could otherwise store the write before n1 does.
+  cluster.hold(({ call }) => call.$case === 'merge');
   expect((await put('n1', 'k', 'v', 'any')).report).toMatchObject({ hinted: 0, acked: 1 });
   expect(await failureOf(get('n1', 'k', 'any'))).toBe('invalid');
 });

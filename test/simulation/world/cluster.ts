@@ -18,6 +18,7 @@ import {
   type AcknowledgementObserverDependencies,
   type KeyPlace,
 } from './acknowledgement-observer.ts';
+import { CacheObserver } from './cache-observer.ts';
 import { ClientConnection, type SimulatedClient } from './client-connection.ts';
 import { CollectionObserver, heldLongEnoughMs, hybridAheadMs } from './collection-observer.ts';
 import { CorruptionObserver } from './corruption-observer.ts';
@@ -82,6 +83,7 @@ export class Cluster {
   readonly acknowledgements: AcknowledgementObserver;
   /** Absent if the plan corrupts no records. */
   readonly damage: CorruptionObserver | undefined;
+  readonly caches: CacheObserver;
   readonly collections: CollectionObserver;
   /** Absent if hints may expire during the run. */
   readonly hints: HintObserver | undefined;
@@ -132,6 +134,7 @@ export class Cluster {
       hasLinearizable: plan.clients.some(isLinearizable),
       hasFeatureBuckets: plan.features !== undefined,
       reserveBytes: plan.capacity?.reserveBytes,
+      cacheBytes: plan.cacheBytes,
       regions: plan.regions,
     };
     for (const id of plan.nodes) {
@@ -173,6 +176,8 @@ export class Cluster {
       );
     }
     this.disks = [...disks.values()];
+    this.caches = new CacheObserver(world.scheduler);
+    for (const process of this.#processes.values()) this.caches.watch(process);
     this.space = plan.capacity && new SpaceObserver(plan.capacity, disks, () => this.#nowMs);
     this.idleness = new Idleness(this.#processes, plan.regions !== undefined);
     this.faults = new FaultInjector(world, this.#network, this.#processes);

@@ -32,6 +32,7 @@ export interface PlannedNode {
   /** True if the cluster has the buckets of the profile `combinations`. */
   readonly hasFeatureBuckets?: boolean | undefined;
   readonly reserveBytes?: number | undefined;
+  readonly cacheBytes?: number | undefined;
   readonly regions?: RegionsPlan | undefined;
 }
 
@@ -54,7 +55,8 @@ export function parsedConfig(program: NodeProgram, text: string, cacheKey: strin
 
 export function plannedConfig(node: PlannedNode, program: NodeProgram, edits: FileEdits): Config {
   const { ports, swappedRegions, joins } = edits;
-  const text = configText(withSwappedRegions(node, swappedRegions), program.knobs, ports) + ownText(node);
+  const text =
+    configText(withSwappedRegions(node, swappedRegions), program.knobs, ports) + ownText(node, program.knobs);
   const join = joins ? joinText(node, ports) : '';
   return parsedConfig(
     program,
@@ -64,10 +66,12 @@ export function plannedConfig(node: PlannedNode, program: NodeProgram, edits: Fi
 }
 
 /** Returns the node-specific configuration. One node in three uses the B-tree engine, which syncs every commit. */
-function ownText({ id, reserveBytes }: PlannedNode): string {
+function ownText({ id, reserveBytes, cacheBytes }: PlannedNode, known: ReadonlySet<string>): string {
   const engine = Number(id.slice(1)) % 3 === 0 ? 'btree' : 'lsm';
   const reserve = reserveBytes === undefined ? '' : `, reserve_bytes: ${reserveBytes}`;
-  return `node: ${id}\nstorage: { engine: ${engine}, path: /simulated/${id}${reserve} }\n`;
+  const setsCache = cacheBytes !== undefined && known.has('storage.record_cache_bytes');
+  const cache = setsCache ? `, record_cache_bytes: ${cacheBytes}` : '';
+  return `node: ${id}\nstorage: { engine: ${engine}, path: /simulated/${id}${reserve}${cache} }\n`;
 }
 
 /** Returns the configuration of a joining node, whose seeds are the initial members. */

@@ -5,7 +5,7 @@
  */
 
 import { crc32 } from 'node:zlib';
-import { equalBytes } from '../../../src/core/bytes.ts';
+import { equalBytes, mapKeyOf } from '../../../src/core/bytes.ts';
 import { readRecordKey } from '../../../src/core/layout/record-key.ts';
 import {
   type DirectoryMark,
@@ -70,6 +70,10 @@ export class SimulatedDisk {
   readonly #node: string;
   readonly #weather: DiskWeather;
   readonly #flippedRecords: DiskEntry[] = [];
+  /** Maps each value with flipped bits to the value that was written. */
+  readonly #originals = new WeakMap<Uint8Array, Uint8Array>();
+  /** The values that `loseRecord` has removed and no write has replaced. */
+  readonly #lost = new Map<string, Uint8Array>();
   readonly #random: SeededRandom;
   readonly #state = new DiskState();
   readonly #storedListeners: StoredListener[] = [];
@@ -217,6 +221,7 @@ export class SimulatedDisk {
       const at = this.#random.below(value.length);
       value[at] = (value[at] as number) ^ (1 << this.#random.below(8));
       this.#state.replaceValue(entry, value);
+      this.#originals.set(value, this.#originals.get(entry.value) ?? entry.value);
       // A second flip of the same bit restores the record.
       if (prefix === keyPrefix.record && openValue(crc32, entry.key, value) === undefined)
         this.#flippedRecords.push({ key: entry.key, value });
@@ -224,6 +229,21 @@ export class SimulatedDisk {
       flipped.push(...concernedBy(entry.key));
     }
     return flipped;
+  }
+
+  /** Removes a record without the node's knowledge. */
+  loseRecord(recordKey: Uint8Array): void {
+    for (const { key, value } of this.entriesNow(keyPrefix.record)) {
+      if (!equalBytes(key.subarray(recordHeaderLength), recordKey)) continue;
+      this.#state.apply([{ kind: 'delete', key }], this.#world.scheduler.nowMicros);
+      this.#lost.set(mapKeyOf(key), value);
+    }
+  }
+
+  /** Returns what `entryNow` would return without `flipBits` and `loseRecord`. */
+  undamagedNow(key: Uint8Array): Uint8Array | undefined {
+    const value = this.entryNow(key) ?? this.#lost.get(mapKeyOf(key));
+    return value && (this.#originals.get(value) ?? value);
   }
 
   /** The name of a record that still has its flipped bit, if there is one. */
@@ -491,6 +511,7 @@ export class SimulatedDisk {
     }
     for (const [at, operation] of operations.entries()) {
       scheduler.mix(operation.kind === 'put' ? crc32(operation.value) : 1);
+      if (this.#lost.size > 0) this.#lost.delete(mapKeyOf(operation.key));
       if (operation.kind === 'delete') continue;
       for (const listener of this.#storedListeners)
         listener(operation.key, operation.value, before[at], isSynced);

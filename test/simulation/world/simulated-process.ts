@@ -157,6 +157,11 @@ export class SimulatedProcess {
     return this.#life?.node;
   }
 
+  /** The components of the running node, unless it is an earlier release. */
+  get parts(): Node['parts'] | undefined {
+    return this.program === thisRelease ? this.node?.parts : undefined;
+  }
+
   get port(): SimulatedClientPort | undefined {
     return this.#life?.port;
   }

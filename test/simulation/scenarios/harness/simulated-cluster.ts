@@ -9,6 +9,7 @@ import { expect, onTestFinished } from 'vitest';
 import { ChangeStep } from '../../../../src/gen/kindred/v1/cluster.ts';
 import type { DeleteResponse, PutResponse } from '../../../../src/gen/kindred/v1/kv.ts';
 import { NodeState } from '../../../../src/gen/kindred/v1/topology.ts';
+import { CacheObserver } from '../../world/cache-observer.ts';
 import { DiskObserver } from '../../world/disk-observer.ts';
 import { clusterId, defaultPorts } from '../../world/node-config.ts';
 import { type NodeProgram, thisRelease } from '../../world/node-program.ts';
@@ -50,11 +51,12 @@ export class SimulatedCluster {
   readonly #time = new Timeline(this.#world.scheduler);
   readonly #bugs: string[] = [];
   readonly #observer = new DiskObserver(this.#world.scheduler, (id, problem) => this.#onBug(id, problem));
+  readonly #caches = new CacheObserver(this.#world.scheduler);
   readonly #network: SimulatedNetwork;
   readonly #file: Settings;
   readonly #cutLinks = new Set<string>();
 
-  /** Creates the machines without starting them. The current test fails if a node reports an internal error. */
+  /** Creates the machines without starting them. The current test fails if a node reports an internal error or caches a wrong record. */
   constructor(options: ClusterOptions = {}) {
     const { nodes = 3, regions, roundTripMs = 0, replication, buckets, settings } = options;
     const ids = Object.entries(regions ?? { n: nodes }).flatMap(([prefix, count]) =>
@@ -75,6 +77,7 @@ export class SimulatedCluster {
     onTestFinished(() => {
       this.#time.end();
       expect(this.#bugs).toEqual([]);
+      expect(this.#caches.violations).toEqual([]);
     });
   }
 
@@ -244,6 +247,7 @@ export class SimulatedCluster {
       { id, number, file: { node: id, storage, ...this.#file, ...settings }, programOf: () => this.program },
     );
     this.#observer.watch(id, node.disk);
+    this.#caches.watch(node.process);
     this.nodes.push(node);
     return node;
   }
