@@ -228,10 +228,13 @@ measuring('ycsb', 'run YCSB A, B, C, D and F on Kindred and etcd (2 minutes)')
     );
   });
 
-measuring('scale', 'measure throughput, memory, restarts and disk usage with many keys (7 minutes)')
+measuring('scale', 'measure throughput, memory, caches, restarts and disk usage with many keys (8 minutes)')
   .option('--rows <list>', `any of ${scaleRowNames.join(', ')}`, namesOf(scaleRowNames), ['rates'])
   .option('--sizes <list>', 'numbers of keys', list(100_000_000, 1_000), [100_000, 1_000_000, 10_000_000])
-  .option('--commit <name>', 'a commit that "rates" compares with at the largest size')
+  .option(
+    '--commit <name>',
+    'a commit to compare with at the largest size (default: none for "rates", and the latest release for "1-gib" and "256-mib")',
+  )
   .option('--overwritten-keys <count>', 'number of keys in "disk"', count(100_000_000), 400_000)
   .option('--nodes <count>', 'number of nodes', count(50), 1)
   .addOption(dataOption)

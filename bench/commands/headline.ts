@@ -2,6 +2,7 @@
 
 import { rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { untilWarm } from '../profiling/cache-usage.ts';
 import { type CommandLine, install, type Language, languages } from '../real-clients/install.ts';
 import {
   drawKeys,
@@ -70,7 +71,7 @@ export async function runHeadline(session: Session, options: HeadlineOptions): P
   const heading =
     `Kindred on ${nodes} nodes${settings.map((each) => `, ${each}`).join('')}` +
     `${etcd === undefined ? '' : `; etcd ${etcd} on 3 members`}; ${whole(keys)} keys; ` +
-    `medians of ${rounds} rounds of ${seconds} s; CPU time per call; peak memory`;
+    `medians of ${rounds} rounds of ${seconds} s; CPU time per call; peak memory without and with mapped files`;
   say(`\n${heading}\n\n${textLine()}`);
   using comparison = new Comparison(session, options, commands);
   const lines: Line[] = [];
@@ -201,6 +202,7 @@ class Comparison {
     const known = this.#programs.get(name);
     if (known !== undefined) return known;
     const cluster = await this.#filled(side);
+    await untilWarm(side.store, cluster);
     const program = new LoadProgram(this.#commands.get(client) as CommandLine, side.store, cluster);
     this.#programs.set(name, program);
     const { keys, seconds, warmUpSeconds, buckets: names } = this.#options;

@@ -3,71 +3,76 @@
 import { readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import type { RealNode } from '../../test/support/clusters/real-cluster.ts';
-import { checkoutOfRelease } from '../../tools/releases.ts';
+import { levelDbReleases, releaseCommits } from '../../tools/releases.ts';
 import { createInjector } from '../faults/injector.ts';
 import { keyName } from '../load/request-template.ts';
+import { untilWarm } from '../profiling/cache-usage.ts';
 import { loadIntoPageCache } from '../profiling/page-cache.ts';
 import { peak, untilIdle, withMemory } from '../profiling/server-usage.ts';
 import { installOrThrow } from '../real-clients/install.ts';
-import {
-  type Figures,
-  type Job,
-  LoadProgram,
-  medianFigures,
-  uniformJob,
-} from '../real-clients/load-program.ts';
+import { type Figures, LoadProgram, medianFigures, uniformJob } from '../real-clients/load-program.ts';
 import type { Chart } from '../report/chart.ts';
 import { whole } from '../report/format.ts';
 import { atLeast, atMost } from '../report/results.ts';
-import { alternating, ratioOf } from '../report/rounds.ts';
+import { alternating, pairedRatioOf, ratioOf } from '../report/rounds.ts';
 import { Scorecard } from '../report/scorecard.ts';
 import { notify, type Session, say } from '../session.ts';
-import type { Cluster } from '../targets/cluster.ts';
 import { startKindred } from '../targets/cluster-kindred.ts';
-import { type FilledOptions, startFilledKindred } from '../targets/filled-clusters.ts';
 import { hashOf } from './earlier.ts';
 import { fill } from './load.ts';
+import { exportHits, growth, largeBudget, restart, smallBudget } from './scale-caches.ts';
+import {
+  bucket,
+  budgetSetting,
+  type Context,
+  idleSecondsMax,
+  noSlowerShare,
+  open,
+  type Subject,
+  summary,
+} from './scale-subject.ts';
 
-export const scaleRowNames = ['fill', 'rates', 'cold-reads', 'budget', 'disk'] as const;
+export const scaleRowNames = [
+  'fill',
+  'rates',
+  'cold-reads',
+  'budget',
+  'disk',
+  '1-gib',
+  '256-mib',
+  'restart',
+  'growth',
+  'export',
+] as const;
 
-export interface ScaleOptions {
+export interface ScaleOptions extends Pick<Context, 'nodes' | 'rounds' | 'seconds' | 'commit'> {
   readonly rows: readonly (typeof scaleRowNames)[number][];
   /** The numbers of keys, in ascending order. */
   readonly sizes: readonly number[];
   readonly overwrittenKeys: number;
-  readonly nodes: number;
-  readonly rounds: number;
-  /** The length of a window of puts, which must include flushes. Windows of gets are a quarter as long. */
-  readonly seconds: number;
-  /** A commit for `rates` to compare with at the largest size. */
-  readonly commit?: string;
 }
 
-interface Context extends ScaleOptions {
-  readonly session: Session;
-  readonly card: Scorecard;
-  readonly largest: number;
-  /** Stops the row's load programs. */
-  readonly stack: DisposableStack;
-}
+type RowContext = Context & ScaleOptions;
 
-interface Subject {
-  readonly name: string;
-  readonly keys: number;
-  readonly cluster: Cluster;
-  readonly program: LoadProgram;
-  job(putPercent: number, seconds: number): Job;
-}
-
-const bucket = 'default';
-/** The clusters share the cores, so the compactions of one must end before another is measured. */
-const idleSecondsMax = { afterStart: 120, afterRound: 10 } as const;
 const budgetMiB = 512;
 const diskReadMs = 2;
 const cachedKeys = 100;
+/** With the default cache, the random gets of `cold-reads` would never reach the disk. */
+const coldCacheBytes = 64 * 2 ** 20;
 
 export async function runScale(session: Session, options: ScaleOptions): Promise<number> {
-  const rows = { fill: fillOnly, rates, 'cold-reads': coldReads, budget, disk };
+  const rows = {
+    fill: fillOnly,
+    rates,
+    'cold-reads': coldReads,
+    budget,
+    disk,
+    '1-gib': largeBudget,
+    '256-mib': smallBudget,
+    restart,
+    growth,
+    export: exportHits,
+  };
   const card = new Scorecard();
   for (const row of options.rows) {
     using stack = new DisposableStack();
@@ -79,24 +84,25 @@ export async function runScale(session: Session, options: ScaleOptions): Promise
   return await card.conclude(session, 'scale', options);
 }
 
-async function fillOnly(context: Context): Promise<void> {
-  await openAll(context);
+async function fillOnly(context: RowContext): Promise<void> {
+  // Without a cache, there is no need to wait until it is full.
+  await openAll(context, ['storage.record_cache_bytes=0']);
 }
 
-/** Returns an idle cluster for each size, followed by the one that runs `commit`. */
-async function openAll(context: Context): Promise<Subject[]> {
+/** Returns a warm cluster for each size, followed by the one that runs `commit`. */
+async function openAll(context: RowContext, settings: readonly string[] = []): Promise<Subject[]> {
   const { sizes, largest, commit } = context;
   const subjects: Subject[] = [];
-  for (const keys of sizes) subjects.push(await open(context, keys));
-  if (commit !== undefined)
-    subjects.push(await open(context, largest, { checkout: await checkoutOfRelease(await hashOf(commit)) }));
-  for (const subject of subjects) await untilQuiet(subject);
+  for (const keys of sizes) subjects.push(await open(context, keys, { settings }));
+  if (commit !== undefined) subjects.push(await open(context, largest, { settings, commit }));
+  for (const { name, cluster } of subjects) await untilWarm(name, cluster);
   return subjects;
 }
 
-async function rates(context: Context): Promise<void> {
+async function rates(context: RowContext): Promise<void> {
   const { card, sizes, largest, rounds, seconds, commit } = context;
   const subjects = await openAll(context);
+  const isLevelDb = commit !== undefined && (await usesLevelDb(commit));
   for (const { program, keys } of subjects)
     await program.warmUp(context.session.directory, { bucket, keys, seconds: seconds / 4 });
   const medians: Figures[][] = [];
@@ -105,7 +111,7 @@ async function rates(context: Context): Promise<void> {
     ['gets', 0, seconds / 4, 0.7],
   ] as const) {
     const all = await alternating(subjects, rounds, async ({ name, program, job }) => {
-      const figures = await program.run(job(putPercent, length), idleSecondsMax.afterRound);
+      const figures = await program.run(job(putPercent, length), idleSecondsMax);
       notify(`          ${kind}, ${name}: ${summary(figures)}`);
       return figures;
     });
@@ -117,19 +123,27 @@ async function rates(context: Context): Promise<void> {
     const kept = ratioOf('perSecond', many, all[0]);
     if (sizes.length > 1)
       card.add(atLeast(`${what}: rate / ${subjects[0]?.name}`, kept.value, shareMin, kept.detail));
-    if (earlier !== undefined && kind === 'puts') {
+    if (isLevelDb && kind === 'puts') {
       const [rate, p99] = [ratioOf('perSecond', many, earlier), ratioOf('p99Ms', many, earlier)];
       card.add(
         atLeast(`${what}: rate / ${commit}`, rate.value, 1.5, rate.detail),
         atMost(`${what}: p99 / ${commit}`, p99.value, 0.5, p99.detail),
       );
+    } else if (earlier !== undefined) {
+      const { value, detail } = pairedRatioOf('perSecond', many, earlier);
+      card.add(atLeast(`${what}: rate / ${commit}`, value, noSlowerShare, detail));
     }
     card.expectNoErrors(kind, all.flat());
   }
   card.chart = rateChart(context, medians.toReversed());
 }
 
-function rateChart({ sizes, nodes, largest }: Context, getsAndPuts: readonly Figures[][]): Chart {
+async function usesLevelDb(commit: string): Promise<boolean> {
+  const hash = await hashOf(commit);
+  return levelDbReleases.some((release) => releaseCommits[release] === hash);
+}
+
+function rateChart({ sizes, nodes, largest }: RowContext, getsAndPuts: readonly Figures[][]): Chart {
   const lines = getsAndPuts.map((all) =>
     sizes.map((keys, at) => [Math.log10(keys), all[at]?.perSecond ?? 0] as const),
   );
@@ -154,7 +168,11 @@ async function coldReads(context: Context): Promise<void> {
   const seconds = context.seconds / 4;
   const injector = await createInjector(session.directory, 'read');
   // The two loads run together, so neither may spend CPU time on loading the page cache.
-  const subject = await open(context, largest, { commandPrefix: () => injector.commandPrefix, isCold: true });
+  const subject = await open(context, largest, {
+    commandPrefix: () => injector.commandPrefix,
+    isCold: true,
+    settings: [`storage.record_cache_bytes=${coldCacheBytes}`],
+  });
   const second = stack.use(new LoadProgram(await installOrThrow('go'), 'kindred', subject.cluster));
   const cachedJob = {
     ...uniformJob(session.directory, { bucket, keys: cachedKeys, seconds, putPercent: 0 }),
@@ -171,7 +189,7 @@ async function coldReads(context: Context): Promise<void> {
     notify(`          cached gets, ${delayMs} ms for each disk read: ${summary(cached)}`);
     return { ...cached, cold };
   };
-  await untilQuiet(subject);
+  await untilWarm(subject.name, subject.cluster);
   await second.run({ ...cachedJob, callers: 4 }, 0);
   await alternating([diskReadMs, 0], 2, measure);
   const [fast = [], slow = []] = await alternating([0, diskReadMs], rounds, measure);
@@ -190,7 +208,7 @@ async function coldReads(context: Context): Promise<void> {
 async function budget(context: Context): Promise<void> {
   const { card, largest, seconds } = context;
   const { name, cluster, program, job } = await open(context, largest, {
-    settings: [`memory.budget_bytes=${budgetMiB * 2 ** 20}`],
+    settings: [budgetSetting(budgetMiB)],
     isCold: true,
   });
   const runs: Figures[] = [];
@@ -222,7 +240,7 @@ async function budget(context: Context): Promise<void> {
 }
 
 /** Live data counts only the bytes of keys and values. Larger values fill several levels of tables with fewer puts. */
-async function disk({ session, card, overwrittenKeys: keys }: Context): Promise<void> {
+async function disk({ session, card, overwrittenKeys: keys }: RowContext): Promise<void> {
   const valueBytes = 1_000;
   const directory = join(session.directory, 'disk');
   const cluster = await session.own('disk', () =>
@@ -235,7 +253,7 @@ async function disk({ session, card, overwrittenKeys: keys }: Context): Promise<
       `        pass ${overwrites + 1} of 6: ${(diskBytes(directory) / liveBytes).toFixed(2)} times the live data`,
     );
   }
-  await untilIdle(cluster, idleSecondsMax.afterRound);
+  await untilIdle(cluster, idleSecondsMax);
   card.add(
     atMost(
       'disk usage after five overwrites / live data',
@@ -244,36 +262,6 @@ async function disk({ session, card, overwrittenKeys: keys }: Context): Promise<
       `${whole(liveBytes / 2 ** 20)} MiB of live data`,
     ),
   );
-}
-
-async function open(
-  { session, nodes, stack, commit }: Context,
-  keys: number,
-  options: Partial<FilledOptions> = {},
-): Promise<Subject> {
-  const name = `${whole(keys)} keys${options.checkout === undefined ? '' : ` on ${commit}`}`;
-  const command = await installOrThrow('go');
-  const cluster = await session.own(name, () =>
-    startFilledKindred(session, { nodes, keys, filled: [bucket], ...options }),
-  );
-  return {
-    name,
-    keys,
-    cluster,
-    program: stack.use(new LoadProgram(command, 'kindred', cluster)),
-    job: (putPercent, seconds) => uniformJob(session.directory, { bucket, keys, seconds, putPercent }),
-  };
-}
-
-async function untilQuiet({ name, cluster }: Subject): Promise<void> {
-  if (!(await untilIdle(cluster, idleSecondsMax.afterStart)))
-    say(
-      `the cluster with ${name} is still busy after ${idleSecondsMax.afterStart} s, which may distort the results`,
-    );
-}
-
-function summary({ perSecond, p99Ms, serverMicros, nodeMiB }: Figures): string {
-  return `${whole(perSecond)}/s, p99 ${p99Ms.toFixed(2)} ms, ${whole(serverMicros)} µs of CPU per call, ${whole(nodeMiB)} MiB`;
 }
 
 function diskBytes(directory: string): number {

@@ -1,6 +1,7 @@
 /** `bench soak` checks that three nodes stay within a memory budget under a long mixed load, and measures what the budget costs. */
 
 import { join } from 'node:path';
+import { planMemory } from '../../src/config/memory-budget.ts';
 import { type MemorySample, peak, untilIdle, withMemory } from '../profiling/server-usage.ts';
 import { install, type Language } from '../real-clients/install.ts';
 import {
@@ -45,7 +46,9 @@ export async function runSoak(session: Session, options: SoakOptions): Promise<n
       startKindred({ directory: join(session.directory, name), engine: session.engine, settings }),
     );
   const limited = await start('limited', [`memory.budget_bytes=${budgetMiB * 2 ** 20}`]);
-  const baseline = await start('baseline', []);
+  // Both clusters get the same record cache. Otherwise, the comparison would only show that the default budget caches more keys.
+  const { recordCacheBytes } = planMemory(budgetMiB * 2 ** 20);
+  const baseline = await start('baseline', [`storage.record_cache_bytes=${recordCacheBytes}`]);
   const data = { target: 'kindred', keys, valueBytes: storedValueBytes } as const;
   notify(`writing ${whole(keys)} keys to each of the two clusters`);
   const [, whileFilling] = await withMemory(limited, fill(limited, data));

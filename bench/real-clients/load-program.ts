@@ -33,6 +33,8 @@ export interface Figures {
   readonly clientMicros: number;
   /** The peak anonymous memory of the largest node during the job. */
   readonly nodeMiB: number;
+  /** Like `nodeMiB`, but includes the resident pages of mapped files. */
+  readonly residentMiB: number;
   readonly failures: number;
   readonly firstError: string;
   /** See `ClientJob.quantiles`. */
@@ -91,6 +93,7 @@ export class LoadProgram {
       serverMicros: (totalCpuMicros(cluster) - cpuBefore) / calls,
       clientMicros: cpuMicros / calls,
       nodeMiB: peak(samples.flat(), 'anonymousMiB'),
+      residentMiB: peak(samples.flat(), 'residentMiB'),
     };
   }
 
@@ -171,6 +174,7 @@ export function medianFigures(rounds: readonly Figures[]): Figures {
     serverMicros: of('serverMicros'),
     clientMicros: of('clientMicros'),
     nodeMiB: Math.max(...rounds.map(({ nodeMiB }) => nodeMiB)),
+    residentMiB: Math.max(...rounds.map(({ residentMiB }) => residentMiB)),
     failures: rounds.reduce((sum, { failures }) => sum + failures, 0),
     firstError: rounds.find(({ failures }) => failures > 0)?.firstError ?? '',
   };

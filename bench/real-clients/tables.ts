@@ -28,6 +28,7 @@ const columns: readonly (readonly [title: string, width: number, cell: (line: Li
   ['Server µs', 9, ({ median }) => known(median.serverMicros)],
   ['Client µs', 9, ({ median }) => known(median.clientMicros)],
   ['MiB/node', 8, ({ median }) => known(median.nodeMiB)],
+  ['With mapped', 11, ({ median }) => known(median.residentMiB)],
   ['Targets', -1, targetsCell],
 ];
 

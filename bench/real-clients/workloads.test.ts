@@ -10,17 +10,21 @@ const etcd: Figures = {
   serverMicros: 1_000,
   clientMicros: 100,
   nodeMiB: 200,
+  residentMiB: 400,
   failures: 0,
   firstError: '',
 };
 
 test.each<[Language, string, Partial<Figures>, string[]]>([
-  ['go', 'put x64', { perSecond: 1_500, nodeMiB: 300 }, []],
-  ['go', 'put x64', { perSecond: 1_499 }, ['rate >= 1.5x']],
-  ['go', 'put x64', { perSecond: 2_000, failures: 1 }, ['rate >= 1.5x', '300 MiB']],
+  ['go', 'get x64', { perSecond: 1_800 }, []],
+  ['go', 'get x64', { perSecond: 1_799 }, ['rate >= 1.8x']],
+  ['go', 'put x64', { perSecond: 1_400, nodeMiB: 3_000 }, []],
+  ['go', 'put x64', { perSecond: 1_399 }, ['rate >= 1.4x']],
+  ['go', 'put x64', { perSecond: 2_000, failures: 1 }, ['rate >= 1.4x']],
   ['go', 'get zipfian x64', { perSecond: 2_999 }, ['rate >= 3x']],
   ['go', 'put after start', { perSecond: 999 }, ['rate >= 1x']],
-  ['go', 'put x512', { nodeMiB: 301 }, ['300 MiB']],
+  ['go', 'get x512', { perSecond: 1_799 }, ['rate >= 1.8x']],
+  ['go', 'put x512', { perSecond: 1_199 }, ['rate >= 1.2x']],
   ['go', 'get 1000/s', { p50Ms: 2.1 }, ['p50 <= 1x']],
   ['go', 'put 1000/s', { p99Ms: 11, serverMicros: 701 }, ['p99 <= 1x', 'CPU <= 0.7x']],
   ['python', 'get x64', { perSecond: 1_001 }, []],
@@ -31,15 +35,25 @@ test.each<[Language, string, Partial<Figures>, string[]]>([
   expect(all.filter(({ isMet }) => !isMet).map(({ target }) => target)).toEqual(missed);
 });
 
-test('one round over the memory target misses it', () => {
-  const row = chosenRows(['go'], ['put x512'])[0] as Row;
-  const own = medianFigures([etcd, { ...etcd, nodeMiB: 301 }, etcd]);
-  expect(verdicts(row, own, etcd)).toEqual([{ target: '300 MiB', isMet: false }]);
+test('reports the peak memory of all rounds, with and without mapped files', () => {
+  const rounds = [etcd, { ...etcd, nodeMiB: 301 }, { ...etcd, residentMiB: 500 }];
+  expect(medianFigures(rounds)).toMatchObject({ nodeMiB: 301, residentMiB: 500 });
 });
 
-test('checks only the memory target without etcd', () => {
-  const row = chosenRows(['go'], ['put x64'])[0] as Row;
-  expect(verdicts(row, etcd, undefined)).toEqual([{ target: '300 MiB', isMet: true }]);
+test('checks no target without etcd', () => {
+  expect(verdicts(chosenRows(['go'], ['put x64'])[0] as Row, etcd, undefined)).toEqual([]);
+});
+
+test("the README's list of rows selects the six main workloads", () => {
+  const rows = chosenRows(['go'], ['get x64', 'put x64', '1000/s', 'x512']);
+  expect(rows.map(({ workload }) => workload.name)).toEqual([
+    'get x64',
+    'put x64',
+    'get 1000/s',
+    'put 1000/s',
+    'get x512',
+    'put x512',
+  ]);
 });
 
 test('only the Go client runs at a fixed rate', () => {

@@ -31,3 +31,17 @@ export function ratioOf<Name extends string>(
     detail: `${texts.join(' vs. ')} ${figure.endsWith('Ms') ? 'ms' : 'per second'}`,
   };
 }
+
+/** Returns the median of the ratios within each round, which is less sensitive than `ratioOf` to drift between rounds. */
+export function pairedRatioOf<Name extends string>(
+  figure: Name,
+  own: readonly Readonly<Record<Name, number>>[] = [],
+  other: readonly Readonly<Record<Name, number>>[] = [],
+): { readonly value: number; readonly detail: string } {
+  const ratios = own.map((round, at) => ratioOf(figure, [round], other.slice(at, at + 1)).value);
+  const range = `${Math.min(...ratios).toFixed(2)} to ${Math.max(...ratios).toFixed(2)}`;
+  return {
+    value: ratios.some(Number.isNaN) ? Number.NaN : median(ratios),
+    detail: `${ratioOf(figure, own, other).detail}; ${ratios.length} pairs from ${range}`,
+  };
+}

@@ -24,12 +24,15 @@ export interface FilledOptions extends Omit<KindredOptions, 'directory' | 'engin
   readonly keys: number;
   /** If true, the benchmark doesn't load the store into the page cache. */
   readonly isCold?: boolean;
+  /** Selects a second store with the same keys, so that two such clusters can run at once. */
+  readonly isTwin?: boolean;
 }
 
 export async function startFilledKindred(session: Session, options: FilledOptions): Promise<Cluster> {
   const { nodes: count, filled, keys, checkout, buckets = [] } = options;
   const { engine } = session;
-  const name = [checkout === undefined ? 'kindred' : basename(checkout), engine, count, ...filled, keys].join(
+  const program = checkout === undefined ? 'kindred' : basename(checkout);
+  const name = [program, engine, count, ...filled, keys, ...(options.isTwin === true ? ['twin'] : [])].join(
     '-',
   );
   const start = (directory: string): Promise<Cluster> =>
