@@ -21,12 +21,14 @@ export const brokenCaches: readonly BrokenVersion[] = [
   },
   {
     name: 'digest-outlives-deletion',
+    profile: 'combinations',
     bug: 'a tombstone or a value with a TTL leaves the digest of the previous record in the table',
     repeats: 'a cache that skips an uncacheable value without invalidating the old one',
     patches: [{ file: cache, was: 'else this.#digests.delete(hashKey(recordKey));', becomes: '' }],
   },
   {
     name: 'digest-outlives-write',
+    profile: 'combinations',
     bug: 'a hint or a repair of an uncached key leaves the digest of the previous record in the table',
     repeats: 'a second write path that bypasses the invalidation',
     patches: [
@@ -39,7 +41,7 @@ export const brokenCaches: readonly BrokenVersion[] = [
   },
   {
     name: 'range-removal-keeps-generation',
-    profile: 'grow',
+    profile: 'combinations',
     bug: 'a node that gives up a partition keeps its records and digests in the cache',
     repeats: 'a bulk delete that bypasses the invalidation',
     patches: [
@@ -52,6 +54,7 @@ export const brokenCaches: readonly BrokenVersion[] = [
   },
   {
     name: 'fill-replaces-newer-write',
+    profile: 'combinations',
     bug: 'the cache warmer adds a record from its snapshot, although the key has been written since',
     repeats: 'stale sets: Nishtala et al., "Scaling Memcache at Facebook", section 3.2.1',
     patches: [
@@ -60,6 +63,7 @@ export const brokenCaches: readonly BrokenVersion[] = [
   },
   {
     name: 'cache-hides-known-corruption',
+    profile: 'combinations',
     bug: 'a record stays in the cache after a scan of its partition has found it corrupt on disk',
     repeats: 'a scrubber that reports corruption, while reads are still served from memory',
     patches: [{ file: 'src/node/record-events.ts', was: 'recordCache.evict(recordKey);', becomes: '' }],
