@@ -24,6 +24,8 @@ import {
 
 const mib = 2 ** 20;
 const restartSeconds = 60;
+/** The twin must have served gets for longer than the restarted cluster, or its code would be less optimized. */
+const steadySeconds = 90;
 /** The record cache of this budget has room for 10,000,000 keys, so it is still growing when it reaches `grownMiB`. */
 const growthBudgetMiB = 12 * 1024;
 const grownMiB = 2 * 1024;
@@ -98,7 +100,7 @@ export async function restart(context: Context): Promise<void> {
   await session.stop((await open(context, keys)).name);
   const steady = await open(context, keys, { isTwin: true });
   await untilWarm(steady.name, steady.cluster);
-  await steady.program.warmUp(session.directory, { bucket, keys, seconds, putPercent: 0 });
+  const warmUp = await steady.program.run(steady.job(0, steadySeconds), 0);
 
   const restarted = await open(context, keys);
   const elapsed = (): number => (performance.now() - restarted.startedMs) / 1000;
@@ -127,7 +129,7 @@ export async function restart(context: Context): Promise<void> {
     // A warmer that is still running would slow down the twin, which would flatter the ratio.
     atLeast('cache size / steady, which shows that the warmer had finished', cached, 0.95),
   );
-  card.expectNoErrors('restart', [...early, ...own, ...other]);
+  card.expectNoErrors('restart', [warmUp, ...early, ...own, ...other]);
 }
 
 interface GrowthWindow extends Figures {
