@@ -55,7 +55,7 @@ async function readPage(
   const key = { recordKey, partition, ownerClass: stableClassOf(bucket) };
   const receiver = { ...absentSince(forgotten), stamp, requests };
   const offer = (): HistoryOffer | undefined => {
-    const own = acceptor.own(key);
+    const own = acceptor.own(key, true);
     return own && offerHistory(own, store.requests.gaps(key, own.stamp), receiver, requestsMax);
   };
   // The key may be written while the page is read, so check its state both before and after. The earlier

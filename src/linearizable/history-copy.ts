@@ -25,7 +25,7 @@ import type { DataStore } from '../storage/data-store.ts';
 export interface HistoryCopyDependencies {
   readonly layout: ClusterLayout;
   readonly store: Pick<DataStore, 'records' | 'requests'>;
-  readonly acceptor: { own(key: AskedKey): LinearizableRecord | undefined };
+  readonly acceptor: { own(key: AskedKey, unread: boolean): LinearizableRecord | undefined };
   readonly peers: ReachableNodes & { background(node: NodeId): Pick<PeerLink, 'call'> };
 }
 
@@ -121,7 +121,7 @@ export class HistoryCopy {
 
   #wanted(key: AskedKey): WantedHistory | undefined {
     const { acceptor, store } = this.#deps;
-    const record = this.#isOver ? undefined : acceptor.own(key);
+    const record = this.#isOver ? undefined : acceptor.own(key, true);
     if (record === undefined || record.forgotten === 0) return undefined;
     const gaps = store.requests.gaps(key, record.stamp);
     const bound = copyBound(gaps, record);

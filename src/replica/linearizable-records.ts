@@ -106,7 +106,8 @@ export class LinearizableRecords {
    * `refused`, the leader must rewrite the key.
    */
   take(key: AskedKey, record: Uint8Array): Queued<'stored' | 'known' | 'refused'> {
-    const newest = this.#deps.pending.newest(key);
+    // Copies are background work, so they must not evict the records that clients use.
+    const newest = this.#deps.pending.newest(key, true);
     const stamp = stampOfRecord(record, this.#deps.crc32);
     if (newest.kind === 'found' && stampOfRecord(newest.bytes) >= stamp)
       return { outcome: 'known', stored: newest.stored };
@@ -138,7 +139,7 @@ export class LinearizableRecords {
     let stored = newest.kind === 'damaged' ? undefined : newest.stored;
     if (change === 'store' && record !== undefined) {
       // Copy the bytes, because they belong to a network frame and the record may be cached.
-      stored = pending.write(key, newest, copyBytes(record), { sync: true });
+      stored = pending.write(key, newest, copyBytes(record), { sync: true, unread: call.kind === 'copy' });
       this.#trackLockAge(key, record, after as LinearizableRecord);
       if (this.#damages.size > 0) this.#replaced(nameOf(key.recordKey), call);
     } else if (change === 'remove') stored = pending.take(key, newest);
@@ -173,13 +174,16 @@ export class LinearizableRecords {
     } else if (this.#lockAgesMs.size > 0) this.#lockAgesMs.delete(nameOf(key.recordKey));
   }
 
-  /** Returns the local record, including pending writes, or `undefined` if it is missing, unreadable or untrusted. */
-  own(key: AskedKey): LinearizableRecord | undefined {
+  /**
+   * Returns the local record, including pending writes, or `undefined` if it is missing, unreadable or untrusted. See
+   * `PendingRecords.write` for `unread`.
+   */
+  own(key: AskedKey, unread = false): LinearizableRecord | undefined {
     // Don't trust the record of a key that has had a read error, even a transient one. This store may have missed writes while the
     // key was unreadable.
     if (this.#hasOverflowedCorruptionIds) return undefined;
     if (this.#damages.size > 0 && this.#damages.has(nameOf(key.recordKey))) return undefined;
-    const newest = this.#deps.pending.newest(key);
+    const newest = this.#deps.pending.newest(key, unread);
     if (newest.kind !== 'found') return undefined;
     requireLinearizable(newest.bytes);
     return decodeLinearizableRecord(newest.bytes);

@@ -84,6 +84,7 @@ test('an import does not evict keys that clients keep using', async () => {
 test.each([
   ['hint replay', 'cold', noAntiEntropy],
   ['anti-entropy', 'cold', { hints: { bytes_max: 0 } }],
+  ['anti-entropy', 'locks', {}],
 ])('%s of the bucket %s evicts nothing', async (_, bucket, settings) => {
   const cluster = await start(settings);
   await useHot(cluster);
@@ -100,7 +101,7 @@ test.each([
   expect(cluster.nodes.map(evicted)).toEqual([[], [], []]);
 });
 
-test.each(['cold'])('taking over partitions of the bucket %s evicts nothing', async (bucket) => {
+test.each(['cold', 'locks'])('taking over partitions of the bucket %s evicts nothing', async (bucket) => {
   const cluster = await start({}, { nodes: 4 });
   await putCold(cluster, bucket, 500);
   await useHot(cluster);
