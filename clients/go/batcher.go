@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	// batchingCallsMin is the number of calls in flight to an endpoint at which batching starts. With fewer, most messages
+	// batchingCallsMin is the number of calls in flight at which batching starts. With fewer, most messages
 	// would carry a single call, which saves the node nothing.
 	batchingCallsMin = 8
 	// batchedCallsMax stays below the number of operations that a node runs at once for one stream, which is 1,024

@@ -159,17 +159,22 @@ const callsPerRun = 128
 // position returns the next round-robin position among count choices. It advances on every call, or once per run of
 // calls while the client is busy enough to batch them.
 func (es *endpoints) position(count int) int {
+	step := uint32(callsPerRun)
+	if es.busy() {
+		step = 1
+	}
+	return int(es.cursor.Add(step)/callsPerRun) % count
+}
+
+// busy reports whether the endpoints together have enough calls in flight to batch them.
+func (es *endpoints) busy() bool {
 	var inFlight int32
 	for _, e := range es.all {
 		if e.batcher != nil {
 			inFlight += e.batcher.inFlight.Load()
 		}
 	}
-	step := uint32(callsPerRun)
-	if inFlight >= batchingCallsMin {
-		step = 1
-	}
-	return int(es.cursor.Add(step)/callsPerRun) % count
+	return inFlight >= batchingCallsMin
 }
 
 // nextForWatch spreads watches evenly, because each node limits their number. Unlike next, it doesn't skip endpoints that

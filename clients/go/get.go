@@ -224,7 +224,8 @@ func unaryWrite[Request, Response any](
 		// Retries are never batched, so a problem that affects only streams costs a call at most one attempt.
 		if b := a.endpoint.batcher; b != nil && a.count == 1 {
 			defer b.inFlight.Add(-1)
-			if b.inFlight.Add(1) >= batchingCallsMin {
+			// A busy client also batches the first calls of a run, when the endpoint has none in flight yet.
+			if b.inFlight.Add(1) >= batchingCallsMin || c.endpoints.busy() {
 				kv := &batchingClient{KeyValueServiceClient: a.endpoint.kv, batcher: b}
 				response, err = method(kv, ctx, request, grpc.Peer(&to))
 				return kv.sent || to.Addr != nil, err
