@@ -45,20 +45,49 @@ ${lines.join('\n')}
 `;
 }
 
+/** Makes the generated code faster without changing what it does. */
+function speedUp(folder: string): void {
+  for (const name of readdirSync(folder, { recursive: true, encoding: 'utf8' })) {
+    if (!name.endsWith('.ts')) continue;
+    const text = readFileSync(join(folder, name), 'utf8');
+    writeFileSync(join(folder, name), withoutBigIntegers(name, withSharedEmptyBytes(name, text)));
+  }
+}
+
 /**
  * Shares one empty array, which is safe because it can't be modified. ts-proto otherwise allocates one for every `bytes` field
  * before decoding, and a write between nodes has a dozen such fields.
  */
-function shareEmptyBytes(folder: string): void {
+function withSharedEmptyBytes(name: string, text: string): string {
   const empty = 'new Uint8Array(0)';
-  const firstExport = /^export const protobufPackage = /m;
-  for (const name of readdirSync(folder, { recursive: true, encoding: 'utf8' })) {
-    const text = name.endsWith('.ts') ? readFileSync(join(folder, name), 'utf8') : '';
-    if (!text.includes(empty)) continue;
-    if (!firstExport.test(text)) throw new Error(`${name}: ts-proto generated an unexpected file header`);
-    const shared = text.replaceAll(empty, 'noBytes').replace(firstExport, `const noBytes = ${empty};\n\n$&`);
-    writeFileSync(join(folder, name), shared);
+  return text.includes(empty)
+    ? declared(name, text.replaceAll(empty, 'noBytes'), `const noBytes = ${empty};`)
+    : text;
+}
+
+/** ts-proto converts every 64-bit field through a bigint, and then through a string. The response to a get has eight such fields. */
+function withoutBigIntegers(name: string, text: string): string {
+  let faster = text.replace('globalThis.Number(int64.toString())', 'globalThis.Number(int64)');
+  for (const [type, write] of [
+    ['fixed64', 'writer.fixed32(value >>> 0).fixed32(Math.floor(value / 2 ** 32))'],
+    ['uint64', 'value < 2 ** 32 ? writer.uint32(value) : writer.uint64(value)'],
+    ['int64', 'value < 2 ** 32 ? writer.uint32(value) : writer.int64(value)'],
+  ] as const) {
+    const field = new RegExp(`(writer\\.uint32\\(\\d+\\))\\.${type}\\(`, 'g');
+    if (!field.test(faster)) continue;
+    const helper = `function write_${type}(writer: BinaryWriter, value: number | string): BinaryWriter {
+  if (typeof value !== "number" || !Number.isSafeInteger(value) || value < 0) return writer.${type}(value);
+  return ${write};
+}`;
+    faster = declared(name, faster.replace(field, `write_${type}($1, `), helper);
   }
+  return faster;
+}
+
+function declared(name: string, text: string, declaration: string): string {
+  const firstExport = /^export const protobufPackage = /m;
+  if (!firstExport.test(text)) throw new Error(`${name}: ts-proto generated an unexpected file header`);
+  return text.replace(firstExport, `${declaration}\n\n$&`);
 }
 
 const scratch = mkdtempSync(join(tmpdir(), 'kindred-generate-'));
@@ -66,7 +95,7 @@ try {
   // A package provides the health service, so its proto file is used only for reflection.
   buf('generate', '--exclude-path', 'proto/grpc', '--output', scratch);
   const generated = join(scratch, 'src/gen');
-  shareEmptyBytes(generated);
+  speedUp(generated);
 
   // Include only the client API, not the peer protocol. Keep the comments, so that grpcurl can show them.
   const set = join(scratch, 'descriptors.binpb');

@@ -80,6 +80,7 @@ export class Coordinator implements Coordination {
     this.#reads = new ReadCoordinator(this.#deps, options);
     this.#sharedReads = new SharedReads({
       env: dependencies.env,
+      hash64: dependencies.hash64,
       read: (operation) => this.#readsFor(operation).read(operation),
       shared: (count) => dependencies.metrics.sharedReads.add(count),
     });

@@ -3,6 +3,7 @@
 import type { ReplicaFailureReason } from '../core/coordinator/failure.ts';
 import { absentDigest } from '../core/coordinator/read-core.ts';
 import { type NodeId, nodeId, replicaId } from '../core/identity.ts';
+import { nameOfDigest } from '../env/xxhash.ts';
 import { Origin, type ReplicaError, ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
 import type { Span } from '../observe/tracing/span.ts';
 import type { CallOutcome } from '../peer-link/call-outcome.ts';
@@ -12,7 +13,6 @@ import { type RequestFailure, typedOutcome } from '../peer-link/peer-request.ts'
 import { tracedLink } from '../peer-link/traced-calls.ts';
 import {
   digestLength,
-  digestName,
   type FailedCall,
   type FindResponse,
   type ForwardResponse,
@@ -87,7 +87,7 @@ export class PeerReplica implements ReplicaClient {
         if (!found) return done({ kind: 'digest', digest: absentDigest });
         // Reject a malformed digest, because an empty one would be read as "no record".
         if (digest.length !== digestLength) return done(failed('lost'));
-        return done({ kind: 'digest', digest: digestName(digest) });
+        return done({ kind: 'digest', digest: nameOfDigest(digest) });
       }
       return done({ kind: 'record', bytes: found ? record : undefined });
     };

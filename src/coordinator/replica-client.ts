@@ -174,11 +174,6 @@ export function digestOfBytes(record: Uint8Array | undefined): Digest {
   return digestName64(record);
 }
 
-/** Converts eight digest bytes to a comparable string. */
-export function digestName(digest: Uint8Array): Digest {
-  return Buffer.from(digest.buffer, digest.byteOffset, digest.byteLength).toString('latin1');
-}
-
 export interface PeerHealth {
   isUp(node: NodeId): boolean;
   /** Returns the smoothed round-trip time, or 0 for the local node. */

@@ -12,6 +12,8 @@ class Reads {
   readonly counts: number[] = [];
   readonly #reads = new SharedReads({
     env: this.env,
+    // Every key has the same hash.
+    hash64: () => ({ high: 0, low: 0 }),
     read: () => {
       const response = Promise.withResolvers<ReadResult>();
       this.running.push(response);

@@ -4,15 +4,16 @@
  * every write that was acknowledged before the reader's request.
  */
 
+import { equalBytes } from '../core/bytes.ts';
 import { areSameStrengths, staysLocal } from '../core/coordinator/consistency-level.ts';
-import { RenewedMap } from '../core/renewed-map.ts';
+import type { Hash64 } from '../core/layout/token.ts';
 import type { Env, Timer } from '../env/env.ts';
-import { nameOf } from '../env/key-name.ts';
 import { sharesWork } from '../observe/tracing/span.ts';
 import type { ReadOperation, ReadResult } from './operation.ts';
 
 export interface SharedReadsDependencies {
   readonly env: Env;
+  readonly hash64: Hash64;
   readonly read: (operation: ReadOperation) => Promise<ReadResult>;
   /** Reports the number of readers that shared a read. */
   readonly shared: (count: number) => void;
@@ -27,11 +28,14 @@ interface WaitingReads {
 }
 
 interface ReadKey {
-  readonly name: string;
+  readonly slot: number;
+  readonly recordKey: Uint8Array;
   running: number;
   waiting: WaitingReads | undefined;
 }
 
+/** The size of the table of keys with reads in flight. It's a power of two. */
+const slots = 1_024;
 /** Once this many reads of one key are in flight, further reads are coalesced. */
 const runningMax = 4;
 /** The maximum time to wait for earlier reads, which may be stuck on an unresponsive replica. */
@@ -41,7 +45,8 @@ const deadlinesApartMsMax = 500;
 
 export class SharedReads {
   readonly #deps: SharedReadsDependencies;
-  readonly #keys = new RenewedMap<string, ReadKey>();
+  /** Indexed by the key's hash, because a Map would cost every read a string. A key whose slot is taken isn't coalesced for now. */
+  readonly #keys = new Array<ReadKey | undefined>(slots).fill(undefined);
 
   constructor(dependencies: SharedReadsDependencies) {
     this.#deps = dependencies;
@@ -51,12 +56,13 @@ export class SharedReads {
   read(operation: ReadOperation): Promise<ReadResult> {
     // Local reads are counted separately, so that they never wait for a read that involves another region.
     const isLocal = staysLocal(operation.strength) && canShare(operation);
-    const name = isLocal ? `local ${nameOf(operation.recordKey)}` : nameOf(operation.recordKey);
-    let key = this.#keys.get(name);
+    const { recordKey } = operation;
+    const slot = (this.#deps.hash64(recordKey).low ^ Number(isLocal)) & (slots - 1);
+    let key = this.#keys[slot];
     if (key === undefined) {
-      key = { name, running: 0, waiting: undefined };
-      this.#keys.set(name, key);
-    }
+      key = { slot, recordKey, running: 0, waiting: undefined };
+      this.#keys[slot] = key;
+    } else if (!equalBytes(key.recordKey, recordKey)) return this.#deps.read(operation);
     const { env } = this.#deps;
     // This fault injection is safe because the threshold for coalescing reads doesn't affect correctness.
     const isHot = key.running >= runningMax || (key.running > 0 && env.rarePath('reads-share-early'));
@@ -81,7 +87,7 @@ export class SharedReads {
     const ended = (): void => {
       key.running--;
       if (key.waiting !== undefined) this.#beginWaiting(key);
-      else if (key.running === 0) this.#keys.delete(key.name);
+      else if (key.running === 0) this.#keys[key.slot] = undefined;
     };
     result.then(ended, ended);
     return result;

@@ -6,10 +6,19 @@ import type { Env } from './env.ts';
 /** Node fires a timer immediately if its delay is longer than this. */
 const delayMsMax = 2 ** 31 - 1;
 
+/** `performance.now()` reads the same clock, but takes twice as long, and a request reads the clock about ten times. */
+const { hrtime } = process;
+const originMs = hrtimeMs() - performance.now();
+
+function hrtimeMs(): number {
+  const time = hrtime();
+  return time[0] * 1e3 + time[1] / 1e6;
+}
+
 export function systemEnv(): Env {
   return {
     clock: {
-      monotonicMs: () => performance.now(),
+      monotonicMs: () => hrtimeMs() - originMs,
       // Use `Date.now()`, because `performance.timeOrigin + performance.now()` doesn't reflect clock adjustments. Millisecond
       // precision is enough, because the hybrid clock breaks ties.
       wallMicros: () => Date.now() * 1000,

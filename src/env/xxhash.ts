@@ -9,7 +9,7 @@ import type { Hash64, Token } from '../core/layout/token.ts';
 // The top-level await ensures that nothing here runs before the 4 KB module is compiled.
 const { h64Raw } = await xxhash();
 const halves = new DataView(new ArrayBuffer(8));
-const halvesBytes: Buffer = Buffer.from(halves.buffer);
+const halvesBytes = new Uint8Array(halves.buffer);
 
 /** Returns xxh64 with seed 0. */
 export const hash64: Hash64 = seededHash64(0n);
@@ -57,5 +57,11 @@ export function digestOfHash({ high, low }: Token): Uint8Array {
 /** Returns the digest as a string with one character per byte. */
 export function digestName64(bytes: Uint8Array): string {
   halves.setBigUint64(0, h64Raw(bytes));
-  return halvesBytes.toString('latin1');
+  return nameOfDigest(halvesBytes);
+}
+
+/** Converts the result of `digest64` to that of `digestName64`. */
+export function nameOfDigest(digest: Uint8Array): string {
+  const byte = (at: number): number => digest[at] as number;
+  return String.fromCharCode(byte(0), byte(1), byte(2), byte(3), byte(4), byte(5), byte(6), byte(7));
 }

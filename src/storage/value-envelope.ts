@@ -4,6 +4,8 @@
  * corrupt index returns for the wrong key.
  */
 
+import { allocateBytes } from '../core/byte-slab.ts';
+
 /** Computes the CRC-32 (IEEE) of `bytes`, continuing from `start`. Compatible with `crc32` from node:zlib. */
 export type Crc32 = (bytes: Uint8Array, start?: number) => number;
 
@@ -12,9 +14,7 @@ const crcLength = 4;
 /** Appends the checksum to `payload`. */
 export function sealValue(crc32: Crc32, engineKey: Uint8Array, payload: Uint8Array): Uint8Array {
   const at = payload.length;
-  // Uninitialized pooled memory is safe here, because every byte is written below.
-  const { buffer, byteOffset } = Buffer.allocUnsafe(at + crcLength);
-  const value = new Uint8Array(buffer, byteOffset, at + crcLength);
+  const value = allocateBytes(at + crcLength);
   const sum = crc32(payload, crc32(engineKey));
   value.set(payload);
   value[at] = sum >>> 24;
@@ -29,6 +29,7 @@ export function openValue(crc32: Crc32, engineKey: Uint8Array, value: Uint8Array
   const payloadLength = value.length - crcLength;
   if (payloadLength < 0) return undefined;
   const payload = value.subarray(0, payloadLength);
-  const stored = new DataView(value.buffer, value.byteOffset, value.byteLength).getUint32(payloadLength);
+  let stored = 0;
+  for (let at = payloadLength; at < value.length; at++) stored = stored * 256 + (value[at] as number);
   return crc32(payload, crc32(engineKey)) === stored ? payload : undefined;
 }

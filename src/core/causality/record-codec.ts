@@ -112,12 +112,12 @@ export function decodeRecord(bytes: Uint8Array, crc32?: Crc32): VersionedRecord 
   return state === undefined ? { clock, versions } : { clock, versions, state };
 }
 
-function hasClosedClock([first]: Uint8Array): boolean {
-  return (first as number) % withState === 0;
+function hasClosedClock(bytes: Uint8Array): boolean {
+  return (bytes[0] as number) % withState === 0;
 }
 
-function hasState([first]: Uint8Array): boolean {
-  return (first as number) > withState;
+function hasState(bytes: Uint8Array): boolean {
+  return (bytes[0] as number) > withState;
 }
 
 /** Verifies the checksum and decodes only the record's clock. */

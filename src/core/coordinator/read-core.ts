@@ -47,6 +47,7 @@ export interface Held {
 }
 
 interface Response {
+  readonly node: NodeId;
   readonly digest: Digest;
   /** The digest of the replica's first response. Unlike `digest`, it doesn't change when the replica is repaired. */
   readonly firstDigest: Digest;
@@ -65,7 +66,8 @@ export class ReadCore {
   #fetchingBits = 0;
   #respondedBits = 0;
   #failedBits = 0;
-  readonly #responses = new Map<NodeId, Response>();
+  /** In order of arrival. A short array is several times cheaper than a Map. */
+  #responses: Response[] = [];
   /** This field and the next three are allocated lazily, because most reads don't need them. */
   #failures: ReplicaFailure[] | undefined;
   /** The replicas whose record failed its checksum. They don't count as responses, but every repair includes them. */
@@ -98,8 +100,7 @@ export class ReadCore {
     const bit = this.#endWait(from);
     if (bit === 0) return;
     this.#respondedBits |= bit;
-    this.#responses.set(from, { digest, firstDigest: digest, full: true, record });
-    this.#merged = undefined;
+    this.#keep({ node: from, digest, firstDigest: digest, full: true, record });
   }
 
   responseDigest(from: NodeId, digest: Digest): void {
@@ -113,8 +114,7 @@ export class ReadCore {
     this.#awaitedBits &= ~bit;
     this.#respondedBits |= bit;
     const full = digest === absentDigest;
-    this.#responses.set(from, { digest, firstDigest: digest, full, record: undefined });
-    this.#merged = undefined;
+    this.#keep({ node: from, digest, firstDigest: digest, full, record: undefined });
   }
 
   /** Handles the failure of the latest read or repair request to a replica. */
@@ -129,7 +129,7 @@ export class ReadCore {
     // The replica's record may still be in flight. Stop waiting for it, and ignore it if it arrives.
     this.#awaitedBits &= ~bit;
     this.#fetchingBits &= ~bit;
-    this.#responses.delete(from);
+    this.#responses = this.#responses.filter(({ node }) => node !== from);
     this.#respondedBits &= ~bit;
     this.#failedBits |= bit;
     if (reason === 'record-damaged') {
@@ -153,11 +153,11 @@ export class ReadCore {
       this.#setRestored(from, (held ?? sent).digest);
       return;
     }
-    const response = this.#responses.get(from);
+    const response = this.#responseOf(from);
     if (response === undefined) return;
     // The replica now has the record that was sent. If more versions have arrived since then, the next repair sends them.
-    this.#responses.set(from, { ...(held ?? sent), firstDigest: response.firstDigest, full: true });
-    this.#merged = undefined;
+    const { digest, record } = held ?? sent;
+    this.#keep({ node: from, digest, firstDigest: response.firstDigest, full: true, record });
   }
 
   /** Returns whether the node's record failed its checksum, in which case a repair replaces it. */
@@ -168,17 +168,17 @@ export class ReadCore {
   /** Returns whether enough intact replicas have responded to replace the node's corrupt record. See `restoreGroupsOf`. */
   canRestore(node: NodeId, restoreFrom: readonly ResponseGroup[]): boolean {
     const groups = restoreFrom.filter(({ nodes }) => nodes.includes(node));
-    return lackingGroup(groups, (other) => this.#responses.has(other)) === undefined;
+    return lackingGroup(groups, (other) => this.#hasResponded(other)) === undefined;
   }
 
   /** Returns whether enough intact replicas in each group have responded. */
   hasResponses(groups: readonly ResponseGroup[]): boolean {
-    return lackingGroup(groups, (node) => this.#responses.has(node)) === undefined;
+    return lackingGroup(groups, (node) => this.#hasResponded(node)) === undefined;
   }
 
   /** Returns whether the replica's record equals the record merged from all responses. */
   holdsMerge(node: NodeId): boolean {
-    return this.#responses.get(node)?.digest === this.#merge().digest;
+    return this.#responseOf(node)?.digest === this.#merge().digest;
   }
 
   /** Switches to a fallback level. Responses that were already received still count. */
@@ -237,9 +237,8 @@ export class ReadCore {
   behind(): readonly NodeId[] {
     const { digest } = this.#merge();
     const nodes: NodeId[] = [];
-    for (const [node, response] of this.#responses) {
-      if (response.digest !== digest && this.#canRepair(node)) nodes.push(node);
-    }
+    for (const response of this.#responses)
+      if (response.digest !== digest && this.#canRepair(response.node)) nodes.push(response.node);
     for (const node of this.#corrupt ?? none) {
       if (this.#restored?.get(node) !== digest && !this.#repairing?.has(node)) nodes.push(node);
     }
@@ -250,7 +249,7 @@ export class ReadCore {
   get agreed(): number {
     const { digest } = this.#merge();
     let count = 0;
-    for (const response of this.#responses.values()) if (response.firstDigest === digest) count++;
+    for (const response of this.#responses) if (response.firstDigest === digest) count++;
     return count;
   }
 
@@ -263,7 +262,7 @@ export class ReadCore {
   }
 
   get answered(): number {
-    return this.#responses.size;
+    return this.#responses.length;
   }
 
   /**
@@ -271,7 +270,7 @@ export class ReadCore {
    * describe the first group.
    */
   get shortfall(): Shortfall {
-    const hasResponded = (node: NodeId): boolean => this.#responses.has(node);
+    const hasResponded = (node: NodeId): boolean => this.#hasResponded(node);
     const group = lackingGroup(this.#groups, hasResponded) ?? (this.#groups[0] as ResponseGroup);
     return shortfallOf(group, countIn(group, hasResponded));
   }
@@ -304,8 +303,8 @@ export class ReadCore {
     if (record === undefined) return { kind: 'answer', record };
     const behind: NodeId[] = [];
     let holderBits = 0;
-    for (const [node, response] of this.#responses) {
-      if (response.digest === digest) holderBits |= this.#bitOf(node);
+    for (const { node, digest: held } of this.#responses) {
+      if (held === digest) holderBits |= this.#bitOf(node);
       else if (this.#canRepair(node)) behind.push(node);
     }
     const { restoreFrom } = this.#options;
@@ -330,32 +329,49 @@ export class ReadCore {
     // A restore counts every replica that has responded, so it needs all their records.
     if (!this.#isHedged || this.#options.restoreFrom !== undefined) return false;
     let fullBits = 0;
-    for (const [node, { full }] of this.#responses) if (full) fullBits |= this.#bitOf(node);
+    for (const { node, full } of this.#responses) if (full) fullBits |= this.#bitOf(node);
     return this.#isMetBy(fullBits);
   }
 
   /** Returns one replica for each digest that matches none of the records received so far. */
-  #toFetch(): NodeId[] {
-    const known = new Set<Digest>();
-    for (const response of this.#responses.values()) {
-      // The record that the replica had before it was repaired is already merged, so its digest is known too.
-      if (response.full) known.add(response.digest).add(response.firstDigest);
+  #toFetch(): readonly NodeId[] {
+    let wanted: readonly Response[] = none;
+    for (const response of this.#responses) {
+      const { node, digest, full } = response;
+      if (full || this.#hasRecord(digest) || (this.#fetchingBits & this.#bitOf(node)) !== 0) continue;
+      if (!wanted.some((other) => other.digest === digest)) wanted = [...wanted, response];
     }
-    const nodes: NodeId[] = [];
-    for (const [node, response] of this.#responses) {
-      if (response.full || known.has(response.digest) || (this.#fetchingBits & this.#bitOf(node)) !== 0)
-        continue;
-      known.add(response.digest);
-      nodes.push(node);
-    }
-    return nodes;
+    return wanted === none ? none : wanted.map(({ node }) => node);
+  }
+
+  /** The record that a replica had before it was repaired is already merged, so its digest counts too. */
+  #hasRecord(digest: Digest): boolean {
+    for (const response of this.#responses)
+      if (response.full && (response.digest === digest || response.firstDigest === digest)) return true;
+    return false;
+  }
+
+  /** Adds a response, or replaces the replica's earlier one. */
+  #keep(response: Response): void {
+    const at = this.#responses.findIndex(({ node }) => node === response.node);
+    if (at < 0) this.#responses.push(response);
+    else this.#responses[at] = response;
+    this.#merged = undefined;
+  }
+
+  #responseOf(replica: NodeId): Response | undefined {
+    return this.#responses.find(({ node }) => node === replica);
+  }
+
+  #hasResponded(node: NodeId): boolean {
+    return (this.#respondedBits & this.#bitOf(node)) !== 0;
   }
 
   #merge(): Held {
     if (this.#merged !== undefined) return this.#merged;
     let record: VersionedRecord | undefined;
     let digest = absentDigest;
-    for (const response of this.#responses.values()) {
+    for (const response of this.#responses) {
       if (response.record === undefined) continue;
       if (record === undefined) {
         record = response.record;

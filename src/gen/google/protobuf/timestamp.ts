@@ -7,6 +7,11 @@
 /* eslint-disable */
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 
+function write_int64(writer: BinaryWriter, value: number | string): BinaryWriter {
+  if (typeof value !== "number" || !Number.isSafeInteger(value) || value < 0) return writer.int64(value);
+  return value < 2 ** 32 ? writer.uint32(value) : writer.int64(value);
+}
+
 export const protobufPackage = "google.protobuf";
 
 export const protobufFileName = "google/protobuf/timestamp.proto";
@@ -126,7 +131,7 @@ function createBaseTimestamp(): Timestamp {
 export const Timestamp: MessageFns<Timestamp> = {
   encode(message: Timestamp, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.seconds !== 0) {
-      writer.uint32(8).int64(message.seconds);
+      write_int64(writer.uint32(8), message.seconds);
     }
     if (message.nanos !== 0) {
       writer.uint32(16).int32(message.nanos);
@@ -236,7 +241,7 @@ function timestampToJson(seconds: number, nanos: number): string {
 }
 
 function longToNumber(int64: { toString(): string }): number {
-  const num = globalThis.Number(int64.toString());
+  const num = globalThis.Number(int64);
   if (num > globalThis.Number.MAX_SAFE_INTEGER) {
     throw new globalThis.Error("Value is larger than Number.MAX_SAFE_INTEGER");
   }

@@ -11,6 +11,11 @@ import { Timestamp } from "../../google/protobuf/timestamp.ts";
 
 const noBytes = new Uint8Array(0);
 
+function write_uint64(writer: BinaryWriter, value: number | string): BinaryWriter {
+  if (typeof value !== "number" || !Number.isSafeInteger(value) || value < 0) return writer.uint64(value);
+  return value < 2 ** 32 ? writer.uint32(value) : writer.uint64(value);
+}
+
 export const protobufPackage = "kindred.v1";
 
 export const protobufFileName = "kindred/v1/access.proto";
@@ -669,10 +674,10 @@ function createBaseQuota(): Quota {
 export const Quota: MessageFns<Quota> = {
   encode(message: Quota, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.operationsPerSecond !== 0) {
-      writer.uint32(8).uint64(message.operationsPerSecond);
+      write_uint64(writer.uint32(8), message.operationsPerSecond);
     }
     if (message.bytesPerSecond !== 0) {
-      writer.uint32(16).uint64(message.bytesPerSecond);
+      write_uint64(writer.uint32(16), message.bytesPerSecond);
     }
     return writer;
   },
@@ -768,7 +773,7 @@ export const BucketQuota: MessageFns<BucketQuota> = {
       Quota.encode(message.quota, writer.uint32(18).fork()).join();
     }
     if (message.storedBytes !== 0) {
-      writer.uint32(24).uint64(message.storedBytes);
+      write_uint64(writer.uint32(24), message.storedBytes);
     }
     return writer;
   },
@@ -1079,7 +1084,7 @@ export const GetAccessResponse: MessageFns<GetAccessResponse> = {
       BucketQuota.encode(v!, writer.uint32(42).fork()).join();
     }
     if (message.mapNumber !== undefined) {
-      writer.uint32(48).uint64(message.mapNumber);
+      write_uint64(writer.uint32(48), message.mapNumber);
     }
     return writer;
   },
@@ -1461,7 +1466,7 @@ export const ChangeAccessRequest: MessageFns<ChangeAccessRequest> = {
       AccessChange.encode(v!, writer.uint32(10).fork()).join();
     }
     if (message.ifMapNumber !== undefined) {
-      writer.uint32(16).uint64(message.ifMapNumber);
+      write_uint64(writer.uint32(16), message.ifMapNumber);
     }
     return writer;
   },
@@ -1549,7 +1554,7 @@ function createBaseChangeAccessResponse(): ChangeAccessResponse {
 export const ChangeAccessResponse: MessageFns<ChangeAccessResponse> = {
   encode(message: ChangeAccessResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.mapNumber !== 0) {
-      writer.uint32(8).uint64(message.mapNumber);
+      write_uint64(writer.uint32(8), message.mapNumber);
     }
     return writer;
   },
@@ -1944,7 +1949,7 @@ function fromJsonTimestamp(o: any): Timestamp {
 }
 
 function longToNumber(int64: { toString(): string }): number {
-  const num = globalThis.Number(int64.toString());
+  const num = globalThis.Number(int64);
   if (num > globalThis.Number.MAX_SAFE_INTEGER) {
     throw new globalThis.Error("Value is larger than Number.MAX_SAFE_INTEGER");
   }

@@ -23,6 +23,11 @@ import {
   handoffToJSON,
 } from "./types.ts";
 
+function write_uint64(writer: BinaryWriter, value: number | string): BinaryWriter {
+  if (typeof value !== "number" || !Number.isSafeInteger(value) || value < 0) return writer.uint64(value);
+  return value < 2 ** 32 ? writer.uint32(value) : writer.uint64(value);
+}
+
 export const protobufPackage = "kindred.v1";
 
 export const protobufFileName = "kindred/v1/bucket.proto";
@@ -230,7 +235,7 @@ export const Bucket: MessageFns<Bucket> = {
       Duration.encode(message.defaultTtl, writer.uint32(114).fork()).join();
     }
     if (message.maxValueBytes !== 0) {
-      writer.uint32(136).uint64(message.maxValueBytes);
+      write_uint64(writer.uint32(136), message.maxValueBytes);
     }
     globalThis.Object.entries(message.copies).forEach(([key, value]: [string, number]) => {
       Bucket_CopiesEntry.encode({ key: key as any, value }, writer.uint32(162).fork()).join();
@@ -1003,7 +1008,7 @@ export type DeepPartial<T> = T extends Builtin ? T
   : Partial<T>;
 
 function longToNumber(int64: { toString(): string }): number {
-  const num = globalThis.Number(int64.toString());
+  const num = globalThis.Number(int64);
   if (num > globalThis.Number.MAX_SAFE_INTEGER) {
     throw new globalThis.Error("Value is larger than Number.MAX_SAFE_INTEGER");
   }

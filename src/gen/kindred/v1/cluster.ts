@@ -10,6 +10,11 @@ import type { CallContext, CallOptions } from "nice-grpc-common";
 import { Duration } from "../../google/protobuf/duration.ts";
 import { ConsistencyLevel, consistencyLevelFromJSON, consistencyLevelToJSON } from "./types.ts";
 
+function write_uint64(writer: BinaryWriter, value: number | string): BinaryWriter {
+  if (typeof value !== "number" || !Number.isSafeInteger(value) || value < 0) return writer.uint64(value);
+  return value < 2 ** 32 ? writer.uint32(value) : writer.uint64(value);
+}
+
 export const protobufPackage = "kindred.v1";
 
 export const protobufFileName = "kindred/v1/cluster.proto";
@@ -1812,7 +1817,7 @@ export const ChangePlan: MessageFns<ChangePlan> = {
       writer.uint32(10).string(message.id);
     }
     if (message.mapNumber !== 0) {
-      writer.uint32(16).uint64(message.mapNumber);
+      write_uint64(writer.uint32(16), message.mapNumber);
     }
     if (message.copiesMoved !== 0) {
       writer.uint32(24).uint32(message.copiesMoved);
@@ -2208,7 +2213,7 @@ function createBaseApplyChangeResponse(): ApplyChangeResponse {
 export const ApplyChangeResponse: MessageFns<ApplyChangeResponse> = {
   encode(message: ApplyChangeResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.mapNumber !== 0) {
-      writer.uint32(8).uint64(message.mapNumber);
+      write_uint64(writer.uint32(8), message.mapNumber);
     }
     if (message.isComplete !== undefined) {
       writer.uint32(16).bool(message.isComplete);
@@ -2368,7 +2373,7 @@ function createBaseAbortChangeResponse(): AbortChangeResponse {
 export const AbortChangeResponse: MessageFns<AbortChangeResponse> = {
   encode(message: AbortChangeResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.mapNumber !== 0) {
-      writer.uint32(8).uint64(message.mapNumber);
+      write_uint64(writer.uint32(8), message.mapNumber);
     }
     return writer;
   },
@@ -2546,7 +2551,7 @@ function createBaseRecoverClusterResponse(): RecoverClusterResponse {
 export const RecoverClusterResponse: MessageFns<RecoverClusterResponse> = {
   encode(message: RecoverClusterResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.mapNumber !== 0) {
-      writer.uint32(8).uint64(message.mapNumber);
+      write_uint64(writer.uint32(8), message.mapNumber);
     }
     for (const v of message.deciders) {
       writer.uint32(18).string(v!);
@@ -2839,7 +2844,7 @@ export const ClusterStatus: MessageFns<ClusterStatus> = {
       writer.uint32(10).string(message.clusterId);
     }
     if (message.mapNumber !== 0) {
-      writer.uint32(16).uint64(message.mapNumber);
+      write_uint64(writer.uint32(16), message.mapNumber);
     }
     for (const v of message.members) {
       ClusterMember.encode(v!, writer.uint32(26).fork()).join();
@@ -3268,10 +3273,10 @@ export const MemberProgress: MessageFns<MemberProgress> = {
       writer.uint32(24).uint32(message.partitionsDone);
     }
     if (message.records !== 0) {
-      writer.uint32(32).uint64(message.records);
+      write_uint64(writer.uint32(32), message.records);
     }
     if (message.bytes !== 0) {
-      writer.uint32(40).uint64(message.bytes);
+      write_uint64(writer.uint32(40), message.bytes);
     }
     return writer;
   },
@@ -3402,7 +3407,7 @@ export const ClusterChange: MessageFns<ClusterChange> = {
       writer.uint32(16).int32(message.step);
     }
     if (message.mapNumber !== 0) {
-      writer.uint32(24).uint64(message.mapNumber);
+      write_uint64(writer.uint32(24), message.mapNumber);
     }
     if (message.duration !== undefined) {
       Duration.encode(message.duration, writer.uint32(34).fork()).join();
@@ -3890,7 +3895,7 @@ function createBaseCreateBucketResponse(): CreateBucketResponse {
 export const CreateBucketResponse: MessageFns<CreateBucketResponse> = {
   encode(message: CreateBucketResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.mapNumber !== 0) {
-      writer.uint32(8).uint64(message.mapNumber);
+      write_uint64(writer.uint32(8), message.mapNumber);
     }
     return writer;
   },
@@ -4163,7 +4168,7 @@ function createBaseUpdateBucketResponse(): UpdateBucketResponse {
 export const UpdateBucketResponse: MessageFns<UpdateBucketResponse> = {
   encode(message: UpdateBucketResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.mapNumber !== 0) {
-      writer.uint32(8).uint64(message.mapNumber);
+      write_uint64(writer.uint32(8), message.mapNumber);
     }
     if (message.isCopied !== false) {
       writer.uint32(16).bool(message.isCopied);
@@ -4323,7 +4328,7 @@ function createBaseDeleteBucketResponse(): DeleteBucketResponse {
 export const DeleteBucketResponse: MessageFns<DeleteBucketResponse> = {
   encode(message: DeleteBucketResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.mapNumber !== 0) {
-      writer.uint32(8).uint64(message.mapNumber);
+      write_uint64(writer.uint32(8), message.mapNumber);
     }
     return writer;
   },
@@ -4451,7 +4456,7 @@ export const ExportConfigurationResponse: MessageFns<ExportConfigurationResponse
       writer.uint32(10).string(message.configuration);
     }
     if (message.recentRevision !== undefined) {
-      writer.uint32(16).uint64(message.recentRevision);
+      write_uint64(writer.uint32(16), message.recentRevision);
     }
     return writer;
   },
@@ -4540,7 +4545,7 @@ export const AdvanceRevisionsRequest: MessageFns<AdvanceRevisionsRequest> = {
       writer.uint32(10).string(message.bucket);
     }
     if (message.minRevision !== 0) {
-      writer.uint32(16).uint64(message.minRevision);
+      write_uint64(writer.uint32(16), message.minRevision);
     }
     return writer;
   },
@@ -4626,7 +4631,7 @@ function createBaseAdvanceRevisionsResponse(): AdvanceRevisionsResponse {
 export const AdvanceRevisionsResponse: MessageFns<AdvanceRevisionsResponse> = {
   encode(message: AdvanceRevisionsResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.revisionFloor !== 0) {
-      writer.uint32(8).uint64(message.revisionFloor);
+      write_uint64(writer.uint32(8), message.revisionFloor);
     }
     return writer;
   },
@@ -4973,7 +4978,7 @@ export type DeepPartial<T> = T extends Builtin ? T
   : Partial<T>;
 
 function longToNumber(int64: { toString(): string }): number {
-  const num = globalThis.Number(int64.toString());
+  const num = globalThis.Number(int64);
   if (num > globalThis.Number.MAX_SAFE_INTEGER) {
     throw new globalThis.Error("Value is larger than Number.MAX_SAFE_INTEGER");
   }

@@ -12,6 +12,16 @@ import { Timestamp } from "../../google/protobuf/timestamp.ts";
 import { Node, NodeState, nodeStateFromJSON, nodeStateToJSON, RegionStatus } from "./topology.ts";
 import { ItemStatus, Key, VectorClock, Version } from "./types.ts";
 
+function write_fixed64(writer: BinaryWriter, value: number | string): BinaryWriter {
+  if (typeof value !== "number" || !Number.isSafeInteger(value) || value < 0) return writer.fixed64(value);
+  return writer.fixed32(value >>> 0).fixed32(Math.floor(value / 2 ** 32));
+}
+
+function write_uint64(writer: BinaryWriter, value: number | string): BinaryWriter {
+  if (typeof value !== "number" || !Number.isSafeInteger(value) || value < 0) return writer.uint64(value);
+  return value < 2 ** 32 ? writer.uint32(value) : writer.uint64(value);
+}
+
 export const protobufPackage = "kindred.v1";
 
 export const protobufFileName = "kindred/v1/diagnostic.proto";
@@ -606,7 +616,7 @@ export const ReplicaView: MessageFns<ReplicaView> = {
       writer.uint32(42).string(message.contextText);
     }
     if (message.storedBytes !== 0) {
-      writer.uint32(48).uint64(message.storedBytes);
+      write_uint64(writer.uint32(48), message.storedBytes);
     }
     if (message.error !== undefined) {
       ItemStatus.encode(message.error, writer.uint32(66).fork()).join();
@@ -615,7 +625,7 @@ export const ReplicaView: MessageFns<ReplicaView> = {
       writer.uint32(72).bool(message.damaged);
     }
     if (message.replicaId !== undefined) {
-      writer.uint32(81).fixed64(message.replicaId);
+      write_fixed64(writer.uint32(81), message.replicaId);
     }
     if (message.clock !== undefined) {
       VectorClock.encode(message.clock, writer.uint32(90).fork()).join();
@@ -1032,7 +1042,7 @@ export const GetNodeStatusResponse_GaugesEntry: MessageFns<GetNodeStatusResponse
       writer.uint32(10).string(message.key);
     }
     if (message.value !== 0) {
-      writer.uint32(16).uint64(message.value);
+      write_uint64(writer.uint32(16), message.value);
     }
     return writer;
   },
@@ -1365,13 +1375,13 @@ export const MemberHealth: MessageFns<MemberHealth> = {
       GetHotSpotsResponse.encode(message.hotSpots, writer.uint32(82).fork()).join();
     }
     if (message.diskTotalBytes !== 0) {
-      writer.uint32(88).uint64(message.diskTotalBytes);
+      write_uint64(writer.uint32(88), message.diskTotalBytes);
     }
     if (message.diskFreeBytes !== 0) {
-      writer.uint32(96).uint64(message.diskFreeBytes);
+      write_uint64(writer.uint32(96), message.diskFreeBytes);
     }
     if (message.dataBytes !== 0) {
-      writer.uint32(104).uint64(message.dataBytes);
+      write_uint64(writer.uint32(104), message.dataBytes);
     }
     if (message.regionStatus !== undefined) {
       RegionStatus.encode(message.regionStatus, writer.uint32(114).fork()).join();
@@ -1727,7 +1737,7 @@ export const MemberHealth_GaugesEntry: MessageFns<MemberHealth_GaugesEntry> = {
       writer.uint32(10).string(message.key);
     }
     if (message.value !== 0) {
-      writer.uint32(16).uint64(message.value);
+      write_uint64(writer.uint32(16), message.value);
     }
     return writer;
   },
@@ -1883,13 +1893,13 @@ export const TrafficSample: MessageFns<TrafficSample> = {
       Duration.encode(message.uptime, writer.uint32(10).fork()).join();
     }
     if (message.reads !== 0) {
-      writer.uint32(16).uint64(message.reads);
+      write_uint64(writer.uint32(16), message.reads);
     }
     if (message.writes !== 0) {
-      writer.uint32(24).uint64(message.writes);
+      write_uint64(writer.uint32(24), message.writes);
     }
     if (message.errors !== 0) {
-      writer.uint32(32).uint64(message.errors);
+      write_uint64(writer.uint32(32), message.errors);
     }
     if (message.latencyCounts.length !== 0) {
       writer.uint32(42).fork();
@@ -2130,10 +2140,10 @@ export const BucketSample: MessageFns<BucketSample> = {
       writer.uint32(17).double(message.fraction);
     }
     if (message.keys !== 0) {
-      writer.uint32(24).uint64(message.keys);
+      write_uint64(writer.uint32(24), message.keys);
     }
     if (message.bytes !== 0) {
-      writer.uint32(32).uint64(message.bytes);
+      write_uint64(writer.uint32(32), message.bytes);
     }
     if (message.isTruncated !== false) {
       writer.uint32(40).bool(message.isTruncated);
@@ -2375,16 +2385,16 @@ export const PeerView: MessageFns<PeerView> = {
       writer.uint32(25).double(message.phi);
     }
     if (message.hints !== 0) {
-      writer.uint32(32).uint64(message.hints);
+      write_uint64(writer.uint32(32), message.hints);
     }
     if (message.lastSyncAgo !== undefined) {
       Duration.encode(message.lastSyncAgo, writer.uint32(42).fork()).join();
     }
     if (message.hintsStored !== 0) {
-      writer.uint32(48).uint64(message.hintsStored);
+      write_uint64(writer.uint32(48), message.hintsStored);
     }
     if (message.hintsReplayed !== 0) {
-      writer.uint32(56).uint64(message.hintsReplayed);
+      write_uint64(writer.uint32(56), message.hintsReplayed);
     }
     return writer;
   },
@@ -2558,28 +2568,28 @@ function createBaseMemberCounters(): MemberCounters {
 export const MemberCounters: MessageFns<MemberCounters> = {
   encode(message: MemberCounters, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.reads !== 0) {
-      writer.uint32(8).uint64(message.reads);
+      write_uint64(writer.uint32(8), message.reads);
     }
     if (message.writes !== 0) {
-      writer.uint32(16).uint64(message.writes);
+      write_uint64(writer.uint32(16), message.writes);
     }
     if (message.errors !== 0) {
-      writer.uint32(24).uint64(message.errors);
+      write_uint64(writer.uint32(24), message.errors);
     }
     if (message.hintsStored !== 0) {
-      writer.uint32(32).uint64(message.hintsStored);
+      write_uint64(writer.uint32(32), message.hintsStored);
     }
     if (message.hintsReplayed !== 0) {
-      writer.uint32(40).uint64(message.hintsReplayed);
+      write_uint64(writer.uint32(40), message.hintsReplayed);
     }
     if (message.readRepairs !== 0) {
-      writer.uint32(48).uint64(message.readRepairs);
+      write_uint64(writer.uint32(48), message.readRepairs);
     }
     if (message.antiEntropyRepairs !== 0) {
-      writer.uint32(56).uint64(message.antiEntropyRepairs);
+      write_uint64(writer.uint32(56), message.antiEntropyRepairs);
     }
     if (message.readsWithSiblings !== 0) {
-      writer.uint32(64).uint64(message.readsWithSiblings);
+      write_uint64(writer.uint32(64), message.readsWithSiblings);
     }
     return writer;
   },
@@ -2762,7 +2772,7 @@ export const LatencyBucket: MessageFns<LatencyBucket> = {
       Duration.encode(message.upperBound, writer.uint32(10).fork()).join();
     }
     if (message.count !== 0) {
-      writer.uint32(16).uint64(message.count);
+      write_uint64(writer.uint32(16), message.count);
     }
     return writer;
   },
@@ -3625,7 +3635,7 @@ function fromJsonTimestamp(o: any): Timestamp {
 }
 
 function longToNumber(int64: { toString(): string }): number {
-  const num = globalThis.Number(int64.toString());
+  const num = globalThis.Number(int64);
   if (num > globalThis.Number.MAX_SAFE_INTEGER) {
     throw new globalThis.Error("Value is larger than Number.MAX_SAFE_INTEGER");
   }

@@ -11,6 +11,11 @@ import { ItemStatus, Key, KeyRange, VectorClock, Version } from "./types.ts";
 
 const noBytes = new Uint8Array(0);
 
+function write_uint64(writer: BinaryWriter, value: number | string): BinaryWriter {
+  if (typeof value !== "number" || !Number.isSafeInteger(value) || value < 0) return writer.uint64(value);
+  return value < 2 ** 32 ? writer.uint32(value) : writer.uint64(value);
+}
+
 export const protobufPackage = "kindred.v1";
 
 export const protobufFileName = "kindred/v1/export.proto";
@@ -738,13 +743,13 @@ function createBaseImportResponse(): ImportResponse {
 export const ImportResponse: MessageFns<ImportResponse> = {
   encode(message: ImportResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.merged !== 0) {
-      writer.uint32(8).uint64(message.merged);
+      write_uint64(writer.uint32(8), message.merged);
     }
     if (message.contained !== 0) {
-      writer.uint32(16).uint64(message.contained);
+      write_uint64(writer.uint32(16), message.contained);
     }
     if (message.kept !== 0) {
-      writer.uint32(24).uint64(message.kept);
+      write_uint64(writer.uint32(24), message.kept);
     }
     for (const v of message.failures) {
       ImportFailure.encode(v!, writer.uint32(34).fork()).join();
@@ -1065,7 +1070,7 @@ export type DeepPartial<T> = T extends Builtin ? T
   : Partial<T>;
 
 function longToNumber(int64: { toString(): string }): number {
-  const num = globalThis.Number(int64.toString());
+  const num = globalThis.Number(int64);
   if (num > globalThis.Number.MAX_SAFE_INTEGER) {
     throw new globalThis.Error("Value is larger than Number.MAX_SAFE_INTEGER");
   }

@@ -28,6 +28,11 @@ import {
 
 const noBytes = new Uint8Array(0);
 
+function write_uint64(writer: BinaryWriter, value: number | string): BinaryWriter {
+  if (typeof value !== "number" || !Number.isSafeInteger(value) || value < 0) return writer.uint64(value);
+  return value < 2 ** 32 ? writer.uint32(value) : writer.uint64(value);
+}
+
 export const protobufPackage = "kindred.v1";
 
 export const protobufFileName = "kindred/v1/kv.proto";
@@ -1162,7 +1167,7 @@ export const GetResponse: MessageFns<GetResponse> = {
       ReadReport.encode(message.report, writer.uint32(34).fork()).join();
     }
     if (message.revision !== undefined) {
-      writer.uint32(40).uint64(message.revision);
+      write_uint64(writer.uint32(40), message.revision);
     }
     return writer;
   },
@@ -1562,7 +1567,7 @@ export const Condition: MessageFns<Condition> = {
         writer.uint32(16).bool(message.test.value);
         break;
       case "revision":
-        writer.uint32(24).uint64(message.test.value);
+        write_uint64(writer.uint32(24), message.test.value);
         break;
       case "data":
         writer.uint32(34).bytes(message.test.value);
@@ -1724,7 +1729,7 @@ export const PutResponse: MessageFns<PutResponse> = {
       writer.uint32(48).uint32(message.versionsHeld);
     }
     if (message.revision !== undefined) {
-      writer.uint32(56).uint64(message.revision);
+      write_uint64(writer.uint32(56), message.revision);
     }
     return writer;
   },
@@ -2105,7 +2110,7 @@ export const DeleteResponse: MessageFns<DeleteResponse> = {
       writer.uint32(48).uint32(message.versionsHeld);
     }
     if (message.revision !== undefined) {
-      writer.uint32(56).uint64(message.revision);
+      write_uint64(writer.uint32(56), message.revision);
     }
     return writer;
   },
@@ -2679,7 +2684,7 @@ export const Change: MessageFns<Change> = {
         writer.uint32(16).sint64(message.change.value);
         break;
       case "countUp":
-        writer.uint32(24).uint64(message.change.value);
+        write_uint64(writer.uint32(24), message.change.value);
         break;
       case "atLeast":
         writer.uint32(32).sint64(message.change.value);
@@ -2970,7 +2975,7 @@ export const RunningTotal: MessageFns<RunningTotal> = {
       writer.uint32(10).bytes(message.writerId);
     }
     if (message.sequence !== 0) {
-      writer.uint32(16).uint64(message.sequence);
+      write_uint64(writer.uint32(16), message.sequence);
     }
     if (message.total !== "0") {
       writer.uint32(24).sint64(message.total);
@@ -4185,7 +4190,7 @@ export const Lease: MessageFns<Lease> = {
       Key.encode(message.key, writer.uint32(10).fork()).join();
     }
     if (message.revision !== 0) {
-      writer.uint32(16).uint64(message.revision);
+      write_uint64(writer.uint32(16), message.revision);
     }
     return writer;
   },
@@ -4611,7 +4616,7 @@ function createBaseOperation(): Operation {
 export const Operation: MessageFns<Operation> = {
   encode(message: Operation, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.id !== 0) {
-      writer.uint32(8).uint64(message.id);
+      write_uint64(writer.uint32(8), message.id);
     }
     switch (message.op?.$case) {
       case "get":
@@ -4912,7 +4917,7 @@ function createBaseOperationResult(): OperationResult {
 export const OperationResult: MessageFns<OperationResult> = {
   encode(message: OperationResult, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.id !== 0) {
-      writer.uint32(8).uint64(message.id);
+      write_uint64(writer.uint32(8), message.id);
     }
     if (message.status !== undefined) {
       ItemStatus.encode(message.status, writer.uint32(18).fork()).join();
@@ -5338,7 +5343,7 @@ export const ScanRequest: MessageFns<ScanRequest> = {
       writer.uint32(34).bytes(message.resumeToken);
     }
     if (message.limit !== 0) {
-      writer.uint32(40).uint64(message.limit);
+      write_uint64(writer.uint32(40), message.limit);
     }
     if (message.reverse !== false) {
       writer.uint32(56).bool(message.reverse);
@@ -5716,10 +5721,10 @@ export const ScanProgress: MessageFns<ScanProgress> = {
       writer.uint32(9).double(message.fraction);
     }
     if (message.rows !== 0) {
-      writer.uint32(16).uint64(message.rows);
+      write_uint64(writer.uint32(16), message.rows);
     }
     if (message.bytes !== 0) {
-      writer.uint32(24).uint64(message.bytes);
+      write_uint64(writer.uint32(24), message.bytes);
     }
     return writer;
   },
@@ -6173,7 +6178,7 @@ function fromJsonTimestamp(o: any): Timestamp {
 }
 
 function longToNumber(int64: { toString(): string }): number {
-  const num = globalThis.Number(int64.toString());
+  const num = globalThis.Number(int64);
   if (num > globalThis.Number.MAX_SAFE_INTEGER) {
     throw new globalThis.Error("Value is larger than Number.MAX_SAFE_INTEGER");
   }

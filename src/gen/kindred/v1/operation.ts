@@ -11,6 +11,11 @@ import { Duration } from "../../google/protobuf/duration.ts";
 import { Timestamp } from "../../google/protobuf/timestamp.ts";
 import { ItemStatus, KeyRange } from "./types.ts";
 
+function write_uint64(writer: BinaryWriter, value: number | string): BinaryWriter {
+  if (typeof value !== "number" || !Number.isSafeInteger(value) || value < 0) return writer.uint64(value);
+  return value < 2 ** 32 ? writer.uint32(value) : writer.uint64(value);
+}
+
 export const protobufPackage = "kindred.v1";
 
 export const protobufFileName = "kindred/v1/operation.proto";
@@ -273,7 +278,7 @@ export const StartRepairRequest: MessageFns<StartRepairRequest> = {
       writer.uint32(16).bool(message.dryRun);
     }
     if (message.bytesPerSecondMax !== 0) {
-      writer.uint32(24).uint64(message.bytesPerSecondMax);
+      write_uint64(writer.uint32(24), message.bytesPerSecondMax);
     }
     return writer;
   },
@@ -1179,7 +1184,7 @@ export const LongRunning_CountersEntry: MessageFns<LongRunning_CountersEntry> = 
       writer.uint32(10).string(message.key);
     }
     if (message.value !== 0) {
-      writer.uint32(16).uint64(message.value);
+      write_uint64(writer.uint32(16), message.value);
     }
     return writer;
   },
@@ -2058,7 +2063,7 @@ function fromJsonTimestamp(o: any): Timestamp {
 }
 
 function longToNumber(int64: { toString(): string }): number {
-  const num = globalThis.Number(int64.toString());
+  const num = globalThis.Number(int64);
   if (num > globalThis.Number.MAX_SAFE_INTEGER) {
     throw new globalThis.Error("Value is larger than Number.MAX_SAFE_INTEGER");
   }

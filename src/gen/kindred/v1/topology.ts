@@ -11,6 +11,11 @@ import { Duration } from "../../google/protobuf/duration.ts";
 import { Timestamp } from "../../google/protobuf/timestamp.ts";
 import { Key } from "./types.ts";
 
+function write_uint64(writer: BinaryWriter, value: number | string): BinaryWriter {
+  if (typeof value !== "number" || !Number.isSafeInteger(value) || value < 0) return writer.uint64(value);
+  return value < 2 ** 32 ? writer.uint32(value) : writer.uint64(value);
+}
+
 export const protobufPackage = "kindred.v1";
 
 export const protobufFileName = "kindred/v1/topology.proto";
@@ -429,7 +434,7 @@ function createBaseProbeResponse(): ProbeResponse {
 export const ProbeResponse: MessageFns<ProbeResponse> = {
   encode(message: ProbeResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.clockMicros !== undefined) {
-      writer.uint32(8).uint64(message.clockMicros);
+      write_uint64(writer.uint32(8), message.clockMicros);
     }
     return writer;
   },
@@ -566,7 +571,7 @@ export const Node: MessageFns<Node> = {
       writer.uint32(122).string(message.stateReason);
     }
     if (message.incarnation !== 0) {
-      writer.uint32(128).uint64(message.incarnation);
+      write_uint64(writer.uint32(128), message.incarnation);
     }
     if (message.consoleUrl !== undefined) {
       writer.uint32(138).string(message.consoleUrl);
@@ -903,7 +908,7 @@ export const Topology: MessageFns<Topology> = {
       writer.uint32(10).string(message.clusterId);
     }
     if (message.epoch !== 0) {
-      writer.uint32(16).uint64(message.epoch);
+      write_uint64(writer.uint32(16), message.epoch);
     }
     if (message.hash !== "") {
       writer.uint32(26).string(message.hash);
@@ -1592,7 +1597,7 @@ export const LocateResponse: MessageFns<LocateResponse> = {
       ReplicaPlace.encode(v!, writer.uint32(18).fork()).join();
     }
     if (message.topologyEpoch !== 0) {
-      writer.uint32(24).uint64(message.topologyEpoch);
+      write_uint64(writer.uint32(24), message.topologyEpoch);
     }
     return writer;
   },
@@ -1903,7 +1908,7 @@ function createBaseGetPlacementResponse(): GetPlacementResponse {
 export const GetPlacementResponse: MessageFns<GetPlacementResponse> = {
   encode(message: GetPlacementResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.topologyEpoch !== 0) {
-      writer.uint32(8).uint64(message.topologyEpoch);
+      write_uint64(writer.uint32(8), message.topologyEpoch);
     }
     if (message.hash !== "") {
       writer.uint32(18).string(message.hash);
@@ -2349,7 +2354,7 @@ function fromJsonTimestamp(o: any): Timestamp {
 }
 
 function longToNumber(int64: { toString(): string }): number {
-  const num = globalThis.Number(int64.toString());
+  const num = globalThis.Number(int64);
   if (num > globalThis.Number.MAX_SAFE_INTEGER) {
     throw new globalThis.Error("Value is larger than Number.MAX_SAFE_INTEGER");
   }

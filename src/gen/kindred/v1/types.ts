@@ -11,6 +11,16 @@ import { Timestamp } from "../../google/protobuf/timestamp.ts";
 
 const noBytes = new Uint8Array(0);
 
+function write_fixed64(writer: BinaryWriter, value: number | string): BinaryWriter {
+  if (typeof value !== "number" || !Number.isSafeInteger(value) || value < 0) return writer.fixed64(value);
+  return writer.fixed32(value >>> 0).fixed32(Math.floor(value / 2 ** 32));
+}
+
+function write_uint64(writer: BinaryWriter, value: number | string): BinaryWriter {
+  if (typeof value !== "number" || !Number.isSafeInteger(value) || value < 0) return writer.uint64(value);
+  return value < 2 ** 32 ? writer.uint32(value) : writer.uint64(value);
+}
+
 export const protobufPackage = "kindred.v1";
 
 export const protobufFileName = "kindred/v1/types.proto";
@@ -1690,13 +1700,13 @@ function createBaseDot(): Dot {
 export const Dot: MessageFns<Dot> = {
   encode(message: Dot, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.replica !== 0) {
-      writer.uint32(9).fixed64(message.replica);
+      write_fixed64(writer.uint32(9), message.replica);
     }
     if (message.epoch !== 0) {
       writer.uint32(16).uint32(message.epoch);
     }
     if (message.counter !== 0) {
-      writer.uint32(24).uint64(message.counter);
+      write_uint64(writer.uint32(24), message.counter);
     }
     return writer;
   },
@@ -2128,7 +2138,7 @@ export const MergedValue: MessageFns<MergedValue> = {
       writer.uint32(16).sint64(message.count);
     }
     if (message.countUp !== undefined) {
-      writer.uint32(24).uint64(message.countUp);
+      write_uint64(writer.uint32(24), message.countUp);
     }
     if (message.atLeast !== undefined) {
       writer.uint32(32).sint64(message.atLeast);
@@ -2746,10 +2756,10 @@ export const WriteOptions: MessageFns<WriteOptions> = {
       writer.uint32(56).bool(message.retry);
     }
     if (message.startByMicros !== undefined) {
-      writer.uint32(64).uint64(message.startByMicros);
+      write_uint64(writer.uint32(64), message.startByMicros);
     }
     if (message.startAfterMicros !== undefined) {
-      writer.uint32(72).uint64(message.startAfterMicros);
+      write_uint64(writer.uint32(72), message.startAfterMicros);
     }
     return writer;
   },
@@ -2962,7 +2972,7 @@ export const ReadReport: MessageFns<ReadReport> = {
       writer.uint32(50).string(message.coordinator);
     }
     if (message.topologyEpoch !== 0) {
-      writer.uint32(56).uint64(message.topologyEpoch);
+      write_uint64(writer.uint32(56), message.topologyEpoch);
     }
     if (message.region !== undefined) {
       writer.uint32(66).string(message.region);
@@ -3172,7 +3182,7 @@ export const WriteReport: MessageFns<WriteReport> = {
       writer.uint32(50).string(message.coordinator);
     }
     if (message.topologyEpoch !== 0) {
-      writer.uint32(56).uint64(message.topologyEpoch);
+      write_uint64(writer.uint32(56), message.topologyEpoch);
     }
     if (message.region !== undefined) {
       writer.uint32(66).string(message.region);
@@ -3376,7 +3386,7 @@ export const ErrorDetail: MessageFns<ErrorDetail> = {
       ReplicaFailure.encode(v!, writer.uint32(66).fork()).join();
     }
     if (message.topologyEpoch !== 0) {
-      writer.uint32(72).uint64(message.topologyEpoch);
+      write_uint64(writer.uint32(72), message.topologyEpoch);
     }
     if (message.context.length !== 0) {
       writer.uint32(82).bytes(message.context);
@@ -3870,7 +3880,7 @@ function fromJsonTimestamp(o: any): Timestamp {
 }
 
 function longToNumber(int64: { toString(): string }): number {
-  const num = globalThis.Number(int64.toString());
+  const num = globalThis.Number(int64);
   if (num > globalThis.Number.MAX_SAFE_INTEGER) {
     throw new globalThis.Error("Value is larger than Number.MAX_SAFE_INTEGER");
   }

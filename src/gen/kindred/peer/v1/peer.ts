@@ -11,6 +11,16 @@ import { Dot } from "../../v1/types.ts";
 
 const noBytes = new Uint8Array(0);
 
+function write_fixed64(writer: BinaryWriter, value: number | string): BinaryWriter {
+  if (typeof value !== "number" || !Number.isSafeInteger(value) || value < 0) return writer.fixed64(value);
+  return writer.fixed32(value >>> 0).fixed32(Math.floor(value / 2 ** 32));
+}
+
+function write_uint64(writer: BinaryWriter, value: number | string): BinaryWriter {
+  if (typeof value !== "number" || !Number.isSafeInteger(value) || value < 0) return writer.uint64(value);
+  return value < 2 ** 32 ? writer.uint32(value) : writer.uint64(value);
+}
+
 export const protobufPackage = "kindred.peer.v1";
 
 export const protobufFileName = "kindred/peer/v1/peer.proto";
@@ -1783,7 +1793,7 @@ export const WaitRequest: MessageFns<WaitRequest> = {
       writer.uint32(65).double(message.weight);
     }
     if (message.diskFree !== 0) {
-      writer.uint32(72).uint64(message.diskFree);
+      write_uint64(writer.uint32(72), message.diskFree);
     }
     if (message.softwareVersion !== "") {
       writer.uint32(82).string(message.softwareVersion);
@@ -2127,7 +2137,7 @@ export const Hello: MessageFns<Hello> = {
       writer.uint32(26).string(message.nodeId);
     }
     if (message.replicaId !== 0) {
-      writer.uint32(33).fixed64(message.replicaId);
+      write_fixed64(writer.uint32(33), message.replicaId);
     }
     if (message.configuration !== "") {
       writer.uint32(42).string(message.configuration);
@@ -2136,16 +2146,16 @@ export const Hello: MessageFns<Hello> = {
       writer.uint32(50).string(message.softwareVersion);
     }
     if (message.generation !== 0) {
-      writer.uint32(56).uint64(message.generation);
+      write_uint64(writer.uint32(56), message.generation);
     }
     if (message.openedAtMark !== 0) {
-      writer.uint32(65).fixed64(message.openedAtMark);
+      write_fixed64(writer.uint32(65), message.openedAtMark);
     }
     if (message.formerReplicaId !== 0) {
-      writer.uint32(73).fixed64(message.formerReplicaId);
+      write_fixed64(writer.uint32(73), message.formerReplicaId);
     }
     if (message.formerMark !== 0) {
-      writer.uint32(81).fixed64(message.formerMark);
+      write_fixed64(writer.uint32(81), message.formerMark);
     }
     if (message.newestProtocolVersion !== 0) {
       writer.uint32(88).uint32(message.newestProtocolVersion);
@@ -2157,7 +2167,7 @@ export const Hello: MessageFns<Hello> = {
       writer.uint32(104).uint32(message.newestStorageFormat);
     }
     if (message.mapNumber !== 0) {
-      writer.uint32(112).uint64(message.mapNumber);
+      write_uint64(writer.uint32(112), message.mapNumber);
     }
     if (message.address !== undefined) {
       writer.uint32(122).string(message.address);
@@ -2616,7 +2626,7 @@ function createBaseExchangeRequest(): ExchangeRequest {
 export const ExchangeRequest: MessageFns<ExchangeRequest> = {
   encode(message: ExchangeRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.layoutVersion !== 0) {
-      writer.uint32(8).uint64(message.layoutVersion);
+      write_uint64(writer.uint32(8), message.layoutVersion);
     }
     for (const v of message.calls) {
       ReplicaCall.encode(v!, writer.uint32(18).fork()).join();
@@ -2625,7 +2635,7 @@ export const ExchangeRequest: MessageFns<ExchangeRequest> = {
       Hello.encode(message.hello, writer.uint32(26).fork()).join();
     }
     if (message.fence !== undefined) {
-      writer.uint32(33).fixed64(message.fence);
+      write_fixed64(writer.uint32(33), message.fence);
     }
     return writer;
   },
@@ -2743,7 +2753,7 @@ export const ExchangeResponse: MessageFns<ExchangeResponse> = {
       HelloReply.encode(message.hello, writer.uint32(18).fork()).join();
     }
     if (message.fence !== undefined) {
-      writer.uint32(25).fixed64(message.fence);
+      write_fixed64(writer.uint32(25), message.fence);
     }
     if (message.diskDelayMs !== undefined) {
       writer.uint32(32).uint32(message.diskDelayMs);
@@ -2862,7 +2872,7 @@ function createBaseReplicaCall(): ReplicaCall {
 export const ReplicaCall: MessageFns<ReplicaCall> = {
   encode(message: ReplicaCall, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.id !== 0) {
-      writer.uint32(8).uint64(message.id);
+      write_uint64(writer.uint32(8), message.id);
     }
     if (message.timeoutMs !== 0) {
       writer.uint32(16).uint32(message.timeoutMs);
@@ -3627,7 +3637,7 @@ export const MergeRecord: MessageFns<MergeRecord> = {
       writer.uint32(40).bool(message.sync);
     }
     if (message.receiverMark !== 0) {
-      writer.uint32(49).fixed64(message.receiverMark);
+      write_fixed64(writer.uint32(49), message.receiverMark);
     }
     return writer;
   },
@@ -4208,7 +4218,7 @@ export const KeepHint: MessageFns<KeepHint> = {
       writer.uint32(26).bytes(message.record);
     }
     if (message.targetMark !== 0) {
-      writer.uint32(33).fixed64(message.targetMark);
+      write_fixed64(writer.uint32(33), message.targetMark);
     }
     return writer;
   },
@@ -4748,10 +4758,10 @@ function createBaseVoteOnMap(): VoteOnMap {
 export const VoteOnMap: MessageFns<VoteOnMap> = {
   encode(message: VoteOnMap, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.number !== 0) {
-      writer.uint32(8).uint64(message.number);
+      write_uint64(writer.uint32(8), message.number);
     }
     if (message.ballot !== 0) {
-      writer.uint32(16).uint64(message.ballot);
+      write_uint64(writer.uint32(16), message.ballot);
     }
     if (message.map !== "") {
       writer.uint32(26).string(message.map);
@@ -5024,13 +5034,13 @@ export const AskOwner: MessageFns<AskOwner> = {
       writer.uint32(8).int32(message.step);
     }
     if (message.store !== 0) {
-      writer.uint32(17).fixed64(message.store);
+      write_fixed64(writer.uint32(17), message.store);
     }
     if (message.key.length !== 0) {
       writer.uint32(26).bytes(message.key);
     }
     if (message.round !== 0) {
-      writer.uint32(33).fixed64(message.round);
+      write_fixed64(writer.uint32(33), message.round);
     }
     if (message.record.length !== 0) {
       writer.uint32(42).bytes(message.record);
@@ -5039,13 +5049,13 @@ export const AskOwner: MessageFns<AskOwner> = {
       writer.uint32(48).bool(message.stampOnly);
     }
     if (message.mends !== 0) {
-      writer.uint32(57).fixed64(message.mends);
+      write_fixed64(writer.uint32(57), message.mends);
     }
     if (message.stamp !== 0) {
-      writer.uint32(65).fixed64(message.stamp);
+      write_fixed64(writer.uint32(65), message.stamp);
     }
     if (message.revision !== 0) {
-      writer.uint32(73).fixed64(message.revision);
+      write_fixed64(writer.uint32(73), message.revision);
     }
     if (message.replication !== 0) {
       writer.uint32(80).uint32(message.replication);
@@ -5054,10 +5064,10 @@ export const AskOwner: MessageFns<AskOwner> = {
       writer.uint32(88).uint32(message.partition);
     }
     if (message.leaderStore !== 0) {
-      writer.uint32(97).fixed64(message.leaderStore);
+      write_fixed64(writer.uint32(97), message.leaderStore);
     }
     if (message.leaderProcess !== 0) {
-      writer.uint32(105).fixed64(message.leaderProcess);
+      write_fixed64(writer.uint32(105), message.leaderProcess);
     }
     if (message.recalls !== undefined) {
       writer.uint32(114).bytes(message.recalls);
@@ -5323,16 +5333,16 @@ export const LeadKey: MessageFns<LeadKey> = {
       writer.uint32(18).bytes(message.key);
     }
     if (message.replaces !== 0) {
-      writer.uint32(25).fixed64(message.replaces);
+      write_fixed64(writer.uint32(25), message.replaces);
     }
     if (message.relay !== false) {
       writer.uint32(32).bool(message.relay);
     }
     if (message.damagedStore !== 0) {
-      writer.uint32(41).fixed64(message.damagedStore);
+      write_fixed64(writer.uint32(41), message.damagedStore);
     }
     if (message.damage !== 0) {
-      writer.uint32(49).fixed64(message.damage);
+      write_fixed64(writer.uint32(49), message.damage);
     }
     return writer;
   },
@@ -5470,7 +5480,7 @@ function createBaseReplicaReply(): ReplicaReply {
 export const ReplicaReply: MessageFns<ReplicaReply> = {
   encode(message: ReplicaReply, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.id !== 0) {
-      writer.uint32(8).uint64(message.id);
+      write_uint64(writer.uint32(8), message.id);
     }
     switch (message.reply?.$case) {
       case "stored":
@@ -6042,10 +6052,10 @@ export const FollowChanges: MessageFns<FollowChanges> = {
       writer.uint32(34).string(v!);
     }
     if (message.log !== 0) {
-      writer.uint32(40).uint64(message.log);
+      write_uint64(writer.uint32(40), message.log);
     }
     if (message.position !== 0) {
-      writer.uint32(48).uint64(message.position);
+      write_uint64(writer.uint32(48), message.position);
     }
     if (message.waitMs !== 0) {
       writer.uint32(56).uint32(message.waitMs);
@@ -6277,16 +6287,16 @@ export const FollowedChanges: MessageFns<FollowedChanges> = {
       writer.uint32(8).bool(message.lost);
     }
     if (message.log !== 0) {
-      writer.uint32(16).uint64(message.log);
+      write_uint64(writer.uint32(16), message.log);
     }
     if (message.position !== 0) {
-      writer.uint32(24).uint64(message.position);
+      write_uint64(writer.uint32(24), message.position);
     }
     for (const v of message.entries) {
       RangeEntry.encode(v!, writer.uint32(34).fork()).join();
     }
     if (message.knownUntil !== 0) {
-      writer.uint32(40).uint64(message.knownUntil);
+      write_uint64(writer.uint32(40), message.knownUntil);
     }
     if (message.done !== false) {
       writer.uint32(48).bool(message.done);
@@ -6301,7 +6311,7 @@ export const FollowedChanges: MessageFns<FollowedChanges> = {
       LogPlace.encode(v!, writer.uint32(74).fork()).join();
     }
     if (message.end !== 0) {
-      writer.uint32(80).uint64(message.end);
+      write_uint64(writer.uint32(80), message.end);
     }
     return writer;
   },
@@ -6494,10 +6504,10 @@ export const LogPlace: MessageFns<LogPlace> = {
       writer.uint32(10).string(message.node);
     }
     if (message.log !== 0) {
-      writer.uint32(16).uint64(message.log);
+      write_uint64(writer.uint32(16), message.log);
     }
     if (message.position !== 0) {
-      writer.uint32(24).uint64(message.position);
+      write_uint64(writer.uint32(24), message.position);
     }
     return writer;
   },
@@ -6605,25 +6615,25 @@ export const OwnerAnswer: MessageFns<OwnerAnswer> = {
       writer.uint32(8).int32(message.kind);
     }
     if (message.stamp !== 0) {
-      writer.uint32(17).fixed64(message.stamp);
+      write_fixed64(writer.uint32(17), message.stamp);
     }
     if (message.record.length !== 0) {
       writer.uint32(26).bytes(message.record);
     }
     if (message.floor !== 0) {
-      writer.uint32(33).fixed64(message.floor);
+      write_fixed64(writer.uint32(33), message.floor);
     }
     if (message.round !== 0) {
-      writer.uint32(41).fixed64(message.round);
+      write_fixed64(writer.uint32(41), message.round);
     }
     if (message.leaderStore !== 0) {
-      writer.uint32(49).fixed64(message.leaderStore);
+      write_fixed64(writer.uint32(49), message.leaderStore);
     }
     if (message.leaderProcess !== 0) {
-      writer.uint32(57).fixed64(message.leaderProcess);
+      write_fixed64(writer.uint32(57), message.leaderProcess);
     }
     if (message.damage !== 0) {
-      writer.uint32(65).fixed64(message.damage);
+      write_fixed64(writer.uint32(65), message.damage);
     }
     if (message.history !== undefined) {
       HistoryLookup.encode(message.history, writer.uint32(74).fork()).join();
@@ -6899,10 +6909,10 @@ export const HistoryLookup_Request: MessageFns<HistoryLookup_Request> = {
       writer.uint32(13).fixed32(message.body);
     }
     if (message.stamp !== 0) {
-      writer.uint32(17).fixed64(message.stamp);
+      write_fixed64(writer.uint32(17), message.stamp);
     }
     if (message.keptAt !== undefined) {
-      writer.uint32(25).fixed64(message.keptAt);
+      write_fixed64(writer.uint32(25), message.keptAt);
     }
     return writer;
   },
@@ -7001,10 +7011,10 @@ function createBaseHistoryLookup_Gap(): HistoryLookup_Gap {
 export const HistoryLookup_Gap: MessageFns<HistoryLookup_Gap> = {
   encode(message: HistoryLookup_Gap, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.after !== 0) {
-      writer.uint32(9).fixed64(message.after);
+      write_fixed64(writer.uint32(9), message.after);
     }
     if (message.upTo !== 0) {
-      writer.uint32(17).fixed64(message.upTo);
+      write_fixed64(writer.uint32(17), message.upTo);
     }
     if (message.isExpired !== false) {
       writer.uint32(24).bool(message.isExpired);
@@ -7113,13 +7123,13 @@ export const ReadHistory: MessageFns<ReadHistory> = {
       writer.uint32(10).bytes(message.key);
     }
     if (message.stamp !== 0) {
-      writer.uint32(17).fixed64(message.stamp);
+      write_fixed64(writer.uint32(17), message.stamp);
     }
     if (message.requests.length !== 0) {
       writer.uint32(26).bytes(message.requests);
     }
     if (message.forgotten !== 0) {
-      writer.uint32(33).fixed64(message.forgotten);
+      write_fixed64(writer.uint32(33), message.forgotten);
     }
     if (message.after.length !== 0) {
       writer.uint32(42).bytes(message.after);
@@ -7352,10 +7362,10 @@ export const HistoryPage_Entry: MessageFns<HistoryPage_Entry> = {
       writer.uint32(21).fixed32(message.body);
     }
     if (message.stamp !== 0) {
-      writer.uint32(25).fixed64(message.stamp);
+      write_fixed64(writer.uint32(25), message.stamp);
     }
     if (message.keptAt !== undefined) {
-      writer.uint32(33).fixed64(message.keptAt);
+      write_fixed64(writer.uint32(33), message.keptAt);
     }
     return writer;
   },
@@ -7476,7 +7486,7 @@ export const KeyLed: MessageFns<KeyLed> = {
       writer.uint32(26).string(message.leader);
     }
     if (message.round !== 0) {
-      writer.uint32(33).fixed64(message.round);
+      write_fixed64(writer.uint32(33), message.round);
     }
     return writer;
   },
@@ -7654,13 +7664,13 @@ export const MapVote: MessageFns<MapVote> = {
       writer.uint32(8).bool(message.granted);
     }
     if (message.store !== 0) {
-      writer.uint32(17).fixed64(message.store);
+      write_fixed64(writer.uint32(17), message.store);
     }
     if (message.promised !== 0) {
-      writer.uint32(24).uint64(message.promised);
+      write_uint64(writer.uint32(24), message.promised);
     }
     if (message.acceptedBallot !== 0) {
-      writer.uint32(32).uint64(message.acceptedBallot);
+      write_uint64(writer.uint32(32), message.acceptedBallot);
     }
     if (message.accepted !== "") {
       writer.uint32(42).string(message.accepted);
@@ -7817,10 +7827,10 @@ function createBaseChangeProgress(): ChangeProgress {
 export const ChangeProgress: MessageFns<ChangeProgress> = {
   encode(message: ChangeProgress, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.number !== 0) {
-      writer.uint32(8).uint64(message.number);
+      write_uint64(writer.uint32(8), message.number);
     }
     if (message.store !== 0) {
-      writer.uint32(17).fixed64(message.store);
+      write_fixed64(writer.uint32(17), message.store);
     }
     if (message.done !== false) {
       writer.uint32(24).bool(message.done);
@@ -7835,19 +7845,19 @@ export const ChangeProgress: MessageFns<ChangeProgress> = {
       writer.uint32(48).uint32(message.partitionsDone);
     }
     if (message.records !== 0) {
-      writer.uint32(56).uint64(message.records);
+      write_uint64(writer.uint32(56), message.records);
     }
     if (message.bytes !== 0) {
-      writer.uint32(64).uint64(message.bytes);
+      write_uint64(writer.uint32(64), message.bytes);
     }
     if (message.diskFree !== 0) {
-      writer.uint32(72).uint64(message.diskFree);
+      write_uint64(writer.uint32(72), message.diskFree);
     }
     if (message.settledEpoch !== 0) {
-      writer.uint32(80).uint64(message.settledEpoch);
+      write_uint64(writer.uint32(80), message.settledEpoch);
     }
     if (message.droppedUpTo !== 0) {
-      writer.uint32(88).uint64(message.droppedUpTo);
+      write_uint64(writer.uint32(88), message.droppedUpTo);
     }
     if (message.isLevel !== undefined) {
       writer.uint32(96).bool(message.isLevel);
@@ -8336,10 +8346,10 @@ export const TreeHashes: MessageFns<TreeHashes> = {
       writer.uint32(18).bytes(message.hashes);
     }
     if (message.log !== undefined) {
-      writer.uint32(24).uint64(message.log);
+      write_uint64(writer.uint32(24), message.log);
     }
     if (message.logPosition !== undefined) {
-      writer.uint32(32).uint64(message.logPosition);
+      write_uint64(writer.uint32(32), message.logPosition);
     }
     if (message.syncing !== undefined) {
       writer.uint32(40).bool(message.syncing);
@@ -8486,7 +8496,7 @@ export const BarrierStep: MessageFns<BarrierStep> = {
       writer.uint32(8).int32(message.step);
     }
     if (message.id !== 0) {
-      writer.uint32(17).fixed64(message.id);
+      write_fixed64(writer.uint32(17), message.id);
     }
     for (const v of message.without) {
       writer.uint32(26).string(v!);
@@ -8587,10 +8597,10 @@ export const BarrierProgress: MessageFns<BarrierProgress> = {
       writer.uint32(8).bool(message.done);
     }
     if (message.replicaId !== 0) {
-      writer.uint32(17).fixed64(message.replicaId);
+      write_fixed64(writer.uint32(17), message.replicaId);
     }
     if (message.generation !== 0) {
-      writer.uint32(25).fixed64(message.generation);
+      write_fixed64(writer.uint32(25), message.generation);
     }
     if (message.waitsFor !== "") {
       writer.uint32(34).string(message.waitsFor);
@@ -8599,7 +8609,7 @@ export const BarrierProgress: MessageFns<BarrierProgress> = {
       writer.uint32(42).string(v!);
     }
     if (message.keysRepaired !== 0) {
-      writer.uint32(48).uint64(message.keysRepaired);
+      write_uint64(writer.uint32(48), message.keysRepaired);
     }
     return writer;
   },
@@ -8917,7 +8927,7 @@ function createBaseComparisonEnded(): ComparisonEnded {
 export const ComparisonEnded: MessageFns<ComparisonEnded> = {
   encode(message: ComparisonEnded, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.storedMark !== 0) {
-      writer.uint32(9).fixed64(message.storedMark);
+      write_fixed64(writer.uint32(9), message.storedMark);
     }
     for (const v of message.collected) {
       CollectedPartition.encode(v!, writer.uint32(18).fork()).join();
@@ -8926,7 +8936,7 @@ export const ComparisonEnded: MessageFns<ComparisonEnded> = {
       StoreFence.encode(v!, writer.uint32(26).fork()).join();
     }
     if (message.replica !== 0) {
-      writer.uint32(33).fixed64(message.replica);
+      write_fixed64(writer.uint32(33), message.replica);
     }
     if (message.newestEpoch !== 0) {
       writer.uint32(40).uint32(message.newestEpoch);
@@ -9101,16 +9111,16 @@ export const ToldPromise: MessageFns<ToldPromise> = {
       writer.uint32(8).uint32(message.partition);
     }
     if (message.round !== 0) {
-      writer.uint32(17).fixed64(message.round);
+      write_fixed64(writer.uint32(17), message.round);
     }
     if (message.leaderStore !== 0) {
-      writer.uint32(25).fixed64(message.leaderStore);
+      write_fixed64(writer.uint32(25), message.leaderStore);
     }
     if (message.leaderProcess !== 0) {
-      writer.uint32(33).fixed64(message.leaderProcess);
+      write_fixed64(writer.uint32(33), message.leaderProcess);
     }
     if (message.floor !== 0) {
-      writer.uint32(41).fixed64(message.floor);
+      write_fixed64(writer.uint32(41), message.floor);
     }
     return writer;
   },
@@ -9242,16 +9252,16 @@ export const StoreFence: MessageFns<StoreFence> = {
       writer.uint32(10).string(message.nodeId);
     }
     if (message.replicaId !== 0) {
-      writer.uint32(17).fixed64(message.replicaId);
+      write_fixed64(writer.uint32(17), message.replicaId);
     }
     if (message.mark !== 0) {
-      writer.uint32(25).fixed64(message.mark);
+      write_fixed64(writer.uint32(25), message.mark);
     }
     if (message.generation !== 0) {
-      writer.uint32(32).uint64(message.generation);
+      write_uint64(writer.uint32(32), message.generation);
     }
     if (message.openedAtMark !== 0) {
-      writer.uint32(41).fixed64(message.openedAtMark);
+      write_fixed64(writer.uint32(41), message.openedAtMark);
     }
     return writer;
   },
@@ -9387,7 +9397,7 @@ export const CollectedPartition: MessageFns<CollectedPartition> = {
       writer.uint32(8).uint32(message.partition);
     }
     if (message.diedAt !== 0) {
-      writer.uint32(16).uint64(message.diedAt);
+      write_uint64(writer.uint32(16), message.diedAt);
     }
     return writer;
   },
@@ -9766,7 +9776,7 @@ export const ReplicaError: MessageFns<ReplicaError> = {
       writer.uint32(18).string(message.message);
     }
     if (message.layoutVersion !== 0) {
-      writer.uint32(24).uint64(message.layoutVersion);
+      write_uint64(writer.uint32(24), message.layoutVersion);
     }
     return writer;
   },
@@ -9865,16 +9875,16 @@ function createBaseHeartbeatRequest(): HeartbeatRequest {
 export const HeartbeatRequest: MessageFns<HeartbeatRequest> = {
   encode(message: HeartbeatRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.sequence !== 0) {
-      writer.uint32(8).uint64(message.sequence);
+      write_uint64(writer.uint32(8), message.sequence);
     }
     if (message.sentAt !== 0) {
-      writer.uint32(17).fixed64(message.sentAt);
+      write_fixed64(writer.uint32(17), message.sentAt);
     }
     if (message.hello !== undefined) {
       Hello.encode(message.hello, writer.uint32(26).fork()).join();
     }
     if (message.storedMark !== 0) {
-      writer.uint32(33).fixed64(message.storedMark);
+      write_fixed64(writer.uint32(33), message.storedMark);
     }
     for (const v of message.probe) {
       writer.uint32(42).string(v!);
@@ -10008,22 +10018,22 @@ function createBaseHeartbeatResponse(): HeartbeatResponse {
 export const HeartbeatResponse: MessageFns<HeartbeatResponse> = {
   encode(message: HeartbeatResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.sequence !== 0) {
-      writer.uint32(8).uint64(message.sequence);
+      write_uint64(writer.uint32(8), message.sequence);
     }
     if (message.answeredAt !== 0) {
-      writer.uint32(17).fixed64(message.answeredAt);
+      write_fixed64(writer.uint32(17), message.answeredAt);
     }
     if (message.hello !== undefined) {
       HelloReply.encode(message.hello, writer.uint32(26).fork()).join();
     }
     if (message.storedMark !== 0) {
-      writer.uint32(33).fixed64(message.storedMark);
+      write_fixed64(writer.uint32(33), message.storedMark);
     }
     for (const v of message.probed) {
       ProbeResult.encode(v!, writer.uint32(42).fork()).join();
     }
     if (message.wallClock !== 0) {
-      writer.uint32(49).fixed64(message.wallClock);
+      write_fixed64(writer.uint32(49), message.wallClock);
     }
     return writer;
   },
@@ -10546,10 +10556,10 @@ export const MemberDigest: MessageFns<MemberDigest> = {
       writer.uint32(10).string(message.nodeId);
     }
     if (message.generation !== 0) {
-      writer.uint32(16).uint64(message.generation);
+      write_uint64(writer.uint32(16), message.generation);
     }
     if (message.version !== 0) {
-      writer.uint32(24).uint64(message.version);
+      write_uint64(writer.uint32(24), message.version);
     }
     return writer;
   },
@@ -10720,7 +10730,7 @@ export const MemberDelta: MessageFns<MemberDelta> = {
       writer.uint32(10).string(message.nodeId);
     }
     if (message.generation !== 0) {
-      writer.uint32(16).uint64(message.generation);
+      write_uint64(writer.uint32(16), message.generation);
     }
     for (const v of message.entries) {
       StateEntry.encode(v!, writer.uint32(26).fork()).join();
@@ -10828,7 +10838,7 @@ export const StateEntry: MessageFns<StateEntry> = {
       writer.uint32(18).bytes(message.value);
     }
     if (message.version !== 0) {
-      writer.uint32(24).uint64(message.version);
+      write_uint64(writer.uint32(24), message.version);
     }
     return writer;
   },
@@ -11800,7 +11810,7 @@ export type DeepPartial<T> = T extends Builtin ? T
   : Partial<T>;
 
 function longToNumber(int64: { toString(): string }): number {
-  const num = globalThis.Number(int64.toString());
+  const num = globalThis.Number(int64);
   if (num > globalThis.Number.MAX_SAFE_INTEGER) {
     throw new globalThis.Error("Value is larger than Number.MAX_SAFE_INTEGER");
   }

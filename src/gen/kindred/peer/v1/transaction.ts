@@ -9,6 +9,11 @@ import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 
 const noBytes = new Uint8Array(0);
 
+function write_uint64(writer: BinaryWriter, value: number | string): BinaryWriter {
+  if (typeof value !== "number" || !Number.isSafeInteger(value) || value < 0) return writer.uint64(value);
+  return value < 2 ** 32 ? writer.uint32(value) : writer.uint64(value);
+}
+
 export const protobufPackage = "kindred.peer.v1";
 
 export const protobufFileName = "kindred/peer/v1/transaction.proto";
@@ -160,7 +165,7 @@ export const KeyStep: MessageFns<KeyStep> = {
         LockKey.encode(message.step.value, writer.uint32(26).fork()).join();
         break;
       case "resolve":
-        writer.uint32(32).uint64(message.step.value);
+        write_uint64(writer.uint32(32), message.step.value);
         break;
       case "commit":
         CommitAttempt.encode(message.step.value, writer.uint32(42).fork()).join();
@@ -393,16 +398,16 @@ function createBaseTransactionAttempt(): TransactionAttempt {
 export const TransactionAttempt: MessageFns<TransactionAttempt> = {
   encode(message: TransactionAttempt, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.id !== 0) {
-      writer.uint32(8).uint64(message.id);
+      write_uint64(writer.uint32(8), message.id);
     }
     if (message.slot !== 0) {
       writer.uint32(16).uint32(message.slot);
     }
     if (message.base !== 0) {
-      writer.uint32(24).uint64(message.base);
+      write_uint64(writer.uint32(24), message.base);
     }
     if (message.startedAt !== 0) {
-      writer.uint32(32).uint64(message.startedAt);
+      write_uint64(writer.uint32(32), message.startedAt);
     }
     if (message.restarts !== 0) {
       writer.uint32(40).uint32(message.restarts);
@@ -644,7 +649,7 @@ export const KeyLease: MessageFns<KeyLease> = {
       writer.uint32(10).bytes(message.recordKey);
     }
     if (message.revision !== 0) {
-      writer.uint32(16).uint64(message.revision);
+      write_uint64(writer.uint32(16), message.revision);
     }
     return writer;
   },
@@ -850,7 +855,7 @@ export const KeyIntent: MessageFns<KeyIntent> = {
       writer.uint32(10).bytes(message.recordKey);
     }
     if (message.stamp !== 0) {
-      writer.uint32(16).uint64(message.stamp);
+      write_uint64(writer.uint32(16), message.stamp);
     }
     return writer;
   },
@@ -953,22 +958,22 @@ export const KeyStepResult: MessageFns<KeyStepResult> = {
       writer.uint32(8).bool(message.isUnknown);
     }
     if (message.revision !== 0) {
-      writer.uint32(16).uint64(message.revision);
+      write_uint64(writer.uint32(16), message.revision);
     }
     if (message.value !== undefined) {
       writer.uint32(26).bytes(message.value);
     }
     if (message.writtenAt !== 0) {
-      writer.uint32(32).uint64(message.writtenAt);
+      write_uint64(writer.uint32(32), message.writtenAt);
     }
     if (message.expiresAt !== undefined) {
-      writer.uint32(40).uint64(message.expiresAt);
+      write_uint64(writer.uint32(40), message.expiresAt);
     }
     if (message.lease !== undefined) {
       KeyLease.encode(message.lease, writer.uint32(50).fork()).join();
     }
     if (message.intentStamp !== 0) {
-      writer.uint32(56).uint64(message.intentStamp);
+      write_uint64(writer.uint32(56), message.intentStamp);
     }
     if (message.failedCheck !== undefined) {
       writer.uint32(64).uint32(message.failedCheck);
@@ -1277,7 +1282,7 @@ export type DeepPartial<T> = T extends Builtin ? T
   : Partial<T>;
 
 function longToNumber(int64: { toString(): string }): number {
-  const num = globalThis.Number(int64.toString());
+  const num = globalThis.Number(int64);
   if (num > globalThis.Number.MAX_SAFE_INTEGER) {
     throw new globalThis.Error("Value is larger than Number.MAX_SAFE_INTEGER");
   }
