@@ -24,20 +24,11 @@ import {
   replicasMax,
 } from './consistency-level.ts';
 import { type ReplicaFailure, type ReplicaFailureReason, type Shortfall, shortfallOf } from './failure.ts';
-import type { ReadCoreOptions } from './read-options.ts';
+import type { ReadCoreOptions, ReadStep } from './read-options.ts';
 
 /** A hash of a record's bytes. Equal digests mean equal records, and `absentDigest` means no record. */
 export type Digest = string;
 export const absentDigest: Digest = '';
-
-export type ReadStep =
-  | { readonly kind: 'wait' }
-  | { readonly kind: 'ask'; readonly records: readonly NodeId[]; readonly digests: readonly NodeId[] }
-  /** Write the merged record to these replicas, then call `repaired` or `failed`. The next step may already be `answer`. */
-  | { readonly kind: 'repair'; readonly record: VersionedRecord; readonly nodes: readonly NodeId[] }
-  | { readonly kind: 'answer'; readonly record: VersionedRecord | undefined }
-  | { readonly kind: 'unmet' }
-  | { readonly kind: 'context-not-reached' };
 
 const none: readonly never[] = [];
 

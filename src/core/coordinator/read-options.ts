@@ -1,3 +1,5 @@
+/** The input and the output of `ReadCore`. */
+
 import type { CausalContext, VersionedRecord } from '../causality/record.ts';
 import type { NodeId } from '../identity.ts';
 import type { ConflictPolicy } from '../layout/bucket.ts';
@@ -20,3 +22,12 @@ export interface ReadCoreOptions {
    */
   readonly restoreFrom: readonly ResponseGroup[] | undefined;
 }
+
+export type ReadStep =
+  | { readonly kind: 'wait' }
+  | { readonly kind: 'ask'; readonly records: readonly NodeId[]; readonly digests: readonly NodeId[] }
+  /** Write the merged record to these replicas, then call `repaired` or `failed`. The next step may already be `answer`. */
+  | { readonly kind: 'repair'; readonly record: VersionedRecord; readonly nodes: readonly NodeId[] }
+  | { readonly kind: 'answer'; readonly record: VersionedRecord | undefined }
+  | { readonly kind: 'unmet' }
+  | { readonly kind: 'context-not-reached' };
