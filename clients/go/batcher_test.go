@@ -289,6 +289,21 @@ func TestBatchingDefaults(t *testing.T) {
 	}
 }
 
+func TestBusyClientBatchesTheFirstCallsToAnEndpoint(t *testing.T) {
+	busy, idle := startBatchingNode(t), startBatchingNode(t)
+	c := dialNodes(t, []*fakeNode{busy.fakeNode, idle.fakeNode}, WithoutDirectRouting())
+	for _, e := range c.endpoints.all {
+		e.batcher.probe()
+	}
+	c.endpoints.all[0].batcher.inFlight.Add(batchingCallsMin)
+	for len(idle.batched())+len(requests[*kindredv1.PutRequest](idle.fakeNode)) == 0 {
+		mustPut(t.Context(), t, c, "k", 1)
+	}
+	if len(idle.batched()) == 0 {
+		t.Error("the first put to the second endpoint was unary")
+	}
+}
+
 func TestBusyClientRotatesEndpointsInRuns(t *testing.T) {
 	c := dialNodes(t, []*fakeNode{startBatchingNode(t).fakeNode, startBatchingNode(t).fakeNode, startBatchingNode(t).fakeNode})
 	switches := func(calls int) (count int, used map[*endpoint]bool) {

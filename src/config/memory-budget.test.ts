@@ -6,6 +6,7 @@ import {
   heapGrowthPercent,
   nextGarbageBytes,
   planMemory,
+  unplannedBytes,
 } from './memory-budget.ts';
 import { type ConfigSources, type ParsedConfig, parseConfig } from './parse-config.ts';
 
@@ -83,6 +84,11 @@ test.each([
 ])('adjusts the garbage allowance after %s', (_, lastMib, cpuMs, nextMib) => {
   const range = { garbageBytesMin: 16 * mib, garbageBytesMax: 100 * mib };
   expect(nextGarbageBytes(range, { garbageBytes: lastMib * mib, cpuMs })).toBe(nextMib * mib);
+});
+
+test('the indexes get the memory that a small record cache leaves', () => {
+  const roomMib = (cacheMib: number): number => unplannedBytes(1_024 * mib, cacheMib * mib) / mib;
+  expect([500, 224, 64, 0].map(roomMib)).toEqual([28, 28, 344, 472]);
 });
 
 test('the heap can always grow, even if its live size exceeds the budget', () => {

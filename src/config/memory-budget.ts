@@ -105,9 +105,15 @@ function plannedBytes(plan: MemoryPlan): number {
   return fixedBytes + cacheBytes + 3 * plan.writeBufferBytes + queueBytes + heapBytes;
 }
 
-/** Returns what the plan leaves for the indexes and filters of tables. Larger indexes shrink the caches. */
-export function unplannedBytes(budgetBytes: number): number {
-  return budgetBytes - plannedBytes(planMemory(budgetBytes));
+/**
+ * Returns what the plan leaves for the indexes and filters of tables, including the share of a record cache that was set to a smaller
+ * size. Larger indexes shrink the caches.
+ */
+export function unplannedBytes(budgetBytes: number, recordCacheBytes: number): number {
+  const plan = planMemory(budgetBytes);
+  const { recordBytes, digestBytes } = cacheSizes(budgetBytes, recordCacheBytes);
+  const unusedBytes = plan.recordCacheBytes + plan.digestTableBytes - recordBytes - digestBytes;
+  return budgetBytes - plannedBytes(plan) + Math.max(0, unusedBytes);
 }
 
 /** Returns the sizes of the caches. The digest table is never larger than the record cache, so one setting can turn both off. */

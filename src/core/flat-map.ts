@@ -25,7 +25,8 @@ export interface FlatMapOptions {
   readonly nameOf: (bytes: Uint8Array) => string;
   /**
    * Puts the full-grown chunks in shared memory, which V8 doesn't count toward its heap limit. Otherwise, a large map would trigger
-   * full collections as it grows, and would distort the limit afterward. Released chunks then stay in memory for longer.
+   * full collections as it grows, and would distort the limit afterward. V8 is in no hurry to free such memory, so a map stops
+   * using it once it has dropped a full-grown chunk.
    */
   readonly isLongLived?: boolean;
 }
@@ -119,6 +120,8 @@ export class FlatMap {
   #firstOffset = 0;
   #size = 0;
   #bytes = 0;
+  /** The number of full-grown chunks that were left to the garbage collector. */
+  #droppedChunks = 0;
 
   constructor(options: FlatMapOptions) {
     this.#options = options;
@@ -210,6 +213,11 @@ export class FlatMap {
     return noEntry;
   }
 
+  /** The space that the entry takes in its chunk. */
+  bytesOf(entry: number): number {
+    return this.#word(entry, sizeWord);
+  }
+
   number(entry: number, index: number): number {
     return this.#chunkOf(entry).numbers[(entry & offsetMask) + headerBytes / 8 + index] as number;
   }
@@ -297,7 +305,8 @@ export class FlatMap {
   /** Chunks start small and grow with the map, because the simulator creates thousands of maps that stay nearly empty. */
   #allocate(size: number): Pick<Chunk, 'bytes' | 'words' | 'numbers'> {
     const usual = Math.min(Math.max(chunkBytesMin, this.#bytes), this.#options.chunkBytes);
-    const isShared = this.#options.isLongLived === true && usual === chunkBytesMax;
+    const isShared =
+      this.#options.isLongLived === true && this.#droppedChunks === 0 && usual === chunkBytesMax;
     const buffer = new (isShared ? SharedArrayBuffer : ArrayBuffer)(Math.max(size, aligned(usual)));
     this.#bytes += buffer.byteLength + chunkObjectBytes;
     return {
@@ -316,7 +325,11 @@ export class FlatMap {
     chunk.end = 0;
     chunk.next = undefined;
     const isReusable = chunk.bytes.length === aligned(this.#options.chunkBytes);
-    if (isReusable && this.#spare === undefined) this.#spare = chunk;
-    else this.#bytes -= chunk.bytes.length + chunkObjectBytes;
+    if (isReusable && this.#spare === undefined) {
+      this.#spare = chunk;
+      return;
+    }
+    this.#bytes -= chunk.bytes.length + chunkObjectBytes;
+    this.#droppedChunks += Number(isReusable);
   }
 }

@@ -137,10 +137,10 @@ export function readGauges(
   readCluster(metrics.cluster, parts);
   metrics.linearizable.partitionsLed.readWith(() => parts.leaders.count);
   metrics.recordReads.readWith(() => {
-    const { lookups, hits } = recordCache.counts;
+    const { lookups, hits, bypasses } = recordCache.counts;
     return [
       ['memory', hits],
-      ['disk', lookups - hits],
+      ['disk', lookups - hits + bypasses],
     ];
   });
   metrics.hottestKeyShare.readWith(() => {

@@ -49,7 +49,10 @@ export function prefetchingCalls(
       handler: PeerCallHandler<Call, Response>,
     ): PeerCallHandler<Call, Response | ReplyBody> =>
     (call, context) => {
-      const wait = call.key.length === 0 ? undefined : prefetcher.wait(call.key, context.deadlineMs);
+      const wait =
+        call.key.length === 0
+          ? undefined
+          : prefetcher.wait(call.key, context.deadlineMs, context.isBackground);
       if (wait === undefined) return handler(call, context);
       return wait.then(async (result) => {
         if (result === 'expired')

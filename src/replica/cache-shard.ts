@@ -26,10 +26,15 @@ const hotBytesMax = 4 * 2 ** 20;
 const hotShareMax = 1 / 16;
 /** Each shard has room for a few hot records, however many shards there are. */
 const hotBytesMin = 8 * objectBytes;
-/** The maximum number of second chances per insertion. It bounds the pause when every cached record has been used. */
+/**
+ * The maximum number of second chances per insertion, where a medium record counts as several small ones. It bounds the pause when
+ * every cached record has been used.
+ */
 const secondChancesMax = 1_024;
-/** Records larger than this share of the shard are not cached, because they would evict too many others. */
+/** Records larger than this share of the cache are not cached, because they would evict too many others. */
 const shareMax = 1 / 32;
+/** The limits for a record in a cache of several shards: a size, and a share of the shard. */
+const sharded = { recordBytesMax: 2 * 2 ** 20, shareMax: 1 / 2 } as const;
 /** The allowance for an entry's overhead when a record is checked against `shareMax`. */
 const entryBytesMax = 512;
 
@@ -160,7 +165,7 @@ export class CacheShard {
       }
       entries.delete(known);
     }
-    if (recordKey.length + bytes.length + entryBytesMax > this.#bytesMax * shareMax) return;
+    if (recordKey.length + bytes.length + entryBytesMax > this.#recordBytesMax) return;
     const entry = entries.add(recordKey, suffix, isFlat ? bytes : undefined);
     entries.setNumber(entry, lastHit, known === noEntry ? unused : overwritten);
     if (!isFlat) {
@@ -178,6 +183,11 @@ export class CacheShard {
     if (entry === noEntry) return;
     this.#dropObjects(entry);
     this.#entries.delete(entry);
+  }
+
+  get #recordBytesMax(): number {
+    const share = Math.min(shareMax * this.#shards, sharded.shareMax);
+    return Math.max(shareMax * this.#bytesMax, Math.min(sharded.recordBytesMax, share * this.#bytesMax));
   }
 
   #dropObjects(entry: number): void {
@@ -199,11 +209,12 @@ export class CacheShard {
       if (entry === noEntry || !this.#isOverLimit()) return;
       this.#hot.take(entry);
       const large = this.#large.take(entry);
-      if (entries.number(entry, lastHit) === unused || chances-- <= 0) {
+      if (entries.number(entry, lastHit) === unused || chances <= 0) {
         entries.delete(entry);
         this.hasOverflowed = true;
         continue;
       }
+      chances -= Math.ceil(entries.bytesOf(entry) / smallRecordBytesMax);
       const moved = entries.moveToEnd(entry);
       entries.setNumber(moved, lastHit, unused);
       if (large !== undefined) this.#large.add(moved, large);

@@ -22,10 +22,12 @@ interface Setup {
   readonly rates?: Partial<CacheWarmerOptions>;
   /** The number of a record that fails its checksum. */
   readonly corrupt?: number;
+  /** How long a page blocks the thread. */
+  readonly pageMs?: number;
 }
 
 /** Starts a warmer on a store whose partitions hold 100 records each. */
-async function startWarmer(cache: RecordCache, { keys, valueBytes = 100, rates, corrupt }: Setup) {
+async function startWarmer(cache: RecordCache, { keys, valueBytes = 100, rates, corrupt, pageMs }: Setup) {
   const env = new FakeEnv();
   const engine = openMemoryEngine();
   const all = Array.from({ length: keys }, (_, at) => keyOf(at));
@@ -36,9 +38,16 @@ async function startWarmer(cache: RecordCache, { keys, valueBytes = 100, rates, 
   });
   await engine.write(puts, { sync: false });
   const store = new RecordStore({ engine, crc32, env });
-  const state = { pages: 0, failure: undefined as EngineError | undefined, logged: [] as object[] };
+  const state = {
+    pages: 0,
+    keysAsked: [] as number[],
+    failure: undefined as EngineError | undefined,
+    logged: [] as object[],
+  };
   const page: RecordStore['page'] = (from, limits) => {
     state.pages++;
+    state.keysAsked.push(limits.keys);
+    if (pageMs !== undefined) env.advance(pageMs);
     return state.failure === undefined ? store.page(from, limits) : Promise.reject(state.failure);
   };
   const log = pino({ level: 'debug' }, { write: (line: string) => state.logged.push(JSON.parse(line)) });
@@ -117,6 +126,13 @@ test.each([
   const { pages } = state;
   await advance(1_000);
   expect(state.pages - pages).toBe(20);
+});
+
+test('reads large records a few at a time, and leaves most of the time to requests on a slow disk', async () => {
+  const cache = recordCacheOf(16_384 * kib);
+  const { state, advance } = await startWarmer(cache, { keys: 1_000, valueBytes: 3_000, pageMs: 50 });
+  await advance(700, () => cache.get(keyOf(0)));
+  expect(state.keysAsked).toEqual([256, 4, 4, 4]);
 });
 
 test('reads no more pages after it is stopped', async () => {

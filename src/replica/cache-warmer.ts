@@ -8,7 +8,7 @@ import { type BackgroundService, TaskGroup } from '../env/background-service.ts'
 import type { Env } from '../env/env.ts';
 import type { Logger } from '../observe/log.ts';
 import { logFailure } from '../storage/log-failure.ts';
-import type { RecordStore } from '../storage/stores/record-store.ts';
+import type { RecordStore, StoredEntry, StoredPage } from '../storage/stores/record-store.ts';
 import type { CacheFill, RecordCache } from './record-cache.ts';
 
 export interface CacheWarmerDependencies {
@@ -27,6 +27,11 @@ export interface CacheWarmerOptions {
 
 /** A page is small, because requests wait while the node adds it to the cache. */
 const pageLimits = { keys: 256, bytes: 256 * 1024 } as const;
+/**
+ * The engine may read each record of this size from its own place on disk, on the main thread. After such a record, the next page is
+ * therefore tiny, and a serving node first rests for several times as long as the page took.
+ */
+const largeRecords = { bytesMin: 2 * 1024, pageLimits: { ...pageLimits, keys: 4 }, restFactor: 4 } as const;
 /** The multiples of the background rates at which the warmer reads, depending on whether the node is serving requests. */
 const rateFactors = { serving: 3, idle: 20 } as const;
 /** The node counts as idle if its cache has had no lookup for this long. */
@@ -80,12 +85,14 @@ export class CacheWarmer implements BackgroundService {
     signal: AbortSignal,
   ): Promise<{ readonly keys: number; readonly isComplete: boolean }> {
     const { env, records, cache } = this.#deps;
-    let [keys, bytes, isFull] = [0, 0, false];
+    let [keys, bytes, isFull, hasLarge] = [0, 0, false, false];
     let from: Uint8Array | undefined;
     let dueMs = env.clock.monotonicMs();
     while (!signal.aborted && !isFull && bytes < bytesMax) {
+      const limits = hasLarge ? largeRecords.pageLimits : pageLimits;
+      const startMs = env.clock.monotonicMs();
       const page = await cache.fill(async (fill) => {
-        const read = await records.page(from, pageLimits);
+        const read = await records.page(from, limits);
         // This fault injection is safe because a slow disk can delay a page for any length of time.
         if (env.rarePath('cache-fill-late')) await sleep(env.timers, 1_000, signal);
         for (const [recordKey, stored] of read.entries) {
@@ -98,19 +105,30 @@ export class CacheWarmer implements BackgroundService {
       from = page.next;
       bytes += page.bytes;
       const nowMs = env.clock.monotonicMs();
-      dueMs = Math.max(nowMs, dueMs + this.#durationMs(page.entries.length, page.bytes, nowMs));
+      const isServing = this.#isServing(nowMs);
+      hasLarge = page.entries.some(isLarge);
+      const restMs = hasLarge && isServing ? largeRecords.restFactor * (nowMs - startMs) : 0;
+      dueMs = Math.max(nowMs + restMs, dueMs + this.#durationMs(page, isServing));
       await sleep(env.timers, dueMs - nowMs, signal);
     }
     return { keys, isComplete: false };
   }
 
-  /** Returns how long a page should take at the current rate. */
-  #durationMs(keys: number, bytes: number, nowMs: number): number {
+  #isServing(nowMs: number): boolean {
     const { lookups } = this.#deps.cache.counts;
     if (lookups !== this.#lookups) this.#lookedUpMs = nowMs;
     this.#lookups = lookups;
-    const { keysPerSecond, bytesPerSecond } = this.#options;
-    const factor = rateFactors[nowMs - this.#lookedUpMs < idleMs ? 'serving' : 'idle'];
-    return (1000 * Math.max(keys / keysPerSecond, bytes / bytesPerSecond)) / factor;
+    return nowMs - this.#lookedUpMs < idleMs;
   }
+
+  /** Returns how long a page should take at the current rate. */
+  #durationMs({ entries, bytes }: StoredPage, isServing: boolean): number {
+    const { keysPerSecond, bytesPerSecond } = this.#options;
+    const factor = isServing ? rateFactors.serving : rateFactors.idle;
+    return (1000 * Math.max(entries.length / keysPerSecond, bytes / bytesPerSecond)) / factor;
+  }
+}
+
+function isLarge([, read]: StoredEntry): boolean {
+  return read.kind === 'found' && read.record.length >= largeRecords.bytesMin;
 }

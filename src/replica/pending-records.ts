@@ -224,6 +224,7 @@ export class PendingRecords {
    * so that they notice lost or corrupt data while other replicas can still repair it. Throws EngineError.
    */
   readDisk(partition: PartitionId, recordKey: Uint8Array): ReadRecord {
+    this.#cache.bypassed();
     const read = this.#readStored(partition, recordKey);
     if (read.kind === 'found' && this.#cache.change(recordKey) === undefined)
       this.#cache.refresh(recordKey, read.record);

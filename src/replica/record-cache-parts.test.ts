@@ -57,6 +57,13 @@ describe('shards', () => {
     expect(keys.slice(-1_000).filter((key) => !cache.has(key))).toEqual([]);
   });
 
+  test('still accept large records while the limit is lowered', () => {
+    const cache = recordCacheOf(4_096 * mib);
+    cache.resize({ recordBytes: 64 * mib, digestBytes: 0 });
+    cache.set(a, new Uint8Array(400 * kib));
+    expect(cache.has(a)).toBe(true);
+  });
+
   test('copy medium records once the cache has many objects, but never large ones', () => {
     // As one of 4,096 shards, this one may keep two objects.
     const shard = new CacheShard(4 * mib, 4_096);
@@ -85,7 +92,7 @@ describe('digests', () => {
     overflow();
     overflow();
     expect([cache.has(b), cache.digest(b)]).toEqual([false, hash64(older)]);
-    expect(cache.counts).toEqual({ lookups: 1, hits: 1, misses: 0 });
+    expect(cache.counts).toEqual({ lookups: 1, hits: 1, misses: 0, bypasses: 0 });
   });
 
   test.each([

@@ -91,6 +91,7 @@ export class RecordCache {
   #lookups = 0;
   #hits = 0;
   #misses = 0;
+  #bypasses = 0;
 
   constructor(dependencies: RecordCacheDependencies, sizes: CacheSizes) {
     this.#deps = dependencies;
@@ -122,8 +123,8 @@ export class RecordCache {
   }
 
   /** A lookup of an absent key is neither a hit nor a miss, because a larger cache wouldn't avoid it. */
-  get counts(): { readonly lookups: number; readonly hits: number; readonly misses: number } {
-    return { lookups: this.#lookups, hits: this.#hits, misses: this.#misses };
+  get counts(): Readonly<Record<'lookups' | 'hits' | 'misses' | 'bypasses', number>> {
+    return { lookups: this.#lookups, hits: this.#hits, misses: this.#misses, bypasses: this.#bypasses };
   }
 
   /** Returns the key's latest pending change. */
@@ -177,6 +178,11 @@ export class RecordCache {
     this.#sizes = sizes;
     for (const shard of this.#shards) shard.resize(sizes.recordBytes / this.#shards.length);
     this.#digests.resize(sizes.digestBytes);
+  }
+
+  /** Counts a read that bypasses the cache. */
+  bypassed(): void {
+    this.#bypasses++;
   }
 
   /** Counts a miss, and caches the record that a request had to read from disk. The key must have no pending change. */

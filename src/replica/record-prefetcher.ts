@@ -36,10 +36,18 @@ export class RecordPrefetcher {
     return records.areReadsSlow && cache.peekDigest(recordKey) !== undefined;
   }
 
-  /** Returns `undefined` if the request can continue now. Otherwise, resolves when it can, or at its deadline. Never rejects. */
-  wait(recordKey: Uint8Array, deadlineMs: number): Promise<'ready' | 'expired'> | undefined {
+  /**
+   * Returns `undefined` if the request can continue now. Otherwise, resolves when it can, or at its deadline. Never rejects. Background
+   * calls wait even for a cached record, because they read the disk.
+   */
+  wait(
+    recordKey: Uint8Array,
+    deadlineMs: number,
+    isBackground = false,
+  ): Promise<'ready' | 'expired'> | undefined {
     const read =
-      (this.#reads.size === 0 ? undefined : this.#reads.get(nameOf(recordKey))) ?? this.#start(recordKey);
+      (this.#reads.size === 0 ? undefined : this.#reads.get(nameOf(recordKey))) ??
+      this.#start(recordKey, isBackground);
     if (read === undefined) return undefined;
     const { clock, timers } = this.#deps.env;
     return new Promise((resolve) => {
@@ -51,9 +59,10 @@ export class RecordPrefetcher {
     });
   }
 
-  #start(recordKey: Uint8Array): Promise<void> | undefined {
+  #start(recordKey: Uint8Array, isBackground: boolean): Promise<void> | undefined {
     const { records, cache, layout, hash64 } = this.#deps;
-    if (!records.areReadsSlow || this.#reads.size >= keysMax || cache.has(recordKey)) return undefined;
+    if (!records.areReadsSlow || this.#reads.size >= keysMax || (!isBackground && cache.has(recordKey)))
+      return undefined;
     const read = records.prefetch(partitionOf(tokenOf(hash64, recordKey), layout.partitions), recordKey);
     if (read === undefined) return undefined;
     const name = nameOf(recordKey);

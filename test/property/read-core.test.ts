@@ -13,7 +13,8 @@ import {
   type ResponseGroup,
   restoreGroupsOf,
 } from '../../src/core/coordinator/consistency-level.ts';
-import { ReadCore, type ReadStep } from '../../src/core/coordinator/read-core.ts';
+import { ReadCore } from '../../src/core/coordinator/read-core.ts';
+import type { ReadStep } from '../../src/core/coordinator/read-options.ts';
 import { type NodeId, nodeId, replicaId } from '../../src/core/identity.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
 

@@ -5,6 +5,7 @@ import { planMemory } from '../../config/memory-budget.ts';
 import type { ParsedConfig } from '../../config/parse-config.ts';
 import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
 import { descriptorLimit } from '../../env/descriptor-limit.ts';
+import { systemEnv } from '../../env/system-env.ts';
 import type { Node as NodeType } from '../../node/node.ts';
 import type { NodeOverrides } from '../../node/node-overrides.ts';
 import type { Logger } from '../../observe/log.ts';
@@ -12,6 +13,7 @@ import { SERVER_EXIT } from '../exit-code.ts';
 import type { Terminal } from '../output/terminal.ts';
 import type { CommandContext } from '../run-command.ts';
 import { freeMemoryReader } from '../server/available-memory.ts';
+import { compileQuicklyAtFirst } from '../server/compiler-tiers.ts';
 import { tuneGarbageCollection } from '../server/garbage-collection.ts';
 import { limitHeap } from '../server/heap-limits.ts';
 import { HostNodes, planHostNodes } from '../server/host-nodes.ts';
@@ -168,6 +170,7 @@ async function runNode(
     return code;
   }
   finishLimitingHeap();
+  compileQuicklyAtFirst(systemEnv().timers);
   node.metrics.logLinesLost.readWith(nodeLog.linesLost);
   const end = await Promise.race([
     ending,

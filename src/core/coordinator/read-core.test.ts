@@ -2,8 +2,8 @@ import { expect, test } from 'vitest';
 import { joinClocks, type VectorClock } from '../causality/clocks.ts';
 import type { CausalContext, VersionedRecord } from '../causality/record.ts';
 import { nodeId, replicaId } from '../identity.ts';
-import { absentDigest, ReadCore, type ReadStep } from './read-core.ts';
-import type { ReadCoreOptions } from './read-options.ts';
+import { absentDigest, ReadCore } from './read-core.ts';
+import type { ReadCoreOptions, ReadStep } from './read-options.ts';
 
 /** Each letter is a write by a different actor, so "xy" has two siblings. The letters are the digest, and "-" means absent. */
 function recordOf(letters: string): VersionedRecord | undefined {

@@ -198,7 +198,7 @@ function wireCaching(
     },
     sizes,
   );
-  const indexBytes = unplannedBytes(memory.budgetBytes);
+  const indexBytes = unplannedBytes(memory.budgetBytes, storage.recordCacheBytes);
   return {
     recordCache: cache,
     prefetcher: new RecordPrefetcher({ env, layout, hash64: keyHash64, records, cache }),

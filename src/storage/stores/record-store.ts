@@ -206,12 +206,14 @@ export class RecordStore {
     let bytes = 0;
     for await (const blocks of entryBlocks(this.#engine, [range], limits.keys)) {
       if (this.#commit.failure !== undefined) throw this.#commit.failure;
-      for (const [key, value] of blocks.flatMap((block) => block.entries)) {
+      const read = blocks.flatMap((block) => block.entries);
+      for (const [key, value] of read) {
         entries.push([key.subarray(headerLength), this.#open(key, value)]);
         bytes += key.length + value.length;
-        if (entries.length >= limits.keys || bytes >= limits.bytes)
-          return { entries, bytes, next: successorOf(key) };
       }
+      const last = read.at(-1)?.[0];
+      if (last !== undefined && (entries.length >= limits.keys || bytes >= limits.bytes))
+        return { entries, bytes, next: successorOf(last) };
     }
     return { entries, bytes, next: undefined };
   }

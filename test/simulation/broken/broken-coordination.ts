@@ -143,8 +143,8 @@ export const brokenCoordination: readonly BrokenVersion[] = [
     patches: [
       {
         file: readCore,
-        was: 'if (response.full || known.has(response.digest) ||',
-        becomes: 'if (known.size > 0 || response.full ||',
+        was: 'if (full || this.#hasRecord(digest) ||',
+        becomes: 'if (full || this.#responses.some((other) => other.full) ||',
       },
     ],
   },

@@ -140,6 +140,20 @@ test('a digest read of an uncached key neither reads nor prefetches its record',
   expect(spies.map(({ mock }) => mock.calls.length)).toEqual([0, 0, 0, 0]);
 });
 
+test('a hint for a cached key prefetches its record, because the merge reads the disk', async () => {
+  const cluster = await start(noAntiEntropy);
+  await useHot(cluster);
+  await cluster.cut('n2');
+  await cluster.advance(10_000);
+  await cluster.put('n1', 'hot0', 'eggs');
+  const node = cluster.node('n2');
+  node.rarePaths['reads-seem-slow'] = 100;
+  const prefetch = vi.spyOn(node.server.parts.store.records, 'prefetch');
+  await cluster.heal();
+  await cluster.inSync('hot0');
+  expect(prefetch).toHaveBeenCalledOnce();
+});
+
 test('anti-entropy restores a cached record that is corrupt on disk', async () => {
   const cluster = await start({ anti_entropy: { interval_ms: 2_000, rebuild_interval_ms: 8_000 } });
   await useHot(cluster);
