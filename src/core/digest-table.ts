@@ -13,6 +13,8 @@ const entryBytes = 4 * entryWords;
 const setWords = 8 * entryWords;
 const setBytes = 4 * setWords;
 const segmentBytesMax = 2 ** 20;
+/** Up to this size, a segment is copied when it grows. */
+const copiedBytesMax = 16 * 1024;
 /** Beyond this load, most new entries would replace another one. */
 const fullShare = 0.9;
 
@@ -110,18 +112,30 @@ export class DigestTable {
     const before = segment.words;
     const bytes = Math.max(setBytes, 2 * before.byteLength);
     if (bytes > this.#segmentBytes || this.#bytes + bytes - before.byteLength > this.#bytesMax) return false;
-    // See `FlatMapOptions.isLongLived` for why the final array is shared.
-    const Memory = bytes === segmentBytesMax ? SharedArrayBuffer : ArrayBuffer;
-    const words = new Uint32Array(new Memory(bytes));
+    const words = this.#enlarged(before, bytes);
     for (let at = 0; at < before.length; at += entryWords) {
-      const low = before[at + 1] as number;
-      if (low === 0) continue;
+      const low = words[at + 1] as number;
       const to = setOf(words, low) + (at % setWords);
-      for (let word = 0; word < entryWords; word++) words[to + word] = before[at + word] as number;
+      if (low === 0 || to === at) continue;
+      for (let word = 0; word < entryWords; word++) words[to + word] = words[at + word] as number;
+      words[at + 1] = 0;
     }
     this.#bytes += bytes - before.byteLength;
     segment.words = words;
     return true;
+  }
+
+  /**
+   * Returns a longer array that starts with `words`. A large segment reserves its final size and then grows in place, because the
+   * outgrown arrays would take as much memory as the table. The system commits a reserved page only when it is first written.
+   */
+  #enlarged(words: Uint32Array, bytes: number): Uint32Array {
+    if (bytes <= words.buffer.byteLength) return new Uint32Array(words.buffer, 0, bytes / 4);
+    // See `FlatMapOptions.isLongLived` for why this memory is shared.
+    const buffer = bytes > copiedBytesMax ? new SharedArrayBuffer(this.#segmentBytes) : new ArrayBuffer(bytes);
+    const longer = new Uint32Array(buffer, 0, bytes / 4);
+    longer.set(words);
+    return longer;
   }
 }
 
