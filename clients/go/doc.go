@@ -55,9 +55,10 @@
 //		// The write may have been applied. Retry it with the same request ID, or call WriteOutcome.
 //	}
 //
-// The client gives every write a request ID, so the write is applied once no matter how often it is sent. The client
-// retries transient failures automatically, within the limits set by [WithAttempts] and [WithTimeout]. Context
-// deadlines and cancellation work as usual.
+// The client gives every write a request ID, so that nodes can recognize a retry instead of applying it again. A busy
+// node can forget the ID of a replaced value within seconds, so retry promptly. The client retries transient failures
+// automatically, within the limits set by [WithAttempts] and [WithTimeout]. Context deadlines and cancellation work as
+// usual.
 //
 // # Throughput
 //
