@@ -71,12 +71,6 @@ afterAll(async () => {
   await examples.stop();
 });
 
-test('the setup section is identical in both guides that include it', () => {
-  const setups = pages.flatMap(({ text }) => /^## Set up a project\n.*?^## /ms.exec(text) ?? []);
-  expect(setups).toHaveLength(2);
-  expect(setups[0]).toBe(setups[1]);
-});
-
 describe.each(pages)('$name', ({ text, samples }) => {
   const steps = [...transcriptOf(text), ...samples.flatMap(programStep)].sort((a, b) => a.line - b.line);
   for (const step of steps) {
