@@ -40,10 +40,10 @@
 //! # Failures
 //!
 //! Every write has a random [`RequestId`], so that nodes can recognize a retry instead of applying it again. A busy
-//! node can forget the ID of a replaced value within seconds, so retry promptly. The client retries
-//! transient failures on a different endpoint each time, within the limits of [`ClientBuilder::timeout`] and
-//! [`ClientBuilder::attempts`]. If the operation still fails, it returns an [`Error`], whose
-//! [`outcome`](Error::outcome) indicates whether a write was definitely not applied or may have been applied.
+//! node can forget the ID of a replaced value within seconds, so retry promptly. The client retries transient failures
+//! on a different endpoint each time, within the limits of [`ClientBuilder::timeout`] and [`ClientBuilder::attempts`].
+//! If the operation still fails, it returns an [`Error`], whose [`outcome`](Error::outcome) indicates whether a write
+//! was definitely not applied or may have been applied.
 //!
 //! To cancel an operation, drop its future. A write that was already sent may still be applied.
 //!
