@@ -237,7 +237,7 @@ export const mutations: readonly Mutation[] = [
     symptom: /items\[\d+\] is .*, expected anything else/,
     patches: [
       {
-        file: 'src/api/scan/scan-stream.ts',
+        file: 'src/scan/api/scan-stream.ts',
         was: 'resumeToken.length === 0',
         becomes: 'resumeToken.length >= 0',
       },

@@ -9,7 +9,7 @@ import type { PartitionId } from '../core/identity.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
 import { recordKeysOf } from '../core/layout/record-key.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
-import { isLiveRecord } from '../core/scan/live-record.ts';
+import { isLiveRecord } from './core/live-record.ts';
 import { isStatusKey } from '../core/transaction/status-key.ts';
 import { type BackgroundService, TaskGroup } from '../env/background-service.ts';
 import type { Env } from '../env/env.ts';

@@ -9,7 +9,7 @@ import { stableClassOf } from '../core/layout/owner-class.ts';
 import { partitionOf, tokenOf } from '../core/layout/token.ts';
 import { type OwnerGroups, scanQuorums } from '../core/linearizable/owner-groups.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
-import { isWithinKeyGroup } from '../core/scan/key-range.ts';
+import { isWithinKeyGroup } from './core/key-range.ts';
 import type { Slowness } from '../core/slowness.ts';
 import type { Env } from '../env/env.ts';
 import type { PeerLink } from '../peer-link/peer-link.ts';

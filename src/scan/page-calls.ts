@@ -6,7 +6,7 @@ import type { ReplicaFailureReason } from '../core/coordinator/failure.ts';
 import type { PartitionId } from '../core/identity.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
 import { WrongLayoutError } from '../core/layout/wrong-layout.ts';
-import { isInRange, orderOf, rangeAfter } from '../core/scan/key-range.ts';
+import { isInRange, orderOf, rangeAfter } from './core/key-range.ts';
 import {
   ReplicaError_Kind,
   type ScannedPartition,

@@ -5,7 +5,7 @@ import { encodeRecord } from '../core/causality/record-codec.ts';
 import { partitionId, replicaId } from '../core/identity.ts';
 import { stableOwnerClass } from '../core/layout/owner-class.ts';
 import { unthrottled } from '../core/rate-limit/throttle.ts';
-import { isInRange } from '../core/scan/key-range.ts';
+import { isInRange } from './core/key-range.ts';
 import {
   ReplicaError_Kind,
   ScannedPartition,

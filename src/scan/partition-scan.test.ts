@@ -4,7 +4,7 @@ import { expect, test } from 'vitest';
 import { type NodeId, nodeId } from '../core/identity.ts';
 import { stableOwnerClass } from '../core/layout/owner-class.ts';
 import { unthrottled } from '../core/rate-limit/throttle.ts';
-import { isInRange } from '../core/scan/key-range.ts';
+import { isInRange } from './core/key-range.ts';
 import { systemEnv } from '../env/system-env.ts';
 import { GatheredPages } from './gathered-pages.ts';
 import type {

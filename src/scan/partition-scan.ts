@@ -23,14 +23,14 @@ import {
 import type { NodeId, PartitionId } from '../core/identity.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
-import { joinPages } from '../core/scan/joined-pages.ts';
+import { joinPages } from './core/joined-pages.ts';
 import {
   firstOfGroups,
   lastOfThrough,
   orderOf,
   type RecordRange,
   rangeThrough,
-} from '../core/scan/key-range.ts';
+} from './core/key-range.ts';
 import { isStatusKey } from '../core/transaction/status-key.ts';
 import { sleep } from '../env/async.ts';
 import type { Env } from '../env/env.ts';

@@ -2,8 +2,8 @@
 
 import type { Strength } from '../core/coordinator/consistency-level.ts';
 import { type PartitionId, partitionId } from '../core/identity.ts';
-import { type RecordRange, rangeAfter } from '../core/scan/key-range.ts';
-import type { ScanPosition } from '../core/scan/resume-token.ts';
+import { type RecordRange, rangeAfter } from './core/key-range.ts';
+import type { ScanPosition } from './core/resume-token.ts';
 import { pageRecordsMax } from './partition-pages.ts';
 import {
   type FoundKey,

@@ -9,7 +9,7 @@ import type { NodeId, PartitionId } from '../core/identity.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
 import { partitionOf, tokenOf } from '../core/layout/token.ts';
-import { isWithinKeyGroup } from '../core/scan/key-range.ts';
+import { isWithinKeyGroup } from '../scan/core/key-range.ts';
 import type { WatchedKeys } from '../core/watch/watched-keys.ts';
 
 export interface WatchedLayout {

@@ -5,7 +5,7 @@ import {
   type ReplicasScript,
   scriptedReplicas,
 } from '../../test/support/fakes/scripted-replicas.ts';
-import { allKeys, recordRangeOf } from '../core/scan/key-range.ts';
+import { allKeys, recordRangeOf } from '../scan/core/key-range.ts';
 import type { ResumePoint } from '../core/watch/resume-point.ts';
 import { FollowChanges_Step as Step } from '../gen/kindred/peer/v1/peer.ts';
 import { runWatch } from './watch-run.ts';

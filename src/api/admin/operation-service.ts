@@ -29,7 +29,7 @@ import type {
 import { type BarrierDependencies, barrierProblem, runBarrier } from '../../repair/regions/barrier.ts';
 import { type RepairDependencies, runRepair } from '../../repair/repair-operation.ts';
 import { namedBucket } from '../key-value/named-key.ts';
-import { type DeleteRangeDependencies, deleteRange, deleteRangeOf } from '../scan/delete-range.ts';
+import { type DeleteRangeDependencies, deleteRange, deleteRangeOf } from '../../scan/api/delete-range.ts';
 
 export interface OperationServiceDependencies {
   readonly self: NodeId;

@@ -7,8 +7,8 @@ import { type Call, type Handlers, type Service, service } from '../../grpc-serv
 import type { PassedOn } from '../../linearizable/key-operation.ts';
 import type { KeyPlan } from '../../linearizable/transaction/key-steps.ts';
 import type { Span, Tracer } from '../../observe/tracing/span.ts';
-import { scan, scanPermission } from '../scan/scan.ts';
-import type { ScanDependencies, ScanningNode } from '../scan/scan-stream.ts';
+import { scan, scanPermission } from '../../scan/api/scan.ts';
+import type { ScanDependencies, ScanningNode } from '../../scan/api/scan-stream.ts';
 import { decodePlan } from '../transaction/key-plan.ts';
 import { transact } from '../transaction/transact.ts';
 import { transactGet } from '../transaction/transact-get.ts';

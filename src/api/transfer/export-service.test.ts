@@ -10,7 +10,7 @@ import type { Bucket } from '../../core/layout/bucket.ts';
 import { ExportRequest, type ExportResponse, ImportRequest } from '../../gen/kindred/v1/export.ts';
 import { Admission } from '../../grpc-server/admission.ts';
 import type { StreamingCall } from '../../grpc-server/service.ts';
-import type { ScanningNode } from '../scan/scan-stream.ts';
+import type { ScanningNode } from '../../scan/api/scan-stream.ts';
 import { exportRecords, exportService } from './export-service.ts';
 import { recordOfExport } from './exported-record.ts';
 import { ImportRecords } from './import-records.ts';

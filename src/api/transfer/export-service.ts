@@ -20,8 +20,8 @@ import { execute, fromThisNode, type OperationDependencies } from '../key-value/
 import { versionMessage } from '../key-value/read-response.ts';
 import { forTransfer } from '../key-value/stored-limits.ts';
 import { appendedFields, transferGet } from '../key-value/transfer-get.ts';
-import { namedRange } from '../scan/named-range.ts';
-import { type ScanningNode, type ScanStreamOptions, serveScan } from '../scan/scan-stream.ts';
+import { namedRange } from '../../scan/api/named-range.ts';
+import { type ScanningNode, type ScanStreamOptions, serveScan } from '../../scan/api/scan-stream.ts';
 import { exportedRecord, exportedValue } from './exported-record.ts';
 import { type ImportDependencies, ImportRecords } from './import-records.ts';
 import { hasHadTransactions } from './past-transactions.ts';

@@ -8,7 +8,7 @@ import { testBucket } from '../../../test/support/grpc/client-port.ts';
 import { OperationError } from '../../core/coordinator/failure.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { recordKeyOf } from '../../core/layout/record-key.ts';
-import { StreamTokens } from '../../core/scan/stream-tokens.ts';
+import { StreamTokens } from '../../scan/core/stream-tokens.ts';
 import { watchTokenForm } from '../../core/watch/resume-point.ts';
 import { digest64 } from '../../env/xxhash.ts';
 import { FollowChanges_Step as Step } from '../../gen/kindred/peer/v1/peer.ts';

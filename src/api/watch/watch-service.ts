@@ -33,7 +33,7 @@ import { type KeyLimits, namedKey } from '../key-value/named-key.ts';
 import type { OperationDependencies } from '../key-value/operation.ts';
 import { getResponseOf } from '../key-value/read-response.ts';
 import { levelOf } from '../key-value/request-options.ts';
-import { namedRange } from '../scan/named-range.ts';
+import { namedRange } from '../../scan/api/named-range.ts';
 import { ExpiryEvents } from './expiry-events.ts';
 import { isReadFailure, readFromLeader } from './watched-reads.ts';
 

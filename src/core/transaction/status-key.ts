@@ -4,7 +4,7 @@
  */
 
 import { groupedRecordKeyOf } from '../layout/record-key.ts';
-import { groupsOf, type RecordRange } from '../scan/key-range.ts';
+import { groupsOf, type RecordRange } from '../../scan/core/key-range.ts';
 
 const noBytes = new Uint8Array(0);
 

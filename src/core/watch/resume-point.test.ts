@@ -4,7 +4,7 @@ import { expect, test } from 'vitest';
 import { digest64 } from '../../env/xxhash.ts';
 import { OperationError } from '../coordinator/failure.ts';
 import { nodeId } from '../identity.ts';
-import { StreamTokens } from '../scan/stream-tokens.ts';
+import { StreamTokens } from '../../scan/core/stream-tokens.ts';
 import { type ResumePoint, watchTokenForm } from './resume-point.ts';
 
 const text = (from: string): Uint8Array => new TextEncoder().encode(from);

@@ -15,7 +15,7 @@
 
 import type { ByteReader, ByteSink } from '../binary.ts';
 import { type NodeId, nodeId } from '../identity.ts';
-import type { StreamTokens, TokenForm } from '../scan/stream-tokens.ts';
+import type { StreamTokens, TokenForm } from '../../scan/core/stream-tokens.ts';
 
 /** A position in one replica's change log. */
 export interface LogPlace {

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { mapKeyOf } from '../bytes.ts';
 import { partitionId } from '../identity.ts';
 import { recordKeyOf } from '../layout/record-key.ts';
-import { allKeys, recordRangeOf } from '../scan/key-range.ts';
+import { allKeys, recordRangeOf } from '../../scan/core/key-range.ts';
 import { ChangeWaits, type WatchedKeys } from './watched-keys.ts';
 
 const text = (from: string): Uint8Array => new TextEncoder().encode(from);

@@ -1,6 +1,6 @@
 import { equalBytes } from '../bytes.ts';
 import type { PartitionId } from '../identity.ts';
-import { isInRange, type RecordRange } from '../scan/key-range.ts';
+import { isInRange, type RecordRange } from '../../scan/core/key-range.ts';
 
 export type WatchedKeys =
   | { readonly kind: 'key'; readonly recordKey: Uint8Array }

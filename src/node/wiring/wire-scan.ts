@@ -1,9 +1,9 @@
 /** Constructs both sides of a scan: the replica that lists its records, and the coordinator. */
 
-import type { ScanDependencies } from '../../api/scan/scan-stream.ts';
+import type { ScanDependencies } from '../../scan/api/scan-stream.ts';
 import type { Config } from '../../config/config.ts';
-import { scanTokenForm } from '../../core/scan/resume-token.ts';
-import { StreamTokens } from '../../core/scan/stream-tokens.ts';
+import { scanTokenForm } from '../../scan/core/resume-token.ts';
+import { StreamTokens } from '../../scan/core/stream-tokens.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { digest64 } from '../../env/xxhash.ts';
 import { VotingOwners } from '../../linearizable/voting-owners.ts';

@@ -4,7 +4,7 @@ import { type WatchServiceDependencies, watchService } from '../../api/watch/wat
 import { readFromLeader, unlessFailed } from '../../api/watch/watched-reads.ts';
 import type { Config } from '../../config/config.ts';
 import type { NodeId } from '../../core/identity.ts';
-import { StreamTokens } from '../../core/scan/stream-tokens.ts';
+import { StreamTokens } from '../../scan/core/stream-tokens.ts';
 import { watchTokenForm } from '../../core/watch/resume-point.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { digest64 } from '../../env/xxhash.ts';

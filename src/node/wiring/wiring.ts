@@ -5,7 +5,7 @@
 
 import { forwardedCalls } from '../../api/key-value/forwarded-calls.ts';
 import type { KeyValueService } from '../../api/key-value/key-value-service.ts';
-import type { ScanDependencies } from '../../api/scan/scan-stream.ts';
+import type { ScanDependencies } from '../../scan/api/scan-stream.ts';
 import type { Config } from '../../config/config.ts';
 import type { Coordinator } from '../../coordinator/coordinator.ts';
 import { LocalReplica } from '../../coordinator/local-replica.ts';

@@ -9,7 +9,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     repeats: 'merges of sorted pages that mistake the end of a page for the end of the data',
     patches: [
       {
-        file: 'src/core/scan/joined-pages.ts',
+        file: 'src/scan/core/joined-pages.ts',
         was: 'const through = shortest([first, ...others], order);',
         becomes: 'const through = shortest([first], order);',
       },
@@ -83,7 +83,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     repeats: 'cursors that do not record their direction',
     patches: [
       {
-        file: 'src/core/scan/key-range.ts',
+        file: 'src/scan/core/key-range.ts',
         was: 'if (range.reverse === true) return { ...range, to: compareBytes(recordKey, to) < 0 ? recordKey : to };',
         becomes: '',
       },
@@ -98,7 +98,7 @@ const deletesWithoutContext: BrokenVersion = {
   profile: 'range-deletes',
   patches: [
     {
-      file: 'src/api/scan/delete-range.ts',
+      file: 'src/scan/api/delete-range.ts',
       was: "causality: { $case: 'context', value: context },",
       becomes: '',
     },

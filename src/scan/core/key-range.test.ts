@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { compareBytes } from '../bytes.ts';
-import { groupedRecordKeyOf, recordKeyOf } from '../layout/record-key.ts';
+import { compareBytes } from '../../core/bytes.ts';
+import { groupedRecordKeyOf, recordKeyOf } from '../../core/layout/record-key.ts';
 import {
   allKeys,
   isInRange,

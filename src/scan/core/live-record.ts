@@ -1,11 +1,11 @@
 /** Checks whether an encoded record has a live value. Scans check every record, so records are decoded only when necessary. */
 
-import { isLive, type VersionedRecord } from '../causality/record.ts';
-import { decodeRecord } from '../causality/record-codec.ts';
-import { isLiveState } from '../crdt/typed-state.ts';
-import { isDependentRecord, isLinearizableRecord } from '../linearizable/linearizable-record-codec.ts';
-import { decodeShownRecord } from '../linearizable/shown-record.ts';
-import { deathOfEncoded } from '../repair/tombstone.ts';
+import { isLive, type VersionedRecord } from '../../core/causality/record.ts';
+import { decodeRecord } from '../../core/causality/record-codec.ts';
+import { isLiveState } from '../../core/crdt/typed-state.ts';
+import { isDependentRecord, isLinearizableRecord } from '../../core/linearizable/linearizable-record-codec.ts';
+import { decodeShownRecord } from '../../core/linearizable/shown-record.ts';
+import { deathOfEncoded } from '../../core/repair/tombstone.ts';
 
 /** Returns true if a read may find a value. The caller must have verified the checksum. Throws MalformedError. */
 export function isLiveRecord(bytes: Uint8Array, nowMicros: number): boolean {

@@ -2,7 +2,7 @@ import { type Permission, rangeTarget } from '../../core/access/permission.ts';
 import type { Strength } from '../../core/coordinator/consistency-level.ts';
 import { invalid } from '../../core/coordinator/failure.ts';
 import { type RecordName, splitRecordKey } from '../../core/layout/record-key.ts';
-import { groupsOf, isWithinKeyGroup } from '../../core/scan/key-range.ts';
+import { groupsOf, isWithinKeyGroup } from '../core/key-range.ts';
 import {
   ScanRequest_Content as Content,
   GetResponse,
@@ -14,11 +14,11 @@ import {
 import { ConflictMode, ReadOptions } from '../../gen/kindred/v1/types.ts';
 import { encodeMessage } from '../../grpc-server/encode-message.ts';
 import type { StreamingCall } from '../../grpc-server/service.ts';
-import type { FoundKey } from '../../scan/partition-scan.ts';
-import { conflictModeOf } from '../key-value/get.ts';
-import type { OperationDependencies } from '../key-value/operation.ts';
-import { choiceOf, strengthOf } from '../key-value/request-options.ts';
-import { checkReadOptions } from '../linearizable/linearizable-options.ts';
+import type { FoundKey } from '../partition-scan.ts';
+import { conflictModeOf } from '../../api/key-value/get.ts';
+import type { OperationDependencies } from '../../api/key-value/operation.ts';
+import { choiceOf, strengthOf } from '../../api/key-value/request-options.ts';
+import { checkReadOptions } from '../../api/linearizable/linearizable-options.ts';
 import { type NamedRange, namedRange } from './named-range.ts';
 import { ScanResponses } from './scan-responses.ts';
 import {

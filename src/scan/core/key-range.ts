@@ -3,9 +3,9 @@
  * is a single range of record keys that is the same in every partition.
  */
 
-import { compareBytes, equalBytes } from '../bytes.ts';
-import type { PartitionId } from '../identity.ts';
-import { groupedRecordKeyOf, placingPart, recordKeyOf, recordKeysOf } from '../layout/record-key.ts';
+import { compareBytes, equalBytes } from '../../core/bytes.ts';
+import type { PartitionId } from '../../core/identity.ts';
+import { groupedRecordKeyOf, placingPart, recordKeyOf, recordKeysOf } from '../../core/layout/record-key.ts';
 
 /** A range of keys in one bucket. An empty field sets no bound. */
 export interface KeyRange {

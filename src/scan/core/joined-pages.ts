@@ -6,7 +6,7 @@
  * other key appears. A page that reached the end of the range doesn't limit the result.
  */
 
-import { compareBytes } from '../bytes.ts';
+import { compareBytes } from '../../core/bytes.ts';
 
 export interface ListedRecord {
   readonly key: Uint8Array;

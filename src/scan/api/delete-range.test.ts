@@ -11,7 +11,7 @@ import type { Strength } from '../../core/coordinator/consistency-level.ts';
 import { partitionId } from '../../core/identity.ts';
 import { unthrottled } from '../../core/rate-limit/throttle.ts';
 import { StartDeleteRequest } from '../../gen/kindred/v1/operation.ts';
-import type { FoundKeys, ScanBucket } from '../../scan/range-scan.ts';
+import type { FoundKeys, ScanBucket } from '../range-scan.ts';
 import { type DeleteRangeDependencies, deleteRange, deleteRangeOf } from './delete-range.ts';
 
 let port: ClientPort;

@@ -1,7 +1,7 @@
 import { crc32 } from 'node:zlib';
 import { expect, test } from 'vitest';
-import { encodeRecord } from '../causality/record-codec.ts';
-import { replicaId } from '../identity.ts';
+import { encodeRecord } from '../../core/causality/record-codec.ts';
+import { replicaId } from '../../core/identity.ts';
 import { isLiveRecord } from './live-record.ts';
 
 const dot = { replica: replicaId(7), epoch: 1, counter: 1 };

@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest';
 import { testBucket } from '../../../test/support/grpc/client-port.ts';
 import { OperationError } from '../../core/coordinator/failure.ts';
-import { isInRange } from '../../core/scan/key-range.ts';
+import { isInRange } from '../core/key-range.ts';
 import { Key, KeyRange } from '../../gen/kindred/v1/types.ts';
-import { namedKey } from '../key-value/named-key.ts';
+import { namedKey } from '../../api/key-value/named-key.ts';
 import { namedRange } from './named-range.ts';
 
 const buckets = new Map([['default', testBucket]]);

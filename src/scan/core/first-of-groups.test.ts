@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { compareBytes } from '../bytes.ts';
-import { groupedRecordKeyOf, recordKeyOf, splitRecordKey } from '../layout/record-key.ts';
+import { compareBytes } from '../../core/bytes.ts';
+import { groupedRecordKeyOf, recordKeyOf, splitRecordKey } from '../../core/layout/record-key.ts';
 import { endOfGroup, firstOfGroups, groupsOf, isInRange, isWithinKeyGroup, rangeAfter } from './key-range.ts';
 
 const bytes = fc.uint8Array({ minLength: 1, maxLength: 2 });

@@ -8,8 +8,8 @@
  *     varint length, record key                  the last key scanned in the partition, or empty
  */
 
-import { MalformedError } from '../binary.ts';
-import { type PartitionId, partitionId } from '../identity.ts';
+import { MalformedError } from '../../core/binary.ts';
+import { type PartitionId, partitionId } from '../../core/identity.ts';
 import type { StreamTokens, TokenForm } from './stream-tokens.ts';
 
 /** A position in scan order, which is by partition and then by record key. */
