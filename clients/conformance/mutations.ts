@@ -252,7 +252,7 @@ export const mutations: readonly Mutation[] = [
     symptom: /items has 0 matching items/,
     patches: [
       {
-        file: 'src/api/watch/watch-service.ts',
+        file: 'src/watch/api/watch-service.ts',
         was: 'isCurrentWanted: includeCurrent, strength, resume }',
         becomes: 'isCurrentWanted: includeCurrent, strength, resume: resume && undefined }',
       },

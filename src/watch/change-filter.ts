@@ -3,7 +3,7 @@
  * after the commit, only a read resolves the intent, so this class reads any key that stays locked.
  */
 
-import { hasStagedWrite, isVisibleChange } from '../core/watch/visible-change.ts';
+import { hasStagedWrite, isVisibleChange } from './core/visible-change.ts';
 import type { Timers } from '../env/env.ts';
 import type { ChangedPlace } from './change-feed.ts';
 import { KeyTimers } from './key-timers.ts';

@@ -5,7 +5,7 @@ import type { ConsistencyLevel, Strength } from '../core/coordinator/consistency
 import type { NodeId } from '../core/identity.ts';
 import { type RecordRange, rangeAfter } from '../scan/core/key-range.ts';
 import { isStatusKey } from '../core/transaction/status-key.ts';
-import type { WatchedKeys } from '../core/watch/watched-keys.ts';
+import type { WatchedKeys } from './core/watched-keys.ts';
 import type { Env } from '../env/env.ts';
 import {
   type FollowChanges,

@@ -10,7 +10,7 @@ import type { OwnerClass } from '../core/layout/owner-class.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
 import { partitionOf, tokenOf } from '../core/layout/token.ts';
 import { isWithinKeyGroup } from '../scan/core/key-range.ts';
-import type { WatchedKeys } from '../core/watch/watched-keys.ts';
+import type { WatchedKeys } from './core/watched-keys.ts';
 
 export interface WatchedLayout {
   readonly version: number;

@@ -4,7 +4,7 @@ import { passUntil } from '../../test/support/fakes/scripted-replicas.ts';
 import type { ConsistencyLevel } from '../core/coordinator/consistency-level.ts';
 import { nodeId, partitionId } from '../core/identity.ts';
 import { stableOwnerClass } from '../core/layout/owner-class.ts';
-import type { WatchedKeys } from '../core/watch/watched-keys.ts';
+import type { WatchedKeys } from './core/watched-keys.ts';
 import { silentLogger } from '../observe/log.ts';
 import { ChangeFeed } from './change-feed.ts';
 import { SettledChanges } from './settled-changes.ts';

@@ -19,8 +19,8 @@ import {
 import { requireLevel } from '../core/coordinator/failure.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
-import type { ComparedReplica } from '../core/watch/compared-replicas.ts';
-import { holdersNeeded } from '../core/watch/followed-replicas.ts';
+import type { ComparedReplica } from './core/compared-replicas.ts';
+import { holdersNeeded } from './core/followed-replicas.ts';
 import { sleep } from '../env/async.ts';
 import type { Env } from '../env/env.ts';
 import type { Logger } from '../observe/log.ts';

@@ -6,7 +6,7 @@ import {
   scriptedReplicas,
 } from '../../test/support/fakes/scripted-replicas.ts';
 import { allKeys, recordRangeOf } from '../scan/core/key-range.ts';
-import type { ResumePoint } from '../core/watch/resume-point.ts';
+import type { ResumePoint } from './core/resume-point.ts';
 import { FollowChanges_Step as Step } from '../gen/kindred/peer/v1/peer.ts';
 import { runWatch } from './watch-run.ts';
 import type { WatchMessage } from './watcher.ts';

@@ -5,7 +5,7 @@
 
 import { OperationError } from '../core/coordinator/failure.ts';
 import type { NodeId } from '../core/identity.ts';
-import { isLater, type LogPlace, type ResumePoint } from '../core/watch/resume-point.ts';
+import { isLater, type LogPlace, type ResumePoint } from './core/resume-point.ts';
 import { sleep } from '../env/async.ts';
 import { FollowedPlans } from './followed-plan.ts';
 import { WatchRound } from './watch-round.ts';

@@ -1,7 +1,7 @@
 /** Sets up the acceptor, leader and coordinator for linearizable keys. */
 
 import type { KeyValueService } from '../../api/key-value/key-value-service.ts';
-import { readFromLeader, unlessFailed } from '../../api/watch/watched-reads.ts';
+import { readFromLeader, unlessFailed } from '../../watch/api/watched-reads.ts';
 import type { ContextTokens } from '../../core/causality/record-codec.ts';
 import { bucketsToForget } from '../../core/cluster-map/deleted-buckets.ts';
 import type { DiskLevels } from '../../core/disk-reserve.ts';

@@ -1,11 +1,11 @@
 /** Builds the change feed that other nodes follow, and the watch service for clients. */
 
-import { type WatchServiceDependencies, watchService } from '../../api/watch/watch-service.ts';
-import { readFromLeader, unlessFailed } from '../../api/watch/watched-reads.ts';
+import { type WatchServiceDependencies, watchService } from '../../watch/api/watch-service.ts';
+import { readFromLeader, unlessFailed } from '../../watch/api/watched-reads.ts';
 import type { Config } from '../../config/config.ts';
 import type { NodeId } from '../../core/identity.ts';
 import { StreamTokens } from '../../scan/core/stream-tokens.ts';
-import { watchTokenForm } from '../../core/watch/resume-point.ts';
+import { watchTokenForm } from '../../watch/core/resume-point.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { digest64 } from '../../env/xxhash.ts';
 import type { Service } from '../../grpc-server/service.ts';

@@ -1,7 +1,7 @@
 /** Step-by-step anti-entropy between two replicas: compare hashes, list the differences, then repair in both directions. */
 
-import type { ChangeLog } from '../../../src/core/watch/change-log.ts';
-import type { LogPlace } from '../../../src/core/watch/resume-point.ts';
+import type { ChangeLog } from '../../../src/watch/core/change-log.ts';
+import type { LogPlace } from '../../../src/watch/core/resume-point.ts';
 import { keyCount, type Replica, type World } from './world.ts';
 
 interface Exchange {

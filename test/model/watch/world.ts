@@ -6,9 +6,9 @@
 import { type NodeId, nodeId, type PartitionId, partitionId } from '../../../src/core/identity.ts';
 import { stableOwnerClass } from '../../../src/core/layout/owner-class.ts';
 import { recordKeyOf } from '../../../src/core/layout/record-key.ts';
-import { ChangeLog } from '../../../src/core/watch/change-log.ts';
-import { ComparedReplicas } from '../../../src/core/watch/compared-replicas.ts';
-import type { LogPlace } from '../../../src/core/watch/resume-point.ts';
+import { ChangeLog } from '../../../src/watch/core/change-log.ts';
+import { ComparedReplicas } from '../../../src/watch/core/compared-replicas.ts';
+import type { LogPlace } from '../../../src/watch/core/resume-point.ts';
 import type { WatchedLayout } from '../../../src/watch/followed-share.ts';
 import { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import type { WatchBug } from './watch-bugs.ts';

@@ -45,12 +45,12 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
   },
   {
     name: 'watch-moves-too-early',
-    caughtBy: 'src/core/watch/compared-replicas.test.ts',
+    caughtBy: 'src/watch/core/compared-replicas.test.ts',
     bug: 'a watch resumes on another replica after an anti-entropy exchange whose repairs the client has not received yet',
     repeats: 'replicas that take over at the newest known offset, regardless of what the consumer has read',
     patches: [
       {
-        file: 'src/core/watch/compared-replicas.ts',
+        file: 'src/watch/core/compared-replicas.ts',
         was: 'endedAt <= position && place !== undefined',
         becomes: 'place !== undefined',
       },
@@ -107,7 +107,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     caughtBy: expiryScenarios,
     patches: [
       {
-        file: 'src/api/watch/expiry-events.ts',
+        file: 'src/watch/api/expiry-events.ts',
         was: 'await unlessFailed(read(recordKey));',
         becomes: 'GetResponse.create({ state: GetResponse_State.STATE_ABSENT });',
       },

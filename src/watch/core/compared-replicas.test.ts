@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { nodeId } from '../identity.ts';
+import { nodeId } from '../../core/identity.ts';
 import { ComparedReplicas } from './compared-replicas.ts';
 
 const [a, b] = [nodeId('a'), nodeId('b')];

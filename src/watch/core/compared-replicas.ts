@@ -5,7 +5,7 @@
  * - The peer has every change that was in the local log when the exchange began.
  */
 
-import type { NodeId } from '../identity.ts';
+import type { NodeId } from '../../core/identity.ts';
 import type { LogPlace } from './resume-point.ts';
 
 /** A successful exchange under one cluster map. `heldTo` and `endedAt` are positions in the local log. */

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { type NodeId, nodeId, type PartitionId, partitionId } from '../identity.ts';
+import { type NodeId, nodeId, type PartitionId, partitionId } from '../../core/identity.ts';
 import { moveWatch, placesOfOthers, stillAhead } from './moved-watch.ts';
 import type { FollowedPlace, LogPlace, ResumePoint } from './resume-point.ts';
 

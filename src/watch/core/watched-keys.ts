@@ -1,5 +1,5 @@
-import { equalBytes } from '../bytes.ts';
-import type { PartitionId } from '../identity.ts';
+import { equalBytes } from '../../core/bytes.ts';
+import type { PartitionId } from '../../core/identity.ts';
 import { isInRange, type RecordRange } from '../../scan/core/key-range.ts';
 
 export type WatchedKeys =

@@ -1,7 +1,7 @@
 import { crc32 } from 'node:zlib';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { type NodeId, nodeId, type PartitionId, partitionId } from '../identity.ts';
+import { type NodeId, nodeId, type PartitionId, partitionId } from '../../core/identity.ts';
 import { chooseReplicas, planOf, planSum } from './followed-replicas.ts';
 
 const nodes = ['a', 'b', 'c', 'd', 'e', 'f'].map(nodeId);

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
-import { mapKeyOf } from '../bytes.ts';
-import { partitionId } from '../identity.ts';
-import { recordKeyOf } from '../layout/record-key.ts';
+import { mapKeyOf } from '../../core/bytes.ts';
+import { partitionId } from '../../core/identity.ts';
+import { recordKeyOf } from '../../core/layout/record-key.ts';
 import { allKeys, recordRangeOf } from '../../scan/core/key-range.ts';
 import { ChangeWaits, type WatchedKeys } from './watched-keys.ts';
 

@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { type PartitionId, partitionId } from '../identity.ts';
+import { type PartitionId, partitionId } from '../../core/identity.ts';
 import { ChangeLog } from './change-log.ts';
 
 interface Change {

@@ -4,9 +4,9 @@ import {
   decodeLinearizableRecord,
   isDependentRecord,
   isLinearizableRecord,
-} from '../linearizable/linearizable-record-codec.ts';
-import { roundOf } from '../linearizable/stamp.ts';
-import { isStatusKey } from '../transaction/status-key.ts';
+} from '../../core/linearizable/linearizable-record-codec.ts';
+import { roundOf } from '../../core/linearizable/stamp.ts';
+import { isStatusKey } from '../../core/transaction/status-key.ts';
 
 /** Returns false if the write can't change what a client reads. */
 export function isVisibleChange(

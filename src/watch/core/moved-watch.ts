@@ -9,7 +9,7 @@
  * sent. Until then, a change may be a duplicate, or may be older than a state that the client has already seen.
  */
 
-import type { NodeId, PartitionId } from '../identity.ts';
+import type { NodeId, PartitionId } from '../../core/identity.ts';
 import { planOf, type ReplicasOf } from './followed-replicas.ts';
 import { type FollowedPlace, isLater, type LogPlace, type ResumePoint } from './resume-point.ts';
 

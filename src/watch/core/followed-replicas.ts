@@ -6,9 +6,9 @@
  * same cluster map can therefore derive the assignment from the list alone.
  */
 
-import type { Crc32 } from '../binary.ts';
-import type { ResponseGroup } from '../coordinator/consistency-level.ts';
-import type { NodeId, PartitionId } from '../identity.ts';
+import type { Crc32 } from '../../core/binary.ts';
+import type { ResponseGroup } from '../../core/coordinator/consistency-level.ts';
+import type { NodeId, PartitionId } from '../../core/identity.ts';
 
 export type ReplicasOf = (partition: PartitionId) => readonly NodeId[];
 

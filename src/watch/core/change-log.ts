@@ -6,8 +6,8 @@
  * exceeds `bytesMax`.
  */
 
-import { assert } from '../assert.ts';
-import { type PartitionId, partitionId } from '../identity.ts';
+import { assert } from '../../core/assert.ts';
+import { type PartitionId, partitionId } from '../../core/identity.ts';
 
 /** A chunk of the log. When the log is full, the oldest segment is evicted as a whole. */
 interface Segment {

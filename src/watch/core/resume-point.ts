@@ -13,8 +13,8 @@
  * in-memory logs, so a token in another format is not an error: the watch restarts with a gap.
  */
 
-import type { ByteReader, ByteSink } from '../binary.ts';
-import { type NodeId, nodeId } from '../identity.ts';
+import type { ByteReader, ByteSink } from '../../core/binary.ts';
+import { type NodeId, nodeId } from '../../core/identity.ts';
 import type { StreamTokens, TokenForm } from '../../scan/core/stream-tokens.ts';
 
 /** A position in one replica's change log. */

@@ -9,7 +9,7 @@ import { OperationError } from '../../core/coordinator/failure.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { recordKeyOf } from '../../core/layout/record-key.ts';
 import { StreamTokens } from '../../scan/core/stream-tokens.ts';
-import { watchTokenForm } from '../../core/watch/resume-point.ts';
+import { watchTokenForm } from '../core/resume-point.ts';
 import { digest64 } from '../../env/xxhash.ts';
 import { FollowChanges_Step as Step } from '../../gen/kindred/peer/v1/peer.ts';
 import { GetResponse, GetResponse_State, OperationResult } from '../../gen/kindred/v1/kv.ts';

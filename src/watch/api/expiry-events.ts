@@ -10,7 +10,7 @@ import type { Timestamp } from '../../gen/google/protobuf/timestamp.ts';
 import { GetResponse, GetResponse_State } from '../../gen/kindred/v1/kv.ts';
 import { ErrorDetail, ErrorReason } from '../../gen/kindred/v1/types.ts';
 import { StatusError } from '../../grpc-server/status.ts';
-import { type KeyTask, KeyTimers } from '../../watch/key-timers.ts';
+import { type KeyTask, KeyTimers } from '../key-timers.ts';
 import { unlessFailed } from './watched-reads.ts';
 
 export interface ExpiryEventsDependencies {
