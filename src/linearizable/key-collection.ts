@@ -14,7 +14,7 @@ import type { AskedKey } from '../core/linearizable/owner-query.ts';
 import { type BlockedRequest, type ServedRequest, serveRequest } from '../core/linearizable/serve-request.ts';
 import type { Env } from '../env/env.ts';
 import { drainTimeoutMs, type Leaders } from './leaders.ts';
-import type { BlockedRequests } from './transaction/blocked-requests.ts';
+import type { BlockedRequests } from '../transaction/blocked-requests.ts';
 import type { VotingOwners } from './voting-owners.ts';
 
 export interface KeyCollectionDependencies {

@@ -56,7 +56,7 @@ import { type LeaderRoute, LeaderRoutes } from './leader-routes.ts';
 import type { Leaders } from './leaders.ts';
 import type { PartitionLeadParts, RequestProgress } from './partition-lead.ts';
 import { type QuorumReadParts, readQuorum } from './quorum-read.ts';
-import type { BlockedRequests } from './transaction/blocked-requests.ts';
+import type { BlockedRequests } from '../transaction/blocked-requests.ts';
 
 export interface KeyCoordinatorDependencies extends QuorumReadParts {
   readonly env: Env;

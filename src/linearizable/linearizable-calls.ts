@@ -30,7 +30,7 @@ import type { KeyMaintenance } from './key-maintenance.ts';
 import type { PassedOn } from './key-operation.ts';
 import type { Leaders } from './leaders.ts';
 import { leaderOf } from './peer-owner.ts';
-import type { KeyPlan, KeySteps } from './transaction/key-steps.ts';
+import type { KeyPlan, KeySteps } from '../transaction/key-steps.ts';
 
 export interface LinearizableCallsDependencies {
   readonly env: Pick<Env, 'clock'>;

@@ -31,7 +31,7 @@ import {
 import type { OwnHistory } from '../core/linearizable/recall.ts';
 import { historyChange, unreadableHistory } from '../core/linearizable/request-history.ts';
 import { revisionFloor } from '../core/linearizable/revision-floor.ts';
-import { isStatusKey } from '../core/transaction/status-key.ts';
+import { isStatusKey } from '../transaction/core/status-key.ts';
 import { nameOf } from '../env/key-name.ts';
 import { type DiskGuard, NoSpaceError } from '../storage/disk-guard.ts';
 import type { PromiseStore } from '../storage/stores/promise-store.ts';

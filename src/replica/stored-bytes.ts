@@ -5,7 +5,7 @@
  *
  * Deleted and expired records don't count, although they stay on disk until garbage collection. A client can't remove them, so
  * counting them could keep an empty bucket over its quota. A record with a lease or an intent doesn't show whether its data is dead, so
- * it counts until `linearizable/transaction/quota-sweep.ts` finds out.
+ * it counts until `transaction/quota-sweep.ts` finds out.
  */
 
 import type { ClusterLayout } from '../config/cluster-layout.ts';
@@ -19,7 +19,7 @@ import {
 } from '../core/linearizable/linearizable-record-codec.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
 import { type Death, deathOfEncoded } from '../core/repair/tombstone.ts';
-import { isStatusKey } from '../core/transaction/status-key.ts';
+import { isStatusKey } from '../transaction/core/status-key.ts';
 import { type BackgroundService, TaskGroup } from '../env/background-service.ts';
 import type { Clock, Env } from '../env/env.ts';
 import type { Logger } from '../observe/log.ts';

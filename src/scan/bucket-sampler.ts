@@ -10,7 +10,7 @@ import type { OwnerClass } from '../core/layout/owner-class.ts';
 import { recordKeysOf } from '../core/layout/record-key.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
 import { isLiveRecord } from './core/live-record.ts';
-import { isStatusKey } from '../core/transaction/status-key.ts';
+import { isStatusKey } from '../transaction/core/status-key.ts';
 import { type BackgroundService, TaskGroup } from '../env/background-service.ts';
 import type { Env } from '../env/env.ts';
 import type { BucketSample, BucketUsage } from '../gen/kindred/v1/diagnostic.ts';

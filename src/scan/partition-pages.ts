@@ -10,7 +10,7 @@ import type { Throttle } from '../core/rate-limit/throttle.ts';
 import type { ListedPage, ListedRecord } from './core/joined-pages.ts';
 import type { RecordRange } from './core/key-range.ts';
 import { isLiveRecord } from './core/live-record.ts';
-import { isStatusKey } from '../core/transaction/status-key.ts';
+import { isStatusKey } from '../transaction/core/status-key.ts';
 import { Semaphore } from '../env/async.ts';
 import type { Env } from '../env/env.ts';
 import { digestName64 } from '../env/xxhash.ts';

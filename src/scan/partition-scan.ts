@@ -31,7 +31,7 @@ import {
   type RecordRange,
   rangeThrough,
 } from './core/key-range.ts';
-import { isStatusKey } from '../core/transaction/status-key.ts';
+import { isStatusKey } from '../transaction/core/status-key.ts';
 import { sleep } from '../env/async.ts';
 import type { Env } from '../env/env.ts';
 import { digestName64 } from '../env/xxhash.ts';

@@ -14,7 +14,7 @@ import {
   reserveOf,
 } from '../core/disk-reserve.ts';
 import { decodeLinearizableRecord } from '../core/linearizable/linearizable-record-codec.ts';
-import { isStatusKey } from '../core/transaction/status-key.ts';
+import { isStatusKey } from '../transaction/core/status-key.ts';
 import type { Logger } from '../observe/log.ts';
 import type { MeasureSpace } from './data-directory/disk-space.ts';
 import { EngineError } from './engine.ts';

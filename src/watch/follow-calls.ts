@@ -4,7 +4,7 @@ import { MalformedError } from '../core/binary.ts';
 import type { ConsistencyLevel, Strength } from '../core/coordinator/consistency-level.ts';
 import type { NodeId } from '../core/identity.ts';
 import { type RecordRange, rangeAfter } from '../scan/core/key-range.ts';
-import { isStatusKey } from '../core/transaction/status-key.ts';
+import { isStatusKey } from '../transaction/core/status-key.ts';
 import type { WatchedKeys } from './core/watched-keys.ts';
 import type { Env } from '../env/env.ts';
 import {

@@ -3,7 +3,7 @@
  * it only runs transactions on other keys, with request IDs that the readers use too.
  */
 
-import { slotOf } from '../../src/core/transaction/status-key.ts';
+import { slotOf } from '../../src/transaction/core/status-key.ts';
 import { digest64 } from '../../src/env/xxhash.ts';
 import {
   type Check,

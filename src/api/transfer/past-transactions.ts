@@ -4,7 +4,7 @@
  */
 
 import { OperationError } from '../../core/coordinator/failure.ts';
-import { statusKeyRange } from '../../core/transaction/status-key.ts';
+import { statusKeyRange } from '../../transaction/core/status-key.ts';
 import type { StatusRecords } from '../../scan/partition-pages.ts';
 import { type ScanBucket, scanStart } from '../../scan/range-scan.ts';
 

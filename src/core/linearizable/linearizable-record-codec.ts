@@ -26,7 +26,7 @@ import {
   MalformedError,
   varintLength,
 } from '../binary.ts';
-import { readIntent, readLease, writeIntent, writeLease } from '../transaction/intent-codec.ts';
+import { readIntent, readLease, writeIntent, writeLease } from '../../transaction/core/intent-codec.ts';
 import { readRequests, writeRequests } from './applied-requests.ts';
 import { dependsOnOtherKey, type LinearizableRecord } from './linearizable-record.ts';
 

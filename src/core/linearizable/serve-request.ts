@@ -1,5 +1,5 @@
-import { mustWait } from '../transaction/intent.ts';
-import { hasEnded, needsLeaseCheck, withLeaseExpiry } from '../transaction/lease.ts';
+import { mustWait } from '../../transaction/core/intent.ts';
+import { hasEnded, needsLeaseCheck, withLeaseExpiry } from '../../transaction/core/lease.ts';
 import { type ExpiryClock, expires, onCurrentClock, remainingMicros } from './expiry.ts';
 import { type Asking, latestState, reconcileFloors, settle, writeRecord } from './key-agreement.ts';
 import {

@@ -6,7 +6,7 @@ import {
   isLinearizableRecord,
 } from '../../core/linearizable/linearizable-record-codec.ts';
 import { roundOf } from '../../core/linearizable/stamp.ts';
-import { isStatusKey } from '../../core/transaction/status-key.ts';
+import { isStatusKey } from '../../transaction/core/status-key.ts';
 
 /** Returns false if the write can't change what a client reads. */
 export function isVisibleChange(

@@ -7,7 +7,7 @@ import {
   emptyStatus,
   forgotten,
   receiptOf,
-} from '../../../src/core/transaction/status-record.ts';
+} from '../../../src/transaction/core/status-record.ts';
 import {
   type Content,
   leaseKey,

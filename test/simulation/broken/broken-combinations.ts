@@ -17,7 +17,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     repeats: 'lazy deletion that usage accounting never hears of',
     patches: [
       {
-        file: 'src/linearizable/transaction/quota-sweep.ts',
+        file: 'src/transaction/quota-sweep.ts',
         was: 'if (partitions.length === 0) continue;',
         becomes: 'continue;',
       },
@@ -29,7 +29,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     repeats: 'read-only requests that share the code of writes',
     patches: [
       {
-        file: 'src/api/transaction/transact.ts',
+        file: 'src/transaction/api/transact.ts',
         was: 'const isRead = request.mutations.length === 0;',
         becomes: 'const isRead = false;',
       },
@@ -41,7 +41,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     repeats: 'bookkeeping that is exempt from a disk reserve',
     patches: [
       {
-        file: 'src/linearizable/transaction/transaction-coordinator.ts',
+        file: 'src/transaction/transaction-coordinator.ts',
         was: 'this.#mayLackRoom(transaction)',
         becomes: 'false',
       },

@@ -12,7 +12,7 @@ const owner = 'src/linearizable/owner-client.ts';
 const promises = 'src/storage/stores/promise-store.ts';
 const reader = 'src/linearizable/quorum-read.ts';
 const records = 'src/replica/linearizable-records.ts';
-const sweep = 'src/linearizable/transaction/quota-sweep.ts';
+const sweep = 'src/transaction/quota-sweep.ts';
 const voters = 'src/core/cluster-map/voting-stores.ts';
 
 const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [

@@ -3,8 +3,8 @@
 import type { BrokenVersion } from './broken-version.ts';
 
 const scenarios = 'test/simulation/scenarios/transaction-faults.test.ts';
-const blocked = 'src/linearizable/transaction/blocked-requests.ts';
-const coordinator = 'src/linearizable/transaction/transaction-coordinator.ts';
+const blocked = 'src/transaction/blocked-requests.ts';
+const coordinator = 'src/transaction/transaction-coordinator.ts';
 
 const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
   {
@@ -90,7 +90,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     repeats: 'read skew',
     patches: [
       {
-        file: 'src/linearizable/transaction/consistent-reads.ts',
+        file: 'src/transaction/consistent-reads.ts',
         was: 'after === undefined && found.length <= 1',
         becomes: 'true',
       },
@@ -110,7 +110,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     caughtBy: scenarios,
     patches: [
       {
-        file: 'src/linearizable/transaction/key-steps.ts',
+        file: 'src/transaction/key-steps.ts',
         was: 'Math.floor(clock.monotonicMs())',
         becomes: 'Math.floor(clock.wallMicros() / 1_000)',
       },

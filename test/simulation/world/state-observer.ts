@@ -7,7 +7,7 @@ import {
   decodeLinearizableRecord,
   isLinearizableRecord,
 } from '../../../src/core/linearizable/linearizable-record-codec.ts';
-import { isStatusKey, slotOf } from '../../../src/core/transaction/status-key.ts';
+import { isStatusKey, slotOf } from '../../../src/transaction/core/status-key.ts';
 import { openValue } from '../../../src/storage/value-envelope.ts';
 import type { StoredState } from '../../checkers/readers-change-nothing.ts';
 import { textOfKey } from '../../workload/key-text.ts';

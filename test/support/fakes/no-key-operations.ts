@@ -1,4 +1,4 @@
-import type { TransactionDependencies } from '../../../src/api/transaction/transaction-call.ts';
+import type { TransactionDependencies } from '../../../src/transaction/api/transaction-call.ts';
 import { OperationError } from '../../../src/core/coordinator/failure.ts';
 import type { KeyOperations } from '../../../src/linearizable/key-operation.ts';
 

@@ -21,15 +21,15 @@ import {
 import { ItemStatus, type Key } from '../../gen/kindred/v1/types.ts';
 import { encodeMessage } from '../../grpc-server/encode-message.ts';
 import { itemStatusOf } from '../../grpc-server/status.ts';
-import type { Evaluation, KeyPlan } from '../../linearizable/transaction/key-steps.ts';
-import type { TransactionKey } from '../../linearizable/transaction/transaction-coordinator.ts';
-import { type NamedKey, namedKey } from '../key-value/named-key.ts';
-import type { OperationDependencies } from '../key-value/operation.ts';
-import { expiryOf } from '../key-value/request-options.ts';
-import { checkValue, encodeValue } from '../key-value/stored-value.ts';
-import { changesOf, pathOf } from '../key-value/update-changes.ts';
-import { putRejection, putValue, updatedValue } from '../linearizable/key-changes.ts';
-import { conditionOf } from '../linearizable/linearizable-options.ts';
+import type { Evaluation, KeyPlan } from '../key-steps.ts';
+import type { TransactionKey } from '../transaction-coordinator.ts';
+import { type NamedKey, namedKey } from '../../api/key-value/named-key.ts';
+import type { OperationDependencies } from '../../api/key-value/operation.ts';
+import { expiryOf } from '../../api/key-value/request-options.ts';
+import { checkValue, encodeValue } from '../../api/key-value/stored-value.ts';
+import { changesOf, pathOf } from '../../api/key-value/update-changes.ts';
+import { putRejection, putValue, updatedValue } from '../../api/linearizable/key-changes.ts';
+import { conditionOf } from '../../api/linearizable/linearizable-options.ts';
 
 type Test = (state: LinearizableRecord) => boolean;
 type Change = (state: LinearizableRecord, stamp: number, nowMicros: number) => ChangedValue | OperationError;

@@ -4,26 +4,26 @@
  * docs/internals/transactions.md.
  */
 
-import { mapKeyOf } from '../../core/bytes.ts';
-import { invalid, OperationError, type StartGate } from '../../core/coordinator/failure.ts';
-import type { DiskLevels } from '../../core/disk-reserve.ts';
-import type { Attempt, Lease, LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
-import { checkLease, withoutEndedLease } from '../../core/transaction/lease.ts';
-import { attemptIdOf, earlierReceipt, type OwnedRequest } from '../../core/transaction/request-owner.ts';
-import { encodeStatus } from '../../core/transaction/status-codec.ts';
-import { slotOf } from '../../core/transaction/status-key.ts';
+import { mapKeyOf } from '../core/bytes.ts';
+import { invalid, OperationError, type StartGate } from '../core/coordinator/failure.ts';
+import type { DiskLevels } from '../core/disk-reserve.ts';
+import type { Attempt, Lease, LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
+import { checkLease, withoutEndedLease } from './core/lease.ts';
+import { attemptIdOf, earlierReceipt, type OwnedRequest } from './core/request-owner.ts';
+import { encodeStatus } from './core/status-codec.ts';
+import { slotOf } from './core/status-key.ts';
 import {
   type ListedIntent,
   outcomes,
   type Receipt,
   receiptsMax,
   type Status,
-} from '../../core/transaction/status-record.ts';
-import { forEachConcurrently } from '../../env/async.ts';
-import type { Env } from '../../env/env.ts';
-import type { KeyStepResult } from '../../gen/kindred/peer/v1/transaction.ts';
-import type { LinearizableMetrics } from '../../observe/linearizable-metrics.ts';
-import { endAfter, type Span } from '../../observe/tracing/span.ts';
+} from './core/status-record.ts';
+import { forEachConcurrently } from '../env/async.ts';
+import type { Env } from '../env/env.ts';
+import type { KeyStepResult } from '../gen/kindred/peer/v1/transaction.ts';
+import type { LinearizableMetrics } from '../observe/linearizable-metrics.ts';
+import { endAfter, type Span } from '../observe/tracing/span.ts';
 import {
   type ConsistentRead,
   concurrentReadsMax,

@@ -10,8 +10,8 @@
  * The functions that read throw MalformedError, and their results alias the reader's bytes.
  */
 
-import { type ByteReader, type ByteSink, MalformedError } from '../binary.ts';
-import type { Intent, Lease } from '../linearizable/linearizable-record.ts';
+import { type ByteReader, type ByteSink, MalformedError } from '../../core/binary.ts';
+import type { Intent, Lease } from '../../core/linearizable/linearizable-record.ts';
 
 const flagStaged = 1;
 const flagValue = 2;

@@ -4,8 +4,8 @@
  * every release finds the receipt of a retry.
  */
 
-import { equalBytes } from '../bytes.ts';
-import type { RequestFingerprint } from '../linearizable/applied-requests.ts';
+import { equalBytes } from '../../core/bytes.ts';
+import type { RequestFingerprint } from '../../core/linearizable/applied-requests.ts';
 import type { Receipt, Status } from './status-record.ts';
 
 export interface OwnedRequest extends RequestFingerprint {

@@ -6,21 +6,21 @@
  * record can only cause a needless read.
  */
 
-import type { ClusterLayout } from '../../config/cluster-layout.ts';
-import { OperationError } from '../../core/coordinator/failure.ts';
-import type { PartitionId } from '../../core/identity.ts';
-import type { Lease } from '../../core/linearizable/linearizable-record.ts';
+import type { ClusterLayout } from '../config/cluster-layout.ts';
+import { OperationError } from '../core/coordinator/failure.ts';
+import type { PartitionId } from '../core/identity.ts';
+import type { Lease } from '../core/linearizable/linearizable-record.ts';
 import {
   decodeLinearizableRecord,
   isDependentRecord,
-} from '../../core/linearizable/linearizable-record-codec.ts';
-import type { Throttle } from '../../core/rate-limit/throttle.ts';
-import { checkLease } from '../../core/transaction/lease.ts';
-import { forEachConcurrently } from '../../env/async.ts';
-import { AbortableTasks, type BackgroundService } from '../../env/background-service.ts';
-import type { Env } from '../../env/env.ts';
-import { nameOf } from '../../env/key-name.ts';
-import type { RecordStore } from '../../storage/stores/record-store.ts';
+} from '../core/linearizable/linearizable-record-codec.ts';
+import type { Throttle } from '../core/rate-limit/throttle.ts';
+import { checkLease } from './core/lease.ts';
+import { forEachConcurrently } from '../env/async.ts';
+import { AbortableTasks, type BackgroundService } from '../env/background-service.ts';
+import type { Env } from '../env/env.ts';
+import { nameOf } from '../env/key-name.ts';
+import type { RecordStore } from '../storage/stores/record-store.ts';
 import type { KeySteps, StepScope } from './key-steps.ts';
 
 export interface QuotaSweepDependencies {

@@ -3,9 +3,9 @@
  * has ended can't come back, and each attached key can be deleted lazily when it is next used.
  */
 
-import { equalBytes } from '../bytes.ts';
-import type { CheckedLease, KeyRequest } from '../linearizable/key-request.ts';
-import type { Lease, LinearizableRecord } from '../linearizable/linearizable-record.ts';
+import { equalBytes } from '../../core/bytes.ts';
+import type { CheckedLease, KeyRequest } from '../../core/linearizable/key-request.ts';
+import type { Lease, LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
 
 type LeaseKeyState = Pick<LinearizableRecord, 'revision' | 'value' | 'expiresAt'>;
 

@@ -7,12 +7,12 @@ import type { ItemStatus, Key } from '../../gen/kindred/v1/types.ts';
 import type { Call } from '../../grpc-server/service.ts';
 import { itemStatusOfError, reasonText, StatusError } from '../../grpc-server/status.ts';
 import { codeText } from '../../grpc-server/status-code.ts';
-import type { TransactionCoordinator } from '../../linearizable/transaction/transaction-coordinator.ts';
+import type { TransactionCoordinator } from '../transaction-coordinator.ts';
 import type { Span } from '../../observe/tracing/span.ts';
-import { auditWrite } from '../key-value/audit-write.ts';
-import type { NamedKey } from '../key-value/named-key.ts';
-import { isOutcomeUnknown, type OperationDependencies } from '../key-value/operation.ts';
-import { describeKey, endOperationSpan } from '../key-value/operation-span.ts';
+import { auditWrite } from '../../api/key-value/audit-write.ts';
+import type { NamedKey } from '../../api/key-value/named-key.ts';
+import { isOutcomeUnknown, type OperationDependencies } from '../../api/key-value/operation.ts';
+import { describeKey, endOperationSpan } from '../../api/key-value/operation-span.ts';
 
 export interface TransactionDependencies extends OperationDependencies {
   readonly transactions: Pick<TransactionCoordinator, 'execute' | 'check' | 'read'>;

@@ -5,13 +5,13 @@ import { readRequest } from '../../core/linearizable/key-request.ts';
 import { forEachConcurrently } from '../../env/async.ts';
 import type { GetResponse, TransactGetRequest, TransactGetResponse } from '../../gen/kindred/v1/kv.ts';
 import type { Call } from '../../grpc-server/service.ts';
-import { concurrentReadsMax } from '../../linearizable/transaction/consistent-reads.ts';
-import type { StepScope } from '../../linearizable/transaction/key-steps.ts';
+import { concurrentReadsMax } from '../consistent-reads.ts';
+import type { StepScope } from '../key-steps.ts';
 import { endAfter } from '../../observe/tracing/span.ts';
-import { movedBytes } from '../admin/moved-bytes.ts';
-import type { NamedKey } from '../key-value/named-key.ts';
-import { decodeResult, encodeOperation } from '../key-value/operation.ts';
-import { stateResponse } from '../linearizable/linearizable-reads.ts';
+import { movedBytes } from '../../api/admin/moved-bytes.ts';
+import type { NamedKey } from '../../api/key-value/named-key.ts';
+import { decodeResult, encodeOperation } from '../../api/key-value/operation.ts';
+import { stateResponse } from '../../api/linearizable/linearizable-reads.ts';
 import { keysOfOneBucket, within } from './key-plan.ts';
 import {
   TransactionCall,

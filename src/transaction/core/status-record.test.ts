@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
-import { MalformedError } from '../binary.ts';
-import { toHex } from '../bytes.ts';
-import { groupedRecordKeyOf, recordKeyOf } from '../layout/record-key.ts';
+import { MalformedError } from '../../core/binary.ts';
+import { toHex } from '../../core/bytes.ts';
+import { groupedRecordKeyOf, recordKeyOf } from '../../core/layout/record-key.ts';
 import { decodeStatus, encodeStatus } from './status-codec.ts';
 import { isStatusKey, statusKeyOf } from './status-key.ts';
 import {

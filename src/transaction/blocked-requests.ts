@@ -3,22 +3,22 @@
  * so that they don't keep a leader from stepping down. If a lock is held for too long, the leader resolves it from the status record.
  */
 
-import { OperationError } from '../../core/coordinator/failure.ts';
-import { type KeyRequest, readRequest } from '../../core/linearizable/key-request.ts';
-import type { Attempt, Intent } from '../../core/linearizable/linearizable-record.ts';
-import type { AskedKey } from '../../core/linearizable/owner-query.ts';
-import { type BlockedRequest, notSent, type ServedRequest } from '../../core/linearizable/serve-request.ts';
-import { abandonedMs, isOlder, lockTimeoutMs } from '../../core/transaction/intent.ts';
-import { checkLease, needsLeaseCheck } from '../../core/transaction/lease.ts';
-import { ReadHolds } from '../../core/transaction/read-holds.ts';
-import { committedStamp } from '../../core/transaction/status-record.ts';
-import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
-import type { Env, Timer } from '../../env/env.ts';
-import { nameOf } from '../../env/key-name.ts';
-import type { LinearizableMetrics } from '../../observe/linearizable-metrics.ts';
-import { endAfter } from '../../observe/tracing/span.ts';
-import type { KeyOperation } from '../key-operation.ts';
-import type { PartitionRegions } from '../partition-regions.ts';
+import { OperationError } from '../core/coordinator/failure.ts';
+import { type KeyRequest, readRequest } from '../core/linearizable/key-request.ts';
+import type { Attempt, Intent } from '../core/linearizable/linearizable-record.ts';
+import type { AskedKey } from '../core/linearizable/owner-query.ts';
+import { type BlockedRequest, notSent, type ServedRequest } from '../core/linearizable/serve-request.ts';
+import { abandonedMs, isOlder, lockTimeoutMs } from './core/intent.ts';
+import { checkLease, needsLeaseCheck } from './core/lease.ts';
+import { ReadHolds } from './core/read-holds.ts';
+import { committedStamp } from './core/status-record.ts';
+import { type BackgroundService, TaskGroup } from '../env/background-service.ts';
+import type { Env, Timer } from '../env/env.ts';
+import { nameOf } from '../env/key-name.ts';
+import type { LinearizableMetrics } from '../observe/linearizable-metrics.ts';
+import { endAfter } from '../observe/tracing/span.ts';
+import type { KeyOperation } from '../linearizable/key-operation.ts';
+import type { PartitionRegions } from '../linearizable/partition-regions.ts';
 import type { KeySteps, StepScope } from './key-steps.ts';
 
 export interface BlockedRequestsDependencies {

@@ -1,7 +1,7 @@
 import { invalid, OperationError, tooLarge } from '../../core/coordinator/failure.ts';
 import type { RequestFingerprint } from '../../core/linearizable/applied-requests.ts';
-import type { OwnedRequest } from '../../core/transaction/request-owner.ts';
-import { outcomes } from '../../core/transaction/status-record.ts';
+import type { OwnedRequest } from '../core/request-owner.ts';
+import { outcomes } from '../core/status-record.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { digest64 } from '../../env/xxhash.ts';
 import { type Mutation, TransactRequest, type TransactResponse } from '../../gen/kindred/v1/kv.ts';
@@ -9,13 +9,13 @@ import { ItemStatus, type Value } from '../../gen/kindred/v1/types.ts';
 import { encodeMessage } from '../../grpc-server/encode-message.ts';
 import type { Call } from '../../grpc-server/service.ts';
 import { itemStatusOf, StatusError } from '../../grpc-server/status.ts';
-import type { TransactionResult } from '../../linearizable/transaction/transaction-coordinator.ts';
-import { hasRequestId } from '../key-value/operation.ts';
-import { requestIdOf } from '../key-value/request-options.ts';
-import { encodeValue } from '../key-value/stored-value.ts';
-import { fingerprintOf } from '../key-value/update.ts';
-import { WriteStart } from '../key-value/write-start.ts';
-import { bodySum, checkWriteOptions } from '../linearizable/linearizable-options.ts';
+import type { TransactionResult } from '../transaction-coordinator.ts';
+import { hasRequestId } from '../../api/key-value/operation.ts';
+import { requestIdOf } from '../../api/key-value/request-options.ts';
+import { encodeValue } from '../../api/key-value/stored-value.ts';
+import { fingerprintOf } from '../../api/key-value/update.ts';
+import { WriteStart } from '../../api/key-value/write-start.ts';
+import { bodySum, checkWriteOptions } from '../../api/linearizable/linearizable-options.ts';
 import { type PlannedTransaction, planTransaction } from './key-plan.ts';
 import {
   type KeyAccess,

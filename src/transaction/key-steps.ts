@@ -1,37 +1,37 @@
 /** Sends the steps of transactions to the leaders of their keys, and executes the steps for keys that this node leads. */
 
-import { MalformedError } from '../../core/binary.ts';
-import { OperationError } from '../../core/coordinator/failure.ts';
-import type { DiskLevels } from '../../core/disk-reserve.ts';
-import type { NodeId } from '../../core/identity.ts';
-import { type ExpiryClock, withRemainingLifetime } from '../../core/linearizable/expiry.ts';
+import { MalformedError } from '../core/binary.ts';
+import { OperationError } from '../core/coordinator/failure.ts';
+import type { DiskLevels } from '../core/disk-reserve.ts';
+import type { NodeId } from '../core/identity.ts';
+import { type ExpiryClock, withRemainingLifetime } from '../core/linearizable/expiry.ts';
 import {
   type ChangedValue,
   type Condition,
   readRequest,
   type Stamps,
   type TransactionStep,
-} from '../../core/linearizable/key-request.ts';
+} from '../core/linearizable/key-request.ts';
 import {
   type Attempt,
   absentSince,
   type Lease,
   type LinearizableRecord,
-} from '../../core/linearizable/linearizable-record.ts';
-import { withoutIntent } from '../../core/transaction/intent.ts';
-import { decodeStatus, encodeStatus } from '../../core/transaction/status-codec.ts';
-import { statusKeyOf } from '../../core/transaction/status-key.ts';
+} from '../core/linearizable/linearizable-record.ts';
+import { withoutIntent } from './core/intent.ts';
+import { decodeStatus, encodeStatus } from './core/status-codec.ts';
+import { statusKeyOf } from './core/status-key.ts';
 import {
   committed,
   fenced,
   forgotten,
   type ProcessTime,
   type Status,
-} from '../../core/transaction/status-record.ts';
-import { sleep } from '../../env/async.ts';
-import type { Env } from '../../env/env.ts';
-import { KeyStep, KeyStepResult, type LockKey } from '../../gen/kindred/peer/v1/transaction.ts';
-import type { KeyOperation, KeyOperations } from '../key-operation.ts';
+} from './core/status-record.ts';
+import { sleep } from '../env/async.ts';
+import type { Env } from '../env/env.ts';
+import { KeyStep, KeyStepResult, type LockKey } from '../gen/kindred/peer/v1/transaction.ts';
+import type { KeyOperation, KeyOperations } from '../linearizable/key-operation.ts';
 
 /** What a transaction does with one key. */
 export interface KeyPlan {

@@ -3,7 +3,7 @@
  * client can name. The keys are stored, so their form must not change.
  */
 
-import { groupedRecordKeyOf } from '../layout/record-key.ts';
+import { groupedRecordKeyOf } from '../../core/layout/record-key.ts';
 import { groupsOf, type RecordRange } from '../../scan/core/key-range.ts';
 
 const noBytes = new Uint8Array(0);

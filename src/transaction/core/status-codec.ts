@@ -8,8 +8,8 @@
  *                                  varint intents, then each: varint version number, varint length, the record key
  */
 
-import { ByteMeter, ByteReader, type ByteSink, ByteWriter, MalformedError } from '../binary.ts';
-import { idLength } from '../linearizable/applied-requests.ts';
+import { ByteMeter, ByteReader, type ByteSink, ByteWriter, MalformedError } from '../../core/binary.ts';
+import { idLength } from '../../core/linearizable/applied-requests.ts';
 import { readSized, writeSized } from './intent-codec.ts';
 import { emptyStatus, type Status } from './status-record.ts';
 

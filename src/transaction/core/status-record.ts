@@ -5,9 +5,9 @@
  * The functions that change a status return `undefined` if there is nothing to do. All of them are idempotent.
  */
 
-import { equalBytes } from '../bytes.ts';
-import type { RequestFingerprint } from '../linearizable/applied-requests.ts';
-import type { Attempt } from '../linearizable/linearizable-record.ts';
+import { equalBytes } from '../../core/bytes.ts';
+import type { RequestFingerprint } from '../../core/linearizable/applied-requests.ts';
+import type { Attempt } from '../../core/linearizable/linearizable-record.ts';
 
 export interface Status {
   /** The record's revision can't serve this purpose, because the revision of an absent key differs between replicas. */
