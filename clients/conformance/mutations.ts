@@ -267,7 +267,7 @@ export const mutations: readonly Mutation[] = [
     symptom: /applied is true, expected false/,
     patches: [
       {
-        file: 'src/core/linearizable/key-request.ts',
+        file: 'src/linearizable/core/key-request.ts',
         was: "    case 'absent':\n      return value === undefined;",
         becomes: "    case 'absent':\n      return true;",
       },
@@ -282,7 +282,7 @@ export const mutations: readonly Mutation[] = [
     symptom: /applied is false, expected true/,
     patches: [
       {
-        file: 'src/core/linearizable/key-request.ts',
+        file: 'src/linearizable/core/key-request.ts',
         was: "  const seen = listed?.kind === 'unseen' ? recall(state, request) : listed;",
         becomes: '  const seen = undefined as ReturnType<typeof findRequest> | undefined;',
       },

@@ -4,7 +4,7 @@ import { MalformedError } from '../core/binary.ts';
 import { countIn, lackingGroup, type ResponseGroup } from '../core/coordinator/consistency-level.ts';
 import { type ReplicaFailure, type Shortfall, shortfallOf } from '../core/coordinator/failure.ts';
 import type { NodeId } from '../core/identity.ts';
-import { decodeShownRecord } from '../core/linearizable/shown-record.ts';
+import { decodeShownRecord } from '../linearizable/core/shown-record.ts';
 import type { Slowness } from '../core/slowness.ts';
 import { crc32 } from '../env/crc32.ts';
 import type { ReplicaView, WriteOutcomeResult } from './operation.ts';

@@ -7,7 +7,7 @@
  */
 
 import type { NodeId } from '../core/identity.ts';
-import type { AskedKey } from '../core/linearizable/owner-query.ts';
+import type { AskedKey } from './core/owner-query.ts';
 import { typedOutcome } from '../peer-link/peer-request.ts';
 import type { QuorumReadParts } from './quorum-read.ts';
 

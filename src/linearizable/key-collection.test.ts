@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { holdingOwners, leadingNode, putOperation } from '../../test/support/services/leading-node.ts';
 import { nodeId } from '../core/identity.ts';
 import { stableOwnerClass } from '../core/layout/owner-class.ts';
-import type { ChangedValue } from '../core/linearizable/key-request.ts';
+import type { ChangedValue } from './core/key-request.ts';
 import { KeyCollection } from './key-collection.ts';
 
 const hourMs = 3_600_000;

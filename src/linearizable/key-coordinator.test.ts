@@ -7,10 +7,10 @@ import {
   putOperation as put,
 } from '../../test/support/services/leading-node.ts';
 import { stableOwnerClass } from '../core/layout/owner-class.ts';
-import { absentSince, type LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
-import { encodeLinearizableRecord } from '../core/linearizable/linearizable-record-codec.ts';
-import type { AskedOwner, AskedResponse } from '../core/linearizable/owner-query.ts';
-import { roundOf, stampOf } from '../core/linearizable/stamp.ts';
+import { absentSince, type LinearizableRecord } from './core/linearizable-record.ts';
+import { encodeLinearizableRecord } from './core/linearizable-record-codec.ts';
+import type { AskedOwner, AskedResponse } from './core/owner-query.ts';
+import { roundOf, stampOf } from '../core/cluster-map/stamp.ts';
 
 const rejected: AskedResponse = { kind: 'refused', round: 9, leader: undefined };
 const passedOn = { replaces: 0, relay: false };

@@ -10,29 +10,29 @@ import { type Failure, invalid, OperationError } from '../core/coordinator/failu
 import type { NodeId } from '../core/identity.ts';
 import { type OwnerClass, stableClassOf } from '../core/layout/owner-class.ts';
 import { type Hash64, partitionOf, tokenOf } from '../core/layout/token.ts';
-import { expires, mayHaveExpired } from '../core/linearizable/expiry.ts';
-import type { Asking, ReportedCorruption } from '../core/linearizable/key-agreement.ts';
-import { repairRecord } from '../core/linearizable/key-maintenance.ts';
-import type { KeyRequest } from '../core/linearizable/key-request.ts';
+import { expires, mayHaveExpired } from './core/expiry.ts';
+import type { Asking, ReportedCorruption } from './core/key-agreement.ts';
+import { repairRecord } from './core/key-maintenance.ts';
+import type { KeyRequest } from './core/key-request.ts';
 import {
   type KnownLeader,
   Leadership,
   type LedKey,
   NotLeadingError,
-} from '../core/linearizable/leadership.ts';
+} from './core/leadership.ts';
 import {
   absentSince,
   dependsOnOtherKey,
   type LinearizableRecord,
-} from '../core/linearizable/linearizable-record.ts';
-import { isMajority } from '../core/linearizable/owner-groups.ts';
-import type { AskedKey } from '../core/linearizable/owner-query.ts';
+} from './core/linearizable-record.ts';
+import { isMajority } from '../core/cluster-map/owner-groups.ts';
+import type { AskedKey } from './core/owner-query.ts';
 import {
   type BlockedRequest,
   notSent,
   type ServedRequest,
   serveRequest,
-} from '../core/linearizable/serve-request.ts';
+} from './core/serve-request.ts';
 import { sleep } from '../env/async.ts';
 import { Backoff } from '../env/backoff.ts';
 import { Deadlines } from '../env/deadlines.ts';

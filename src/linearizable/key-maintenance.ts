@@ -6,10 +6,10 @@
 
 import type { ClusterLayout } from '../config/cluster-layout.ts';
 import { type OwnerClass, stableClassOf } from '../core/layout/owner-class.ts';
-import type { ReportedCorruption } from '../core/linearizable/key-agreement.ts';
-import { repairRecord, rewriteRecord } from '../core/linearizable/key-maintenance.ts';
-import type { KnownLeader } from '../core/linearizable/leadership.ts';
-import type { AskedKey } from '../core/linearizable/owner-query.ts';
+import type { ReportedCorruption } from './core/key-agreement.ts';
+import { repairRecord, rewriteRecord } from './core/key-maintenance.ts';
+import type { KnownLeader } from './core/leadership.ts';
+import type { AskedKey } from './core/owner-query.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
 import type { Env } from '../env/env.ts';
 import { nameOf } from '../env/key-name.ts';

@@ -1,6 +1,6 @@
 /** Tracks requests that are waiting for an in-flight write of their key. */
 
-import type { LedKey } from '../core/linearizable/leadership.ts';
+import type { LedKey } from './core/leadership.ts';
 import { Deadlines } from '../env/deadlines.ts';
 import type { Env } from '../env/env.ts';
 

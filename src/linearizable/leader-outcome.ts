@@ -1,7 +1,7 @@
 /** Interprets the response to an operation that was sent to a key's leader. */
 
 import type { NodeId } from '../core/identity.ts';
-import type { KnownLeader } from '../core/linearizable/leadership.ts';
+import type { KnownLeader } from './core/leadership.ts';
 import { type KeyLed, ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
 import type { RequestOutcome } from '../peer-link/peer-request.ts';
 

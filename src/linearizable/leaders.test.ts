@@ -8,7 +8,7 @@ import {
 } from '../../test/support/services/leading-node.ts';
 import { stableOwnerClass } from '../core/layout/owner-class.ts';
 import { recordKeyOf } from '../core/layout/record-key.ts';
-import { repairRecord } from '../core/linearizable/key-maintenance.ts';
+import { repairRecord } from './core/key-maintenance.ts';
 
 const tick = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 

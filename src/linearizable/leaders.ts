@@ -2,9 +2,9 @@
 
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
 import { PartitionTable } from '../core/layout/partition-table.ts';
-import type { ExpiryClock } from '../core/linearizable/expiry.ts';
-import type { AskedKey } from '../core/linearizable/owner-query.ts';
-import type { OwnHistory } from '../core/linearizable/recall.ts';
+import type { ExpiryClock } from './core/expiry.ts';
+import type { AskedKey } from './core/owner-query.ts';
+import type { OwnHistory } from './core/recall.ts';
 import { slowDiskMs } from '../core/slowness.ts';
 import type { BackgroundService } from '../env/background-service.ts';
 import { Deadlines } from '../env/deadlines.ts';

@@ -6,15 +6,15 @@ import type { PartitionId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { copiesMax, type OwnerClass, stableClassOf } from '../core/layout/owner-class.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
-import { idLength } from '../core/linearizable/applied-requests.ts';
-import { type KnownLeader, NotLeadingError } from '../core/linearizable/leadership.ts';
+import { idLength } from './core/applied-requests.ts';
+import { type KnownLeader, NotLeadingError } from './core/leadership.ts';
 import type {
   AskedKey,
   OwnerQuery,
   OwnerReply,
   OwnRecords,
   PromiseQuery,
-} from '../core/linearizable/owner-query.ts';
+} from './core/owner-query.ts';
 import type { Env } from '../env/env.ts';
 import {
   type AskOwner,

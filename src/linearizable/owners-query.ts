@@ -8,11 +8,11 @@ import {
   type OwnersCall,
   type ReportedCorruption,
   type ShownState,
-} from '../core/linearizable/key-agreement.ts';
-import { decodeLinearizableRecord } from '../core/linearizable/linearizable-record-codec.ts';
-import { allOwners, areSameGroups, isMajority, type OwnerGroups } from '../core/linearizable/owner-groups.ts';
-import type { AskedKey, AskedOwner, AskedResponse } from '../core/linearizable/owner-query.ts';
-import type { Leader } from '../core/linearizable/partition-promise.ts';
+} from './core/key-agreement.ts';
+import { decodeLinearizableRecord } from './core/linearizable-record-codec.ts';
+import { allOwners, areSameGroups, isMajority, type OwnerGroups } from '../core/cluster-map/owner-groups.ts';
+import type { AskedKey, AskedOwner, AskedResponse } from './core/owner-query.ts';
+import type { Leader } from './core/partition-promise.ts';
 import { crc32 } from '../env/crc32.ts';
 import type { Deadlines } from '../env/deadlines.ts';
 import type { Clock } from '../env/env.ts';

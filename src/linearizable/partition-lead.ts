@@ -1,16 +1,16 @@
-/** Leads one partition by running the generators in core/linearizable and sending their requests to the acceptors. */
+/** Leads one partition by running the generators in linearizable/core and sending their requests to the acceptors. */
 
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
 import { type DiskLevels, yieldsForSpace } from '../core/disk-reserve.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
-import type { Asking, OwnersCall, ReportedCorruption } from '../core/linearizable/key-agreement.ts';
-import type { KnownLeader, Leadership, LedKey } from '../core/linearizable/leadership.ts';
-import type { LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
-import { encodeLinearizableRecord } from '../core/linearizable/linearizable-record-codec.ts';
-import { areSameGroups, isMajority } from '../core/linearizable/owner-groups.ts';
-import type { AskedKey, AskedOwner } from '../core/linearizable/owner-query.ts';
-import type { Leader, PartitionPromise } from '../core/linearizable/partition-promise.ts';
-import type { OwnHistory } from '../core/linearizable/recall.ts';
+import type { Asking, OwnersCall, ReportedCorruption } from './core/key-agreement.ts';
+import type { KnownLeader, Leadership, LedKey } from './core/leadership.ts';
+import type { LinearizableRecord } from './core/linearizable-record.ts';
+import { encodeLinearizableRecord } from './core/linearizable-record-codec.ts';
+import { areSameGroups, isMajority } from '../core/cluster-map/owner-groups.ts';
+import type { AskedKey, AskedOwner } from './core/owner-query.ts';
+import type { Leader, PartitionPromise } from './core/partition-promise.ts';
+import type { OwnHistory } from './core/recall.ts';
 import type { DiskLoad } from '../core/slowness.ts';
 import { sleep } from '../env/async.ts';
 import { crc32 } from '../env/crc32.ts';

@@ -5,7 +5,7 @@
 
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
 import type { NodeId } from '../core/identity.ts';
-import { allOwners } from '../core/linearizable/owner-groups.ts';
+import { allOwners } from '../core/cluster-map/owner-groups.ts';
 import type { VotingOwners } from './voting-owners.ts';
 
 export interface PartitionRegionsDependencies {

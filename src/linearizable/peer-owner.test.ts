@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { partitionId } from '../core/identity.ts';
 import { stableOwnerClass } from '../core/layout/owner-class.ts';
-import type { AskedResponse } from '../core/linearizable/owner-query.ts';
+import type { AskedResponse } from './core/owner-query.ts';
 import { ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
 import type { CallOutcome } from '../peer-link/call-outcome.ts';
 import type { PeerLink } from '../peer-link/peer-link.ts';

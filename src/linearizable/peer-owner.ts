@@ -1,7 +1,7 @@
 /** Encodes requests to remote acceptors and decodes their responses. */
 
-import type { AskedOwner, AskedResponse } from '../core/linearizable/owner-query.ts';
-import type { Leader } from '../core/linearizable/partition-promise.ts';
+import type { AskedOwner, AskedResponse } from './core/owner-query.ts';
+import type { Leader } from './core/partition-promise.ts';
 import {
   type AskOwner,
   AskOwner_Step,

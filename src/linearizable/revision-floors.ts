@@ -1,5 +1,5 @@
-import { allOwners } from '../core/linearizable/owner-groups.ts';
-import type { AskedKey, AskedResponse } from '../core/linearizable/owner-query.ts';
+import { allOwners } from '../core/cluster-map/owner-groups.ts';
+import type { AskedKey, AskedResponse } from './core/owner-query.ts';
 import { type QuorumReadParts, quorumReadMs } from './quorum-read.ts';
 
 /**

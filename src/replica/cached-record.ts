@@ -1,6 +1,6 @@
 import type { VersionedRecord } from '../core/causality/record.ts';
 import { sizeOf } from '../core/crdt/fields.ts';
-import { decodeShownRecord } from '../core/linearizable/shown-record.ts';
+import { decodeShownRecord } from '../linearizable/core/shown-record.ts';
 import { deathOfEncoded } from '../core/repair/tombstone.ts';
 import { digestName64 } from '../env/xxhash.ts';
 

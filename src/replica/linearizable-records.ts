@@ -1,5 +1,5 @@
 /**
- * This node's Paxos acceptor for linearizable keys. The logic is in core/linearizable/acceptor.ts. Reading the record, deciding and
+ * This node's Paxos acceptor for linearizable keys. The logic is in linearizable/core/acceptor.ts. Reading the record, deciding and
  * queueing the changes happen in one synchronous step. The caller must not send the response until the changes are durable.
  */
 
@@ -12,25 +12,25 @@ import {
   handleCall,
   type OwnerCall,
   type OwnerResponse,
-} from '../core/linearizable/acceptor.ts';
-import { findRequest, requestsMax } from '../core/linearizable/applied-requests.ts';
-import { expires } from '../core/linearizable/expiry.ts';
-import type { LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
+} from '../linearizable/core/acceptor.ts';
+import { findRequest, requestsMax } from '../linearizable/core/applied-requests.ts';
+import { expires } from '../linearizable/core/expiry.ts';
+import type { LinearizableRecord } from '../linearizable/core/linearizable-record.ts';
 import {
   decodeLinearizableRecord,
   isLinearizableRecord,
   stampOfRecord,
-} from '../core/linearizable/linearizable-record-codec.ts';
-import type { AskedKey, OwnerQuery, OwnerReply, PromiseQuery } from '../core/linearizable/owner-query.ts';
+} from '../linearizable/core/linearizable-record-codec.ts';
+import type { AskedKey, OwnerQuery, OwnerReply, PromiseQuery } from '../linearizable/core/owner-query.ts';
 import {
   type PartitionPromise,
   promiseRound,
   withFloor,
   withRound,
-} from '../core/linearizable/partition-promise.ts';
-import type { OwnHistory } from '../core/linearizable/recall.ts';
-import { historyChange, unreadableHistory } from '../core/linearizable/request-history.ts';
-import { revisionFloor } from '../core/linearizable/revision-floor.ts';
+} from '../linearizable/core/partition-promise.ts';
+import type { OwnHistory } from '../linearizable/core/recall.ts';
+import { historyChange, unreadableHistory } from '../linearizable/core/request-history.ts';
+import { revisionFloor } from '../linearizable/core/revision-floor.ts';
 import { isStatusKey } from '../transaction/core/status-key.ts';
 import { nameOf } from '../env/key-name.ts';
 import { type DiskGuard, NoSpaceError } from '../storage/disk-guard.ts';

@@ -16,7 +16,7 @@ import {
   isDependentRecord,
   isLinearizableRecord,
   mayGo,
-} from '../core/linearizable/linearizable-record-codec.ts';
+} from '../linearizable/core/linearizable-record-codec.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
 import { type Death, deathOfEncoded } from '../core/repair/tombstone.ts';
 import { isStatusKey } from '../transaction/core/status-key.ts';

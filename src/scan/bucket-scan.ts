@@ -7,7 +7,7 @@ import { OperationError, requireLevel } from '../core/coordinator/failure.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
 import { stableClassOf } from '../core/layout/owner-class.ts';
 import { partitionOf, tokenOf } from '../core/layout/token.ts';
-import { type OwnerGroups, scanQuorums } from '../core/linearizable/owner-groups.ts';
+import { type OwnerGroups, scanQuorums } from '../core/cluster-map/owner-groups.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
 import { isWithinKeyGroup } from './core/key-range.ts';
 import type { Slowness } from '../core/slowness.ts';

@@ -5,7 +5,7 @@ import type { ReplicaFailureReason } from '../core/coordinator/failure.ts';
 import type { PartitionId } from '../core/identity.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
 import type { Hash64 } from '../core/layout/token.ts';
-import { isDependentRecord } from '../core/linearizable/linearizable-record-codec.ts';
+import { isDependentRecord } from '../linearizable/core/linearizable-record-codec.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
 import type { ListedPage, ListedRecord } from './core/joined-pages.ts';
 import type { RecordRange } from './core/key-range.ts';

@@ -13,7 +13,7 @@ import {
   removesData,
   reserveOf,
 } from '../core/disk-reserve.ts';
-import { decodeLinearizableRecord } from '../core/linearizable/linearizable-record-codec.ts';
+import { decodeLinearizableRecord } from '../linearizable/core/linearizable-record-codec.ts';
 import { isStatusKey } from '../transaction/core/status-key.ts';
 import type { Logger } from '../observe/log.ts';
 import type { MeasureSpace } from './data-directory/disk-space.ts';

@@ -4,10 +4,10 @@
  */
 
 import { OperationError } from '../core/coordinator/failure.ts';
-import { type KeyRequest, readRequest } from '../core/linearizable/key-request.ts';
-import type { Attempt, Intent } from '../core/linearizable/linearizable-record.ts';
-import type { AskedKey } from '../core/linearizable/owner-query.ts';
-import { type BlockedRequest, notSent, type ServedRequest } from '../core/linearizable/serve-request.ts';
+import { type KeyRequest, readRequest } from '../linearizable/core/key-request.ts';
+import type { Attempt, Intent } from '../linearizable/core/linearizable-record.ts';
+import type { AskedKey } from '../linearizable/core/owner-query.ts';
+import { type BlockedRequest, notSent, type ServedRequest } from '../linearizable/core/serve-request.ts';
 import { abandonedMs, isOlder, lockTimeoutMs } from './core/intent.ts';
 import { checkLease, needsLeaseCheck } from './core/lease.ts';
 import { ReadHolds } from './core/read-holds.ts';

@@ -4,20 +4,20 @@ import { MalformedError } from '../core/binary.ts';
 import { OperationError } from '../core/coordinator/failure.ts';
 import type { DiskLevels } from '../core/disk-reserve.ts';
 import type { NodeId } from '../core/identity.ts';
-import { type ExpiryClock, withRemainingLifetime } from '../core/linearizable/expiry.ts';
+import { type ExpiryClock, withRemainingLifetime } from '../linearizable/core/expiry.ts';
 import {
   type ChangedValue,
   type Condition,
   readRequest,
   type Stamps,
   type TransactionStep,
-} from '../core/linearizable/key-request.ts';
+} from '../linearizable/core/key-request.ts';
 import {
   type Attempt,
   absentSince,
   type Lease,
   type LinearizableRecord,
-} from '../core/linearizable/linearizable-record.ts';
+} from '../linearizable/core/linearizable-record.ts';
 import { withoutIntent } from './core/intent.ts';
 import { decodeStatus, encodeStatus } from './core/status-codec.ts';
 import { statusKeyOf } from './core/status-key.ts';

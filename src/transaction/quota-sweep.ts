@@ -9,11 +9,11 @@
 import type { ClusterLayout } from '../config/cluster-layout.ts';
 import { OperationError } from '../core/coordinator/failure.ts';
 import type { PartitionId } from '../core/identity.ts';
-import type { Lease } from '../core/linearizable/linearizable-record.ts';
+import type { Lease } from '../linearizable/core/linearizable-record.ts';
 import {
   decodeLinearizableRecord,
   isDependentRecord,
-} from '../core/linearizable/linearizable-record-codec.ts';
+} from '../linearizable/core/linearizable-record-codec.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
 import { checkLease } from './core/lease.ts';
 import { forEachConcurrently } from '../env/async.ts';

@@ -7,7 +7,7 @@
 import { mapKeyOf } from '../core/bytes.ts';
 import { invalid, OperationError, type StartGate } from '../core/coordinator/failure.ts';
 import type { DiskLevels } from '../core/disk-reserve.ts';
-import type { Attempt, Lease, LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
+import type { Attempt, Lease, LinearizableRecord } from '../linearizable/core/linearizable-record.ts';
 import { checkLease, withoutEndedLease } from './core/lease.ts';
 import { attemptIdOf, earlierReceipt, type OwnedRequest } from './core/request-owner.ts';
 import { encodeStatus } from './core/status-codec.ts';

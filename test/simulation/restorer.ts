@@ -6,7 +6,7 @@
 
 import { exportedValue } from '../../src/api/transfer/exported-record.ts';
 import { recordKeyOf } from '../../src/core/layout/record-key.ts';
-import { stampOf } from '../../src/core/linearizable/stamp.ts';
+import { stampOf } from '../../src/core/cluster-map/stamp.ts';
 import { type ExportedRecord, ExportRequest, ImportRequest } from '../../src/gen/kindred/v1/export.ts';
 import { GetResponse, PutRequest } from '../../src/gen/kindred/v1/kv.ts';
 import { WatchRequest, type WatchResponse } from '../../src/gen/kindred/v1/watch.ts';

@@ -12,7 +12,7 @@ import {
 import { regionLosses } from '../../core/cluster-map/region-loss.ts';
 import { invalid } from '../../core/coordinator/failure.ts';
 import { nodeId } from '../../core/identity.ts';
-import { revisionFloor } from '../../core/linearizable/revision-floor.ts';
+import { revisionFloor } from '../../linearizable/core/revision-floor.ts';
 import {
   type BucketCopies,
   type ClusterChange,

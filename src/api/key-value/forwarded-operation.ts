@@ -4,7 +4,7 @@
  */
 
 import { type Failure, invalid } from '../../core/coordinator/failure.ts';
-import { NotLeadingError } from '../../core/linearizable/leadership.ts';
+import { NotLeadingError } from '../../linearizable/core/leadership.ts';
 import type { Operation, OperationResult } from '../../gen/kindred/v1/kv.ts';
 import type { ItemStatus } from '../../gen/kindred/v1/types.ts';
 import { type Attempt, itemStatusOf, reasonText } from '../../grpc-server/status.ts';

@@ -20,7 +20,7 @@ import type { ContextTokens } from '../../core/causality/record-codec.ts';
 import { inRegion, type Strength } from '../../core/coordinator/consistency-level.ts';
 import { OperationError, prefixed } from '../../core/coordinator/failure.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
-import type { KeyRequest } from '../../core/linearizable/key-request.ts';
+import type { KeyRequest } from '../../linearizable/core/key-request.ts';
 import type { HotSpots } from '../../core/traffic/hot-spots.ts';
 import type { Env } from '../../env/env.ts';
 import { nameOf } from '../../env/key-name.ts';

@@ -5,8 +5,8 @@ import { grouped, invalid, tooLarge } from '../../core/coordinator/failure.ts';
 import type { Change, Path } from '../../core/crdt/fields.ts';
 import type { SetChange } from '../../core/crdt/or-set.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
-import type { ContentChange } from '../../core/linearizable/key-content.ts';
-import type { TotalChange } from '../../core/linearizable/running-totals.ts';
+import type { ContentChange } from '../../linearizable/core/key-content.ts';
+import type { TotalChange } from '../../linearizable/core/running-totals.ts';
 import type {
   RunningTotal,
   Change as WireChange,

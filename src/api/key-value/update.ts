@@ -2,7 +2,7 @@ import type { UpdateIntent } from '../../core/causality/coordinated-update.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { type Change, UpdateRequest } from '../../gen/kindred/v1/kv.ts';
 import { encodeMessage } from '../../grpc-server/encode-message.ts';
-import { updateLinearizable } from '../linearizable/linearizable-update.ts';
+import { updateLinearizable } from '../../linearizable/api/linearizable-update.ts';
 import { checkFirstWrite } from './format-switch.ts';
 import { responseValue } from './merged-value.ts';
 import type { ClientOperation } from './operation.ts';

@@ -3,8 +3,8 @@ import { decodeRecord } from '../../core/causality/record-codec.ts';
 import { bulkLevelOf, inRegion, type Strength } from '../../core/coordinator/consistency-level.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { splitRecordKey } from '../../core/layout/record-key.ts';
-import { decodeLinearizableRecord } from '../../core/linearizable/linearizable-record-codec.ts';
-import { shownRecord } from '../../core/linearizable/shown-record.ts';
+import { decodeLinearizableRecord } from '../../linearizable/core/linearizable-record-codec.ts';
+import { shownRecord } from '../../linearizable/core/shown-record.ts';
 import { crc32 } from '../../env/crc32.ts';
 import {
   ExportedRecord,

@@ -19,7 +19,7 @@ import { recordProblem } from '../../core/export/record-problem.ts';
 import { changesToRebuild, removalsOf } from '../../core/export/removed-members.ts';
 import { replicaId } from '../../core/identity.ts';
 import { splitRecordKey } from '../../core/layout/record-key.ts';
-import { dotOfRevision } from '../../core/linearizable/linearizable-record.ts';
+import { dotOfRevision } from '../../linearizable/core/linearizable-record.ts';
 import type { ExportedRecord, ExportedVersion } from '../../gen/kindred/v1/export.ts';
 import type { GetResponse } from '../../gen/kindred/v1/kv.ts';
 import { Value, type VectorClock as WireClock, Version as WireVersion } from '../../gen/kindred/v1/types.ts';

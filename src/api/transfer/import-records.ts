@@ -10,7 +10,7 @@ import type { Verb } from '../../core/access/permission.ts';
 import { hasClosed } from '../../core/causality/closed-epochs.ts';
 import { growsRecord } from '../../core/causality/record-growth.ts';
 import { type Failure, invalid, OperationError, tooLarge } from '../../core/coordinator/failure.ts';
-import { revisionOfContext } from '../../core/linearizable/linearizable-record.ts';
+import { revisionOfContext } from '../../linearizable/core/linearizable-record.ts';
 import { forEachConcurrently } from '../../env/async.ts';
 import {
   ExportedRecord,
@@ -27,7 +27,7 @@ import { codeText } from '../../grpc-server/status-code.ts';
 import { namedKey } from '../key-value/named-key.ts';
 import type { OperationDependencies } from '../key-value/operation.ts';
 import { forTransfer, storedLimits } from '../key-value/stored-limits.ts';
-import type { RevisionAdvance } from '../linearizable/revision-advance.ts';
+import type { RevisionAdvance } from '../../linearizable/api/revision-advance.ts';
 import { recordOfExport } from './exported-record.ts';
 import { importLinearizable } from './import-linearizable.ts';
 

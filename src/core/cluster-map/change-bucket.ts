@@ -9,7 +9,7 @@ import type { Bucket } from '../layout/bucket.ts';
 import { classForNewBucket, lastClassOf } from '../layout/region-classes.ts';
 import { regionCopiesText, replicationText } from '../layout/regions.ts';
 import { hasSameOwners } from '../layout/same-owners.ts';
-import { ballotBound } from '../linearizable/revision-floor.ts';
+import { ballotBound } from '../../linearizable/core/revision-floor.ts';
 import { beginChange, followedBy, type MapDraft } from './change-steps.ts';
 import { type Arrangement, type ClusterMap, hasRegions, targetOf } from './cluster-map.ts';
 import { gainsSecondRegion, regionCopiesProblem, withCopies, withSplitClasses } from './region-copies.ts';

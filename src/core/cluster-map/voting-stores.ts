@@ -12,8 +12,8 @@
 import { quorumOf } from '../coordinator/consistency-level.ts';
 import type { NodeId, PartitionId } from '../identity.ts';
 import type { OwnerClass } from '../layout/owner-class.ts';
-import type { OwnerGroups } from '../linearizable/owner-groups.ts';
-import { roundMax } from '../linearizable/stamp.ts';
+import type { OwnerGroups } from './owner-groups.ts';
+import { roundMax } from './stamp.ts';
 import { type ClusterMap, membersOf, type VotingStore } from './cluster-map.ts';
 
 type Buckets = Pick<ClusterMap, 'present' | 'change'>;

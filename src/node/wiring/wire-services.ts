@@ -7,7 +7,7 @@ import { diagnosticService, type NodeSnapshot } from '../../api/admin/diagnostic
 import { operationService } from '../../api/admin/operation-service.ts';
 import { probeService } from '../../api/admin/probe-service.ts';
 import { topologyService } from '../../api/admin/topology-service.ts';
-import { RevisionAdvance } from '../../api/linearizable/revision-advance.ts';
+import { RevisionAdvance } from '../../linearizable/api/revision-advance.ts';
 import { exportService } from '../../api/transfer/export-service.ts';
 import type { Config } from '../../config/config.ts';
 import type { NodeId } from '../../core/identity.ts';

@@ -23,7 +23,7 @@ import type { DiskLevels } from '../../core/disk-reserve.ts';
 import { clusterMapFormat, regionsFormat } from '../../core/format-numbers.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
-import { revisionFloor } from '../../core/linearizable/revision-floor.ts';
+import { revisionFloor } from '../../linearizable/core/revision-floor.ts';
 import type { Env } from '../../env/env.ts';
 import type { ChangeProgress } from '../../gen/kindred/peer/v1/peer.ts';
 import { newestFormatOf } from '../../peer-link/compatibility.ts';

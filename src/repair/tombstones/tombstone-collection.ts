@@ -8,12 +8,12 @@ import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { MalformedError } from '../../core/binary.ts';
 import type { PartitionId } from '../../core/identity.ts';
 import { stableClassOf } from '../../core/layout/owner-class.ts';
-import { expires, remainingMicros } from '../../core/linearizable/expiry.ts';
+import { expires, remainingMicros } from '../../linearizable/core/expiry.ts';
 import {
   decodeLinearizableRecord,
   isLinearizableRecord,
   mayGo,
-} from '../../core/linearizable/linearizable-record-codec.ts';
+} from '../../linearizable/core/linearizable-record-codec.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
 import { CollectionSchedule } from '../../core/repair/collection-schedule.ts';
 import { deathOfEncoded } from '../../core/repair/tombstone.ts';

@@ -15,12 +15,12 @@ import { stableClassOf } from '../../core/layout/owner-class.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
 import { hasSameOwners } from '../../core/layout/same-owners.ts';
 import { partitionOf, tokenOf } from '../../core/layout/token.ts';
-import { keepsAge } from '../../core/linearizable/expiry.ts';
+import { keepsAge } from '../../linearizable/core/expiry.ts';
 import {
   decodeLinearizableRecord,
   isLinearizableRecord,
   mayGo,
-} from '../../core/linearizable/linearizable-record-codec.ts';
+} from '../../linearizable/core/linearizable-record-codec.ts';
 import { isHintOutdated } from '../../core/repair/hint.ts';
 import { SteadyClock } from '../../core/repair/steady-clock.ts';
 import {

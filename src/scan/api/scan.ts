@@ -18,7 +18,7 @@ import type { FoundKey } from '../partition-scan.ts';
 import { conflictModeOf } from '../../api/key-value/get.ts';
 import type { OperationDependencies } from '../../api/key-value/operation.ts';
 import { choiceOf, strengthOf } from '../../api/key-value/request-options.ts';
-import { checkReadOptions } from '../../api/linearizable/linearizable-options.ts';
+import { checkReadOptions } from '../../linearizable/api/linearizable-options.ts';
 import { type NamedRange, namedRange } from './named-range.ts';
 import { ScanResponses } from './scan-responses.ts';
 import {

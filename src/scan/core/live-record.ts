@@ -3,8 +3,8 @@
 import { isLive, type VersionedRecord } from '../../core/causality/record.ts';
 import { decodeRecord } from '../../core/causality/record-codec.ts';
 import { isLiveState } from '../../core/crdt/typed-state.ts';
-import { isDependentRecord, isLinearizableRecord } from '../../core/linearizable/linearizable-record-codec.ts';
-import { decodeShownRecord } from '../../core/linearizable/shown-record.ts';
+import { isDependentRecord, isLinearizableRecord } from '../../linearizable/core/linearizable-record-codec.ts';
+import { decodeShownRecord } from '../../linearizable/core/shown-record.ts';
 import { deathOfEncoded } from '../../core/repair/tombstone.ts';
 
 /** Returns true if a read may find a value. The caller must have verified the checksum. Throws MalformedError. */

@@ -1,7 +1,7 @@
 import { crc32 } from 'node:zlib';
 import { expect, test } from 'vitest';
 import { partitionId } from '../../core/identity.ts';
-import { retryWindowMs, unreadableHistory } from '../../core/linearizable/request-history.ts';
+import { retryWindowMs, unreadableHistory } from '../../linearizable/core/request-history.ts';
 import { systemEnv } from '../../env/system-env.ts';
 import { GroupCommit } from '../engines/group-commit.ts';
 import { openMemoryEngine } from '../engines/memory.ts';

@@ -8,9 +8,9 @@ import { equalBytes, mapKeyOf } from '../../core/bytes.ts';
 import { invalid, OperationError, prefixed } from '../../core/coordinator/failure.ts';
 import { isSameField, type Path, valuesOf } from '../../core/crdt/fields.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
-import { decodeContent, encodeContent } from '../../core/linearizable/key-content.ts';
-import { type ChangedValue, holds } from '../../core/linearizable/key-request.ts';
-import type { Lease, LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
+import { decodeContent, encodeContent } from '../../linearizable/core/key-content.ts';
+import { type ChangedValue, holds } from '../../linearizable/core/key-request.ts';
+import type { Lease, LinearizableRecord } from '../../linearizable/core/linearizable-record.ts';
 import {
   type Check,
   type Mutation,
@@ -28,8 +28,8 @@ import type { OperationDependencies } from '../../api/key-value/operation.ts';
 import { expiryOf } from '../../api/key-value/request-options.ts';
 import { checkValue, encodeValue } from '../../api/key-value/stored-value.ts';
 import { changesOf, pathOf } from '../../api/key-value/update-changes.ts';
-import { putRejection, putValue, updatedValue } from '../../api/linearizable/key-changes.ts';
-import { conditionOf } from '../../api/linearizable/linearizable-options.ts';
+import { putRejection, putValue, updatedValue } from '../../linearizable/api/key-changes.ts';
+import { conditionOf } from '../../linearizable/api/linearizable-options.ts';
 
 type Test = (state: LinearizableRecord) => boolean;
 type Change = (state: LinearizableRecord, stamp: number, nowMicros: number) => ChangedValue | OperationError;

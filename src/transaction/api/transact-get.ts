@@ -1,7 +1,7 @@
 import { mapKeyOf } from '../../core/bytes.ts';
 import { invalid, OperationError, tooLarge } from '../../core/coordinator/failure.ts';
 import { splitRecordKey } from '../../core/layout/record-key.ts';
-import { readRequest } from '../../core/linearizable/key-request.ts';
+import { readRequest } from '../../linearizable/core/key-request.ts';
 import { forEachConcurrently } from '../../env/async.ts';
 import type { GetResponse, TransactGetRequest, TransactGetResponse } from '../../gen/kindred/v1/kv.ts';
 import type { Call } from '../../grpc-server/service.ts';
@@ -11,7 +11,7 @@ import { endAfter } from '../../observe/tracing/span.ts';
 import { movedBytes } from '../../api/admin/moved-bytes.ts';
 import type { NamedKey } from '../../api/key-value/named-key.ts';
 import { decodeResult, encodeOperation } from '../../api/key-value/operation.ts';
-import { stateResponse } from '../../api/linearizable/linearizable-reads.ts';
+import { stateResponse } from '../../linearizable/api/linearizable-reads.ts';
 import { keysOfOneBucket, within } from './key-plan.ts';
 import {
   TransactionCall,

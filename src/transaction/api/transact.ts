@@ -1,5 +1,5 @@
 import { invalid, OperationError, tooLarge } from '../../core/coordinator/failure.ts';
-import type { RequestFingerprint } from '../../core/linearizable/applied-requests.ts';
+import type { RequestFingerprint } from '../../linearizable/core/applied-requests.ts';
 import type { OwnedRequest } from '../core/request-owner.ts';
 import { outcomes } from '../core/status-record.ts';
 import { crc32 } from '../../env/crc32.ts';
@@ -15,7 +15,7 @@ import { requestIdOf } from '../../api/key-value/request-options.ts';
 import { encodeValue } from '../../api/key-value/stored-value.ts';
 import { fingerprintOf } from '../../api/key-value/update.ts';
 import { WriteStart } from '../../api/key-value/write-start.ts';
-import { bodySum, checkWriteOptions } from '../../api/linearizable/linearizable-options.ts';
+import { bodySum, checkWriteOptions } from '../../linearizable/api/linearizable-options.ts';
 import { type PlannedTransaction, planTransaction } from './key-plan.ts';
 import {
   type KeyAccess,

@@ -11,7 +11,7 @@
  */
 
 import { type ByteReader, type ByteSink, MalformedError } from '../../core/binary.ts';
-import type { Intent, Lease } from '../../core/linearizable/linearizable-record.ts';
+import type { Intent, Lease } from '../../linearizable/core/linearizable-record.ts';
 
 const flagStaged = 1;
 const flagValue = 2;

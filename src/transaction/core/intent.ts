@@ -3,9 +3,9 @@
  * the key's record, so Paxos replicates and recovers it like any other state. See Percolator (Peng and Dabek, 2010), section 2.2.
  */
 
-import { type ExpiryClock, withRemainingLifetime } from '../../core/linearizable/expiry.ts';
-import type { KeyRequest, Stamps } from '../../core/linearizable/key-request.ts';
-import type { Attempt, LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
+import { type ExpiryClock, withRemainingLifetime } from '../../linearizable/core/expiry.ts';
+import type { KeyRequest, Stamps } from '../../linearizable/core/key-request.ts';
+import type { Attempt, LinearizableRecord } from '../../linearizable/core/linearizable-record.ts';
 
 /** How long a first attempt may keep a request waiting before its coordinator is presumed dead. */
 export const abandonedMs = 500;

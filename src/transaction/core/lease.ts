@@ -4,8 +4,8 @@
  */
 
 import { equalBytes } from '../../core/bytes.ts';
-import type { CheckedLease, KeyRequest } from '../../core/linearizable/key-request.ts';
-import type { Lease, LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
+import type { CheckedLease, KeyRequest } from '../../linearizable/core/key-request.ts';
+import type { Lease, LinearizableRecord } from '../../linearizable/core/linearizable-record.ts';
 
 type LeaseKeyState = Pick<LinearizableRecord, 'revision' | 'value' | 'expiresAt'>;
 

@@ -3,8 +3,8 @@
  * Losing one can't cause a wrong result, because the read still compares two passes.
  */
 
-import type { KeyRequest } from '../../core/linearizable/key-request.ts';
-import type { Attempt } from '../../core/linearizable/linearizable-record.ts';
+import type { KeyRequest } from '../../linearizable/core/key-request.ts';
+import type { Attempt } from '../../linearizable/core/linearizable-record.ts';
 import { isOlder } from './intent.ts';
 
 interface Hold {

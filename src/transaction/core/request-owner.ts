@@ -5,7 +5,7 @@
  */
 
 import { equalBytes } from '../../core/bytes.ts';
-import type { RequestFingerprint } from '../../core/linearizable/applied-requests.ts';
+import type { RequestFingerprint } from '../../linearizable/core/applied-requests.ts';
 import type { Receipt, Status } from './status-record.ts';
 
 export interface OwnedRequest extends RequestFingerprint {

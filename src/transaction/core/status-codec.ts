@@ -9,7 +9,7 @@
  */
 
 import { ByteMeter, ByteReader, type ByteSink, ByteWriter, MalformedError } from '../../core/binary.ts';
-import { idLength } from '../../core/linearizable/applied-requests.ts';
+import { idLength } from '../../linearizable/core/applied-requests.ts';
 import { readSized, writeSized } from './intent-codec.ts';
 import { emptyStatus, type Status } from './status-record.ts';
 

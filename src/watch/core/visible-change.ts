@@ -4,8 +4,8 @@ import {
   decodeLinearizableRecord,
   isDependentRecord,
   isLinearizableRecord,
-} from '../../core/linearizable/linearizable-record-codec.ts';
-import { roundOf } from '../../core/linearizable/stamp.ts';
+} from '../../linearizable/core/linearizable-record-codec.ts';
+import { roundOf } from '../../core/cluster-map/stamp.ts';
 import { isStatusKey } from '../../transaction/core/status-key.ts';
 
 /** Returns false if the write can't change what a client reads. */

@@ -1,12 +1,12 @@
 /** Clients that read and write the key, time out, and retry through other nodes. */
 
-import { newestOf, stateOf } from '../../../src/core/linearizable/key-agreement.ts';
-import type { KeyRequest } from '../../../src/core/linearizable/key-request.ts';
+import { newestOf, stateOf } from '../../../src/linearizable/core/key-agreement.ts';
+import type { KeyRequest } from '../../../src/linearizable/core/key-request.ts';
 import {
   type BlockedRequest,
   type ServedRequest,
   serveRequest,
-} from '../../../src/core/linearizable/serve-request.ts';
+} from '../../../src/linearizable/core/serve-request.ts';
 import type { History } from './history.ts';
 import { askOwners, lead } from './leader.ts';
 import type { Client, ClientOperation, OperationResult, Seen } from './operations.ts';

@@ -1,15 +1,15 @@
-/** The leader role, which acquires ballots and executes the steps yielded by the generators in `src/core/linearizable`. */
+/** The leader role, which acquires ballots and executes the steps yielded by the generators in `src/linearizable/core`. */
 
-import type { OwnerCall } from '../../../src/core/linearizable/acceptor.ts';
+import type { OwnerCall } from '../../../src/linearizable/core/acceptor.ts';
 import {
   type Asking,
   hasEnough,
   type OwnersCall,
   type ShownState,
-} from '../../../src/core/linearizable/key-agreement.ts';
-import { Leadership, type LedKey } from '../../../src/core/linearizable/leadership.ts';
-import type { LinearizableRecord } from '../../../src/core/linearizable/linearizable-record.ts';
-import { allOwners, type OwnerGroups } from '../../../src/core/linearizable/owner-groups.ts';
+} from '../../../src/linearizable/core/key-agreement.ts';
+import { Leadership, type LedKey } from '../../../src/linearizable/core/leadership.ts';
+import type { LinearizableRecord } from '../../../src/linearizable/core/linearizable-record.ts';
+import { allOwners, type OwnerGroups } from '../../../src/core/cluster-map/owner-groups.ts';
 import { serveCall } from './owner.ts';
 import { endWait } from './waits.ts';
 import {

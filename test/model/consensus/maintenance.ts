@@ -4,10 +4,10 @@ import {
   repairRecord,
   rewriteRecord,
   transferKey,
-} from '../../../src/core/linearizable/key-maintenance.ts';
-import type { Leadership } from '../../../src/core/linearizable/leadership.ts';
-import type { LinearizableRecord } from '../../../src/core/linearizable/linearizable-record.ts';
-import { allOwners } from '../../../src/core/linearizable/owner-groups.ts';
+} from '../../../src/linearizable/core/key-maintenance.ts';
+import type { Leadership } from '../../../src/linearizable/core/leadership.ts';
+import type { LinearizableRecord } from '../../../src/linearizable/core/linearizable-record.ts';
+import { allOwners } from '../../../src/core/cluster-map/owner-groups.ts';
 import type { Clients } from './clients.ts';
 import { lead } from './leader.ts';
 import type { Message, Node, World } from './world.ts';

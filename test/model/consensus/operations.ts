@@ -1,4 +1,4 @@
-import type { Condition } from '../../../src/core/linearizable/key-request.ts';
+import type { Condition } from '../../../src/linearizable/core/key-request.ts';
 
 /** The latest state of the key that a client has seen. */
 export interface Seen {

@@ -5,9 +5,9 @@ import {
   handleCall,
   type OwnerCall,
   type OwnerDecision,
-} from '../../../src/core/linearizable/acceptor.ts';
-import { promiseRound, withRound } from '../../../src/core/linearizable/partition-promise.ts';
-import { roundOf } from '../../../src/core/linearizable/stamp.ts';
+} from '../../../src/linearizable/core/acceptor.ts';
+import { promiseRound, withRound } from '../../../src/linearizable/core/partition-promise.ts';
+import { roundOf } from '../../../src/core/cluster-map/stamp.ts';
 import { extendHistory, lookUp } from './request-history.ts';
 import { receiveResponse } from './waits.ts';
 import {

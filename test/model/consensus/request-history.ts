@@ -1,13 +1,13 @@
 /** An acceptor's request history. Nothing expires, because a run is shorter than the retry window. */
 
-import { requestWithId } from '../../../src/core/linearizable/applied-requests.ts';
-import type { LinearizableRecord } from '../../../src/core/linearizable/linearizable-record.ts';
-import type { OwnHistory } from '../../../src/core/linearizable/recall.ts';
+import { requestWithId } from '../../../src/linearizable/core/applied-requests.ts';
+import type { LinearizableRecord } from '../../../src/linearizable/core/linearizable-record.ts';
+import type { OwnHistory } from '../../../src/linearizable/core/recall.ts';
 import {
   type HistoryLookup,
   historyChange,
   unreadableHistory,
-} from '../../../src/core/linearizable/request-history.ts';
+} from '../../../src/linearizable/core/request-history.ts';
 import type { Node, OwnerState, World } from './world.ts';
 
 /** Queues the change to the history that precedes replacing or removing the node's record. */

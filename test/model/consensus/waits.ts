@@ -1,6 +1,6 @@
 /** Collects the responses of acceptors for waiting callers. */
 
-import type { ShownState } from '../../../src/core/linearizable/key-agreement.ts';
+import type { ShownState } from '../../../src/linearizable/core/key-agreement.ts';
 import type { Message, Node, Wait, World } from './world.ts';
 
 export function receiveResponse(

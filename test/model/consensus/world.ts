@@ -1,17 +1,17 @@
 /** The state of one run: nodes, disks, in-flight messages and the sequence of layouts. */
 
-import type { OwnerCall, OwnerResponse } from '../../../src/core/linearizable/acceptor.ts';
-import type { AppliedRequest } from '../../../src/core/linearizable/applied-requests.ts';
-import type { ShownState } from '../../../src/core/linearizable/key-agreement.ts';
-import type { Leadership, LedKey } from '../../../src/core/linearizable/leadership.ts';
-import type { LinearizableRecord } from '../../../src/core/linearizable/linearizable-record.ts';
-import type { OwnerGroups } from '../../../src/core/linearizable/owner-groups.ts';
+import type { OwnerCall, OwnerResponse } from '../../../src/linearizable/core/acceptor.ts';
+import type { AppliedRequest } from '../../../src/linearizable/core/applied-requests.ts';
+import type { ShownState } from '../../../src/linearizable/core/key-agreement.ts';
+import type { Leadership, LedKey } from '../../../src/linearizable/core/leadership.ts';
+import type { LinearizableRecord } from '../../../src/linearizable/core/linearizable-record.ts';
+import type { OwnerGroups } from '../../../src/core/cluster-map/owner-groups.ts';
 import {
   type Leader,
   noPromise,
   type PartitionPromise,
-} from '../../../src/core/linearizable/partition-promise.ts';
-import type { HistoryGap } from '../../../src/core/linearizable/request-history.ts';
+} from '../../../src/linearizable/core/partition-promise.ts';
+import type { HistoryGap } from '../../../src/linearizable/core/request-history.ts';
 import { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import { type ConsensusBug, scenariosOfBugs } from './consensus-bugs.ts';
 import { Lineage } from './lineage.ts';

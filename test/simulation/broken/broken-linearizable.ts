@@ -2,12 +2,12 @@
 
 import type { BrokenVersion } from './broken-version.ts';
 
-const totals = 'src/core/linearizable/running-totals.ts';
-const acceptor = 'src/core/linearizable/acceptor.ts';
-const agreement = 'src/core/linearizable/key-agreement.ts';
-const leadership = 'src/core/linearizable/leadership.ts';
-const request = 'src/core/linearizable/key-request.ts';
-const serve = 'src/core/linearizable/serve-request.ts';
+const totals = 'src/linearizable/core/running-totals.ts';
+const acceptor = 'src/linearizable/core/acceptor.ts';
+const agreement = 'src/linearizable/core/key-agreement.ts';
+const leadership = 'src/linearizable/core/leadership.ts';
+const request = 'src/linearizable/core/key-request.ts';
+const serve = 'src/linearizable/core/serve-request.ts';
 const owner = 'src/linearizable/owner-client.ts';
 const promises = 'src/storage/stores/promise-store.ts';
 const reader = 'src/linearizable/quorum-read.ts';
@@ -191,7 +191,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
   },
   {
     name: 'answered-when-taken-along',
-    caughtBy: 'src/core/linearizable/combined-requests.test.ts',
+    caughtBy: 'src/linearizable/core/combined-requests.test.ts',
     bug: 'an update that is batched with another is acknowledged before a majority has it',
     repeats: 'etcd#14370: a response that does not wait for the log',
     patches: [

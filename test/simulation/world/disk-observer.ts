@@ -10,8 +10,8 @@ import { splitRecordKey } from '../../../src/core/layout/record-key.ts';
 import {
   decodeLinearizableRecord,
   isLinearizableRecord,
-} from '../../../src/core/linearizable/linearizable-record-codec.ts';
-import { shownRecord } from '../../../src/core/linearizable/shown-record.ts';
+} from '../../../src/linearizable/core/linearizable-record-codec.ts';
+import { shownRecord } from '../../../src/linearizable/core/shown-record.ts';
 import { Value } from '../../../src/gen/kindred/v1/types.ts';
 import { readNumber64 } from '../../../src/storage/number64.ts';
 import { openValue } from '../../../src/storage/value-envelope.ts';

@@ -6,7 +6,7 @@ import { splitRecordKey } from '../../../src/core/layout/record-key.ts';
 import {
   decodeLinearizableRecord,
   isLinearizableRecord,
-} from '../../../src/core/linearizable/linearizable-record-codec.ts';
+} from '../../../src/linearizable/core/linearizable-record-codec.ts';
 import { isStatusKey, slotOf } from '../../../src/transaction/core/status-key.ts';
 import { openValue } from '../../../src/storage/value-envelope.ts';
 import type { StoredState } from '../../checkers/readers-change-nothing.ts';

@@ -3,7 +3,7 @@
  * results.
  */
 
-import { roundOf, stampOf, stampsPerRound } from '../../../src/core/linearizable/stamp.ts';
+import { roundOf, stampOf, stampsPerRound } from '../../../src/core/cluster-map/stamp.ts';
 import type { GetResponse, PutRequest } from '../../../src/gen/kindred/v1/kv.ts';
 import { ErrorReason, WriteOutcome } from '../../../src/gen/kindred/v1/types.ts';
 import type { KeyAttempt, KeyState, KeyTest } from '../../checkers/linearizable-keys.ts';

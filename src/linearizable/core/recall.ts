@@ -1,0 +1,78 @@
+/** How a leader consults the request histories (`request-history.ts`) of its own store and of the other acceptors. */
+
+import { findRequest, nextEvictedStamp } from './applied-requests.ts';
+import type { Asking } from './key-agreement.ts';
+import type { KeyRequest } from './key-request.ts';
+import type { Leadership, LedKey } from './leadership.ts';
+import type { LinearizableRecord } from './linearizable-record.ts';
+import { isConclusive, type RecalledRequest, recallRequest, type ShownHistory } from './request-history.ts';
+import { roundOf } from '../../core/cluster-map/stamp.ts';
+
+/** The local store's view of one key, including queued writes. */
+export interface OwnHistory {
+  /** Returns true if the local record or history contains the request ID. This is cheaper than `show`. */
+  has(id: Uint8Array): boolean;
+  show(id: Uint8Array): ShownHistory;
+}
+
+const queriesMax = 2;
+const unseen: RecalledRequest = { kind: 'unseen' };
+
+/**
+ * Searches the request histories for a request that isn't listed in `state`. `others` holds any lookup
+ * results that the acceptors have returned for this request.
+ */
+export function recall(
+  { round, options }: Leadership,
+  state: LinearizableRecord,
+  { mark, condition, isRetry }: KeyRequest,
+  own: OwnHistory,
+  others: readonly ShownHistory[] = [],
+): RecalledRequest {
+  // A request with a revision condition needs no history lookup, because any newer write makes the condition
+  // false.
+  if (mark === undefined || state.forgotten === 0 || condition?.kind === 'revision') return unseen;
+  // A gap in the history must not cause a first attempt to fail. The local history is still checked, because
+  // a retry may have overtaken the first attempt.
+  if (!isRetry && !own.has(mark.id)) return unseen;
+  return recallRequest(state, mark, [own.show(mark.id), ...others], { round, ...options });
+}
+
+/** Queries the acceptors if neither the local history nor `fetched` can resolve a retry. Returns `undefined` if the term has ended. */
+export function* fetchHistories(
+  lead: Leadership,
+  key: LedKey,
+  request: KeyRequest,
+  own: OwnHistory,
+  fetched: readonly ShownHistory[] = [],
+): Asking<readonly ShownHistory[] | undefined> {
+  const { mark } = request;
+  const rules = { round: lead.round, ...lead.options };
+  let others: readonly ShownHistory[] | undefined = fetched;
+  // A second query may be needed if the leader has only just caught up. On a busy key, the first responses
+  // can be outdated by the time they arrive.
+  for (let queries = 0; mark !== undefined && queries < queriesMax; queries++) {
+    const state = key.latest as LinearizableRecord;
+    if (findRequest(state.requests, mark).kind !== 'unseen') break;
+    if (isConclusive(recall(lead, state, request, own, others))) break;
+    const local = own.show(mark.id);
+    const isEnough = (shown: readonly ShownHistory[]): boolean =>
+      isConclusive(recallRequest(state, mark, [local, ...shown], rules));
+    others = yield { kind: 'recall', id: mark.id, isEnough };
+    if (others === undefined || key.latest === state) break;
+  }
+  return others;
+}
+
+/**
+ * Returns true if a write on top of `state` may proceed. Returns false if the write must first wait for a
+ * commit.
+ *
+ * A write must not evict a request whose ballot hasn't committed anything for this key. A later leader could
+ * discard that whole ballot in favor of writes with lower version numbers. An acceptor's history would then
+ * appear to cover those writes, although the acceptor never saw them.
+ */
+export function mayEvict(key: LedKey, state: LinearizableRecord, requestsMax: number): boolean {
+  const evicted = nextEvictedStamp(state.requests, requestsMax);
+  return evicted === undefined || roundOf(evicted) <= roundOf(key.committed);
+}
