@@ -7,7 +7,7 @@ import { partitionId } from '../../src/core/identity.ts';
 import type { OwnerClass } from '../../src/core/layout/owner-class.ts';
 import { recordKeyOf } from '../../src/core/layout/record-key.ts';
 import { partitionOf, tokenOf } from '../../src/core/layout/token.ts';
-import { elementHash, leafOf, PartitionTree } from '../../src/core/repair/merkle-tree.ts';
+import { elementHash, leafOf, PartitionTree } from '../../src/repair/core/merkle-tree.ts';
 import { crc32 } from '../../src/env/crc32.ts';
 import { systemEnv } from '../../src/env/system-env.ts';
 import { loadHash64 } from '../../src/env/xxhash.ts';

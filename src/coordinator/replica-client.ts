@@ -20,7 +20,7 @@ import type { Bucket } from '../core/layout/bucket.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
 import type { Placement } from '../core/layout/placement.ts';
 import { type Hash64, partitionOf, tokenOf } from '../core/layout/token.ts';
-import type { HintOutcome } from '../core/repair/hint.ts';
+import type { HintOutcome } from '../repair/core/hint.ts';
 import type { Slowness } from '../core/slowness.ts';
 import { sleep } from '../env/async.ts';
 import { crc32 } from '../env/crc32.ts';

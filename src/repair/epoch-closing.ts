@@ -8,7 +8,7 @@ import { closeEpochs } from '../core/causality/closed-epochs.ts';
 import type { VersionedRecord } from '../core/causality/record.ts';
 import { closedEpochsFormat } from '../core/format-numbers.ts';
 import type { NodeId } from '../core/identity.ts';
-import { CompleteHistory, type ReportedStore } from '../core/repair/complete-history.ts';
+import { CompleteHistory, type ReportedStore } from './core/complete-history.ts';
 import type { HintStore } from '../storage/stores/hint-store.ts';
 import type { IdentityStore } from '../storage/stores/identity-store.ts';
 

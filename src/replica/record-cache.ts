@@ -12,7 +12,7 @@ import { hashOfKey } from '../core/flat-map.ts';
 import type { PartitionId } from '../core/identity.ts';
 import type { Hash64, Token } from '../core/layout/token.ts';
 import { RenewedMap } from '../core/renewed-map.ts';
-import { deathOfEncoded } from '../core/repair/tombstone.ts';
+import { deathOfEncoded } from '../repair/core/tombstone.ts';
 import { nameOf } from '../env/key-name.ts';
 import { hash64, seededHash64 } from '../env/xxhash.ts';
 import { CacheShard } from './cache-shard.ts';

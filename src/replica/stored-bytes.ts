@@ -18,7 +18,7 @@ import {
   mayGo,
 } from '../linearizable/core/linearizable-record-codec.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
-import { type Death, deathOfEncoded } from '../core/repair/tombstone.ts';
+import { type Death, deathOfEncoded } from '../repair/core/tombstone.ts';
 import { isStatusKey } from '../transaction/core/status-key.ts';
 import { type BackgroundService, TaskGroup } from '../env/background-service.ts';
 import type { Clock, Env } from '../env/env.ts';

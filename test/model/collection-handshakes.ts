@@ -4,7 +4,7 @@
  */
 
 import type { HandshakeStore, StoreProcess } from '../../src/core/membership/store-process.ts';
-import { stillHolds } from '../../src/core/repair/peer-exchanges.ts';
+import { stillHolds } from '../../src/repair/core/peer-exchanges.ts';
 import type { SeededRandom } from '../support/fakes/seeded-random.ts';
 import type { CollectionRules } from './collection-rules.ts';
 import { type Disk, isEarlier, type Node, names, pair } from './collection-stores.ts';

@@ -19,14 +19,14 @@ import {
   settledExchange,
   withEnded,
   withOwnMark,
-} from '../../src/core/repair/peer-exchanges.ts';
-import { stricterFence } from '../../src/core/repair/store-fence.ts';
+} from '../../src/repair/core/peer-exchanges.ts';
+import { stricterFence } from '../../src/repair/core/store-fence.ts';
 import {
   type Death,
   deathOf,
   type TombstoneRules,
   type TombstoneTimes,
-} from '../../src/core/repair/tombstone.ts';
+} from '../../src/repair/core/tombstone.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
 import { StoreHandshakes } from './collection-handshakes.ts';
 import type { CollectionRules } from './collection-rules.ts';

@@ -6,8 +6,8 @@ import {
   matureExchange,
   type PeerExchanges,
   stillValid,
-} from '../../src/core/repair/peer-exchanges.ts';
-import { type Fence, isOutdated } from '../../src/core/repair/store-fence.ts';
+} from '../../src/repair/core/peer-exchanges.ts';
+import { type Fence, isOutdated } from '../../src/repair/core/store-fence.ts';
 import {
   type Death,
   isAged,
@@ -16,7 +16,7 @@ import {
   isSettled,
   type TombstoneRules,
   type TombstoneTimes,
-} from '../../src/core/repair/tombstone.ts';
+} from '../../src/repair/core/tombstone.ts';
 
 /** Decides what a replica returns, lists and collects, which peers it trusts, and which hints it accepts. */
 export interface CollectionRules {

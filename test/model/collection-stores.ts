@@ -8,8 +8,8 @@ import {
   isSameProcess,
   type StoreProcess,
 } from '../../src/core/membership/store-process.ts';
-import type { EndedExchange, PeerExchanges } from '../../src/core/repair/peer-exchanges.ts';
-import type { Fence } from '../../src/core/repair/store-fence.ts';
+import type { EndedExchange, PeerExchanges } from '../../src/repair/core/peer-exchanges.ts';
+import type { Fence } from '../../src/repair/core/store-fence.ts';
 
 export const graceMs = 1_000;
 export const messageMs: number = graceMs / 2;

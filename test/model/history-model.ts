@@ -1,5 +1,5 @@
 /**
- * A randomized model of vector clock compaction (core/repair/complete-history.ts). The three replicas of one key repeatedly crash
+ * A randomized model of vector clock compaction (repair/core/complete-history.ts). The three replicas of one key repeatedly crash
  * and lose their disks. A fourth node keeps hints for them, and creates versions while all three are down.
  *
  * Explicit sets of writes track what each state has seen. A compacted entry may cover only writes that were seen or no longer exist

@@ -8,7 +8,7 @@ import { decodeRecord, encodeRecord } from '../../src/core/causality/record-code
 import { receiveRecord } from '../../src/core/causality/request-memory.ts';
 import { replicaId } from '../../src/core/identity.ts';
 import type { ConflictPolicy } from '../../src/core/layout/bucket.ts';
-import { CompleteHistory, type ReportedStore } from '../../src/core/repair/complete-history.ts';
+import { CompleteHistory, type ReportedStore } from '../../src/repair/core/complete-history.ts';
 import type { HistoryRules } from './history-rules.ts';
 import { nothing, RecordSpecification, type SetState, setText } from './record-specification.ts';
 

@@ -3,14 +3,14 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { compareBytes } from '../../src/core/bytes.ts';
-import { Exchange, parentsMax, type TreeShape } from '../../src/core/repair/exchange.ts';
+import { Exchange, parentsMax, type TreeShape } from '../../src/repair/core/exchange.ts';
 import {
   type ListedKey,
   ListingDifference,
   type ListingPage,
   type ListingSide,
-} from '../../src/core/repair/listing-difference.ts';
-import { type TreeLevel, treeHashBytes } from '../../src/core/repair/merkle-tree.ts';
+} from '../../src/repair/core/listing-difference.ts';
+import { type TreeLevel, treeHashBytes } from '../../src/repair/core/merkle-tree.ts';
 import { digest64 } from '../../src/env/xxhash.ts';
 
 /** The leaf hashes of every partition, and the inner hashes computed from their children's bytes. */

@@ -1,5 +1,5 @@
 /**
- * Checks the laws listed at the top of `src/core/repair/merkle-tree.ts` against a reference that hashes sets with bigints.
+ * Checks the laws listed at the top of `src/repair/core/merkle-tree.ts` against a reference that hashes sets with bigints.
  *
  * @module-tag slow
  */
@@ -18,7 +18,7 @@ import {
   type TreeHash,
   TreeTable,
   treeHashes,
-} from '../../src/core/repair/merkle-tree.ts';
+} from '../../src/repair/core/merkle-tree.ts';
 import { loadHash64 } from '../../src/env/xxhash.ts';
 
 const hash64 = await loadHash64();

@@ -26,7 +26,7 @@ import {
   encodeRecord,
 } from '../../src/core/causality/record-codec.ts';
 import { replicaId } from '../../src/core/identity.ts';
-import { deathOf, deathOfEncoded } from '../../src/core/repair/tombstone.ts';
+import { deathOf, deathOfEncoded } from '../../src/repair/core/tombstone.ts';
 import { anyHistory, type History } from '../support/record-history.ts';
 
 const numRuns = 1500;

@@ -2,15 +2,15 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { quorumOf } from '../../src/core/coordinator/consistency-level.ts';
 import { type NodeId, nodeId } from '../../src/core/identity.ts';
-import { skippedMajority } from '../../src/core/repair/barrier-scope.ts';
-import { closestHashes } from '../../src/core/repair/exchange.ts';
+import { skippedMajority } from '../../src/repair/core/barrier-scope.ts';
+import { closestHashes } from '../../src/repair/core/exchange.ts';
 import {
   carriedProofs,
   isPartitionSynced,
   type Proofs,
   provenSince,
   unproven,
-} from '../../src/core/repair/region-proofs.ts';
+} from '../../src/repair/core/region-proofs.ts';
 
 const nodes = (region: string, count: number): NodeId[] =>
   Array.from({ length: count }, (_, at) => nodeId(`${region}${at + 1}`));

@@ -2,7 +2,7 @@
  * Vector clock compaction. Identifiers use `closed` for "compacted". A store starts a new epoch for a key after each crash, so
  * clocks accumulate dead entries. A single compacted entry can replace the entries for a store's old epochs (`allWrites` in
  * clocks.ts). This is safe once each write from those epochs has either reached this node or been lost on all nodes.
- * `core/repair/complete-history.ts` checks that condition.
+ * `repair/core/complete-history.ts` checks that condition.
  *
  * A compacted clock simply covers a larger set of writes, so compacted and uncompacted records merge in any order and converge. If
  * old entries were just dropped, other replicas would restore them and anti-entropy would never finish.

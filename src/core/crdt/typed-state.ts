@@ -4,7 +4,7 @@
  * at `hasOutlived` and in removed-counters.ts.
  *
  * A deleted key keeps its state, because other replicas may still increment its counters. The state is garbage-collected with the
- * record (core/repair/tombstone.ts).
+ * record (repair/core/tombstone.ts).
  */
 
 import { type ByteReader, MalformedError } from '../binary.ts';
@@ -150,7 +150,7 @@ export function updateOfRequest(
   return state?.updates.find((update) => update.isOf(requestId));
 }
 
-/** When a state was deleted or expires. `Death` in core/repair/tombstone.ts describes the fields. */
+/** When a state was deleted or expires. `Death` in repair/core/tombstone.ts describes the fields. */
 export interface StateDeath {
   readonly deadSinceMicros: number;
   readonly writtenAtMicros: number;

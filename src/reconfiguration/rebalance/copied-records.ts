@@ -13,7 +13,7 @@ import type { Queued } from '../../core/coordinator/write-outcome.ts';
 import type { PartitionId } from '../../core/identity.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
 import type { Hash64 } from '../../core/layout/token.ts';
-import { leafOf, PartitionTree } from '../../core/repair/merkle-tree.ts';
+import { leafOf, PartitionTree } from '../../repair/core/merkle-tree.ts';
 
 export interface CopiedRecordsDependencies {
   readonly layout: Pick<ClusterLayout, 'partitions' | 'ownerClassOf'>;

@@ -13,7 +13,7 @@ import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { hasSameOwners } from '../../core/layout/same-owners.ts';
 import type { StoreProcess } from '../../core/membership/store-process.ts';
 import { type Throttle, unthrottled } from '../../core/rate-limit/throttle.ts';
-import type { ReportedStore } from '../../core/repair/complete-history.ts';
+import type { ReportedStore } from '../core/complete-history.ts';
 import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
 import type { Logger } from '../../observe/log.ts';
 import type { Metrics } from '../../observe/metrics.ts';

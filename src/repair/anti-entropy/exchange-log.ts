@@ -1,7 +1,7 @@
 /**
  * The log of successful exchanges. Tombstone collection uses it to learn which records have reached every other replica, and when.
  * The log survives restarts, because an exchange stays valid unless the peer's store is rolled back. `checkHandshake` checks for a
- * rollback on every handshake. The rules are in core/repair/peer-exchanges.ts and store-fence.ts.
+ * rollback on every handshake. The rules are in repair/core/peer-exchanges.ts and store-fence.ts.
  *
  * A caller that reports an exchange guarantees that:
  * - `startedAtMs` came from `TombstonePolicy.exchangeStart()` before the first hash was read, so every earlier record was on disk
@@ -28,7 +28,7 @@ import {
   stillValid,
   withEnded,
   withOwnMark,
-} from '../../core/repair/peer-exchanges.ts';
+} from '../core/peer-exchanges.ts';
 import {
   completeFence,
   type Fence,
@@ -36,7 +36,7 @@ import {
   isOutdated,
   newestOpenFence,
   stricterFence,
-} from '../../core/repair/store-fence.ts';
+} from '../core/store-fence.ts';
 import { digest64 } from '../../env/xxhash.ts';
 import type { ExchangeStore, StoredExchangeLog } from '../../storage/stores/exchange-store.ts';
 import type { IdentityStore } from '../../storage/stores/identity-store.ts';

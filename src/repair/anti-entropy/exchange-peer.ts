@@ -7,8 +7,8 @@ import type { PartitionId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import type { StoreProcess } from '../../core/membership/store-process.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
-import type { ListingPage } from '../../core/repair/listing-difference.ts';
-import type { TreeLevel } from '../../core/repair/merkle-tree.ts';
+import type { ListingPage } from '../core/listing-difference.ts';
+import type { TreeLevel } from '../core/merkle-tree.ts';
 import { sleep } from '../../env/async.ts';
 import type { Env } from '../../env/env.ts';
 import {

@@ -1,4 +1,4 @@
-/** Runs one exchange: descends both trees (core/repair/exchange.ts), repairs the differing keys, and makes the peer flush. */
+/** Runs one exchange: descends both trees (repair/core/exchange.ts), repairs the differing keys, and makes the peer flush. */
 
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { MalformedError } from '../../core/binary.ts';
@@ -9,10 +9,10 @@ import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
 import { isSameProcess, type StoreProcess } from '../../core/membership/store-process.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
-import type { ReportedStore } from '../../core/repair/complete-history.ts';
-import { closestHashes, Exchange } from '../../core/repair/exchange.ts';
-import { ListingDifference, type ListingPage } from '../../core/repair/listing-difference.ts';
-import { leavesPerPartition, partitionsPerGroup, skippingUnbuilt } from '../../core/repair/merkle-tree.ts';
+import type { ReportedStore } from '../core/complete-history.ts';
+import { closestHashes, Exchange } from '../core/exchange.ts';
+import { ListingDifference, type ListingPage } from '../core/listing-difference.ts';
+import { leavesPerPartition, partitionsPerGroup, skippingUnbuilt } from '../core/merkle-tree.ts';
 import { forEachConcurrently, sleep } from '../../env/async.ts';
 import type { Env } from '../../env/env.ts';
 import { NoSpaceError } from '../../storage/disk-guard.ts';

@@ -4,7 +4,7 @@ import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { nodeId } from '../../core/identity.ts';
 import { stableOwnerClass } from '../../core/layout/owner-class.ts';
 import type { HandshakeStore } from '../../core/membership/store-process.ts';
-import type { FencedStore } from '../../core/repair/store-fence.ts';
+import type { FencedStore } from '../core/store-fence.ts';
 import { systemEnv } from '../../env/system-env.ts';
 import { GroupCommit } from '../../storage/engines/group-commit.ts';
 import { openMemoryEngine } from '../../storage/engines/memory.ts';

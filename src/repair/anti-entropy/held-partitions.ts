@@ -7,7 +7,7 @@ import type { NodeId, PartitionId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { inBoth } from '../../core/layout/partition-lists.ts';
 import type { Hash64 } from '../../core/layout/token.ts';
-import { PartitionTree, type PartitionTrees, TreeTable } from '../../core/repair/merkle-tree.ts';
+import { PartitionTree, type PartitionTrees, TreeTable } from '../core/merkle-tree.ts';
 import { BucketTrees } from './bucket-trees.ts';
 import type { TreeRebuild } from './tree-rebuild.ts';
 

@@ -3,7 +3,7 @@ import { MalformedError } from '../../core/binary.ts';
 import type { ChangeStep } from '../../core/cluster-map/cluster-map.ts';
 import { nodeId, type PartitionId, partitionId } from '../../core/identity.ts';
 import { stableOwnerClass } from '../../core/layout/owner-class.ts';
-import type { FencedStore } from '../../core/repair/store-fence.ts';
+import type { FencedStore } from '../core/store-fence.ts';
 import type { Collected } from '../../storage/stores/tombstone-store.ts';
 import { HistoryTransfer, type HistoryTransferDependencies } from './history-transfer.ts';
 

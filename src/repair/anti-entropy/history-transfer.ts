@@ -4,7 +4,7 @@
  *
  * - The sender's tombstone collection progress. The receiver needs this to reject a late hint that would
  *   bring back a deleted value (see `TombstonePolicy.outlives`), or a store that was rolled back to before
- *   the deletion (see core/repair/store-fence.ts).
+ *   the deletion (see repair/core/store-fence.ts).
  * - The sender's Paxos promises to the leaders of linearizable keys.
  */
 
@@ -12,7 +12,7 @@ import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { MalformedError } from '../../core/binary.ts';
 import { type NodeId, nodeId, type PartitionId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
-import { isTransferring, needsPromises } from '../../core/repair/exchange.ts';
+import { isTransferring, needsPromises } from '../core/exchange.ts';
 import type { ComparisonEnded, ToldPromise } from '../../gen/kindred/peer/v1/peer.ts';
 import type { DataStore } from '../../storage/data-store.ts';
 import type { PromiseStore } from '../../storage/stores/promise-store.ts';

@@ -13,8 +13,8 @@ import {
 } from '../../../test/support/services/tree-node.ts';
 import { nodeId, partitionId } from '../../core/identity.ts';
 import { stableOwnerClass } from '../../core/layout/owner-class.ts';
-import type { ListedKey } from '../../core/repair/listing-difference.ts';
-import { leafOf, leavesPerPartition, type TreeLevel } from '../../core/repair/merkle-tree.ts';
+import type { ListedKey } from '../core/listing-difference.ts';
+import { leafOf, leavesPerPartition, type TreeLevel } from '../core/merkle-tree.ts';
 import { digest64, loadHash64 } from '../../env/xxhash.ts';
 import { BucketTrees } from './bucket-trees.ts';
 

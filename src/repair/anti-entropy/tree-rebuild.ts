@@ -14,7 +14,7 @@ import {
   leafOf,
   PartitionTree,
   type TreeHash,
-} from '../../core/repair/merkle-tree.ts';
+} from '../core/merkle-tree.ts';
 import type { RecordStore, StoredRead } from '../../storage/stores/record-store.ts';
 
 /** A write that hasn't reached the disk yet. */

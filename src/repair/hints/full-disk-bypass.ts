@@ -3,7 +3,7 @@
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
-import { afterBypass, type HintDelivery, hintReceivers, lostTargets } from '../../core/repair/hint.ts';
+import { afterBypass, type HintDelivery, hintReceivers, lostTargets } from '../core/hint.ts';
 import type { Env } from '../../env/env.ts';
 import type { Metrics } from '../../observe/metrics.ts';
 import type { Hint, HintStore } from '../../storage/stores/hint-store.ts';

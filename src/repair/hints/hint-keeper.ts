@@ -13,7 +13,7 @@ import { MalformedError } from '../../core/binary.ts';
 import { decodeRecord } from '../../core/causality/record-codec.ts';
 import { type NodeId, nodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
-import { isLeaving, isRemoteTarget, isResident, remoteShare } from '../../core/repair/hint.ts';
+import { isLeaving, isRemoteTarget, isResident, remoteShare } from '../core/hint.ts';
 import { crc32 } from '../../env/crc32.ts';
 import type { KeepHint } from '../../gen/kindred/peer/v1/peer.ts';
 import type { Logger } from '../../observe/log.ts';

@@ -22,8 +22,8 @@ import {
   isRemoteTarget,
   lostTargets,
   overallDelivery,
-} from '../../core/repair/hint.ts';
-import { ReplayWindow } from '../../core/repair/replay-window.ts';
+} from '../core/hint.ts';
+import { ReplayWindow } from '../core/replay-window.ts';
 import { sleep } from '../../env/async.ts';
 import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
 import { crc32 } from '../../env/crc32.ts';

@@ -9,7 +9,7 @@
 
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import type { NodeId } from '../../core/identity.ts';
-import { blocksChange, isLeaving, isResident } from '../../core/repair/hint.ts';
+import { blocksChange, isLeaving, isResident } from '../core/hint.ts';
 import type { Env } from '../../env/env.ts';
 import type { Logger } from '../../observe/log.ts';
 import type { Metrics } from '../../observe/metrics.ts';

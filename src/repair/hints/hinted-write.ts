@@ -18,7 +18,7 @@ import { decodeRecord, encodedLength, encodeRecord } from '../../core/causality/
 import type { HintedWrite } from '../../core/coordinator/write-outcome.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
-import { type HintOutcome, isLeaving, isResident } from '../../core/repair/hint.ts';
+import { type HintOutcome, isLeaving, isResident } from '../core/hint.ts';
 import { crc32 } from '../../env/crc32.ts';
 import type { Env } from '../../env/env.ts';
 import { EngineError } from '../../storage/engine.ts';

@@ -8,7 +8,7 @@
 
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import type { NodeId } from '../../core/identity.ts';
-import { lostTargets } from '../../core/repair/hint.ts';
+import { lostTargets } from '../core/hint.ts';
 import type { Env } from '../../env/env.ts';
 
 export interface MisplacedHintsDependencies {

@@ -13,7 +13,7 @@
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import type { NodeId } from '../../core/identity.ts';
 import { regionsOf } from '../../core/layout/regions.ts';
-import { skippedMajority } from '../../core/repair/barrier-scope.ts';
+import { skippedMajority } from '../core/barrier-scope.ts';
 import { sleep } from '../../env/async.ts';
 import type { Env } from '../../env/env.ts';
 import {

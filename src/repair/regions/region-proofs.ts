@@ -1,6 +1,6 @@
 /**
  * Records this node's successful exchanges in a cluster with regions. Each exchange serves as a proof that
- * bounds the replication lag (core/repair/region-proofs.ts). The times come from the monotonic clock, so the
+ * bounds the replication lag (repair/core/region-proofs.ts). The times come from the monotonic clock, so the
  * proofs don't survive a restart.
  */
 
@@ -16,7 +16,7 @@ import {
   provenSince,
   type RegionReplicas,
   unproven,
-} from '../../core/repair/region-proofs.ts';
+} from '../core/region-proofs.ts';
 import type { Clock } from '../../env/env.ts';
 
 export type RegionLayout = Pick<

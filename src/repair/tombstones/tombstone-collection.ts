@@ -1,5 +1,5 @@
 /**
- * Garbage-collects tombstones. It scans the index of each partition that is due (core/repair/collection-schedule.ts) in small
+ * Garbage-collects tombstones. It scans the index of each partition that is due (repair/core/collection-schedule.ts) in small
  * batches, and removes the records that tombstone-policy.ts finds deletable. A removal updates the Merkle trees atomically, and is
  * skipped if the record has a pending write.
  */
@@ -15,8 +15,8 @@ import {
   mayGo,
 } from '../../linearizable/core/linearizable-record-codec.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
-import { CollectionSchedule } from '../../core/repair/collection-schedule.ts';
-import { deathOfEncoded } from '../../core/repair/tombstone.ts';
+import { CollectionSchedule } from '../core/collection-schedule.ts';
+import { deathOfEncoded } from '../core/tombstone.ts';
 import { yieldToEventLoop } from '../../env/async.ts';
 import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
 import type { Env } from '../../env/env.ts';

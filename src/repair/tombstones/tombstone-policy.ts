@@ -1,5 +1,5 @@
 /**
- * Applies the rules in core/repair/tombstone.ts to individual records, for reads, listings and collection. It combines a
+ * Applies the rules in repair/core/tombstone.ts to individual records, for reads, listings and collection. It combines a
  * tombstone's arrival time from the index with the exchange log and the key's replicas.
  */
 
@@ -21,8 +21,8 @@ import {
   isLinearizableRecord,
   mayGo,
 } from '../../linearizable/core/linearizable-record-codec.ts';
-import { isHintOutdated } from '../../core/repair/hint.ts';
-import { SteadyClock } from '../../core/repair/steady-clock.ts';
+import { isHintOutdated } from '../core/hint.ts';
+import { SteadyClock } from '../core/steady-clock.ts';
 import {
   deathOfEncoded,
   isAged,
@@ -32,7 +32,7 @@ import {
   outlivesCollected,
   type TombstoneRules,
   type TombstoneTimes,
-} from '../../core/repair/tombstone.ts';
+} from '../core/tombstone.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { digest64 } from '../../env/xxhash.ts';
 import type { IdentityStore } from '../../storage/stores/identity-store.ts';
@@ -192,7 +192,7 @@ export class TombstonePolicy {
 
   /**
    * Whether this node allows the leader to collect a linearizable key's tombstone. All other replicas must have held the record
-   * long enough, and this node must be able to detect a rollback of their stores (see core/repair/store-fence.ts).
+   * long enough, and this node must be able to detect a rollback of their stores (see repair/core/store-fence.ts).
    */
   isForgettable(place: CheckedPlace, record: Uint8Array): boolean {
     if (this.#areOwnersChanging) return false;

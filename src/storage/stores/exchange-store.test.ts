@@ -2,7 +2,7 @@ import { crc32 } from 'node:zlib';
 import { expect, test } from 'vitest';
 import { nodeId } from '../../core/identity.ts';
 import { stableOwnerClass } from '../../core/layout/owner-class.ts';
-import type { PeerExchanges } from '../../core/repair/peer-exchanges.ts';
+import type { PeerExchanges } from '../../repair/core/peer-exchanges.ts';
 import { systemEnv } from '../../env/system-env.ts';
 import { GroupCommit } from '../engines/group-commit.ts';
 import { openMemoryEngine } from '../engines/memory.ts';

@@ -8,7 +8,7 @@
  *   0x07 0x04                                               the digest of the rules under which the exchanges ran (8 bytes)
  *   0x07 0x05                                               0 while an empty store is syncing, and then 1 (multi-region clusters only)
  *
- * Values other than the digest are a format byte followed by 8-byte big-endian numbers (see core/repair/peer-exchanges.ts).
+ * Values other than the digest are a format byte followed by 8-byte big-endian numbers (see repair/core/peer-exchanges.ts).
  *
  * Corrupt entries are ignored. Losing an exchange only delays collection, and a lost list of replica IDs is relearned from
  * handshakes. Losing a fence is harmful only if the peer is also restored from an old disk. Treating a corrupt fence as the highest
@@ -23,8 +23,8 @@ import {
   type MaturingExchange,
   type PeerExchanges,
   type ReliedExchange,
-} from '../../core/repair/peer-exchanges.ts';
-import type { Fence } from '../../core/repair/store-fence.ts';
+} from '../../repair/core/peer-exchanges.ts';
+import type { Fence } from '../../repair/core/store-fence.ts';
 import type { StorageEngine } from '../engine.ts';
 import type { GroupCommit } from '../engines/group-commit.ts';
 import { number64, readNumber64, writeNumber64 } from '../number64.ts';

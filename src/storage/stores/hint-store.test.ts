@@ -4,7 +4,7 @@ import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
 import type { VersionedRecord } from '../../core/causality/record.ts';
 import { decodeRecord, encodeRecord } from '../../core/causality/record-codec.ts';
 import { type NodeId, nodeId, replicaId } from '../../core/identity.ts';
-import type { HintOutcome } from '../../core/repair/hint.ts';
+import type { HintOutcome } from '../../repair/core/hint.ts';
 import { systemEnv } from '../../env/system-env.ts';
 import type { StorageEngine } from '../engine.ts';
 import { openMemoryEngine } from '../engines/memory.ts';

@@ -9,7 +9,7 @@ import { mergeRecords } from '../../core/causality/record.ts';
 import { decodeRecord, encodeRecord } from '../../core/causality/record-codec.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { ConflictPolicy } from '../../core/layout/bucket.ts';
-import { type HintOutcome, remoteShare } from '../../core/repair/hint.ts';
+import { type HintOutcome, remoteShare } from '../../repair/core/hint.ts';
 import { yieldToEventLoop } from '../../env/async.ts';
 import type { Env } from '../../env/env.ts';
 import type { StorageEngine } from '../engine.ts';

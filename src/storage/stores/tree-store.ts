@@ -9,7 +9,7 @@
  */
 
 import { type PartitionId, partitionId } from '../../core/identity.ts';
-import { leavesPerPartition, PartitionTree, treeHashBytes } from '../../core/repair/merkle-tree.ts';
+import { leavesPerPartition, PartitionTree, treeHashBytes } from '../../repair/core/merkle-tree.ts';
 import type { StorageEngine } from '../engine.ts';
 import type { GroupCommit } from '../engines/group-commit.ts';
 import { removeRange } from '../remove-range.ts';

@@ -1,6 +1,6 @@
 /** The failover barrier, with the steps of `src/repair/regions/barrier.ts`. */
 
-import { skippedMajority } from '../../../src/core/repair/barrier-scope.ts';
+import { skippedMajority } from '../../../src/repair/core/barrier-scope.ts';
 import { exchange } from './exchanges.ts';
 import { replay } from './hints.ts';
 import { type ClusterMap, type Hint, idsOf, type Node, type Store } from './state.ts';

@@ -5,7 +5,7 @@ import {
   provenSince,
   type RegionReplicas,
   unproven,
-} from '../../../src/core/repair/region-proofs.ts';
+} from '../../../src/repair/core/region-proofs.ts';
 import { type HeldRecord, nothingHeld } from '../growing/held-record.ts';
 import { writesOf } from './check.ts';
 import { mergeRepair } from './hints.ts';

@@ -1,6 +1,6 @@
 /** Sends records to replicas, stores and replays hints, and forwards what arrives from another region. */
 
-import { isHintOutdated, isResident } from '../../../src/core/repair/hint.ts';
+import { isHintOutdated, isResident } from '../../../src/repair/core/hint.ts';
 import type { HeldRecord } from '../growing/held-record.ts';
 import type { ClusterMap, Hint, Node } from './state.ts';
 import type { World } from './world.ts';

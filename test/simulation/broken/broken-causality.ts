@@ -232,7 +232,7 @@ export const brokenCausality: readonly BrokenVersion[] = [
     repeats: 'vector clocks pruned by age: a replica that was presumed gone writes again',
     patches: [
       {
-        file: 'src/core/repair/complete-history.ts',
+        file: 'src/repair/core/complete-history.ts',
         was: 'for (const replica of lost) epochs',
         becomes: 'for (const replica of [...lost, ...epochs.keys()]) epochs',
       },

@@ -131,7 +131,7 @@ export const brokenReconfiguration: readonly BrokenVersion[] = [
     repeats: 'Cassandra: a decommissioned node loses its hints',
     patches: [
       {
-        file: 'src/core/repair/hint.ts',
+        file: 'src/repair/core/hint.ts',
         was: "if (confirmed.length < quorumOf(homes.length)) return 'wait';",
         becomes: '',
       },

@@ -231,7 +231,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     repeats: 'CockroachDB issue 63617',
     patches: [
       {
-        file: 'src/core/repair/hint.ts',
+        file: 'src/repair/core/hint.ts',
         was: 'if (layout.region === undefined) return true;',
         becomes: 'return true;',
       },

@@ -4,7 +4,7 @@ import type { BrokenVersion } from './broken-version.ts';
 
 const trees = 'src/repair/anti-entropy/replica-trees.ts';
 const suspicion = 'src/core/membership/peer-suspicion.ts';
-const tombstone = 'src/core/repair/tombstone.ts';
+const tombstone = 'src/repair/core/tombstone.ts';
 const liveness = 'src/membership/liveness/liveness.ts';
 
 export const brokenRepair: readonly BrokenVersion[] = [
@@ -202,12 +202,12 @@ export const brokenRepair: readonly BrokenVersion[] = [
   },
   {
     name: 'outdated-hint-taken',
-    caughtBy: 'src/core/repair/hint.test.ts',
+    caughtBy: 'src/repair/core/hint.test.ts',
     bug: 'a replica merges a hint that is older than the tombstones that it has collected',
     repeats: 'Cassandra: hints that outlive gc_grace_seconds',
     patches: [
       {
-        file: 'src/core/repair/hint.ts',
+        file: 'src/repair/core/hint.ts',
         was: '(receiverMark < collectedMark &&',
         becomes: '(receiverMark < 0 &&',
       },

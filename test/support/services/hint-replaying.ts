@@ -4,7 +4,7 @@ import { crc32 } from 'node:zlib';
 import { mergeRecords, type VersionedRecord } from '../../../src/core/causality/record.ts';
 import { decodeRecord } from '../../../src/core/causality/record-codec.ts';
 import type { NodeId } from '../../../src/core/identity.ts';
-import type { HintDelivery } from '../../../src/core/repair/hint.ts';
+import type { HintDelivery } from '../../../src/repair/core/hint.ts';
 import { HintReplay, type HintReplayOptions } from '../../../src/repair/hints/hint-replay.ts';
 import type { HintStore } from '../../../src/storage/stores/hint-store.ts';
 import { FakeEnv } from '../fakes/fake-env.ts';

@@ -15,7 +15,7 @@ import {
   elementHash,
   leafOf,
   leavesPerPartition,
-} from '../../../src/core/repair/merkle-tree.ts';
+} from '../../../src/repair/core/merkle-tree.ts';
 import type { Env } from '../../../src/env/env.ts';
 import { systemEnv } from '../../../src/env/system-env.ts';
 import { loadHash64 } from '../../../src/env/xxhash.ts';

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { ClassicLevel } from 'classic-level';
 import { beforeEach, describe, expect, test, vi } from 'vitest';
 import { nodeId, partitionId } from '../../../core/identity.ts';
-import { PartitionTree } from '../../../core/repair/merkle-tree.ts';
+import { PartitionTree } from '../../../repair/core/merkle-tree.ts';
 import { systemEnv } from '../../../env/system-env.ts';
 import { openDataStore } from '../../data-store.ts';
 import type { StorageEngine } from '../../engine.ts';

@@ -1,7 +1,7 @@
 /** Decides which members a failover barrier may skip. */
 
-import { quorumOf } from '../coordinator/consistency-level.ts';
-import type { NodeId } from '../identity.ts';
+import { quorumOf } from '../../core/coordinator/consistency-level.ts';
+import type { NodeId } from '../../core/identity.ts';
 
 /**
  * Checks whether the members in `without` include a majority of the `replicas` in any one region, and returns

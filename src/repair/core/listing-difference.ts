@@ -5,8 +5,8 @@
  * missing, once each and in ascending order.
  */
 
-import { assert } from '../assert.ts';
-import { compareBytes } from '../bytes.ts';
+import { assert } from '../../core/assert.ts';
+import { compareBytes } from '../../core/bytes.ts';
 
 export interface ListedKey {
   readonly key: Uint8Array;

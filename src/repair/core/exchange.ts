@@ -12,10 +12,10 @@
  * The walk is depth first, so repairs start before it ends.
  */
 
-import { assert } from '../assert.ts';
-import type { ClusterMap } from '../cluster-map/cluster-map.ts';
-import { isAwaitingVote } from '../cluster-map/voting-stores.ts';
-import type { NodeId } from '../identity.ts';
+import { assert } from '../../core/assert.ts';
+import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
+import { isAwaitingVote } from '../../core/cluster-map/voting-stores.ts';
+import type { NodeId } from '../../core/identity.ts';
 import { type TreeLevel, treeHashBytes } from './merkle-tree.ts';
 
 /** The shape of the tree over the partitions that two replicas share. */

@@ -16,7 +16,7 @@
  * time (this store's total uptime).
  */
 
-import { lastEpoch } from '../causality/closed-epochs.ts';
+import { lastEpoch } from '../../core/causality/closed-epochs.ts';
 
 /** The state of a store, as reported in an exchange. */
 export interface ReportedStore {

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import { type ChangeStep, type ClusterMap, partitionOwners } from '../cluster-map/cluster-map.ts';
-import { type NodeId, nodeId } from '../identity.ts';
+import { type ChangeStep, type ClusterMap, partitionOwners } from '../../core/cluster-map/cluster-map.ts';
+import { type NodeId, nodeId } from '../../core/identity.ts';
 import { afterBypass, blocksChange, hintReceivers, isHintOutdated, isLeaving, lostTargets } from './hint.ts';
 
 const [a, b, c, d] = ['a', 'b', 'c', 'd'].map(nodeId) as [NodeId, NodeId, NodeId, NodeId];

@@ -11,9 +11,9 @@
  * stored on disk, so changing how they're computed requires new protocol and storage format versions.
  */
 
-import { assert } from '../assert.ts';
-import type { PartitionId } from '../identity.ts';
-import type { Token } from '../layout/token.ts';
+import { assert } from '../../core/assert.ts';
+import type { PartitionId } from '../../core/identity.ts';
+import type { Token } from '../../core/layout/token.ts';
 
 /** With 4,096 partitions and a million keys, a leaf covers about four keys. */
 export const leavesPerPartition = 64;

@@ -7,8 +7,8 @@
  * prove this.
  */
 
-import { quorumOf } from '../coordinator/consistency-level.ts';
-import type { NodeId } from '../identity.ts';
+import { quorumOf } from '../../core/coordinator/consistency-level.ts';
+import type { NodeId } from '../../core/identity.ts';
 
 /**
  * Maps each peer to the start time of its latest exchange with this node, for one owner class. The time is

@@ -1,8 +1,8 @@
 import { crc32 } from 'node:zlib';
 import { expect, test } from 'vitest';
-import type { Version } from '../causality/record.ts';
-import { encodeRecord } from '../causality/record-codec.ts';
-import { replicaId } from '../identity.ts';
+import type { Version } from '../../core/causality/record.ts';
+import { encodeRecord } from '../../core/causality/record-codec.ts';
+import { replicaId } from '../../core/identity.ts';
 import {
   deathOf,
   deathOfEncoded,

@@ -1,11 +1,11 @@
 import { describe, expect, test } from 'vitest';
-import type { OwnReplica } from '../causality/clocks.ts';
-import { closeEpochs, lastEpoch } from '../causality/closed-epochs.ts';
-import { decideWrite } from '../causality/coordinated-write.ts';
-import { contextOf, type VersionedRecord } from '../causality/record.ts';
-import { contextBytesMax, contextLength } from '../causality/record-codec.ts';
-import { receiveRecord } from '../causality/request-memory.ts';
-import { replicaId } from '../identity.ts';
+import type { OwnReplica } from '../../core/causality/clocks.ts';
+import { closeEpochs, lastEpoch } from '../../core/causality/closed-epochs.ts';
+import { decideWrite } from '../../core/causality/coordinated-write.ts';
+import { contextOf, type VersionedRecord } from '../../core/causality/record.ts';
+import { contextBytesMax, contextLength } from '../../core/causality/record-codec.ts';
+import { receiveRecord } from '../../core/causality/request-memory.ts';
+import { replicaId } from '../../core/identity.ts';
 import { CompleteHistory, type ReportedStore } from './complete-history.ts';
 
 const graceMs = 1_000;

@@ -9,8 +9,8 @@
  * class, or less than the minimum. With no load and no waiting work, every class returns to its full rate.
  */
 
-import { assert } from '../assert.ts';
-import { type BackgroundClass, backgroundClasses } from '../rate-limit/throttle.ts';
+import { assert } from '../../core/assert.ts';
+import { type BackgroundClass, backgroundClasses } from '../../core/rate-limit/throttle.ts';
 
 export interface NodeLoad {
   /** The number of client requests in flight, and the admission limit. */

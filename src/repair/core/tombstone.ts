@@ -17,12 +17,12 @@
  * total uptime.
  */
 
-import { ByteReader } from '../binary.ts';
-import { readClosedClock } from '../causality/clock-codec.ts';
-import { type Actor, allWrites } from '../causality/clocks.ts';
-import type { VersionedRecord } from '../causality/record.ts';
-import { deathOfEncodedState, deathOfState } from '../crdt/typed-state.ts';
-import type { Bucket } from '../layout/bucket.ts';
+import { ByteReader } from '../../core/binary.ts';
+import { readClosedClock } from '../../core/causality/clock-codec.ts';
+import { type Actor, allWrites } from '../../core/causality/clocks.ts';
+import type { VersionedRecord } from '../../core/causality/record.ts';
+import { deathOfEncodedState, deathOfState } from '../../core/crdt/typed-state.ts';
+import type { Bucket } from '../../core/layout/bucket.ts';
 
 export interface Death {
   /** The time at which all of the record's versions are deleted or expired. It may be in the future. 0 if there are no versions. */

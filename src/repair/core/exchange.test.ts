@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import type { ChangeStep, ClusterMap } from '../cluster-map/cluster-map.ts';
-import { nodeId } from '../identity.ts';
+import type { ChangeStep, ClusterMap } from '../../core/cluster-map/cluster-map.ts';
+import { nodeId } from '../../core/identity.ts';
 import { needsPromises } from './exchange.ts';
 
 const [a, b] = [nodeId('a'), nodeId('b')];

@@ -6,8 +6,8 @@
  * There are no false positives: a store reports a watermark only once it's durable, and the watermark never decreases.
  */
 
-import type { NodeId } from '../identity.ts';
-import { type HandshakeStore, isSameProcess, type StoreProcess } from '../membership/store-process.ts';
+import type { NodeId } from '../../core/identity.ts';
+import { type HandshakeStore, isSameProcess, type StoreProcess } from '../../core/membership/store-process.ts';
 
 /** The minimum watermark that a store must have. */
 export interface Fence {
