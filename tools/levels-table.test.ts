@@ -2,7 +2,7 @@
 
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
-import { type ConsistencyLevel, responsesNeeded } from '../src/core/coordinator/consistency-level.ts';
+import { type ConsistencyLevel, responsesNeeded } from '../src/core/consistency-level.ts';
 
 const page = readFileSync(new URL('../docs/concepts/consistency.md', import.meta.url), 'utf8');
 const table = page.slice(page.indexOf('## Levels'), page.indexOf('## Choose your levels'));

@@ -18,7 +18,7 @@ import {
   type VerifiedToken,
 } from '../core/access/identify-caller.ts';
 import { permissionText, type Target, type Verb } from '../core/access/permission.ts';
-import type { Failure } from '../core/coordinator/failure.ts';
+import type { Failure } from '../core/failure.ts';
 import type { Clock } from '../env/env.ts';
 import type { AccessObserver } from './access-observer.ts';
 import { isToken, tokenIdOf } from './bearer-token.ts';

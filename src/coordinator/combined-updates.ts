@@ -6,9 +6,9 @@
 import { canJoin, type UpdateIntent } from '../core/causality/coordinated-update.ts';
 import type { AppliedUpdate } from '../core/causality/coordinated-write.ts';
 import { withState } from '../core/causality/record.ts';
-import { areSameStrengths } from '../core/coordinator/consistency-level.ts';
-import { OperationError } from '../core/coordinator/failure.ts';
-import type { CoordinatedWrite, Queued } from '../core/coordinator/write-outcome.ts';
+import { areSameStrengths } from '../core/consistency-level.ts';
+import { OperationError } from '../core/failure.ts';
+import type { CoordinatedWrite, Queued } from '../replica/core/write-outcome.ts';
 import { updatesMax } from '../core/crdt/typed-state.ts';
 import { RenewedMap } from '../core/renewed-map.ts';
 import { SharedWait } from '../core/shared-wait.ts';

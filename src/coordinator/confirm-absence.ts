@@ -3,9 +3,9 @@
  * values would have different expiration times, and the one that ends first could erase increments of the other.
  */
 
-import { areMajorities } from '../core/coordinator/consistency-level.ts';
-import { OperationError } from '../core/coordinator/failure.ts';
-import { failureOfWrite } from '../core/coordinator/write-outcome.ts';
+import { areMajorities } from '../core/consistency-level.ts';
+import { OperationError } from '../core/failure.ts';
+import { failureOfWrite } from '../replica/core/write-outcome.ts';
 import type { WriteOperation } from './operation.ts';
 import type { RepairOutcome, Repairs } from './read-repair.ts';
 import type { CoordinatorParts } from './replica-client.ts';

@@ -5,9 +5,9 @@
  * The coordinator checks that enough replicas are up before it sends anything. A write that fails later has an unknown outcome.
  */
 
-import { demandOf } from '../core/coordinator/consistency-level.ts';
-import { notEnoughReplicas, OperationError, requireLevel } from '../core/coordinator/failure.ts';
-import { groupBeyond, replaceable } from '../core/coordinator/regional-handoff.ts';
+import { demandOf } from '../core/consistency-level.ts';
+import { notEnoughReplicas, OperationError, requireLevel } from '../core/failure.ts';
+import { groupBeyond, replaceable } from './core/regional-handoff.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { stableClassOf } from '../core/layout/owner-class.ts';

@@ -1,6 +1,6 @@
 /** Decides when a coordinator works around its own slow disk, and tracks whether that disk lacks writes that it has acknowledged. */
 
-import type { Strength } from '../core/coordinator/consistency-level.ts';
+import type { Strength } from '../core/consistency-level.ts';
 import type { DiskLevels } from '../core/disk-reserve.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { DiskLoad } from '../core/slowness.ts';

@@ -1,6 +1,6 @@
 /** Forwards a write from a node that is not a replica of the key or has a slow disk. At most one replica processes it and creates the version. */
 
-import type { Demand } from '../core/coordinator/consistency-level.ts';
+import type { Demand } from '../core/consistency-level.ts';
 import {
   invalid,
   notEnoughReplicas,
@@ -8,7 +8,7 @@ import {
   type ReplicaFailure,
   shortfallOf,
   unmetLevel,
-} from '../core/coordinator/failure.ts';
+} from '../core/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { WriteOperation, WriteResult } from './operation.ts';
 import type { CoordinatorParts, ForwardResponse, Placed } from './replica-client.ts';

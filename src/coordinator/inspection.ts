@@ -1,8 +1,8 @@
 /** Queries all replicas of a key, either for their records or for a write with a given request ID. */
 
 import { MalformedError } from '../core/binary.ts';
-import { countIn, lackingGroup, type ResponseGroup } from '../core/coordinator/consistency-level.ts';
-import { type ReplicaFailure, type Shortfall, shortfallOf } from '../core/coordinator/failure.ts';
+import { countIn, lackingGroup, type ResponseGroup } from '../core/consistency-level.ts';
+import { type ReplicaFailure, type Shortfall, shortfallOf } from '../core/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import { decodeShownRecord } from '../linearizable/core/shown-record.ts';
 import type { Slowness } from '../core/slowness.ts';

@@ -3,7 +3,7 @@
 import { MalformedError } from '../core/binary.ts';
 import type { Dot } from '../core/causality/clocks.ts';
 import type { VersionedRecord } from '../core/causality/record.ts';
-import { absentDigest, type Digest } from '../core/coordinator/read-core.ts';
+import { absentDigest, type Digest } from './core/read-core.ts';
 import type { NodeId } from '../core/identity.ts';
 import { WrongLayoutError } from '../core/layout/wrong-layout.ts';
 import type { DiskLoad } from '../core/slowness.ts';

@@ -4,7 +4,7 @@
  * it still performs deletes.
  */
 
-import { lackingGroup, type Strength } from '../core/coordinator/consistency-level.ts';
+import { lackingGroup, type Strength } from '../core/consistency-level.ts';
 import type { DiskLevels } from '../core/disk-reserve.ts';
 import type { NodeId } from '../core/identity.ts';
 import { coordinatorsOf, type PreferenceLists } from './replica-client.ts';

@@ -3,8 +3,8 @@
 import type { Dot } from '../core/causality/clocks.ts';
 import type { ClientIntent } from '../core/causality/coordinated-update.ts';
 import type { CausalContext, VersionedRecord } from '../core/causality/record.ts';
-import type { ConsistencyLevel, Strength } from '../core/coordinator/consistency-level.ts';
-import type { StartGate } from '../core/coordinator/failure.ts';
+import type { ConsistencyLevel, Strength } from '../core/consistency-level.ts';
+import type { StartGate } from '../core/failure.ts';
 import type { TypedState } from '../core/crdt/typed-state.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket, Durability, Handoff } from '../core/layout/bucket.ts';

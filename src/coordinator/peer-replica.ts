@@ -1,7 +1,7 @@
 /** The coordinator's client for a replica on another node. */
 
-import type { ReplicaFailureReason } from '../core/coordinator/failure.ts';
-import { absentDigest } from '../core/coordinator/read-core.ts';
+import type { ReplicaFailureReason } from '../core/failure.ts';
+import { absentDigest } from './core/read-core.ts';
 import { type NodeId, nodeId, replicaId } from '../core/identity.ts';
 import { nameOfDigest } from '../env/xxhash.ts';
 import { Origin, type ReplicaError, ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';

@@ -11,9 +11,9 @@ import {
   nodesWithin,
   quorumOf,
   type Strength,
-} from '../core/coordinator/consistency-level.ts';
-import { OperationError, requireLevel, tooFewUp, unmetLevel } from '../core/coordinator/failure.ts';
-import type { ReadCore } from '../core/coordinator/read-core.ts';
+} from '../core/consistency-level.ts';
+import { OperationError, requireLevel, tooFewUp, unmetLevel } from '../core/failure.ts';
+import type { ReadCore } from './core/read-core.ts';
 import type { NodeId } from '../core/identity.ts';
 import { Deadlines } from '../env/deadlines.ts';
 import type { DiskBypass } from './disk-bypass.ts';

@@ -17,9 +17,9 @@ import {
   restoreGroupsOf,
   type Strength,
   staysLocal,
-} from '../core/coordinator/consistency-level.ts';
-import { requireLevel } from '../core/coordinator/failure.ts';
-import { fullRestoreGroupsOf } from '../core/coordinator/full-restore.ts';
+} from '../core/consistency-level.ts';
+import { requireLevel } from '../core/failure.ts';
+import { fullRestoreGroupsOf } from './core/full-restore.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';

@@ -3,10 +3,10 @@
 import { MalformedError } from '../core/binary.ts';
 import type { CausalContext, VersionedRecord } from '../core/causality/record.ts';
 import { decodeRecord, encodeRecord } from '../core/causality/record-codec.ts';
-import type { ResponseGroup } from '../core/coordinator/consistency-level.ts';
-import type { ReplicaFailureReason } from '../core/coordinator/failure.ts';
-import { type Digest, ReadCore } from '../core/coordinator/read-core.ts';
-import type { ReadStep } from '../core/coordinator/read-options.ts';
+import type { ResponseGroup } from '../core/consistency-level.ts';
+import type { ReplicaFailureReason } from '../core/failure.ts';
+import { type Digest, ReadCore } from './core/read-core.ts';
+import type { ReadStep } from './core/read-options.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { crc32 } from '../env/crc32.ts';

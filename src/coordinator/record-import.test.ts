@@ -7,7 +7,7 @@ import {
   timeoutMs,
 } from '../../test/support/clusters/coordinated-cluster.ts';
 import type { VersionedRecord } from '../core/causality/record.ts';
-import type { Failure } from '../core/coordinator/failure.ts';
+import type { Failure } from '../core/failure.ts';
 import { nodeId } from '../core/identity.ts';
 import type { ImportOperation, ImportResult } from './record-import.ts';
 

@@ -11,7 +11,7 @@ import { exceedsBounds } from '../core/causality/coordinated-write.ts';
 import type { VersionedRecord } from '../core/causality/record.ts';
 import { encodedLength, encodeRecord } from '../core/causality/record-codec.ts';
 import { growsRecord } from '../core/causality/record-growth.ts';
-import { quorumLevelOf } from '../core/coordinator/consistency-level.ts';
+import { quorumLevelOf } from '../core/consistency-level.ts';
 import {
   grouped,
   invalid,
@@ -19,8 +19,8 @@ import {
   requireLevel,
   tooFewUp,
   unmetLevel,
-} from '../core/coordinator/failure.ts';
-import { WriteCore } from '../core/coordinator/write-core.ts';
+} from '../core/failure.ts';
+import { WriteCore } from './core/write-core.ts';
 import { mergeImported } from '../core/export/merge-imported.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';

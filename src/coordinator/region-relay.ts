@@ -10,7 +10,7 @@
 import type { ClusterLayout } from '../config/cluster-layout.ts';
 import { MalformedError } from '../core/binary.ts';
 import { copyBytes } from '../core/byte-slab.ts';
-import type { Queued } from '../core/coordinator/write-outcome.ts';
+import type { Queued } from '../replica/core/write-outcome.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import type { Clock } from '../env/env.ts';

@@ -11,7 +11,7 @@ import {
 } from '../../test/support/clusters/coordinated-cluster.ts';
 import type { UpdateIntent } from '../core/causality/coordinated-update.ts';
 import { contextOf } from '../core/causality/record.ts';
-import type { ConsistencyLevel, Strength } from '../core/coordinator/consistency-level.ts';
+import type { ConsistencyLevel, Strength } from '../core/consistency-level.ts';
 import { nodeId } from '../core/identity.ts';
 import type { Handoff } from '../core/layout/bucket.ts';
 import type { ReadOperation } from './operation.ts';

@@ -1,17 +1,17 @@
 /**
  * The coordinator's side of a write to other regions: one call to a relay in each of them (`region-relay.ts`). The decisions are in
- * core/coordinator/relay-core.ts.
+ * coordinator/core/relay-core.ts.
  *
  * If no client is waiting for a relay's response, the call uses the background channel. If that call fails or
  * the `RelayWindow` is full, the coordinator stores one hint for the region. A slow or broken link therefore
  * never delays such a write.
  */
 
-import type { ResponseGroup } from '../core/coordinator/consistency-level.ts';
-import { LatencyWindow } from '../core/coordinator/latency-window.ts';
-import { planRoutes, type RegionRoute, RelayCore, relayHedgeMs } from '../core/coordinator/relay-core.ts';
-import { type RelayLimits, RelayWindow } from '../core/coordinator/relay-window.ts';
-import type { WriteCore } from '../core/coordinator/write-core.ts';
+import type { ResponseGroup } from '../core/consistency-level.ts';
+import { LatencyWindow } from '../peer-link/core/latency-window.ts';
+import { planRoutes, type RegionRoute, RelayCore, relayHedgeMs } from './core/relay-core.ts';
+import { type RelayLimits, RelayWindow } from './core/relay-window.ts';
+import type { WriteCore } from './core/write-core.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Env, Timer } from '../env/env.ts';
 import type { Span } from '../observe/tracing/span.ts';

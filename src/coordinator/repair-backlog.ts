@@ -1,7 +1,7 @@
 /** A bounded, deduplicated queue of keys to repair in the background, a few at a time. */
 
 import { mapKeyOf } from '../core/bytes.ts';
-import type { Strength } from '../core/coordinator/consistency-level.ts';
+import type { Strength } from '../core/consistency-level.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import type { Span } from '../observe/tracing/span.ts';
 

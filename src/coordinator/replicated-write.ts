@@ -9,13 +9,13 @@
  */
 
 import { siblingsIncluding } from '../core/causality/record.ts';
-import { OperationError } from '../core/coordinator/failure.ts';
-import { type FallbackNode, WriteCore, writeFailure } from '../core/coordinator/write-core.ts';
+import { OperationError } from '../core/failure.ts';
+import { type FallbackNode, WriteCore, writeFailure } from './core/write-core.ts';
 import {
   type CoordinatedWrite,
   failureOfWrite,
   type WrittenVersion,
-} from '../core/coordinator/write-outcome.ts';
+} from '../replica/core/write-outcome.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { SharedWait } from '../core/shared-wait.ts';
 import type { Deadlines } from '../env/deadlines.ts';

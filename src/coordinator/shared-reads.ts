@@ -5,7 +5,7 @@
  */
 
 import { equalBytes } from '../core/bytes.ts';
-import { areSameStrengths, staysLocal } from '../core/coordinator/consistency-level.ts';
+import { areSameStrengths, staysLocal } from '../core/consistency-level.ts';
 import type { Hash64 } from '../core/layout/token.ts';
 import type { Env, Timer } from '../env/env.ts';
 import { sharesWork } from '../observe/tracing/span.ts';

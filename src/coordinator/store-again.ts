@@ -1,6 +1,6 @@
 /** Protects a write whose local record was found to be corrupt before the other replicas received the write. */
 
-import { OperationError } from '../core/coordinator/failure.ts';
+import { OperationError } from '../core/failure.ts';
 import type { WriteOperation } from './operation.ts';
 import type { Repairs } from './read-repair.ts';
 import type { CoordinatingReplica, CoordinatorParts, MergeResponse } from './replica-client.ts';

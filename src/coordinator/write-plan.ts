@@ -1,8 +1,8 @@
 /** The plan of a replicated write, and what the write keeps while it runs. */
 
-import type { ResponseGroup } from '../core/coordinator/consistency-level.ts';
-import type { WriteCore } from '../core/coordinator/write-core.ts';
-import type { WrittenVersion } from '../core/coordinator/write-outcome.ts';
+import type { ResponseGroup } from '../core/consistency-level.ts';
+import type { WriteCore } from './core/write-core.ts';
+import type { WrittenVersion } from '../replica/core/write-outcome.ts';
 import type { TypedState } from '../core/crdt/typed-state.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';

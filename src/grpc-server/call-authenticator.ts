@@ -7,7 +7,7 @@
 import type { Socket } from 'node:net';
 import type { StatusObject } from '@grpc/grpc-js';
 import { MemoryShare } from '../core/admission/memory-share.ts';
-import type { Failure } from '../core/coordinator/failure.ts';
+import type { Failure } from '../core/failure.ts';
 import { type Slot, slotOf } from '../env/connection-slots.ts';
 import { errorCodes, initialWindow } from '../http2/frame.ts';
 import { failCallSpan, startCallSpan } from './call-span.ts';

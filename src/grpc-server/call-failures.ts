@@ -1,5 +1,5 @@
 import type { StatusObject } from '@grpc/grpc-js';
-import { type Failure, grouped } from '../core/coordinator/failure.ts';
+import { type Failure, grouped } from '../core/failure.ts';
 import type { Env } from '../env/env.ts';
 import type { ErrorReason, ItemStatus, WriteOptions } from '../gen/kindred/v1/types.ts';
 import type { Admission } from './admission.ts';

@@ -1,7 +1,7 @@
 /** Decides whether a call may start and when it times out, and ends long-lived streams when the node drains. */
 
 import type { CallerRights } from '../core/access/caller-rights.ts';
-import { type Failure, grouped } from '../core/coordinator/failure.ts';
+import { type Failure, grouped } from '../core/failure.ts';
 import type { Clock } from '../env/env.ts';
 import { type DeadlineOptions, workMs } from './deadline.ts';
 import type { CallHeaders, IncomingCall } from './incoming-call.ts';

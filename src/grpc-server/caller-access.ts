@@ -2,7 +2,7 @@
 
 import type { CallerRights, PresentedCredentials } from '../core/access/caller-rights.ts';
 import type { Permission } from '../core/access/permission.ts';
-import type { Failure } from '../core/coordinator/failure.ts';
+import type { Failure } from '../core/failure.ts';
 import { callerAt } from '../tls/connection-caller.ts';
 import type { IncomingCall } from './incoming-call.ts';
 

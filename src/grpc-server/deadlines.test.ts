@@ -18,7 +18,7 @@ import {
   grpcMessage,
 } from '../../test/support/grpc/raw-http2.ts';
 import { RawHttp2Client } from '../../test/support/grpc/raw-http2-client.ts';
-import { OperationError } from '../core/coordinator/failure.ts';
+import { OperationError } from '../core/failure.ts';
 import { systemEnv } from '../env/system-env.ts';
 import { BatchGetRequest } from '../gen/kindred/v1/kv.ts';
 

@@ -1,7 +1,7 @@
 /** Maps each failure to its gRPC code, reason, write outcome and message. Keep `docs/reference/errors.md` in sync. */
 
 import { status } from '@grpc/grpc-js';
-import type { Failure, WriteOutcome } from '../core/coordinator/failure.ts';
+import type { Failure, WriteOutcome } from '../core/failure.ts';
 import { ErrorReason } from '../gen/kindred/v1/types.ts';
 
 export interface FailedOperation {

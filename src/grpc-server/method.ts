@@ -1,5 +1,5 @@
 import type { Permission } from '../core/access/permission.ts';
-import { type Failure, grouped } from '../core/coordinator/failure.ts';
+import { type Failure, grouped } from '../core/failure.ts';
 import { encodeMessage } from './encode-message.ts';
 import type { MessageType } from './service.ts';
 

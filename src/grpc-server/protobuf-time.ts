@@ -1,4 +1,4 @@
-import { invalid } from '../core/coordinator/failure.ts';
+import { invalid } from '../core/failure.ts';
 import type { Duration } from '../gen/google/protobuf/duration.ts';
 import type { Timestamp } from '../gen/google/protobuf/timestamp.ts';
 

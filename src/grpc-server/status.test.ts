@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { status } from '@grpc/grpc-js';
 import { expect, test } from 'vitest';
-import { type Failure, OperationError } from '../core/coordinator/failure.ts';
+import { type Failure, OperationError } from '../core/failure.ts';
 import { nodeId } from '../core/identity.ts';
 import { ErrorReason, WriteOutcome } from '../gen/kindred/v1/types.ts';
 import {

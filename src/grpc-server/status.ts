@@ -7,7 +7,7 @@
 
 import { Metadata, type StatusObject, status } from '@grpc/grpc-js';
 import type { VersionedRecord } from '../core/causality/record.ts';
-import { type Failure, OperationError, type ReplicaFailureReason } from '../core/coordinator/failure.ts';
+import { type Failure, OperationError, type ReplicaFailureReason } from '../core/failure.ts';
 import { Status } from '../gen/google/rpc/status.ts';
 import {
   ErrorDetail,

@@ -7,7 +7,7 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Readable } from 'node:stream';
 import { createGunzip } from 'node:zlib';
 import type { UploadBudget } from '../core/admission/upload-window.ts';
-import { grouped } from '../core/coordinator/failure.ts';
+import { grouped } from '../core/failure.ts';
 import type { Env } from '../env/env.ts';
 import { expectsContinue } from './message-rules.ts';
 import { Rejection } from './problem.ts';

@@ -1,7 +1,7 @@
 /** Parses untrusted JSON. The structure is checked first, because parsing a few megabytes of brackets can allocate hundreds of megabytes. */
 
 import { isUtf8 } from 'node:buffer';
-import { grouped } from '../core/coordinator/failure.ts';
+import { grouped } from '../core/failure.ts';
 import { Rejection } from './problem.ts';
 
 const jsonDepthMax = 100;

@@ -6,7 +6,7 @@
 import type { IncomingMessage, Server, ServerOptions, ServerResponse } from 'node:http';
 import type { Config } from '../config/config.ts';
 import { raiseDescriptorLimit } from '../config/descriptor-budget.ts';
-import { grouped } from '../core/coordinator/failure.ts';
+import { grouped } from '../core/failure.ts';
 import type { Env } from '../env/env.ts';
 import type { InProcessTransport } from '../grpc-server/transports/in-process.ts';
 import type { HttpApplication, Readiness, Stranger } from '../observe/http.ts';

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import type { Failure } from '../core/coordinator/failure.ts';
+import type { Failure } from '../core/failure.ts';
 import { ErrorDetail } from '../gen/kindred/v1/types.ts';
 import { RpcError } from '../grpc-server/rpc-error.ts';
 import { grpcStatusOf, itemStatusOf } from '../grpc-server/status.ts';

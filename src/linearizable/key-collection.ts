@@ -1,7 +1,7 @@
 /** Collects tombstones, and deletes expired values that no client has read. Runs on the current or preferred leader. */
 
 import type { ClusterLayout } from '../config/cluster-layout.ts';
-import { OperationError } from '../core/coordinator/failure.ts';
+import { OperationError } from '../core/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { stableClassOf } from '../core/layout/owner-class.ts';

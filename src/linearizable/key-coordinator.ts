@@ -5,8 +5,8 @@
  * A write is never resent once a leader may have started it. The client gets an unknown outcome instead.
  */
 
-import { quorumOf } from '../core/coordinator/consistency-level.ts';
-import { type Failure, invalid, OperationError } from '../core/coordinator/failure.ts';
+import { quorumOf } from '../core/consistency-level.ts';
+import { type Failure, invalid, OperationError } from '../core/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import { type OwnerClass, stableClassOf } from '../core/layout/owner-class.ts';
 import { type Hash64, partitionOf, tokenOf } from '../core/layout/token.ts';

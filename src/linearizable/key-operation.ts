@@ -1,4 +1,4 @@
-import type { Failure, StartGate } from '../core/coordinator/failure.ts';
+import type { Failure, StartGate } from '../core/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import type { KeyRequest } from './core/key-request.ts';

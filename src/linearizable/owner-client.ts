@@ -2,7 +2,7 @@
 
 import type { ClusterLayout } from '../config/cluster-layout.ts';
 import { keyRecoveryAdvice } from '../core/cluster-map/recovery-advice.ts';
-import type { Queued } from '../core/coordinator/write-outcome.ts';
+import type { Queued } from '../replica/core/write-outcome.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { AskedOwner, AskedResponse, OwnerReply, OwnRecords } from './core/owner-query.ts';
 import { SharedWait } from '../core/shared-wait.ts';

@@ -6,7 +6,7 @@
 
 import type { ClusterMap, VotingStore } from '../core/cluster-map/cluster-map.ts';
 import { isAwaitingVote } from '../core/cluster-map/voting-stores.ts';
-import { quorumOf } from '../core/coordinator/consistency-level.ts';
+import { quorumOf } from '../core/consistency-level.ts';
 import type { NodeId } from '../core/identity.ts';
 import { type OwnerClass, stableClassOf } from '../core/layout/owner-class.ts';
 

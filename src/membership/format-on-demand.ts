@@ -3,7 +3,7 @@
  * cluster can be downgraded.
  */
 
-import { OperationError } from '../core/coordinator/failure.ts';
+import { OperationError } from '../core/failure.ts';
 import type { Env } from '../env/env.ts';
 
 export interface FormatOnDemandDependencies {

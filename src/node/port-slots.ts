@@ -2,7 +2,7 @@
 
 import type { Config } from '../config/config.ts';
 import { type ConnectionPlan, planConnections, raiseDescriptorLimit } from '../config/descriptor-budget.ts';
-import { grouped } from '../core/coordinator/failure.ts';
+import { grouped } from '../core/failure.ts';
 import { ConnectionSlots } from '../env/connection-slots.ts';
 import type { Env } from '../env/env.ts';
 import type { Logger } from '../observe/log.ts';

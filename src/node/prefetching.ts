@@ -1,7 +1,7 @@
 /** Makes the requests of clients and peers wait for `RecordPrefetcher` before they start, as if the network had delayed them. */
 
 import type { Coordination } from '../coordinator/operation.ts';
-import { OperationError } from '../core/coordinator/failure.ts';
+import { OperationError } from '../core/failure.ts';
 import { WrongLayoutError } from '../core/layout/wrong-layout.ts';
 import { ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
 import type { KeyOperations } from '../linearizable/key-operation.ts';

@@ -1,7 +1,7 @@
 /** The readiness check behind /readyz and `kindred status`. */
 
 import type { ClusterLayout } from '../config/cluster-layout.ts';
-import { quorumOf } from '../core/coordinator/consistency-level.ts';
+import { quorumOf } from '../core/consistency-level.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { stableClassOf } from '../core/layout/owner-class.ts';

@@ -6,7 +6,7 @@
  */
 
 import { assert } from '../core/assert.ts';
-import { LatencyWindow } from '../core/coordinator/latency-window.ts';
+import { LatencyWindow } from './core/latency-window.ts';
 import { PeerPace } from '../core/membership/peer-pace.ts';
 import { PeerSilence } from '../core/membership/peer-silence.ts';
 import { RenewedMap } from '../core/renewed-map.ts';

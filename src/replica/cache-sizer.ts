@@ -4,7 +4,7 @@
  * assumes that the node has the machine to itself.
  */
 
-import { type CacheLimits, lowerLimits, lowMemoryLimits, makeRoomForIndexes } from '../core/cache-limits.ts';
+import { type CacheLimits, lowerLimits, lowMemoryLimits, makeRoomForIndexes } from './core/cache-limits.ts';
 import { yieldToEventLoop } from '../env/async.ts';
 import { type BackgroundService, TaskGroup } from '../env/background-service.ts';
 import type { Timers } from '../env/env.ts';

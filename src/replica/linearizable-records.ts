@@ -6,7 +6,7 @@
 import { MalformedError } from '../core/binary.ts';
 import { copyBytes } from '../core/byte-slab.ts';
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
-import type { Queued } from '../core/coordinator/write-outcome.ts';
+import type { Queued } from './core/write-outcome.ts';
 import {
   type HeldRecord,
   handleCall,

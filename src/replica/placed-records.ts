@@ -1,7 +1,7 @@
 /** Gives the local coordinator and peers access to the replica by record key. Resolves each key's bucket and partition. */
 
 import { MalformedError } from '../core/binary.ts';
-import type { Queued } from '../core/coordinator/write-outcome.ts';
+import type { Queued } from './core/write-outcome.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { stableClassOf } from '../core/layout/owner-class.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';

@@ -7,7 +7,7 @@
  */
 
 import { MalformedError } from '../core/binary.ts';
-import { DigestTable } from '../core/digest-table.ts';
+import { DigestTable } from './core/digest-table.ts';
 import { hashOfKey } from '../core/flat-map.ts';
 import type { PartitionId } from '../core/identity.ts';
 import type { Hash64, Token } from '../core/layout/token.ts';

@@ -17,7 +17,7 @@ import { hasLiveState, type VersionedRecord, versionOfRequest } from '../core/ca
 import { decodeRecord, encodeRecord } from '../core/causality/record-codec.ts';
 import { growsLiveData } from '../core/causality/record-growth.ts';
 import { type RequestMemory, receiveRecord } from '../core/causality/request-memory.ts';
-import type { CoordinatedWrite, Queued, RejectedWrite } from '../core/coordinator/write-outcome.ts';
+import type { CoordinatedWrite, Queued, RejectedWrite } from './core/write-outcome.ts';
 import { updateOfRequest } from '../core/crdt/typed-state.ts';
 import type { PartitionId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';

@@ -2,8 +2,8 @@
 
 import type { ClusterLayout } from '../config/cluster-layout.ts';
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
-import type { Strength } from '../core/coordinator/consistency-level.ts';
-import { OperationError, requireLevel } from '../core/coordinator/failure.ts';
+import type { Strength } from '../core/consistency-level.ts';
+import { OperationError, requireLevel } from '../core/failure.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
 import { stableClassOf } from '../core/layout/owner-class.ts';
 import { partitionOf, tokenOf } from '../core/layout/token.ts';

@@ -2,7 +2,7 @@
 
 import type { ClusterLayout } from '../config/cluster-layout.ts';
 import { MalformedError } from '../core/binary.ts';
-import type { ReplicaFailureReason } from '../core/coordinator/failure.ts';
+import type { ReplicaFailureReason } from '../core/failure.ts';
 import type { PartitionId } from '../core/identity.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
 import { WrongLayoutError } from '../core/layout/wrong-layout.ts';

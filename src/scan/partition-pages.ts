@@ -1,7 +1,7 @@
 /** The replica side of a scan: lists a partition's local records, page by page. */
 
 import { MalformedError } from '../core/binary.ts';
-import type { ReplicaFailureReason } from '../core/coordinator/failure.ts';
+import type { ReplicaFailureReason } from '../core/failure.ts';
 import type { PartitionId } from '../core/identity.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
 import type { Hash64 } from '../core/layout/token.ts';

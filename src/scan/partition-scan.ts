@@ -12,14 +12,14 @@ import {
   mostResponses,
   nearestReplicas,
   type ResponseGroup,
-} from '../core/coordinator/consistency-level.ts';
+} from '../core/consistency-level.ts';
 import {
   OperationError,
   type ReplicaFailure,
   shortfallOf,
   tooFewUp,
   unmetLevel,
-} from '../core/coordinator/failure.ts';
+} from '../core/failure.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';

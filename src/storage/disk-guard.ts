@@ -2,7 +2,7 @@
 
 import type { VersionedRecord } from '../core/causality/record.ts';
 import { bytesInPlaceMax } from '../core/causality/record-growth.ts';
-import { OperationError } from '../core/coordinator/failure.ts';
+import { OperationError } from '../core/failure.ts';
 import {
   addsData,
   compactionReserveBytes,

@@ -3,7 +3,7 @@
  * so that they don't keep a leader from stepping down. If a lock is held for too long, the leader resolves it from the status record.
  */
 
-import { OperationError } from '../core/coordinator/failure.ts';
+import { OperationError } from '../core/failure.ts';
 import { type KeyRequest, readRequest } from '../linearizable/core/key-request.ts';
 import type { Attempt, Intent } from '../linearizable/core/linearizable-record.ts';
 import type { AskedKey } from '../linearizable/core/owner-query.ts';

@@ -1,7 +1,7 @@
 /** Sends the steps of transactions to the leaders of their keys, and executes the steps for keys that this node leads. */
 
 import { MalformedError } from '../core/binary.ts';
-import { OperationError } from '../core/coordinator/failure.ts';
+import { OperationError } from '../core/failure.ts';
 import type { DiskLevels } from '../core/disk-reserve.ts';
 import type { NodeId } from '../core/identity.ts';
 import { type ExpiryClock, withRemainingLifetime } from '../linearizable/core/expiry.ts';

@@ -7,7 +7,7 @@
  */
 
 import type { ClusterLayout } from '../config/cluster-layout.ts';
-import { OperationError } from '../core/coordinator/failure.ts';
+import { OperationError } from '../core/failure.ts';
 import type { PartitionId } from '../core/identity.ts';
 import type { Lease } from '../linearizable/core/linearizable-record.ts';
 import {

@@ -5,7 +5,7 @@
  */
 
 import { mapKeyOf } from '../core/bytes.ts';
-import { invalid, OperationError, type StartGate } from '../core/coordinator/failure.ts';
+import { invalid, OperationError, type StartGate } from '../core/failure.ts';
 import type { DiskLevels } from '../core/disk-reserve.ts';
 import type { Attempt, Lease, LinearizableRecord } from '../linearizable/core/linearizable-record.ts';
 import { checkLease, withoutEndedLease } from './core/lease.ts';

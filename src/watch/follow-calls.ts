@@ -1,7 +1,7 @@
 /** Serves this replica's changes to local and remote watches. All steps of a watch use the same peer call, `followChanges`. */
 
 import { MalformedError } from '../core/binary.ts';
-import type { ConsistencyLevel, Strength } from '../core/coordinator/consistency-level.ts';
+import type { ConsistencyLevel, Strength } from '../core/consistency-level.ts';
 import type { NodeId } from '../core/identity.ts';
 import { type RecordRange, rangeAfter } from '../scan/core/key-range.ts';
 import { isStatusKey } from '../transaction/core/status-key.ts';

@@ -4,7 +4,7 @@
  */
 
 import type { ClusterLayout } from '../config/cluster-layout.ts';
-import type { RegionOf } from '../core/coordinator/consistency-level.ts';
+import type { RegionOf } from '../core/consistency-level.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';

@@ -1,7 +1,7 @@
 import { expect, onTestFinished, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { passUntil } from '../../test/support/fakes/scripted-replicas.ts';
-import type { ConsistencyLevel } from '../core/coordinator/consistency-level.ts';
+import type { ConsistencyLevel } from '../core/consistency-level.ts';
 import { nodeId, partitionId } from '../core/identity.ts';
 import { stableOwnerClass } from '../core/layout/owner-class.ts';
 import type { WatchedKeys } from './core/watched-keys.ts';

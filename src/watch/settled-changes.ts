@@ -15,8 +15,8 @@ import {
   lackingGroup,
   type ResponseGroup,
   type Strength,
-} from '../core/coordinator/consistency-level.ts';
-import { requireLevel } from '../core/coordinator/failure.ts';
+} from '../core/consistency-level.ts';
+import { requireLevel } from '../core/failure.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
 import type { ComparedReplica } from './core/compared-replicas.ts';

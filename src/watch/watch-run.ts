@@ -3,7 +3,7 @@
  * the watch fails over to other replicas' logs. If that is impossible, it reports a gap and restarts.
  */
 
-import { OperationError } from '../core/coordinator/failure.ts';
+import { OperationError } from '../core/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import { isLater, type LogPlace, type ResumePoint } from './core/resume-point.ts';
 import { sleep } from '../env/async.ts';

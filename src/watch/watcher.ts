@@ -1,4 +1,4 @@
-import type { Strength } from '../core/coordinator/consistency-level.ts';
+import type { Strength } from '../core/consistency-level.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { ResumePoint } from './core/resume-point.ts';
 import type { WatchedKeys } from './core/watched-keys.ts';

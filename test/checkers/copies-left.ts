@@ -6,7 +6,7 @@
  * `synced - replicas that lost fsynced data` is a second lower bound, and the larger one applies.
  *
  * Corrupt records count as lost, with one exception. A replica detects corruption and restores the record from enough peers to
- * intersect every quorum (`restoreResponsesOf` in src/core/coordinator). A write acknowledged by a quorum of two or more is
+ * intersect every quorum (`restoreResponsesOf` in src/coordinator/core). A write acknowledged by a quorum of two or more is
  * therefore restored, if nothing else was lost.
  */
 

@@ -2,7 +2,7 @@
 
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { DigestTable } from '../../src/core/digest-table.ts';
+import { DigestTable } from '../../src/replica/core/digest-table.ts';
 import type { Token } from '../../src/core/layout/token.ts';
 import { hash64 } from '../../src/env/xxhash.ts';
 

@@ -12,9 +12,9 @@ import {
   quorumOf,
   type ResponseGroup,
   restoreGroupsOf,
-} from '../../src/core/coordinator/consistency-level.ts';
-import { ReadCore } from '../../src/core/coordinator/read-core.ts';
-import type { ReadStep } from '../../src/core/coordinator/read-options.ts';
+} from '../../src/core/consistency-level.ts';
+import { ReadCore } from '../../src/coordinator/core/read-core.ts';
+import type { ReadStep } from '../../src/coordinator/core/read-options.ts';
 import { type NodeId, nodeId, replicaId } from '../../src/core/identity.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
 

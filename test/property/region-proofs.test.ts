@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { quorumOf } from '../../src/core/coordinator/consistency-level.ts';
+import { quorumOf } from '../../src/core/consistency-level.ts';
 import { type NodeId, nodeId } from '../../src/core/identity.ts';
 import { skippedMajority } from '../../src/repair/core/barrier-scope.ts';
 import { closestHashes } from '../../src/repair/core/exchange.ts';

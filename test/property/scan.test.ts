@@ -5,7 +5,7 @@
 
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { OperationError } from '../../src/core/coordinator/failure.ts';
+import { OperationError } from '../../src/core/failure.ts';
 import { type NodeId, nodeId } from '../../src/core/identity.ts';
 import { stableOwnerClass } from '../../src/core/layout/owner-class.ts';
 import { unthrottled } from '../../src/core/rate-limit/throttle.ts';

@@ -7,7 +7,7 @@ import { crc32 } from 'node:zlib';
 import { levelMessage } from '../../src/api/key-value/request-options.ts';
 import { hasLiveState, mergeRecords } from '../../src/core/causality/record.ts';
 import { decodeRecord } from '../../src/core/causality/record-codec.ts';
-import type { ConsistencyLevel } from '../../src/core/coordinator/consistency-level.ts';
+import type { ConsistencyLevel } from '../../src/core/consistency-level.ts';
 import { valuesOf } from '../../src/core/crdt/fields.ts';
 import { sleep } from '../../src/env/async.ts';
 import { TouchRequest, UpdateRequest } from '../../src/gen/kindred/v1/kv.ts';

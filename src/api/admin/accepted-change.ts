@@ -1,4 +1,4 @@
-import { OperationError } from '../../core/coordinator/failure.ts';
+import { OperationError } from '../../core/failure.ts';
 import type { Rejection } from '../../reconfiguration/admin/administration.ts';
 import { EngineError } from '../../storage/engine.ts';
 

@@ -11,7 +11,7 @@ import {
 } from '../../core/access/access-policy.ts';
 import type { AccessChange } from '../../core/access/change-access.ts';
 import { onCluster, type Verb, verbs } from '../../core/access/permission.ts';
-import { grouped, invalid, tooLarge } from '../../core/coordinator/failure.ts';
+import { grouped, invalid, tooLarge } from '../../core/failure.ts';
 import type { Clock } from '../../env/env.ts';
 import {
   AccessServiceDefinition,

@@ -13,7 +13,7 @@ import {
   targetOf,
 } from '../../core/cluster-map/cluster-map.ts';
 import { firstRegionOf } from '../../core/cluster-map/region-copies.ts';
-import { invalid, OperationError } from '../../core/coordinator/failure.ts';
+import { invalid, OperationError } from '../../core/failure.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { parseRegionCopies } from '../../core/layout/regions.ts';
 import { checkBucketName } from '../key-value/named-key.ts';

@@ -1,5 +1,5 @@
 import { onAnything } from '../../core/access/permission.ts';
-import { grouped, invalid } from '../../core/coordinator/failure.ts';
+import { grouped, invalid } from '../../core/failure.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { leaderRegionOf } from '../../core/layout/regions.ts';
 import {

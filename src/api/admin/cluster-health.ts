@@ -1,7 +1,7 @@
 /** GetClusterHealth: chooses the members to ask, and asks them concurrently. */
 
 import { status } from '@grpc/grpc-js';
-import { grouped, invalid } from '../../core/coordinator/failure.ts';
+import { grouped, invalid } from '../../core/failure.ts';
 import type { NodeId } from '../../core/identity.ts';
 import {
   type GetClusterHealthRequest,

@@ -10,7 +10,7 @@ import {
   type MapMember,
 } from '../../core/cluster-map/cluster-map.ts';
 import { regionLosses } from '../../core/cluster-map/region-loss.ts';
-import { invalid } from '../../core/coordinator/failure.ts';
+import { invalid } from '../../core/failure.ts';
 import { nodeId } from '../../core/identity.ts';
 import { revisionFloor } from '../../linearizable/core/revision-floor.ts';
 import {

@@ -6,7 +6,7 @@ import { keyTarget, onBucketOrAll, onCluster, onKey } from '../../core/access/pe
 import type { Alarm } from '../../core/alarm.ts';
 import { dotText, type VectorClock } from '../../core/causality/clocks.ts';
 import { distinctVersions, hasLiveState, isLive, type VersionedRecord } from '../../core/causality/record.ts';
-import { grouped, invalid, OperationError } from '../../core/coordinator/failure.ts';
+import { grouped, invalid, OperationError } from '../../core/failure.ts';
 import type { NodeId } from '../../core/identity.ts';
 import { stableClassOf } from '../../core/layout/owner-class.ts';
 import { splitRecordKey } from '../../core/layout/record-key.ts';

@@ -2,7 +2,7 @@
 
 import { status } from '@grpc/grpc-js';
 import { onBucketOrAll, onCluster, type Permission, rangeTarget } from '../../core/access/permission.ts';
-import { invalid, OperationError } from '../../core/coordinator/failure.ts';
+import { invalid, OperationError } from '../../core/failure.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { sleep } from '../../env/async.ts';

@@ -2,7 +2,7 @@
 
 import type { Arrangement } from '../../core/cluster-map/cluster-map.ts';
 import { majorityLevels } from '../../core/cluster-map/region-plan.ts';
-import { invalid } from '../../core/coordinator/failure.ts';
+import { invalid } from '../../core/failure.ts';
 import { nodeId } from '../../core/identity.ts';
 import { replicationText } from '../../core/layout/regions.ts';
 import type {

@@ -1,7 +1,7 @@
 /** Batches of independent items. Items run with bounded concurrency, and each result is sent as soon as it is ready. */
 
 import type { LimitConfig } from '../../config/config.ts';
-import { grouped, invalid, tooLarge } from '../../core/coordinator/failure.ts';
+import { grouped, invalid, tooLarge } from '../../core/failure.ts';
 import type {
   BatchGetRequest,
   BatchGetResponse,

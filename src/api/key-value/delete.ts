@@ -1,4 +1,4 @@
-import { invalid } from '../../core/coordinator/failure.ts';
+import { invalid } from '../../core/failure.ts';
 import { requireNoCondition } from '../../linearizable/api/linearizable-options.ts';
 import { deleteLinearizable } from '../../linearizable/api/linearizable-writes.ts';
 import type { ClientOperation } from './operation.ts';

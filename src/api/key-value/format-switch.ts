@@ -6,9 +6,9 @@
 import type { Coordination, WriteOperation } from '../../coordinator/operation.ts';
 import { decideUpdate, type UpdateIntent } from '../../core/causality/coordinated-update.ts';
 import type { VersionedRecord } from '../../core/causality/record.ts';
-import { quorumLevelOf } from '../../core/coordinator/consistency-level.ts';
-import { OperationError } from '../../core/coordinator/failure.ts';
-import { failureOfWrite } from '../../core/coordinator/write-outcome.ts';
+import { quorumLevelOf } from '../../core/consistency-level.ts';
+import { OperationError } from '../../core/failure.ts';
+import { failureOfWrite } from '../../replica/core/write-outcome.ts';
 import { replicaId } from '../../core/identity.ts';
 import type { Env } from '../../env/env.ts';
 import type { KeyOperations } from '../../linearizable/key-operation.ts';

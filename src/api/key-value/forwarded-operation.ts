@@ -3,7 +3,7 @@
  * can fail independently, so failures are returned as results instead of thrown.
  */
 
-import { type Failure, invalid } from '../../core/coordinator/failure.ts';
+import { type Failure, invalid } from '../../core/failure.ts';
 import { NotLeadingError } from '../../linearizable/core/leadership.ts';
 import type { Operation, OperationResult } from '../../gen/kindred/v1/kv.ts';
 import type { ItemStatus } from '../../gen/kindred/v1/types.ts';

@@ -1,7 +1,7 @@
 /** Validates the bucket and key of a request. These functions throw an OperationError that names the invalid field. */
 
 import type { LimitConfig } from '../../config/config.ts';
-import { invalid, OperationError, tooLarge } from '../../core/coordinator/failure.ts';
+import { invalid, OperationError, tooLarge } from '../../core/failure.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import {
   bucketNameLengthMax,

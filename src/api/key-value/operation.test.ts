@@ -11,7 +11,7 @@ import {
 import { requestLimits } from '../../../test/support/grpc/request-limits.ts';
 import { addSibling, key, text } from '../../../test/support/services/key-value.ts';
 import type { AuditEvent } from '../../access/audit-log.ts';
-import { OperationError } from '../../core/coordinator/failure.ts';
+import { OperationError } from '../../core/failure.ts';
 import { nodeId } from '../../core/identity.ts';
 import { Operation, OperationResult, PutRequest } from '../../gen/kindred/v1/kv.ts';
 import { BlindWrite, ConsistencyLevel, Key } from '../../gen/kindred/v1/types.ts';

@@ -8,7 +8,7 @@
  */
 
 import type { LimitConfig } from '../../config/config.ts';
-import { type Failure, invalid, OperationError, tooLarge } from '../../core/coordinator/failure.ts';
+import { type Failure, invalid, OperationError, tooLarge } from '../../core/failure.ts';
 import { RenewedSet } from '../../core/renewed-map.ts';
 import type { Env } from '../../env/env.ts';
 import type {

@@ -10,7 +10,7 @@ import {
   type VersionedRecord,
 } from '../../core/causality/record.ts';
 import type { ContextTokens } from '../../core/causality/record-codec.ts';
-import { OperationError } from '../../core/coordinator/failure.ts';
+import { OperationError } from '../../core/failure.ts';
 import type { TypedState } from '../../core/crdt/typed-state.ts';
 import { type GetResponse, GetResponse_State } from '../../gen/kindred/v1/kv.ts';
 import { Value, type Version as WireVersion } from '../../gen/kindred/v1/types.ts';

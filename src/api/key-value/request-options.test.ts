@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { testBucket } from '../../../test/support/grpc/client-port.ts';
-import type { ConsistencyLevel } from '../../core/coordinator/consistency-level.ts';
-import { OperationError } from '../../core/coordinator/failure.ts';
+import type { ConsistencyLevel } from '../../core/consistency-level.ts';
+import { OperationError } from '../../core/failure.ts';
 import { expiryOf, fallbackOf, levelMessage, levelOf, strengthText } from './request-options.ts';
 
 test('every level has one number and one name', () => {

@@ -11,8 +11,8 @@ import {
   quorumOf,
   responsesNeeded,
   type Strength,
-} from '../../core/coordinator/consistency-level.ts';
-import { grouped, invalid, type OperationError } from '../../core/coordinator/failure.ts';
+} from '../../core/consistency-level.ts';
+import { grouped, invalid, type OperationError } from '../../core/failure.ts';
 import type { BlindWrite, Bucket, Durability, Handoff } from '../../core/layout/bucket.ts';
 import type { Duration } from '../../gen/google/protobuf/duration.ts';
 import type { Timestamp } from '../../gen/google/protobuf/timestamp.ts';

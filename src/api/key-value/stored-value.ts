@@ -1,6 +1,6 @@
 import type { LimitConfig } from '../../config/config.ts';
 import { ByteWriter, varintLength } from '../../core/binary.ts';
-import { tooLarge } from '../../core/coordinator/failure.ts';
+import { tooLarge } from '../../core/failure.ts';
 import { Value } from '../../gen/kindred/v1/types.ts';
 import { encodeMessage, finish, takeWriter } from '../../grpc-server/encode-message.ts';
 

@@ -8,7 +8,7 @@ import {
   startClientPort,
 } from '../../../test/support/grpc/client-port.ts';
 import { addSibling, dataOf, key, text } from '../../../test/support/services/key-value.ts';
-import { OperationError } from '../../core/coordinator/failure.ts';
+import { OperationError } from '../../core/failure.ts';
 import { replicaId } from '../../core/identity.ts';
 
 let port: ClientPort;

@@ -23,8 +23,8 @@ import {
   quorumOf,
   responsesNeeded,
   type Strength,
-} from '../../core/coordinator/consistency-level.ts';
-import { invalid, OperationError } from '../../core/coordinator/failure.ts';
+} from '../../core/consistency-level.ts';
+import { invalid, OperationError } from '../../core/failure.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import type { TouchResponse } from '../../gen/kindred/v1/kv.ts';
 import { touchLinearizable } from '../../linearizable/api/linearizable-writes.ts';

@@ -1,7 +1,7 @@
 /** Validates and converts the changes of an update. These functions throw an OperationError that names the field. */
 
 import type { LimitConfig } from '../../config/config.ts';
-import { grouped, invalid, tooLarge } from '../../core/coordinator/failure.ts';
+import { grouped, invalid, tooLarge } from '../../core/failure.ts';
 import type { Change, Path } from '../../core/crdt/fields.ts';
 import type { SetChange } from '../../core/crdt/or-set.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';

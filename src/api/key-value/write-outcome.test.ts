@@ -8,7 +8,7 @@ import {
   startClientPort,
 } from '../../../test/support/grpc/client-port.ts';
 import { key, text } from '../../../test/support/services/key-value.ts';
-import { OperationError } from '../../core/coordinator/failure.ts';
+import { OperationError } from '../../core/failure.ts';
 import { recordKeyOf } from '../../core/layout/record-key.ts';
 
 let port: ClientPort;

@@ -2,7 +2,7 @@
 
 import type { HybridClock } from '../../core/causality/clocks.ts';
 import { fenceEarlierAttempt, isLate, type StartWindow } from '../../core/causality/start-window.ts';
-import { type Failure, OperationError, type StartGate } from '../../core/coordinator/failure.ts';
+import { type Failure, OperationError, type StartGate } from '../../core/failure.ts';
 import type { Call } from '../../grpc-server/service.ts';
 
 export interface WriteStartDependencies {

@@ -1,6 +1,6 @@
 import { type Permission, rangeTarget } from '../../core/access/permission.ts';
 import { decodeRecord } from '../../core/causality/record-codec.ts';
-import { bulkLevelOf, inRegion, type Strength } from '../../core/coordinator/consistency-level.ts';
+import { bulkLevelOf, inRegion, type Strength } from '../../core/consistency-level.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { splitRecordKey } from '../../core/layout/record-key.ts';
 import { decodeLinearizableRecord } from '../../linearizable/core/linearizable-record-codec.ts';

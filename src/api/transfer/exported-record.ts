@@ -5,7 +5,7 @@ import { ByteMeter, ByteReader, ByteWriter, MalformedError } from '../../core/bi
 import { covers, type Dot, emptyClock, type VectorClock } from '../../core/causality/clocks.ts';
 import { withoutClosed } from '../../core/causality/closed-epochs.ts';
 import { type Version, type VersionedRecord, withState } from '../../core/causality/record.ts';
-import { invalid } from '../../core/coordinator/failure.ts';
+import { invalid } from '../../core/failure.ts';
 import type { Change, Fields } from '../../core/crdt/fields.ts';
 import { StateReader, StateWriter } from '../../core/crdt/state-codec.ts';
 import {

@@ -5,7 +5,7 @@
 
 import { equalBytes } from '../../core/bytes.ts';
 import { distinctVersions, hasLiveState, isLive, type VersionedRecord } from '../../core/causality/record.ts';
-import { invalid } from '../../core/coordinator/failure.ts';
+import { invalid } from '../../core/failure.ts';
 import { removalsOf } from '../../core/export/removed-members.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { splitRecordKey } from '../../core/layout/record-key.ts';

@@ -9,7 +9,7 @@ import type { CallerRights } from '../../core/access/caller-rights.ts';
 import type { Verb } from '../../core/access/permission.ts';
 import { hasClosed } from '../../core/causality/closed-epochs.ts';
 import { growsRecord } from '../../core/causality/record-growth.ts';
-import { type Failure, invalid, OperationError, tooLarge } from '../../core/coordinator/failure.ts';
+import { type Failure, invalid, OperationError, tooLarge } from '../../core/failure.ts';
 import { revisionOfContext } from '../../linearizable/core/linearizable-record.ts';
 import { forEachConcurrently } from '../../env/async.ts';
 import {

@@ -3,7 +3,7 @@
  * its writes become visible, and status records are never deleted.
  */
 
-import { OperationError } from '../../core/coordinator/failure.ts';
+import { OperationError } from '../../core/failure.ts';
 import { statusKeyRange } from '../../transaction/core/status-key.ts';
 import type { StatusRecords } from '../../scan/partition-pages.ts';
 import { type ScanBucket, scanStart } from '../../scan/range-scan.ts';

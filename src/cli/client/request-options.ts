@@ -3,7 +3,7 @@
 import { randomBytes } from 'node:crypto';
 import { readFile, stat } from 'node:fs/promises';
 import { type Command, InvalidArgumentError, Option } from 'commander';
-import { grouped } from '../../core/coordinator/failure.ts';
+import { grouped } from '../../core/failure.ts';
 import type { Condition } from '../../gen/kindred/v1/kv.ts';
 import {
   BlindWrite,

@@ -1,6 +1,6 @@
 import { rm } from 'node:fs/promises';
 import { type Command, Option } from 'commander';
-import { grouped } from '../../core/coordinator/failure.ts';
+import { grouped } from '../../core/failure.ts';
 import { BucketServiceDefinition, ConflictPolicy } from '../../gen/kindred/v1/bucket.ts';
 import { ScanRequest, ScanRequest_Content } from '../../gen/kindred/v1/kv.ts';
 import { ConflictMode, ConsistencyLevel, KeyRange } from '../../gen/kindred/v1/types.ts';

@@ -1,7 +1,7 @@
 import { stat } from 'node:fs/promises';
 import { basename, dirname } from 'node:path';
 import { type Command, Option } from 'commander';
-import { grouped } from '../../core/coordinator/failure.ts';
+import { grouped } from '../../core/failure.ts';
 import { copiesMax } from '../../core/layout/owner-class.ts';
 import type { ClusterClient } from '../client/client.ts';
 import { addConnectionOptions } from '../client/request-options.ts';

@@ -1,5 +1,5 @@
 import { type Command, Option } from 'commander';
-import { grouped } from '../../core/coordinator/failure.ts';
+import { grouped } from '../../core/failure.ts';
 import { ScanRequest, ScanRequest_Content, type ScanRow } from '../../gen/kindred/v1/kv.ts';
 import { ReadOptions } from '../../gen/kindred/v1/types.ts';
 import {

@@ -1,5 +1,5 @@
 import type { Command } from 'commander';
-import { grouped } from '../../core/coordinator/failure.ts';
+import { grouped } from '../../core/failure.ts';
 import { DiagnosticServiceDefinition, type GetHotSpotsResponse } from '../../gen/kindred/v1/diagnostic.ts';
 import type { Key } from '../../gen/kindred/v1/types.ts';
 import {

@@ -1,7 +1,7 @@
 /** `kindred transact` runs a transaction that is written in the JSON form of the HTTP API. */
 
 import type { Command } from 'commander';
-import { OperationError } from '../../core/coordinator/failure.ts';
+import { OperationError } from '../../core/failure.ts';
 import { KeyValueServiceDefinition } from '../../gen/kindred/v1/kv.ts';
 import type { Key } from '../../gen/kindred/v1/types.ts';
 import { CallFailure } from '../client/failure.ts';

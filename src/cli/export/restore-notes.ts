@@ -1,6 +1,6 @@
 /** Tells the user what a restore couldn't bring back as it was, with commands that make up for it. */
 
-import { grouped } from '../../core/coordinator/failure.ts';
+import { grouped } from '../../core/failure.ts';
 import { bucketNameLengthMax } from '../../core/layout/record-key.ts';
 import type { AccessChange, BucketQuota } from '../../gen/kindred/v1/access.ts';
 import type { ConnectionFlags } from '../client/request-options.ts';

@@ -1,7 +1,7 @@
 /** `kindred import` for the full records that `kindred export` writes. They are merged with the cluster's existing records. */
 
 import { Readable } from 'node:stream';
-import { grouped } from '../../core/coordinator/failure.ts';
+import { grouped } from '../../core/failure.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
 import { ImportRun, type ImportTotals } from '../export/import-run.ts';
 import { fileLines, linesOf } from '../export/line-reader.ts';

@@ -1,4 +1,4 @@
-import { grouped } from '../../core/coordinator/failure.ts';
+import { grouped } from '../../core/failure.ts';
 import { BlindWrite } from '../../gen/kindred/v1/types.ts';
 import { CallFailure } from '../client/failure.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';

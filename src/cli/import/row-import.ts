@@ -1,6 +1,6 @@
 /** Imports rows from files: reads them, maps them to keys and values, writes them, and tallies the results. */
 
-import { grouped } from '../../core/coordinator/failure.ts';
+import { grouped } from '../../core/failure.ts';
 import { RenewedSet } from '../../core/renewed-map.ts';
 import { UsageError } from '../output/terminal.ts';
 import type { BulkWriter, WriteOutcome } from './bulk-writer.ts';

@@ -3,7 +3,7 @@
  * names, so a row is stored the same way wherever it appears.
  */
 
-import { grouped } from '../../core/coordinator/failure.ts';
+import { grouped } from '../../core/failure.ts';
 import { decodeText } from '../output/bytes-text.ts';
 import { shellWord } from '../output/suggested-command.ts';
 import { UsageError } from '../output/terminal.ts';

@@ -1,6 +1,6 @@
 /** The output of `kindred cluster`: plans, members and progress. */
 
-import { grouped } from '../../core/coordinator/failure.ts';
+import { grouped } from '../../core/failure.ts';
 import { regionCopiesText } from '../../core/layout/regions.ts';
 import {
   type BucketCopies,

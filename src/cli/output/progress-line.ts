@@ -1,4 +1,4 @@
-import { grouped } from '../../core/coordinator/failure.ts';
+import { grouped } from '../../core/failure.ts';
 import { redrawLine, type Terminal } from './terminal.ts';
 
 const everyMs = 200;

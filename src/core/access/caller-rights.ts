@@ -1,6 +1,6 @@
 /** A caller's permissions. Each check uses the current policy, because the policy can change during a call. */
 
-import type { Failure } from '../coordinator/failure.ts';
+import type { Failure } from '../failure.ts';
 import type { Caller } from '../tls/caller.ts';
 import type { AccessMode, AccessPolicy, Grant } from './access-policy.ts';
 import type { Target, Verb } from './permission.ts';

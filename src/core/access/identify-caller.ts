@@ -3,7 +3,7 @@
  * covers the whole connection. An invalid token fails authentication even if the certificate is valid.
  */
 
-import type { Failure } from '../coordinator/failure.ts';
+import type { Failure } from '../failure.ts';
 import type { Caller } from '../tls/caller.ts';
 import { type AccessToken, anonymous } from './access-policy.ts';
 import type { AccessTable } from './access-table.ts';

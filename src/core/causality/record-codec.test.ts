@@ -5,7 +5,7 @@ import { describe, expect, test } from 'vitest';
 import { contextTokens } from '../../../test/support/context-tokens.ts';
 import { ByteWriter, MalformedError } from '../binary.ts';
 import { toHex } from '../bytes.ts';
-import { OperationError } from '../coordinator/failure.ts';
+import { OperationError } from '../failure.ts';
 import { replicaId } from '../identity.ts';
 import { recordKeyOf } from '../layout/record-key.ts';
 import { writeClock } from './clock-codec.ts';

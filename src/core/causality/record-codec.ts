@@ -31,7 +31,7 @@ import {
 } from '../binary.ts';
 import { allocateBytes } from '../byte-slab.ts';
 import { equalBytes } from '../bytes.ts';
-import { grouped, invalid } from '../coordinator/failure.ts';
+import { grouped, invalid } from '../failure.ts';
 import { StateReader, StateWriter } from '../crdt/state-codec.ts';
 import { decodeState, encodeState, type TypedState } from '../crdt/typed-state.ts';
 import { revisionReplica } from '../identity.ts';

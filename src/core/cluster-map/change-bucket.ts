@@ -4,7 +4,7 @@
  * anti-entropy. Changing the replication factor moves keys, so it goes through all three phases (change-steps.ts).
  */
 
-import { grouped } from '../coordinator/failure.ts';
+import { grouped } from '../failure.ts';
 import type { Bucket } from '../layout/bucket.ts';
 import { classForNewBucket, lastClassOf } from '../layout/region-classes.ts';
 import { regionCopiesText, replicationText } from '../layout/regions.ts';

@@ -3,7 +3,7 @@
  * change that waited for every replica to catch up could never relieve a full one.
  */
 
-import { quorumOf } from '../coordinator/consistency-level.ts';
+import { quorumOf } from '../consistency-level.ts';
 import type { DiskLevels } from '../disk-reserve.ts';
 import type { NodeId } from '../identity.ts';
 import type { ChangedPartition, ChangeStep } from './cluster-map.ts';

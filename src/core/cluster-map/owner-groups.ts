@@ -3,7 +3,7 @@
  * acknowledged writes, so its new store has no vote until a cluster map lists it.
  */
 
-import { quorumOf, type ResponseGroup } from '../coordinator/consistency-level.ts';
+import { quorumOf, type ResponseGroup } from '../consistency-level.ts';
 import type { NodeId } from '../identity.ts';
 
 /** The acceptors of a partition. There are two groups during a membership change, and a decision then needs a majority of each. */

@@ -4,7 +4,7 @@
  * the data in those stores.
  */
 
-import { quorumOf } from '../coordinator/consistency-level.ts';
+import { quorumOf } from '../consistency-level.ts';
 import type { NodeId } from '../identity.ts';
 import type { ClusterMap } from './cluster-map.ts';
 import { electorateOf } from './paxos/voters.ts';

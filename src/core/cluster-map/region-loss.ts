@@ -1,6 +1,6 @@
 /** Determines what the permanent loss of each region would mean for the buckets and the cluster map. */
 
-import { quorumOf } from '../coordinator/consistency-level.ts';
+import { quorumOf } from '../consistency-level.ts';
 import type { NodeId } from '../identity.ts';
 import type { Bucket } from '../layout/bucket.ts';
 import { regionsOf } from '../layout/regions.ts';

@@ -9,7 +9,7 @@
  *   unavailable until an operator accepts the possible data loss.
  */
 
-import { quorumOf } from '../coordinator/consistency-level.ts';
+import { quorumOf } from '../consistency-level.ts';
 import type { NodeId, PartitionId } from '../identity.ts';
 import type { OwnerClass } from '../layout/owner-class.ts';
 import type { OwnerGroups } from './owner-groups.ts';

@@ -1,4 +1,4 @@
-import type { ConsistencyLevel } from '../coordinator/consistency-level.ts';
+import type { ConsistencyLevel } from '../consistency-level.ts';
 
 export type Durability = 'buffered' | 'sync-one' | 'sync-quorum';
 

@@ -2,7 +2,7 @@
 
 import { type StatusObject, status } from '@grpc/grpc-js';
 import type { CallerRights } from '../../core/access/caller-rights.ts';
-import type { Failure } from '../../core/coordinator/failure.ts';
+import type { Failure } from '../../core/failure.ts';
 import type { Caller } from '../../core/tls/caller.ts';
 import type { Span } from '../../observe/tracing/span.ts';
 import { callerAt } from '../../tls/connection-caller.ts';

@@ -4,7 +4,7 @@
  */
 
 import { type StatusObject, status } from '@grpc/grpc-js';
-import { grouped } from '../../core/coordinator/failure.ts';
+import { grouped } from '../../core/failure.ts';
 import type { Env, Timer } from '../../env/env.ts';
 import { ErrorDetail, ErrorReason, WriteOutcome } from '../../gen/kindred/v1/types.ts';
 import type { CallAuthenticator } from '../call-authenticator.ts';

@@ -6,7 +6,7 @@
  */
 
 import { z } from '@hono/zod-openapi';
-import { invalid } from '../../core/coordinator/failure.ts';
+import { invalid } from '../../core/failure.ts';
 import type { Change, SetChange } from '../../gen/kindred/v1/kv.ts';
 import type { Value } from '../../gen/kindred/v1/types.ts';
 import { type Duplicate, duplicateProblem, duplicatesIn } from '../exact-json.ts';

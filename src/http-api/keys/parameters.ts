@@ -2,7 +2,7 @@
 
 import { createHash } from 'node:crypto';
 import { z } from '@hono/zod-openapi';
-import { invalid } from '../../core/coordinator/failure.ts';
+import { invalid } from '../../core/failure.ts';
 import type { Duration } from '../../gen/google/protobuf/duration.ts';
 import {
   ConsistencyLevel,

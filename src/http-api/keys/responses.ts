@@ -2,7 +2,7 @@
 
 import type { OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import { type RouteConfig, z } from '@hono/zod-openapi';
-import { OperationError } from '../../core/coordinator/failure.ts';
+import { OperationError } from '../../core/failure.ts';
 import { RpcError } from '../../grpc-server/rpc-error.ts';
 import type { Exchange } from '../exchange.ts';
 import { type ProblemDocument, problemContentType, Rejection, rpcErrorOf } from '../problem.ts';

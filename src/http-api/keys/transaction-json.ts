@@ -1,7 +1,7 @@
 /** The JSON form of a transaction, which the HTTP API and `kindred transact` both read. */
 
 import { z } from '@hono/zod-openapi';
-import { invalid } from '../../core/coordinator/failure.ts';
+import { invalid } from '../../core/failure.ts';
 import {
   type Check,
   type Condition,

@@ -6,7 +6,7 @@
  */
 
 import { isUtf8 } from 'node:buffer';
-import { invalid } from '../../core/coordinator/failure.ts';
+import { invalid } from '../../core/failure.ts';
 
 export const encodings = ['base64', 'hex'] as const;
 export type Encoding = (typeof encodings)[number];

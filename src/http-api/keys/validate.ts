@@ -1,6 +1,6 @@
 import type { z } from '@hono/zod-openapi';
 import { nearest } from '../../config/nearest-name.ts';
-import { invalid } from '../../core/coordinator/failure.ts';
+import { invalid } from '../../core/failure.ts';
 import { quoted } from './url-bytes.ts';
 
 /** Parses `input`, or throws an OperationError that describes the first problem. `path` is the location of `input` in the request. */

@@ -1,7 +1,7 @@
 /** PUT, DELETE and PATCH of one key. */
 
 import { z } from '@hono/zod-openapi';
-import { invalid } from '../../core/coordinator/failure.ts';
+import { invalid } from '../../core/failure.ts';
 import {
   type Change,
   type DeleteResponse,

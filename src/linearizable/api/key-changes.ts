@@ -1,7 +1,7 @@
 /** Computes the value that a put or an update gives a linearizable key. Single writes and transactions share these rules. */
 
 import { bytesInPlaceMax } from '../../core/causality/record-growth.ts';
-import { grouped, invalid, OperationError } from '../../core/coordinator/failure.ts';
+import { grouped, invalid, OperationError } from '../../core/failure.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import {
   type ContentChange,

@@ -2,7 +2,7 @@
 
 import { equalBytes } from '../../core/bytes.ts';
 import type { ContextTokens } from '../../core/causality/record-codec.ts';
-import { invalid, tooLarge } from '../../core/coordinator/failure.ts';
+import { invalid, tooLarge } from '../../core/failure.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import type { RequestFingerprint } from '../core/applied-requests.ts';
 import { decodeContent } from '../core/key-content.ts';

@@ -1,5 +1,5 @@
 import { emptyContext } from '../../core/causality/record.ts';
-import { OperationError } from '../../core/coordinator/failure.ts';
+import { OperationError } from '../../core/failure.ts';
 import { splitRecordKey } from '../../core/layout/record-key.ts';
 import { findRequest } from '../core/applied-requests.ts';
 import { readRequest, revisionUnder } from '../core/key-request.ts';

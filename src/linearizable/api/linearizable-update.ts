@@ -1,6 +1,6 @@
 /** Implements Update for linearizable buckets. The leader applies changes serially, so counters are exact. */
 
-import { invalid, OperationError } from '../../core/coordinator/failure.ts';
+import { invalid, OperationError } from '../../core/failure.ts';
 import type { ContentChange } from '../core/key-content.ts';
 import type { ChangedValue, KeyRequest } from '../core/key-request.ts';
 import {

@@ -1,4 +1,4 @@
-import { invalid, OperationError } from '../../core/coordinator/failure.ts';
+import { invalid, OperationError } from '../../core/failure.ts';
 import { encodeContent } from '../core/key-content.ts';
 import type { ChangedValue } from '../core/key-request.ts';
 import {

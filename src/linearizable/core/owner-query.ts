@@ -1,7 +1,7 @@
 /** The requests to an acceptor and its responses. Local and remote acceptors use the same types. */
 
 import type { KeyPartition } from '../../core/cluster-map/voting-stores.ts';
-import type { Queued } from '../../core/coordinator/write-outcome.ts';
+import type { Queued } from '../../replica/core/write-outcome.ts';
 import type { Leader } from './partition-promise.ts';
 import type { HistoryLookup } from './request-history.ts';
 

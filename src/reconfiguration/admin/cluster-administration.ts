@@ -18,7 +18,7 @@ import { lowDiskNotes } from '../../core/cluster-map/full-replicas.ts';
 import { formatOfMap } from '../../core/cluster-map/map-format.ts';
 import { clusterRecoveryAdvice } from '../../core/cluster-map/recovery-advice.ts';
 import { plannedLosses, regionsGivenUp } from '../../core/cluster-map/region-loss.ts';
-import { quorumOf } from '../../core/coordinator/consistency-level.ts';
+import { quorumOf } from '../../core/consistency-level.ts';
 import type { DiskLevels } from '../../core/disk-reserve.ts';
 import { clusterMapFormat, regionsFormat } from '../../core/format-numbers.ts';
 import type { NodeId } from '../../core/identity.ts';

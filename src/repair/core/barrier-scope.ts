@@ -1,6 +1,6 @@
 /** Decides which members a failover barrier may skip. */
 
-import { quorumOf } from '../../core/coordinator/consistency-level.ts';
+import { quorumOf } from '../../core/consistency-level.ts';
 import type { NodeId } from '../../core/identity.ts';
 
 /**

@@ -1,7 +1,7 @@
 /** Hinted handoff (Dynamo, section 4.6): a node keeps a record for a replica that is unreachable. */
 
 import type { ClusterMap, PartitionOwners } from '../../core/cluster-map/cluster-map.ts';
-import { quorumOf } from '../../core/coordinator/consistency-level.ts';
+import { quorumOf } from '../../core/consistency-level.ts';
 import type { NodeId } from '../../core/identity.ts';
 
 /** The result of storing a hint: either the hint is on disk, or the node has no room and definitely stored nothing. */

@@ -7,7 +7,7 @@
  * prove this.
  */
 
-import { quorumOf } from '../../core/coordinator/consistency-level.ts';
+import { quorumOf } from '../../core/consistency-level.ts';
 import type { NodeId } from '../../core/identity.ts';
 
 /**

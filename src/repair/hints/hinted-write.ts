@@ -15,7 +15,7 @@ import { type ClientIntent, decide } from '../../core/causality/coordinated-upda
 import { exceedsBounds } from '../../core/causality/coordinated-write.ts';
 import { mergeRecords, type VersionedRecord } from '../../core/causality/record.ts';
 import { decodeRecord, encodedLength, encodeRecord } from '../../core/causality/record-codec.ts';
-import type { HintedWrite } from '../../core/coordinator/write-outcome.ts';
+import type { HintedWrite } from '../../replica/core/write-outcome.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { type HintOutcome, isLeaving, isResident } from '../core/hint.ts';

@@ -7,7 +7,7 @@ import {
   testBucket,
 } from '../../../test/support/grpc/client-port.ts';
 import { memoryScans } from '../../../test/support/services/memory-scans.ts';
-import type { Strength } from '../../core/coordinator/consistency-level.ts';
+import type { Strength } from '../../core/consistency-level.ts';
 import { partitionId } from '../../core/identity.ts';
 import { unthrottled } from '../../core/rate-limit/throttle.ts';
 import { StartDeleteRequest } from '../../gen/kindred/v1/operation.ts';

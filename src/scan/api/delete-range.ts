@@ -8,8 +8,8 @@ import {
   type ConsistencyLevel,
   quorumAtLeast,
   type Strength,
-} from '../../core/coordinator/consistency-level.ts';
-import { grouped, invalid } from '../../core/coordinator/failure.ts';
+} from '../../core/consistency-level.ts';
+import { grouped, invalid } from '../../core/failure.ts';
 import { splitRecordKey } from '../../core/layout/record-key.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
 import { fractionDone } from '../core/key-range.ts';

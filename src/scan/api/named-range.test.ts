@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { testBucket } from '../../../test/support/grpc/client-port.ts';
-import { OperationError } from '../../core/coordinator/failure.ts';
+import { OperationError } from '../../core/failure.ts';
 import { isInRange } from '../core/key-range.ts';
 import { Key, KeyRange } from '../../gen/kindred/v1/types.ts';
 import { namedKey } from '../../api/key-value/named-key.ts';

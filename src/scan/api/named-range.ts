@@ -1,4 +1,4 @@
-import { invalid, tooLarge } from '../../core/coordinator/failure.ts';
+import { invalid, tooLarge } from '../../core/failure.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { groupLengthMax } from '../../core/layout/record-key.ts';
 import { type RecordRange, recordRangeOf } from '../core/key-range.ts';

@@ -1,7 +1,7 @@
 /** Streams the results of Scan and Export. Each message carries a token for resuming the scan after the message's last row. */
 
-import type { Strength } from '../../core/coordinator/consistency-level.ts';
-import { OperationError } from '../../core/coordinator/failure.ts';
+import type { Strength } from '../../core/consistency-level.ts';
+import { OperationError } from '../../core/failure.ts';
 import { partitionId } from '../../core/identity.ts';
 import { endOfGroup, endOfRange, fractionDone } from '../core/key-range.ts';
 import type { ScanPosition, ScanTokens } from '../core/resume-token.ts';

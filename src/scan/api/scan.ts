@@ -1,6 +1,6 @@
 import { type Permission, rangeTarget } from '../../core/access/permission.ts';
-import type { Strength } from '../../core/coordinator/consistency-level.ts';
-import { invalid } from '../../core/coordinator/failure.ts';
+import type { Strength } from '../../core/consistency-level.ts';
+import { invalid } from '../../core/failure.ts';
 import { type RecordName, splitRecordKey } from '../../core/layout/record-key.ts';
 import { groupsOf, isWithinKeyGroup } from '../core/key-range.ts';
 import {

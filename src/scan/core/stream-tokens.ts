@@ -9,7 +9,7 @@
 
 import { ByteMeter, ByteReader, type ByteSink, ByteWriter, type Crc32, MalformedError } from '../../core/binary.ts';
 import { equalBytes } from '../../core/bytes.ts';
-import { grouped, invalid } from '../../core/coordinator/failure.ts';
+import { grouped, invalid } from '../../core/failure.ts';
 
 /** The encoding of a position. Clients can keep tokens indefinitely, so a new encoding needs a new format number. */
 export interface TokenForm<Place> {

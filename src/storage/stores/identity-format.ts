@@ -99,7 +99,7 @@ export interface StoredIdentity {
   readonly mark: string | undefined;
   /** True if the store was stopped because peers proved that it had been rolled back. */
   readonly setBack: boolean;
-  /** The store's total uptime across restarts (core/running-time.ts). */
+  /** The store's total uptime across restarts (storage/core/running-time.ts). */
   readonly runningMs: number;
   /** The store's previous replica ID and watermark, which peers use to check for a rollback. Both are 0 if no check is pending. */
   readonly formerReplicaId: number;

@@ -8,7 +8,7 @@
 
 import { firstFormat, linearizableFormat, valueFilesFormat } from '../../core/format-numbers.ts';
 import type { NodeId, ReplicaId } from '../../core/identity.ts';
-import { RunningTime } from '../../core/running-time.ts';
+import { RunningTime } from '../core/running-time.ts';
 import type { Env } from '../../env/env.ts';
 import type { EngineError, EngineOperation } from '../engine.ts';
 import { GroupCommit } from '../engines/group-commit.ts';

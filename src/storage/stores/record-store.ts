@@ -10,7 +10,7 @@ import { allocateBytes } from '../../core/byte-slab.ts';
 import { mapKeyOf } from '../../core/bytes.ts';
 import type { PartitionId } from '../../core/identity.ts';
 import { recordKeysOf } from '../../core/layout/record-key.ts';
-import { SlowReads } from '../../core/slow-reads.ts';
+import { SlowReads } from '../core/slow-reads.ts';
 import { yieldToEventLoop } from '../../env/async.ts';
 import { diskReadCount } from '../../env/disk-reads.ts';
 import type { Env } from '../../env/env.ts';

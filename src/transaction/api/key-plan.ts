@@ -5,7 +5,7 @@
 
 import { assert } from '../../core/assert.ts';
 import { equalBytes, mapKeyOf } from '../../core/bytes.ts';
-import { invalid, OperationError, prefixed } from '../../core/coordinator/failure.ts';
+import { invalid, OperationError, prefixed } from '../../core/failure.ts';
 import { isSameField, type Path, valuesOf } from '../../core/crdt/fields.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { decodeContent, encodeContent } from '../../linearizable/core/key-content.ts';

@@ -1,5 +1,5 @@
 import { mapKeyOf } from '../../core/bytes.ts';
-import { invalid, OperationError, tooLarge } from '../../core/coordinator/failure.ts';
+import { invalid, OperationError, tooLarge } from '../../core/failure.ts';
 import { splitRecordKey } from '../../core/layout/record-key.ts';
 import { readRequest } from '../../linearizable/core/key-request.ts';
 import { forEachConcurrently } from '../../env/async.ts';

@@ -1,4 +1,4 @@
-import { invalid, OperationError, tooLarge } from '../../core/coordinator/failure.ts';
+import { invalid, OperationError, tooLarge } from '../../core/failure.ts';
 import type { RequestFingerprint } from '../../linearizable/core/applied-requests.ts';
 import type { OwnedRequest } from '../core/request-owner.ts';
 import { outcomes } from '../core/status-record.ts';

@@ -2,7 +2,7 @@ import { status } from '@grpc/grpc-js';
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
 import { passUntil } from '../../../test/support/fakes/scripted-replicas.ts';
-import { OperationError } from '../../core/coordinator/failure.ts';
+import { OperationError } from '../../core/failure.ts';
 import { GetResponse, GetResponse_State } from '../../gen/kindred/v1/kv.ts';
 import { ExpiryEvents, type ExpiryEventsDependencies, expiringKeysMax } from './expiry-events.ts';
 

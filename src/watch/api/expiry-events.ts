@@ -4,7 +4,7 @@
  */
 
 import { status } from '@grpc/grpc-js';
-import { grouped } from '../../core/coordinator/failure.ts';
+import { grouped } from '../../core/failure.ts';
 import type { Env } from '../../env/env.ts';
 import type { Timestamp } from '../../gen/google/protobuf/timestamp.ts';
 import { GetResponse, GetResponse_State } from '../../gen/kindred/v1/kv.ts';

@@ -5,7 +5,7 @@ import { contextTokens } from '../../../test/support/context-tokens.ts';
 import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
 import { passUntil, scriptedReplicas } from '../../../test/support/fakes/scripted-replicas.ts';
 import { testBucket } from '../../../test/support/grpc/client-port.ts';
-import { OperationError } from '../../core/coordinator/failure.ts';
+import { OperationError } from '../../core/failure.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { recordKeyOf } from '../../core/layout/record-key.ts';
 import { StreamTokens } from '../../scan/core/stream-tokens.ts';

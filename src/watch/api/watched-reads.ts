@@ -1,6 +1,6 @@
 /** The reads that a node makes on behalf of watches. */
 
-import { OperationError } from '../../core/coordinator/failure.ts';
+import { OperationError } from '../../core/failure.ts';
 import { splitRecordKey } from '../../core/layout/record-key.ts';
 import { readRequest } from '../../linearizable/core/key-request.ts';
 import type { GetResponse } from '../../gen/kindred/v1/kv.ts';

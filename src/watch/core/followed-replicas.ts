@@ -7,7 +7,7 @@
  */
 
 import type { Crc32 } from '../../core/binary.ts';
-import type { ResponseGroup } from '../../core/coordinator/consistency-level.ts';
+import type { ResponseGroup } from '../../core/consistency-level.ts';
 import type { NodeId, PartitionId } from '../../core/identity.ts';
 
 export type ReplicasOf = (partition: PartitionId) => readonly NodeId[];

@@ -1,4 +1,4 @@
-import { quorumOf } from '../../../src/core/coordinator/consistency-level.ts';
+import { quorumOf } from '../../../src/core/consistency-level.ts';
 import type { NodeId } from '../../../src/core/identity.ts';
 import type { ClusterMap, Owners, VoterEntry } from './cluster-map.ts';
 import { crash } from './faults.ts';

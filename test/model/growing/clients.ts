@@ -6,8 +6,8 @@ import {
   lackingGroup,
   type ResponseGroup,
   requirementOf,
-} from '../../../src/core/coordinator/consistency-level.ts';
-import { WriteCore } from '../../../src/core/coordinator/write-core.ts';
+} from '../../../src/core/consistency-level.ts';
+import { WriteCore } from '../../../src/coordinator/core/write-core.ts';
 import type { NodeId } from '../../../src/core/identity.ts';
 import type { OwnerLevel } from './check.ts';
 import { type ClusterMap, isOwner, nextOwners, ownerSets } from './cluster-map.ts';

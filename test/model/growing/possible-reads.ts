@@ -1,6 +1,6 @@
 /** Checks whether any possible read would violate a guarantee. Actual reads are too rare, and their repairs hide bugs. */
 
-import { lackingGroup } from '../../../src/core/coordinator/consistency-level.ts';
+import { lackingGroup } from '../../../src/core/consistency-level.ts';
 import type { NodeId } from '../../../src/core/identity.ts';
 import type { OwnerLevel } from './check.ts';
 import { groupsFor } from './clients.ts';

@@ -4,7 +4,7 @@
  * decided when a majority has accepted it.
  */
 
-import { quorumOf } from '../../../src/core/coordinator/consistency-level.ts';
+import { quorumOf } from '../../../src/core/consistency-level.ts';
 import type { NodeId } from '../../../src/core/identity.ts';
 import { nextMap } from './change.ts';
 import { type ClusterMap, describeMap } from './cluster-map.ts';

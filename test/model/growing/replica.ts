@@ -1,6 +1,6 @@
 /** The replica role, which serves calls, copies and transfers records, and replays hints. */
 
-import { countIn, lackingGroup, quorumOf } from '../../../src/core/coordinator/consistency-level.ts';
+import { countIn, lackingGroup, quorumOf } from '../../../src/core/consistency-level.ts';
 import { hear, reroute } from './clients.ts';
 import { isNextOwner, isOwner, nextOwners, type Owners, ownerSets } from './cluster-map.ts';
 import { type HeldRecord, mergeHeld, nothingHeld } from './held-record.ts';

@@ -7,7 +7,7 @@ import {
   localSetOf,
   type ResponseGroup,
   requirementOf,
-} from '../../../src/core/coordinator/consistency-level.ts';
+} from '../../../src/core/consistency-level.ts';
 import type { NodeId } from '../../../src/core/identity.ts';
 import type { Level } from './check.ts';
 import type { ClusterMap } from './state.ts';

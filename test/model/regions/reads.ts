@@ -4,7 +4,7 @@ import {
   lackingGroup,
   nodesWithin,
   restoreGroupsOf,
-} from '../../../src/core/coordinator/consistency-level.ts';
+} from '../../../src/core/consistency-level.ts';
 import type { NodeId } from '../../../src/core/identity.ts';
 import { type HeldRecord, isSameHeld, mergeHeld, nothingHeld } from '../growing/held-record.ts';
 import type { Level } from './check.ts';

@@ -1,6 +1,6 @@
 /** A client that watches all keys, and the node that serves it. Mirrors `src/watch/watch-run.ts` and `watch-round.ts`. */
 
-import { quorumOf } from '../../../src/core/coordinator/consistency-level.ts';
+import { quorumOf } from '../../../src/core/consistency-level.ts';
 import type { NodeId } from '../../../src/core/identity.ts';
 import { stableOwnerClass } from '../../../src/core/layout/owner-class.ts';
 import { recordKeysOf } from '../../../src/core/layout/record-key.ts';

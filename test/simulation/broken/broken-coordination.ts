@@ -2,8 +2,8 @@
 
 import type { BrokenVersion } from './broken-version.ts';
 
-const readCore = 'src/core/coordinator/read-core.ts';
-const writeCore = 'src/core/coordinator/write-core.ts';
+const readCore = 'src/coordinator/core/read-core.ts';
+const writeCore = 'src/coordinator/core/write-core.ts';
 const writes = 'src/coordinator/replicated-write.ts';
 const startWindow = 'src/core/causality/start-window.ts';
 const reads = 'src/coordinator/read-coordinator.ts';

@@ -2,7 +2,7 @@
 
 import type { BrokenVersion } from './broken-version.ts';
 
-const levels = 'src/core/coordinator/consistency-level.ts';
+const levels = 'src/core/consistency-level.ts';
 const reads = 'src/coordinator/read-coordinator.ts';
 const relay = 'src/coordinator/region-relay.ts';
 const coordinator = 'src/coordinator/coordinator.ts';

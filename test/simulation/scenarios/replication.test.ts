@@ -9,8 +9,8 @@ import type {
 } from '../../../src/coordinator/operation.ts';
 import type { Causality } from '../../../src/core/causality/coordinated-write.ts';
 import { type CausalContext, contextOf } from '../../../src/core/causality/record.ts';
-import type { ConsistencyLevel } from '../../../src/core/coordinator/consistency-level.ts';
-import { OperationError } from '../../../src/core/coordinator/failure.ts';
+import type { ConsistencyLevel } from '../../../src/core/consistency-level.ts';
+import { OperationError } from '../../../src/core/failure.ts';
 import type { Bucket } from '../../../src/core/layout/bucket.ts';
 import { recordKeyOf } from '../../../src/core/layout/record-key.ts';
 import { Value } from '../../../src/gen/kindred/v1/types.ts';

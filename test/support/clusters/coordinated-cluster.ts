@@ -8,13 +8,13 @@ import type { CoordinatingReplica, PlacingLayout } from '../../../src/coordinato
 import { contextOf, type VersionedRecord } from '../../../src/core/causality/record.ts';
 import { encodeRecord } from '../../../src/core/causality/record-codec.ts';
 import { type ChangeStep, partitionOwners } from '../../../src/core/cluster-map/cluster-map.ts';
-import type { ConsistencyLevel } from '../../../src/core/coordinator/consistency-level.ts';
-import { type Failure, OperationError } from '../../../src/core/coordinator/failure.ts';
+import type { ConsistencyLevel } from '../../../src/core/consistency-level.ts';
+import { type Failure, OperationError } from '../../../src/core/failure.ts';
 import type {
   CoordinatedWrite,
   Queued,
   WrittenVersion,
-} from '../../../src/core/coordinator/write-outcome.ts';
+} from '../../../src/replica/core/write-outcome.ts';
 import { type NodeId, nodeId, replicaId } from '../../../src/core/identity.ts';
 import type { Bucket } from '../../../src/core/layout/bucket.ts';
 import { stableOwnerClass } from '../../../src/core/layout/owner-class.ts';

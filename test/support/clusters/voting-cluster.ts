@@ -18,7 +18,7 @@ import {
   survivorsOf,
 } from '../../../src/core/cluster-map/paxos/voters.ts';
 import { recoveredMap, recoveredNumber } from '../../../src/core/cluster-map/recovered-map.ts';
-import { quorumOf } from '../../../src/core/coordinator/consistency-level.ts';
+import { quorumOf } from '../../../src/core/consistency-level.ts';
 import { type NodeId, nodeId, replicaId } from '../../../src/core/identity.ts';
 import type { MapVote, VoteOnMap } from '../../../src/gen/kindred/peer/v1/peer.ts';
 import { MapKeeper } from '../../../src/reconfiguration/cluster-map/map-keeper.ts';

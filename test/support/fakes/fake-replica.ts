@@ -12,7 +12,7 @@ import {
 } from '../../../src/coordinator/replica-client.ts';
 import { mergeRecords, type VersionedRecord } from '../../../src/core/causality/record.ts';
 import { decodeRecord, encodeRecord } from '../../../src/core/causality/record-codec.ts';
-import type { ReplicaFailureReason } from '../../../src/core/coordinator/failure.ts';
+import type { ReplicaFailureReason } from '../../../src/core/failure.ts';
 import type { NodeId } from '../../../src/core/identity.ts';
 import type { Env } from '../../../src/env/env.ts';
 

@@ -1,5 +1,5 @@
 import type { TransactionDependencies } from '../../../src/transaction/api/transaction-call.ts';
-import { OperationError } from '../../../src/core/coordinator/failure.ts';
+import { OperationError } from '../../../src/core/failure.ts';
 import type { KeyOperations } from '../../../src/linearizable/key-operation.ts';
 
 const unexpected = (): Promise<never> => Promise.reject(new Error('this test has no linearizable bucket'));

@@ -5,7 +5,7 @@ import { HybridClock } from '../../../src/core/causality/clocks.ts';
 import type { WriteIntent } from '../../../src/core/causality/coordinated-write.ts';
 import type { CausalContext, VersionedRecord } from '../../../src/core/causality/record.ts';
 import { encodeRecord } from '../../../src/core/causality/record-codec.ts';
-import type { HintedWrite } from '../../../src/core/coordinator/write-outcome.ts';
+import type { HintedWrite } from '../../../src/replica/core/write-outcome.ts';
 import { type NodeId, nodeId } from '../../../src/core/identity.ts';
 import type { Bucket } from '../../../src/core/layout/bucket.ts';
 import { systemEnv } from '../../../src/env/system-env.ts';

@@ -19,8 +19,8 @@ import {
   type VersionedRecord,
   versionOfRequest,
 } from '../../../src/core/causality/record.ts';
-import { OperationError } from '../../../src/core/coordinator/failure.ts';
-import { failureOfWrite } from '../../../src/core/coordinator/write-outcome.ts';
+import { OperationError } from '../../../src/core/failure.ts';
+import { failureOfWrite } from '../../../src/replica/core/write-outcome.ts';
 import { nodeId, replicaId } from '../../../src/core/identity.ts';
 
 const self = nodeId('n1');

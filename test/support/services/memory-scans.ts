@@ -3,7 +3,7 @@
 import { crc32 } from 'node:zlib';
 import type { ScanDependencies } from '../../../src/scan/api/scan-stream.ts';
 import { compareBytes } from '../../../src/core/bytes.ts';
-import type { Strength } from '../../../src/core/coordinator/consistency-level.ts';
+import type { Strength } from '../../../src/core/consistency-level.ts';
 import { partitionId } from '../../../src/core/identity.ts';
 import { isInRange } from '../../../src/scan/core/key-range.ts';
 import { scanTokenForm } from '../../../src/scan/core/resume-token.ts';

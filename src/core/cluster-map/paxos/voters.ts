@@ -7,7 +7,7 @@
  * ensures that any two proposals have a voter in common.
  */
 
-import { quorumOf } from '../../coordinator/consistency-level.ts';
+import { quorumOf } from '../../consistency-level.ts';
 import type { NodeId } from '../../identity.ts';
 import { regionsOf } from '../../layout/regions.ts';
 import { type ClusterMap, type MapMember, membersOf, type VoterEntry } from '../cluster-map.ts';

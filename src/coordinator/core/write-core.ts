@@ -6,8 +6,8 @@
  * done when every group has its required responses.
  */
 
-import { assert } from '../assert.ts';
-import type { NodeId } from '../identity.ts';
+import { assert } from '../../core/assert.ts';
+import type { NodeId } from '../../core/identity.ts';
 import {
   allBits,
   bitsOfGroups,
@@ -15,9 +15,9 @@ import {
   type RegionOf,
   type ResponseGroup,
   replicasMax,
-} from './consistency-level.ts';
-import type { ReplicaFailure, ReplicaFailureReason } from './failure.ts';
-import { type OperationError, type Shortfall, shortfallOf, unmetLevel } from './failure.ts';
+} from '../../core/consistency-level.ts';
+import type { ReplicaFailure, ReplicaFailureReason } from '../../core/failure.ts';
+import { type OperationError, type Shortfall, shortfallOf, unmetLevel } from '../../core/failure.ts';
 import { replaceable } from './regional-handoff.ts';
 
 export type WriteStep =

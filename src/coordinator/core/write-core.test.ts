@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { type NodeId, nodeId } from '../identity.ts';
+import { type NodeId, nodeId } from '../../core/identity.ts';
 import { WriteCore, type WriteCoreOptions } from './write-core.ts';
 
 const replicas = ['A', 'B', 'C'].map(nodeId);

@@ -3,11 +3,11 @@
  * fallback node.
  */
 
-import type { Dot } from '../causality/clocks.ts';
-import type { AppliedWrite, WriteDecision } from '../causality/coordinated-write.ts';
-import { type CausalContext, siblingsOf, type VersionedRecord } from '../causality/record.ts';
-import type { Bucket } from '../layout/bucket.ts';
-import type { Failure } from './failure.ts';
+import type { Dot } from '../../core/causality/clocks.ts';
+import type { AppliedWrite, WriteDecision } from '../../core/causality/coordinated-write.ts';
+import { type CausalContext, siblingsOf, type VersionedRecord } from '../../core/causality/record.ts';
+import type { Bucket } from '../../core/layout/bucket.ts';
+import type { Failure } from '../../core/failure.ts';
 
 /** A version that this node created and stored, either now or during an earlier attempt of the same request. */
 export interface WrittenVersion extends Pick<AppliedWrite, 'made'> {

@@ -3,8 +3,8 @@
  * been applied. `src/grpc-server/status.ts` maps failures to gRPC, and `docs/reference/errors.md` documents them.
  */
 
-import type { VersionedRecord } from '../causality/record.ts';
-import type { NodeId } from '../identity.ts';
+import type { VersionedRecord } from './causality/record.ts';
+import type { NodeId } from './identity.ts';
 import {
   countIn,
   type Demand,

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { nodeId } from '../identity.ts';
+import { nodeId } from './identity.ts';
 import {
   type ConsistencyLevel,
   quorumOf,

@@ -8,7 +8,7 @@
  * (`localSetOf`). EACH_QUORUM splits each replica set into one group per region.
  */
 
-import type { NodeId } from '../identity.ts';
+import type { NodeId } from './identity.ts';
 
 export type ConsistencyLevel =
   | 'any'

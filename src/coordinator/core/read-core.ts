@@ -10,10 +10,10 @@
  *   never count toward the level, and are never repaired.
  */
 
-import { assert } from '../assert.ts';
-import { emptyClock } from '../causality/clocks.ts';
-import { clockReaches, mergeRecords, type VersionedRecord } from '../causality/record.ts';
-import type { NodeId } from '../identity.ts';
+import { assert } from '../../core/assert.ts';
+import { emptyClock } from '../../core/causality/clocks.ts';
+import { clockReaches, mergeRecords, type VersionedRecord } from '../../core/causality/record.ts';
+import type { NodeId } from '../../core/identity.ts';
 import {
   allBits,
   bitsOfGroups,
@@ -22,8 +22,8 @@ import {
   lackingGroup,
   type ResponseGroup,
   replicasMax,
-} from './consistency-level.ts';
-import { type ReplicaFailure, type ReplicaFailureReason, type Shortfall, shortfallOf } from './failure.ts';
+} from '../../core/consistency-level.ts';
+import { type ReplicaFailure, type ReplicaFailureReason, type Shortfall, shortfallOf } from '../../core/failure.ts';
 import type { ReadCoreOptions, ReadStep } from './read-options.ts';
 
 /** A hash of a record's bytes. Equal digests mean equal records, and `absentDigest` means no record. */

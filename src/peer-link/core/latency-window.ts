@@ -3,7 +3,7 @@
  * determines when to hedge a request (Dean and Barroso, "The Tail at Scale", 2013).
  */
 
-import { assert } from '../assert.ts';
+import { assert } from '../../core/assert.ts';
 
 export interface LatencyWindowOptions {
   /** The window size. The default of 256 samples is enough for a 95th percentile and cheap enough to sort periodically. */

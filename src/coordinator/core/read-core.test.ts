@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
-import { joinClocks, type VectorClock } from '../causality/clocks.ts';
-import type { CausalContext, VersionedRecord } from '../causality/record.ts';
-import { nodeId, replicaId } from '../identity.ts';
+import { joinClocks, type VectorClock } from '../../core/causality/clocks.ts';
+import type { CausalContext, VersionedRecord } from '../../core/causality/record.ts';
+import { nodeId, replicaId } from '../../core/identity.ts';
 import { absentDigest, ReadCore } from './read-core.ts';
 import type { ReadCoreOptions, ReadStep } from './read-options.ts';
 

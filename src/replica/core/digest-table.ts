@@ -5,7 +5,7 @@
  * The table is divided into segments that double independently, so it starts small and never pauses for long.
  */
 
-import type { Token } from './layout/token.ts';
+import type { Token } from '../../core/layout/token.ts';
 
 /** An entry consists of the two halves of the key's hash and the two halves of the digest. */
 const entryWords = 4;
