@@ -1,7 +1,7 @@
-/** Runs this node's side of the storage format negotiation (core/membership/storage-format.ts). */
+/** Runs this node's side of the storage format negotiation (membership/core/storage-format.ts). */
 
 import { closedEpochsFormat, firstFormat } from '../core/format-numbers.ts';
-import type { GossipState, MemberNews } from '../core/membership/gossip-state.ts';
+import type { GossipState, MemberNews } from './core/gossip-state.ts';
 import {
   encodeFormatEntry,
   formatIn,
@@ -10,7 +10,7 @@ import {
   type StorageFormats,
   targetFormat,
   writtenIn,
-} from '../core/membership/storage-format.ts';
+} from './core/storage-format.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
 import type { Logger } from '../observe/log.ts';
 import { formatOf, newestFormatOf } from '../peer-link/compatibility.ts';

@@ -1,5 +1,5 @@
 /**
- * A storage format that the cluster adopts only when a client first needs it (core/membership/storage-format.ts). Until then, the
+ * A storage format that the cluster adopts only when a client first needs it (membership/core/storage-format.ts). Until then, the
  * cluster can be downgraded.
  */
 

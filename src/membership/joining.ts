@@ -4,7 +4,7 @@
  */
 
 import type { NodeId } from '../core/identity.ts';
-import { type PeerRegions, regionRoundTripMsMax } from '../core/membership/peer-regions.ts';
+import { type PeerRegions, regionRoundTripMsMax } from './core/peer-regions.ts';
 import type { Env, Timer } from '../env/env.ts';
 import type { Logger } from '../observe/log.ts';
 

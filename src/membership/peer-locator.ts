@@ -17,7 +17,7 @@ import {
   isSameAddress,
   type MemberAddress,
 } from '../core/cluster-map/member-address.ts';
-import { isSameProcess } from '../core/membership/store-process.ts';
+import { isSameProcess } from './core/store-process.ts';
 import type { Env } from '../env/env.ts';
 import type { Network } from '../env/network.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';

@@ -8,7 +8,7 @@ import type { Alarm } from '../core/alarm.ts';
 import { offeredMicros } from '../core/causality/start-window.ts';
 import type { MemberAddress } from '../core/cluster-map/member-address.ts';
 import type { NodeId } from '../core/identity.ts';
-import type { ProbeCounts } from '../core/membership/failure-detector.ts';
+import type { ProbeCounts } from './core/failure-detector.ts';
 import type { Timer } from '../env/env.ts';
 import type { FrameStream, Listener } from '../env/network.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';

@@ -1,11 +1,11 @@
 /**
- * Applies the rules in `core/membership/store-validity.ts`. Stops this node's store if it is invalid, and rejects peers whose
+ * Applies the rules in `membership/core/store-validity.ts`. Stops this node's store if it is invalid, and rejects peers whose
  * stores are invalid.
  */
 
 import type { ClusterLayout } from '../config/cluster-layout.ts';
 import { type NodeId, nodeId } from '../core/identity.ts';
-import { exclusionBy, isLost, mustDiscard, type StoreIds } from '../core/membership/store-validity.ts';
+import { exclusionBy, isLost, mustDiscard, type StoreIds } from './core/store-validity.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
 import type { Logger } from '../observe/log.ts';
 import { EngineError } from '../storage/engine.ts';

@@ -17,7 +17,7 @@ import { formatOfMap } from '../core/cluster-map/map-format.ts';
 import { membersAt } from '../core/cluster-map/member-address.ts';
 import { regionsFormat } from '../core/format-numbers.ts';
 import type { NodeId } from '../core/identity.ts';
-import { isLost } from '../core/membership/store-validity.ts';
+import { isLost } from '../membership/core/store-validity.ts';
 import { IdentityError } from '../storage/stores/identity-format.ts';
 import type { IdentityStore } from '../storage/stores/identity-store.ts';
 import type { Foundation } from './foundation.ts';

@@ -4,7 +4,7 @@
  */
 
 import { assert } from '../core/assert.ts';
-import { utf8Bytes } from '../core/membership/gossip-message.ts';
+import { utf8Bytes } from '../membership/core/gossip-message.ts';
 
 const varintType = 0;
 const fixed64Type = 1;

@@ -7,8 +7,8 @@
 
 import { assert } from '../core/assert.ts';
 import { LatencyWindow } from './core/latency-window.ts';
-import { PeerPace } from '../core/membership/peer-pace.ts';
-import { PeerSilence } from '../core/membership/peer-silence.ts';
+import { PeerPace } from './core/peer-pace.ts';
+import { PeerSilence } from './core/peer-silence.ts';
 import { RenewedMap } from '../core/renewed-map.ts';
 import { Backoff } from '../env/backoff.ts';
 import type { Env, Timer } from '../env/env.ts';

@@ -1,6 +1,6 @@
 /** The tombstone rules under test, and planted bugs that each break one rule. The model must find every bug here. */
 
-import type { HandshakeStore } from '../../src/core/membership/store-process.ts';
+import type { HandshakeStore } from '../../src/membership/core/store-process.ts';
 import {
   type MaturingExchange,
   matureExchange,

@@ -7,7 +7,7 @@ import {
   type HandshakeStore,
   isSameProcess,
   type StoreProcess,
-} from '../../src/core/membership/store-process.ts';
+} from '../../src/membership/core/store-process.ts';
 import type { EndedExchange, PeerExchanges } from '../../src/repair/core/peer-exchanges.ts';
 import type { Fence } from '../../src/repair/core/store-fence.ts';
 

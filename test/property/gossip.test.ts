@@ -1,4 +1,4 @@
-/** Checks the laws listed at the top of src/core/membership/gossip-state.ts. */
+/** Checks the laws listed at the top of src/membership/core/gossip-state.ts. */
 
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
@@ -8,8 +8,8 @@ import {
   entryBytes,
   type MemberDelta,
   type MemberDigest,
-} from '../../src/core/membership/gossip-message.ts';
-import { GossipState } from '../../src/core/membership/gossip-state.ts';
+} from '../../src/membership/core/gossip-message.ts';
+import { GossipState } from '../../src/membership/core/gossip-state.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
 
 const members = ['a', 'b', 'c', 'd', 'e'];

@@ -2,7 +2,7 @@
 
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { PhiAccrual, phiMax, phiOf } from '../../src/core/membership/phi-accrual.ts';
+import { PhiAccrual, phiMax, phiOf } from '../../src/membership/core/phi-accrual.ts';
 
 /** A direct port of `PhiAccrualFailureDetector.phi` from Akka 2.6. */
 function phiOfAkka(timeDiff: number, mean: number, stdDeviation: number): number {

@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { watchedSubset } from '../../src/core/membership/watched-subset.ts';
+import { watchedSubset } from '../../src/membership/core/watched-subset.ts';
 
 const members = fc.uniqueArray(fc.stringMatching(/^[a-z0-9]{1,8}$/), { minLength: 1, maxLength: 90 });
 const watchedMax = fc.constantFrom(4, 8, 16, 32);

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import type { Config } from '../../config/config.ts';
 import { type ClusterMap, decodeMap, membersOf } from '../../core/cluster-map/cluster-map.ts';
 import type { NodeId } from '../../core/identity.ts';
-import { isLost } from '../../core/membership/store-validity.ts';
+import { isLost } from '../../membership/core/store-validity.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { EngineError } from '../../storage/engine.ts';
 import { openEngine } from '../../storage/engines/open-engine.ts';

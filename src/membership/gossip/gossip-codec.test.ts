@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { MalformedError } from '../../core/binary.ts';
-import type { MemberDelta, MemberDigest } from '../../core/membership/gossip-message.ts';
+import type { MemberDelta, MemberDigest } from '../core/gossip-message.ts';
 import { GossipRequest, GossipResponse, Hello, HelloReply } from '../../gen/kindred/peer/v1/peer.ts';
 import { GossipCodec } from './gossip-codec.ts';
 

@@ -16,7 +16,7 @@ import {
   type StateEntry,
   utf8Bytes,
   valueBytesMax,
-} from '../../core/membership/gossip-message.ts';
+} from '../core/gossip-message.ts';
 import { Hello, HelloReply } from '../../gen/kindred/peer/v1/peer.ts';
 import { FrameWriter } from '../../peer-link/frame-writer.ts';
 

@@ -1,7 +1,7 @@
 /** Compares digests and exchanges deltas. A node has one instance, which serves both incoming and outgoing streams. */
 
-import type { MemberDelta } from '../../core/membership/gossip-message.ts';
-import type { GossipState, GossipStateCounters, MemberNews } from '../../core/membership/gossip-state.ts';
+import type { MemberDelta } from '../core/gossip-message.ts';
+import type { GossipState, GossipStateCounters, MemberNews } from '../core/gossip-state.ts';
 import type { Env } from '../../env/env.ts';
 import type { GossipCodec } from './gossip-codec.ts';
 

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
-import { GossipState } from '../../core/membership/gossip-state.ts';
+import { GossipState } from '../core/gossip-state.ts';
 import { MemoryNetwork } from '../../env/memory-network.ts';
 import type { FrameStream } from '../../env/network.ts';
 import { Hello } from '../../gen/kindred/peer/v1/peer.ts';

@@ -1,12 +1,12 @@
 /**
- * Runs gossip rounds (Scuttlebutt, see core/membership/gossip-state.ts). In each round, this node sends its digests to a peer. The
+ * Runs gossip rounds (Scuttlebutt, see membership/core/gossip-state.ts). In each round, this node sends its digests to a peer. The
  * response contains the entries that this node lacks, and requests those that the peer lacks. Streams stay open for a while,
  * because in a small cluster the same peers are chosen repeatedly.
  */
 
 import { assert } from '../../core/assert.ts';
 import { MalformedError } from '../../core/binary.ts';
-import { choosePartners } from '../../core/membership/gossip-partner.ts';
+import { choosePartners } from '../core/gossip-partner.ts';
 import type { Timer } from '../../env/env.ts';
 import type { Hello, HelloReply } from '../../gen/kindred/peer/v1/peer.ts';
 import { Dialer, type DialerDependencies, type Disconnect } from '../../peer-link/dialer.ts';

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { GossipState } from '../../core/membership/gossip-state.ts';
+import { GossipState } from '../core/gossip-state.ts';
 import { GossipedVerdicts } from './gossiped-verdicts.ts';
 
 const members = ['n1', 'n2', 'n3', 'n4'];

@@ -4,9 +4,9 @@
  * outlives the process that it describes.
  */
 
-import { utf8Bytes, valueBytesMax } from '../../core/membership/gossip-message.ts';
-import type { GossipState, MemberNews } from '../../core/membership/gossip-state.ts';
-import { type HeardVerdict, type Verdict, verdictsMax } from '../../core/membership/verdict.ts';
+import { utf8Bytes, valueBytesMax } from '../core/gossip-message.ts';
+import type { GossipState, MemberNews } from '../core/gossip-state.ts';
+import { type HeardVerdict, type Verdict, verdictsMax } from '../core/verdict.ts';
 import type { VerdictBoard } from './verdict-board.ts';
 
 /** These keys are part of the protocol. */

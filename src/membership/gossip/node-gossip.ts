@@ -3,7 +3,7 @@
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import type { GossipConfig } from '../../config/config.ts';
 import { encodeAddress } from '../../core/cluster-map/member-address.ts';
-import { GossipState, type MemberNews } from '../../core/membership/gossip-state.ts';
+import { GossipState, type MemberNews } from '../core/gossip-state.ts';
 import type { Env, Timer } from '../../env/env.ts';
 import type { FrameStream, Network } from '../../env/network.ts';
 import type { Hello } from '../../gen/kindred/peer/v1/peer.ts';

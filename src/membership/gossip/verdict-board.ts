@@ -1,6 +1,6 @@
 /** The interface between the failure detector and gossip. */
 
-import type { HeardVerdict, Verdict } from '../../core/membership/verdict.ts';
+import type { HeardVerdict, Verdict } from '../core/verdict.ts';
 
 /** Distributes verdicts and incarnations. Its information is secondhand and lags by a few gossip rounds. */
 export interface VerdictBoard {

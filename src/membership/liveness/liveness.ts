@@ -8,9 +8,9 @@ import {
   type DetectorAction,
   FailureDetector,
   type ProbeCounts,
-} from '../../core/membership/failure-detector.ts';
-import { PeerRegions, type RegionOfNode } from '../../core/membership/peer-regions.ts';
-import type { PeerState, WatchedChannel } from '../../core/membership/peer-suspicion.ts';
+} from '../core/failure-detector.ts';
+import { PeerRegions, type RegionOfNode } from '../core/peer-regions.ts';
+import type { PeerState, WatchedChannel } from '../core/peer-suspicion.ts';
 import type { Env, Timer } from '../../env/env.ts';
 import { noVerdictBoard, type VerdictBoard } from '../gossip/verdict-board.ts';
 

@@ -3,8 +3,8 @@
 import type { Config } from '../../config/config.ts';
 import { newestFormat } from '../../core/format-numbers.ts';
 import { nodeId } from '../../core/identity.ts';
-import { foundingFormatOf } from '../../core/membership/storage-format.ts';
-import { approversOf } from '../../core/membership/store-validity.ts';
+import { foundingFormatOf } from '../../membership/core/storage-format.ts';
+import { approversOf } from '../../membership/core/store-validity.ts';
 import type { FrameStream } from '../../env/network.ts';
 import { FormatAgreement } from '../../membership/format-agreement.ts';
 import { roundedFact } from '../../membership/gossip/node-gossip.ts';

@@ -7,7 +7,7 @@ import { ClusterTime } from '../../core/causality/cluster-time.ts';
 import { RequestMemory } from '../../core/causality/request-memory.ts';
 import { dataTypesFormat, groupsFormat, transactionsFormat } from '../../core/format-numbers.ts';
 import { partitionOf, tokenOf } from '../../core/layout/token.ts';
-import { MemberReleases } from '../../core/membership/member-releases.ts';
+import { MemberReleases } from '../../membership/core/member-releases.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { nameOf } from '../../env/key-name.ts';
 import { FormatOnDemand } from '../../membership/format-on-demand.ts';

@@ -6,7 +6,7 @@ import { type ClusterMap, decodeMap } from '../../core/cluster-map/cluster-map.t
 import { encodeAddress, type MemberAddress } from '../../core/cluster-map/member-address.ts';
 import { isFromOtherSideOfSplit } from '../../core/cluster-map/recovered-map.ts';
 import type { NodeId } from '../../core/identity.ts';
-import { mayAdoptMap } from '../../core/membership/stranger-map.ts';
+import { mayAdoptMap } from '../core/stranger-map.ts';
 import type { Env } from '../../env/env.ts';
 import type { FrameStream } from '../../env/network.ts';
 import { WaitRequest, WaitResponse } from '../../gen/kindred/peer/v1/peer.ts';

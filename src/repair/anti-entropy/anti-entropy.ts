@@ -11,7 +11,7 @@ import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { type NodeId, nodeId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { hasSameOwners } from '../../core/layout/same-owners.ts';
-import type { StoreProcess } from '../../core/membership/store-process.ts';
+import type { StoreProcess } from '../../membership/core/store-process.ts';
 import { type Throttle, unthrottled } from '../../core/rate-limit/throttle.ts';
 import type { ReportedStore } from '../core/complete-history.ts';
 import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';

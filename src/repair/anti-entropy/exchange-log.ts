@@ -15,7 +15,7 @@ import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { type ClusterMap, encodeMap } from '../../core/cluster-map/cluster-map.ts';
 import { type NodeId, storeOf } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
-import type { HandshakeStore } from '../../core/membership/store-process.ts';
+import type { HandshakeStore } from '../../membership/core/store-process.ts';
 import {
   collectableBefore,
   type EndedExchange,

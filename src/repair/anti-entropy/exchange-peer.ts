@@ -5,7 +5,7 @@
 
 import type { PartitionId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
-import type { StoreProcess } from '../../core/membership/store-process.ts';
+import type { StoreProcess } from '../../membership/core/store-process.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
 import type { ListingPage } from '../core/listing-difference.ts';
 import type { TreeLevel } from '../core/merkle-tree.ts';

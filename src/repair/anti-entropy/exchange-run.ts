@@ -7,7 +7,7 @@ import type { NodeId, PartitionId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
-import { isSameProcess, type StoreProcess } from '../../core/membership/store-process.ts';
+import { isSameProcess, type StoreProcess } from '../../membership/core/store-process.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
 import type { ReportedStore } from '../core/complete-history.ts';
 import { closestHashes, Exchange } from '../core/exchange.ts';

@@ -3,7 +3,7 @@ import { beforeEach, expect, test } from 'vitest';
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { nodeId } from '../../core/identity.ts';
 import { stableOwnerClass } from '../../core/layout/owner-class.ts';
-import type { HandshakeStore } from '../../core/membership/store-process.ts';
+import type { HandshakeStore } from '../../membership/core/store-process.ts';
 import type { FencedStore } from '../core/store-fence.ts';
 import { systemEnv } from '../../env/system-env.ts';
 import { GroupCommit } from '../../storage/engines/group-commit.ts';

@@ -3,7 +3,7 @@
 import type { BrokenVersion } from './broken-version.ts';
 
 const trees = 'src/repair/anti-entropy/replica-trees.ts';
-const suspicion = 'src/core/membership/peer-suspicion.ts';
+const suspicion = 'src/membership/core/peer-suspicion.ts';
 const tombstone = 'src/repair/core/tombstone.ts';
 const liveness = 'src/membership/liveness/liveness.ts';
 

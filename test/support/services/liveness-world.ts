@@ -1,7 +1,7 @@
 /** A failure detector with scripted peers and a suspicion board that the test controls. */
 
-import type { RegionOfNode } from '../../../src/core/membership/peer-regions.ts';
-import type { HeardVerdict, Verdict } from '../../../src/core/membership/verdict.ts';
+import type { RegionOfNode } from '../../../src/membership/core/peer-regions.ts';
+import type { HeardVerdict, Verdict } from '../../../src/membership/core/verdict.ts';
 import type { VerdictBoard } from '../../../src/membership/gossip/verdict-board.ts';
 import {
   AccrualLiveness,

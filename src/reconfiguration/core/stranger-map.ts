@@ -4,8 +4,8 @@
  * clone of this cluster. Adopting that cluster's map would overwrite this cluster's members, buckets and permissions.
  */
 
-import { type ClusterMap, membersOf } from '../cluster-map/cluster-map.ts';
-import type { NodeId } from '../identity.ts';
+import { type ClusterMap, membersOf } from '../../core/cluster-map/cluster-map.ts';
+import type { NodeId } from '../../core/identity.ts';
 
 type KnownMap = Pick<ClusterMap, 'number' | 'origin' | 'partitions' | 'present' | 'change'>;
 

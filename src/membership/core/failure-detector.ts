@@ -6,7 +6,7 @@
  * The result affects routing and hints but never ownership, so a mistake costs time, not data.
  */
 
-import { assert } from '../assert.ts';
+import { assert } from '../../core/assert.ts';
 import { LocalHealth } from './local-health.ts';
 import type { PeerRegions } from './peer-regions.ts';
 import {

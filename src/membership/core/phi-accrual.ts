@@ -8,7 +8,7 @@
  * Akka computes e^-x and divides, which can underflow or overflow. This form is equivalent and avoids both.
  */
 
-import { assert } from '../assert.ts';
+import { assert } from '../../core/assert.ts';
 
 export interface PhiAccrualOptions {
   /** The configured heartbeat interval. It serves as the initial estimate of the mean. */

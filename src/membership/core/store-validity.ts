@@ -1,8 +1,8 @@
 /** The rules that decide whether a node may keep using its data directory. */
 
-import type { ClusterMap } from '../cluster-map/cluster-map.ts';
-import { hasTransferredAllData } from '../cluster-map/removal.ts';
-import type { NodeId } from '../identity.ts';
+import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
+import { hasTransferredAllData } from '../../core/cluster-map/removal.ts';
+import type { NodeId } from '../../core/identity.ts';
 
 /** A store's current replica ID, and its ID before it was copied or rolled back (0 if the ID has never changed). */
 export interface StoreIds {

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import type { MapMember } from '../cluster-map/cluster-map.ts';
-import { nodeId } from '../identity.ts';
+import type { MapMember } from '../../core/cluster-map/cluster-map.ts';
+import { nodeId } from '../../core/identity.ts';
 import { mayAdoptMap } from './stranger-map.ts';
 
 const mapOf = (number: number, origin: string, ...ids: string[]) => ({

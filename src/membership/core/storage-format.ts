@@ -10,8 +10,8 @@
  * A cluster that is founded with regions skips both steps, because no older release can start with its configuration.
  */
 
-import { type ClusterMap, hasRegions } from '../cluster-map/cluster-map.ts';
-import { firstFormat, regionsFormat } from '../format-numbers.ts';
+import { type ClusterMap, hasRegions } from '../../core/cluster-map/cluster-map.ts';
+import { firstFormat, regionsFormat } from '../../core/format-numbers.ts';
 
 export interface StorageFormats {
   /** The newest format that the member's release can read. */

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import type { ClusterMap } from '../cluster-map/cluster-map.ts';
-import { nodeId } from '../identity.ts';
+import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
+import { nodeId } from '../../core/identity.ts';
 import { approversOf, exclusionBy, mustDiscard } from './store-validity.ts';
 
 const [n1, n2, n3] = [nodeId('n1'), nodeId('n2'), nodeId('n3')];

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { firstFormat } from '../format-numbers.ts';
+import { firstFormat } from '../../core/format-numbers.ts';
 import { targetFormat } from './storage-format.ts';
 
 test.each<[string, number, number[], (number | undefined)[], number]>([

@@ -3,7 +3,7 @@
  * protocol: receivers reject anything that exceeds them.
  */
 
-import { varintLength } from '../binary.ts';
+import { varintLength } from '../../core/binary.ts';
 
 /** One piece of a member's state. The key determines the meaning of the value. */
 export interface StateEntry {

@@ -13,7 +13,7 @@
  * This module doesn't decide which nodes are up or which nodes own a key.
  */
 
-import { assert } from '../assert.ts';
+import { assert } from '../../core/assert.ts';
 import {
   deltaOverheadBytes,
   digestBytes,
