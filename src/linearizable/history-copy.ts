@@ -7,7 +7,7 @@
  */
 
 import type { ClusterLayout } from '../config/cluster-layout.ts';
-import { copySources, type ReachableNodes } from '../core/cluster-map/copy-sources.ts';
+import { copySources, type ReachableNodes } from '../reconfiguration/core/copy-sources.ts';
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
 import type { NodeId } from '../core/identity.ts';
 import { keyRanges } from '../core/layout/bucket-ranges.ts';

@@ -1,7 +1,7 @@
 /** Sends requests from a leader or a reader to an acceptor, which may be this node or a peer. */
 
 import type { ClusterLayout } from '../config/cluster-layout.ts';
-import { keyRecoveryAdvice } from '../core/cluster-map/recovery-advice.ts';
+import { keyRecoveryAdvice } from '../reconfiguration/core/recovery-advice.ts';
 import type { Queued } from '../replica/core/write-outcome.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { AskedOwner, AskedResponse, OwnerReply, OwnRecords } from './core/owner-query.ts';

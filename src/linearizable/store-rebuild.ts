@@ -9,7 +9,7 @@
  */
 
 import type { ClusterLayout } from '../config/cluster-layout.ts';
-import type { CopyCounts, CopyRequest } from '../core/cluster-map/copy-sources.ts';
+import type { CopyCounts, CopyRequest } from '../reconfiguration/core/copy-sources.ts';
 import { isAwaitingVote } from '../core/cluster-map/voting-stores.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
 import { stableClassOf } from '../core/layout/owner-class.ts';

@@ -1,7 +1,7 @@
 /** Membership problems that need an operator's attention. */
 
 import type { Alarm } from '../core/alarm.ts';
-import { clusterRecoveryAdvice } from '../core/cluster-map/recovery-advice.ts';
+import { clusterRecoveryAdvice } from '../reconfiguration/core/recovery-advice.ts';
 import { isAwaitingVote } from '../core/cluster-map/voting-stores.ts';
 import type { NodeParts } from './wiring/wiring.ts';
 

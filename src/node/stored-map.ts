@@ -4,7 +4,7 @@ import {
   canonicalConfiguration,
   configurationDifferences,
 } from '../config/config.ts';
-import { mayStartWithJoinedMap } from '../core/cluster-map/change-duties.ts';
+import { mayStartWithJoinedMap } from '../reconfiguration/core/change-duties.ts';
 import {
   type ClusterMap,
   decodeMap,
@@ -13,7 +13,7 @@ import {
   type MapMember,
   membersOf,
 } from '../core/cluster-map/cluster-map.ts';
-import { formatOfMap } from '../core/cluster-map/map-format.ts';
+import { formatOfMap } from '../reconfiguration/core/map-format.ts';
 import { membersAt } from '../core/cluster-map/member-address.ts';
 import { regionsFormat } from '../core/format-numbers.ts';
 import type { NodeId } from '../core/identity.ts';

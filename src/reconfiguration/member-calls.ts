@@ -1,6 +1,6 @@
 /** Requests between members about the cluster map and about the progress of a change. */
 
-import type { ChangeReports } from '../core/cluster-map/change-steps.ts';
+import type { ChangeReports } from './core/change-steps.ts';
 import { type ClusterMap, membersOf } from '../core/cluster-map/cluster-map.ts';
 import type { MemberAddress } from '../core/cluster-map/member-address.ts';
 import type { NodeId } from '../core/identity.ts';

@@ -1,5 +1,5 @@
 /**
- * Checks that src/core/cluster-map/paxos stays safe despite message, process and disk faults.
+ * Checks that src/reconfiguration/core/paxos stays safe despite message, process and disk faults.
  *
  * @module-tag slow
  */

@@ -4,7 +4,7 @@ import { parse } from 'yaml';
 import { asWritten, settingsOf } from '../../config/config.ts';
 import { ConfigError } from '../../config/config-error.ts';
 import { parseConfig } from '../../config/parse-config.ts';
-import { type BucketSettings, copiesProblem } from '../../core/cluster-map/change-bucket.ts';
+import { type BucketSettings, copiesProblem } from '../../reconfiguration/core/change-bucket.ts';
 import {
   type ClusterMap,
   hasRegions,
@@ -12,7 +12,7 @@ import {
   membersOf,
   targetOf,
 } from '../../core/cluster-map/cluster-map.ts';
-import { firstRegionOf } from '../../core/cluster-map/region-copies.ts';
+import { firstRegionOf } from '../../reconfiguration/core/region-copies.ts';
 import { invalid, OperationError } from '../../core/failure.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { parseRegionCopies } from '../../core/layout/regions.ts';

@@ -9,7 +9,7 @@ import {
   hasRegions,
   type MapMember,
 } from '../../core/cluster-map/cluster-map.ts';
-import { regionLosses } from '../../core/cluster-map/region-loss.ts';
+import { regionLosses } from '../../reconfiguration/core/region-loss.ts';
 import { invalid } from '../../core/failure.ts';
 import { nodeId } from '../../core/identity.ts';
 import { revisionFloor } from '../../linearizable/core/revision-floor.ts';

@@ -1,7 +1,7 @@
 /** Converts between membership plans and their messages in cluster.proto. */
 
 import type { Arrangement } from '../../core/cluster-map/cluster-map.ts';
-import { majorityLevels } from '../../core/cluster-map/region-plan.ts';
+import { majorityLevels } from '../../reconfiguration/core/region-plan.ts';
 import { invalid } from '../../core/failure.ts';
 import { nodeId } from '../../core/identity.ts';
 import { replicationText } from '../../core/layout/regions.ts';

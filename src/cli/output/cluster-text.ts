@@ -204,7 +204,7 @@ export function progressText(status: ClusterStatus): string {
   }
   const isNew = takenMs !== undefined && takenMs < connectedWithinMs;
   const reasons = waitsFor.filter(
-    // Omit "copying", which the percentage already shows. The reason strings come from core/cluster-map/change-steps.ts.
+    // Omit "copying", which the percentage already shows. The reason strings come from reconfiguration/core/change-steps.ts.
     (reason) => !reason.endsWith(': copying') && !(isNew && reason.endsWith('cannot be reached')),
   );
   return [parts.join(', '), ...reasons].join('; ');

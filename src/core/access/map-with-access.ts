@@ -1,7 +1,7 @@
 /** Applies permission changes to the cluster map. Such a change moves no data, so it takes one step and is allowed at any time. */
 
-import type { BucketChange } from '../cluster-map/change-bucket.ts';
-import { followedBy } from '../cluster-map/change-steps.ts';
+import type { BucketChange } from '../../reconfiguration/core/change-bucket.ts';
+import { followedBy } from '../../reconfiguration/core/change-steps.ts';
 import type { ClusterMap } from '../cluster-map/cluster-map.ts';
 import type { AccessPolicy } from './access-policy.ts';
 import { type AccessChange, changeAccess } from './change-access.ts';

@@ -3,7 +3,7 @@
 import type { KeyValueService } from '../../api/key-value/key-value-service.ts';
 import { readFromLeader, unlessFailed } from '../../watch/api/watched-reads.ts';
 import type { ContextTokens } from '../../core/causality/record-codec.ts';
-import { bucketsToForget } from '../../core/cluster-map/deleted-buckets.ts';
+import { bucketsToForget } from '../../reconfiguration/core/deleted-buckets.ts';
 import type { DiskLevels } from '../../core/disk-reserve.ts';
 import { stableClassOf } from '../../core/layout/owner-class.ts';
 import { KeyCollection } from '../../linearizable/key-collection.ts';

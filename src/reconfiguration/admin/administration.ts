@@ -12,12 +12,12 @@
 
 import type { AccessPolicy } from '../../core/access/access-policy.ts';
 import type { AccessChange } from '../../core/access/change-access.ts';
-import type { BucketSettings } from '../../core/cluster-map/change-bucket.ts';
+import type { BucketSettings } from '../core/change-bucket.ts';
 import type { Arrangement, ClusterMap, MapMember } from '../../core/cluster-map/cluster-map.ts';
-import type { CopiesLeft } from '../../core/cluster-map/copies-left.ts';
-import type { PlannedMoves } from '../../core/cluster-map/planned-moves.ts';
-import type { RegionLoss } from '../../core/cluster-map/region-loss.ts';
-import type { RegionRequest } from '../../core/cluster-map/region-plan.ts';
+import type { CopiesLeft } from '../core/copies-left.ts';
+import type { PlannedMoves } from '../core/planned-moves.ts';
+import type { RegionLoss } from '../core/region-loss.ts';
+import type { RegionRequest } from '../core/region-plan.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import type { ChangeProgress } from '../../gen/kindred/peer/v1/peer.ts';

@@ -10,14 +10,14 @@ import {
   changeBucket,
   deleteBucket,
   hasBucket,
-} from '../../core/cluster-map/change-bucket.ts';
-import { type ChangeRequest, planChange, startPlan } from '../../core/cluster-map/change-plan.ts';
-import { abortChange, type MapDraft, nextStepOf } from '../../core/cluster-map/change-steps.ts';
+} from '../core/change-bucket.ts';
+import { type ChangeRequest, planChange, startPlan } from '../core/change-plan.ts';
+import { abortChange, type MapDraft, nextStepOf } from '../core/change-steps.ts';
 import { type ClusterMap, type MapMember, membersOf } from '../../core/cluster-map/cluster-map.ts';
-import { lowDiskNotes } from '../../core/cluster-map/full-replicas.ts';
-import { formatOfMap } from '../../core/cluster-map/map-format.ts';
-import { clusterRecoveryAdvice } from '../../core/cluster-map/recovery-advice.ts';
-import { plannedLosses, regionsGivenUp } from '../../core/cluster-map/region-loss.ts';
+import { lowDiskNotes } from '../core/full-replicas.ts';
+import { formatOfMap } from '../core/map-format.ts';
+import { clusterRecoveryAdvice } from '../core/recovery-advice.ts';
+import { plannedLosses, regionsGivenUp } from '../core/region-loss.ts';
 import { quorumOf } from '../../core/consistency-level.ts';
 import type { DiskLevels } from '../../core/disk-reserve.ts';
 import { clusterMapFormat, regionsFormat } from '../../core/format-numbers.ts';

@@ -1,11 +1,11 @@
-/** Implements `Administration.recover`: the survivors agree on a map with new voters (core/cluster-map/recovered-map.ts). */
+/** Implements `Administration.recover`: the survivors agree on a map with new voters (reconfiguration/core/recovered-map.ts). */
 
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { type ClusterMap, hasRegions, membersOf } from '../../core/cluster-map/cluster-map.ts';
-import { copiesLeft } from '../../core/cluster-map/copies-left.ts';
-import { electorateOf } from '../../core/cluster-map/paxos/voters.ts';
-import { recoveredMap } from '../../core/cluster-map/recovered-map.ts';
-import { regionsGivenUp } from '../../core/cluster-map/region-loss.ts';
+import { copiesLeft } from '../core/copies-left.ts';
+import { electorateOf } from '../core/paxos/voters.ts';
+import { recoveredMap } from '../core/recovered-map.ts';
+import { regionsGivenUp } from '../core/region-loss.ts';
 import { closedEpochsFormat } from '../../core/format-numbers.ts';
 import type { NodeId } from '../../core/identity.ts';
 import { regionsOf } from '../../core/layout/regions.ts';

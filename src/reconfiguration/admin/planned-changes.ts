@@ -4,7 +4,7 @@
  */
 
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
-import type { ChangeRequest } from '../../core/cluster-map/change-plan.ts';
+import type { ChangeRequest } from '../core/change-plan.ts';
 import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
 
 /** Shares plans between members. `GossipState` implements it. */

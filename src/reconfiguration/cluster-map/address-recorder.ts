@@ -4,7 +4,7 @@
  */
 
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
-import { followedBy } from '../../core/cluster-map/change-steps.ts';
+import { followedBy } from '../core/change-steps.ts';
 import { mapAt } from '../../core/cluster-map/member-address.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { Env } from '../../env/env.ts';

@@ -4,7 +4,7 @@ import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { softwareVersion } from '../../config/software-version.ts';
 import { type ClusterMap, decodeMap } from '../../core/cluster-map/cluster-map.ts';
 import { encodeAddress, type MemberAddress } from '../../core/cluster-map/member-address.ts';
-import { isFromOtherSideOfSplit } from '../../core/cluster-map/recovered-map.ts';
+import { isFromOtherSideOfSplit } from '../core/recovered-map.ts';
 import type { NodeId } from '../../core/identity.ts';
 import { mayAdoptMap } from '../core/stranger-map.ts';
 import type { Env } from '../../env/env.ts';

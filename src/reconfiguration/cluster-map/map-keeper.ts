@@ -7,7 +7,7 @@
 
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { type ClusterMap, decodeMap, encodeMap } from '../../core/cluster-map/cluster-map.ts';
-import { formatOfMap } from '../../core/cluster-map/map-format.ts';
+import { formatOfMap } from '../core/map-format.ts';
 import { ReplicaError_Kind } from '../../gen/kindred/peer/v1/peer.ts';
 import { replicaError } from '../../peer-link/peer-calls.ts';
 import type { PeerCallHandlers } from '../../peer-link/served-calls.ts';

@@ -1,8 +1,8 @@
 /** Runs Paxos among the current map's voters to choose the next cluster map. */
 
 import { type ClusterMap, decodeMap, encodeMap } from '../../core/cluster-map/cluster-map.ts';
-import { BallotCount } from '../../core/cluster-map/paxos/ballot-count.ts';
-import { type Electorate, electorateOf, type Voter } from '../../core/cluster-map/paxos/voters.ts';
+import { BallotCount } from '../core/paxos/ballot-count.ts';
+import { type Electorate, electorateOf, type Voter } from '../core/paxos/voters.ts';
 import type { NodeId } from '../../core/identity.ts';
 import { sleep } from '../../env/async.ts';
 import type { Env } from '../../env/env.ts';

@@ -1,10 +1,10 @@
 /**
- * This node's votes on the next cluster map and on recoveries (core/cluster-map/recovered-map.ts). A vote is fsynced before it is
+ * This node's votes on the next cluster map and on recoveries (reconfiguration/core/recovered-map.ts). A vote is fsynced before it is
  * sent, because a node that forgot a vote could help to choose two maps with the same version.
  */
 
 import { type ClusterMap, decodeMap, encodeMap, membersOf } from '../../core/cluster-map/cluster-map.ts';
-import { formatOfMap } from '../../core/cluster-map/map-format.ts';
+import { formatOfMap } from '../core/map-format.ts';
 import {
   type AcceptorState,
   accept,
@@ -14,10 +14,10 @@ import {
   type Vote,
   votesOn,
   withVote,
-} from '../../core/cluster-map/paxos/acceptor.ts';
-import { ballotAbove } from '../../core/cluster-map/paxos/ballot.ts';
-import { electorateOf, mayVote } from '../../core/cluster-map/paxos/voters.ts';
-import { recoveredNumber } from '../../core/cluster-map/recovered-map.ts';
+} from '../core/paxos/acceptor.ts';
+import { ballotAbove } from '../core/paxos/ballot.ts';
+import { electorateOf, mayVote } from '../core/paxos/voters.ts';
+import { recoveredNumber } from '../core/recovered-map.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { MapVote, VoteOnMap } from '../../gen/kindred/peer/v1/peer.ts';
 import type { IdentityStore } from '../../storage/stores/identity-store.ts';

@@ -1,7 +1,7 @@
 /** Produces the next cluster map: selects its voters, runs Paxos, adopts the result and distributes it. */
 
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
-import type { MapDraft } from '../../core/cluster-map/change-steps.ts';
+import type { MapDraft } from '../core/change-steps.ts';
 import {
   type ClusterMap,
   decodeMap,
@@ -15,8 +15,8 @@ import {
   electorateOf,
   isBetterSpread,
   survivorsOf,
-} from '../../core/cluster-map/paxos/voters.ts';
-import { recoveredNumber } from '../../core/cluster-map/recovered-map.ts';
+} from '../core/paxos/voters.ts';
+import { recoveredNumber } from '../core/recovered-map.ts';
 import { roundsFromOf, votersOf } from '../../core/cluster-map/voting-stores.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { AskMember } from '../member-calls.ts';

@@ -3,10 +3,10 @@
  * others poll less often as a fallback. Concurrent drivers are safe, because Paxos chooses only one map per version.
  */
 
-import { followedBy, nextStepOf } from '../../core/cluster-map/change-steps.ts';
+import { followedBy, nextStepOf } from '../core/change-steps.ts';
 import { type ClusterMap, membersOf } from '../../core/cluster-map/cluster-map.ts';
-import { hasNamesInUse, mapWithFreeNames } from '../../core/cluster-map/deleted-buckets.ts';
-import { electorateOf, mayVote } from '../../core/cluster-map/paxos/voters.ts';
+import { hasNamesInUse, mapWithFreeNames } from '../core/deleted-buckets.ts';
+import { electorateOf, mayVote } from '../core/paxos/voters.ts';
 import { hasLinearizableBuckets } from '../../core/cluster-map/voting-stores.ts';
 import type { NodeId } from '../../core/identity.ts';
 import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';

@@ -2,7 +2,7 @@ import { expect, test, vi } from 'vitest';
 import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import type { ChangeStep, ClusterMap } from '../../core/cluster-map/cluster-map.ts';
-import { copySources } from '../../core/cluster-map/copy-sources.ts';
+import { copySources } from '../core/copy-sources.ts';
 import { type NodeId, nodeId, partitionId } from '../../core/identity.ts';
 import { ownerClass } from '../../core/layout/owner-class.ts';
 import { silentLogger } from '../../observe/log.ts';

@@ -14,15 +14,15 @@ import {
   mustCompare,
   mustRaiseEpochFloor,
   planCopy,
-} from '../../core/cluster-map/change-duties.ts';
+} from '../core/change-duties.ts';
 import type { ChangeStep, ClusterMap } from '../../core/cluster-map/cluster-map.ts';
-import type { CopyCounts } from '../../core/cluster-map/copy-sources.ts';
+import type { CopyCounts } from '../core/copy-sources.ts';
 import {
   copiesToStayBehind,
   diskSpaceAdvice,
   mayCopyIntoReserve,
   type RequiredCopies,
-} from '../../core/cluster-map/full-replicas.ts';
+} from '../core/full-replicas.ts';
 import type { DiskLevels } from '../../core/disk-reserve.ts';
 import type { NodeId, PartitionId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';

@@ -1,11 +1,11 @@
 /**
  * Drops this node's records and hints for deleted buckets. The cluster releases a bucket's name once all
- * members report that they have dropped its data (core/cluster-map/deleted-buckets.ts).
+ * members report that they have dropped its data (reconfiguration/core/deleted-buckets.ts).
  */
 
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import type { ClusterMap, DeletedBucket } from '../../core/cluster-map/cluster-map.ts';
-import { bucketsToForget, hasNamesInUse } from '../../core/cluster-map/deleted-buckets.ts';
+import { bucketsToForget, hasNamesInUse } from '../core/deleted-buckets.ts';
 import { type PartitionId, partitionId } from '../../core/identity.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';

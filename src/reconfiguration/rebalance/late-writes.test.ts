@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { abortChange, beginChange, followedBy, type MapDraft } from '../../core/cluster-map/change-steps.ts';
+import { abortChange, beginChange, followedBy, type MapDraft } from '../core/change-steps.ts';
 import type { Arrangement, ChangeStep, ClusterMap, MapMember } from '../../core/cluster-map/cluster-map.ts';
 import { nodeId, partitionId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';

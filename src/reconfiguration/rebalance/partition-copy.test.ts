@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
-import type { CopyCounts, CopyRequest } from '../../core/cluster-map/copy-sources.ts';
+import type { CopyCounts, CopyRequest } from '../core/copy-sources.ts';
 import { type NodeId, nodeId, type PartitionId } from '../../core/identity.ts';
 import { unthrottled } from '../../core/rate-limit/throttle.ts';
 import type { RangeEntry } from '../../gen/kindred/peer/v1/peer.ts';

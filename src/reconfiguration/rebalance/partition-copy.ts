@@ -4,7 +4,7 @@
  */
 
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
-import { type CopyRequest, copySources } from '../../core/cluster-map/copy-sources.ts';
+import { type CopyRequest, copySources } from '../core/copy-sources.ts';
 import type { NodeId, PartitionId } from '../../core/identity.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
 import { forEachConcurrently } from '../../env/async.ts';

@@ -1,9 +1,9 @@
 /** Drops the records that this node no longer owns. */
 
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
-import { mustDropBeforeAdopting } from '../../core/cluster-map/change-duties.ts';
+import { mustDropBeforeAdopting } from '../core/change-duties.ts';
 import { type ClusterMap, hasRegions } from '../../core/cluster-map/cluster-map.ts';
-import { bucketsLeaving } from '../../core/cluster-map/region-copies.ts';
+import { bucketsLeaving } from '../core/region-copies.ts';
 import { type PartitionId, partitionId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';

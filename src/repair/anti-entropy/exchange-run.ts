@@ -2,7 +2,7 @@
 
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { MalformedError } from '../../core/binary.ts';
-import type { RequiredCopies } from '../../core/cluster-map/full-replicas.ts';
+import type { RequiredCopies } from '../../reconfiguration/core/full-replicas.ts';
 import type { NodeId, PartitionId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';

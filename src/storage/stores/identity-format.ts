@@ -110,7 +110,7 @@ export interface StoredIdentity {
   readonly layout: string | undefined;
   /** The latest cluster map, or `undefined` if the cluster is still using the initial map from the configuration file. */
   readonly clusterMap: string | undefined;
-  /** The store's votes on cluster maps (core/cluster-map/paxos/acceptor.ts). */
+  /** The store's votes on cluster maps (reconfiguration/core/paxos/acceptor.ts). */
   readonly mapVotes: string | undefined;
   /** The new addresses of members that have moved (membership/peer-locator.ts). */
   readonly peerAddresses: string | undefined;

@@ -356,7 +356,7 @@ export class IdentityStore {
 
   /**
    * Stores the map after all queued writes, so that writes accepted under the previous map reach the disk first. Also raises the
-   * storage format to `format`, which locks out releases that can't read the map (core/cluster-map/map-format.ts).
+   * storage format to `format`, which locks out releases that can't read the map (reconfiguration/core/map-format.ts).
    */
   async saveClusterMap(text: string, format: number): Promise<void> {
     await this.#saveOfMaps('cluster-map', text, format);

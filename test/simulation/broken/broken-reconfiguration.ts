@@ -3,7 +3,7 @@
 import type { BrokenVersion } from './broken-version.ts';
 
 const map = 'src/core/cluster-map/cluster-map.ts';
-const steps = 'src/core/cluster-map/change-steps.ts';
+const steps = 'src/reconfiguration/core/change-steps.ts';
 const part = 'src/reconfiguration/rebalance/change-part.ts';
 const repeats =
   'moving ownership without consensus: Riak handoff, Cassandra bootstraps before CASSANDRA-2434';
@@ -118,7 +118,7 @@ export const brokenReconfiguration: readonly BrokenVersion[] = [
     repeats: 'Cassandra: lowering a replication factor without a repair',
     patches: [
       {
-        file: 'src/core/cluster-map/full-replicas.ts',
+        file: 'src/reconfiguration/core/full-replicas.ts',
         was: 'if (departing.length === 0) return [];',
         becomes: 'return [];',
       },

@@ -16,8 +16,8 @@ import {
   type Electorate,
   electorateOf,
   survivorsOf,
-} from '../../../src/core/cluster-map/paxos/voters.ts';
-import { recoveredMap, recoveredNumber } from '../../../src/core/cluster-map/recovered-map.ts';
+} from '../../../src/reconfiguration/core/paxos/voters.ts';
+import { recoveredMap, recoveredNumber } from '../../../src/reconfiguration/core/recovered-map.ts';
 import { quorumOf } from '../../../src/core/consistency-level.ts';
 import { type NodeId, nodeId, replicaId } from '../../../src/core/identity.ts';
 import type { MapVote, VoteOnMap } from '../../../src/gen/kindred/peer/v1/peer.ts';

@@ -11,16 +11,16 @@ import {
   type BucketSettings,
   changeBucket,
   deleteBucket,
-} from '../../../src/core/cluster-map/change-bucket.ts';
-import { planChange } from '../../../src/core/cluster-map/change-plan.ts';
+} from '../../../src/reconfiguration/core/change-bucket.ts';
+import { planChange } from '../../../src/reconfiguration/core/change-plan.ts';
 import type {
   Arrangement,
   ClusterMap,
   LayoutChange,
   MapMember,
 } from '../../../src/core/cluster-map/cluster-map.ts';
-import { copiesLeft } from '../../../src/core/cluster-map/copies-left.ts';
-import { recoveredMap } from '../../../src/core/cluster-map/recovered-map.ts';
+import { copiesLeft } from '../../../src/reconfiguration/core/copies-left.ts';
+import { recoveredMap } from '../../../src/reconfiguration/core/recovered-map.ts';
 import { type NodeId, nodeId } from '../../../src/core/identity.ts';
 import type { Bucket } from '../../../src/core/layout/bucket.ts';
 import { stableOwnerClass } from '../../../src/core/layout/owner-class.ts';

@@ -7,10 +7,10 @@
  * ensures that any two proposals have a voter in common.
  */
 
-import { quorumOf } from '../../consistency-level.ts';
-import type { NodeId } from '../../identity.ts';
-import { regionsOf } from '../../layout/regions.ts';
-import { type ClusterMap, type MapMember, membersOf, type VoterEntry } from '../cluster-map.ts';
+import { quorumOf } from '../../../core/consistency-level.ts';
+import type { NodeId } from '../../../core/identity.ts';
+import { regionsOf } from '../../../core/layout/regions.ts';
+import { type ClusterMap, type MapMember, membersOf, type VoterEntry } from '../../../core/cluster-map/cluster-map.ts';
 
 export interface Voter {
   readonly node: NodeId;

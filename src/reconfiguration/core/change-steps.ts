@@ -7,18 +7,18 @@
  * needs a cleanup: members must drop the records that they copied before tombstones can be garbage-collected.
  */
 
-import { assert } from '../assert.ts';
-import type { NodeId } from '../identity.ts';
-import { lastClassOf } from '../layout/region-classes.ts';
+import { assert } from '../../core/assert.ts';
+import type { NodeId } from '../../core/identity.ts';
+import { lastClassOf } from '../../core/layout/region-classes.ts';
 import {
   type Arrangement,
   type ClusterMap,
   hasRegions,
   type LayoutChange,
   membersOf,
-} from './cluster-map.ts';
+} from '../../core/cluster-map/cluster-map.ts';
 import { withdrawnField } from './region-copies.ts';
-import { settledAfter } from './settled-stores.ts';
+import { settledAfter } from '../../core/cluster-map/settled-stores.ts';
 
 /** A map whose voters have not yet been chosen by `chooseVoters`. */
 export type MapDraft = Omit<ClusterMap, 'deciders'>;

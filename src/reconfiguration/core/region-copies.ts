@@ -3,23 +3,23 @@
  * bucket changes.
  */
 
-import type { Bucket } from '../layout/bucket.ts';
-import { copiesMax } from '../layout/owner-class.ts';
-import { lastClassOf, splitClasses } from '../layout/region-classes.ts';
+import type { Bucket } from '../../core/layout/bucket.ts';
+import { copiesMax } from '../../core/layout/owner-class.ts';
+import { lastClassOf, splitClasses } from '../../core/layout/region-classes.ts';
 import {
   leaderRegionOf,
   type RegionCopies,
   regionsOf,
   replicationOf,
   undersizedRegion,
-} from '../layout/regions.ts';
+} from '../../core/layout/regions.ts';
 import {
   type Arrangement,
   type ClusterMap,
   type LayoutChange,
   type MapMember,
   targetOf,
-} from './cluster-map.ts';
+} from '../../core/cluster-map/cluster-map.ts';
 
 /**
  * Returns the bucket with the given copies. A linearizable bucket keeps its leader region as long as the

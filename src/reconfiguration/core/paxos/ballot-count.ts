@@ -3,7 +3,7 @@
  * highest ballot, because that map may already have been chosen. It proposes its own map only if no voter has accepted one.
  */
 
-import type { NodeId } from '../../identity.ts';
+import type { NodeId } from '../../../core/identity.ts';
 import type { AcceptedMap } from './acceptor.ts';
 import { type Electorate, mayVote } from './voters.ts';
 

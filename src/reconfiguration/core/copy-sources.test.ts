@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { type NodeId, nodeId, type PartitionId } from '../identity.ts';
+import { type NodeId, nodeId, type PartitionId } from '../../core/identity.ts';
 import { copySources } from './copy-sources.ts';
 
 const nodes = ['n1', 'n2', 'n3', 'far', 'down'].map(nodeId) as [NodeId, NodeId, NodeId, NodeId, NodeId];

@@ -1,4 +1,4 @@
-import type { NodeId, PartitionId } from '../identity.ts';
+import type { NodeId, PartitionId } from '../../core/identity.ts';
 
 export interface CopyCounts {
   partitionsDone: number;

@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { type NodeId, nodeId, partitionId } from '../identity.ts';
+import { type NodeId, nodeId, partitionId } from '../../core/identity.ts';
 import { copiesToStayBehind, mayCopyIntoReserve } from './full-replicas.ts';
 
 // Each letter is a node, and capital letters are in another region.

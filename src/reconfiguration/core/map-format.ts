@@ -4,10 +4,10 @@ import {
   clusterMapFormat,
   linearizableFormat,
   regionsFormat,
-} from '../format-numbers.ts';
-import { copiesMax, ownerClasses } from '../layout/owner-class.ts';
-import { type ClusterMap, hasRegions } from './cluster-map.ts';
-import { hasLinearizableBuckets } from './voting-stores.ts';
+} from '../../core/format-numbers.ts';
+import { copiesMax, ownerClasses } from '../../core/layout/owner-class.ts';
+import { type ClusterMap, hasRegions } from '../../core/cluster-map/cluster-map.ts';
+import { hasLinearizableBuckets } from '../../core/cluster-map/voting-stores.ts';
 
 /**
  * Returns the storage format that a map requires. A release that would misinterpret the map can't read this format, so it rejects

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import { nodeId, partitionId } from '../identity.ts';
-import { ownerClass, stableOwnerClass } from '../layout/owner-class.ts';
+import { nodeId, partitionId } from '../../core/identity.ts';
+import { ownerClass, stableOwnerClass } from '../../core/layout/owner-class.ts';
 import {
   mayStartWithJoinedMap,
   mustCompare,
@@ -8,7 +8,7 @@ import {
   mustRaiseEpochFloor,
   planCopy,
 } from './change-duties.ts';
-import type { ChangedPartition, ChangeStep } from './cluster-map.ts';
+import type { ChangedPartition, ChangeStep } from '../../core/cluster-map/cluster-map.ts';
 
 const nodes = (letters: string) => [...letters].map(nodeId);
 const d = nodeId('d');

@@ -4,9 +4,9 @@
  * replaced from reusing a ballot that it has forgotten.
  */
 
-import { assert } from '../../assert.ts';
-import type { NodeId } from '../../identity.ts';
-import { memberCountMax } from '../../layout/layout.ts';
+import { assert } from '../../../core/assert.ts';
+import type { NodeId } from '../../../core/identity.ts';
+import { memberCountMax } from '../../../core/layout/layout.ts';
 
 /** How many member indexes a ballot can encode. It's twice the member limit, to fit both joining and leaving nodes. */
 const places = 2 * memberCountMax;
