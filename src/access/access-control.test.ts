@@ -3,10 +3,10 @@ import { expect, onTestFinished, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { clientsOf, failureOf, startClientPort } from '../../test/support/grpc/client-port.ts';
 import { newToken } from '../cli/new-token.ts';
-import type { AccessPolicy, AccessToken, Identity } from '../core/access/access-policy.ts';
-import type { CallerRights, PresentedCredentials } from '../core/access/caller-rights.ts';
-import type { VerifiedToken } from '../core/access/identify-caller.ts';
-import { callerOf } from '../core/tls/caller.ts';
+import type { AccessPolicy, AccessToken, Identity } from '../core/cluster-map/access-policy.ts';
+import type { CallerRights, PresentedCredentials } from './core/caller-rights.ts';
+import type { VerifiedToken } from './core/identify-caller.ts';
+import { callerOf } from '../tls/core/caller.ts';
 import { AccessControl, type AccessControlDependencies } from './access-control.ts';
 import type { RejectedAccess } from './access-observer.ts';
 

@@ -6,9 +6,9 @@ import {
   adminRole,
   type Grant,
   type Quota,
-} from '../core/access/access-policy.ts';
-import { AccessTable } from '../core/access/access-table.ts';
-import type { CallerDescription, CallerRights, PresentedCredentials } from '../core/access/caller-rights.ts';
+} from '../core/cluster-map/access-policy.ts';
+import { AccessTable } from './core/access-table.ts';
+import type { CallerDescription, CallerRights, PresentedCredentials } from './core/caller-rights.ts';
 import {
   bearerToken,
   type IdentifiedCaller,
@@ -16,8 +16,8 @@ import {
   rejectionOfCaller,
   rejectionOfUnknown,
   type VerifiedToken,
-} from '../core/access/identify-caller.ts';
-import { permissionText, type Target, type Verb } from '../core/access/permission.ts';
+} from './core/identify-caller.ts';
+import { permissionText, type Target, type Verb } from '../core/permission.ts';
 import type { Failure } from '../core/failure.ts';
 import type { Clock } from '../env/env.ts';
 import type { AccessObserver } from './access-observer.ts';

@@ -4,7 +4,7 @@
  */
 
 import { hash as hashOnce, timingSafeEqual } from 'node:crypto';
-import type { AccessToken } from '../core/access/access-policy.ts';
+import type { AccessToken } from '../core/cluster-map/access-policy.ts';
 
 const pattern = /^kindred_([0-9a-f]{12})_[A-Za-z0-9_-]{43}$/;
 

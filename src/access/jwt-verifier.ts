@@ -6,7 +6,7 @@
 import { hash } from 'node:crypto';
 import { decodeProtectedHeader, errors, type JWTPayload, type JWTVerifyOptions, jwtVerify } from 'jose';
 import type { JwtConfig } from '../config/config.ts';
-import type { VerifiedToken } from '../core/access/identify-caller.ts';
+import type { VerifiedToken } from './core/identify-caller.ts';
 import type { BackgroundService } from '../env/background-service.ts';
 import type { Clock } from '../env/env.ts';
 import { KeySet, type KeySetDependencies } from './key-set.ts';

@@ -8,7 +8,7 @@ import { createLocalJWKSet, errors, type JSONWebKeySet, type JWK, type JWTVerify
 import { isUrl } from '../config/host.ts';
 import { decodeTextFile } from '../config/text-file.ts';
 import type { Alarm } from '../core/alarm.ts';
-import { certificateProblem } from '../core/tls/certificate-problem.ts';
+import { certificateProblem } from '../tls/core/certificate-problem.ts';
 import type { Env, Timer } from '../env/env.ts';
 import type { Logger } from '../observe/log.ts';
 

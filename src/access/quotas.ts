@@ -1,7 +1,7 @@
 /** Tracks the quota usage of identities and buckets on this node. Each member of the cluster enforces an equal share of a quota. */
 
-import type { Quota } from '../core/access/access-policy.ts';
-import { Allowance } from '../core/access/allowance.ts';
+import type { Quota } from '../core/cluster-map/access-policy.ts';
+import { Allowance } from './core/allowance.ts';
 
 /** The maximum number of tracked identities and buckets. When it is exceeded, all usage is reset. */
 const usersMax = 20_000;

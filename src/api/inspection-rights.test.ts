@@ -7,7 +7,7 @@ import {
   clientsOf,
   startClientPort,
 } from '../../test/support/grpc/client-port.ts';
-import type { CallerRights } from '../core/access/caller-rights.ts';
+import type { CallerRights } from '../access/core/caller-rights.ts';
 import { nodeId, replicaId } from '../core/identity.ts';
 import { encodeValue } from './key-value/stored-value.ts';
 

@@ -4,7 +4,7 @@ import { X509Certificate } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { isIPv6 } from 'node:net';
 import { basename, dirname, join } from 'node:path';
-import type { Bearer } from '../core/tls/bearer.ts';
+import type { Bearer } from '../tls/core/bearer.ts';
 import type { KeyPair, Validity } from '../tls/issue-certificate.ts';
 import { UsageError } from './output/terminal.ts';
 import { WorkDirectory } from './work-directory.ts';

@@ -3,7 +3,7 @@ import { Metadata } from 'nice-grpc';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { clientsOf, failureOf, startClientPort } from '../../test/support/grpc/client-port.ts';
 import { AccessControl } from '../access/access-control.ts';
-import type { VerifiedToken } from '../core/access/identify-caller.ts';
+import type { VerifiedToken } from '../access/core/identify-caller.ts';
 import { systemEnv } from '../env/system-env.ts';
 import type { Span } from '../observe/tracing/span.ts';
 

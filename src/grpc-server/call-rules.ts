@@ -1,6 +1,6 @@
 /** Decides whether a call may start and when it times out, and ends long-lived streams when the node drains. */
 
-import type { CallerRights } from '../core/access/caller-rights.ts';
+import type { CallerRights } from '../access/core/caller-rights.ts';
 import { type Failure, grouped } from '../core/failure.ts';
 import type { Clock } from '../env/env.ts';
 import { type DeadlineOptions, workMs } from './deadline.ts';

@@ -1,4 +1,4 @@
-import type { Permission } from '../core/access/permission.ts';
+import type { Permission } from '../core/permission.ts';
 import { type Failure, grouped } from '../core/failure.ts';
 import { encodeMessage } from './encode-message.ts';
 import type { MessageType } from './service.ts';

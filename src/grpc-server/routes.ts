@@ -6,7 +6,7 @@ import type {
   handleUnaryCall,
   UntypedHandleCall,
 } from '@grpc/grpc-js';
-import type { Permission } from '../core/access/permission.ts';
+import type { Permission } from '../core/permission.ts';
 import { whenVerified } from './caller-access.ts';
 import { DuplexHandler } from './handlers/duplex-handler.ts';
 import type { HandlerParts } from './handlers/handler-parts.ts';

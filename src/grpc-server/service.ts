@@ -3,9 +3,9 @@
  * throws OperationError or StatusError. Handlers are independent of HTTP/2.
  */
 
-import type { CallerRights } from '../core/access/caller-rights.ts';
-import type { Permission } from '../core/access/permission.ts';
-import type { Caller } from '../core/tls/caller.ts';
+import type { CallerRights } from '../access/core/caller-rights.ts';
+import type { Permission } from '../core/permission.ts';
+import type { Caller } from '../tls/core/caller.ts';
 import type { ItemStatus } from '../gen/kindred/v1/types.ts';
 import type { Span } from '../observe/tracing/span.ts';
 

@@ -1,8 +1,8 @@
 /** A node's certificates, and the TLS requirements of each of its ports. */
 
 import type { Config } from '../config/config.ts';
-import type { Caller } from '../core/tls/caller.ts';
-import { type NodeNameOptions, nodeNameProblem } from '../core/tls/node-name.ts';
+import type { Caller } from '../tls/core/caller.ts';
+import { type NodeNameOptions, nodeNameProblem } from '../tls/core/node-name.ts';
 import type { Env } from '../env/env.ts';
 import { peerChannels } from '../env/network.ts';
 import { type HttpGate, httpConnectionsMax } from '../observe/http.ts';

@@ -2,8 +2,8 @@
 
 import { createServer, isIP } from 'node:net';
 import { connect } from 'node:tls';
-import { callerOf } from '../core/tls/caller.ts';
-import { type NodeNameOptions, nodeNameProblem } from '../core/tls/node-name.ts';
+import { callerOf } from '../tls/core/caller.ts';
+import { type NodeNameOptions, nodeNameProblem } from '../tls/core/node-name.ts';
 import type { Certificates } from '../tls/certificates.ts';
 import { callerAt } from '../tls/connection-caller.ts';
 import type { Gate } from '../tls/gate.ts';

@@ -1,6 +1,6 @@
 /** Runs and tracks long-running operations that an operator starts. A limited history is kept in memory. */
 
-import type { Action } from '../core/access/permission.ts';
+import type { Action } from '../core/permission.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
 import type { BackgroundService } from '../env/background-service.ts';
 import type { Env } from '../env/env.ts';

@@ -1,5 +1,5 @@
 import type { Socket } from 'node:net';
-import type { Caller } from '../core/tls/caller.ts';
+import type { Caller } from './core/caller.ts';
 
 /** The caller is stored as a socket property, not in a WeakMap, because node:http2 exposes its sockets only through a proxy. */
 const callerMark = Symbol('caller');

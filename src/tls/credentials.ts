@@ -2,8 +2,8 @@
 
 import { constants, type X509Certificate } from 'node:crypto';
 import { createSecureContext, type SecureContextOptions } from 'node:tls';
-import { type Caller, callerOf } from '../core/tls/caller.ts';
-import type { Life } from '../core/tls/certificate-life.ts';
+import { type Caller, callerOf } from './core/caller.ts';
+import type { Life } from './core/certificate-life.ts';
 import { certificatesIn, checkPrivateKey, normalizePem } from './pem.ts';
 
 export interface CredentialFiles {

@@ -8,8 +8,8 @@
 
 import type { Socket } from 'node:net';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
-import { type Caller, callerOf } from '../core/tls/caller.ts';
-import { certificateProblem, problemText } from '../core/tls/certificate-problem.ts';
+import { type Caller, callerOf } from './core/caller.ts';
+import { certificateProblem, problemText } from './core/certificate-problem.ts';
 import { inheritSlot } from '../env/connection-slots.ts';
 import type { Env, Timer } from '../env/env.ts';
 import type { Logger } from '../observe/log.ts';

@@ -20,7 +20,7 @@ import {
   X509Certificate,
   X509CertificateGenerator,
 } from '@peculiar/x509';
-import { type Bearer, bearerUri } from '../core/tls/bearer.ts';
+import { type Bearer, bearerUri } from './core/bearer.ts';
 
 /** A certificate and its private key, both as PEM. */
 export interface KeyPair {

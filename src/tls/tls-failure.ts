@@ -1,4 +1,4 @@
-import { certificateProblem, problemText } from '../core/tls/certificate-problem.ts';
+import { certificateProblem, problemText } from './core/certificate-problem.ts';
 
 /** Explains why an outgoing TLS connection failed. Returns undefined if the error isn't related to TLS. */
 export function tlsFailureText(error: NodeJS.ErrnoException, wallMs: number): string | undefined {

@@ -1,4 +1,4 @@
-import { onAnything } from '../../core/access/permission.ts';
+import { onAnything } from '../../core/permission.ts';
 import { grouped, invalid } from '../../core/failure.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { leaderRegionOf } from '../../core/layout/regions.ts';

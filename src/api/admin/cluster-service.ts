@@ -2,7 +2,7 @@
 
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { asWritten, settingsOf } from '../../config/config.ts';
-import { onBucket, onCluster } from '../../core/access/permission.ts';
+import { onBucket, onCluster } from '../../core/permission.ts';
 import {
   type ChangeStep,
   type ClusterMap,

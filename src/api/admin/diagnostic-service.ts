@@ -2,7 +2,7 @@
 
 import { status } from '@grpc/grpc-js';
 import type { Coordination, ReplicaView } from '../../coordinator/operation.ts';
-import { keyTarget, onBucketOrAll, onCluster, onKey } from '../../core/access/permission.ts';
+import { keyTarget, onBucketOrAll, onCluster, onKey } from '../../core/permission.ts';
 import type { Alarm } from '../../core/alarm.ts';
 import { dotText, type VectorClock } from '../../core/causality/clocks.ts';
 import { distinctVersions, hasLiveState, isLive, type VersionedRecord } from '../../core/causality/record.ts';

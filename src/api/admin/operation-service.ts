@@ -1,7 +1,7 @@
 /** OperationService: starts, monitors and cancels long-running repairs, range deletions and barriers. */
 
 import { status } from '@grpc/grpc-js';
-import { onBucketOrAll, onCluster, type Permission, rangeTarget } from '../../core/access/permission.ts';
+import { onBucketOrAll, onCluster, type Permission, rangeTarget } from '../../core/permission.ts';
 import { invalid, OperationError } from '../../core/failure.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';

@@ -1,6 +1,6 @@
 /** TopologyService: reports this node's view of the cluster's nodes and key placement. */
 
-import { onAnything, onKey } from '../../core/access/permission.ts';
+import { onAnything, onKey } from '../../core/permission.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { type Layout, type LayoutMember, ringNameOf } from '../../core/layout/layout.ts';

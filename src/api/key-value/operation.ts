@@ -12,8 +12,8 @@ import type {
   WriteOperation,
   WriteResult,
 } from '../../coordinator/operation.ts';
-import type { CallerRights } from '../../core/access/caller-rights.ts';
-import { keyTarget, type Verb } from '../../core/access/permission.ts';
+import type { CallerRights } from '../../access/core/caller-rights.ts';
+import { keyTarget, type Verb } from '../../core/permission.ts';
 import type { ClientIntent } from '../../core/causality/coordinated-update.ts';
 import { contextOf } from '../../core/causality/record.ts';
 import type { ContextTokens } from '../../core/causality/record-codec.ts';

@@ -4,7 +4,7 @@ import { clientsOf, startClientPort } from '../../../test/support/grpc/client-po
 import { requestLimits } from '../../../test/support/grpc/request-limits.ts';
 import { holdingOwners, leadingNode, putOperation } from '../../../test/support/services/leading-node.ts';
 import { memoryScans } from '../../../test/support/services/memory-scans.ts';
-import type { CallerRights } from '../../core/access/caller-rights.ts';
+import type { CallerRights } from '../../access/core/caller-rights.ts';
 import { removalsOf } from '../../core/export/removed-members.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { ExportRequest, type ExportResponse, ImportRequest } from '../../gen/kindred/v1/export.ts';

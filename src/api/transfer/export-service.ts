@@ -1,4 +1,4 @@
-import { type Permission, rangeTarget } from '../../core/access/permission.ts';
+import { type Permission, rangeTarget } from '../../core/permission.ts';
 import { decodeRecord } from '../../core/causality/record-codec.ts';
 import { bulkLevelOf, inRegion, type Strength } from '../../core/consistency-level.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';

@@ -5,8 +5,8 @@
 
 import type { Coordinator } from '../../coordinator/coordinator.ts';
 import { type ImportResult, importTooLarge } from '../../coordinator/record-import.ts';
-import type { CallerRights } from '../../core/access/caller-rights.ts';
-import type { Verb } from '../../core/access/permission.ts';
+import type { CallerRights } from '../../access/core/caller-rights.ts';
+import type { Verb } from '../../core/permission.ts';
 import { hasClosed } from '../../core/causality/closed-epochs.ts';
 import { growsRecord } from '../../core/causality/record-growth.ts';
 import { type Failure, invalid, OperationError, tooLarge } from '../../core/failure.ts';

@@ -2,7 +2,7 @@
 
 import { isIP, type Socket } from 'node:net';
 import { connect, getCACertificates, type TLSSocket } from 'node:tls';
-import { certificateProblem } from '../../core/tls/certificate-problem.ts';
+import { certificateProblem } from '../../tls/core/certificate-problem.ts';
 import { tlsFailureText } from '../../tls/tls-failure.ts';
 
 /** PEM-encoded client credentials. */

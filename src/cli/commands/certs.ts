@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
 import { hostProblem } from '../../config/host.ts';
-import { clientNameProblem } from '../../core/tls/bearer.ts';
+import { clientNameProblem } from '../../tls/core/bearer.ts';
 import { authorityName, type Issued, initAuthority, issueInto, pairPaths } from '../certificate-folder.ts';
 import { collect, parseCount } from '../client/request-options.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';

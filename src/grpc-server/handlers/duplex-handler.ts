@@ -1,8 +1,8 @@
 /** Handles one bidirectional streaming call: a pipeline or server reflection. */
 
 import type { ServerDuplexStream, StatusObject } from '@grpc/grpc-js';
-import type { CallerRights } from '../../core/access/caller-rights.ts';
-import type { Caller } from '../../core/tls/caller.ts';
+import type { CallerRights } from '../../access/core/caller-rights.ts';
+import type { Caller } from '../../tls/core/caller.ts';
 import type { ItemStatus } from '../../gen/kindred/v1/types.ts';
 import { callerAt } from '../../tls/connection-caller.ts';
 import type { QueuedCall } from '../call-queue.ts';

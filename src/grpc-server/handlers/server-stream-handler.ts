@@ -1,9 +1,9 @@
 /** Handles one server-streaming call, such as a batch or a watch. */
 
 import { type StatusObject, status } from '@grpc/grpc-js';
-import type { CallerRights } from '../../core/access/caller-rights.ts';
+import type { CallerRights } from '../../access/core/caller-rights.ts';
 import type { Failure } from '../../core/failure.ts';
-import type { Caller } from '../../core/tls/caller.ts';
+import type { Caller } from '../../tls/core/caller.ts';
 import type { Span } from '../../observe/tracing/span.ts';
 import { callerAt } from '../../tls/connection-caller.ts';
 import type { QueuedCall } from '../call-queue.ts';

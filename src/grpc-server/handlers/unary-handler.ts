@@ -1,8 +1,8 @@
 /** Handles unary calls. Each call is queued, admitted, decoded and passed to the service. */
 
 import { type StatusObject, status } from '@grpc/grpc-js';
-import type { CallerRights } from '../../core/access/caller-rights.ts';
-import type { Caller } from '../../core/tls/caller.ts';
+import type { CallerRights } from '../../access/core/caller-rights.ts';
+import type { Caller } from '../../tls/core/caller.ts';
 import type { Span } from '../../observe/tracing/span.ts';
 import { callerAt } from '../../tls/connection-caller.ts';
 import type { QueuedCall } from '../call-queue.ts';

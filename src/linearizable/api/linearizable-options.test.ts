@@ -9,7 +9,7 @@ import {
   startClientPort,
   testBucket,
 } from '../../../test/support/grpc/client-port.ts';
-import type { CallerRights } from '../../core/access/caller-rights.ts';
+import type { CallerRights } from '../../access/core/caller-rights.ts';
 import { nodeId } from '../../core/identity.ts';
 import type { KeyRequest } from '../core/key-request.ts';
 import { absentSince } from '../core/linearizable-record.ts';

@@ -1,4 +1,4 @@
-import { accessService } from '../../api/admin/access-service.ts';
+import { accessService } from '../../access/api/access-service.ts';
 import { audited } from '../../api/admin/audited-service.ts';
 import { bucketService } from '../../api/admin/bucket-service.ts';
 import type { HealthSource } from '../../api/admin/cluster-health.ts';

@@ -10,8 +10,8 @@
  * Operator errors are returned as a `Rejection`. A call rejects only if this node's disk fails.
  */
 
-import type { AccessPolicy } from '../../core/access/access-policy.ts';
-import type { AccessChange } from '../../core/access/change-access.ts';
+import type { AccessPolicy } from '../../core/cluster-map/access-policy.ts';
+import type { AccessChange } from '../../access/core/change-access.ts';
 import type { BucketSettings } from '../core/change-bucket.ts';
 import type { Arrangement, ClusterMap, MapMember } from '../../core/cluster-map/cluster-map.ts';
 import type { CopiesLeft } from '../core/copies-left.ts';
@@ -44,7 +44,7 @@ export interface Administration {
   recentRevision(): number;
   /** Makes all later revisions of linearizable keys greater than `revision`. */
   advanceRevisions(revision: number): Promise<DecidedMap | Rejection>;
-  /** Changes the access policy. See core/access/map-with-access.ts for `keepsAdministering`. */
+  /** Changes the access policy. See access/core/map-with-access.ts for `keepsAdministering`. */
   changeAccess(
     changes: readonly AccessChange[],
     keepsAdministering: (policy: AccessPolicy) => boolean,

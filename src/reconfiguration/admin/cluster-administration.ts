@@ -1,7 +1,7 @@
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
-import type { AccessPolicy } from '../../core/access/access-policy.ts';
-import type { AccessChange } from '../../core/access/change-access.ts';
-import { mapWithAccess } from '../../core/access/map-with-access.ts';
+import type { AccessPolicy } from '../../core/cluster-map/access-policy.ts';
+import type { AccessChange } from '../../access/core/change-access.ts';
+import { mapWithAccess } from '../../access/core/map-with-access.ts';
 import {
   addBucket,
   advanceRevisions,

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { Rights } from '../../core/access/rights.ts';
+import { Rights } from '../../access/core/rights.ts';
 import { ScanRequest } from '../../gen/kindred/v1/kv.ts';
 import { scanPermission } from './scan.ts';
 

@@ -1,4 +1,4 @@
-import { type Permission, rangeTarget } from '../../core/access/permission.ts';
+import { type Permission, rangeTarget } from '../../core/permission.ts';
 import type { Strength } from '../../core/consistency-level.ts';
 import { invalid } from '../../core/failure.ts';
 import { type RecordName, splitRecordKey } from '../../core/layout/record-key.ts';

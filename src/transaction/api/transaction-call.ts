@@ -1,6 +1,6 @@
 /** Applies permissions, quotas, metrics, auditing and tracing to every key of a call. `OperationRun` does this for a single key. */
 
-import { keyTarget, type Verb } from '../../core/access/permission.ts';
+import { keyTarget, type Verb } from '../../core/permission.ts';
 import { OperationError } from '../../core/failure.ts';
 import { nameOf } from '../../env/key-name.ts';
 import type { ItemStatus, Key } from '../../gen/kindred/v1/types.ts';

@@ -1,7 +1,7 @@
 /** WatchService: streams key changes to clients. src/watch chooses which replicas to follow and handles replica failures. */
 
 import { status } from '@grpc/grpc-js';
-import { keyTarget, rangeTarget, type Target } from '../../core/access/permission.ts';
+import { keyTarget, rangeTarget, type Target } from '../../core/permission.ts';
 import { compareBytes } from '../../core/bytes.ts';
 import { type ContextTokens, decodeRecord } from '../../core/causality/record-codec.ts';
 import { quorumLevelOf, responsesNeeded, type Strength } from '../../core/consistency-level.ts';

@@ -4,7 +4,7 @@ import { clusterService } from '../../../src/api/admin/cluster-service.ts';
 import { type TopologyDependencies, topologyService } from '../../../src/api/admin/topology-service.ts';
 import { ClusterLayout } from '../../../src/config/cluster-layout.ts';
 import { parseConfig } from '../../../src/config/parse-config.ts';
-import { mapWithAccess } from '../../../src/core/access/map-with-access.ts';
+import { mapWithAccess } from '../../../src/access/core/map-with-access.ts';
 import {
   addBucket,
   type BucketChange,

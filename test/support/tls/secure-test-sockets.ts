@@ -1,4 +1,4 @@
-import { nodeNameProblem } from '../../../src/core/tls/node-name.ts';
+import { nodeNameProblem } from '../../../src/tls/core/node-name.ts';
 import { systemEnv } from '../../../src/env/system-env.ts';
 import { silentLogger } from '../../../src/observe/log.ts';
 import type { PeerSockets } from '../../../src/peer-link/peer-sockets.ts';

@@ -3,7 +3,7 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { Bearer } from '../../../src/core/tls/bearer.ts';
+import type { Bearer } from '../../../src/tls/core/bearer.ts';
 import type { CredentialFiles } from '../../../src/tls/credentials.ts';
 import { createAuthority, issueCertificate, type KeyPair } from '../../../src/tls/issue-certificate.ts';
 

@@ -1,13 +1,13 @@
 /** An access policy, indexed for looking up identities and their permissions. */
 
-import type { Caller } from '../tls/caller.ts';
+import type { Caller } from '../../tls/core/caller.ts';
 import {
   type AccessMode,
   type AccessPolicy,
   type AccessToken,
   adminRole,
   type Quota,
-} from './access-policy.ts';
+} from '../../core/cluster-map/access-policy.ts';
 import { Rights } from './rights.ts';
 
 export class AccessTable {

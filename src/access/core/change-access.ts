@@ -1,6 +1,6 @@
 /** Validates and applies changes to an access policy. Changes are idempotent, so they are safe to retry. */
 
-import { isBucketName } from '../layout/record-key.ts';
+import { isBucketName } from '../../core/layout/record-key.ts';
 import {
   type AccessMode,
   type AccessPolicy,
@@ -11,7 +11,7 @@ import {
   type Identity,
   openAccess,
   type Role,
-} from './access-policy.ts';
+} from '../../core/cluster-map/access-policy.ts';
 
 export type AccessChange =
   | { readonly kind: 'mode'; readonly mode: AccessMode }

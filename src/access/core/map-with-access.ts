@@ -2,8 +2,8 @@
 
 import type { BucketChange } from '../../reconfiguration/core/change-bucket.ts';
 import { followedBy } from '../../reconfiguration/core/change-steps.ts';
-import type { ClusterMap } from '../cluster-map/cluster-map.ts';
-import type { AccessPolicy } from './access-policy.ts';
+import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
+import type { AccessPolicy } from '../../core/cluster-map/access-policy.ts';
 import { type AccessChange, changeAccess } from './change-access.ts';
 
 /**

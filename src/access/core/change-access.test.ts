@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { type AccessPolicy, type AccessToken, openAccess } from './access-policy.ts';
+import { type AccessPolicy, type AccessToken, openAccess } from '../../core/cluster-map/access-policy.ts';
 import { type AccessChange, changeAccess } from './change-access.ts';
 
 const role = (name: string, bucket = 'carts'): AccessChange => ({

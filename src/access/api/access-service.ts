@@ -8,9 +8,9 @@ import {
   type Grant,
   openAccess,
   type Quota,
-} from '../../core/access/access-policy.ts';
-import type { AccessChange } from '../../core/access/change-access.ts';
-import { onCluster, type Verb, verbs } from '../../core/access/permission.ts';
+} from '../../core/cluster-map/access-policy.ts';
+import type { AccessChange } from '../core/change-access.ts';
+import { onCluster, type Verb, verbs } from '../../core/permission.ts';
 import { grouped, invalid, tooLarge } from '../../core/failure.ts';
 import type { Clock } from '../../env/env.ts';
 import {
@@ -25,7 +25,7 @@ import {
 import { microsOfTimestamp, timestampOf } from '../../grpc-server/protobuf-time.ts';
 import { type Service, service } from '../../grpc-server/service.ts';
 import type { Administration } from '../../reconfiguration/admin/administration.ts';
-import { accepted } from './accepted-change.ts';
+import { accepted } from '../../api/admin/accepted-change.ts';
 
 export interface AccessDependencies {
   readonly clock: Clock;

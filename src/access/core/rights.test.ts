@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import type { Grant } from './access-policy.ts';
-import { keyTarget, permissionText, type Target, type Verb } from './permission.ts';
+import type { Grant } from '../../core/cluster-map/access-policy.ts';
+import { keyTarget, permissionText, type Target, type Verb } from '../../core/permission.ts';
 import { Rights } from './rights.ts';
 
 const grant = (verb: Verb, bucket: string, prefix = ''): Grant => ({ verbs: [verb], bucket, prefix });

@@ -1,6 +1,6 @@
 /** The access policy. It is part of the cluster map, so changes reach every node at run time. */
 
-import type { Verb } from './permission.ts';
+import type { Verb } from '../permission.ts';
 
 /** In `report` mode, nodes allow every request and report those that `enforce` would reject. */
 export type AccessMode = 'open' | 'report' | 'enforce';

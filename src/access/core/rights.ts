@@ -1,7 +1,7 @@
 /** The combined grants of an identity's roles. */
 
-import type { Grant } from './access-policy.ts';
-import type { Target, Verb } from './permission.ts';
+import type { Grant } from '../../core/cluster-map/access-policy.ts';
+import type { Target, Verb } from '../../core/permission.ts';
 
 export class Rights {
   /** Keyed by bucket, or by `*` for all buckets. */

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import type { ClusterMap } from '../cluster-map/cluster-map.ts';
+import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
 import { mapWithAccess } from './map-with-access.ts';
 
 test('a change that is based on an older map is rejected', () => {

@@ -1,6 +1,6 @@
 /** Permission verbs and targets. Every method on the client port declares the permission that it requires. */
 
-import { isBucketName } from '../layout/record-key.ts';
+import { isBucketName } from './layout/record-key.ts';
 
 export const verbs = ['read', 'write', 'delete', 'inspect', 'operate', 'administer'] as const;
 export type Verb = (typeof verbs)[number];
