@@ -15,7 +15,7 @@ export interface Mutation extends BrokenVersion {
 }
 
 const contextToken = 'src/core/causality/record-codec.ts';
-const requestChoices = 'src/api/key-value/request-options.ts';
+const requestChoices = 'src/key-value/request-options.ts';
 const status = 'src/grpc-server/status.ts';
 
 export const mutations: readonly Mutation[] = [
@@ -119,7 +119,7 @@ export const mutations: readonly Mutation[] = [
     symptom: /state is "ABSENT", expected "FOUND"/,
     patches: [
       {
-        file: 'src/api/key-value/operation.ts',
+        file: 'src/key-value/operation.ts',
         was: "          : this.node.tokens.decode(options.minContext, recordKey, 'options.min_context'),",
         becomes: '          : undefined,',
       },
@@ -164,7 +164,7 @@ export const mutations: readonly Mutation[] = [
     symptom: /versions is .*, expected 2 items/,
     patches: [
       {
-        file: 'src/api/key-value/read-response.ts',
+        file: 'src/key-value/read-response.ts',
         was: '  const versions = state.versions.map((version) =>',
         becomes:
           '  const live = state.versions.filter((version) => isLive(version, nowMicros));\n  const versions = live.map((version) =>',
@@ -200,7 +200,7 @@ export const mutations: readonly Mutation[] = [
     symptom: /placement: /,
     patches: [
       {
-        file: 'src/api/admin/topology-service.ts',
+        file: 'src/admin/topology-service.ts',
         was: '    homes,\n',
         becomes: '    homes: homes.slice(homes.length / partitions),\n',
       },
@@ -216,13 +216,13 @@ export const mutations: readonly Mutation[] = [
     patches: [
       // Every node must be stale, because the client may fetch the table from a node that it hasn't asked before.
       {
-        file: 'src/api/admin/topology-service.ts',
+        file: 'src/admin/topology-service.ts',
         was: 'const { buckets, hash64, placementFor, viewOf } = dependencies;',
         becomes:
           'const { buckets, hash64, placementFor, viewOf } = dependencies;\n  const first = new Map([...buckets.values()].map((bucket) => [bucket.replication, placementFor(stableClassOf(bucket))]));',
       },
       {
-        file: 'src/api/admin/topology-service.ts',
+        file: 'src/admin/topology-service.ts',
         was: 'placementMessage(dependencies, placementFor(stableClassOf(bucket)), region)',
         becomes: 'placementMessage(dependencies, first.get(bucket.replication), region)',
       },

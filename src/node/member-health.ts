@@ -4,9 +4,9 @@
  */
 
 import { status } from '@grpc/grpc-js';
-import { type HealthSource, healthError } from '../api/admin/cluster-health.ts';
-import { hotSpotsResponse, type NodeSnapshot, wholeGauges } from '../api/admin/diagnostic-service.ts';
-import { nodeStateMessage } from '../api/admin/topology-service.ts';
+import { type HealthSource, healthError } from '../admin/cluster-health.ts';
+import { hotSpotsResponse, type NodeSnapshot, wholeGauges } from '../admin/diagnostic-service.ts';
+import { nodeStateMessage } from '../admin/topology-service.ts';
 import type { Config } from '../config/config.ts';
 import type { NodeId } from '../core/identity.ts';
 import { ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';

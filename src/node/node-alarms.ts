@@ -1,6 +1,6 @@
 /** Collects the problems that a node reports in `kindred status` and in the console. */
 
-import type { NodeView } from '../api/admin/topology-service.ts';
+import type { NodeView } from '../admin/topology-service.ts';
 import type { Config } from '../config/config.ts';
 import { type Alarm, sentenceOf } from '../core/alarm.ts';
 import type { NodeId } from '../core/identity.ts';

@@ -1,7 +1,7 @@
 /** A node's view of itself and the cluster, as reported in the topology, the status output and the metrics. */
 
-import type { NodeSnapshot } from '../api/admin/diagnostic-service.ts';
-import type { NodeAddresses, NodeView } from '../api/admin/topology-service.ts';
+import type { NodeSnapshot } from '../admin/diagnostic-service.ts';
+import type { NodeAddresses, NodeView } from '../admin/topology-service.ts';
 import type { ClusterLayout } from '../config/cluster-layout.ts';
 import type { Config } from '../config/config.ts';
 import { softwareVersion } from '../config/software-version.ts';

@@ -3,7 +3,7 @@
  * simulator can run this same class.
  */
 
-import type { NodeSnapshot } from '../api/admin/diagnostic-service.ts';
+import type { NodeSnapshot } from '../admin/diagnostic-service.ts';
 import type { Config } from '../config/config.ts';
 import { plainPorts } from '../config/tls-config.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';

@@ -1,7 +1,7 @@
 /** Imports the records of one cluster into another through the client port. */
 
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { exportedRecord } from '../../src/api/transfer/exported-record.ts';
+import { exportedRecord } from '../../src/transfer/exported-record.ts';
 import type { Bucket } from '../../src/core/layout/bucket.ts';
 import { recordKeyOf } from '../../src/core/layout/record-key.ts';
 import { ExportedRecord, type ImportRequest, type ImportResponse } from '../../src/gen/kindred/v1/export.ts';

@@ -3,8 +3,8 @@
 import { crc32 } from 'node:zlib';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { encodeValue } from '../../src/api/key-value/stored-value.ts';
-import { exportedRecord, recordOfExport } from '../../src/api/transfer/exported-record.ts';
+import { encodeValue } from '../../src/key-value/stored-value.ts';
+import { exportedRecord, recordOfExport } from '../../src/transfer/exported-record.ts';
 import {
   addVersion,
   contextOf,
@@ -12,7 +12,7 @@ import {
   type VersionedRecord,
 } from '../../src/core/causality/record.ts';
 import { encodeRecord } from '../../src/core/causality/record-codec.ts';
-import { mergeImported } from '../../src/core/export/merge-imported.ts';
+import { mergeImported } from '../../src/transfer/core/merge-imported.ts';
 import { replicaId } from '../../src/core/identity.ts';
 import { recordKeyOf } from '../../src/core/layout/record-key.ts';
 import type { ExportedRecord } from '../../src/gen/kindred/v1/export.ts';

@@ -3,8 +3,8 @@
 import { crc32 } from 'node:zlib';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { encodeValue } from '../../src/api/key-value/stored-value.ts';
-import { exportedRecord, recordOfExport } from '../../src/api/transfer/exported-record.ts';
+import { encodeValue } from '../../src/key-value/stored-value.ts';
+import { exportedRecord, recordOfExport } from '../../src/transfer/exported-record.ts';
 import { closeEpochs } from '../../src/core/causality/closed-epochs.ts';
 import type { VersionedRecord } from '../../src/core/causality/record.ts';
 import { encodeRecord } from '../../src/core/causality/record-codec.ts';

@@ -4,7 +4,7 @@
  * from before the deletion reports a gap.
  */
 
-import { exportedValue } from '../../src/api/transfer/exported-record.ts';
+import { exportedValue } from '../../src/transfer/exported-record.ts';
 import { recordKeyOf } from '../../src/core/layout/record-key.ts';
 import { stampOf } from '../../src/core/cluster-map/stamp.ts';
 import { type ExportedRecord, ExportRequest, ImportRequest } from '../../src/gen/kindred/v1/export.ts';

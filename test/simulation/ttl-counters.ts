@@ -4,7 +4,7 @@
  */
 
 import { crc32 } from 'node:zlib';
-import { levelMessage } from '../../src/api/key-value/request-options.ts';
+import { levelMessage } from '../../src/key-value/request-options.ts';
 import { hasLiveState, mergeRecords } from '../../src/core/causality/record.ts';
 import { decodeRecord } from '../../src/core/causality/record-codec.ts';
 import type { ConsistencyLevel } from '../../src/core/consistency-level.ts';

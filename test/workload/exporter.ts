@@ -3,7 +3,7 @@
  * what was acknowledged.
  */
 
-import { exportedRecord, recordOfExport } from '../../src/api/transfer/exported-record.ts';
+import { exportedRecord, recordOfExport } from '../../src/transfer/exported-record.ts';
 import { mergeRecords, type VersionedRecord } from '../../src/core/causality/record.ts';
 import { recordKeyOf } from '../../src/core/layout/record-key.ts';
 import type { Env } from '../../src/env/env.ts';

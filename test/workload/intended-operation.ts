@@ -1,6 +1,6 @@
 /** Describes a client's next operation and builds its request. A retry sends an identical message. */
 
-import { blindWrites, durabilities, levelMessage } from '../../src/api/key-value/request-options.ts';
+import { blindWrites, durabilities, levelMessage } from '../../src/key-value/request-options.ts';
 import { assert } from '../../src/core/assert.ts';
 import type { Duration } from '../../src/gen/google/protobuf/duration.ts';
 import type {

@@ -3,7 +3,7 @@
  * Rows are recorded as reads that started with the scan.
  */
 
-import { levelMessage } from '../../src/api/key-value/request-options.ts';
+import { levelMessage } from '../../src/key-value/request-options.ts';
 import type { Env } from '../../src/env/env.ts';
 import {
   ScanRequest_Content as Content,

@@ -122,7 +122,7 @@ export const testGroups: readonly TestGroup[] = [
   {
     name: 'export',
     paths: integration('export', 'restore-limits'),
-    gate: ['src/cli/export/', 'src/api/transfer/'],
+    gate: ['src/cli/export/', 'src/transfer/'],
   },
   {
     name: 'scenarios',

@@ -1,6 +1,6 @@
 import { Status } from 'nice-grpc';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { itemRequestId as serverItemRequestId } from '../../../src/api/key-value/batch.ts';
+import { itemRequestId as serverItemRequestId } from '../../../src/key-value/batch.ts';
 import { ErrorDetail, ErrorReason, type ItemStatus, WriteOutcome } from '../src/gen/kindred/v1/types.ts';
 import { itemRequestId } from '../src/requests.ts';
 import { type FakeNode, found, stored } from './support/fake-node.ts';

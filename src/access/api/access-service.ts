@@ -25,7 +25,7 @@ import {
 import { microsOfTimestamp, timestampOf } from '../../grpc-server/protobuf-time.ts';
 import { type Service, service } from '../../grpc-server/service.ts';
 import type { Administration } from '../../reconfiguration/admin/administration.ts';
-import { accepted } from '../../api/admin/accepted-change.ts';
+import { accepted } from '../../admin/accepted-change.ts';
 
 export interface AccessDependencies {
   readonly clock: Clock;

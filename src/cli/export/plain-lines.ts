@@ -1,6 +1,6 @@
 /** The plain formats of `kindred export`: one key and its current value per line, without version history. */
 
-import { withOwnFields } from '../../api/transfer/own-fields.ts';
+import { withOwnFields } from '../../transfer/own-fields.ts';
 import type { ScanRow } from '../../gen/kindred/v1/kv.ts';
 import type { Key, Version } from '../../gen/kindred/v1/types.ts';
 import { decodeText, formatBytes, previewBytes } from '../output/bytes-text.ts';

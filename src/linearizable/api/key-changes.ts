@@ -13,8 +13,8 @@ import type { ChangedValue } from '../core/key-request.ts';
 import type { LinearizableRecord } from '../core/linearizable-record.ts';
 import type { TotalRejection } from '../core/running-totals.ts';
 import { shownRecord } from '../core/shown-record.ts';
-import type { OperationDependencies } from '../../api/key-value/operation.ts';
-import type { WireExpiry } from '../../api/key-value/request-options.ts';
+import type { OperationDependencies } from '../../key-value/operation.ts';
+import type { WireExpiry } from '../../key-value/request-options.ts';
 import { expiresAt } from './linearizable-options.ts';
 
 /** The reason why a running total didn't change its counter. */

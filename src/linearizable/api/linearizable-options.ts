@@ -20,8 +20,8 @@ import {
   Value,
   type WriteOptions,
 } from '../../gen/kindred/v1/types.ts';
-import type { NamedKey } from '../../api/key-value/named-key.ts';
-import { expiryOf, requestIdOf, type WireExpiry } from '../../api/key-value/request-options.ts';
+import type { NamedKey } from '../../key-value/named-key.ts';
+import { expiryOf, requestIdOf, type WireExpiry } from '../../key-value/request-options.ts';
 
 /** Rejects a condition in a non-linearizable bucket, where it could be checked on only one replica and would be unreliable. */
 export function requireNoCondition({ condition }: { readonly condition?: WireCondition | undefined }): void {

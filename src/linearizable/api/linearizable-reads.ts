@@ -18,14 +18,14 @@ import {
 } from '../../gen/kindred/v1/kv.ts';
 import { ConsistencyLevel, type ReadOptions } from '../../gen/kindred/v1/types.ts';
 import type { KeyReport } from '../key-operation.ts';
-import type { NamedKey } from '../../api/key-value/named-key.ts';
+import type { NamedKey } from '../../key-value/named-key.ts';
 import {
   decodeResult,
   encodeOperation,
   type OperationDependencies,
   type OperationRun,
-} from '../../api/key-value/operation.ts';
-import { getResponseOf } from '../../api/key-value/read-response.ts';
+} from '../../key-value/operation.ts';
+import { getResponseOf } from '../../key-value/read-response.ts';
 import { checkReadOptions } from './linearizable-options.ts';
 
 /** The delay between attempts to look up a write's outcome while other clients are writing the key. */

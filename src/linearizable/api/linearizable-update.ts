@@ -10,11 +10,11 @@ import {
 } from '../core/linearizable-record.ts';
 import { shownRecord } from '../core/shown-record.ts';
 import type { UpdateRequest, UpdateResponse } from '../../gen/kindred/v1/kv.ts';
-import { responseValue } from '../../api/key-value/merged-value.ts';
-import type { NamedKey } from '../../api/key-value/named-key.ts';
-import type { OperationRun } from '../../api/key-value/operation.ts';
-import type { WireExpiry } from '../../api/key-value/request-options.ts';
-import { writerIdOf } from '../../api/key-value/update-changes.ts';
+import { responseValue } from '../../key-value/merged-value.ts';
+import type { NamedKey } from '../../key-value/named-key.ts';
+import type { OperationRun } from '../../key-value/operation.ts';
+import type { WireExpiry } from '../../key-value/request-options.ts';
+import { writerIdOf } from '../../key-value/update-changes.ts';
 import { type UncountedTotal, updatedValue } from './key-changes.ts';
 import { writeChoices } from './linearizable-options.ts';
 import { rejection, reportMessage } from './linearizable-writes.ts';

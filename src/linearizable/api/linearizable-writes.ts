@@ -17,10 +17,10 @@ import type {
 } from '../../gen/kindred/v1/kv.ts';
 import { ConsistencyLevel, type Value, type WriteReport } from '../../gen/kindred/v1/types.ts';
 import type { KeyReport, KeyResult } from '../key-operation.ts';
-import type { NamedKey } from '../../api/key-value/named-key.ts';
-import { hasRequestId, type OperationRun } from '../../api/key-value/operation.ts';
-import { expiryOf } from '../../api/key-value/request-options.ts';
-import { encodeValue } from '../../api/key-value/stored-value.ts';
+import type { NamedKey } from '../../key-value/named-key.ts';
+import { hasRequestId, type OperationRun } from '../../key-value/operation.ts';
+import { expiryOf } from '../../key-value/request-options.ts';
+import { encodeValue } from '../../key-value/stored-value.ts';
 import { deleteRejection, putRejection, putValue, rewriteRejection } from './key-changes.ts';
 import { bodySum, expiresAt, type WriteChoices, writeChoices } from './linearizable-options.ts';
 import { stateResponse } from './linearizable-reads.ts';

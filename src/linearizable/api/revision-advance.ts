@@ -3,7 +3,7 @@
 import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
 import { restorableRevisionMax, revisionFloor } from '../core/revision-floor.ts';
 import type { Administration, DecidedMap } from '../../reconfiguration/admin/administration.ts';
-import { accepted } from '../../api/admin/accepted-change.ts';
+import { accepted } from '../../admin/accepted-change.ts';
 
 export class RevisionAdvance {
   readonly #administration: Pick<Administration, 'advanceRevisions'>;

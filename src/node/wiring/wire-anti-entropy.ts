@@ -1,4 +1,4 @@
-import type { SampledStore } from '../../api/admin/divergence.ts';
+import type { SampledStore } from '../../admin/divergence.ts';
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import type { Config } from '../../config/config.ts';
 import { StoreCatchUp } from '../../linearizable/store-catch-up.ts';

@@ -2,7 +2,7 @@ import {
   type KeyValueDependencies,
   type KeyValueService,
   keyValueService,
-} from '../../api/key-value/key-value-service.ts';
+} from '../../key-value/key-value-service.ts';
 import type { Config } from '../../config/config.ts';
 import type { Coordinator } from '../../coordinator/coordinator.ts';
 import type { Foundation } from '../foundation.ts';

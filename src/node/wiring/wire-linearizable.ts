@@ -1,6 +1,6 @@
 /** Sets up the acceptor, leader and coordinator for linearizable keys. */
 
-import type { KeyValueService } from '../../api/key-value/key-value-service.ts';
+import type { KeyValueService } from '../../key-value/key-value-service.ts';
 import { readFromLeader, unlessFailed } from '../../watch/api/watched-reads.ts';
 import type { ContextTokens } from '../../core/causality/record-codec.ts';
 import { bucketsToForget } from '../../reconfiguration/core/deleted-buckets.ts';

@@ -3,8 +3,8 @@
  * declares the interfaces that it needs.
  */
 
-import { forwardedCalls } from '../../api/key-value/forwarded-calls.ts';
-import type { KeyValueService } from '../../api/key-value/key-value-service.ts';
+import { forwardedCalls } from '../../key-value/forwarded-calls.ts';
+import type { KeyValueService } from '../../key-value/key-value-service.ts';
 import type { ScanDependencies } from '../../scan/api/scan-stream.ts';
 import type { Config } from '../../config/config.ts';
 import type { Coordinator } from '../../coordinator/coordinator.ts';

@@ -5,7 +5,7 @@ import { stableClassOf } from '../../core/layout/owner-class.ts';
 import type { RecordStore, StoredRead } from '../../storage/stores/record-store.ts';
 import type { TombstonePolicy } from '../tombstones/tombstone-policy.ts';
 
-/** Returns the local records that a divergence measurement samples. Implements `SampledStore` in api/admin/divergence.ts. */
+/** Returns the local records that a divergence measurement samples. Implements `SampledStore` in admin/divergence.ts. */
 export function sampledRecords(
   layout: Pick<ClusterLayout, 'self' | 'buckets' | 'bucketOf' | 'placementFor'>,
   records: Pick<RecordStore, 'entries'>,

@@ -10,9 +10,9 @@ import { crc32 } from '../../env/crc32.ts';
 import { type GetResponse, GetResponse_State } from '../../gen/kindred/v1/kv.ts';
 import { ReadOptions } from '../../gen/kindred/v1/types.ts';
 import type { FoundKey } from '../partition-scan.ts';
-import { conflictModeOf, get } from '../../api/key-value/get.ts';
-import { execute, fromThisNode, type OperationDependencies } from '../../api/key-value/operation.ts';
-import { getResponseOf, hasSiblings } from '../../api/key-value/read-response.ts';
+import { conflictModeOf, get } from '../../key-value/get.ts';
+import { execute, fromThisNode, type OperationDependencies } from '../../key-value/operation.ts';
+import { getResponseOf, hasSiblings } from '../../key-value/read-response.ts';
 
 /** The timeout for reading a key whose replicas differ. */
 const readMs = 10_000;

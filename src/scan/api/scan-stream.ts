@@ -11,8 +11,8 @@ import { itemStatusOfError, reasonText, StatusError } from '../../grpc-server/st
 import { codeText } from '../../grpc-server/status-code.ts';
 import type { FoundKey } from '../partition-scan.ts';
 import { type ScanBucket, scanStart } from '../range-scan.ts';
-import type { OperationDependencies } from '../../api/key-value/operation.ts';
-import { strengthText } from '../../api/key-value/request-options.ts';
+import type { OperationDependencies } from '../../key-value/operation.ts';
+import { strengthText } from '../../key-value/request-options.ts';
 import type { NamedRange } from './named-range.ts';
 
 export interface ScanDependencies {

@@ -23,11 +23,11 @@ import { encodeMessage } from '../../grpc-server/encode-message.ts';
 import { itemStatusOf } from '../../grpc-server/status.ts';
 import type { Evaluation, KeyPlan } from '../key-steps.ts';
 import type { TransactionKey } from '../transaction-coordinator.ts';
-import { type NamedKey, namedKey } from '../../api/key-value/named-key.ts';
-import type { OperationDependencies } from '../../api/key-value/operation.ts';
-import { expiryOf } from '../../api/key-value/request-options.ts';
-import { checkValue, encodeValue } from '../../api/key-value/stored-value.ts';
-import { changesOf, pathOf } from '../../api/key-value/update-changes.ts';
+import { type NamedKey, namedKey } from '../../key-value/named-key.ts';
+import type { OperationDependencies } from '../../key-value/operation.ts';
+import { expiryOf } from '../../key-value/request-options.ts';
+import { checkValue, encodeValue } from '../../key-value/stored-value.ts';
+import { changesOf, pathOf } from '../../key-value/update-changes.ts';
 import { putRejection, putValue, updatedValue } from '../../linearizable/api/key-changes.ts';
 import { conditionOf } from '../../linearizable/api/linearizable-options.ts';
 

@@ -8,9 +8,9 @@ import type { Call } from '../../grpc-server/service.ts';
 import { concurrentReadsMax } from '../consistent-reads.ts';
 import type { StepScope } from '../key-steps.ts';
 import { endAfter } from '../../observe/tracing/span.ts';
-import { movedBytes } from '../../api/admin/moved-bytes.ts';
-import type { NamedKey } from '../../api/key-value/named-key.ts';
-import { decodeResult, encodeOperation } from '../../api/key-value/operation.ts';
+import { movedBytes } from '../../admin/moved-bytes.ts';
+import type { NamedKey } from '../../key-value/named-key.ts';
+import { decodeResult, encodeOperation } from '../../key-value/operation.ts';
 import { stateResponse } from '../../linearizable/api/linearizable-reads.ts';
 import { keysOfOneBucket, within } from './key-plan.ts';
 import {

@@ -10,11 +10,11 @@ import { encodeMessage } from '../../grpc-server/encode-message.ts';
 import type { Call } from '../../grpc-server/service.ts';
 import { itemStatusOf, StatusError } from '../../grpc-server/status.ts';
 import type { TransactionResult } from '../transaction-coordinator.ts';
-import { hasRequestId } from '../../api/key-value/operation.ts';
-import { requestIdOf } from '../../api/key-value/request-options.ts';
-import { encodeValue } from '../../api/key-value/stored-value.ts';
-import { fingerprintOf } from '../../api/key-value/update.ts';
-import { WriteStart } from '../../api/key-value/write-start.ts';
+import { hasRequestId } from '../../key-value/operation.ts';
+import { requestIdOf } from '../../key-value/request-options.ts';
+import { encodeValue } from '../../key-value/stored-value.ts';
+import { fingerprintOf } from '../../key-value/update.ts';
+import { WriteStart } from '../../key-value/write-start.ts';
 import { bodySum, checkWriteOptions } from '../../linearizable/api/linearizable-options.ts';
 import { type PlannedTransaction, planTransaction } from './key-plan.ts';
 import {

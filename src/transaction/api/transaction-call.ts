@@ -9,10 +9,10 @@ import { itemStatusOfError, reasonText, StatusError } from '../../grpc-server/st
 import { codeText } from '../../grpc-server/status-code.ts';
 import type { TransactionCoordinator } from '../transaction-coordinator.ts';
 import type { Span } from '../../observe/tracing/span.ts';
-import { auditWrite } from '../../api/key-value/audit-write.ts';
-import type { NamedKey } from '../../api/key-value/named-key.ts';
-import { isOutcomeUnknown, type OperationDependencies } from '../../api/key-value/operation.ts';
-import { describeKey, endOperationSpan } from '../../api/key-value/operation-span.ts';
+import { auditWrite } from '../../key-value/audit-write.ts';
+import type { NamedKey } from '../../key-value/named-key.ts';
+import { isOutcomeUnknown, type OperationDependencies } from '../../key-value/operation.ts';
+import { describeKey, endOperationSpan } from '../../key-value/operation-span.ts';
 
 export interface TransactionDependencies extends OperationDependencies {
   readonly transactions: Pick<TransactionCoordinator, 'execute' | 'check' | 'read'>;

@@ -6,8 +6,8 @@ import { readRequest } from '../../linearizable/core/key-request.ts';
 import type { GetResponse } from '../../gen/kindred/v1/kv.ts';
 import { ReadOptions } from '../../gen/kindred/v1/types.ts';
 import { StatusError } from '../../grpc-server/status.ts';
-import type { NamedKey } from '../../api/key-value/named-key.ts';
-import { decodeResult, encodeOperation, type OperationDependencies } from '../../api/key-value/operation.ts';
+import type { NamedKey } from '../../key-value/named-key.ts';
+import { decodeResult, encodeOperation, type OperationDependencies } from '../../key-value/operation.ts';
 import { stateResponse } from '../../linearizable/api/linearizable-reads.ts';
 
 /** Reads a linearizable key through its leader. */

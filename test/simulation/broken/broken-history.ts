@@ -38,7 +38,7 @@ export const brokenHistory: readonly BrokenVersion[] = [
     profile: 'restores',
     patches: [
       {
-        file: 'src/api/transfer/import-records.ts',
+        file: 'src/transfer/import-records.ts',
         was: 'await this.#deps.revisions.pass(',
         becomes: 'void (',
       },

@@ -1,6 +1,6 @@
 /** The machines, network and disk observers of one simulated cluster. */
 
-import type { NodeSnapshot } from '../../../src/api/admin/diagnostic-service.ts';
+import type { NodeSnapshot } from '../../../src/admin/diagnostic-service.ts';
 import { splitRecordKey } from '../../../src/core/layout/record-key.ts';
 import { partitionOf, tokenOf } from '../../../src/core/layout/token.ts';
 import { loadHash64 } from '../../../src/env/xxhash.ts';

@@ -1,7 +1,7 @@
 /** Membership changes without other nodes. Plans, layouts and the client port are real, and the test advances the phases. */
 
-import { clusterService } from '../../../src/api/admin/cluster-service.ts';
-import { type TopologyDependencies, topologyService } from '../../../src/api/admin/topology-service.ts';
+import { clusterService } from '../../../src/admin/cluster-service.ts';
+import { type TopologyDependencies, topologyService } from '../../../src/admin/topology-service.ts';
 import { ClusterLayout } from '../../../src/config/cluster-layout.ts';
 import { parseConfig } from '../../../src/config/parse-config.ts';
 import { mapWithAccess } from '../../../src/access/core/map-with-access.ts';

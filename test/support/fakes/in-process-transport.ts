@@ -4,7 +4,7 @@
  */
 
 import assert from 'node:assert';
-import { keyValueService } from '../../../src/api/key-value/key-value-service.ts';
+import { keyValueService } from '../../../src/key-value/key-value-service.ts';
 import { HybridClock } from '../../../src/core/causality/clocks.ts';
 import type { Bucket } from '../../../src/core/layout/bucket.ts';
 import type { Env } from '../../../src/env/env.ts';

@@ -3,11 +3,11 @@
 import assert from 'node:assert';
 import type { ChannelCredentials, ChannelOptions } from '@grpc/grpc-js';
 import { type Channel, type Client, createChannel, createClientFactory, type Metadata } from 'nice-grpc';
-import { bucketService } from '../../../src/api/admin/bucket-service.ts';
-import { type DiagnosticDependencies, diagnosticService } from '../../../src/api/admin/diagnostic-service.ts';
-import { type TopologyDependencies, topologyService } from '../../../src/api/admin/topology-service.ts';
-import { type KeyValueService, keyValueService } from '../../../src/api/key-value/key-value-service.ts';
-import type { OperationDependencies } from '../../../src/api/key-value/operation.ts';
+import { bucketService } from '../../../src/admin/bucket-service.ts';
+import { type DiagnosticDependencies, diagnosticService } from '../../../src/admin/diagnostic-service.ts';
+import { type TopologyDependencies, topologyService } from '../../../src/admin/topology-service.ts';
+import { type KeyValueService, keyValueService } from '../../../src/key-value/key-value-service.ts';
+import type { OperationDependencies } from '../../../src/key-value/operation.ts';
 import { HybridClock } from '../../../src/core/causality/clocks.ts';
 import type { ContextTokens } from '../../../src/core/causality/record-codec.ts';
 import { nodeId } from '../../../src/core/identity.ts';

@@ -1,6 +1,6 @@
 /** The profiles that send many operations in one call: `batcher` and `streamer`. */
 
-import { itemRequestId } from '../../../src/api/key-value/batch.ts';
+import { itemRequestId } from '../../../src/key-value/batch.ts';
 import type { ClientCalls, Reply } from '../client-calls.ts';
 import type { ClientTransport } from '../client-transport.ts';
 import { type IntendedRead, type IntendedWrite, writeOptionsMessage } from '../intended-operation.ts';

@@ -4,7 +4,7 @@
  * results.
  */
 
-import { levelMessage } from '../../../src/api/key-value/request-options.ts';
+import { levelMessage } from '../../../src/key-value/request-options.ts';
 import type { Change, UpdateRequest } from '../../../src/gen/kindred/v1/kv.ts';
 import { WriteOutcome } from '../../../src/gen/kindred/v1/types.ts';
 import type { ClientCalls } from '../client-calls.ts';

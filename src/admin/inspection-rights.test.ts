@@ -1,0 +1,71 @@
+/** Tests callers that have inspect permission but not read permission. */
+
+import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest';
+import {
+  type ClientPort,
+  type Clients,
+  clientsOf,
+  startClientPort,
+} from '../../test/support/grpc/client-port.ts';
+import type { CallerRights } from '../access/core/caller-rights.ts';
+import { nodeId, replicaId } from '../core/identity.ts';
+import { encodeValue } from '../key-value/stored-value.ts';
+
+let port: ClientPort;
+let clients: Clients;
+let mayRead = false;
+const asked: unknown[] = [];
+const rights: CallerRights = {
+  isAuthenticated: true,
+  objection: () => undefined,
+  grants: () => [],
+  refusal(verb, target) {
+    asked.push([verb, target]);
+    return undefined;
+  },
+  allows: (verb) => verb !== 'read' || mayRead,
+  holds: () => true,
+  begin: () => undefined,
+  isCounted: false,
+  moved: () => {},
+  keepsAdministering: () => true,
+  describe: () => ({ identity: 'watcher', roles: [], mode: 'enforce', problem: '' }),
+};
+
+beforeAll(async () => {
+  port = await startClientPort({ access: { verify: () => undefined, rightsOf: () => rights } });
+  clients = clientsOf(port.address);
+});
+beforeEach(() => void asked.splice(0));
+afterAll(async () => {
+  clients.channel.close();
+  await port.stop();
+});
+
+test('metadata and content type require read permission', async () => {
+  const value = { data: Buffer.from('x'), contentType: 'text/secret', metadata: { owner: 'alice' } };
+  const dot = { replica: replicaId(1), epoch: 1, counter: 1 };
+  const times = { writtenAt: 1, expiresAt: undefined, requestId: undefined };
+  const record = { clock: [dot], versions: [{ dot, clock: [], value: encodeValue(value), ...times }] };
+  port.coordination.views = [{ node: nodeId('n1'), response: { kind: 'found', record, bytes: 77 } }];
+  const shown = async (): Promise<unknown[]> => {
+    const { merged, replicas } = await clients.diagnostic.inspectKey({ key: { key: Buffer.from('k') } });
+    return [...merged, ...(replicas[0]?.versions ?? [])].map(({ body }) => body);
+  };
+  const nothing = { $case: 'value', value: { contentType: '', metadata: {} } };
+  expect(await shown()).toMatchObject([nothing, nothing]);
+  expect(JSON.stringify(await shown())).not.toMatch(/secret|alice/);
+  mayRead = true;
+  const { contentType, metadata } = value;
+  const described = { $case: 'value', value: { contentType, metadata } };
+  expect(await shown()).toMatchObject([described, described]);
+});
+
+test('measuring divergence across all buckets requires permission on all buckets', async () => {
+  await clients.diagnostic.measureDivergence({ sampleKeys: 1 });
+  await clients.diagnostic.measureDivergence({ sampleKeys: 1, bucket: 'default' });
+  expect(asked).toEqual([
+    ['inspect', { kind: 'cluster' }],
+    ['inspect', { kind: 'bucket', bucket: 'default' }],
+  ]);
+});

@@ -1,0 +1,200 @@
+/** Tests OperationService through a real gRPC server. */
+
+import { createChannel, createClientFactory, type Metadata } from 'nice-grpc';
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import { until } from '../../test/support/clusters/real-cluster.ts';
+import {
+  type ClientPort,
+  clientsOf,
+  failureOf,
+  startClientPort,
+  testBucket,
+} from '../../test/support/grpc/client-port.ts';
+import { memoryScans } from '../../test/support/services/memory-scans.ts';
+import { nodeId } from '../core/identity.ts';
+import { stableOwnerClass } from '../core/layout/owner-class.ts';
+import { unthrottled } from '../core/rate-limit/throttle.ts';
+import { systemEnv } from '../env/system-env.ts';
+import { descriptors } from '../gen/descriptors.ts';
+import {
+  type LongRunning,
+  LongRunning_State,
+  type OperationServiceClient,
+  OperationServiceDefinition,
+} from '../gen/kindred/v1/operation.ts';
+import { ErrorReason } from '../gen/kindred/v1/types.ts';
+import { Admission } from '../grpc-server/admission.ts';
+import { type ClientServer, startServer } from '../grpc-server/server.ts';
+import { Operations } from '../repair/operations.ts';
+import type { BarrierDependencies } from '../repair/regions/barrier.ts';
+import { operationService } from './operation-service.ts';
+
+let server: ClientServer;
+let client: OperationServiceClient;
+let operations: Operations;
+let closeChannel: () => void;
+/** The server that holds the keys to delete. */
+let keys: ClientPort;
+/** The number of anti-entropy exchanges started. They run until canceled. */
+let exchanges = 0;
+
+beforeAll(async () => {
+  const env = systemEnv();
+  operations = new Operations(env, () => {});
+  const peer = nodeId('n2');
+  const antiEntropy = {
+    pairs: () => [{ peer, replication: stableOwnerClass(3), partitions: 8 }],
+    compare: async ({ signal }: { readonly signal?: AbortSignal }) => {
+      exchanges++;
+      await until(async () => signal?.aborted === true);
+      return { kind: 'stopped' } as const;
+    },
+  };
+  keys = await startClientPort();
+  const service = operationService({
+    self: nodeId('n1'),
+    env,
+    operations,
+    repair: { env, antiEntropy, throttle: unthrottled },
+    buckets: new Map([['carts', { ...testBucket, name: 'carts' }]]),
+    ownerClassOf: () => 3,
+    // The cluster has no regions, so every barrier is rejected before it starts.
+    barrier: { layout: { members: [] } } as unknown as BarrierDependencies,
+    deletions: {
+      node: keys.keyValue.node,
+      operations: keys.keyValue.operations,
+      scans: memoryScans(keys.coordination),
+      throttle: unthrottled,
+    },
+  });
+  server = await startServer(
+    {
+      env,
+      admission: new Admission({ env }, { requestsInFlightMax: 100, bytesInFlightMax: 1e6 }),
+      services: [service],
+      descriptors,
+      reportIncident: (error) => {
+        throw error;
+      },
+      refused: () => {},
+    },
+    {
+      host: '127.0.0.1',
+      http2: 'own',
+      port: 0,
+      messageBytesMax: 1e6,
+      headerBytesMax: 8192,
+      queueMsMax: 1_000,
+      streamsPerConnectionMax: 16,
+      connectionsMax: 10,
+      connectionIdleMs: 300_000,
+      connectionAgeMs: 3_600_000,
+      requestMs: 5_000,
+      requestMsMax: 10_000,
+      deadlineMarginMs: 20,
+    },
+  );
+  const channel = createChannel(`127.0.0.1:${server.port}`);
+  client = createClientFactory().create(OperationServiceDefinition, channel);
+  closeChannel = () => channel.close();
+});
+
+afterAll(async () => {
+  await operations.stop();
+  closeChannel();
+  await server.close();
+  await keys.stop();
+});
+
+test('a repair reports its scope, and a second repair is rejected with the ID of the first', async () => {
+  const { operation } = await client.startRepair({ bucket: 'carts', dryRun: true });
+  const id = operation?.id ?? '';
+  expect(operation).toMatchObject({ kind: 'repair', nodeId: 'n1', dryRun: true, bucket: 'carts' });
+  await until(async () => exchanges === 1);
+  for (const request of [{}, { bucket: 'carts' }, { bucket: 'carts', dryRun: true }]) {
+    const rejected = await failureOf((options: CallOptions) => client.startRepair(request, options));
+    expect(rejected).toMatchObject({
+      code: 9,
+      detail: { reason: ErrorReason.ERROR_REASON_OPERATION_RUNNING, safeToRetry: true },
+    });
+    expect(rejected.details).toContain(`a dry run of the repair of bucket "carts" is already running: ${id}`);
+  }
+  await client.cancelOperation({ id });
+  await until(
+    async () => (await client.getOperation({ id })).operation?.state === LongRunning_State.STATE_CANCELLED,
+  );
+
+  const { operation: next } = await client.startRepair({});
+  expect(next).toMatchObject({ dryRun: false, bucket: '' });
+  const { operations: listed } = await client.listOperations({});
+  expect(listed.map(({ dryRun, bucket }) => [dryRun, bucket])).toEqual([
+    [false, ''],
+    [true, 'carts'],
+  ]);
+  const rejected = await failureOf((options: CallOptions) => client.startRepair({ dryRun: true }, options));
+  expect(rejected.details).toContain('a repair of all buckets is already running');
+});
+
+interface CallOptions {
+  readonly onTrailer: (trailer: Metadata) => void;
+}
+
+test('an unknown operation ID fails with a specific reason', async () => {
+  for (const ask of [
+    (options: CallOptions) => client.getOperation({ id: 'repair-99' }, options),
+    (options: CallOptions) => client.cancelOperation({ id: 'repair-99' }, options),
+  ]) {
+    expect(await failureOf(ask)).toMatchObject({
+      code: 5,
+      detail: { reason: ErrorReason.ERROR_REASON_OPERATION_UNKNOWN },
+    });
+  }
+});
+
+async function deleted(request: Parameters<typeof client.startDelete>[0]): Promise<LongRunning | undefined> {
+  const { operation } = await client.startDelete(request);
+  const id = operation?.id ?? '';
+  await until(async () => operations.get(id)?.state !== 'running');
+  return (await client.getOperation({ id })).operation;
+}
+
+test('a range deletion keeps values that are written after it reads them', async () => {
+  const { keyValue, channel } = clientsOf(keys.address);
+  const put = (key: string, text: string): Promise<unknown> =>
+    keyValue.put({ key: { key: Buffer.from(key) }, value: { data: Buffer.from(text) } });
+  for (const key of ['x/1', 'x/2', 'x/3', 'y']) await put(key, 'old');
+  const range = { prefix: Buffer.from('x/') };
+  const dry = await deleted({ range, dryRun: true });
+  expect(dry).toMatchObject({
+    kind: 'delete',
+    state: LongRunning_State.STATE_DONE,
+    dryRun: true,
+    progress: 1,
+  });
+  expect(dry?.counters).toEqual({ keys_seen: 3, keys_deleted: 0, keys_left: 0 });
+  const { coordination } = keys;
+  coordination.before = async ({ recordKey }, kind) => {
+    if (kind !== 'write' || !Buffer.from(recordKey).toString().endsWith('x/2')) return;
+    coordination.before = () => {};
+    await put('x/2', 'new');
+  };
+  expect((await deleted({ range }))?.counters).toEqual({ keys_seen: 3, keys_deleted: 2, keys_left: 1 });
+  const state = async (key: string) => (await keyValue.get({ key: { key: Buffer.from(key) } })).state;
+  expect([await state('x/1'), await state('x/3'), await state('y')]).toEqual([3, 3, 1]);
+  expect(await state('x/2')).not.toBe(3);
+  // The key was written after the first deletion started, so a restarted deletion keeps it.
+  const writtenBefore = dry?.startedAt;
+  expect((await deleted({ range, writtenBefore }))?.counters).toMatchObject({ keys_seen: 1, keys_left: 1 });
+  channel.close();
+});
+
+test('deleting a whole bucket requires whole_bucket', async () => {
+  const rejected = await failureOf((options: CallOptions) => client.startDelete({ range: {} }, options));
+  expect(rejected).toMatchObject({ code: 3, detail: { field: 'whole_bucket' } });
+  expect(await deleted({ range: {}, wholeBucket: true, dryRun: true })).toMatchObject({ bucket: 'default' });
+});
+
+test('a barrier is rejected in a cluster without regions', async () => {
+  const failure = await failureOf((options) => client.startBarrier({ region: 'us' }, options));
+  expect(failure.details).toContain('unknown region "us"; the cluster has no regions');
+});

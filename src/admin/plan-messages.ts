@@ -1,0 +1,83 @@
+/** Converts between membership plans and their messages in cluster.proto. */
+
+import type { Arrangement } from '../core/cluster-map/cluster-map.ts';
+import { majorityLevels } from '../reconfiguration/core/region-plan.ts';
+import { invalid } from '../core/failure.ts';
+import { nodeId } from '../core/identity.ts';
+import { replicationText } from '../core/layout/regions.ts';
+import type {
+  BucketCopies,
+  PlanChangeRequest,
+  ChangePlan as WirePlan,
+} from '../gen/kindred/v1/cluster.ts';
+import { ConsistencyLevel } from '../gen/kindred/v1/types.ts';
+import type { ChangePlan, ChangeSpec } from '../reconfiguration/admin/administration.ts';
+import { levelMessage } from '../key-value/request-options.ts';
+
+/**
+ * Converts a request to a `ChangeSpec`. Empty region fields are omitted, so that all releases compute the
+ * same plan ID. Throws OperationError.
+ */
+export function changeSpecOf(request: PlanChangeRequest): ChangeSpec {
+  const { add, remove, replace, weights, zones, lost, nameRegion, removeRegions, regionsLost, confirm } =
+    request;
+  const level = majorityLevels.find((each) => levelMessage(each) === request.level);
+  if (level === undefined && request.level !== ConsistencyLevel.CONSISTENCY_LEVEL_UNSPECIFIED)
+    throw invalid('level', 'must be QUORUM, LOCAL_QUORUM or EACH_QUORUM');
+  const copies = Object.entries(request.copies).map(([name, { regions }]) => [name, regions] as const);
+  return {
+    add: add.map(nodeId),
+    remove: remove.map(nodeId),
+    replace: replace.map(({ oldId, newId }) => [nodeId(oldId), nodeId(newId)] as const),
+    weights,
+    zones,
+    lost: lost.map(nodeId),
+    ...(nameRegion !== '' && { nameRegion }),
+    ...(copies.length > 0 && { copies: Object.fromEntries(copies) }),
+    ...(level !== undefined && { level }),
+    ...(removeRegions.length > 0 && { removeRegions }),
+    ...(regionsLost && { regionsLost }),
+    ...(confirm !== '' && { confirm }),
+  };
+}
+
+export function planMessage({
+  id,
+  mapNumber,
+  present,
+  next,
+  moves,
+  notes,
+  regionLosses,
+}: ChangePlan): WirePlan {
+  return {
+    id,
+    mapNumber,
+    copiesMoved: moves.copies,
+    copies: moves.of,
+    members: moves.members.map(({ node, before, after, gains }) => ({
+      id: node,
+      copiesBefore: before,
+      copiesAfter: after,
+      copiesReceived: gains,
+    })),
+    notes: [...notes],
+    regionLosses: [...regionLosses],
+    buckets: bucketCopies(present, next),
+  };
+}
+
+/**
+ * Returns the buckets whose replicas differ between the arrangements. Assigning a name to the cluster's first
+ * region doesn't count as a difference.
+ */
+export function bucketCopies(before: Arrangement, after: Arrangement): BucketCopies[] {
+  const later = new Map(after.buckets.map((bucket) => [bucket.name, bucket]));
+  return before.buckets.flatMap((was) => {
+    const is = later.get(was.name) ?? was;
+    const counts = { name: was.name, copiesBefore: was.replication, copiesAfter: is.replication };
+    if (was.copies === undefined) return was.replication === is.replication ? [] : (counts as BucketCopies);
+    if (replicationText(was) === replicationText(is)) return [];
+    return { ...counts, regionsBefore: { regions: was.copies }, regionsAfter: { regions: { ...is.copies } } };
+  });
+}

@@ -1,0 +1,265 @@
+/** TopologyService: reports this node's view of the cluster's nodes and key placement. */
+
+import { onAnything, onKey } from '../core/permission.ts';
+import type { NodeId } from '../core/identity.ts';
+import type { Bucket } from '../core/layout/bucket.ts';
+import { type Layout, type LayoutMember, ringNameOf } from '../core/layout/layout.ts';
+import { defaultClassOf, type OwnerClass, stableClassOf } from '../core/layout/owner-class.ts';
+import type { Placement } from '../core/layout/placement.ts';
+import { virtualNodeCount, virtualNodeName } from '../core/layout/ring.ts';
+import {
+  compareTokens,
+  type Hash64,
+  partitionBits,
+  partitionOf,
+  tokenOf,
+  tokenText,
+} from '../core/layout/token.ts';
+import type { SlowCause } from '../core/slowness.ts';
+import { sleep } from '../env/async.ts';
+import type { Timers } from '../env/env.ts';
+import {
+  type GetPlacementResponse,
+  type Node,
+  NodeState,
+  type RegionStatus,
+  SlowCause as SlowCauseMessage,
+  type Topology,
+  TopologyServiceDefinition,
+  type WatchTopologyResponse,
+} from '../gen/kindred/v1/topology.ts';
+import { durationOfMs, timestampOf } from '../grpc-server/protobuf-time.ts';
+import { type Service, type StreamingCall, service } from '../grpc-server/service.ts';
+import { type KeyLimits, namedBucket, namedKey } from '../key-value/named-key.ts';
+
+/** This node's view of a member. */
+export interface NodeView {
+  readonly state: 'up' | 'suspect' | 'failed';
+  /** A sentence that explains the state. Empty for the local node. */
+  readonly reason: string;
+  /** The failure detector's suspicion level, from 0 to 1,000. */
+  readonly phi: number;
+  /** The time since the node last responded to a heartbeat. Undefined if it has never responded or is not being monitored. */
+  readonly lastHeartbeatAgoMs: number | undefined;
+  /** Increases whenever the node refutes a suspicion. */
+  readonly incarnation: number;
+  /** How far the node's clock is ahead of the local clock, if known. */
+  readonly clockAheadMs: number | undefined;
+  readonly softwareVersion: string | undefined;
+  readonly slowCause?: SlowCause | undefined;
+  /** When the node came up, in microseconds since the Unix epoch, or `undefined` if it is not up. */
+  readonly upSinceMicros: number | undefined;
+}
+
+/** A member's addresses, as `host:port`. */
+export interface NodeAddresses {
+  readonly client: string;
+  readonly peer: string;
+  /** See `Node.console_url`. */
+  readonly consoleUrl?: string | undefined;
+}
+
+export interface TopologyDependencies {
+  readonly clusterId: string;
+  readonly hash64: Hash64;
+  readonly buckets: ReadonlyMap<string, Bucket>;
+  readonly layout: () => Layout;
+  /** Returns this node's region, or `undefined` if the cluster has no regions. */
+  readonly region?: () => string | undefined;
+  readonly placementFor: (ownerClass: OwnerClass) => Placement;
+  readonly viewOf: (node: NodeId) => NodeView;
+  /** Calls the listener whenever the view of a node may have changed. Returns a function that unsubscribes. */
+  readonly onViewChange: (listener: () => void) => () => void;
+  readonly timers: Timers;
+  readonly addressesOf: (node: NodeId) => NodeAddresses;
+}
+
+/** The name of the hash function. It must never change, because every client library uses this hash to place keys. */
+const hashName = 'xxh64';
+
+const states: Readonly<Record<NodeView['state'], NodeState>> = {
+  up: NodeState.NODE_STATE_UP,
+  suspect: NodeState.NODE_STATE_SUSPECT,
+  failed: NodeState.NODE_STATE_FAILED,
+};
+
+const slowCauses: Readonly<Record<SlowCause, SlowCauseMessage>> = {
+  disk: SlowCauseMessage.SLOW_CAUSE_DISK,
+  unresponsive: SlowCauseMessage.SLOW_CAUSE_UNRESPONSIVE,
+};
+
+export function nodeStateMessage(state: NodeView['state']): NodeState {
+  return states[state];
+}
+
+/** `regionStatus` returns `undefined` if the cluster has no regions. */
+export function topologyService(
+  dependencies: TopologyDependencies & { readonly regionStatus?: () => RegionStatus | undefined },
+  limits: KeyLimits,
+): Service {
+  const { buckets, hash64, placementFor, viewOf } = dependencies;
+  return service(
+    TopologyServiceDefinition,
+    {
+      async getTopology({ includeTokens }) {
+        const regionStatus = dependencies.regionStatus?.();
+        return { topology: topologyMessage(dependencies, includeTokens), regionStatus };
+      },
+      watchTopology: ({ includeTokens }, call) => watchTopology(dependencies, includeTokens, call),
+      async locate({ key }) {
+        const { bucket, recordKey } = namedKey(key, buckets, limits);
+        const placement = placementFor(stableClassOf(bucket));
+        const token = tokenOf(hash64, recordKey);
+        const partition = partitionOf(token, placement.layout.partitions);
+        const regions = new Map(placement.layout.members.map(({ id, region }) => [id, region]));
+        // A region without copies stores no hints, so its nodes aren't fallback nodes.
+        const mayStore = (node: NodeId): boolean =>
+          bucket.copies === undefined || Object.hasOwn(bucket.copies, regions.get(node) as string);
+        return {
+          token: tokenText(token),
+          replicas: placement
+            .preferenceList(partition)
+            .filter(mayStore)
+            .map((node) => ({
+              nodeId: node,
+              home: placement.isReplica(partition, node),
+              state: states[viewOf(node).state],
+              region: regions.get(node),
+            })),
+          topologyEpoch: dependencies.layout().version,
+        };
+      },
+      async getPlacement({ bucket: name, allRegions }) {
+        const bucket = namedBucket(name, buckets, 'bucket');
+        // By default, list only this region's replicas. If a client routed a request to another region, local
+        // consistency levels would apply to that region instead.
+        const isWhole = allRegions === true || bucket.conflictPolicy === 'linearizable';
+        const region = isWhole ? undefined : dependencies.region?.();
+        return placementMessage(dependencies, placementFor(stableClassOf(bucket)), region);
+      },
+    },
+    // Clients need all of these methods to route their requests.
+    {
+      getTopology: onAnything(),
+      watchTopology: onAnything(),
+      locate: onKey('any'),
+      getPlacement: onAnything(({ bucket }) => bucket),
+    },
+    { watches: ['WatchTopology'] },
+  );
+}
+
+/** Returns the placement table. If `region` is set, the table lists only the nodes and replicas in that region. */
+function placementMessage(
+  { layout, addressesOf }: TopologyDependencies,
+  placement: Placement,
+  region: string | undefined,
+): GetPlacementResponse {
+  const { members, partitions } = placement.layout;
+  const regions = new Map(members.map((member) => [member.id, member.region]));
+  const listed = placement.memberIds.filter((id) => region === undefined || regions.get(id) === region);
+  const indexes = placement.memberIds.map((id) => listed.indexOf(id));
+  const homes = Array.from(placement.replicaIndexes, (index) => indexes[index] as number).filter(
+    (index) => index >= 0,
+  );
+  return {
+    topologyEpoch: layout().version,
+    // An empty hash turns off direct routing in every client library.
+    hash: homes.length === 0 ? '' : hashName,
+    partitionBits: partitionBits(partitions),
+    replication: homes.length / partitions,
+    nodes: listed.map((id) => ({ id, address: addressesOf(id).client, region: regions.get(id) })),
+    homes,
+  };
+}
+
+/** Topology changes within this interval are batched, because when a host dies, its nodes are marked down in quick succession. */
+const gatherMs = 100;
+
+/** Sends the topology after each change. A slow client skips intermediate states, so at most one message is queued. */
+async function watchTopology(
+  dependencies: TopologyDependencies,
+  includeTokens: boolean,
+  call: StreamingCall<WatchTopologyResponse>,
+): Promise<void> {
+  let shown = '';
+  let wake: () => void = () => {};
+  let changed = true;
+  const stop = dependencies.onViewChange(() => {
+    changed = true;
+    wake();
+  });
+  call.onCancel(() => wake());
+  try {
+    while (!call.cancelled) {
+      if (!changed) {
+        await new Promise<void>((resolve) => {
+          wake = resolve;
+        });
+        continue;
+      }
+      changed = false;
+      const topology = topologyMessage(dependencies, includeTokens);
+      // Compare without phi and the heartbeat age, because they change constantly.
+      const now = topology.nodes.map(
+        ({ id, address, peerAddress, datacenter, state, incarnation, version, slowCause }) =>
+          [id, address, peerAddress, datacenter, state, incarnation, version, slowCause].join(' '),
+      );
+      if (now.join() === shown) continue;
+      shown = now.join();
+      await call.send({ topology });
+      await sleep(dependencies.timers, gatherMs);
+    }
+  } finally {
+    stop();
+  }
+}
+
+function topologyMessage(dependencies: TopologyDependencies, includeTokens: boolean): Topology {
+  const layout = dependencies.layout();
+  const nodes = layout.members.map((member) => nodeMessage(member.id, dependencies, includeTokens));
+  return {
+    clusterId: dependencies.clusterId,
+    epoch: layout.version,
+    hash: hashName,
+    nodes: nodes.sort((a, b) => (a.id < b.id ? -1 : a.id > b.id ? 1 : 0)),
+  };
+}
+
+export function nodeMessage(id: NodeId, dependencies: TopologyDependencies, includeTokens: boolean): Node {
+  const layout = dependencies.layout();
+  const member = layout.members.find((each) => each.id === id);
+  if (member === undefined) throw new Error(`assertion failed: ${id} is not a member of the layout`);
+  const view = dependencies.viewOf(id);
+  const addresses = dependencies.addressesOf(id);
+  return {
+    id,
+    address: addresses.client,
+    datacenter: member.region ?? '',
+    zone: member.zone,
+    state: states[view.state],
+    tokens: includeTokens ? tokensOf(member, dependencies.hash64) : [],
+    ownedFraction: dependencies
+      .placementFor(defaultClassOf(layout.replication, dependencies.buckets))
+      .ownedFraction(id),
+    clockSkew: view.clockAheadMs === undefined ? undefined : durationOfMs(view.clockAheadMs),
+    version: view.softwareVersion ?? '',
+    upSince: view.upSinceMicros === undefined ? undefined : timestampOf(view.upSinceMicros),
+    weight: member.weight,
+    peerAddress: addresses.peer,
+    consoleUrl: addresses.consoleUrl,
+    phi: view.phi,
+    slowCause: view.slowCause && slowCauses[view.slowCause],
+    lastHeartbeatAgo:
+      view.lastHeartbeatAgoMs === undefined ? undefined : durationOfMs(view.lastHeartbeatAgoMs),
+    stateReason: view.reason,
+    incarnation: view.incarnation,
+  };
+}
+
+function tokensOf(member: LayoutMember, hash64: Hash64): string[] {
+  const tokens = [];
+  for (let i = 0; i < virtualNodeCount(member.weight); i++)
+    tokens.push(hash64(virtualNodeName(ringNameOf(member), i)));
+  return tokens.sort(compareTokens).map(tokenText);
+}

@@ -1,0 +1,97 @@
+/**
+ * Runs operations that have no RPC of their own: batch items, pipeline operations and operations forwarded by another node. Each
+ * can fail independently, so failures are returned as results instead of thrown.
+ */
+
+import { type Failure, invalid } from '../core/failure.ts';
+import { NotLeadingError } from '../linearizable/core/leadership.ts';
+import type { Operation, OperationResult } from '../gen/kindred/v1/kv.ts';
+import type { ItemStatus } from '../gen/kindred/v1/types.ts';
+import { type Attempt, itemStatusOf, reasonText } from '../grpc-server/status.ts';
+import { codeText } from '../grpc-server/status-code.ts';
+import {
+  type Circumstances,
+  type ClientOperation,
+  hasRequestId,
+  isOutcomeUnknown,
+  type OperationDependencies,
+  OperationRun,
+  type OperationTable,
+} from './operation.ts';
+import { forTransfer, transferId } from './stored-limits.ts';
+import { transferGet } from './transfer-get.ts';
+
+type ForwardedOperation = NonNullable<Operation['op']>;
+export type ForwardedName = ForwardedOperation['$case'];
+
+export class ForwardedOperations {
+  readonly #operations: OperationTable<ForwardedName>;
+  readonly #node: OperationDependencies;
+
+  constructor(operations: OperationTable<ForwardedName>, node: OperationDependencies) {
+    this.#operations = operations;
+    this.#node = node;
+  }
+
+  /** Rejects only with NotLeadingError, when another node wrongly assumes that this node is the key's leader. */
+  async execute({ id, op }: Operation, how: Circumstances): Promise<OperationResult> {
+    if (op === undefined) {
+      const { failure } = invalid('op', `is required; set one of ${oneOf(this.#operations)}`);
+      const status = this.refuse('Pipeline', { kind: 'read', hasRequestId: false, isRetry: false }, failure);
+      return { id, status, result: undefined };
+    }
+    const isTransfer = id === transferId && how.caller.kind === 'node';
+    const chosen = isTransfer && op.$case === 'get' ? transferGet : this.#operations[op.$case];
+    // The compiler can't tell that the operation matches the request type.
+    const operation = chosen as ClientOperation<ForwardedName>;
+    const node = isTransfer ? forTransfer(this.#node) : this.#node;
+    const run = new OperationRun(operation, op.value, how, node);
+    try {
+      run.checkRights();
+      const value = await operation.execute(op.value, run);
+      run.answered(value);
+      return { id, status: undefined, result: { $case: op.$case, value } as OperationResult['result'] };
+    } catch (error) {
+      if (!(error instanceof NotLeadingError)) return { id, status: run.failed(error), result: undefined };
+      run.span?.end('NOT_LEADER');
+      throw error;
+    }
+  }
+
+  /** Returns true for reads, whose response can be as large as the key's record. */
+  isRead(op: Operation['op']): boolean {
+    return op !== undefined && this.#operations[op.$case].kind === 'read';
+  }
+
+  /** Returns the status of an operation that is rejected before it starts. Records the rejection in the metrics for `method`. */
+  rejectOperation(method: string, op: Operation['op'], isRetry: boolean, failure: Failure): ItemStatus {
+    const isWrite = op !== undefined && !this.isRead(op);
+    const kind = isWrite ? 'write' : 'read';
+    return this.refuse(method, { kind, hasRequestId: isWrite && hasRequestId(op.value), isRetry }, failure);
+  }
+
+  /** Like `rejectOperation`, but also works for requests other than an `Operation`. */
+  refuse(
+    method: string,
+    attempt: Pick<Attempt, 'kind' | 'hasRequestId' | 'isRetry' | 'endsOthers'>,
+    failure: Failure,
+  ): ItemStatus {
+    const { layoutVersion, metrics } = this.#node;
+    const item = itemStatusOf(failure, {
+      ...attempt,
+      layoutVersion: layoutVersion(),
+      encodeContext: undefined,
+    });
+    const [code, reason] = [codeText(item.code), reasonText(item.detail?.reason ?? 0)];
+    metrics.requestEnded(method, '', '', code, reason, 0);
+    metrics.clientOperations.ended(method, code, reason);
+    if (isOutcomeUnknown(item)) metrics.writeOutcomeUnknown.add();
+    return item;
+  }
+}
+
+/** Formats the names in an operation table as a list, such as `get, put, delete or touch`. */
+export function oneOf(operations: object): string {
+  const names = Object.keys(operations);
+  return `${names.slice(0, -1).join(', ')} or ${names.at(-1)}`;
+}

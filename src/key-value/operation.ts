@@ -1,0 +1,452 @@
+/**
+ * Each operation has its own file (`get.ts`, `put.ts`) and an entry in the table in `key-value-service.ts`. A request arrives as
+ * its own RPC (`execute`), or in a batch, in a pipeline or from another node (`forwarded-operation.ts`). In every case an
+ * `OperationRun` performs the common checks and records the result in the metrics.
+ */
+
+import type { AuditLog } from '../access/audit-log.ts';
+import type { LimitConfig } from '../config/config.ts';
+import type {
+  Coordination,
+  ReadOperation,
+  WriteOperation,
+  WriteResult,
+} from '../coordinator/operation.ts';
+import type { CallerRights } from '../access/core/caller-rights.ts';
+import { keyTarget, type Verb } from '../core/permission.ts';
+import type { ClientIntent } from '../core/causality/coordinated-update.ts';
+import { contextOf } from '../core/causality/record.ts';
+import type { ContextTokens } from '../core/causality/record-codec.ts';
+import { inRegion, type Strength } from '../core/consistency-level.ts';
+import { OperationError, prefixed } from '../core/failure.ts';
+import type { Bucket } from '../core/layout/bucket.ts';
+import type { KeyRequest } from '../linearizable/core/key-request.ts';
+import type { HotSpots } from '../core/traffic/hot-spots.ts';
+import type { Env } from '../env/env.ts';
+import { nameOf } from '../env/key-name.ts';
+import { KeyValueServiceDefinition, Operation, OperationResult } from '../gen/kindred/v1/kv.ts';
+import {
+  type ItemStatus,
+  type Key,
+  type ReadOptions,
+  type WriteOptions,
+  WriteOutcome,
+} from '../gen/kindred/v1/types.ts';
+import { encodeMessage } from '../grpc-server/encode-message.ts';
+import type { Call } from '../grpc-server/service.ts';
+import {
+  type Attempt,
+  itemStatusOfError,
+  type ReportIncident,
+  reasonText,
+  StatusError,
+} from '../grpc-server/status.ts';
+import { codeText } from '../grpc-server/status-code.ts';
+import type { KeyOperation, KeyOperations, PassedOn } from '../linearizable/key-operation.ts';
+import type { Metrics } from '../observe/metrics.ts';
+import type { Span } from '../observe/tracing/span.ts';
+import { movedBytes } from '../admin/moved-bytes.ts';
+import { auditWrite } from './audit-write.ts';
+import { enablingGroups } from './format-switch.ts';
+import { type NamedKey, namedKey } from './named-key.ts';
+import { type EndedOperation, endOperationSpan } from './operation-span.ts';
+import { durabilityOf, fallbackOf, handoffOf, strengthOf, strengthText } from './request-options.ts';
+import { storedLimits, transferId } from './stored-limits.ts';
+import { WriteStart, type WriteStartDependencies } from './write-start.ts';
+
+type Methods = KeyValueServiceDefinition['methods'];
+
+/** The name of a single-key operation's RPC, which is also its field name in batch and pipeline messages. */
+export type OperationName = {
+  [Name in keyof Methods]: Methods[Name]['responseStream'] extends true ? never : Name;
+}[Exclude<keyof Methods, 'transact' | 'transactGet'>];
+export type RequestOf<Name extends OperationName> = ReturnType<Methods[Name]['requestType']['decode']>;
+export type ResponseOf<Name extends OperationName> = ReturnType<Methods[Name]['responseType']['decode']>;
+
+export interface ClientOperation<Name extends OperationName> {
+  readonly name: Name;
+  /** Whether the operation reads or writes. The error for a failed write also says whether the write was applied. */
+  readonly kind: 'read' | 'write';
+  /** The permission that the operation requires on its key. */
+  readonly verb: Verb | 'any';
+  /** Validates and runs the request. Rejects with errors that `run.failed` can convert to a status. */
+  execute(request: RequestOf<Name>, run: OperationRun<Name>): Promise<ResponseOf<Name>>;
+}
+
+/** Maps operation names to their implementations. The compiler requires an entry for every name in `Names`. */
+export type OperationTable<Names extends OperationName> = {
+  readonly [Name in Names]: ClientOperation<Name>;
+};
+
+/** A client, or another node acting for its client. All information about the caller belongs here. */
+export type Caller =
+  /** `rights` is `undefined` if the client is unrestricted. */
+  | { readonly kind: 'client'; readonly rights: CallerRights | undefined }
+  | {
+      readonly kind: 'node';
+      /** The sender's map version. */
+      readonly placedBy: number;
+      /** Set if the sender expects this node to be the key's leader. */
+      readonly leads?: PassedOn | undefined;
+      /** The region of the node that the client called. */
+      readonly region?: string | undefined;
+    };
+
+/** Describes how a request arrived. */
+export interface Circumstances {
+  readonly caller: Caller;
+  /** In monotonic milliseconds. */
+  readonly deadlineMs: number;
+  /** True if the client's gRPC library retried the request automatically. */
+  readonly isRetry: boolean;
+  /**
+   * The request's position in its batch, used to build field paths in errors. A prefix such as `mutations[3].put.` is prepended to
+   * the field name, while a prefix such as `keys[3]` replaces `key`. Empty outside a batch.
+   */
+  readonly fieldPrefix: string;
+  /**
+   * The client's call, used for hot spot sampling and to notice a cancellation. It is `undefined` for a forwarded request, which the forwarding node samples.
+   */
+  readonly call?: Pick<Call, 'address' | 'cancelled'> | undefined;
+  /** The span of the call that delivered the request, if it is sampled. */
+  readonly span?: Span | undefined;
+}
+
+const linearizable: Strength = { kind: 'level', level: 'linearizable' };
+/** An unrestricted client. Used when access control is not configured. */
+const client: Caller = { kind: 'client', rights: undefined };
+
+export function fromClient(call: Call, fieldPrefix: string): Circumstances {
+  const { deadlineMs, isRetry, rights, span } = call;
+  const caller = rights === undefined ? client : ({ kind: 'client', rights } as const);
+  return { caller, deadlineMs, isRetry, fieldPrefix, call, span };
+}
+
+/** Builds the `Circumstances` for a request that this node makes on behalf of a client that it has already authorized. */
+export function fromThisNode(deadlineMs: number): Circumstances {
+  return { caller: client, deadlineMs, isRetry: false, fieldPrefix: '' };
+}
+
+export interface OperationDependencies extends WriteStartDependencies {
+  readonly env: Env;
+  readonly coordination: Coordination;
+  /** The counterpart of `coordination` for linearizable buckets. */
+  readonly keyOperations: KeyOperations;
+  readonly buckets: ReadonlyMap<string, Bucket>;
+  readonly limits: Pick<LimitConfig, 'keyBytesMax' | 'metadataBytesMax' | 'recordBytesMax'>;
+  /** Set by `forTransfer`. */
+  readonly isTransfer?: boolean;
+  readonly tokens: ContextTokens;
+  /** Returns the reason that this node can't serve any key, if there is one. */
+  readonly stuckReason?: () => string | undefined;
+  /** Returns the current map version, for error details. */
+  readonly layoutVersion: () => number;
+  /** Returns this node's region, or `undefined` if the cluster has no regions. */
+  readonly region?: () => string | undefined;
+  /** The maximum total number of members and fields in a CRDT value. */
+  readonly membersMax: number;
+  /** `open` enables CRDTs. It rejects with OperationError if any member of the cluster can't store them yet. */
+  readonly dataTypes: { readonly isOpen: boolean; open(deadlineMs: number): Promise<void> };
+  /** `open` enables key groups. It rejects with OperationError if any member of the cluster can't store them yet. */
+  readonly groups: { readonly isOpen: boolean; open(deadlineMs: number): Promise<void> };
+  /** `isFull` returns whether a bucket has reached its storage quota. */
+  readonly storedBytes: { isFull(bucket: string): boolean };
+  /** See `DiskGuard`. */
+  readonly diskGuard: { readonly isLow: boolean; readonly isFull: boolean; rejection(): OperationError };
+  readonly metrics: Pick<
+    Metrics,
+    | 'requestEnded'
+    | 'clientOperations'
+    | 'siblingsPerRead'
+    | 'valueBytes'
+    | 'replayedWrites'
+    | 'linearizable'
+    | 'lateWrites'
+    | 'writeOutcomeUnknown'
+  >;
+  readonly reportIncident: ReportIncident;
+  /** Tracks the busiest keys and callers. */
+  readonly hotSpots?: HotSpots | undefined;
+  /** Records writes if write auditing is enabled. */
+  readonly audit?: Pick<AuditLog, 'record' | 'writes'> | undefined;
+}
+
+/** Runs a unary request. Rejects only with StatusError. */
+export async function execute<Name extends OperationName>(
+  operation: ClientOperation<Name>,
+  request: RequestOf<Name>,
+  how: Circumstances,
+  node: OperationDependencies,
+): Promise<ResponseOf<Name>> {
+  const run = new OperationRun(operation, request, how, node);
+  try {
+    run.checkRights();
+    const response = await operation.execute(request, run);
+    run.answered(response);
+    return response;
+  } catch (error) {
+    throw new StatusError(run.failed(error));
+  }
+}
+
+/** An in-flight request. Its metrics are labeled with the bucket and consistency level if those are known by the time it ends. */
+export class OperationRun<Name extends OperationName> {
+  readonly node: OperationDependencies;
+  readonly how: Circumstances;
+  readonly span: Span | undefined;
+  readonly #operation: ClientOperation<Name>;
+  readonly #request: RequestOf<Name>;
+  readonly #startedMs: number;
+  #key: NamedKey | undefined = undefined;
+  #level = '';
+
+  constructor(
+    operation: ClientOperation<Name>,
+    request: RequestOf<Name>,
+    how: Circumstances,
+    node: OperationDependencies,
+  ) {
+    this.#operation = operation;
+    this.#request = request;
+    this.how = how;
+    // An empty group counts as no group.
+    const writesGroup = operation.kind === 'write' && (request.key?.group?.length ?? 0) > 0;
+    this.node = writesGroup && !node.groups.isOpen ? enablingGroups(node) : node;
+    this.#startedMs = node.env.clock.monotonicMs();
+    this.span = how.span?.child(this.#method);
+  }
+
+  get #method(): string {
+    return KeyValueServiceDefinition.methods[this.#operation.name].name;
+  }
+
+  /**
+   * Throws OperationError if the caller lacks permission or is over its quota. This check comes first because every other error
+   * reveals something about the cluster. A forwarded operation has already been checked by the node that forwarded it.
+   */
+  checkRights(): void {
+    const rejection = this.#rights?.refusal(this.#operation.verb, keyTarget(this.#request.key));
+    const wait = rejection ?? this.#rights?.begin(this.#bucketName);
+    if (wait !== undefined) throw new OperationError(wait);
+  }
+
+  get #bucketName(): string {
+    return this.#request.key?.bucket || 'default';
+  }
+
+  /** True if the response may include the key's value. */
+  get mayRead(): boolean {
+    return this.#rights?.allows('read', keyTarget(this.#request.key)) !== false;
+  }
+
+  /** Throws OperationError unless `mayRead` is true. Used by writes whose response reveals something about the value. */
+  requireRead(): void {
+    const rejection = this.#rights?.refusal('read', keyTarget(this.#request.key));
+    if (rejection !== undefined) throw new OperationError(rejection);
+  }
+
+  /** The caller's rights, or `undefined` if the caller is unrestricted. */
+  get #rights(): CallerRights | undefined {
+    const { caller } = this.how;
+    return caller.kind === 'client' ? caller.rights : undefined;
+  }
+
+  /** The region of the node that the client called. */
+  get #region(): string | undefined {
+    const { caller } = this.how;
+    return (caller.kind === 'node' ? caller.region : undefined) ?? this.node.region?.();
+  }
+
+  /** Validates the request's key. Throws OperationError, as do `read` and `write`. */
+  key(key: Key | undefined): NamedKey {
+    const named = namedKey(key, this.node.buckets, this.node.limits);
+    this.#key = named;
+    if (this.node.isTransfer !== true) return named;
+    return { ...named, bucket: { ...named.bucket, valueBytesMax: storedLimits.valueBytesMax } };
+  }
+
+  read({ bucket, recordKey }: NamedKey, options: ReadOptions | undefined): ReadOperation {
+    const strength = inRegion(strengthOf(options?.strength, bucket, 'read'), this.#region);
+    this.#level = strengthText(strength);
+    const read: ReadOperation = {
+      bucket,
+      recordKey,
+      strength,
+      fallback: options === undefined ? [] : fallbackOf(options.fallback, strength, bucket),
+      minContext:
+        options === undefined
+          ? undefined
+          : this.node.tokens.decode(options.minContext, recordKey, 'options.min_context'),
+      deadlineMs: this.how.deadlineMs,
+      span: this.span,
+    };
+    this.#checkTime();
+    return read;
+  }
+
+  write(
+    { bucket, recordKey }: NamedKey,
+    intent: ClientIntent,
+    options: WriteOptions | undefined,
+  ): WriteOperation {
+    const strength = inRegion(strengthOf(options?.strength, bucket, 'write'), this.#region);
+    this.#level = strengthText(strength);
+    const durability = durabilityOf(options?.durability ?? 0, bucket);
+    const { caller, deadlineMs, isRetry } = this.how;
+    if (isRetry && !hasRequestId(this.#request)) throw new OperationError({ kind: 'retried-without-id' });
+    this.#checkTime();
+    return {
+      bucket,
+      recordKey,
+      intent,
+      strength,
+      durability,
+      handoff: handoffOf(options?.handoff ?? 0, bucket),
+      deadlineMs,
+      encodeForwarded: () => encodeOperation(this.#operation.name, this.#request),
+      gate: this.#gate(),
+      forwardedUnder: caller.kind === 'client' ? undefined : caller.placedBy,
+      span: this.span,
+    };
+  }
+
+  /** Builds the `KeyOperation` for a request to a linearizable key. */
+  keyOperation({ bucket, recordKey }: NamedKey, request: KeyRequest): KeyOperation {
+    this.#level = strengthText(linearizable);
+    const { caller, deadlineMs, isRetry } = this.how;
+    if (isRetry && this.#operation.kind === 'write' && !hasRequestId(this.#request))
+      throw new OperationError({ kind: 'retried-without-id' });
+    this.#checkTime();
+    return {
+      bucket,
+      recordKey,
+      request,
+      deadlineMs,
+      encodeForwarded: () => this.encodeWithRetryFlag(),
+      gate: this.#operation.kind === 'write' ? this.#gate() : undefined,
+      passedOn: caller.kind === 'client' ? undefined : caller.leads,
+      span: this.span,
+    };
+  }
+
+  #gate(): WriteStart {
+    const { options } = this.#request as { readonly options?: WriteOptions | undefined };
+    return new WriteStart(this.node, this.how, this.#startedMs, options);
+  }
+
+  /** Throws if the deadline has already passed or can't be met, so that the operation never starts. */
+  #checkTime(): void {
+    const problem = this.node.stuckReason?.();
+    if (problem === undefined && this.how.deadlineMs > this.#startedMs) return;
+    const outcome = this.#operation.kind === 'write' ? 'not-applied' : 'not-a-write';
+    throw new OperationError(
+      problem === undefined ? { kind: 'expired', outcome } : { kind: 'storage-failed', outcome, problem },
+    );
+  }
+
+  /** Encodes the request for forwarding, and sets `options.retry` if the client's gRPC library retried the call. */
+  encodeWithRetryFlag(): Uint8Array {
+    const { name, kind } = this.#operation;
+    const { options } = this.#request as { readonly options?: WriteOptions | undefined };
+    const isFlagged = this.how.isRetry && kind === 'write' && options !== undefined;
+    const request = isFlagged ? { ...this.#request, options: { ...options, retry: true } } : this.#request;
+    return encodeOperation(name, request, this.node.isTransfer === true ? transferId : 0);
+  }
+
+  /** Decodes the response to a forwarded request. Throws StatusError if the request failed on the other node. */
+  forwarded({ result }: Extract<WriteResult, { readonly kind: 'forwarded' }>): ResponseOf<Name> {
+    return decodeResult(this.#operation.name, result);
+  }
+
+  /** Records a successful response in the metrics and quotas. */
+  answered(response: ResponseOf<Name>): void {
+    const rights = this.#rights;
+    if (rights?.isCounted === true) rights.moved(this.#bucketName, movedBytes(this.#request, response));
+    this.#ended('OK', '');
+    if (this.span !== undefined) endOperationSpan(this.span, this.#description, { response });
+  }
+
+  /** Converts an error to a status and records it in the metrics. */
+  failed(error: unknown): ItemStatus {
+    const { tokens, layoutVersion, reportIncident, metrics } = this.node;
+    const key = this.#key;
+    const { kind } = this.#operation;
+    const attempt: Attempt = {
+      kind,
+      hasRequestId: kind === 'write' && hasRequestId(this.#request),
+      isRetry: this.how.isRetry,
+      layoutVersion: layoutVersion(),
+      encodeContext:
+        key === undefined ? undefined : (record) => tokens.encode(contextOf(record), key.recordKey),
+    };
+    const item = itemStatusOfError(prefixed(error, this.how.fieldPrefix), attempt, reportIncident);
+    this.#ended(codeText(item.code), reasonText(item.detail?.reason ?? 0));
+    if (error instanceof OperationError && error.failure.kind === 'late') metrics.lateWrites.add();
+    if (isOutcomeUnknown(item)) metrics.writeOutcomeUnknown.add();
+    if (this.span !== undefined) endOperationSpan(this.span, this.#description, { failure: item });
+    return item;
+  }
+
+  get #description(): EndedOperation {
+    return {
+      method: this.#method,
+      isWrite: this.#operation.kind === 'write',
+      key: this.#key,
+      level: this.#level,
+    };
+  }
+
+  #ended(code: string, reason: string): void {
+    const { metrics, env } = this.node;
+    const method = this.#method;
+    const seconds = (env.clock.monotonicMs() - this.#startedMs) / 1000;
+    metrics.requestEnded(method, this.#key?.bucket.name ?? '', this.#level, code, reason, seconds);
+    if (this.node.audit?.writes === true) this.#notify(method, code);
+    const { call } = this.how;
+    if (call !== undefined) metrics.clientOperations.ended(method, code, reason, seconds);
+    if (call !== undefined && this.#key !== undefined && this.node.hotSpots?.isNext() === true)
+      this.#sample(this.node.hotSpots, this.#key, call);
+  }
+
+  #sample(hotSpots: HotSpots, { recordKey }: NamedKey, { address }: Pick<Call, 'address'>): void {
+    const identity = this.#rights?.describe().identity ?? '';
+    const caller = identity === '' ? (address ?? '') : identity;
+    const use = this.#operation.kind;
+    hotSpots.add(nameOf(recordKey), use, caller, this.node.env.clock.monotonicMs());
+  }
+
+  #notify(method: string, code: string): void {
+    // Only the node that received the client's call logs the write.
+    if (this.#operation.kind !== 'write' || this.how.caller.kind === 'node') return;
+    const identity = this.#rights?.describe().identity ?? '';
+    auditWrite(this.node, this.#request.key, { method, identity, code });
+  }
+}
+
+/** Encodes a request as `kindred.v1.Operation`, for forwarding to another node. */
+export function encodeOperation<Name extends OperationName>(
+  name: Name,
+  value: RequestOf<Name>,
+  id = 0,
+): Uint8Array {
+  const op = { $case: name, value } as Operation['op'];
+  return encodeMessage(Operation, { id, op, timeout: undefined });
+}
+
+/** Decodes the `kindred.v1.OperationResult` of a forwarded request. Throws StatusError if the request failed. */
+export function decodeResult<Name extends OperationName>(name: Name, bytes: Uint8Array): ResponseOf<Name> {
+  const { status, result } = OperationResult.decode(bytes);
+  if (status !== undefined && status.code !== 0) throw new StatusError(status);
+  if (result?.$case !== name)
+    throw new Error(`unexpected response to a forwarded ${name}: ${result?.$case ?? 'nothing'}`);
+  return result.value as ResponseOf<Name>;
+}
+
+export function hasRequestId(request: { readonly options?: object | undefined }): boolean {
+  const { requestId } = (request.options ?? {}) as Partial<WriteOptions>;
+  return requestId !== undefined && requestId.length > 0;
+}
+
+export function isOutcomeUnknown({ detail }: ItemStatus): boolean {
+  return detail?.writeOutcome === WriteOutcome.WRITE_OUTCOME_UNKNOWN;
+}

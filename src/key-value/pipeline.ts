@@ -1,0 +1,366 @@
+/**
+ * A Pipeline stream runs operations concurrently and responds in any order. Clients match results to operations by ID. Results that
+ * are ready in the same tick are sent in one message.
+ *
+ * The stream stops starting operations while it has `operationsMax` operations in flight or too many unsent bytes, or while the node
+ * is at capacity. Further operations wait in a queue, and that time counts toward their timeouts. The stream keeps reading until the
+ * queue is full, because it can't tell how long an unread message has waited. HTTP/2 flow control then blocks the client.
+ */
+
+import type { LimitConfig } from '../config/config.ts';
+import { type Failure, invalid, OperationError, tooLarge } from '../core/failure.ts';
+import { RenewedSet } from '../core/renewed-map.ts';
+import type { Env } from '../env/env.ts';
+import type {
+  Operation,
+  OperationResult,
+  PipelineRequest,
+  PipelineResponse,
+} from '../gen/kindred/v1/kv.ts';
+import type { ItemStatus } from '../gen/kindred/v1/types.ts';
+import type { Admission } from '../grpc-server/admission.ts';
+import { endCallSpan, startCallSpan, traceQueue } from '../grpc-server/call-span.ts';
+import { type DeadlineOptions, workMs } from '../grpc-server/deadline.ts';
+import { microsOfDuration } from '../grpc-server/protobuf-time.ts';
+import type { DuplexCall, DuplexListener } from '../grpc-server/service.ts';
+import type { Span, Tracer } from '../observe/tracing/span.ts';
+import type { ForwardedOperations } from './forwarded-operation.ts';
+import { weightOfValue } from './merged-value.ts';
+import { type Circumstances, fromClient } from './operation.ts';
+
+export interface PipelineOptions extends DeadlineOptions {
+  /** The maximum number of in-flight operations per stream, including those whose results are still unsent. */
+  readonly operationsMax: number;
+  readonly limits: Pick<LimitConfig, 'batchBytesMax'>;
+}
+
+export interface PipelineDependencies {
+  readonly env: Env;
+  readonly operations: ForwardedOperations;
+  readonly admission: Admission;
+  readonly tracer?: Tracer | undefined;
+}
+
+const methodName = 'kindred.v1.KeyValueService/Pipeline';
+const messageOperationsMax = 1000;
+/** The target size of a response message. Clients usually accept at most 4 MiB. */
+const messageBytesTarget = 512 * 1024;
+/** A stream starts no new operations while its unsent results exceed this size. */
+const unsentBytesMax = 8 * 1024 * 1024;
+/**
+ * A stream stops reading when its queue reaches this size. The automatic batching in the client libraries
+ * stays below this size on each stream.
+ */
+const waitingBytesMax = 1024 * 1024;
+/**
+ * The maximum number of reads that a stream starts per tick. A byte limit alone wouldn't bound memory, because the size of a value
+ * is not known until the value has been loaded.
+ */
+const readsPerTick = 64;
+/** The approximate size of a result, excluding its values. */
+const resultBytes = 128;
+
+type Call = DuplexCall<PipelineRequest, PipelineResponse>;
+
+interface WaitingMessage {
+  readonly operations: readonly Operation[];
+  readonly arrivedMs: number;
+  /** The average size of an operation. */
+  readonly operationBytes: number;
+  /** The index of the first operation that has not started. */
+  next: number;
+}
+
+export class Pipeline implements DuplexListener<PipelineRequest> {
+  readonly #deps: PipelineDependencies;
+  readonly #options: PipelineOptions;
+  readonly #call: Call;
+  /** The messages with operations that have not started, oldest first. */
+  #waiting: WaitingMessage[] = [];
+  #waitingOperations = 0;
+  #waitingBytes = 0;
+  readonly #ids = new RenewedSet<number>();
+  #running = 0;
+  #runningReads = 0;
+  #readsThisTick = 0;
+  #results: OperationResult[] = [];
+  #unsentBytes = 0;
+  #paused = false;
+  #blocked = false;
+  #flushing = false;
+  #awaitsRoom = false;
+  #halfClosed = false;
+  #shutdown = false;
+  #ended = false;
+
+  constructor(dependencies: PipelineDependencies, call: Call, options: PipelineOptions) {
+    this.#deps = dependencies;
+    this.#call = call;
+    this.#options = options;
+  }
+
+  message(request: PipelineRequest, bytes: number): void {
+    const { operations } = request;
+    if (operations.length === 0) return;
+    if (operations.length > messageOperationsMax) {
+      this.#reject(tooLarge('operations', operations.length, messageOperationsMax, 'items'));
+      return;
+    }
+    const { batchBytesMax } = this.#options.limits;
+    if (bytes > batchBytesMax) {
+      this.#reject(tooLarge('operations', bytes, batchBytesMax));
+      return;
+    }
+    const arrivedMs = this.#deps.env.clock.monotonicMs();
+    const operationBytes = Math.ceil(bytes / operations.length);
+    this.#waiting.push({ operations, arrivedMs, operationBytes, next: 0 });
+    this.#waitingOperations += operations.length;
+    this.#waitingBytes += operations.length * operationBytes;
+    this.#advance(arrivedMs);
+  }
+
+  halfClosed(): void {
+    this.#halfClosed = true;
+    this.#endIfDone();
+  }
+
+  cancelled(): void {
+    this.#ended = true;
+    this.#waiting = [];
+    this.#dropResults();
+  }
+
+  drained(): void {
+    this.#blocked = false;
+    this.#flush();
+  }
+
+  shutdown(): void {
+    this.#shutdown = true;
+    this.#advance();
+    this.#endIfDone();
+  }
+
+  /**
+   * Starts as many operations as capacity allows. If `knownMs` isn't given, the clock is read at most once.
+   */
+  #advance(knownMs?: number): void {
+    let nowMs = knownMs;
+    // During shutdown, skip the capacity checks, because the waiting operations will only be rejected.
+    while (!this.#ended && this.#waiting.length > 0 && (this.#shutdown || this.#hasRoom())) {
+      const message = this.#waiting[0] as WaitingMessage;
+      const operation = message.operations[message.next] as Operation;
+      const isRead = this.#deps.operations.isRead(operation.op);
+      if (isRead && !this.#shutdown && !this.#mayRead()) break;
+      const bytes = message.operationBytes + (isRead ? this.#deps.admission.expectedResponseBytes : 0);
+      if (!this.#shutdown && !this.#deps.admission.enter(bytes)) {
+        this.#awaitRoom();
+        break;
+      }
+      if (++message.next === message.operations.length) this.#waiting.shift();
+      this.#waitingOperations--;
+      this.#waitingBytes -= message.operationBytes;
+      nowMs ??= this.#deps.env.clock.monotonicMs();
+      this.#start(operation, bytes, isRead, message.arrivedMs, nowMs);
+    }
+    // During shutdown no operation waits, but the rejections accumulate if the client doesn't read them.
+    const queued = this.#shutdown ? this.#results.length : this.#waitingOperations;
+    const full = queued >= this.#options.operationsMax || this.#waitingBytes >= waitingBytesMax;
+    if (this.#ended || full === this.#paused) return;
+    this.#paused = full;
+    if (full) this.#call.pause();
+    else this.#call.resume();
+  }
+
+  #hasRoom(): boolean {
+    const inFlight = this.#running + this.#results.length;
+    if (inFlight >= this.#options.operationsMax) return false;
+    // This fault injection is safe because each in-flight operation calls `#advance` when it completes.
+    if (inFlight > 0 && this.#deps.env.rarePath('pipeline-of-one')) return false;
+    const coming = this.#runningReads * this.#deps.admission.expectedResponseBytes;
+    // If only one operation is running, ignore its expected response size, so that a large read never blocks the stream.
+    return this.#unsentBytes + (this.#running > 1 ? coming : 0) < unsentBytesMax;
+  }
+
+  /** Returns whether another read may start in this tick. Excess reads wait for the next tick, when response sizes are known. */
+  #mayRead(): boolean {
+    if (this.#readsThisTick >= readsPerTick) return false;
+    if (this.#readsThisTick++ > 0) return true;
+    this.#deps.env.timers.endOfTick(() => {
+      this.#readsThisTick = 0;
+      this.#advance();
+    });
+    return true;
+  }
+
+  #awaitRoom(): void {
+    if (this.#awaitsRoom) return;
+    this.#awaitsRoom = true;
+    this.#deps.admission.onRoom(() => {
+      this.#awaitsRoom = false;
+      this.#advance();
+    });
+  }
+
+  #start(operation: Operation, bytes: number, isRead: boolean, arrivedMs: number, nowMs: number): void {
+    const { operations, admission, tracer } = this.#deps;
+    const { id } = operation;
+    // A stream carries the operations of many traces, so each operation has its own server span and ignores the stream's headers.
+    const span = startCallSpan(tracer, methodName, operation, arrivedMs);
+    traceQueue(span, arrivedMs);
+    if (this.#shutdown) {
+      this.#push(this.#rejected(operation, { kind: 'draining' }), span);
+      return;
+    }
+    if (this.#ids.has(id)) {
+      admission.leave(bytes);
+      const problem = `operation ${id} is already in flight on this stream; use a different ID`;
+      this.#push(this.#rejected(operation, invalid('id', problem).failure), span);
+      return;
+    }
+    let how: Circumstances;
+    try {
+      how = this.#circumstances(operation, arrivedMs, nowMs, span);
+      if (how.deadlineMs <= nowMs) {
+        throw new OperationError({ kind: 'expired', outcome: isRead ? 'not-a-write' : 'not-applied' });
+      }
+    } catch (error) {
+      admission.leave(bytes);
+      this.#push(this.#rejected(operation, failureOf(error)), span);
+      return;
+    }
+    this.#ids.add(id);
+    this.#running++;
+    if (isRead) this.#runningReads++;
+    void operations.execute(operation, how).then((result) => {
+      this.#running--;
+      if (isRead) {
+        this.#runningReads--;
+        admission.answered(weightOf(result));
+      }
+      this.#ids.delete(id);
+      // Account for the result's memory first, because `leave` may admit other requests.
+      this.#push(result, span);
+      admission.leave(bytes);
+    });
+  }
+
+  /**
+   * Time spent in the queue counts toward the client's timeout. It doesn't count toward the server's default
+   * or maximum timeout, because those limit only the execution time.
+   */
+  #circumstances(
+    operation: Operation,
+    arrivedMs: number,
+    nowMs: number,
+    span: Span | undefined,
+  ): Circumstances {
+    const { timeout } = operation;
+    let leftMs = Number.POSITIVE_INFINITY;
+    if (timeout !== undefined) {
+      leftMs = microsOfDuration(timeout, 'timeout') / 1000;
+      if (leftMs <= 0) throw invalid('timeout', 'must be greater than zero');
+    }
+    const deadlineMs = nowMs + workMs(leftMs - (nowMs - arrivedMs), this.#options);
+    return { ...fromClient(this.#call, ''), deadlineMs: Math.min(deadlineMs, this.#call.deadlineMs), span };
+  }
+
+  #push(result: OperationResult, span: Span | undefined): void {
+    endCallSpan(span, result.status?.code ?? 0, result.status?.detail);
+    if (this.#ended) return;
+    const bytes = weightOf(result);
+    this.#results.push(result);
+    this.#unsentBytes += bytes;
+    this.#deps.admission.hold(bytes);
+    if (this.#flushing) return;
+    this.#flushing = true;
+    this.#deps.env.timers.endOfTick(() => {
+      this.#flushing = false;
+      this.#flush();
+    });
+  }
+
+  #flush(): void {
+    let from = 0;
+    let sentBytes = 0;
+    const results = this.#results;
+    while (!this.#ended && !this.#blocked && from < results.length) {
+      let to = from;
+      let bytes = 0;
+      while (to < results.length && (to === from || bytes < messageBytesTarget)) {
+        bytes += weightOf(results[to++] as OperationResult);
+      }
+      const all = from === 0 && to === results.length;
+      this.#unsentBytes -= bytes;
+      sentBytes += bytes;
+      // Once the results are passed to `send`, the gRPC server accounts for their memory.
+      this.#blocked = !this.#call.send({ results: all ? results : results.slice(from, to) });
+      from = to;
+    }
+    if (from > 0) this.#results = from === results.length ? [] : results.slice(from);
+    if (sentBytes > 0) this.#deps.admission.release(sentBytes);
+    this.#advance();
+    this.#endIfDone();
+  }
+
+  #endIfDone(): void {
+    if (this.#ended || this.#running > 0 || this.#results.length > 0) return;
+    if (this.#waiting.length > 0) return;
+    if (this.#halfClosed) {
+      this.#ended = true;
+      this.#call.end();
+    } else if (this.#shutdown) {
+      this.#ended = true;
+      this.#call.fail(this.#rejectionOfStream({ kind: 'draining' }, false));
+    }
+  }
+
+  #dropResults(): void {
+    const bytes = this.#unsentBytes;
+    this.#results = [];
+    this.#unsentBytes = 0;
+    if (bytes > 0) this.#deps.admission.release(bytes);
+  }
+
+  /** Fails the stream after a message exceeds a limit. In-flight operations continue, but their results are discarded. */
+  #reject(error: unknown): void {
+    this.#ended = true;
+    const endsOthers = this.#running > 0 || this.#results.length > 0;
+    this.#dropResults();
+    this.#call.fail(this.#rejectionOfStream(failureOf(error), endsOthers));
+  }
+
+  #rejected({ id, op }: Operation, failure: Failure): OperationResult {
+    const { operations } = this.#deps;
+    const status = operations.rejectOperation('Pipeline', op, this.#call.isRetry, failure);
+    return { id, status, result: undefined };
+  }
+
+  #rejectionOfStream(failure: Failure, endsOthers: boolean): ItemStatus {
+    const { isRetry } = this.#call;
+    const attempt = { kind: 'write', hasRequestId: false, isRetry, endsOthers } as const;
+    return this.#deps.operations.refuse('Pipeline', attempt, failure);
+  }
+}
+
+function failureOf(error: unknown): Failure {
+  if (error instanceof OperationError) return error.failure;
+  throw error;
+}
+
+/** Estimates the encoded size of a result. It is only used to bound memory, so it need not be exact. */
+function weightOf({ status, result }: OperationResult): number {
+  if (status !== undefined) return resultBytes + status.message.length + (status.detail?.context.length ?? 0);
+  if (result === undefined) return resultBytes;
+  const { value } = result;
+  let bytes = resultBytes + value.context.length;
+  if ('versions' in value) {
+    for (const { body } of value.versions) {
+      bytes += resultBytes;
+      if (body?.$case === 'value') bytes += body.value.data.length;
+      else if (body?.$case === 'merged') bytes += weightOfValue(body.value);
+    }
+  }
+  if ('value' in value && value.value !== undefined) bytes += weightOfValue(value.value);
+  return bytes;
+}

@@ -1,0 +1,34 @@
+import { invalid } from '../core/failure.ts';
+import { requireNoCondition } from '../linearizable/api/linearizable-options.ts';
+import { putLinearizable } from '../linearizable/api/linearizable-writes.ts';
+import type { ClientOperation } from './operation.ts';
+import { causalityOf, expiryOf, requestIdOf } from './request-options.ts';
+import { checkValue, encodeValue } from './stored-value.ts';
+import { writeResponse } from './write-response.ts';
+
+export const put: ClientOperation<'put'> = {
+  name: 'put',
+  kind: 'write',
+  verb: 'write',
+  async execute(request, run) {
+    const { node } = run;
+    const { value, options } = request;
+    const key = run.key(request.key);
+    const { bucket, recordKey } = key;
+    if (value === undefined) throw invalid('value', 'is required; to store zero bytes, send an empty Value');
+    checkValue(value, bucket.valueBytesMax, node.limits);
+    if (bucket.conflictPolicy === 'linearizable') return await putLinearizable(request, value, key, run);
+    requireNoCondition(request);
+    const intent = {
+      value: encodeValue(value),
+      causality: causalityOf(request.causality, bucket, recordKey, node.tokens),
+      expiry: expiryOf(request.expiry, bucket, node.env.clock.wallMicros()),
+      requestId: requestIdOf(options?.requestId, 'options.request_id'),
+      startByMicros: options?.startByMicros,
+    };
+    const result = await node.coordination.write(run.write(key, intent, options));
+    if (result.kind === 'forwarded') return run.forwarded(result);
+    node.metrics.valueBytes.observe(value.data.length);
+    return writeResponse(result, recordKey, node);
+  },
+};

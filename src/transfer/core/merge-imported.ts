@@ -1,0 +1,96 @@
+/**
+ * Merges an imported record with the record that a quorum of replicas holds. The imported record may be old or come from another
+ * cluster. Repairs use the same merge, so it is safe to import a record twice, or while clients are writing the key. Two cases are
+ * rejected:
+ *
+ * - The file was edited, so the same dot has different values in the file and in the cluster. Each replica would keep the value
+ *   that it saw first, and the replicas would never converge.
+ * - The file has a write that the key never received, but the key's compacted epochs (causality/closed-epochs.ts) cover that write.
+ *   A merge would drop both the write and the versions that it superseded. This can happen because compaction doesn't know about
+ *   writes that exist only in files. It can also happen after a key is copied: a store that wrote the original starts a new epoch
+ *   for the copy, but keeps writing to the original in the old epoch.
+ */
+
+import { covers, type Dot, emptyClock, joinClocks, sameClock, sameDot } from '../../core/causality/clocks.ts';
+import { hasClosed, withoutClosed } from '../../core/causality/closed-epochs.ts';
+import {
+  mergeRecords,
+  sameBody,
+  sameRequest,
+  type Version,
+  type VersionedRecord,
+} from '../../core/causality/record.ts';
+import type { ConflictPolicy } from '../../core/layout/bucket.ts';
+
+export type ImportDecision =
+  /** The replicas should store this record. */
+  | { readonly kind: 'merge'; readonly record: VersionedRecord }
+  /** The replicas already have the whole record. */
+  | { readonly kind: 'contained' }
+  /** The key has a different write with the same dot. */
+  | { readonly kind: 'differs'; readonly dot: Dot }
+  /** The key's clock covers this write, but the key never received the write. */
+  | { readonly kind: 'forgotten'; readonly dot: Dot };
+
+const nothing: VersionedRecord = { clock: emptyClock, versions: [] };
+
+/** `held` is the key's current record, as read from a quorum of replicas. */
+export function mergeImported(
+  held: VersionedRecord | undefined,
+  imported: VersionedRecord,
+  policy: ConflictPolicy,
+): ImportDecision {
+  // The record may come from a bucket with siblings, while this bucket is last-write-wins.
+  const record = mergeRecords(nothing, imported, policy);
+  if (held === undefined) return { kind: 'merge', record };
+  const dot = differingWrite(held, record);
+  if (dot !== undefined) return { kind: 'differs', dot };
+  const forgotten =
+    forgottenUpdate(held, record) ?? (policy === 'siblings' ? forgottenWrite(held, record) : undefined);
+  if (forgotten !== undefined) return { kind: 'forgotten', dot: forgotten };
+  const merged = mergeRecords(held, record, policy);
+  return merged === held ? { kind: 'contained' } : { kind: 'merge', record: merged };
+}
+
+function differingWrite(held: VersionedRecord, imported: VersionedRecord): Dot | undefined {
+  // One record may have compacted epochs that the other has not.
+  const clock = joinClocks(held.clock, imported.clock);
+  const known = withoutClosed(held.versions, clock);
+  return withoutClosed(imported.versions, clock).find((version) => {
+    const same = known.find(({ dot }) => sameDot(dot, version.dot));
+    return same !== undefined && !isSameWrite(same, version);
+  })?.dot;
+}
+
+/**
+ * Finds an imported write that the key's clock covers even though the key never received the write. If the key did receive a write,
+ * then either the write is still there or a later version superseded it. That later version can't be covered by the imported clock,
+ * because then the file wouldn't contain the superseded write.
+ */
+function forgottenWrite(held: VersionedRecord, imported: VersionedRecord): Dot | undefined {
+  if (!hasClosed(held.clock)) return undefined;
+  const news = held.versions.filter(({ dot }) => !covers(imported.clock, dot));
+  const latest = Math.max(held.state?.changedAt ?? 0, ...news.map(({ writtenAt }) => writtenAt));
+  return imported.versions.find(
+    (version) =>
+      version.writtenAt > latest &&
+      covers(held.clock, version.dot) &&
+      !held.versions.some((other) => sameDot(other.dot, version.dot) || sameRequest(other, version)),
+  )?.dot;
+}
+
+function forgottenUpdate(held: VersionedRecord, imported: VersionedRecord): Dot | undefined {
+  if (!hasClosed(held.clock)) return undefined;
+  const changedAt = held.state?.changedAt ?? 0;
+  return imported.state?.updates.find((update) => update.writtenAt > changedAt && covers(held.clock, update));
+}
+
+function isSameWrite(a: Version, b: Version): boolean {
+  return (
+    a.writtenAt === b.writtenAt &&
+    a.expiresAt === b.expiresAt &&
+    sameClock(a.clock, b.clock) &&
+    sameBody(a.value, b.value) &&
+    sameBody(a.requestId, b.requestId)
+  );
+}

@@ -1,0 +1,205 @@
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
+import { clientsOf, startClientPort } from '../../test/support/grpc/client-port.ts';
+import { requestLimits } from '../../test/support/grpc/request-limits.ts';
+import { holdingOwners, leadingNode, putOperation } from '../../test/support/services/leading-node.ts';
+import { memoryScans } from '../../test/support/services/memory-scans.ts';
+import type { CallerRights } from '../access/core/caller-rights.ts';
+import { removalsOf } from './core/removed-members.ts';
+import type { Bucket } from '../core/layout/bucket.ts';
+import { ExportRequest, type ExportResponse, ImportRequest } from '../gen/kindred/v1/export.ts';
+import { Admission } from '../grpc-server/admission.ts';
+import type { StreamingCall } from '../grpc-server/service.ts';
+import type { ScanningNode } from '../scan/api/scan-stream.ts';
+import { exportRecords, exportService } from './export-service.ts';
+import { recordOfExport } from './exported-record.ts';
+import { ImportRecords } from './import-records.ts';
+
+type Dependencies = Parameters<typeof exportService>[0];
+type Options = Parameters<typeof exportService>[1];
+
+/** Stubs for an empty bucket. */
+const ofNothing = {
+  env: new FakeEnv(),
+  buckets: new Map([['default', { name: 'default', conflictPolicy: 'siblings' } as Bucket]]),
+  limits: requestLimits,
+  scans: memoryScans({ records: new Map() }),
+  metrics: { requestEnded: () => {} },
+};
+
+test.each([
+  [false, 'OK', 'done'],
+  [true, 'CANCELLED', 'failed'],
+])(
+  'an export (client disconnected: %s) is counted as %s and audited as %s',
+  async (cancelled, code, outcome) => {
+    const reported: unknown[] = [];
+    const dependencies = {
+      ...ofNothing,
+      metrics: { requestEnded: (...ended: unknown[]) => void reported.push(ended[3]) },
+      audit: { record: (event: { readonly outcome?: unknown }) => void reported.push(event.outcome) },
+    } as unknown as ScanningNode;
+    const call = {
+      cancelled,
+      rights: undefined,
+      send: () => undefined,
+    } as unknown as StreamingCall<ExportResponse>;
+    await exportRecords(ExportRequest.create({ range: {} }), call, dependencies);
+    expect(reported).toEqual([code, outcome]);
+  },
+);
+
+test.each(['read', 'inspect'])('an export ends when the %s permission is revoked', async (verb) => {
+  let isWithdrawn = false;
+  const rights = {
+    isAuthenticated: true,
+    objection: () => undefined,
+    refusal: (wanted: string) =>
+      isWithdrawn && wanted === verb
+        ? { kind: 'permission-denied', identity: 'backup', permission: `${verb}:default` }
+        : undefined,
+    // Called before each message.
+    begin() {
+      isWithdrawn = true;
+      return undefined;
+    },
+    describe: () => ({ identity: 'backup' }),
+  } as unknown as CallerRights;
+  const port = await startClientPort({
+    access: { verify: () => undefined, rightsOf: () => rights },
+    services: [exportService(ofNothing as unknown as Dependencies, {} as Options)],
+  });
+  const { channel, exports } = clientsOf(port.address);
+  const messages = exports.export({ range: {} })[Symbol.asyncIterator]();
+  await expect(messages.next()).rejects.toMatchObject({ code: 7 });
+  channel.close();
+  await port.stop();
+});
+
+test('an import buffers no pieces for a caller that may not import', async () => {
+  const rights = {
+    isAuthenticated: true,
+    objection: () => undefined,
+    refusal: () => ({ kind: 'permission-denied', identity: 'reader', permission: 'write:*' }),
+    grants: () => [{ verbs: ['read'], bucket: '*', prefix: '' }],
+    describe: () => ({ identity: 'reader' }),
+  } as unknown as CallerRights;
+  const dependencies = { ...ofNothing, layoutVersion: () => 1 } as unknown as Dependencies;
+  const port = await startClientPort({
+    access: { verify: () => undefined, rightsOf: () => rights },
+    services: [exportService(dependencies, {} as Options)],
+  });
+  const { channel, exports } = clientsOf(port.address);
+  async function* requests() {
+    yield { piece: Uint8Array.of(1), continues: true };
+  }
+  await expect(exports.import(requests())[Symbol.asyncIterator]().next()).rejects.toMatchObject({ code: 7 });
+  channel.close();
+  await port.stop();
+});
+
+test('the pieces of unfinished records count toward admission control until their streams end', async () => {
+  const admission = new Admission(ofNothing, { requestsInFlightMax: 100, bytesInFlightMax: 10_000 });
+  const dependencies = {
+    ...ofNothing,
+    admission,
+    layoutVersion: () => 1,
+    peerMessageBytesMax: () => 100_000,
+  };
+  const open = () => {
+    let respond: (code: number) => void = () => {};
+    const call = {
+      pause: () => {},
+      resume: () => {},
+      send: () => {
+        respond(0);
+        return true;
+      },
+      fail: ({ code }: { readonly code: number }) => respond(code),
+    } as unknown as ConstructorParameters<typeof ImportRecords>[1];
+    const stream = new ImportRecords(dependencies as unknown as Dependencies, call, {} as Options);
+    /** Resolves with the gRPC status code. */
+    const send = (bytes: number, continues = true): Promise<number> =>
+      new Promise((resolve) => {
+        respond = resolve;
+        stream.message(ImportRequest.create({ piece: new Uint8Array(bytes).fill(0xff), continues }), bytes);
+      });
+    return { stream, send };
+  };
+  const [first, second, third] = [open(), open(), open()];
+  expect([await first.send(2_000), await second.send(2_000), admission.bytes]).toEqual([0, 0, 4_000]);
+  expect(await third.send(3_000)).toBe(8);
+  second.stream.cancelled();
+  // A record that is larger than the whole budget can still be imported, and leaves room for other requests.
+  expect([await first.send(9_000), await first.send(9_000), admission.bytes]).toEqual([0, 0, 5_000]);
+  expect(admission.enter(4_000)).toBe(true);
+  admission.leave(4_000);
+  expect([await first.send(1, false), admission.bytes, admission.requests]).toEqual([3, 0, 0]);
+});
+
+test('an import that a quota rejects does not raise the storage format', async () => {
+  const format = { isOpen: false, open: vi.fn() };
+  const dependencies = {
+    ...ofNothing,
+    admission: new Admission(ofNothing, { requestsInFlightMax: 100, bytesInFlightMax: 10_000 }),
+    dataTypes: format,
+    groups: format,
+    storedBytes: { isFull: () => true },
+    layoutVersion: () => 1,
+    peerMessageBytesMax: () => 100_000,
+    reportIncident: () => '',
+  } as unknown as Dependencies;
+  const dot = { replica: 1, epoch: 1, counter: 1 };
+  const body = { $case: 'value', value: { data: Buffer.from('tea') } } as const;
+  const record = {
+    key: { group: Buffer.from('ann'), groupKey: Buffer.from('cart') },
+    clock: { entries: [dot] },
+    versions: [{ version: { dot, body, writtenAt: { seconds: 1, nanos: 0 } } }],
+  };
+  const response = await new Promise((send) => {
+    const call = { pause: () => {}, send } as unknown as ConstructorParameters<typeof ImportRecords>[1];
+    new ImportRecords(dependencies, call, {} as Options).message(
+      ImportRequest.create({ records: [record] }),
+      100,
+    );
+  });
+  expect(format.open).not.toHaveBeenCalled();
+  expect(response).toMatchObject({
+    failures: [{ status: { code: 8, message: expect.stringContaining('quota') } }],
+  });
+});
+
+test('an export gets the removed members of a once-set from a leader on another node', async () => {
+  const leader = await startClientPort({
+    buckets: [{ ...putOperation.bucket, name: 'exact' }],
+    keyOperations: leadingNode({ others: holdingOwners(), deliver: setImmediate }).coordinator,
+  });
+  const { channel, keyValue } = clientsOf(leader.address);
+  onTestFinished(async () => {
+    channel.close();
+    await leader.stop();
+  });
+  await keyValue.update({
+    key: { bucket: 'exact', key: Buffer.from('a') },
+    changes: [{ change: { $case: 'onceSet', value: { remove: [Uint8Array.of(7)] } } }],
+  });
+  const node: ScanningNode = {
+    ...leader.keyValue.node,
+    scans: memoryScans({ records: new Map([['exact\0a', { clock: [], versions: [] }]]) }),
+    keyOperations: {
+      execute: async (operation) => ({
+        kind: 'forwarded',
+        result: await leader.keyValue.executeOperation(operation.encodeForwarded(), 5_000, 1),
+      }),
+    },
+  };
+  const sent: ExportResponse[] = [];
+  const call = {
+    send: (message: ExportResponse) => void sent.push(message),
+  } as unknown as StreamingCall<ExportResponse>;
+  await exportRecords(ExportRequest.create({ range: { bucket: 'exact' } }), call, node);
+  const fields = sent
+    .flatMap(({ records }) => records)
+    .flatMap((record) => recordOfExport(record).state?.fields ?? []);
+  expect(removalsOf(fields).flatMap(({ change }) => change.remove)).toEqual([Uint8Array.of(7)]);
+});

@@ -1,0 +1,198 @@
+/** Converts between stored records, including their replication metadata, and `ExportedRecord` messages. */
+
+import { isDeepStrictEqual } from 'node:util';
+import { ByteMeter, ByteReader, ByteWriter, MalformedError } from '../core/binary.ts';
+import { covers, type Dot, emptyClock, type VectorClock } from '../core/causality/clocks.ts';
+import { withoutClosed } from '../core/causality/closed-epochs.ts';
+import { type Version, type VersionedRecord, withState } from '../core/causality/record.ts';
+import { invalid } from '../core/failure.ts';
+import type { Change, Fields } from '../core/crdt/fields.ts';
+import { StateReader, StateWriter } from '../core/crdt/state-codec.ts';
+import {
+  decodeState,
+  encodeState,
+  type TypedState,
+  type Update,
+  updateState,
+} from '../core/crdt/typed-state.ts';
+import { recordProblem } from './core/record-problem.ts';
+import { changesToRebuild, removalsOf } from './core/removed-members.ts';
+import { replicaId } from '../core/identity.ts';
+import { splitRecordKey } from '../core/layout/record-key.ts';
+import { dotOfRevision } from '../linearizable/core/linearizable-record.ts';
+import type { ExportedRecord, ExportedVersion } from '../gen/kindred/v1/export.ts';
+import type { GetResponse } from '../gen/kindred/v1/kv.ts';
+import { Value, type VectorClock as WireClock, Version as WireVersion } from '../gen/kindred/v1/types.ts';
+import { microsOfTimestamp, timestampOf } from '../grpc-server/protobuf-time.ts';
+import { changesTo, mergedVersion } from '../key-value/merged-value.ts';
+import { requestIdOf } from '../key-value/request-options.ts';
+import { storedLimits } from '../key-value/stored-limits.ts';
+import { checkValue, encodeValue } from '../key-value/stored-value.ts';
+import { changesOf } from '../key-value/update-changes.ts';
+import { isSameValue, withOwnFields } from './own-fields.ts';
+
+const noBytes = new Uint8Array(0);
+
+export function exportedRecord(recordKey: Uint8Array, record: VersionedRecord): ExportedRecord {
+  const { clock, versions, state } = record;
+  const exported = versions.map(exportedVersion);
+  if (state !== undefined) exported.push(exportedState(state, clock));
+  return { key: splitRecordKey(recordKey), clock: { entries: clock.slice() }, versions: exported };
+}
+
+/** Includes the value even if it has expired. */
+function exportedVersion({ dot, clock, value, writtenAt, expiresAt, requestId }: Version): ExportedVersion {
+  return {
+    version: {
+      body:
+        value === undefined
+          ? { $case: 'deleted', value: {} }
+          : { $case: 'value', value: Value.decode(value) },
+      dot,
+      clock: { entries: clock.slice() },
+      writtenAt: timestampOf(writtenAt),
+      expireTime: expiresAt === undefined ? undefined : timestampOf(expiresAt),
+    },
+    requestId: requestId ?? noBytes,
+    mergeState: noBytes,
+  };
+}
+
+function exportedState(state: TypedState, clock: VectorClock): ExportedVersion {
+  const meter = new ByteMeter();
+  encodeState(state, new StateWriter(meter, clock));
+  const writer = new ByteWriter(meter.length);
+  encodeState(state, new StateWriter(writer, clock));
+  return { version: mergedVersion(state, false), requestId: noBytes, mergeState: writer.bytes };
+}
+
+/**
+ * Exports a linearizable key, or returns `undefined` if it has no value. Linearizable keys have no mergeable
+ * history, so the exported record has a single version: the current value, identified by its revision. If
+ * members have been removed from a once-set in `fields`, the version also has a `merge_state` that records
+ * those removals.
+ */
+export function exportedValue(
+  recordKey: Uint8Array,
+  { versions: [shown], revision }: Pick<GetResponse, 'versions' | 'revision'>,
+  fields: Fields = [],
+): ExportedRecord | undefined {
+  const dot = dotOfRevision(revision ?? 0);
+  if (shown === undefined || dot === undefined) return undefined;
+  if (removalsOf(fields).length > 0) {
+    const state = stateOfChanges(changesToRebuild(fields), dot, shown, 'version');
+    return exportedRecord(recordKey, { clock: [dot], versions: [], state });
+  }
+  const version = { ...withAllFields(shown), dot, clock: { entries: [] } };
+  const versions = [{ version, requestId: noBytes, mergeState: noBytes }];
+  return { key: splitRecordKey(recordKey), clock: { entries: [dot] }, versions };
+}
+
+/** Converts an imported message to a record. Throws an OperationError that names the invalid field. */
+export function recordOfExport({ clock: wireClock, versions: exported }: ExportedRecord): VersionedRecord {
+  const clock = clockOf(wireClock);
+  const versions: Version[] = [];
+  let state: TypedState | undefined;
+  for (const [index, { version, requestId, mergeState }] of exported.entries()) {
+    const field = `versions[${index}]`;
+    const isMerged = mergeState.length > 0 || version?.body?.$case === 'merged';
+    if (!isMerged) versions.push(versionOf(version, requestId, field));
+    else if (index !== exported.length - 1)
+      throw invalid(field, 'is a CRDT value, so it must be the last version');
+    else if (mergeState.length > 0) state = stateOf(mergeState, clock, version, field);
+    else state = stateOfValue(version as WireVersion, clock, `${field}.version`);
+  }
+  const wrong = recordProblem({ clock, versions });
+  if (wrong !== undefined) throw invalid(wrong.field, wrong.problem);
+  return withState({ clock, versions: withoutClosed(versions, clock) }, state);
+}
+
+function versionOf(version: WireVersion | undefined, requestId: Uint8Array, field: string): Version {
+  const at = `${field}.version`;
+  const { body, dot, clock, writtenAt, expireTime } = version ?? WireVersion.create();
+  if (body === undefined || body.$case === 'merged') throw invalid(at, 'must contain a value or a deletion');
+  if (dot === undefined) throw invalid(`${at}.dot`, 'is required to identify the write');
+  if (body.$case === 'value') checkValue(body.value, storedLimits.valueBytesMax, storedLimits, `${at}.value`);
+  return {
+    dot: dotOf(dot),
+    clock: clockOf(clock),
+    value: body.$case === 'deleted' ? undefined : encodeValue(body.value),
+    writtenAt: writtenAt === undefined ? 0 : microsOfTimestamp(writtenAt, `${at}.written_at`),
+    expiresAt: expireTime === undefined ? undefined : microsOfTimestamp(expireTime, `${at}.expire_time`),
+    requestId: requestIdOf(requestId, `${field}.request_id`),
+  };
+}
+
+function stateOf(
+  bytes: Uint8Array,
+  clock: VectorClock,
+  shown: WireVersion | undefined,
+  field: string,
+): TypedState {
+  let state: TypedState;
+  try {
+    const reader = new ByteReader(bytes);
+    state = decodeState(new StateReader(reader, clock));
+    if (reader.remaining !== 0) throw new MalformedError('trailing bytes');
+  } catch (error) {
+    if (!(error instanceof MalformedError)) throw error;
+    throw invalid(`${field}.merge_state`, `is corrupt: ${error.message}`);
+  }
+  const isShown = shown === undefined || isSameVersion(shown, mergedVersion(state, false));
+  if (isShown) return state;
+  const problem =
+    'was edited after the export and does not match merge_state; use Update to change a CRDT value';
+  throw invalid(`${field}.version`, problem);
+}
+
+/** Builds CRDT state from a value without a `merge_state`, as if a single writer had created all of it. */
+function stateOfValue({ body, dot, ...times }: WireVersion, clock: VectorClock, field: string): TypedState {
+  if (body?.$case !== 'merged' || dot === undefined || !covers(clock, dotOf(dot)))
+    throw invalid(
+      `${field}.dot`,
+      'is required when merge_state is empty, and must be covered by the clock of the record',
+    );
+  const changes = changesTo(withOwnFields(body.value)).flatMap((change) =>
+    changesOf([change], storedLimits, storedLimits),
+  );
+  return stateOfChanges(changes, dotOf(dot), times, field);
+}
+
+function stateOfChanges(
+  changes: readonly Change[],
+  dot: Dot,
+  { writtenAt, expireTime }: Pick<WireVersion, 'writtenAt' | 'expireTime'>,
+  field: string,
+): TypedState {
+  const writtenMicros = writtenAt === undefined ? 0 : microsOfTimestamp(writtenAt, `${field}.written_at`);
+  const update: Update = {
+    changes,
+    expiresAt: expireTime === undefined ? undefined : microsOfTimestamp(expireTime, `${field}.expire_time`),
+    setsExpiry: true,
+    requestId: undefined,
+    fingerprint: 0,
+  };
+  const write = { dot, writtenAt: writtenMicros, hasSeen: () => true };
+  return updateState(undefined, update, write, writtenMicros);
+}
+
+function isSameVersion(a: WireVersion, b: WireVersion): boolean {
+  if (a.body?.$case !== 'merged' || b.body?.$case !== 'merged') return false;
+  const [restA, restB] = [a, b].map((version) => WireVersion.toJSON({ ...version, body: undefined }));
+  return isDeepStrictEqual(restA, restB) && isSameValue(a.body.value, b.body.value);
+}
+
+function withAllFields(version: WireVersion): WireVersion {
+  const { body } = version;
+  return body?.$case === 'merged'
+    ? { ...version, body: { ...body, value: withOwnFields(body.value) } }
+    : version;
+}
+
+function clockOf(clock: WireClock | undefined): VectorClock {
+  return clock === undefined || clock.entries.length === 0 ? emptyClock : clock.entries.map(dotOf);
+}
+
+function dotOf({ replica, epoch, counter }: Omit<Dot, 'replica'> & { readonly replica: number }): Dot {
+  return { replica: replicaId(replica), epoch, counter };
+}

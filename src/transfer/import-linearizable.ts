@@ -1,0 +1,125 @@
+/**
+ * Imports records into linearizable buckets. These buckets can't merge causal histories, because only the leader orders a key's
+ * writes. The import therefore writes the value as a client would, and only if the key has no value.
+ */
+
+import { equalBytes } from '../core/bytes.ts';
+import { distinctVersions, hasLiveState, isLive, type VersionedRecord } from '../core/causality/record.ts';
+import { invalid } from '../core/failure.ts';
+import { removalsOf } from './core/removed-members.ts';
+import type { Bucket } from '../core/layout/bucket.ts';
+import { splitRecordKey } from '../core/layout/record-key.ts';
+import { type Change, PutRequest, UpdateRequest } from '../gen/kindred/v1/kv.ts';
+import { ErrorReason, type MergedValue, Value } from '../gen/kindred/v1/types.ts';
+import { durationOfMs, timestampOf } from '../grpc-server/protobuf-time.ts';
+import { StatusError } from '../grpc-server/status.ts';
+import { get } from '../key-value/get.ts';
+import { changesTo, mergedValueOf } from '../key-value/merged-value.ts';
+import { execute, fromThisNode, type OperationDependencies } from '../key-value/operation.ts';
+import { put } from '../key-value/put.ts';
+import { ttlMicrosMax } from '../key-value/request-options.ts';
+import { encodeValue } from '../key-value/stored-value.ts';
+import { touch } from '../key-value/touch.ts';
+import { update } from '../key-value/update.ts';
+import { isSameValue } from './own-fields.ts';
+
+export interface LinearizableImport {
+  readonly bucket: Bucket;
+  readonly recordKey: Uint8Array;
+  readonly record: VersionedRecord;
+  readonly deadlineMs: number;
+  readonly node: OperationDependencies;
+}
+
+/** `kept` means that the key already has a different value. */
+export type LinearizableImportResult = 'merged' | 'contained' | 'kept';
+
+/** Rejects with OperationError or StatusError. */
+export async function importLinearizable(asked: LinearizableImport): Promise<LinearizableImportResult> {
+  const { record, node } = asked;
+  const nowMicros = node.env.clock.wallMicros();
+  const live = distinctVersions(record).filter((version) => isLive(version, nowMicros));
+  const state = hasLiveState(record, nowMicros) ? record.state : undefined;
+  if (live.length + (state === undefined ? 0 : 1) > 1)
+    throw invalid(
+      'versions',
+      'contains siblings, which a linearizable bucket cannot store; resolve the conflict in the source and export again',
+    );
+  const [version] = live;
+  if (version?.value !== undefined)
+    return await putValue(asked, Value.decode(version.value), version.expiresAt);
+  const value = state && mergedValueOf(state);
+  const changes = value === undefined ? [] : changesTo(value);
+  // The value is deleted or expired.
+  if (state === undefined || value === undefined || changes.length === 0) return 'contained';
+  const removals = removalsOf(state.fields).map(
+    ({ path, change }): Change => ({
+      path: path.map((name) => new TextDecoder().decode(name)),
+      change: { $case: 'onceSet', value: { add: [], remove: [...change.remove] } },
+    }),
+  );
+  return await updateValue(asked, value, [...changes, ...removals], state.expiry.expiresAt, nowMicros);
+}
+
+async function putValue(
+  asked: LinearizableImport,
+  value: Value,
+  expiresAt: number | undefined,
+): Promise<LinearizableImportResult> {
+  const request = PutRequest.fromPartial({
+    key: splitRecordKey(asked.recordKey),
+    value,
+    condition: { test: { $case: 'absent', value: true } },
+    // The key has no value, so `keepExpiry` means no expiration. Omitting the expiry would apply the bucket's default TTL.
+    expiry:
+      expiresAt === undefined
+        ? { $case: 'keepExpiry', value: true }
+        : { $case: 'expireTime', value: timestampOf(expiresAt) },
+    returnCurrent: true,
+  });
+  const response = await execute(put, request, fromThisNode(asked.deadlineMs), asked.node);
+  if (response.applied === true) return 'merged';
+  const held = response.current?.versions[0]?.body;
+  const isSame = held?.$case === 'value' && equalBytes(encodeValue(held.value), encodeValue(value));
+  return isSame ? 'contained' : 'kept';
+}
+
+async function updateValue(
+  asked: LinearizableImport,
+  value: MergedValue,
+  changes: readonly Change[],
+  expiresAt: number | undefined,
+  nowMicros: number,
+): Promise<LinearizableImportResult> {
+  const { recordKey, bucket, deadlineMs, node } = asked;
+  const how = fromThisNode(deadlineMs);
+  const key = splitRecordKey(recordKey);
+  const held = await execute(get, { key, options: undefined }, how, node);
+  if (held.versions.length > 0) {
+    const body = held.versions[0]?.body;
+    const isSame = body?.$case === 'merged' && isSameValue(body.value, value);
+    return isSame ? 'contained' : 'kept';
+  }
+  // An update without a TTL would get the bucket's default. For a value that never expires, write the maximum TTL instead and
+  // remove it with the touch below. If the touch fails, the value keeps the maximum TTL.
+  const needsTtlRemoval = expiresAt === undefined && bucket.ttlMs !== undefined;
+  const lifeMicros = needsTtlRemoval ? ttlMicrosMax : expiresAt && expiresAt - nowMicros;
+  const ttl = lifeMicros === undefined ? undefined : durationOfMs(lifeMicros / 1_000);
+  // The context makes the update fail if another client has written the key since the read.
+  const request = UpdateRequest.fromPartial({ key, changes: [...changes], context: held.context, ttl });
+  const { context } = await execute(update, request, how, node);
+  if (!needsTtlRemoval) return 'merged';
+  try {
+    await execute(
+      touch,
+      { key, expiry: { $case: 'never', value: true }, context, options: undefined },
+      how,
+      node,
+    );
+  } catch (error) {
+    // A conflict means that another client has written the key since the update, so leave its expiration time alone.
+    const reason = error instanceof StatusError ? error.item.detail?.reason : undefined;
+    if (reason !== ErrorReason.ERROR_REASON_CONFLICT) throw error;
+  }
+  return 'merged';
+}

@@ -1,0 +1,317 @@
+/**
+ * An Import stream handles one message at a time, processes its records concurrently, and responds in message order. It pauses
+ * reading while it works, so HTTP/2 flow control blocks the client.
+ */
+
+import type { Coordinator } from '../coordinator/coordinator.ts';
+import { type ImportResult, importTooLarge } from '../coordinator/record-import.ts';
+import type { CallerRights } from '../access/core/caller-rights.ts';
+import type { Verb } from '../core/permission.ts';
+import { hasClosed } from '../core/causality/closed-epochs.ts';
+import { growsRecord } from '../core/causality/record-growth.ts';
+import { type Failure, invalid, OperationError, tooLarge } from '../core/failure.ts';
+import { revisionOfContext } from '../linearizable/core/linearizable-record.ts';
+import { forEachConcurrently } from '../env/async.ts';
+import {
+  ExportedRecord,
+  type ImportFailure,
+  type ImportRequest,
+  type ImportResponse,
+} from '../gen/kindred/v1/export.ts';
+import type { ItemStatus } from '../gen/kindred/v1/types.ts';
+import type { Admission } from '../grpc-server/admission.ts';
+import { type DeadlineOptions, workMs } from '../grpc-server/deadline.ts';
+import type { DuplexCall, DuplexListener } from '../grpc-server/service.ts';
+import { type Attempt, itemStatusOf, itemStatusOfError, reasonText } from '../grpc-server/status.ts';
+import { codeText } from '../grpc-server/status-code.ts';
+import { namedKey } from '../key-value/named-key.ts';
+import type { OperationDependencies } from '../key-value/operation.ts';
+import { forTransfer, storedLimits } from '../key-value/stored-limits.ts';
+import type { RevisionAdvance } from '../linearizable/api/revision-advance.ts';
+import { recordOfExport } from './exported-record.ts';
+import { importLinearizable } from './import-linearizable.ts';
+
+export interface ImportDependencies extends OperationDependencies {
+  readonly admission: Admission;
+  readonly revisions: Pick<RevisionAdvance, 'pass'>;
+  readonly coordinator: Pick<Coordinator, 'import'>;
+  /** Returns the maximum size of a call to another node. */
+  readonly peerMessageBytesMax: () => number;
+}
+
+type Call = DuplexCall<ImportRequest, ImportResponse>;
+
+interface Message {
+  readonly records: readonly ExportedRecord[];
+  /** The bytes that must be admitted before the message is processed. This is 0 for a piece, which is admitted on arrival. */
+  readonly bytes: number;
+  /** For the last piece of a record, the bytes that admission control holds for all of its pieces. */
+  readonly heldBytes: number;
+}
+
+const recordsMax = 1_000;
+/** An exported record can be this many times as large as a stored one, because a CRDT is exported as both value and state. */
+const exportedGrowth = 2;
+/** The space that is reserved for the key and the other fields in a peer call that carries a record. */
+const callOverheadBytes = 4 * 1024;
+const messageBytesMax = 4 * 1024 * 1024;
+/** A smaller piece counts as this many bytes, which limits the number of pieces. */
+const pieceBytesMin = 256;
+const retryAfterMs = 500;
+const concurrency = 64;
+/**
+ * An import needs all of these permissions, because it can replace and delete values, and it writes causal history as a repair
+ * does.
+ */
+const verbs: readonly Verb[] = ['write', 'delete', 'operate'];
+
+const attempt = {
+  kind: 'write',
+  hasRequestId: true,
+  isImport: true,
+  isRetry: false,
+  encodeContext: undefined,
+} as const;
+
+export class ImportRecords implements DuplexListener<ImportRequest> {
+  readonly #deps: ImportDependencies;
+  readonly #options: DeadlineOptions;
+  readonly #call: Call;
+  /** The message being processed, followed by any messages that arrived after the stream was paused. */
+  readonly #messages: Message[] = [];
+  /** The pieces of a record that is too large for one message. */
+  readonly #pieces: Uint8Array[] = [];
+  #pieceBytes = 0;
+  /** The bytes that admission control holds for `#pieces`. */
+  #heldBytes = 0;
+  /** The number of merged records per bucket. */
+  readonly #merged = new Map<string, number>();
+  #isWorking = false;
+  #isBlocked = false;
+  #isHalfClosed = false;
+  #isDraining = false;
+  readonly #ending = new AbortController();
+
+  constructor(dependencies: ImportDependencies, call: Call, options: DeadlineOptions) {
+    this.#deps = dependencies;
+    this.#call = call;
+    this.#options = options;
+  }
+
+  message(request: ImportRequest, bytes: number): void {
+    if (this.#ending.signal.aborted) return;
+    const message = this.#messageOf(request, bytes);
+    if (message instanceof OperationError) {
+      this.#fail(message.failure);
+      return;
+    }
+    this.#messages.push(message);
+    this.#call.pause();
+    this.#next();
+  }
+
+  #messageOf({ records, piece, continues }: ImportRequest, bytes: number): Message | OperationError {
+    const { length } = records;
+    if (bytes > messageBytesMax) return tooLarge('records', bytes, messageBytesMax);
+    if (piece.length === 0 && this.#pieces.length === 0) {
+      if (length === 0) return invalid('records', `must not be empty; provide 1 to ${recordsMax} records`);
+      if (length > recordsMax) return tooLarge('records', length, recordsMax, 'items');
+      return { records, bytes, heldBytes: 0 };
+    }
+    if (length > 0)
+      return invalid('records', 'must be empty until the last piece of the current record has been sent');
+    // The record's bucket isn't known until the last piece arrives. To limit who can make the node buffer
+    // pieces, require the `operate` permission on at least one bucket.
+    const { rights } = this.#call;
+    const rejection =
+      rights?.grants().some((grant) => grant.verbs.includes('operate')) === false
+        ? rejectionOf(rights, '*')
+        : undefined;
+    if (rejection !== undefined) return new OperationError(rejection);
+    const pieceBytes = this.#pieceBytes + Math.max(pieceBytesMin, piece.length);
+    const bytesMax = exportedGrowth * this.#recordBytesMax;
+    if (pieceBytes > bytesMax) return importTooLarge('piece', pieceBytes, bytesMax);
+    const { admission } = this.#deps;
+    // Reject instead of waiting. Streams that each hold a part of a record would wait for each other forever.
+    const heldBytes = admission.grow(this.#heldBytes, pieceBytes);
+    if (heldBytes === undefined) {
+      admission.reportFull();
+      const problem = 'the node has no memory to spare for a large record';
+      return new OperationError({ kind: 'overloaded', retryAfterMs, problem });
+    }
+    this.#pieceBytes = pieceBytes;
+    this.#heldBytes = heldBytes;
+    // Copy the bytes, because they are a view into the whole frame.
+    this.#pieces.push(new Uint8Array(piece));
+    if (continues) return { records: [], bytes: 0, heldBytes: 0 };
+    try {
+      const record = ExportedRecord.decode(Buffer.concat(this.#pieces.splice(0)));
+      this.#pieceBytes = 0;
+      this.#heldBytes = 0;
+      return { records: [record], bytes: 0, heldBytes };
+    } catch {
+      return invalid('piece', 'the pieces do not form a valid ExportedRecord');
+    }
+  }
+
+  /** Merges can grow a record beyond the limit for writes, so an import accepts any record that nodes can send to each other. */
+  get #recordBytesMax(): number {
+    return this.#deps.peerMessageBytesMax() - callOverheadBytes;
+  }
+
+  halfClosed(): void {
+    this.#isHalfClosed = true;
+    this.#next();
+  }
+
+  cancelled(): void {
+    if (!this.#ending.signal.aborted) this.#end('failed');
+  }
+
+  drained(): void {
+    this.#isBlocked = false;
+    this.#next();
+  }
+
+  shutdown(): void {
+    this.#isDraining = true;
+    this.#next();
+  }
+
+  #next(): void {
+    if (this.#isWorking || this.#isBlocked || this.#ending.signal.aborted) return;
+    // It is safe to fail the stream, because the client resends unacknowledged messages to another node.
+    if (this.#isDraining) {
+      this.#fail({ kind: 'draining' });
+      return;
+    }
+    const message = this.#messages[0];
+    if (message === undefined) {
+      if (this.#isHalfClosed && this.#pieces.length > 0)
+        this.#fail(invalid('piece', 'the stream ended before the last piece of a record').failure);
+      else if (this.#isHalfClosed) {
+        this.#end('done');
+        this.#call.end();
+      } else this.#call.resume();
+      return;
+    }
+    this.#isWorking = true;
+    const { admission, reportIncident } = this.#deps;
+    if (message.bytes === 0) admission.extend();
+    else if (!admission.enter(message.bytes)) {
+      admission.onRoom(() => {
+        this.#isWorking = false;
+        this.#next();
+      });
+      return;
+    }
+    this.#messages.shift();
+    this.#import(message.records)
+      .then((response) => {
+        if (message.heldBytes > 0) admission.release(message.heldBytes);
+        admission.leave(message.bytes);
+        this.#isWorking = false;
+        if (!this.#ending.signal.aborted) this.#isBlocked = !this.#call.send(response);
+        this.#next();
+      })
+      .catch(reportIncident);
+  }
+
+  async #import(records: readonly ExportedRecord[]): Promise<ImportResponse> {
+    const response = { merged: 0, contained: 0, kept: 0 };
+    const failures: ImportFailure[] = [];
+    const importAt = async ([index, record]: [number, ExportedRecord]): Promise<void> => {
+      const result = await this.#importOne(record, `records[${index}]`);
+      if (typeof result !== 'string') failures.push({ index, status: result });
+      else response[result === 'kept' ? 'kept' : 'merged']++;
+      if (result === 'contained') response.contained++;
+    };
+    await forEachConcurrently(records.entries(), concurrency, importAt, this.#ending.signal);
+    return { ...response, failures: failures.sort((a, b) => a.index - b.index) };
+  }
+
+  /** Imports one record. Never rejects: a failure is returned as a status. */
+  async #importOne(record: ExportedRecord, field: string): Promise<ImportResult | 'kept' | ItemStatus> {
+    const { env, metrics, reportIncident, layoutVersion } = this.#deps;
+    const startedMs = env.clock.monotonicMs();
+    const bucketName = record.key?.bucket || 'default';
+    const ended = (known: string, status?: ItemStatus): void => {
+      const seconds = (env.clock.monotonicMs() - startedMs) / 1000;
+      const reason = reasonText(status?.detail?.reason ?? 0);
+      metrics.requestEnded('Import', known, '', codeText(status?.code ?? 0), reason, seconds);
+    };
+    try {
+      const result = await this.#merge(record, bucketName, startedMs);
+      this.#merged.set(bucketName, 1 + (this.#merged.get(bucketName) ?? 0));
+      ended(bucketName);
+      return result;
+    } catch (error) {
+      const reported: Attempt = { ...attempt, layoutVersion: layoutVersion() };
+      const status = itemStatusOfError(withPath(error, field), reported, reportIncident);
+      ended(this.#deps.buckets.has(bucketName) ? bucketName : '', status);
+      return status;
+    }
+  }
+
+  async #merge(message: ExportedRecord, bucketName: string, nowMs: number): Promise<ImportResult | 'kept'> {
+    const { buckets, coordinator, dataTypes, groups, storedBytes } = this.#deps;
+    const { rights } = this.#call;
+    const rejection = rejectionOf(rights, bucketName) ?? rights?.begin(bucketName);
+    if (rejection !== undefined) throw new OperationError(rejection);
+    const { bucket, recordKey } = namedKey(message.key, buckets, storedLimits);
+    const record = recordOfExport(message);
+    const deadlineMs = nowMs + workMs(Number.POSITIVE_INFINITY, this.#options);
+    if (rights?.isCounted === true) rights.moved(bucketName, recordKey.length + bytesOf(record.versions));
+    if (bucket.conflictPolicy === 'linearizable') {
+      await this.#deps.revisions.pass(revisionOfContext({ clock: record.clock, dots: [], writtenAt: 0 }));
+      const node = forTransfer(this.#deps);
+      return await importLinearizable({ bucket, recordKey, record, deadlineMs, node });
+    }
+    const mayGrow = !storedBytes.isFull(bucket.name);
+    const isGrouped = (message.key?.group?.length ?? 0) > 0;
+    // A rejected import must not raise the storage format. Nothing is stored in a format that isn't open, so the data would be new.
+    const needsSwitch = (record.state !== undefined && !dataTypes.isOpen) || (isGrouped && !groups.isOpen);
+    if (needsSwitch && !mayGrow && growsRecord(undefined, record))
+      throw new OperationError({ kind: 'bucket-full', bucket: bucket.name });
+    // Members on an earlier release can't read CRDTs or compacted vector clocks.
+    if (record.state !== undefined || hasClosed(record.clock)) await dataTypes.open(deadlineMs);
+    if (isGrouped) await groups.open(deadlineMs);
+    const recordBytesMax = this.#recordBytesMax;
+    return await coordinator.import({ bucket, recordKey, record, deadlineMs, recordBytesMax, mayGrow });
+  }
+
+  /** Records the import in the audit log, like every other administrative operation. */
+  #end(outcome: 'done' | 'failed'): void {
+    this.#ending.abort();
+    const heldBytes = this.#messages.splice(0).reduce((sum, each) => sum + each.heldBytes, this.#heldBytes);
+    this.#pieces.length = 0;
+    this.#heldBytes = 0;
+    if (heldBytes > 0) this.#deps.admission.release(heldBytes);
+    const identity = this.#call.rights?.describe().identity ?? '';
+    const request = { records: Object.fromEntries(this.#merged) };
+    this.#deps.audit?.record({ event: 'administration', method: 'Import', identity, request, outcome });
+  }
+
+  #fail(failure: Failure): void {
+    this.#end('failed');
+    this.#call.fail(itemStatusOf(failure, { ...attempt, layoutVersion: this.#deps.layoutVersion() }));
+  }
+}
+
+function rejectionOf(rights: CallerRights | undefined, bucket: string): Failure | undefined {
+  for (const verb of verbs) {
+    const rejection = rights?.refusal(verb, { kind: 'bucket', bucket });
+    if (rejection !== undefined) return rejection;
+  }
+  return undefined;
+}
+
+function bytesOf(versions: readonly { readonly value: Uint8Array | undefined }[]): number {
+  return versions.reduce((bytes, { value }) => bytes + (value?.length ?? 0), 0);
+}
+
+/** Prepends the record's path to the field that the error names. */
+function withPath(error: unknown, field: string): unknown {
+  if (!(error instanceof OperationError) || error.failure.kind !== 'invalid') return error;
+  return new OperationError({ ...error.failure, field: `${field}.${error.failure.field}` });
+}

@@ -1,0 +1,43 @@
+/**
+ * Finds out whether a bucket has ever had a transaction. A transaction commits in one of the bucket's status records before any of
+ * its writes become visible, and status records are never deleted.
+ */
+
+import { OperationError } from '../core/failure.ts';
+import { statusKeyRange } from '../transaction/core/status-key.ts';
+import type { StatusRecords } from '../scan/partition-pages.ts';
+import { type ScanBucket, scanStart } from '../scan/range-scan.ts';
+
+/** Resolves with `undefined` if a replica's release can't tell, a partition is unavailable or the call is canceled. */
+export async function hasHadTransactions(
+  scanBucket: ScanBucket,
+  bucket: string,
+  call: { readonly cancelled: boolean },
+): Promise<boolean | undefined> {
+  const reports = new Set<StatusRecords>();
+  const batches = scanBucket(
+    bucket,
+    { kind: 'level', level: 'linearizable' },
+    {
+      range: statusKeyRange(bucket),
+      from: scanStart,
+      records: false,
+      withDeleted: false,
+      // A status record is the first key of its group, so the scan can skip the keys of clients that use the same groups.
+      groups: true,
+      read: async () => undefined,
+      onStatusRecords: (report) => reports.add(report),
+    },
+  );
+  try {
+    for await (const _ of batches) {
+      if (reports.has('found')) return true;
+      if (call.cancelled) return undefined;
+    }
+  } catch (error) {
+    // The export is complete, so an unavailable partition must not fail it.
+    if (error instanceof OperationError) return undefined;
+    throw error;
+  }
+  return reports.has('unknown') ? undefined : false;
+}
