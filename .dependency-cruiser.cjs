@@ -112,7 +112,7 @@ module.exports = {
       name: 'http-api-loads-on-demand',
       severity: 'error',
       comment: 'a node must not load the HTTP libraries unless http.api is on: use import()',
-      from: { path: '^src/', pathNot: '^src/(http-api|cli/dev)/|[.]test[.]ts$' },
+      from: { path: '^src/', pathNot: '^src/(http-api|dev)/|[.]test[.]ts$' },
       to: { path: '^src/http-api/', dependencyTypesNot: ['dynamic-import'] },
     },
     {

@@ -6,7 +6,7 @@
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Wan } from '../../src/cli/dev/wan.ts';
+import type { Wan } from '../../src/dev/wan.ts';
 import {
   RealCluster,
   type RealClusterOptions,

@@ -4,8 +4,8 @@
  */
 
 import type { Socket } from 'node:net';
-import { TcpProxy } from '../../src/cli/dev/wan.ts';
-import { WanLink } from '../../src/cli/dev/wan-link.ts';
+import { TcpProxy } from '../../src/dev/wan.ts';
+import { WanLink } from '../../src/dev/wan-link.ts';
 
 /** `requests` flow from the client to the node, and `answers` flow back. */
 export type Direction = 'requests' | 'answers';

@@ -18,7 +18,7 @@ const writes = async (): Promise<AddCommands> => (await import('./commands/write
 const commands = {
   server: async () => (await import('./commands/server.ts')).addServerCommand,
   dev: async () => (await import('./commands/dev.ts')).addDevCommand,
-  'test-server': async () => (await import('./test-server/command.ts')).addTestServerCommand,
+  'test-server': async () => (await import('./commands/test-server.ts')).addTestServerCommand,
   get: async () => (await import('./commands/get.ts')).addGetCommand,
   inspect: replicas,
   locate: replicas,

@@ -1,8 +1,8 @@
 /** Routes each node's peer connections through proxies, which need no privileges. Client traffic bypasses them. */
 
 import type { Socket } from 'node:net';
-import { TcpProxy } from '../../src/cli/dev/wan.ts';
-import { WanLink } from '../../src/cli/dev/wan-link.ts';
+import { TcpProxy } from '../../src/dev/wan.ts';
+import { WanLink } from '../../src/dev/wan-link.ts';
 import type { SeededRandom } from '../support/fakes/seeded-random.ts';
 import type { ChaosNetwork, DirectedLink } from './network.ts';
 

@@ -1,7 +1,7 @@
 /** Large requests and responses over a link with a round-trip time of 200 ms. */
 
 import { afterEach, expect, test } from 'vitest';
-import { Wan } from '../../src/cli/dev/wan.ts';
+import { Wan } from '../../src/dev/wan.ts';
 import { type ClientPort, type Clients, clientsOf, startClientPort } from '../support/grpc/client-port.ts';
 
 const wan = new Wan(['client', 'server'], 200);

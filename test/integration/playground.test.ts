@@ -11,7 +11,7 @@ import { get, type IncomingMessage } from 'node:http';
 import { createServer } from 'node:net';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { busyPorts, planPorts } from '../../src/cli/dev/port-plan.ts';
+import { busyPorts, planPorts } from '../../src/supervisor/port-plan.ts';
 import { PlaygroundCluster } from '../support/clusters/playground-cluster.ts';
 import { program } from '../support/clusters/program.ts';
 

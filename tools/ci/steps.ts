@@ -139,7 +139,7 @@ export const testGroups: readonly TestGroup[] = [
     paths: ['src/cli/commands/lock.test.ts', 'src/cli/lock/'],
     gate: ['src/cli/', 'clients/typescript/src/'],
   },
-  { name: 'dev-cluster', paths: integration('dev-restart'), gate: ['src/cli/dev/'] },
+  { name: 'dev-cluster', paths: integration('dev-restart'), gate: ['src/dev/'] },
   { name: 'core', paths: ['test/model/', 'test/property/'], phase: 'check', gate: ['src/core/'] },
   {
     name: 'test-tools',

@@ -2,7 +2,7 @@ import { Status as Code } from 'nice-grpc';
 import { expect, onTestFinished, test } from 'vitest';
 import { failureOf, found, useScriptedNode } from '../../../test/support/fakes/scripted-node.ts';
 import { ErrorReason } from '../../gen/kindred/v1/types.ts';
-import { Wan } from '../dev/wan.ts';
+import { Wan } from '../../dev/wan.ts';
 
 const { node, run } = useScriptedNode();
 

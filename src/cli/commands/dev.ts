@@ -2,12 +2,12 @@ import { rmSync } from 'node:fs';
 import { type Command, Option } from 'commander';
 import { ConfigError } from '../../config/config-error.ts';
 import { collect, parseCount } from '../client/request-options.ts';
-import { DataFolder, FolderError } from '../dev/data-folder.ts';
-import { childEnvironment } from '../dev/dev-cluster.ts';
-import { type DevFlags, HOST, serverFlagsOf } from '../dev/node-flags.ts';
-import { busyPorts, foundersOf, NODES_MAX, planPorts, portsOf } from '../dev/port-plan.ts';
-import type { RunCommandLine } from '../dev/prompt-client.ts';
-import { parseDelayMs, parseRegions } from '../dev/region-flags.ts';
+import { DataFolder, FolderError } from '../../dev/data-folder.ts';
+import { childEnvironment } from '../../supervisor/dev-cluster.ts';
+import { type DevFlags, HOST, serverFlagsOf } from '../../dev/node-flags.ts';
+import { busyPorts, foundersOf, NODES_MAX, planPorts, portsOf } from '../../supervisor/port-plan.ts';
+import type { RunCommandLine } from '../../dev/prompt-client.ts';
+import { parseDelayMs, parseRegions } from '../../dev/region-flags.ts';
 import { SERVER_EXIT } from '../exit-code.ts';
 import { type Terminal, UsageError } from '../output/terminal.ts';
 import type { CommandContext } from '../run-command.ts';
@@ -128,7 +128,7 @@ async function runDev(typed: TypedFlags, context: DevContext): Promise<number> {
     return SERVER_EXIT.portInUse;
   }
   // Imported on demand, because the session loads the storage engines, which --help doesn't need.
-  const { runSession } = await import('../dev/dev-session.ts');
+  const { runSession } = await import('../../dev/dev-session.ts');
   const parts = { flags, terminal, runCommandLine, config };
   const made = { nodes: flags.nodes, engine: flags.engine, secure: flags.secure, regions, delayMs };
   if (flags.ephemeral !== true) {

@@ -7,8 +7,8 @@ import { Version } from '../../gen/kindred/v1/types.ts';
 import { DEFAULT_ENDPOINT, parseEndpoints } from '../client/client.ts';
 import { LatencyHistogram } from '../client/load-run.ts';
 import { exitCodeOf, startAdvice } from '../commands/server.ts';
-import { lineFormatter } from '../dev/merged-log.ts';
-import { busyPorts, planPorts } from '../dev/port-plan.ts';
+import { lineFormatter } from '../../dev/merged-log.ts';
+import { busyPorts, planPorts } from '../../supervisor/port-plan.ts';
 import { largestOf, latestOf, oldestFirst } from '../merge-versions.ts';
 import {
   bytesText,

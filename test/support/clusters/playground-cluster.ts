@@ -3,7 +3,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { Action, PlaygroundState } from '../../../src/cli/dev/playground/playground-state.ts';
+import type { Action, PlaygroundState } from '../../../src/dev/playground/playground-state.ts';
 import { freePortBase } from '../../../tools/free-ports.ts';
 import { Conversation } from '../docs/conversation.ts';
 import { program } from './program.ts';

@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { ChannelCredentials } from 'nice-grpc';
-import { Wan } from '../../../src/cli/dev/wan.ts';
+import { Wan } from '../../../src/dev/wan.ts';
 import { freePorts } from '../../../tools/free-ports.ts';
 import { program } from './program.ts';
 import { RealNode } from './real-node.ts';

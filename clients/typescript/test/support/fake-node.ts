@@ -1,8 +1,8 @@
 /** A scripted server that uses the client's own message types, and some responses for it. */
 
 import type { CallContext } from 'nice-grpc';
-import { TcpProxy } from '../../../../src/cli/dev/wan.ts';
-import { WanLink } from '../../../../src/cli/dev/wan-link.ts';
+import { TcpProxy } from '../../../../src/dev/wan.ts';
+import { WanLink } from '../../../../src/dev/wan-link.ts';
 import { ScriptedServer } from '../../../../test/support/grpc/scripted-server.ts';
 import {
   type BatchGetRequest,

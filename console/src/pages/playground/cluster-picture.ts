@@ -1,6 +1,6 @@
 /** Derives what the diagram shows from the state of the cluster. */
 
-import type { PlaygroundState } from '../../../../src/cli/dev/playground/playground-state.ts';
+import type { PlaygroundState } from '../../../../src/dev/playground/playground-state.ts';
 
 type Cluster = Pick<PlaygroundState, 'nodes' | 'sides'>;
 

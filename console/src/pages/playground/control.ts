@@ -5,7 +5,7 @@ import type {
   Action,
   ActionResult,
   StateResponse,
-} from '../../../../src/cli/dev/playground/playground-state.ts';
+} from '../../../../src/dev/playground/playground-state.ts';
 import { queryClient } from '../../api/query-client.ts';
 import { credentialHeaders } from '../../api/token.ts';
 
@@ -16,7 +16,7 @@ export type {
   PlaygroundState,
   RegionsState,
   TimelineEvent,
-} from '../../../../src/cli/dev/playground/playground-state.ts';
+} from '../../../../src/dev/playground/playground-state.ts';
 
 /** Starts an action. The page shows the error if the action fails. */
 export type Act = (action: Action) => void;

@@ -1,6 +1,6 @@
 /** The guided experiments. Their progress is derived from the timeline, so a step ends only when the cluster really does it. */
 
-import type { Action, TimelineEvent } from '../../../../src/cli/dev/playground/playground-state.ts';
+import type { Action, TimelineEvent } from '../../../../src/dev/playground/playground-state.ts';
 
 export interface Step {
   readonly text: string;

@@ -1,0 +1,361 @@
+/** A `kindred dev` session starts the nodes, merges their logs, and runs the interactive prompt. */
+
+import { existsSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { inspect } from 'node:util';
+import type { Config } from '../config/config.ts';
+import { membersOf } from '../core/cluster-map/cluster-map.ts';
+import { systemEnv } from '../env/system-env.ts';
+import type { LogOutput } from '../observe/log-output.ts';
+import { SERVER_EXIT } from '../cli/exit-code.ts';
+import { mainPath } from '../cli/main-path.ts';
+import { type Colors, colorsOf } from '../cli/output/colors.ts';
+import { type Terminal, UsageError } from '../cli/output/terminal.ts';
+import { serverArguments } from '../cli/server/server-settings.ts';
+import { openServingOutput } from '../cli/server/serving-output.ts';
+import { onStopSignal } from '../cli/server/stop-signals.ts';
+import { surviveBrokenConnections } from '../cli/server/uncaught-errors.ts';
+import type { DataFolder } from './data-folder.ts';
+import { STOP_MS } from './dev-actions.ts';
+import { DevCertificates } from './dev-certificates.ts';
+import { DevCluster, type DevNode } from '../supervisor/dev-cluster.ts';
+import { readCommands } from './dev-prompt.ts';
+import { DevRegions } from './dev-regions.ts';
+import { type LineFormatter, lineFormatter } from './merged-log.ts';
+import { NetworkCuts } from './network-cuts.ts';
+import { type DevFlags, HOST, serverFlagsOf } from './node-flags.ts';
+import { type ConsoleServer, startConsoleServer } from './playground/console-server.ts';
+import { Playground } from './playground/playground.ts';
+import {
+  busyPorts,
+  foundersOf,
+  isDevNode,
+  type NodePorts,
+  numberOf,
+  planPorts,
+  portsOf,
+} from '../supervisor/port-plan.ts';
+import { PromptClient, type RunCommandLine } from './prompt-client.ts';
+import { readyText } from './ready-text.ts';
+import { planStart, readStoredNode, type StartPlan, type StoredNode } from './stored-members.ts';
+
+/** Runs the cluster in `folder` until it is stopped, and returns the exit code. */
+export async function runSession(parts: Omit<SessionParts, 'plan' | 'certificates'>): Promise<number> {
+  const { flags, folder, config } = parts;
+  const founders = planPorts(foundersOf(flags), flags.portBase).map(({ id }) => id);
+  const directories = new Map<string, StoredNode | undefined>();
+  for (const id of folder.nodeIds) directories.set(id, await readStoredNode(folder.path, id, config));
+  // Only the cluster map knows the region of a node that was first started by hand.
+  for (const stored of directories.values()) {
+    for (const { id, region } of stored?.map === undefined ? [] : membersOf(stored.map))
+      if (region !== undefined && isDevNode(id)) folder.setRegion(id, region);
+  }
+  const certificates = folder.isSecure ? await DevCertificates.make(folder.path) : undefined;
+  return await new DevSession({ ...parts, certificates, plan: planStart(founders, directories) }).run();
+}
+
+/**
+ * Returns the exit code of `dev` after a node exits unexpectedly. The result is nonzero even if the node exited with 0, as it does
+ * when another process stops it.
+ */
+function unexpectedExitCode(exitCode: number | undefined): number {
+  return exitCode === undefined || exitCode === SERVER_EXIT.ok ? SERVER_EXIT.failed : exitCode;
+}
+
+function openOutput(stream: NodeJS.WriteStream & { readonly fd: number }): LogOutput {
+  const output = openServingOutput(stream, {
+    timers: systemEnv().timers,
+    onRecovered: (linesLost) =>
+      output.write(`${linesLost} log lines were dropped because they could not be written\n`),
+  });
+  return output;
+}
+
+interface SessionParts {
+  readonly flags: DevFlags;
+  readonly terminal: Terminal;
+  readonly runCommandLine: RunCommandLine;
+  readonly folder: DataFolder;
+  readonly certificates: DevCertificates | undefined;
+  readonly plan: StartPlan;
+  /** The settings that all nodes share. */
+  readonly config: Config;
+}
+
+class DevSession {
+  private readonly flags: DevFlags;
+  private readonly terminal: Terminal;
+  private readonly log: LogOutput;
+  /** The session's own messages. With --json they go to standard error, so that the log has only the nodes' lines. */
+  private readonly notes: LogOutput;
+  private readonly plan: StartPlan;
+  private readonly config: Config;
+  private readonly client: PromptClient;
+  private readonly folder: DataFolder;
+  private readonly certificates: DevCertificates | undefined;
+  private readonly colors: Colors;
+  private readonly cluster: DevCluster;
+  private readonly formatters = new Map<string, LineFormatter>();
+  private readonly regions: DevRegions;
+  private readonly cuts: NetworkCuts;
+  private readonly playground: Playground;
+  private readonly ended: PromiseWithResolvers<number> = Promise.withResolvers();
+  private readonly givenUp = new AbortController();
+  /** Resolves when the nodes are ready for commands. */
+  private readonly ready: PromiseWithResolvers<void> = Promise.withResolvers();
+  private console: ConsoleServer | undefined;
+  private stopping = false;
+  private announced = false;
+
+  constructor({ flags, terminal, runCommandLine, folder, certificates, plan, config }: SessionParts) {
+    this.flags = flags;
+    this.terminal = terminal;
+    this.log = openOutput(process.stdout);
+    this.notes = flags.json === true ? openOutput(process.stderr) : this.log;
+    this.plan = plan;
+    this.config = config;
+    this.folder = folder;
+    this.certificates = certificates;
+    this.colors = colorsOf(terminal);
+    this.cluster = new DevCluster(
+      {
+        events: {
+          onLine: (id, line) => this.line(id, line),
+          onDeath: (id, how, exitCode) => this.died(id, how, exitCode),
+        },
+      },
+      { nodes: [...plan.start, ...plan.lost].map((id) => this.nodeOf(id, [])), mainPath, host: HOST },
+    );
+    this.regions = new DevRegions(folder, flags.portBase);
+    this.cuts = new NetworkCuts(this.cluster, this.regions, flags.portBase);
+    this.client = new PromptClient({
+      terminal,
+      runCommandLine,
+      certificates,
+      endpoints: (via) =>
+        this.cuts.servingSides
+          .flat()
+          .filter((id) => via === undefined || this.regions.covers(via, id))
+          .map((id) => `${HOST}:${portsOf(id, flags.portBase).client}`),
+      write: (text) => this.notes.write(text),
+      drained: () => this.notes.drained(),
+    });
+    this.playground = new Playground({
+      cluster: this.cluster,
+      cuts: this.cuts,
+      regions: this.regions,
+      folder,
+      client: this.client,
+      portBase: flags.portBase,
+      logLevel: config.log.level,
+      startNode: (id) => this.startNode(id),
+      isStartable: (id) => isDevNode(id) && (plan.external.includes(id) || existsSync(join(folder.path, id))),
+      say: (text) => this.say(text),
+      giveUp: this.givenUp.signal,
+    });
+  }
+
+  async run(): Promise<number> {
+    const stopListening = onStopSignal(() => {
+      if (this.stopping) process.exit(SERVER_EXIT.killed);
+      this.stop(SERVER_EXIT.ok);
+    });
+    surviveBrokenConnections({
+      onBrokenConnection: ({ message }) => this.say(`connection error: ${message}`),
+      onBug: (error) => this.say(`stopping the cluster after an internal error: ${inspect(error)}`),
+    });
+    // Make sure that no node keeps running, no matter how this process exits.
+    process.once('exit', () => {
+      this.cluster.killAllNow();
+      if (this.flags.ephemeral === true) this.removeFolder();
+    });
+    const commands = this.takesCommands ? this.openPrompt() : undefined;
+    try {
+      await this.startMembers();
+      return await this.ended.promise;
+    } finally {
+      commands?.close();
+      this.console?.close();
+      this.playground.close();
+      await this.regions.close();
+      stopListening();
+    }
+  }
+
+  /**
+   * Deletes a temporary data directory. It is synchronous because it runs in the exit handler. It retries because nodes that were
+   * just killed may still be writing.
+   */
+  private removeFolder(): void {
+    rmSync(this.folder.path, { recursive: true, force: true, maxRetries: 20, retryDelay: 50 });
+  }
+
+  private async startMembers(): Promise<void> {
+    const { start, lost, external } = this.plan;
+    const notes = [
+      ...lost.map(
+        (id) => `${id} was declared lost and stays stopped. If it is still a member, type: replace ${id}`,
+      ),
+      ...external.map(
+        (id) => `${id} is a member, but has no data in this folder. Start it with "kindred server" as before`,
+      ),
+    ];
+    for (const id of [...start, ...external.filter(isDevNode)]) await this.regions.openProxiesTo(id);
+    const started: string[] = [];
+    for (const id of start) {
+      const [busy] = await busyPorts([portsOf(id, this.flags.portBase)], HOST);
+      if (busy === undefined) {
+        await this.startNode(id);
+        started.push(id);
+      } else {
+        // The port is probably busy because the user started this node manually and it is still running.
+        this.cluster.remove(id);
+        notes.push(
+          `${id} was not started, because port ${busy.port} is in use. When the port is free, type: start ${id}`,
+        );
+      }
+    }
+    await this.openConsole();
+    await Promise.all(started.map((id) => this.cluster.waitUntilReady(id, this.givenUp.signal)));
+    if (this.stopping) return;
+    for (const note of notes) this.say(note);
+    if (this.readyPorts.length > 0) this.announce();
+    else this.stop(SERVER_EXIT.failed);
+  }
+
+  private async openConsole(): Promise<void> {
+    const { cluster, cuts, playground, certificates, config } = this;
+    if (!config.http.console) return;
+    const parts = { cluster, cuts, playground, certificates, config, portBase: this.flags.portBase };
+    this.console = await startConsoleServer({ ...parts, ready: this.ready.promise }, (text) =>
+      this.say(text),
+    );
+  }
+
+  private async startNode(id: string): Promise<void> {
+    if (this.cluster.state(id) !== 'stopped') throw new UsageError(`${id} is already running`);
+    await this.certificates?.issue(id);
+    await this.cuts.introduce(id);
+    // A founding node warns if its stored cluster map differs from its flags, unless it is started with --join seeds. The warning
+    // is useful only if the user set the members, buckets or cluster settings. Otherwise, pass seeds to suppress it.
+    const hasOwnLayout = this.flags.set.some((setting) => /^(buckets|cluster|members)\b/.test(setting));
+    const joins =
+      numberOf(id) > foundersOf(this.flags) ||
+      (!hasOwnLayout && (await readStoredNode(this.folder.path, id, this.config))?.map !== undefined);
+    if (this.stopping) return;
+    const others = this.cluster.ids.filter((other) => other !== id);
+    this.cluster.add(this.nodeOf(id, !joins ? [] : others.length > 0 ? others : [id]));
+    this.cluster.start(id);
+    this.cuts.tell(id);
+  }
+
+  private nodeOf(id: string, seeds: readonly string[]): DevNode {
+    const ports = portsOf(id, this.flags.portBase);
+    const flags = serverFlagsOf(
+      this.flags,
+      { ...ports, region: this.folder.regionOf(id) },
+      this.folder.path,
+      seeds,
+      this.certificates,
+    );
+    return {
+      ...ports,
+      arguments: ['server', '--exit-with-parent', '--dev-links', ...serverArguments(flags)],
+    };
+  }
+
+  private get readyPorts(): readonly NodePorts[] {
+    const { cluster, flags } = this;
+    return cluster.ids.filter((id) => cluster.state(id) === 'ready').map((id) => portsOf(id, flags.portBase));
+  }
+
+  private line(id: string, line: string): void {
+    const text = this.flags.json === true ? line : this.formatterOf(id)(line);
+    this.log.write(`${text}\n`);
+    this.playground.monitor.line(id, line);
+  }
+
+  private formatterOf(id: string): LineFormatter {
+    let formatter = this.formatters.get(id);
+    if (formatter === undefined) {
+      const width = Math.max(...this.cluster.ids.map((one) => one.length));
+      formatter = lineFormatter(id, { index: numberOf(id) - 1, width, colors: this.colors });
+      this.formatters.set(id, formatter);
+    }
+    return formatter;
+  }
+
+  private say(text: string): void {
+    this.notes.write(`${text}\n`);
+  }
+
+  private died(id: string, how: string, exitCode: number | undefined): void {
+    const { colors } = this;
+    this.say(colors.red(`${id} has ended: ${how}; ${this.afterDeath(id, exitCode)}`));
+    // A node that has been removed exits with code 0.
+    if (exitCode !== SERVER_EXIT.ok)
+      this.playground.timeline.add('exit', `${id} exited unexpectedly: ${how}`, { node: id });
+    if (this.cluster.ids.every((other) => this.cluster.state(other) === 'stopped')) {
+      this.say(colors.red(`all nodes have ended`));
+      if (!this.takesCommands || !this.announced) this.stop(unexpectedExitCode(exitCode));
+    } else if (!this.announced && exitCode !== SERVER_EXIT.ok) {
+      // A node failed during startup, so stop the cluster and let the user fix the problem. Exit code 0 is excluded, because it
+      // means that the node has finished leaving the cluster after an earlier run was interrupted.
+      this.stop(unexpectedExitCode(exitCode));
+    }
+  }
+
+  private afterDeath(id: string, exitCode: number | undefined): string {
+    // This method is called only for unexpected exits, so the user didn't stop the node from the prompt.
+    if (exitCode === SERVER_EXIT.ok) return 'it was removed from the cluster, or stopped by a signal';
+    if (!this.takesCommands) return 'it is not restarted automatically';
+    const again = `to restart it, type: start ${id}`;
+    return exitCode === SERVER_EXIT.storage
+      ? `follow the advice in its last log line; then, ${again}`
+      : again;
+  }
+
+  private stop(code: number): void {
+    if (this.stopping) return;
+    this.stopping = true;
+    this.givenUp.abort();
+    this.playground.close();
+    this.ready.resolve();
+    this.say(this.colors.dim('stopping all nodes... (press Ctrl-C again to kill them)'));
+    this.cluster.stopAll(STOP_MS).then(() => this.ended.resolve(code), this.ended.reject);
+  }
+
+  private get takesCommands(): boolean {
+    return this.flags.commands === true || this.terminal.stdin.isTTY === true;
+  }
+
+  private announce(): void {
+    this.announced = true;
+    this.ready.resolve();
+    const cluster = {
+      ports: this.readyPorts,
+      regions: this.regions,
+      folder: this.flags.engine === 'memory' ? undefined : this.folder.path,
+      certificates: this.certificates,
+      hasHttpApi: this.config.http.api,
+      consoleUrl: this.console?.url,
+      takesCommands: this.takesCommands,
+    };
+    this.say(readyText(cluster, this.colors));
+  }
+
+  private openPrompt(): { close(): void } {
+    return readCommands({
+      stdin: this.terminal.stdin,
+      cluster: this.cluster,
+      cuts: this.cuts,
+      regions: this.regions,
+      actions: this.playground.actions,
+      client: this.client,
+      ready: this.ready.promise,
+      giveUp: this.givenUp.signal,
+      say: (text) => this.say(text),
+      quit: () => this.stop(SERVER_EXIT.ok),
+    });
+  }
+}

@@ -1,0 +1,89 @@
+/** The text that `kindred dev` prints when its nodes are ready. */
+
+import { join } from 'node:path';
+import type { Colors } from '../cli/output/colors.ts';
+import { plainTable } from '../cli/output/table.ts';
+import type { DevCertificates } from './dev-certificates.ts';
+import { CLIENT_HELP, COMMAND_HELP, EXPERIMENT_HELP, regionHelp } from './dev-prompt.ts';
+import type { DevRegions } from './dev-regions.ts';
+import { HOST } from './node-flags.ts';
+import type { NodePorts } from '../supervisor/port-plan.ts';
+
+export interface ReadyCluster {
+  readonly ports: readonly NodePorts[];
+  readonly regions: DevRegions;
+  /** Undefined if the nodes keep their data in memory. */
+  readonly folder: string | undefined;
+  readonly certificates: DevCertificates | undefined;
+  readonly hasHttpApi: boolean;
+  readonly consoleUrl: string | undefined;
+  readonly takesCommands: boolean;
+}
+
+export function readyText(cluster: ReadyCluster, colors: Colors): string {
+  const { ports, regions, folder, certificates, consoleUrl } = cluster;
+  const hasRegions = regions.names.length > 0;
+  const first = `${HOST}:${ports[0]?.client}`;
+  const elsewhere = certificates !== undefined || ports[0]?.client === 7400 ? '' : ` -e ${first}`;
+  const firstHttp = `${HOST}:${ports[0]?.http}`;
+  const curlTarget =
+    certificates === undefined ? firstHttp : `${certificates.curlFlags} https://${firstHttp}`;
+  const table = plainTable(
+    ['node', ...(hasRegions ? ['region'] : []), 'clients (gRPC)', 'peers', 'HTTP', 'data'],
+    ports.map(({ id, client, peer, http }) => [
+      id,
+      ...(hasRegions ? [regions.of(id) ?? '-'] : []),
+      `${HOST}:${client}`,
+      `${HOST}:${peer}`,
+      `${certificates === undefined ? 'http' : 'https'}://${HOST}:${http}/metrics`,
+      folder === undefined ? 'in memory' : join(folder, id),
+    ]),
+  );
+  // "greeting" and "hello" in base64, which is how grpcurl's JSON represents bytes.
+  const request = '{"key":{"key":"Z3JlZXRpbmc="},"value":{"data":"aGVsbG8="}}';
+  return [
+    '',
+    colors.bold(
+      `Kindred is ready: ${ports.length} ${ports.length === 1 ? 'node' : 'nodes'}${certificates === undefined ? '' : ', with TLS'}.`,
+    ),
+    table.trimEnd(),
+    '',
+    ...regionLines(cluster),
+    ...(consoleUrl === undefined ? [] : [colors.bold(`Open the console: ${colors.cyan(consoleUrl)}`), '']),
+    ...(certificates === undefined
+      ? []
+      : ['This data directory keeps using TLS until you start the cluster with --no-secure.', '']),
+    'Try these in another terminal:',
+    ...(certificates === undefined
+      ? []
+      : [`  ${certificates.exportLine(ports.map(({ client }) => `${HOST}:${client}`))}`]),
+    `  npx kindred put greeting hello${elsewhere} && npx kindred get greeting${elsewhere}`,
+    `  grpcurl ${certificates?.grpcurlFlags ?? '-plaintext'} -d '${request}' ${first} kindred.v1.KeyValueService/Put`,
+    `  npx kindred status${elsewhere}`,
+    ...(cluster.hasHttpApi ? [`  curl -X PUT -d hello ${curlTarget}/v1/buckets/default/keys/greeting`] : []),
+    ...(cluster.takesCommands
+      ? [
+          '',
+          `Here: ${COMMAND_HELP}`,
+          `      ${EXPERIMENT_HELP}`,
+          ...regionHelp(regions.names).map((line) => `      ${line}`),
+          `      ${CLIENT_HELP}`,
+        ]
+      : []),
+    '',
+  ].join('\n');
+}
+
+function regionLines({ ports, regions }: ReadyCluster): string[] {
+  if (regions.names.length < 2) return [];
+  const width = Math.max(...regions.names.map(({ length }) => length));
+  const lines = [...Map.groupBy(ports, ({ id }) => regions.of(id) ?? '-')].map(
+    ([region, nodes]) =>
+      `  ${region.padEnd(width)}  ${nodes.map(({ client }) => `${HOST}:${client}`).join()}`,
+  );
+  return [
+    `A round trip between regions takes ${regions.delayMs}ms. Give each client the endpoints of one region:`,
+    ...lines,
+    '',
+  ];
+}

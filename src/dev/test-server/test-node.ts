@@ -1,0 +1,71 @@
+/** Starts the node of `kindred test-server`. It reads no settings, writes no files, and opens only a client port. */
+
+import { once } from 'node:events';
+import { type AddressInfo, createServer } from 'node:net';
+import { type ConfigFlag, parseConfig } from '../../config/parse-config.ts';
+import type { Clock } from '../../env/env.ts';
+import { MemoryNetwork } from '../../env/memory-network.ts';
+import { systemEnv } from '../../env/system-env.ts';
+import { startServer } from '../../grpc-server/server.ts';
+import { Node } from '../../node/node.ts';
+import { createLogger } from '../../observe/log.ts';
+import { exitCodeOf } from '../../cli/commands/server.ts';
+import { SERVER_EXIT } from '../../cli/exit-code.ts';
+import { openServingOutput } from '../../cli/server/serving-output.ts';
+import { surviveBrokenConnections } from '../../cli/server/uncaught-errors.ts';
+
+const host = '127.0.0.1';
+const portAttemptsMax = 10;
+
+/** Resolves with the node's endpoint once the node serves requests. Warnings and errors go to standard error. */
+export async function startTestNode(clock: Clock): Promise<string> {
+  const realEnv = systemEnv();
+  const env = { ...realEnv, clock };
+  const target = openServingOutput(process.stderr, {
+    timers: env.timers,
+    onRecovered: (linesLost) => log.error({ linesLost }, 'some log lines were lost'),
+  });
+  const log = createLogger({ level: 'warn', format: 'json' }, { node: 'n1', target });
+  surviveBrokenConnections({
+    onBrokenConnection: (error) => log.warn({ error }, 'unhandled connection error'),
+    onBug: (error) => log.fatal({ error }, 'exiting after an internal error'),
+  });
+  for (let attempt = 1; ; attempt++) {
+    // The node advertises its address to clients, so it needs to know the port before it starts.
+    const port = await freePort();
+    try {
+      await Node.start(parseConfig({ flags: settings(port) }).config, {
+        env,
+        log,
+        network: new MemoryNetwork({ env }),
+        openHttpPort: async () => ({ port: 0, close: async () => {} }),
+        // The client port compares deadlines with the wall clock, so it must use the real one.
+        openClientPort: (dependencies, options) => startServer({ ...dependencies, env: realEnv }, options),
+      });
+      return `${host}:${port}`;
+    } catch (error) {
+      // Another process may have taken the port in the meantime.
+      if (exitCodeOf(error as Error) !== SERVER_EXIT.portInUse || attempt === portAttemptsMax) throw error;
+    }
+  }
+}
+
+function settings(port: number): ConfigFlag[] {
+  return Object.entries({
+    'cluster.id': 'test',
+    // With few partitions, the node starts quickly and scans are cheap.
+    'cluster.partitions': 8,
+    members: [{ id: 'n1', host, client_port: port }],
+    'storage.engine': 'memory',
+    // The records are already in memory, so a large cache would only store them twice.
+    'storage.record_cache_bytes': 64 * 2 ** 20,
+  }).map(([path, value]) => ({ path, value, name: 'test-server' }));
+}
+
+async function freePort(): Promise<number> {
+  const server = createServer((socket) => socket.destroy()).listen(0, host);
+  await once(server, 'listening');
+  const { port } = server.address() as AddressInfo;
+  await once(server.close(), 'close');
+  return port;
+}
