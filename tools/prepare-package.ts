@@ -29,7 +29,7 @@ async function compile(): Promise<void> {
     cwd: root,
     input: [
       './src/main.ts',
-      './src/cli/lock/lock-watchdog-process.ts',
+      './src/lock/lock-watchdog-process.ts',
       './src/storage/engines/rocksdb/rocksdb-worker.ts',
     ],
     platform: 'node',

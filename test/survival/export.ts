@@ -2,7 +2,7 @@
 
 import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import { fileLines } from '../../src/cli/export/line-reader.ts';
+import { fileLines } from '../../src/backup/line-reader.ts';
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
 import { atLeast, type Campaign, none, shown } from '../campaign/campaign.ts';
 import { runKindred, startCluster } from '../campaign/campaign-cluster.ts';

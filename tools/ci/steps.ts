@@ -122,7 +122,7 @@ export const testGroups: readonly TestGroup[] = [
   {
     name: 'export',
     paths: integration('export', 'restore-limits'),
-    gate: ['src/cli/export/', 'src/transfer/'],
+    gate: ['src/backup/', 'src/transfer/'],
   },
   {
     name: 'scenarios',
@@ -136,7 +136,7 @@ export const testGroups: readonly TestGroup[] = [
   },
   {
     name: 'lock-command',
-    paths: ['src/cli/commands/lock.test.ts', 'src/cli/lock/'],
+    paths: ['src/cli/commands/lock.test.ts', 'src/lock/'],
     gate: ['src/cli/', 'clients/typescript/src/'],
   },
   { name: 'dev-cluster', paths: integration('dev-restart'), gate: ['src/dev/'] },

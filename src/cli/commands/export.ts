@@ -9,17 +9,17 @@ import { clusterTopology } from '../client/cluster-nodes.ts';
 import { addConnectionOptions, type ConnectionFlags, localOption } from '../client/request-options.ts';
 import { resumedScan } from '../client/resumed-stream.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
-import { exportRange } from '../export/export-stream.ts';
+import { exportRange } from '../../backup/export-stream.ts';
 import {
   PLAIN_WARNINGS,
   type PlainOptions,
   plainHeader,
   plainLine,
   type Warning,
-} from '../export/plain-lines.ts';
-import { fileOutput, type LineOutput, standardOutput, withResumedFile } from '../export/record-file.ts';
-import { recordLine } from '../export/record-json.ts';
-import { endLine, headerLine, noRecords, type RecordSum, withRecord } from '../export/record-lines.ts';
+} from '../../backup/plain-lines.ts';
+import { fileOutput, type LineOutput, standardOutput, withResumedFile } from '../../backup/record-file.ts';
+import { recordLine } from '../../backup/record-json.ts';
+import { endLine, headerLine, noRecords, type RecordSum, withRecord } from '../../backup/record-lines.ts';
 import { recordsText } from '../output/progress-line.ts';
 import { clusterCommand, optionWords } from '../output/suggested-command.ts';
 import { type Terminal, UsageError } from '../output/terminal.ts';

@@ -3,9 +3,9 @@ import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Command } from 'commander';
 import { addConnectionOptions, parseCount } from '../client/request-options.ts';
-import { isKindredExport } from '../import/input-format.ts';
-import { type Input, openFile, openStream } from '../import/input-text.ts';
-import { addRowOptions, type ImportFlags, rowArguments } from '../import/row-options.ts';
+import { isKindredExport } from '../../importer/input-format.ts';
+import { type Input, openFile, openStream } from '../../importer/input-text.ts';
+import { addRowOptions, type ImportFlags, rowArguments } from '../../importer/row-options.ts';
 import { clusterCommand, shellWord } from '../output/suggested-command.ts';
 import { type Terminal, UsageError } from '../output/terminal.ts';
 import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
@@ -56,7 +56,7 @@ async function runImport(run: CommandRun<ImportFlags>, names: readonly string[])
   const opened = flags.incomplete === true ? undefined : await openFirst(files, flags, terminal);
   try {
     if (opened !== undefined && !isKindredExport(opened.first.head)) {
-      const { importRows } = await import('../import/import-rows.ts');
+      const { importRows } = await import('../../importer/import-rows.ts');
       return await importRows(run, { files, ...opened });
     }
     const [option] = rowArguments(flags);
@@ -64,7 +64,7 @@ async function runImport(run: CommandRun<ImportFlags>, names: readonly string[])
       throw new UsageError(
         `${opened?.first.name} holds the full records of "kindred export", so ${option} doesn't apply. Import it without that option`,
       );
-    const { importRecords } = await import('../import/import-records.ts');
+    const { importRecords } = await import('../../importer/import-records.ts');
     const piped = files.length === 0 ? opened?.first : undefined;
     return await importRecords(run, files, piped);
   } finally {

@@ -11,8 +11,8 @@ import { type AccessChange, AccessServiceDefinition } from '../../gen/kindred/v1
 import { ClusterServiceDefinition } from '../../gen/kindred/v1/cluster.ts';
 import { ExportServiceDefinition } from '../../gen/kindred/v1/export.ts';
 import { WriteOutcome } from '../../gen/kindred/v1/types.ts';
-import type { BackupManifest } from '../export/backup-folder.ts';
-import { crcText, endLine, noRecords, withRecord } from '../export/record-lines.ts';
+import type { BackupManifest } from '../../backup/backup-folder.ts';
+import { crcText, endLine, noRecords, withRecord } from '../../backup/record-lines.ts';
 
 const { exportConfiguration, createBucket } = ClusterServiceDefinition.methods;
 const cluster = { ...ClusterServiceDefinition, methods: { exportConfiguration, createBucket } };

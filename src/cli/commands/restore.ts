@@ -12,10 +12,10 @@ import {
   backupProblems,
   readManifest,
   transactionWarnings,
-} from '../export/backup-folder.ts';
-import type { ImportTotals } from '../export/import-run.ts';
-import type { PlannedBucket } from '../export/planned-bucket.ts';
-import { restoreAccess } from '../export/restore-access.ts';
+} from '../../backup/backup-folder.ts';
+import type { ImportTotals } from '../../backup/import-run.ts';
+import type { PlannedBucket } from '../../backup/planned-bucket.ts';
+import { restoreAccess } from '../../backup/restore-access.ts';
 import {
   accessNotes,
   bucketNotes,
@@ -23,8 +23,8 @@ import {
   type RestoreFlags,
   rejectOtherPolicy,
   restoreCommand,
-} from '../export/restore-notes.ts';
-import { advanceRevisions, bucketImport, createBucket, planBuckets } from '../export/restore-run.ts';
+} from '../../backup/restore-notes.ts';
+import { advanceRevisions, bucketImport, createBucket, planBuckets } from '../../backup/restore-run.ts';
 import { wholeNumber } from '../number-options.ts';
 import { recordsText } from '../output/progress-line.ts';
 import { clusterCommand, optionWords } from '../output/suggested-command.ts';

@@ -1,0 +1,141 @@
+/**
+ * A backup directory holds a manifest, `backup.json`, and data files. Each data file is a valid export on its own. The manifest is
+ * rewritten after each file, so an interrupted backup resumes after the last completed file.
+ */
+
+import { readFile, stat, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { UsageError } from '../cli/output/terminal.ts';
+import type { WorkDirectory } from '../cli/work-directory.ts';
+import { fileLines } from './line-reader.ts';
+import { crcText, ExportCheck, IncompleteExport, noRecords, withRecord } from './record-lines.ts';
+
+export interface BackupFile {
+  readonly name: string;
+  readonly records: number;
+  /** The checksum of the file's records. See record-lines.ts. */
+  readonly crc32: string;
+  readonly bytes: number;
+}
+
+export interface BackupBucket {
+  readonly name: string;
+  readonly files: readonly BackupFile[];
+  /** The base64 token from which the export resumes. Empty at the start. */
+  readonly resumeToken: string;
+  readonly isDone: boolean;
+  /** True if any of the files was read with `--local`. */
+  readonly isLocal?: boolean;
+  /** See `ExportResponse.had_transactions`. Absent if it is unknown, as in backups from release 0.4.0 and earlier. */
+  readonly hadTransactions?: boolean | undefined;
+}
+
+/** A bucket's settings, in the format of the configuration file. */
+export type BucketSettings = Readonly<Record<string, unknown>> & { readonly name: string };
+
+/** The content of `backup.json`. Backups are kept for years, so the only allowed change is adding fields. */
+export interface BackupManifest {
+  readonly kindredBackup: 1;
+  readonly cluster: string;
+  /** The start time in ISO 8601. Later writes may be missing from the backup. */
+  readonly begun: string;
+  /** Null until the backup is complete. */
+  readonly finished: string | null;
+  /** The output of `kindred cluster export`. */
+  readonly configuration: { readonly buckets: readonly BucketSettings[] };
+  /** The cluster map version. It is fetched after `configuration`, so it is never older than that configuration. */
+  readonly mapNumber?: number;
+  /**
+   * A revision that the source cluster had reached at the time of the backup. A restore makes the target cluster assign higher
+   * revisions to linearizable keys. Absent in backups from release 0.2.0.
+   */
+  readonly recentRevision?: number;
+  /** Roles, identities and quotas, without tokens. Null if the caller lacked permission to read them. */
+  readonly access: unknown;
+  readonly buckets: readonly BackupBucket[];
+}
+
+const manifestName = 'backup.json';
+
+/** Returns `undefined` if there is no manifest. Throws UsageError if it is unusable. */
+export async function readManifest(directory: string): Promise<BackupManifest | undefined> {
+  const path = join(directory, manifestName);
+  let text: string;
+  try {
+    text = await readFile(path, 'utf8');
+  } catch (error) {
+    const { code, message } = error as NodeJS.ErrnoException;
+    if (code === 'ENOENT') return undefined;
+    if (code === 'ENOTDIR')
+      throw new UsageError(`${directory} is a file, but a backup is a directory`, { cause: error });
+    throw new UsageError(`${path} cannot be read: ${message}`, { cause: error });
+  }
+  try {
+    const manifest = JSON.parse(text) as BackupManifest;
+    const hasBuckets = Array.isArray(manifest.buckets) && Array.isArray(manifest.configuration?.buckets);
+    if (manifest.kindredBackup === 1 && hasBuckets) return manifest;
+  } catch (error) {
+    throw new UsageError(`${path} is corrupt: ${(error as Error).message}`, { cause: error });
+  }
+  throw new UsageError(`${path} is not a backup manifest that this release of kindred supports`);
+}
+
+/** Replaces the manifest atomically. */
+export async function writeManifest(work: WorkDirectory, manifest: BackupManifest): Promise<void> {
+  await writeFile(join(work.path, manifestName), `${JSON.stringify(manifest, undefined, 2)}\n`, {
+    flush: true,
+  });
+  await work.publish(manifestName);
+}
+
+/** Returns a warning for each of the `buckets` whose files may hold only some of a transaction's writes. */
+export function transactionWarnings(
+  { configuration }: BackupManifest,
+  buckets: readonly BackupBucket[],
+): readonly string[] {
+  return buckets.flatMap(({ name, files, isDone, hadTransactions }) => {
+    if (!isDone || hadTransactions === false || files.length === 0) return [];
+    const risk =
+      'the backup may not hold whole transactions, unless the writers were paused while it was made';
+    if (hadTransactions === true) return [`bucket ${name} has had transactions, so ${risk}`];
+    const settings = configuration.buckets.find((one) => one.name === name);
+    if (settings?.['conflict_policy'] !== 'linearizable') return [];
+    return [`it is not known whether bucket ${name} has had transactions. If it has, ${risk}`];
+  });
+}
+
+/** Verifies a backup's files. Returns one message for each invalid file. */
+export async function backupProblems(
+  directory: string,
+  buckets: readonly BackupBucket[],
+  onFile: (name: string) => void,
+): Promise<readonly string[]> {
+  const problems: string[] = [];
+  for (const file of buckets.flatMap(({ files }) => files)) {
+    onFile(file.name);
+    const problem = await fileProblem(directory, file);
+    if (problem !== undefined) problems.push(problem);
+  }
+  return problems;
+}
+
+/** Verifies a file against its manifest entry. Returns the problem, if any. */
+export async function fileProblem(directory: string, file: BackupFile): Promise<string | undefined> {
+  const path = join(directory, file.name);
+  const check = new ExportCheck();
+  let sum = noRecords;
+  try {
+    const { size } = await stat(path);
+    if (size !== file.bytes) return `${path} has ${size} bytes, but should have ${file.bytes}`;
+    for await (const line of fileLines(path)) if (check.next(line)) sum = withRecord(sum, line);
+    check.finish();
+  } catch (error) {
+    if (error instanceof IncompleteExport) return `${path} is incomplete: ${error.message}`;
+    if (error instanceof UsageError) return error.message;
+    const { code, message } = error as NodeJS.ErrnoException;
+    if (code === undefined) throw error;
+    return code === 'ENOENT' ? `${path} is missing` : `${path} cannot be read: ${message}`;
+  }
+  const isSame = sum.records === file.records && crcText(sum.crc32) === file.crc32;
+  return isSame ? undefined : `the records in ${path} don't match the manifest`;
+}

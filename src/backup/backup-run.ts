@@ -1,0 +1,345 @@
+/** Exports all buckets of a cluster to a directory, in size-limited files that are verified after they are written. */
+
+import { mkdir, readdir, rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import { AccessServiceDefinition, GetAccessResponse } from '../gen/kindred/v1/access.ts';
+import { ClusterServiceDefinition } from '../gen/kindred/v1/cluster.ts';
+import { TopologyServiceDefinition } from '../gen/kindred/v1/topology.ts';
+import type { ClusterClient } from '../cli/client/client.ts';
+import { CallFailure } from '../cli/client/failure.ts';
+import { UsageError } from '../cli/output/terminal.ts';
+import { isWorkDirectory, WorkDirectory } from '../cli/work-directory.ts';
+import {
+  type BackupBucket,
+  type BackupFile,
+  type BackupManifest,
+  backupProblems,
+  fileProblem,
+  readManifest,
+  writeManifest,
+} from './backup-folder.ts';
+import { exportRange } from './export-stream.ts';
+import { fileOutput } from './record-file.ts';
+import { recordLine } from './record-json.ts';
+import { crcText, endLine, headerLine, noRecords, type RecordSum, withRecord } from './record-lines.ts';
+import { isOutdated, isTransientFailure } from './retry-budget.ts';
+
+export interface BackupOptions {
+  readonly signal: AbortSignal;
+  /** See `ExportRequest.local`. */
+  readonly local?: boolean | undefined;
+  readonly note: (text: string) => void;
+  readonly onProgress: (bucket: string, progress: number, records: number) => void;
+}
+
+export interface BackupResult {
+  readonly manifest: BackupManifest;
+  /** The buckets that could not be saved, and why. */
+  readonly failures: ReadonlyMap<string, CallFailure>;
+}
+
+/** If the backup of a bucket has to start over, its old files are moved to a directory whose name has this prefix. */
+const earlierPrefix = 'earlier-';
+/** The approximate uncompressed size of a file. */
+const fileBytes = 256 * 1024 * 1024;
+
+/** What a manifest records about the cluster. */
+type BackupSource = Required<Omit<BackupManifest, 'kindredBackup' | 'begun' | 'finished' | 'buckets'>>;
+
+/**
+ * Starts a backup, or resumes an unfinished one, and passes it to `save`. Any other backup that is still writing to the directory
+ * fails from then on. Throws UsageError and CallFailure.
+ */
+export async function withBackup<Result>(
+  client: ClusterClient,
+  directory: string,
+  { note, onCheck }: { readonly note: (text: string) => void; readonly onCheck: (file: string) => void },
+  save: (work: WorkDirectory, manifest: BackupManifest) => Promise<Result>,
+): Promise<Result> {
+  const source = await sourceOf(client);
+  // A run that can't use the directory must not stop the one that is using it.
+  await resumableBackup(directory, source);
+  const takenOver = `another backup has taken over ${directory}, so this one has stopped. Give each backup its own directory`;
+  return await WorkDirectory.use({ parent: directory, subject: 'backup', takenOver }, async (work) =>
+    save(work, await openBackup(work, source, note, onCheck)),
+  );
+}
+
+async function sourceOf(client: ClusterClient): Promise<BackupSource> {
+  const { text, mapNumber, recentRevision } = await client.read(async (node) => {
+    const exported = await node.call(ClusterServiceDefinition, 'exportConfiguration', {});
+    const { configuration, recentRevision = 0 } = exported;
+    // Fetch the map version after the configuration, so that no exported bucket is newer than that version.
+    const { topology } = await node.call(TopologyServiceDefinition, 'getTopology', { includeTokens: false });
+    return { text: configuration, recentRevision, mapNumber: topology?.epoch ?? 0 };
+  });
+  const configuration = JSON.parse(text) as BackupManifest['configuration'] & { cluster: { id: string } };
+  const cluster = configuration.cluster.id;
+  return { cluster, configuration, mapNumber, recentRevision, access: await accessOf(client) };
+}
+
+/** Returns the directory's unfinished backup, if any. Throws UsageError if the directory holds anything else. */
+async function resumableBackup(
+  directory: string,
+  { cluster, mapNumber }: BackupSource,
+): Promise<BackupManifest | undefined> {
+  // List the directory first. Another run that starts now writes its manifest before any other file.
+  const names = await mkdir(directory, { recursive: true })
+    .then(() => readdir(directory))
+    .catch((error: Error) => error);
+  const found = await readManifest(directory);
+  if (names instanceof Error)
+    throw new UsageError(`${directory} cannot be written: ${names.message}`, { cause: names });
+  if (found === undefined) {
+    // Release 0.4.0 and earlier leave backup.json.new behind if they are killed while writing their first manifest.
+    if (names.some((name) => !isWorkDirectory(name) && name !== 'backup.json.new'))
+      throw new UsageError(
+        `${directory} is not empty and does not contain a backup: choose another directory`,
+      );
+  } else if (found.finished !== null)
+    throw new UsageError(
+      `${directory} already contains a backup of ${found.cluster} from ${found.begun}: choose another directory`,
+    );
+  else if (found.cluster !== cluster)
+    throw new UsageError(
+      `${directory} has an unfinished backup of ${found.cluster}, but this cluster is ${cluster}`,
+    );
+  else if (mapNumber < (found.mapNumber ?? 0))
+    throw new UsageError(
+      `${directory} has an unfinished backup from cluster map ${found.mapNumber}, but this node has the older map ${mapNumber}. Try again when the node has caught up, or choose another directory if the cluster was rebuilt`,
+    );
+  return found;
+}
+
+/** Writes the manifest of a new or resumed backup, using the cluster's current list of buckets. */
+async function openBackup(
+  work: WorkDirectory,
+  source: BackupSource,
+  note: (text: string) => void,
+  onCheck: (file: string) => void,
+): Promise<BackupManifest> {
+  const { cluster, configuration, mapNumber, recentRevision, access } = source;
+  const directory = work.parent;
+  // Read the manifest again, because another run may have changed it before it was fenced.
+  const found = await resumableBackup(directory, source);
+  const names = configuration.buckets.map(({ name }) => name);
+  const restarts = new Map<string, string>();
+  for (const bucket of found?.buckets ?? []) {
+    // If the map has changed, any bucket may have been deleted and re-created, except for "default", which can't be deleted.
+    const [reason] =
+      mapNumber === found?.mapNumber || bucket.name === 'default'
+        ? await backupProblems(directory, [bucket], onCheck)
+        : ['it may have been deleted and re-created'];
+    if (reason !== undefined) restarts.set(bucket.name, reason);
+  }
+  const { buckets, obsolete } = bucketsToSave(found, names, restarts, note);
+  const manifest: BackupManifest = {
+    kindredBackup: 1,
+    cluster,
+    begun: found?.begun ?? new Date().toISOString(),
+    finished: null,
+    configuration,
+    mapNumber,
+    recentRevision,
+    access: access ?? found?.access ?? null,
+    buckets,
+  };
+  await writeManifest(work, manifest);
+  // Move the obsolete files instead of deleting them. If a bucket was re-created, they may be the only copy of its old keys.
+  await work.archive(
+    obsolete.map(({ name }) => name),
+    `${earlierPrefix}${found?.mapNumber ?? 0}`,
+  );
+  return manifest;
+}
+
+/**
+ * Returns the buckets to back up, keeping an interrupted backup's progress if it is still valid. `restarts` has the reason for each
+ * bucket that must be backed up again from the start, and `obsolete` lists the files of those buckets.
+ */
+function bucketsToSave(
+  found: BackupManifest | undefined,
+  names: readonly string[],
+  restarts: ReadonlyMap<string, string>,
+  note: (text: string) => void,
+): { readonly buckets: readonly BackupBucket[]; readonly obsolete: readonly BackupFile[] } {
+  for (const { name, files } of found?.buckets ?? []) {
+    if (names.includes(name)) continue;
+    const kept =
+      files.length === 0 ? '' : `. Its files (${name}-*.jsonl.gz) remain, and "kindred import" can read them`;
+    note(`bucket ${name} was deleted after the backup started, so it is no longer part of the backup${kept}`);
+  }
+  const obsolete: BackupFile[] = [];
+  const buckets = names.map((name) => {
+    const before = found?.buckets.find((bucket) => bucket.name === name);
+    if (before !== undefined && !restarts.has(name)) return before;
+    if (before === undefined && found !== undefined)
+      note(`bucket ${name} was created after the backup started, and is included`);
+    if (before !== undefined && before.files.length > 0) {
+      note(
+        `bucket ${name} is saved again from the start, because ${restarts.get(name)}. Its earlier files move to ${earlierPrefix}${found?.mapNumber ?? 0}/, which a restore ignores`,
+      );
+      obsolete.push(...before.files);
+    }
+    return { name, files: [], resumeToken: '', isDone: false };
+  });
+  return { buckets, obsolete };
+}
+
+/** Saves as many buckets as possible, until the signal is aborted. Throws UsageError if a file can't be written. */
+export async function runBackup(
+  client: ClusterClient,
+  work: WorkDirectory,
+  begun: BackupManifest,
+  options: BackupOptions,
+): Promise<BackupResult> {
+  let manifest = begun;
+  const failures = new Map<string, CallFailure>();
+  // Wait for an outage only once, no matter how many buckets and passes it affects.
+  let mayWait = true;
+  const save = async (name: string, waitsForFirst: boolean): Promise<void> => {
+    failures.delete(name);
+    for (;;) {
+      const bucket = manifest.buckets.find((one) => one.name === name) as BackupBucket;
+      if (bucket.isDone || options.signal.aborted) return;
+      const { saved, failure, hasWaited } = await writeFile(client, work, manifest, bucket, {
+        ...options,
+        waitsForFirst,
+        mayWait,
+      });
+      if (hasWaited) mayWait = false;
+      manifest = { ...manifest, buckets: manifest.buckets.map((one) => (one === bucket ? saved : one)) };
+      await writeManifest(work, manifest);
+      if (failure !== undefined) {
+        failures.set(name, failure);
+        return;
+      }
+    }
+  };
+  // The first pass skips unavailable buckets, so that they don't delay the others. The second pass waits for them.
+  for (const waits of [false, true]) {
+    for (const { name } of begun.buckets) {
+      if (waits && failures.has(name) && !options.signal.aborted)
+        options.note(`retrying bucket ${name}: ${failures.get(name)?.message}`);
+      await save(name, waits);
+    }
+  }
+  if (manifest.buckets.every(({ isDone }) => isDone)) {
+    manifest = { ...manifest, finished: new Date().toISOString() };
+    await writeManifest(work, manifest);
+  }
+  return { manifest, failures };
+}
+
+/**
+ * Writes a bucket's next file. If the backup is interrupted, the file is still a valid export, and the next file continues from it.
+ * `hasWaited` is true if the export failed only after it had waited for an outage to end.
+ */
+async function writeFile(
+  client: ClusterClient,
+  work: WorkDirectory,
+  { cluster, mapNumber = 0 }: Pick<BackupManifest, 'cluster' | 'mapNumber'>,
+  bucket: BackupBucket,
+  {
+    signal,
+    local,
+    note,
+    onProgress,
+    waitsForFirst,
+    mayWait,
+  }: BackupOptions & { readonly waitsForFirst: boolean; readonly mayWait: boolean },
+): Promise<{
+  readonly saved: BackupBucket;
+  readonly failure: CallFailure | undefined;
+  readonly hasWaited: boolean;
+}> {
+  const name = `${bucket.name}-${String(bucket.files.length + 1).padStart(5, '0')}.jsonl.gz`;
+  const path = join(work.path, name);
+  const output = await fileOutput(path);
+  const before = bucket.files.reduce((sum, { records }) => sum + records, 0);
+  let { resumeToken, isDone, hadTransactions } = bucket;
+  let sum: RecordSum = noRecords;
+  let written = 0;
+  let hasStarted = false;
+  let failure: CallFailure | undefined;
+  await output.write(
+    `${headerLine({ format: 1, cluster, bucket: bucket.name, begun: new Date().toISOString() })}\n`,
+  );
+  try {
+    const range = { bucket: bucket.name, prefix: noBytes, start: noBytes, end: noBytes };
+    const request = {
+      range,
+      local,
+      reportTransactions: true,
+      resumeToken: Buffer.from(resumeToken, 'base64'),
+    };
+    for await (const part of exportRange(client, request, signal, { mapNumber, waitsForFirst, mayWait })) {
+      hasStarted = true;
+      const lines = part.records.map(recordLine);
+      for (const line of lines) sum = withRecord(sum, line);
+      const text = lines.length > 0 ? `${lines.join('\n')}\n` : '';
+      if (text !== '') await output.write(text);
+      written += text.length;
+      resumeToken = Buffer.from(part.resumeToken).toString('base64');
+      isDone = part.done;
+      hadTransactions = part.hadTransactions;
+      onProgress(bucket.name, part.progress, before + sum.records);
+      if (written >= fileBytes) break;
+    }
+  } catch (error) {
+    if (!(error instanceof CallFailure)) throw error;
+    // If the bucket was deleted after the backup started, there are no more keys to save.
+    isDone = error.reason === 'BUCKET_UNKNOWN' && !isOutdated(error, mapNumber);
+    if (isDone)
+      note(
+        `bucket ${bucket.name} was deleted during the backup, so only the keys read before then were saved`,
+      );
+    else failure = error;
+  }
+  const hasWaited =
+    failure !== undefined &&
+    (waitsForFirst || hasStarted) &&
+    (isTransientFailure(failure) || isOutdated(failure, mapNumber));
+  await output.write(`${endLine(sum)}\n`);
+  const file: BackupFile = {
+    name,
+    records: sum.records,
+    crc32: crcText(sum.crc32),
+    bytes: await output.close(),
+  };
+  if (sum.records === 0 && !isDone) {
+    await rm(path);
+    return { saved: bucket, failure, hasWaited };
+  }
+  const problem = await fileProblem(work.path, file);
+  if (problem !== undefined)
+    throw new UsageError(`verification failed right after writing: ${problem}. Check the disk`);
+  await work.publish(name);
+  const files = [...bucket.files, file];
+  return {
+    saved: {
+      ...bucket,
+      files,
+      resumeToken,
+      isDone,
+      hadTransactions,
+      ...(local === true && { isLocal: true }),
+    },
+    failure,
+    hasWaited,
+  };
+}
+
+const noBytes = new Uint8Array(0);
+
+/** Returns null if the caller lacks permission. */
+async function accessOf(client: ClusterClient): Promise<unknown> {
+  try {
+    const access = await client.query(AccessServiceDefinition, 'getAccess', {});
+    // The cluster stores only hashes of tokens and never reveals them.
+    return GetAccessResponse.toJSON({ ...access, tokens: [], mapNumber: undefined });
+  } catch (error) {
+    if (error instanceof CallFailure && error.code === 'PERMISSION_DENIED') return null;
+    throw error;
+  }
+}

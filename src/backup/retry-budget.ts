@@ -1,0 +1,53 @@
+/** Limits how long exports and imports keep retrying without making progress. */
+
+import { setTimeout as sleep } from 'node:timers/promises';
+import { Backoff } from '../env/backoff.ts';
+import { systemEnv } from '../env/system-env.ts';
+import type { CallFailure } from '../cli/client/failure.ts';
+
+const timeoutMs = 60_000;
+
+const passing: ReadonlySet<string> = new Set([
+  'UNAVAILABLE',
+  'ABORTED',
+  'CANCELLED',
+  'DEADLINE_EXCEEDED',
+  'RESOURCE_EXHAUSTED',
+  'INTERNAL',
+]);
+const lasting: ReadonlySet<string> = new Set(['TOO_LARGE', 'DISK_FULL']);
+
+/** Returns true if a retry may succeed. */
+export function isTransientFailure({ code, reason, hasNewToken }: CallFailure): boolean {
+  return hasNewToken || (passing.has(code) && !lasting.has(reason));
+}
+
+/**
+ * Returns true if the node doesn't know a bucket only because its cluster map is older than `mapNumber`, such as after a restart.
+ */
+export function isOutdated({ reason, detail }: CallFailure, mapNumber: number): boolean {
+  return reason === 'BUCKET_UNKNOWN' && (detail?.topologyEpoch ?? 0) < mapNumber;
+}
+
+export class RetryBudget {
+  readonly #signal: AbortSignal;
+  #sinceMs = performance.now();
+  readonly #backoff = new Backoff(systemEnv(), { msMin: 100, msMax: 5_000 });
+
+  constructor(signal: AbortSignal) {
+    this.#signal = signal;
+  }
+
+  /** Resets the budget after progress. */
+  renew(): void {
+    this.#sinceMs = performance.now();
+    this.#backoff.reset();
+  }
+
+  /** Backs off, or throws the failure if there has been no progress for too long. */
+  async pause(failure: CallFailure): Promise<void> {
+    if (performance.now() - this.#sinceMs > timeoutMs) throw failure;
+    const waitMs = Math.max(this.#backoff.next(), failure.retryAfterMs ?? 0);
+    await sleep(waitMs, undefined, { signal: this.#signal }).catch(() => {});
+  }
+}

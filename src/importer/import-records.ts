@@ -1,0 +1,112 @@
+/** `kindred import` for the full records that `kindred export` writes. They are merged with the cluster's existing records. */
+
+import { Readable } from 'node:stream';
+import { grouped } from '../core/failure.ts';
+import { CLIENT_EXIT } from '../cli/exit-code.ts';
+import { ImportRun, type ImportTotals } from '../backup/import-run.ts';
+import { fileLines, linesOf } from '../backup/line-reader.ts';
+import { recordBytes } from '../backup/record-json.ts';
+import { IncompleteExport, type RecordLine, recordsOf } from '../backup/record-lines.ts';
+import { recordsText } from '../cli/output/progress-line.ts';
+import { clusterCommand, optionWords } from '../cli/output/suggested-command.ts';
+import { UsageError } from '../cli/output/terminal.ts';
+import type { CommandRun } from '../cli/run-command.ts';
+import type { Input } from './input-text.ts';
+import type { ImportFlags } from './row-options.ts';
+
+/** Returns the exit code. `piped` is set if format detection already opened standard input. Throws UsageError and CallFailure. */
+export async function importRecords(
+  run: CommandRun<ImportFlags>,
+  files: readonly string[],
+  piped: Input | undefined,
+): Promise<number> {
+  const { client, flags, terminal } = run;
+  const { incomplete = false, skip = 0, bucket } = flags;
+  // Validate files before sending anything. Piped input can only be validated as it is imported.
+  if (!incomplete) for (const file of files) await checkFile(file);
+  const stdinLines = () =>
+    linesOf(piped === undefined ? terminal.stdin : Readable.from(piped.chunks), 'standard input');
+  const sources =
+    files.length > 0
+      ? files.map((file) => ({ name: `${file}, `, lines: fileLines(file) }))
+      : [{ name: '', lines: stdinLines() }];
+  const records = recordsOf(sources, { incomplete, skip });
+  if (flags.dryRun === true) return await checkRecords(run, records);
+  const interrupted = run.catchInterrupt();
+  const importRun = new ImportRun(client, records, {
+    bucket,
+    signal: interrupted,
+    onProgress: ({ merged, failed }) => run.progress.show(() => recordsText(merged + failed)),
+  });
+  const { totals } = importRun;
+  run.soFar = () =>
+    totals.merged + totals.kept + totals.failed > 0 ? { ...totals, problem: null } : undefined;
+  let problem: string | null = null;
+  try {
+    await importRun.run();
+  } catch (error) {
+    if (!(error instanceof IncompleteExport)) {
+      // Report rejected records now, because a resumed import skips them. With --json, they are listed in the error output.
+      printTotals(run, totals);
+      printResumeCommand(run, totals, files);
+      throw error;
+    }
+    problem = error.message;
+  }
+  run.print({ ...totals, problem }, () => printTotals(run, totals));
+  if (problem !== null) run.note(`the export is incomplete: ${problem}`);
+  if (interrupted.aborted) printResumeCommand(run, totals, files);
+  const isWhole = problem === null && totals.failed === 0 && !interrupted.aborted;
+  return isWhole ? CLIENT_EXIT.ok : CLIENT_EXIT.failed;
+}
+
+/** Decodes every record without sending anything, for a dry run. */
+async function checkRecords(run: CommandRun, records: AsyncIterable<RecordLine>): Promise<number> {
+  const totals = { dryRun: true, records: 0, failed: 0, failures: [] as string[] };
+  try {
+    for await (const { text, place } of records) {
+      try {
+        recordBytes(text, undefined);
+        totals.records++;
+      } catch (error) {
+        const failure = `${place}: ${(error as Error).message}`;
+        if (totals.failed++ < 10) totals.failures.push(failure);
+        run.note(failure);
+      }
+    }
+  } catch (error) {
+    if (!(error instanceof IncompleteExport)) throw error;
+    throw new UsageError(`the export is incomplete: ${error.message}`);
+  }
+  run.print(totals, () => run.note(`dry run: would import ${recordsText(totals.records)}`));
+  return totals.failed === 0 ? CLIENT_EXIT.ok : CLIENT_EXIT.failed;
+}
+
+async function checkFile(file: string): Promise<void> {
+  try {
+    for await (const _ of recordsOf([{ name: file, lines: fileLines(file) }]));
+  } catch (error) {
+    if (!(error instanceof IncompleteExport)) throw error;
+    throw new UsageError(`${file} is incomplete: ${error.message}. To import it anyway, use --incomplete`);
+  }
+}
+
+function printResumeCommand(
+  run: CommandRun<ImportFlags>,
+  { done }: ImportTotals,
+  files: readonly string[],
+): void {
+  const { flags } = run;
+  const skip = done + (flags.skip ?? 0);
+  const options = optionWords({ ...flags, skip: skip || undefined }, 'bucket', 'incomplete', 'skip');
+  run.note(
+    `interrupted after ${recordsText(skip)}. To resume: ${clusterCommand(flags, 'import', ...files, ...options)}`,
+  );
+}
+
+function printTotals(run: CommandRun, { merged, contained, kept, failed, failures }: ImportTotals): void {
+  run.note(`imported ${recordsText(merged)} (${grouped(contained)} already present)`);
+  if (kept > 0) run.note(`skipped ${grouped(kept)} linearizable keys that already have a different value`);
+  for (const failure of failures) run.note(failure);
+  if (failed > 0) run.note(`failed to import ${recordsText(failed)}. The first failures are listed above`);
+}

@@ -1,0 +1,197 @@
+import { grouped } from '../core/failure.ts';
+import { BlindWrite } from '../gen/kindred/v1/types.ts';
+import { CallFailure } from '../cli/client/failure.ts';
+import { CLIENT_EXIT } from '../cli/exit-code.ts';
+import { previewValue } from '../cli/output/bytes-text.ts';
+import { parseDurationMs } from '../cli/output/duration-text.ts';
+import { clusterCommand } from '../cli/output/suggested-command.ts';
+import { previewLength } from '../cli/output/terminal.ts';
+import type { CommandRun } from '../cli/run-command.ts';
+import { tuneGarbageCollection } from '../cli/server/garbage-collection.ts';
+import { BulkWriter } from './bulk-writer.ts';
+import { type Input, openFile } from './input-text.ts';
+import { RowImport, rowsText } from './row-import.ts';
+import { keyNamesOf, keyText } from './row-mapping.ts';
+import { type ImportFlags, rowArguments } from './row-options.ts';
+import { SEEN_KEYS_MAX } from './seen-keys.ts';
+import { writeTarget } from './write-target.ts';
+
+export interface RowSources {
+  /** Empty for standard input. */
+  readonly files: readonly string[];
+  /** The first file that isn't empty. It is already open, and `firstIndex` is its index in `files`. */
+  readonly first: Input;
+  readonly firstIndex: number;
+}
+
+/** The maximum number of bad rows to print. A dry run prints all of them, unless the output is JSON. */
+const badRowsShown = 20;
+const previewRows = 3;
+const valueBytesMax = 1024 * 1024;
+/**
+ * After Ctrl-C, how long to keep sending the rows that were already read. The import then waits up to this long again for the
+ * writes in flight to complete.
+ */
+const drainMsMax = 3_000;
+
+/** Returns the exit code. Throws UsageError and CallFailure. */
+export async function importRows(command: CommandRun<ImportFlags>, sources: RowSources): Promise<number> {
+  const { client, flags, terminal, progress } = command;
+  const { bucket = 'default', existing, dryRun = false, json = false } = flags;
+  const ttlMs = flags.ttl === undefined ? undefined : parseDurationMs(flags.ttl, '--ttl');
+  const keyNames = keyNamesOf(flags);
+  const target = dryRun ? undefined : await writeTarget(client, { bucket, existing, ttlMs });
+  const writer = target && new BulkWriter(client, target);
+  tuneGarbageCollection();
+  const interrupted = command.catchInterrupt();
+  const notes: string[] = [];
+  const failures: string[] = [];
+  const note = (text: string): void => {
+    notes.push(text);
+    command.note(text);
+  };
+  const signal = AbortSignal.any([interrupted, ...(writer === undefined ? [] : [writer.stopped])]);
+  const startedMs = performance.now();
+  const run: RowImport = new RowImport(writer, {
+    format: flags.format,
+    read: {
+      keyNames,
+      rowsFrom: flags.rowsFrom,
+      delimiter: flags.delimiter,
+      headerLine: flags.header ? flags.headerLine : 0,
+      hasQuotes: flags.quotes,
+    },
+    mapping: flags,
+    valueBytesMax: target?.valueBytesMax ?? valueBytesMax,
+    skip: flags.skip ?? 0,
+    signal,
+    note,
+    onBadRow: (text) => {
+      if (failures.length < badRowsShown) failures.push(text);
+      if (dryRun || run.totals.failed <= badRowsShown) command.note(text);
+    },
+    onPreview: (entry) => {
+      if (json || run.totals.imported > previewRows) return;
+      progress.clear();
+      terminal.out(`${keyText(entry)} = ${previewValue(entry.data, previewLength(terminal, 200))}\n`);
+    },
+    onProgress: (input) => progress.show(() => progressText(input, run, performance.now() - startedMs)),
+  });
+  const { totals } = run;
+  const result = (): object => ({ bucket, dryRun, ...totals, failures, notes });
+  const hasWritten = (): boolean => !dryRun && (totals.imported > 0 || writer?.hasUnknown === true);
+  command.soFar = () => (hasWritten() ? result() : undefined);
+  if (target?.blind === BlindWrite.BLIND_WRITE_ADD_SIBLING)
+    note(
+      `bucket ${bucket} adds each row as a sibling of existing values. To replace them, use --existing overwrite`,
+    );
+
+  let drain: NodeJS.Timeout | undefined;
+  interrupted.addEventListener('abort', () => {
+    if (!dryRun) command.note('finishing the rows that were already read; press Ctrl-C again to quit now');
+    drain = setTimeout(() => {
+      writer?.stopSending();
+      drain = setTimeout(() => writer?.stop(), drainMsMax);
+    }, drainMsMax);
+  });
+  let error: unknown;
+  await readAll(run, sources, flags, signal).catch((thrown: unknown) => {
+    error = thrown;
+  });
+  await writer?.finish().catch((thrown: unknown) => {
+    error = thrown;
+  });
+  clearTimeout(drain);
+  run.updateDone();
+
+  if (error !== undefined && totals.imported + totals.kept + totals.failed === 0 && !hasWritten())
+    throw error;
+  if (totals.duplicates > 0) note(duplicatesText(run, target?.blind, existing));
+  if (writer !== undefined && writer.possibleSiblings > 0)
+    note(
+      `${rowsText(writer.possibleSiblings)} had to be retried without a read from all replicas, and may appear as identical siblings. To merge them, run the import again when all nodes are up`,
+    );
+  command.note(summaryText(run, bucket, dryRun, performance.now() - startedMs));
+  if (dryRun && interrupted.aborted) command.note('interrupted: the rest of the input was not checked');
+  if (!dryRun && (interrupted.aborted || error instanceof CallFailure))
+    command.note(
+      `stopped with the first ${rowsText(totals.done)} complete. To resume: ${resumeCommand(sources, flags, totals.done)}`,
+    );
+  if (error instanceof CallFailure) throw withOutcome(error, writer?.hasUnknown === true);
+  if (error !== undefined) throw error;
+  if (json) terminal.out(`${JSON.stringify(result())}\n`);
+  if (writer?.hasUnknown === true) return CLIENT_EXIT.unknown;
+  return totals.failed > 0 || interrupted.aborted ? CLIENT_EXIT.failed : CLIENT_EXIT.ok;
+}
+
+/** Returns as soon as `signal` is aborted, even if a pipe has nothing to read. */
+async function readAll(
+  run: RowImport,
+  { files, first, firstIndex }: RowSources,
+  { encoding }: ImportFlags,
+  signal: AbortSignal,
+): Promise<void> {
+  const aborted = new Promise<void>((resolve) => signal.addEventListener('abort', () => resolve()));
+  for (const file of [undefined, ...files.slice(firstIndex + 1)]) {
+    if (signal.aborted) return;
+    const input = file === undefined ? first : await openFile(file, encoding);
+    try {
+      await Promise.race([run.read(input), aborted]);
+    } finally {
+      input.close();
+    }
+  }
+}
+
+/** Adjusts a failure's outcome to cover the whole import. It is never "not applied", because earlier rows may have been written. */
+function withOutcome(failure: CallFailure, hasUnknown: boolean): CallFailure {
+  const outcome = hasUnknown ? 'unknown' : 'not-a-write';
+  return new CallFailure({ ...failure, message: failure.message, outcome }, { cause: failure });
+}
+
+function progressText(input: Input, { totals }: RowImport, elapsedMs: number): string {
+  const rows = totals.imported + totals.kept + totals.failed;
+  const fraction = input.fraction();
+  const percent = fraction === undefined ? '' : `${Math.floor(fraction * 100)}%, `;
+  const failed = totals.failed === 0 ? '' : `, ${grouped(totals.failed)} failed`;
+  return `${percent}${rowsText(rows)}${failed}, ${grouped(Math.round((1000 * rows) / elapsedMs))} rows/s (${input.name})`;
+}
+
+function summaryText({ totals }: RowImport, bucket: string, dryRun: boolean, elapsedMs: number): string {
+  const { imported, kept, failed } = totals;
+  const time = elapsedMs < 10_000 || dryRun ? '' : ` in ${Math.round(elapsedMs / 1000)} s`;
+  const lines = [
+    `${dryRun ? 'dry run: would import' : 'imported'} ${rowsText(imported)} into bucket ${bucket}${time}`,
+  ];
+  if (kept > 0) lines.push(`skipped ${rowsText(kept)} because the key already has a value`);
+  if (failed > 0) {
+    const more =
+      failed > badRowsShown && !dryRun
+        ? `. The first ${badRowsShown} are above; --dry-run lists all malformed rows`
+        : '';
+    lines.push(`${rowsText(failed)} ${dryRun ? 'would fail' : 'failed'}${more}`);
+  }
+  return lines.join('\n');
+}
+
+function duplicatesText(
+  { totals, firstDuplicate, seen }: RowImport,
+  blind: BlindWrite | undefined,
+  existing: ImportFlags['existing'],
+): string {
+  const keepsFirst = existing === 'keep' || blind === BlindWrite.BLIND_WRITE_REJECT;
+  const effect =
+    blind === BlindWrite.BLIND_WRITE_ADD_SIBLING
+      ? 'Rows with the same key become siblings'
+      : `The ${keepsFirst ? 'first' : 'last'} row with each key wins`;
+  const limit = seen.isFull ? ` (only the first ${grouped(SEEN_KEYS_MAX)} keys are tracked)` : '';
+  return `warning: ${rowsText(totals.duplicates)} repeated an earlier key${limit}, first ${firstDuplicate}. ${effect}`;
+}
+
+function resumeCommand({ files }: RowSources, flags: ImportFlags, done: number): string {
+  const skip = Math.max(done, flags.skip ?? 0);
+  const bucket = flags.bucket === undefined ? [] : ['--bucket', flags.bucket];
+  const from = skip === 0 ? [] : ['--skip', String(skip)];
+  const command = clusterCommand(flags, 'import', ...files, ...bucket, ...rowArguments(flags), ...from);
+  return files.length === 0 ? `${command} (with the same input)` : command;
+}

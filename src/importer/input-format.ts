@@ -1,0 +1,187 @@
+/** Detects the format of an input from its first characters, and starts the reader for that format. */
+
+import { UsageError } from '../cli/output/terminal.ts';
+import type { CsvOptions } from './csv-rows.ts';
+import { dynamodbRow } from './dynamodb-item.ts';
+import type { Input } from './input-text.ts';
+import { JsonRow, jsonDocuments, jsonLines, jsonRow, type RowMaker } from './json-rows.ts';
+import { membersOf, valueEnd } from './json-text.ts';
+import { findName, type Note, namesText, type RowBatches } from './row.ts';
+
+export const FORMATS = ['csv', 'tsv', 'json', 'jsonl', 'etcd', 'dynamodb'] as const;
+export type Format = (typeof FORMATS)[number];
+
+export const FORMAT_NAMES: Readonly<Record<Format, string>> = {
+  csv: 'CSV',
+  tsv: 'TSV',
+  json: 'JSON',
+  jsonl: 'JSON Lines',
+  etcd: 'etcd JSON',
+  dynamodb: 'DynamoDB JSON',
+};
+
+export interface ReadOptions extends CsvOptions {
+  /** The member of a JSON object that holds the array of rows. */
+  readonly rowsFrom: string | undefined;
+}
+
+/** Returns true if the text is all or part of a `kindred export` file with full records. */
+export function isKindredExport(head: string): boolean {
+  return /^\s*\{\s*("kindredExport"\s*:|"end"\s*:\s*\{\s*"(records|crc32)"|"key"\s*:\s*\{\s*"(bucket|key|group)"|"clock"\s*:\s*\{\s*"entries")/.test(
+    head,
+  );
+}
+
+/** Throws UsageError if the format is ambiguous or not supported. */
+export function detectFormat(input: Input, { keyNames, rowsFrom }: ReadOptions): Format {
+  const { name } = input;
+  const head = input.head.trimStart();
+  const extension = /\.(\w+)(\.gz)?$/.exec(name.toLowerCase())?.[1];
+  if (head.startsWith('$ion_1_0'))
+    throw new UsageError(`${name} is in Amazon Ion format. Export the table as "DynamoDB JSON" instead`);
+  if (extension === 'csv') return 'csv';
+  if (extension === 'tsv' || extension === 'tab') return 'tsv';
+  const hasLinesName = extension === 'jsonl' || extension === 'ndjson';
+  if (!/^(\{\s*["}]|\[\s*[[\]{"\d])/.test(head) && extension !== 'json')
+    return hasLinesName ? 'jsonl' : 'csv';
+  if (rowsFrom !== undefined) return 'json';
+  if (head[0] !== '{') return hasLinesName && !/^\[\s*\{/.test(head) ? 'jsonl' : 'json';
+  const members = leadingMembers(head);
+  if (members.get('header')?.includes('"cluster_id"') || members.get('kvs')?.includes('"mod_revision"'))
+    return 'etcd';
+  if (members.has('Keys') && members.has('Metadata'))
+    throw new UsageError(`${name} is an incremental DynamoDB export. Only full exports can be imported`);
+  if (members.has('exportArn') || members.has('dataFileS3Key'))
+    throw new UsageError(`${name} is the manifest of a DynamoDB export. Import the files in data/ instead`);
+  const typed = /^(\[\s*)?\{\s*"[^"]*"\s*:\s*\{\s*"(S|N|B|BOOL|NULL|M|L|SS|NS|BS)"\s*:/;
+  if (typed.test(members.get('Item') ?? members.get('Items') ?? '') || members.has('ScannedCount'))
+    return 'dynamodb';
+  const end = valueEnd(head, 0);
+  const isRepeated = end > 0 ? head.slice(end).trim() !== '' : /^[^\r\n]*[\r\n]+\{/.test(head);
+  if (hasLinesName || isRepeated) return 'jsonl';
+  return formatOfOneObject(name, members, keyNames);
+}
+
+/**
+ * Detects the format of an input that is one JSON object. The object may be a row, a key-value map, or a wrapper around the rows.
+ */
+function formatOfOneObject(
+  name: string,
+  members: ReadonlyMap<string, string>,
+  keyNames: readonly string[],
+): Format {
+  const names = [...members.keys()];
+  const key = keyNames.map((wanted) => findName(names, wanted)).find((found) => found !== undefined);
+  if (key !== undefined && /^key/.test(key) && names.some((other) => /^value/.test(other))) return 'jsonl';
+  const choices = '--format json to import each member as a key';
+  if (key !== undefined)
+    throw new UsageError(
+      `${name} holds a single object with a member named ${namesText([key])}. Use --format jsonl to import it as one row, or ${choices}`,
+    );
+  const arrays = names.filter((member) => /^\[\s*\{/.test(members.get(member) as string));
+  if (arrays.length === 1)
+    throw new UsageError(
+      `${name} holds an object with an array in ${namesText(arrays)}. Use --rows-from ${namesText(arrays)} to import each element as a row, or ${choices}`,
+    );
+  return 'json';
+}
+
+/** Returns the JSON object members that start in `head`, the beginning of the input. The last member's value may be truncated. */
+function leadingMembers(head: string): Map<string, string> {
+  const members = new Map<string, string>();
+  const member = /\s*[{,]\s*"([^"\\]*(?:\\.[^"\\]*)*)"\s*:\s*/y;
+  for (let match = member.exec(head); match !== null; match = member.exec(head)) {
+    const end = valueEnd(head, member.lastIndex);
+    members.set(match[1] as string, head.slice(member.lastIndex, end < 0 ? undefined : end));
+    if (end < 0) break;
+    member.lastIndex = end;
+  }
+  return members;
+}
+
+/** Throws UsageError. */
+export async function readRows(
+  input: Input,
+  format: Format,
+  options: ReadOptions,
+  note: Note,
+): Promise<RowBatches> {
+  const head = input.head.trimStart();
+  switch (format) {
+    case 'csv':
+    case 'tsv': {
+      const { csvRows } = await import('./csv-rows.ts');
+      return csvRows(input, options, format === 'tsv' ? '\t' : ',', note);
+    }
+    case 'jsonl':
+      return sequence(input, jsonRow);
+    case 'json':
+      return options.rowsFrom === undefined
+        ? jsonDocuments(input, { kind: head[0] === '[' ? 'array' : 'object' }, jsonRow)
+        : wrappedRows(input, options.rowsFrom);
+    case 'etcd':
+      return etcdRows(input, note);
+    case 'dynamodb':
+      return /^\{\s*"Item"/.test(head)
+        ? sequence(input, (json, line) => dynamodbRow(json, line, true))
+        : scannedItems(input, note);
+  }
+}
+
+/** Reads a sequence of JSON objects. The input is read line by line unless the first object spans several lines. */
+function sequence(input: Input, makeRow: RowMaker): RowBatches {
+  return /^\s*\{[ \t]*[\r\n]/.test(input.head)
+    ? jsonDocuments(input, { kind: 'sequence' }, makeRow)
+    : jsonLines(input, makeRow);
+}
+
+function wrappedRows(input: Input, field: string): RowBatches {
+  const onOthers = (others: ReadonlyMap<string, string>, hasRows: boolean): void => {
+    if (hasRows) return;
+    throw new UsageError(
+      `${input.name} has no member named ${namesText([field])}. Its members are ${namesText([...others.keys()])}`,
+    );
+  };
+  return jsonDocuments(input, { kind: 'wrapped', field, onOthers }, jsonRow);
+}
+
+/** Reads the output of `aws dynamodb scan` or `query`. */
+function scannedItems(input: Input, note: Note): RowBatches {
+  const onOthers = (others: ReadonlyMap<string, string>, hasRows: boolean): void => {
+    if (!hasRows)
+      throw new UsageError(`${input.name} is not DynamoDB JSON: it has neither "Item" nor "Items"`);
+    if ((others.get('LastEvaluatedKey') ?? others.get('NextToken') ?? 'null') !== 'null')
+      note(`${input.name} holds only one page of the scan. Import the following pages too`);
+  };
+  return jsonDocuments(input, { kind: 'wrapped', field: 'Items', onOthers }, (json, line) =>
+    dynamodbRow(json, line, false),
+  );
+}
+
+/** Reads the output of `etcdctl get -w json`, in which keys and values are base64, and empty values are omitted. */
+function etcdRows(input: Input, note: Note): RowBatches {
+  const seen = { keys: 0, values: 0, leases: 0 };
+  const onOthers = (others: ReadonlyMap<string, string>): void => {
+    if (!others.has('header')) throw new UsageError(`${input.name} is not the output of etcdctl get -w json`);
+    if (others.get('more') === 'true')
+      note(
+        `${input.name} holds only ${seen.keys} of ${others.get('count')} keys, because etcdctl ran with --limit`,
+      );
+    if (seen.keys > 0 && seen.values === 0)
+      note(`${input.name} holds only empty values. Did etcdctl run with --keys-only?`);
+    if (seen.leases > 0)
+      note(
+        `${input.name}: leases are not imported, so keys that had one will not expire with it (${seen.leases} of ${seen.keys})`,
+      );
+  };
+  return jsonDocuments(input, { kind: 'wrapped', field: 'kvs', onOthers }, (json, line) => {
+    const members = membersOf(json);
+    seen.keys++;
+    if (members.has('value')) seen.values++;
+    if ((members.get('lease') ?? '0') !== '0') seen.leases++;
+    return new JsonRow(
+      `{"keyBase64":${members.get('key') ?? '""'},"valueBase64":${members.get('value') ?? '""'}}`,
+      line,
+    );
+  });
+}

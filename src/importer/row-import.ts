@@ -1,0 +1,169 @@
+/** Imports rows from files: reads them, maps them to keys and values, writes them, and tallies the results. */
+
+import { grouped } from '../core/failure.ts';
+import { RenewedSet } from '../core/renewed-map.ts';
+import { UsageError } from '../cli/output/terminal.ts';
+import type { BulkWriter, WriteOutcome } from './bulk-writer.ts';
+import {
+  detectFormat,
+  FORMAT_NAMES,
+  type Format,
+  isKindredExport,
+  type ReadOptions,
+  readRows,
+} from './input-format.ts';
+import type { Input } from './input-text.ts';
+import type { BadRow, Note } from './row.ts';
+import { type Entry, keyText, type MappingOptions, RowMapper } from './row-mapping.ts';
+import { SeenKeys } from './seen-keys.ts';
+
+export interface RowTotals {
+  /** Rows that were written, or that a dry run would send. */
+  imported: number;
+  /** Rows that were skipped because their key already had a value. */
+  kept: number;
+  /** Rows that repeat the key of an earlier row. */
+  duplicates: number;
+  failed: number;
+  /** The number of consecutive rows, from the start of the input, that have been processed. Skipped and failed rows count too. */
+  done: number;
+}
+
+export interface RowImportOptions {
+  readonly format: Format | undefined;
+  readonly read: ReadOptions;
+  readonly mapping: MappingOptions;
+  readonly valueBytesMax: number;
+  readonly skip: number;
+  readonly signal: AbortSignal;
+  readonly note: Note;
+  /** Called for each bad row, with a message in the form `file, line 7: problem`. */
+  readonly onBadRow: (text: string) => void;
+  /** Receives the entries of a dry run. */
+  readonly onPreview: (entry: Entry) => void;
+  readonly onProgress: (input: Input) => void;
+}
+
+export class RowImport {
+  readonly totals: RowTotals = { imported: 0, kept: 0, duplicates: 0, failed: 0, done: 0 };
+  firstDuplicate: string | undefined;
+  readonly seen: SeenKeys = new SeenKeys();
+  readonly #writer: BulkWriter | undefined;
+  readonly #options: RowImportOptions;
+  /** The row numbers of the writes in progress, in ascending order. */
+  readonly #open = new RenewedSet<number>();
+  #hasPaddedKey = false;
+  #rows = 0;
+  #described = '';
+  /** The values of `isWholeRow` that have occurred in any input. */
+  readonly #forms = new Set<boolean>();
+
+  /** For a dry run, `writer` is undefined. */
+  constructor(writer: BulkWriter | undefined, options: RowImportOptions) {
+    this.#writer = writer;
+    this.#options = options;
+  }
+
+  updateDone(): void {
+    const [firstOpen = this.#rows] = this.#open;
+    this.totals.done = Math.max(firstOpen, Math.min(this.#options.skip, this.#rows));
+  }
+
+  /** Reads one input to its end, or until the signal is aborted. Some writes may still be in flight. Throws UsageError. */
+  async read(input: Input): Promise<void> {
+    const { read, note, signal, skip, onProgress } = this.#options;
+    // Skip empty files, which a DynamoDB export may contain.
+    if (input.isComplete && input.head.trim() === '') return;
+    if (isKindredExport(input.head))
+      throw new UsageError(
+        `${input.name} holds the full records of "kindred export". Import it separately, without options for rows`,
+      );
+    const format = this.#options.format ?? detectFormat(input, read);
+    let mapper: RowMapper | undefined;
+    for await (const rows of await readRows(input, format, read, note)) {
+      if (signal.aborted) return;
+      for (const row of rows) {
+        if (this.#writer?.isFull === true) {
+          await this.#writer.flush();
+          onProgress(input);
+          if (signal.aborted) return;
+        }
+        if (!('problem' in row) && mapper === undefined) {
+          mapper = new RowMapper(row, this.#options.mapping, input.name, this.#options.valueBytesMax);
+          // Don't describe the field mapping for etcd, because its entries always have the same fields.
+          this.#describe(
+            input,
+            `${FORMAT_NAMES[format]}${format === 'etcd' ? '' : `; ${mapper.latest.description}`}`,
+          );
+        }
+        if (this.#rows++ < skip) continue;
+        const entry = 'problem' in row ? row : (mapper as RowMapper).entryOf(row);
+        if ('problem' in entry) this.#reject(input, entry);
+        else {
+          this.#checkForm(input, entry, (mapper as RowMapper).latest.isWholeRow);
+          if (format === 'csv' || format === 'tsv') this.#checkSpaces(input, entry);
+          this.#write(input, entry, this.#rows - 1);
+        }
+      }
+      await this.#writer?.flush();
+      onProgress(input);
+    }
+  }
+
+  #describe({ name }: Input, description: string): void {
+    if (description !== this.#described) this.#options.note(`${name}: ${description}`);
+    this.#described = description;
+  }
+
+  /** Warns once about spaces around a key, which are easy to miss in a table. */
+  #checkSpaces({ name }: Input, entry: Entry): void {
+    if (this.#hasPaddedKey || (entry.key[0] !== 0x20 && entry.key.at(-1) !== 0x20)) return;
+    this.#hasPaddedKey = true;
+    this.#options.note(
+      `warning: ${name}, line ${entry.line}: the key ${keyText(entry)} starts or ends with a space, which is stored as part of the key. If that is a mistake, remove the spaces from the file`,
+    );
+  }
+
+  /** Warns once if some values are whole rows and others are a single field. */
+  #checkForm({ name }: Input, { line }: Entry, isWholeRow: boolean): void {
+    if (this.#forms.has(isWholeRow) || this.#forms.add(isWholeRow).size === 1) return;
+    this.#options.note(
+      `warning: ${name}, line ${line} has different fields than earlier rows, so ${isWholeRow ? 'the whole row' : 'only its value field'} is stored. To store all rows in the same form, use --whole-row or --value-field NAME`,
+    );
+  }
+
+  #write(input: Input, entry: Entry, number: number): void {
+    const { group, key, line } = entry;
+    // Use U+0100 to separate the group from the key, because it can't occur in a Latin-1 string.
+    const name =
+      group === undefined
+        ? key.toString('latin1')
+        : `${group.toString('latin1')}\u0100${key.toString('latin1')}`;
+    if (this.seen.repeats(name) && this.totals.duplicates++ === 0)
+      this.firstDuplicate = `${keyText(entry)} in ${input.name}, line ${line}`;
+    if (this.#writer === undefined) {
+      this.totals.imported++;
+      this.#options.onPreview(entry);
+      return;
+    }
+    this.#open.add(number);
+    this.#writer.add(entry, name, (outcome: WriteOutcome) => {
+      this.#open.delete(number);
+      if (outcome === 'written') this.totals.imported++;
+      else if (outcome === 'kept') this.totals.kept++;
+      else {
+        const doubt = outcome.outcome === 'unknown' ? ' (an earlier attempt may have been applied)' : '';
+        this.#reject(input, { line, problem: `${outcome.message}${doubt}` });
+      }
+    });
+  }
+
+  #reject({ name }: Input, { line, problem }: BadRow): void {
+    this.totals.failed++;
+    this.#options.onBadRow(`${name}, line ${line}: ${problem}`);
+  }
+}
+
+export function rowsText(count: number): string {
+  return `${grouped(count)} ${count === 1 ? 'row' : 'rows'}`;
+}

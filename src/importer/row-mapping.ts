@@ -1,0 +1,316 @@
+/**
+ * Determines which fields of a row become the key and the value. The result depends only on the options and on the row's own field
+ * names, so a row is stored the same way wherever it appears.
+ */
+
+import { grouped } from '../core/failure.ts';
+import { decodeText } from '../cli/output/bytes-text.ts';
+import { shellWord } from '../cli/output/suggested-command.ts';
+import { UsageError } from '../cli/output/terminal.ts';
+import { membersOf } from './json-text.ts';
+import { type BadRow, type Field, findName, namesText, type Row } from './row.ts';
+
+export interface MappingOptions {
+  readonly keyField?: string;
+  /** Text with field names in braces: `user:{id}`. */
+  readonly keyTemplate?: string;
+  readonly groupField?: string;
+  readonly valueField?: string;
+  readonly wholeRow?: boolean;
+  readonly contentType?: string;
+}
+
+/** The data to write for one row. */
+export interface Entry {
+  readonly line: number;
+  readonly group: Buffer | undefined;
+  readonly key: Buffer;
+  readonly data: Buffer;
+  readonly contentType: string;
+  readonly metadata: Readonly<Record<string, string>> | undefined;
+  /** Milliseconds since the Unix epoch. */
+  readonly expiresMs: number | undefined;
+}
+
+/** The default key fields. Unless an option selects the key, the first of these that the row has is used. */
+const usualKeys = ['key', 'id', '_id', 'keyBase64'];
+/** The fields that `kindred export --format jsonl` writes. */
+const plainFields = /^((key|keyGroup|value)(Base64)?|Value|VALUE|contentType|metadata|expireTime)$/;
+/** The field that holds the key group in a JSON Lines export. Rows for ungrouped keys omit it. */
+const plainGroup = 'keyGroup';
+const placeholder = /\{([^{}]+)\}/;
+/** Matches an ID in MongoDB Extended JSON, as `mongoexport` writes it. */
+const mongoId = /^\{"\$(?:oid|uuid|numberInt|numberLong)":"([\w-]+)"\}$/;
+const keyBytesMax = 1024;
+const groupBytesMax = 255;
+
+/** Returns the possible names of the key field, which are used to recognize a header or a row. Throws UsageError. */
+export function keyNamesOf({ keyField, keyTemplate }: MappingOptions): readonly string[] {
+  if (keyTemplate === undefined) return keyField === undefined ? usualKeys : [keyField];
+  const name = placeholder.exec(keyTemplate)?.[1];
+  if (name === undefined)
+    throw new UsageError("--key-template needs a field name in braces, such as 'user:{id}'");
+  return [name];
+}
+
+class RowError extends Error {}
+
+/** Maps the rows of one input. JSON rows can differ in their fields, so each set of field names gets its own mapping. */
+export class RowMapper {
+  readonly #options: MappingOptions;
+  readonly #valueBytesMax: number;
+  readonly #first: RowMapping;
+  #latest: RowMapping;
+
+  /** Throws UsageError if the first row lacks a key or a field that an option names, because the options are probably wrong. */
+  constructor(first: Row, options: MappingOptions, source: string, valueBytesMax: number) {
+    this.#options = options;
+    this.#valueBytesMax = valueBytesMax;
+    this.#first = new RowMapping(first, options, valueBytesMax);
+    this.#latest = this.#first;
+    const problem = this.#first.missingField(first);
+    if (problem !== undefined) throw new UsageError(`${source}, line ${first.line}: ${problem}`);
+  }
+
+  /** The mapping of the most recent row. */
+  get latest(): Pick<RowMapping, 'description' | 'isWholeRow'> {
+    return this.#latest;
+  }
+
+  entryOf(row: Row): Entry | BadRow {
+    const names = namesOf(row, this.#options);
+    const known = this.#latest.names;
+    // All rows of a CSV file share one array of names.
+    if (names !== known && (names.length !== known.length || names.some((name, at) => name !== known[at])))
+      this.#latest = new RowMapping(row, this.#options, this.#valueBytesMax);
+    const [expected, found] = [this.#first.defaultKey, this.#latest.defaultKey];
+    if (found === expected) return this.#latest.entryOf(row);
+    const shared = found && findName(this.#first.names, found);
+    // Reject the row. If keys came from different fields, unrelated rows could overwrite each other.
+    const problem =
+      found === undefined || findName(names, expected ?? found) === undefined
+        ? `the field "${expected}" is missing. Choose a key that every row has with --key-field ${shellWord(shared ?? 'NAME')}`
+        : `the key would be "${found}", but it is "${expected}" in the first row. To use that field in every row, add --key-field ${expected}`;
+    return { line: row.line, problem };
+  }
+}
+
+/** Returns the field names that affect a row's mapping. */
+function namesOf(row: Row, { keyField, keyTemplate, valueField }: MappingOptions): readonly string[] {
+  return row.name === undefined || keyField || keyTemplate || valueField ? row.fieldNames() : [];
+}
+
+/** Maps rows that have the same field names. */
+class RowMapping {
+  readonly names: readonly string[];
+  /** Which of the default key fields is used, regardless of its case and encoding. Undefined if none is used. */
+  readonly defaultKey: string | undefined;
+  /** For example: `the key is "id", and the value is the whole row as JSON`. */
+  readonly description: string;
+  /** The key template, with literal text at even indexes and field names at odd indexes. Empty if the key is `Row.name`. */
+  readonly #key: readonly string[];
+  readonly #group: string | undefined;
+  /** Undefined if the value is the whole row. */
+  readonly #value: string | undefined;
+  /** True if the rows have only fields that `kindred export --format jsonl` writes. */
+  readonly #isPlain: boolean;
+  readonly #contentType: string | undefined;
+  readonly #valueBytesMax: number;
+  /** The fields that the options name. */
+  readonly #chosen: string[] = [];
+
+  constructor(row: Row, options: MappingOptions, valueBytesMax: number) {
+    const { keyField, keyTemplate, groupField, valueField, wholeRow = false } = options;
+    const names = namesOf(row, options);
+    this.names = names;
+    const find = (...wanted: readonly string[]): string | undefined =>
+      wanted.map((name) => findName(names, name)).find((name) => name !== undefined);
+    const resolve = (wanted: string): string => {
+      const name = find(wanted) ?? wanted;
+      this.#chosen.push(name);
+      return name;
+    };
+    const isPair = names.length === 2 && names[0] === '1' && names[1] === '2';
+    const usualKey =
+      (row.name ?? keyField ?? keyTemplate) === undefined ? find(...usualKeys, '1') : undefined;
+    this.defaultKey = usualKey?.trim().toLowerCase().replace('base64', '');
+    const key = keyField === undefined ? usualKey : resolve(keyField);
+    if (keyTemplate !== undefined)
+      this.#key = keyTemplate.split(placeholder).map((part, at) => (at % 2 === 0 ? part : resolve(part)));
+    else this.#key = key === undefined ? [] : ['', key, ''];
+    const isUsual = valueField === undefined && !wholeRow && row.name === undefined;
+    const value = isUsual ? find('value', 'valueBase64') : undefined;
+    if (groupField !== undefined) this.#group = resolve(groupField);
+    this.#isPlain = value !== undefined && this.#otherField(names) === undefined;
+    if (this.#isPlain) this.#group ??= plainGroup;
+    if (valueField !== undefined) this.#value = resolve(valueField);
+    else if (this.#isPlain) this.#value = value;
+    else if (isUsual && isPair && !this.#key.includes('2')) this.#value = '2';
+    this.#contentType = options.contentType;
+    this.#valueBytesMax = valueBytesMax;
+    const keyText = keyTemplate ?? (key === undefined ? 'the member name' : namesText([key]));
+    const whole = row.name === undefined ? 'the whole row as JSON' : "the member's value";
+    this.description = `the key is ${keyText}, and the value is ${this.#value === undefined ? whole : namesText([this.#value])}`;
+  }
+
+  get isWholeRow(): boolean {
+    return this.#value === undefined;
+  }
+
+  /** Describes the first field that the mapping needs but the row lacks. */
+  missingField(row: Row): string | undefined {
+    const fields = `The fields are ${namesText(this.names)}`;
+    if (this.#key.length === 0 && row.name === undefined)
+      return `there is no field named "key" or "id". ${fields}. Choose the key with --key-field NAME`;
+    const missing = this.#chosen.find((name) => fieldIn(row, name) === undefined);
+    return missing === undefined ? undefined : `there is no field named ${namesText([missing])}. ${fields}`;
+  }
+
+  entryOf(row: Row): Entry | BadRow {
+    try {
+      return this.#entryOf(row);
+    } catch (error) {
+      if (!(error instanceof RowError)) throw error;
+      return { line: row.line, problem: error.message };
+    }
+  }
+
+  #entryOf(row: Row): Entry {
+    const key = this.#keyOf(row);
+    const group = this.#groupOf(row);
+    const keyLimit = group === undefined ? keyBytesMax : keyBytesMax - 1 - group.length;
+    if (key.length === 0) throw new RowError('the key is empty');
+    checkLength('key', key, keyLimit);
+    const value = this.#value === undefined ? row.whole() : required(row, this.#value);
+    const data = bytesOf(value, 'the value');
+    checkLength('value', data, this.#valueBytesMax);
+    const extras = this.#isPlain ? this.#extrasOf(row) : undefined;
+    const contentType =
+      this.#contentType ?? extras?.contentType ?? (value.type === 'json' ? 'application/json' : '');
+    return {
+      line: row.line,
+      group,
+      key,
+      data,
+      contentType,
+      metadata: extras?.metadata,
+      expiresMs: extras?.expiresMs,
+    };
+  }
+
+  #keyOf(row: Row): Buffer {
+    const parts = this.#key;
+    if (parts.length === 0) return bytesOf({ text: row.name ?? '', type: 'string' }, 'the key');
+    if (parts.length === 3 && parts[0] === '' && parts[2] === '') return keyPart(row, parts[1] as string);
+    return Buffer.concat(parts.map((part, at) => (at % 2 === 0 ? Buffer.from(part) : keyPart(row, part))));
+  }
+
+  #groupOf(row: Row): Buffer | undefined {
+    if (this.#group === undefined) return undefined;
+    if (this.#group === plainGroup && isBlank(fieldIn(row, this.#group))) return undefined;
+    const group = keyPart(row, this.#group);
+    checkLength('group', group, groupBytesMax);
+    return group;
+  }
+
+  #otherField(names: readonly string[]): string | undefined {
+    return names.find((name) => !plainFields.test(name) && !this.#key.includes(name) && name !== this.#group);
+  }
+
+  #extrasOf(row: Row): Pick<Entry, 'metadata' | 'expiresMs'> & { readonly contentType: string | undefined } {
+    const [contentType, metadata, expires] = ['contentType', 'metadata', 'expireTime'].map((name) => {
+      const field = row.field(name);
+      if (field?.isAmbiguous) throw duplicateField(name);
+      return field === undefined || field.type === 'null' || field.text === '' ? undefined : field;
+    });
+    return {
+      contentType: contentType?.text,
+      metadata: metadata && metadataOf(metadata),
+      expiresMs: expires && timeOf(expires),
+    };
+  }
+}
+
+/** A field such as `value` may also be given in base64, as `valueBase64`. */
+function fieldIn(row: Row, name: string): Field | undefined {
+  const base = name.endsWith('Base64') ? name.slice(0, -'Base64'.length) : name;
+  const field = row.field(base);
+  if (field !== undefined) return field;
+  const encoded = row.field(`${base}Base64`);
+  if (encoded !== undefined) return encoded.type === 'string' ? { ...encoded, type: 'binary' } : encoded;
+  return name === 'key' && row.name !== undefined ? { text: row.name, type: 'string' } : undefined;
+}
+
+function isBlank(field: Field | undefined): boolean {
+  return field === undefined || (field.text === '' && !field.isAmbiguous);
+}
+
+function required(row: Row, name: string): Field {
+  const field = fieldIn(row, name);
+  if (field === undefined) throw new RowError(`the field ${namesText([name])} is missing`);
+  if (field.isAmbiguous) throw duplicateField(name);
+  return field;
+}
+
+function duplicateField(name: string): RowError {
+  return new RowError(`the field ${namesText([name])} appears twice with different values. Keep only one`);
+}
+
+function keyPart(row: Row, name: string): Buffer {
+  const field = required(row, name);
+  if (field.type === 'json') {
+    const id = mongoId.exec(field.text)?.[1];
+    if (id !== undefined) return Buffer.from(id);
+    const [inner = 'FIELD'] = membersOf(field.text).keys();
+    throw new RowError(
+      `the field ${namesText([name])} is an object or an array, which can't be a key. Choose a field inside it, such as --key-field ${shellWord(`${name}.${inner}`)}`,
+    );
+  }
+  if (field.type === 'null' || field.text === '')
+    throw new RowError(`the key field ${namesText([name])} is ${field.type === 'null' ? 'null' : 'empty'}`);
+  return bytesOf(field, 'the key');
+}
+
+function bytesOf({ text, type }: Field, what: string): Buffer {
+  if (type !== 'binary') {
+    if (!text.isWellFormed())
+      throw new RowError(`${what} has an unpaired surrogate, which UTF-8 can't represent`);
+    return Buffer.from(text);
+  }
+  if (!/^[A-Za-z0-9+/_-]*={0,2}$/.test(text) || text.replace(/=+$/, '').length % 4 === 1)
+    throw new RowError(`${what} is not valid base64`);
+  return Buffer.from(text, 'base64');
+}
+
+function checkLength(what: string, { length }: Buffer, limit: number): void {
+  if (length > limit)
+    throw new RowError(`the ${what} has ${grouped(length)} bytes, but the limit is ${grouped(limit)}`);
+}
+
+function metadataOf({ text, type }: Field): Record<string, string> {
+  const metadata =
+    type === 'json' && text[0] === '{' ? (JSON.parse(text) as Record<string, unknown>) : undefined;
+  if (metadata === undefined || Object.values(metadata).some((value) => typeof value !== 'string'))
+    throw new RowError(
+      '"metadata" must be an object of strings. Use --whole-row to store it as part of the value',
+    );
+  const ambiguous = new Set<string>();
+  membersOf(text, ambiguous);
+  const [name] = ambiguous;
+  if (name !== undefined) throw duplicateField(`metadata.${name}`);
+  return metadata as Record<string, string>;
+}
+
+function timeOf({ text }: Field): number {
+  const timeMs = /^\d{4}-\d\d-\d\dT[\d:.]+(Z|[+-]\d\d:\d\d)$/.test(text) ? Date.parse(text) : Number.NaN;
+  if (!(timeMs >= 0))
+    throw new RowError(
+      '"expireTime" must be a time such as 2030-01-31T12:00:00Z. Use --whole-row to store it as part of the value',
+    );
+  return timeMs;
+}
+
+export function keyText({ key }: Entry): string {
+  const text = decodeText(key);
+  return text === undefined ? `0x${key.toString('hex')}` : JSON.stringify(text);
+}

@@ -1,0 +1,92 @@
+import { type Command, InvalidArgumentError, Option } from 'commander';
+import { type ConnectionFlags, parseCount } from '../cli/client/request-options.ts';
+import { FORMATS, type Format } from './input-format.ts';
+import type { MappingOptions } from './row-mapping.ts';
+
+export interface ImportFlags extends ConnectionFlags, MappingOptions {
+  readonly bucket?: string;
+  readonly incomplete?: boolean;
+  readonly skip?: number;
+  readonly dryRun?: boolean;
+  readonly format?: Format;
+  readonly existing?: 'overwrite' | 'keep';
+  readonly ttl?: string;
+  readonly rowsFrom?: string;
+  readonly delimiter?: string;
+  readonly header: boolean;
+  readonly headerLine?: number;
+  readonly quotes: boolean;
+  readonly encoding?: string;
+}
+
+function rowOptions(): readonly Option[] {
+  return [
+    new Option('--format <format>', 'format of the input (default: detected)').choices(FORMATS),
+    new Option(
+      '--key-column, --key-field <name>',
+      'field that holds the key (default: "key", "id" or "_id")',
+    ),
+    new Option('--key-template <text>', "build the key from fields, as in 'user:{id}'").conflicts('keyField'),
+    new Option('--group-field <name>', "field that holds the key's group"),
+    new Option(
+      '--value-column, --value-field <name>',
+      'field that holds the value (default: "value" if there is no other field, else the whole row)',
+    ),
+    new Option('--whole-row', 'always store the whole row as a JSON object').conflicts('valueField'),
+    new Option(
+      '--content-type <type>',
+      'content type of the values (default: application/json for JSON objects)',
+    ),
+    new Option('--ttl <duration>', "expire the values after this long (default: the bucket's setting)"),
+    new Option(
+      '--existing <action>',
+      "what to do if a key already has a value (default: the bucket's blind_write setting, normally overwrite)",
+    ).choices(['overwrite', 'keep']),
+    new Option('--rows-from <field>', 'JSON: member of the top-level object that holds the array of rows'),
+    new Option('--delimiter <character>', 'CSV: column delimiter, or "tab" (default: detected)').argParser(
+      parseDelimiter,
+    ),
+    new Option('--no-header', 'CSV: the first row is data, and the columns are named 1, 2 and so on'),
+    new Option('--header-line <number>', 'CSV: line that holds the column names (default: detected)')
+      .argParser(parseCount)
+      .conflicts('header'),
+    new Option('--no-quotes', 'CSV: treat double quotes as ordinary characters'),
+    new Option(
+      '--encoding <name>',
+      'text encoding, such as windows-1252 (default: UTF-8 or UTF-16)',
+    ).argParser(parseEncoding),
+  ];
+}
+
+export function addRowOptions(command: Command): Command {
+  for (const option of rowOptions()) command.addOption(option.conflicts('incomplete'));
+  return command;
+}
+
+/** Returns the row options that were set, as command-line arguments. */
+export function rowArguments(flags: ImportFlags): readonly string[] {
+  return rowOptions().flatMap((option) => {
+    const value = flags[option.attributeName() as keyof ImportFlags];
+    if (value === undefined || value === option.negate) return [];
+    return option.required
+      ? [option.long as string, value === '\t' ? 'tab' : String(value)]
+      : [option.long as string];
+  });
+}
+
+function parseDelimiter(text: string): string {
+  const delimiter = text === 'tab' || text === '\\t' ? '\t' : text;
+  if (!/^[^"\r\n]$/.test(delimiter))
+    throw new InvalidArgumentError('It must be one character other than a quote or a line break, or "tab".');
+  return delimiter;
+}
+
+export function parseEncoding(name: string): string {
+  try {
+    return new TextDecoder(name).encoding;
+  } catch {
+    throw new InvalidArgumentError(
+      'Use a name such as utf-8, windows-1252, windows-1251, macintosh or shift_jis.',
+    );
+  }
+}

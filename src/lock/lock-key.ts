@@ -1,0 +1,140 @@
+/** The RPCs that `kindred lock` sends. The TypeScript client's `lease.ts` decides when to send them. */
+
+import { randomBytes } from 'node:crypto';
+import { hostname } from 'node:os';
+import type { HolderWrite, LeaseKey } from '../../clients/typescript/src/lease.ts';
+import type { Duration } from '../gen/google/protobuf/duration.ts';
+import {
+  GetResponse_State,
+  KeyValueServiceDefinition,
+  PutRequest,
+  PutResponse,
+} from '../gen/kindred/v1/kv.ts';
+import { type Key, WriteOptions } from '../gen/kindred/v1/types.ts';
+import { durationOfMs } from '../grpc-server/protobuf-time.ts';
+import type { ClusterClient, Node } from '../cli/client/client.ts';
+import { CallFailure } from '../cli/client/failure.ts';
+
+/** A fraction of the lease's TTL. It is used both as the timeout of one renewal and as the job's grace period for stopping. */
+export const GRACE = 0.1;
+/** Caps the renewal timeout, so that a very long TTL doesn't overflow Node's timers. */
+const touchMsMax = 12 * 3_600_000;
+const transientCodes: readonly string[] = ['UNAVAILABLE', 'DEADLINE_EXCEEDED', 'ABORTED'];
+const transientReasons: readonly string[] = ['NODE_OVERLOADED', 'DISK_FULL', 'STORAGE_FAILED'];
+
+/**
+ * Sends the requests for a lock. After a failure, the next put or touch goes to a different node, because the node that failed may
+ * be hung or cut off from the majority.
+ */
+export class LockKey implements LeaseKey<CallFailure> {
+  readonly #client: ClusterClient;
+  /** Lease renewals use this separate client, which has a short timeout. */
+  readonly #touches: ClusterClient;
+  readonly #key: Key;
+  readonly #expiry: { $case: 'ttl'; value: Duration };
+  #putOptions = newWriteOptions();
+  #lastPut = PutResponse.create();
+  #putsFailed = 0;
+  #touchesFailed = 0;
+
+  constructor(client: ClusterClient, key: Key, ttlMs: number) {
+    this.#client = client;
+    this.#touches = client.withTimeouts({ timeoutMs: Math.min(Math.floor(ttlMs * GRACE), touchMsMax) });
+    this.#key = key;
+    this.#expiry = { $case: 'ttl', value: durationOfMs(ttlMs) };
+  }
+
+  /** The fencing token, which is greater than that of every previous holder. */
+  get token(): number {
+    return this.#lastPut.revision ?? 0;
+  }
+
+  /** The lock's holder, as reported by the most recent attempt to acquire the lock. */
+  get holder(): string {
+    const { current } = this.#lastPut;
+    const body = current?.state === GetResponse_State.STATE_FOUND ? current.versions[0]?.body : undefined;
+    return body?.$case === 'value' ? Buffer.from(body.value.data).toString() : 'another process';
+  }
+
+  async put(isRetry: boolean): Promise<'applied' | 'replayed' | 'held'> {
+    if (!isRetry) this.#putOptions = newWriteOptions();
+    const put = (node: Node, isAgain = false): Promise<PutResponse> =>
+      node.call(
+        KeyValueServiceDefinition,
+        'put',
+        PutRequest.create({
+          key: this.#key,
+          value: { data: Buffer.from(`${hostname()} ${process.pid}`), contentType: 'text/plain' },
+          condition: { test: { $case: 'absent', value: true } },
+          expiry: this.#expiry,
+          returnCurrent: true,
+          options: { ...this.#putOptions, retry: isRetry || isAgain },
+        }),
+      );
+    try {
+      this.#lastPut = await (this.#putsFailed === 0
+        ? this.#client.write(put)
+        : this.#client.at(this.#endpoint(this.#putsFailed), true, put));
+    } catch (error) {
+      this.#putsFailed++;
+      // Reconnect for the next attempt, because a connection to a dead machine would never recover.
+      this.#client.close();
+      throw isRetry && error instanceof CallFailure ? error.afterUnknown() : error;
+    }
+    if (this.#lastPut.applied !== true) return 'held';
+    return this.#lastPut.report?.replayed === true ? 'replayed' : 'applied';
+  }
+
+  async touch(): Promise<HolderWrite> {
+    const { context } = this.#lastPut;
+    const request = { key: this.#key, context, expiry: this.#expiry, options: newWriteOptions() };
+    const outcome = await outcomeOf(
+      this.#touches.at(this.#endpoint(this.#touchesFailed), true, (node) =>
+        node.call(KeyValueServiceDefinition, 'touch', request),
+      ),
+    );
+    if (outcome === 'failed') this.#touchesFailed++;
+    return outcome;
+  }
+
+  release(): Promise<HolderWrite> {
+    const causality = { $case: 'context', value: this.#lastPut.context } as const;
+    const request = { key: this.#key, causality, options: newWriteOptions() };
+    return outcomeOf(this.#client.mutate(KeyValueServiceDefinition, 'delete', request));
+  }
+
+  isUncertain(failure: CallFailure): boolean {
+    return failure.outcome === 'unknown';
+  }
+
+  isTransient(error: unknown, isFirstTry: boolean): error is CallFailure {
+    if (!(error instanceof CallFailure)) return false;
+    const { code, reason, outcome } = error;
+    // If the first attempt can't reach any node, the address or the TLS settings are probably wrong.
+    if (isFirstTry && reason === 'CONNECTION' && outcome === 'not-applied') return false;
+    const wasReset = reason === '' && (code === 'INTERNAL' || code === 'CANCELLED');
+    return transientCodes.includes(code) || transientReasons.includes(reason) || wasReset;
+  }
+
+  close(): void {
+    this.#touches.close();
+  }
+
+  #endpoint(failures: number): string {
+    const endpoints = [...this.#client.candidates()];
+    return endpoints[failures % endpoints.length] as string;
+  }
+}
+
+async function outcomeOf(write: Promise<{ readonly applied?: boolean | undefined }>): Promise<HolderWrite> {
+  try {
+    return (await write).applied === false ? 'refused' : 'done';
+  } catch (error) {
+    if (!(error instanceof CallFailure)) throw error;
+    return error.reason === 'CONFLICT' ? 'refused' : 'failed';
+  }
+}
+
+function newWriteOptions(): WriteOptions {
+  return WriteOptions.create({ requestId: randomBytes(16) });
+}
