@@ -3,7 +3,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { Client } from '../../clients/typescript/src/index.ts';
 import { Wan } from '../../src/dev/wan.ts';
-import { openLsmEngine } from '../../src/storage/engines/lsm/lsm.ts';
+import { openLsmEngine } from '../../src/storage/engines/leveldb/leveldb.ts';
 import { RealCluster, type RealNode } from '../../test/support/clusters/real-cluster.ts';
 import { checkoutOfRelease } from '../../tools/releases.ts';
 import { compareWithEarlier, hashOf } from '../commands/earlier.ts';

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { DeferredDeletion } from './deferred-deletion.ts';
-import { openLsmEngine } from './engines/lsm/lsm.ts';
+import { openLsmEngine } from './engines/leveldb/leveldb.ts';
 
 let folder: string;
 let ticks: (() => void)[];

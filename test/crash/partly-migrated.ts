@@ -1,4 +1,4 @@
-import { openLsmEngine } from '../../src/storage/engines/lsm/lsm.ts';
+import { openLsmEngine } from '../../src/storage/engines/leveldb/leveldb.ts';
 import { RealCluster, type RealClusterOptions } from '../support/clusters/real-cluster.ts';
 
 /** Starts a cluster whose last node still uses LevelDB, as during a migration. A cluster with another engine starts as usual. */

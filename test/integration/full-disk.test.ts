@@ -3,7 +3,7 @@
 import { randomBytes } from 'node:crypto';
 import { expect, test } from 'vitest';
 import { measureSpace } from '../../src/storage/data-directory/disk-space.ts';
-import { openLsmEngine } from '../../src/storage/engines/lsm/lsm.ts';
+import { openLsmEngine } from '../../src/storage/engines/leveldb/leveldb.ts';
 import { migrateToRocksDb } from '../../src/storage/migration/migration.ts';
 import { RunDirectory } from '../campaign/run-directory.ts';
 import { smallDisk } from '../chaos/disks.ts';

@@ -7,7 +7,7 @@ import { recordKeyOf } from '../../src/core/layout/record-key.ts';
 import { systemEnv } from '../../src/env/system-env.ts';
 import { silentLogger } from '../../src/observe/log.ts';
 import { openDataStore } from '../../src/storage/data-store.ts';
-import { openLsmEngine } from '../../src/storage/engines/lsm/lsm.ts';
+import { openLsmEngine } from '../../src/storage/engines/leveldb/leveldb.ts';
 import { openEngine } from '../../src/storage/engines/open-engine.ts';
 import { SpaceReclaimer } from '../../src/storage/space-reclaimer.ts';
 import { RunDirectory } from '../campaign/run-directory.ts';

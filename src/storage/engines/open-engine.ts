@@ -10,7 +10,7 @@ import {
 import { createRocksDirectory, finishSwitch, usesRocksDb } from '../migration/library-switch.ts';
 import { openBtreeEngine } from './btree/btree.ts';
 import { loadRocksDb } from './load-rocksdb.ts';
-import { openLsmEngine } from './lsm/lsm.ts';
+import { openLsmEngine } from './leveldb/leveldb.ts';
 import { openMemoryEngine } from './memory.ts';
 
 export const openEngine: OpenEngine = async (options): Promise<StorageEngine> => {

@@ -20,7 +20,7 @@ import { join, relative } from 'node:path';
 import { beforeEach, expect, onTestFinished, test, vi } from 'vitest';
 import { checkoutOfRelease, levelDbReleases, releaseCommits } from '../../../tools/releases.ts';
 import type { OpenEngine } from '../engine.ts';
-import { openLsmEngine } from '../engines/lsm/lsm.ts';
+import { openLsmEngine } from '../engines/leveldb/leveldb.ts';
 import { openEngine } from '../engines/open-engine.ts';
 import { usesRocksDb } from './library-switch.ts';
 import { type MigrationOptions, type MigrationOutcome, migrateToRocksDb } from './migration.ts';

@@ -2,7 +2,7 @@
 
 import { assert } from '../../../src/core/assert.ts';
 import type { EngineKind, EngineOptions, OpenEngine, StorageEngine } from '../../../src/storage/engine.ts';
-import { openLsmEngine } from '../../../src/storage/engines/lsm/lsm.ts';
+import { openLsmEngine } from '../../../src/storage/engines/leveldb/leveldb.ts';
 import { openEngine } from '../../../src/storage/engines/open-engine.ts';
 
 export interface TestedEngine {

@@ -6,9 +6,9 @@
 import { readdir, readFile, rm, truncate, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { corruptError } from '../engine-failure.ts';
-import { currentManifest, isNeverOpened } from '../lsm/lsm-check.ts';
-import { readLog } from '../lsm/lsm-log.ts';
-import { Reader } from '../lsm/lsm-table.ts';
+import { currentManifest, isNeverOpened } from '../leveldb/leveldb-check.ts';
+import { readLog } from '../leveldb/leveldb-log.ts';
+import { Reader } from '../leveldb/leveldb-table.ts';
 
 /** If a manifest edit sets the oldest log that is still needed, it starts with this tag. Format: rocksdb db/version_edit.cc. */
 const logNumberTag = 2;

@@ -12,8 +12,8 @@ import { mapKeyOf } from '../../../core/bytes.ts';
 import { pathExists } from '../../data-directory/directories.ts';
 import type { EngineOperation, StaleReadRepair } from '../../engine.ts';
 import { engineError } from '../engine-failure.ts';
-import type { LsmFiles } from './lsm-check.ts';
-import { operationsIn } from './lsm-recovery.ts';
+import type { LsmFiles } from './leveldb-check.ts';
+import { operationsIn } from './leveldb-recovery.ts';
 import { findMisorderedKeys } from './misordered-keys.ts';
 
 const markerName = 'REPAIRED';

@@ -6,7 +6,7 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { ClassicLevel } from 'classic-level';
-import { Reader } from './lsm-table.ts';
+import { Reader } from './leveldb-table.ts';
 
 /** The intact batches of a write-ahead log. */
 export interface LoggedBatches {

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { ClassicLevel } from 'classic-level';
 import { afterEach, beforeEach, expect, test } from 'vitest';
-import { openLsmEngine } from './lsm.ts';
+import { openLsmEngine } from './leveldb.ts';
 
 let path: string;
 beforeEach(() => {

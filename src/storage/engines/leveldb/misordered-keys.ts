@@ -12,8 +12,8 @@ import { join } from 'node:path';
 import { compareBytes, mapKeyOf } from '../../../core/bytes.ts';
 import type { EngineOperation } from '../../engine.ts';
 import { corruptError } from '../engine-failure.ts';
-import type { LiveTable } from './lsm-manifest.ts';
-import { compareVersions, type TableEntry, tableCorruption, tableEntries } from './lsm-table.ts';
+import type { LiveTable } from './leveldb-manifest.ts';
+import { compareVersions, type TableEntry, tableCorruption, tableEntries } from './leveldb-table.ts';
 
 /**
  * Maps each affected key (`mapKeyOf`) to an operation that rewrites the key's newest version. Rejects if a

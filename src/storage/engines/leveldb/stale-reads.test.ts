@@ -11,7 +11,7 @@ import { PartitionTree } from '../../../repair/core/merkle-tree.ts';
 import { systemEnv } from '../../../env/system-env.ts';
 import { openDataStore } from '../../data-store.ts';
 import type { StorageEngine } from '../../engine.ts';
-import { openLsmEngine } from './lsm.ts';
+import { openLsmEngine } from './leveldb.ts';
 
 type Level = ClassicLevel<Uint8Array, Uint8Array>;
 

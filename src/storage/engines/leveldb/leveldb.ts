@@ -26,9 +26,9 @@ import type {
 import { type LargeValueOptions, withLargeValues } from '../../value-files/large-value-engine.ts';
 import { engineError, FailStop } from '../engine-failure.ts';
 import { withBriefSnapshot } from './brief-snapshot.ts';
-import { checkLsmFiles } from './lsm-check.ts';
-import { LsmIterator, sentinelKey } from './lsm-iterator.ts';
-import { completeRecovery } from './lsm-recovery.ts';
+import { checkLsmFiles } from './leveldb-check.ts';
+import { LsmIterator, sentinelKey } from './leveldb-iterator.ts';
+import { completeRecovery } from './leveldb-recovery.ts';
 import { applyRepair, planRepair } from './stale-read-repair.ts';
 
 /** A larger write buffer means fewer, larger tables but a longer log replay at startup (about 100 ms for 16 MiB). */

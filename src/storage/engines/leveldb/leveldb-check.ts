@@ -7,10 +7,10 @@ import { readdir, readFile, rm, stat, truncate } from 'node:fs/promises';
 import { join } from 'node:path';
 import { pathExists } from '../../data-directory/directories.ts';
 import { corruptError } from '../engine-failure.ts';
-import { readLog } from './lsm-log.ts';
-import { type LiveTable, liveFilesIn } from './lsm-manifest.ts';
-import type { LoggedBatches } from './lsm-recovery.ts';
-import { tableCorruption } from './lsm-table.ts';
+import { readLog } from './leveldb-log.ts';
+import { type LiveTable, liveFilesIn } from './leveldb-manifest.ts';
+import type { LoggedBatches } from './leveldb-recovery.ts';
+import { tableCorruption } from './leveldb-table.ts';
 
 /** The files that LevelDB will read when it opens the database. */
 export interface LsmFiles {

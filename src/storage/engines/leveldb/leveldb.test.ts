@@ -12,7 +12,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { ClassicLevel } from 'classic-level';
 import { afterEach, expect, test, vi } from 'vitest';
-import { openLsmEngine } from './lsm.ts';
+import { openLsmEngine } from './leveldb.ts';
 
 const folders: string[] = [];
 afterEach(() => {

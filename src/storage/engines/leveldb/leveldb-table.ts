@@ -5,7 +5,7 @@
 
 import { assert } from '../../../core/assert.ts';
 import { compareBytes } from '../../../core/bytes.ts';
-import { maskedCrc32c } from './lsm-log.ts';
+import { maskedCrc32c } from './leveldb-log.ts';
 import { snappyDecode } from './snappy-decode.ts';
 
 /** Identifies one write to a key. Later writes have higher sequence numbers. */

@@ -1,6 +1,6 @@
 /** Parses a LevelDB manifest, the list of edits that defines the live tables and logs. Format: db/version_edit.cc. */
 
-import { type KeyVersion, versionOf } from './lsm-table.ts';
+import { type KeyVersion, versionOf } from './leveldb-table.ts';
 
 export interface LiveTable {
   readonly number: number;
