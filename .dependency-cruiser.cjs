@@ -1,23 +1,42 @@
 /**
  * Enforces the layering shown in `docs/internals/architecture.md`:
  *
- *   main -> cli -> node -> api -> {coordinator, linearizable, replica, membership, repair, reconfiguration, scan} -> {storage, peer-link} -> env -> core
+ *   main -> cli -> tools -> node -> RPC handlers -> services -> {storage, peer-link} -> env -> core
  *
- * Only `api`, `http-api` and `node` may import `grpc-server`. Every shell folder may import `config` and `observe`. The ports may
- * also import `http2` and `tls`.
+ * Every `core` folder is pure, and any other folder may import it. Every shell folder may import `config` and `observe`. The ports
+ * may also import `http2` and `tls`.
  *
  * Each rule's comment explains how to fix a violation, and `test/fences` plants a violation of each rule. dependency-cruiser has
  * two pitfalls. Without @swc/core it can't parse TypeScript 7 and silently passes, so `tools/check.ts` counts the modules. It also
  * reports Node's built-ins without `node:`, so rules match them by dependency type.
  */
 
-const services = 'coordinator|linearizable|replica|membership|repair|reconfiguration|scan|watch';
+/** The features that run in the background or between nodes. Each may import the ones before it. */
+const services = [
+  'membership',
+  'replica',
+  'coordinator',
+  'repair',
+  'linearizable',
+  'transaction',
+  'reconfiguration',
+  'scan',
+  'watch',
+];
+
+/** The programs that commands run. They may use the CLI's client and output, but not its commands. */
+const tools = 'dev|supervisor|backup|importer|lock';
+
+const core = '^src/([^/]+/)?core/';
+/** The features that consist of RPC handlers, and the `api` folders of the others. */
+const handlers = '^src/(key-value|admin|transfer|[^/]+/api)/';
+const tests = '[.]test[.]ts$';
 
 /** Matches the non-test sources under `path`. Tests may import anything that they need. */
-const sources = (path) => ({ path, pathNot: '[.]test[.]ts$' });
+const sources = (path) => ({ path, pathNot: tests });
 
-/** Matches the sources outside the given folders. */
-const outside = (folders) => ({ path: '^src/', pathNot: `^src/(${folders})/` });
+/** Matches the sources outside the given folders and the `core` folders. */
+const outside = (folders) => ({ path: '^src/', pathNot: [`^src/(${folders})/`, core] });
 
 const packages = ['npm', 'npm-dev', 'npm-optional', 'npm-peer', 'npm-no-pkg', 'npm-unknown'];
 
@@ -27,22 +46,29 @@ module.exports = {
       name: 'core-does-no-io',
       severity: 'error',
       comment: 'core performs no I/O: pass the effect in from the shell',
-      from: sources('^src/core/'),
+      from: sources(core),
       to: { dependencyTypes: ['core'] },
     },
     {
       name: 'core-imports-no-package',
       severity: 'error',
       comment: 'core cannot import packages: pass the function in from the shell, like the hash of the ring',
-      from: sources('^src/core/'),
+      from: sources(core),
       to: { dependencyTypes: packages },
     },
     {
       name: 'core-knows-no-shell',
       severity: 'error',
       comment: 'core cannot import the shell: declare an interface in core, and implement it in the shell',
-      from: sources('^src/core/'),
+      from: sources(core),
       to: outside('core'),
+    },
+    {
+      name: 'shared-core-knows-no-feature',
+      severity: 'error',
+      comment: 'src/core holds what features share, and cannot import a feature: move the shared code to src/core',
+      from: sources('^src/core/'),
+      to: { path: '^src/[^/]+/core/' },
     },
     {
       name: 'env-stands-on-core',
@@ -83,7 +109,7 @@ module.exports = {
       name: 'access-stands-on-config',
       severity: 'error',
       comment: 'access authenticates and authorizes callers, and cannot import ports or messages',
-      from: sources('^src/access/'),
+      from: { path: '^src/access/', pathNot: [handlers, tests] },
       to: outside('access|config|observe|env|core'),
     },
     {
@@ -96,7 +122,7 @@ module.exports = {
     {
       name: 'grpc-server-stands-on-env',
       severity: 'error',
-      comment: 'grpc-server only transports client messages: api supplies the handlers through an interface',
+      comment: 'grpc-server only transports client messages: features supply the handlers through an interface',
       from: sources('^src/grpc-server/'),
       to: outside('grpc-server|http2|tls|gen|config|observe|env|core'),
     },
@@ -124,38 +150,33 @@ module.exports = {
       to: outside('peer-link|http2|tls|gen|config|observe|env|core'),
     },
     {
-      name: 'only-api-and-node-know-the-grpc-server',
+      name: 'services-know-no-grpc-server',
       severity: 'error',
-      comment: 'api converts client messages to internal types: pass those types on, not the messages',
-      from: {
-        path: '^src/',
-        pathNot: '^src/(grpc-server|http-api|api|node|cli)/|^src/main[.]ts$|[.]test[.]ts$',
-      },
+      comment: 'RPC handlers convert client messages to internal types: pass those types on, not the messages',
+      from: { path: `^src/(${services.join('|')})/`, pathNot: [handlers, tests] },
       to: { path: '^src/grpc-server/' },
     },
     {
-      name: 'nobody-below-imports-api',
+      name: 'services-know-no-handlers',
       severity: 'error',
-      comment:
-        'api calls the services, not the reverse: declare the interface that you need, and let node/ pass it in',
-      from: { path: '^src/', pathNot: '^src/(api|node|cli)/|^src/main[.]ts$|[.]test[.]ts$' },
-      to: { path: '^src/api/' },
+      comment: 'RPC handlers call the services, not the reverse: take a callback, and let node/ pass it in',
+      from: { path: `^src/(${services.join('|')})/`, pathNot: [handlers, tests] },
+      to: { path: handlers, pathNot: core },
     },
     {
       name: 'gen-stands-alone',
       severity: 'error',
       comment: 'src/gen is generated from proto/ and must not be edited',
       from: { path: '^src/gen/' },
-      to: outside('gen'),
+      to: { path: '^src/', pathNot: '^src/gen/' },
     },
-    {
-      name: 'services-do-not-meet',
+    ...services.slice(0, -1).map((service, at) => ({
+      name: 'services-keep-their-order',
       severity: 'error',
-      comment:
-        'node/ wires the services together: declare the interface that you need, and let node/ pass it in',
-      from: sources(`^src/(${services})/`),
-      to: { path: `^src/(${services})/`, pathNot: '^src/$1/' },
-    },
+      comment: `a service may import only those before it (${services.join(', ')}): take a callback, and let node/ pass it in`,
+      from: { path: `^src/${service}/`, pathNot: [handlers, tests] },
+      to: { path: `^src/(${services.slice(at + 1).join('|')})/`, pathNot: core },
+    })),
     {
       name: 'hints-know-no-trees',
       severity: 'error',
@@ -175,16 +196,23 @@ module.exports = {
     {
       name: 'nobody-imports-node',
       severity: 'error',
-      comment: 'node/ is the composition root: only the CLI may create nodes',
-      from: { path: '^src/', pathNot: '^src/(node/|cli/|main[.]ts$)|[.]test[.]ts$' },
+      comment: 'node/ is the composition root: only the CLI and the development cluster may create nodes',
+      from: { path: '^src/', pathNot: ['^src/(node/|cli/|dev/|main[.]ts$)', tests] },
       to: { path: '^src/node/' },
     },
     {
       name: 'nobody-imports-cli',
       severity: 'error',
-      comment: 'the CLI is the outermost layer: move shared code to a lower layer',
-      from: { path: '^src/', pathNot: '^src/(cli/|main[.]ts$)|[.]test[.]ts$' },
-      to: { path: '^src/(cli/|main[.]ts$)' },
+      comment: 'the CLI and its tools are the outermost layer: move shared code to a lower layer',
+      from: { path: '^src/', pathNot: [`^src/(cli|${tools})/|^src/main[.]ts$`, tests] },
+      to: { path: `^src/(cli|${tools})/|^src/main[.]ts$` },
+    },
+    {
+      name: 'tools-know-no-commands',
+      severity: 'error',
+      comment: 'commands parse and print, and call the tools: move the code that both need out of the command',
+      from: sources(`^src/(${tools})/`),
+      to: { path: '^src/cli/(commands|program)' },
     },
     {
       name: 'sources-import-no-tests',

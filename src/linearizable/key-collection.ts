@@ -14,7 +14,7 @@ import type { AskedKey } from './core/owner-query.ts';
 import { type BlockedRequest, type ServedRequest, serveRequest } from './core/serve-request.ts';
 import type { Env } from '../env/env.ts';
 import { drainTimeoutMs, type Leaders } from './leaders.ts';
-import type { BlockedRequests } from '../transaction/blocked-requests.ts';
+import type { KeyLocks } from './key-locks.ts';
 import type { VotingOwners } from './voting-owners.ts';
 
 export interface KeyCollectionDependencies {
@@ -22,7 +22,7 @@ export interface KeyCollectionDependencies {
   readonly self: NodeId;
   readonly owners: Pick<VotingOwners, 'replicasOf'>;
   readonly leaders: Leaders;
-  readonly blocked: Pick<BlockedRequests, 'serve'>;
+  readonly blocked: Pick<KeyLocks, 'serve'>;
   readonly layout: Pick<ClusterLayout, 'step'>;
 }
 

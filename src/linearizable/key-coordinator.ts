@@ -56,14 +56,14 @@ import { type LeaderRoute, LeaderRoutes } from './leader-routes.ts';
 import type { Leaders } from './leaders.ts';
 import type { PartitionLeadParts, RequestProgress } from './partition-lead.ts';
 import { type QuorumReadParts, readQuorum } from './quorum-read.ts';
-import type { BlockedRequests } from '../transaction/blocked-requests.ts';
+import type { KeyLocks } from './key-locks.ts';
 
 export interface KeyCoordinatorDependencies extends QuorumReadParts {
   readonly env: Env;
   readonly hash64: Hash64;
   readonly partitions: number;
   readonly leaders: Leaders;
-  readonly blocked: Pick<BlockedRequests, 'serve' | 'updateHolds' | 'isHeld'>;
+  readonly blocked: KeyLocks;
   readonly records: Pick<PartitionLeadParts['records'], 'ageMs'>;
 }
 

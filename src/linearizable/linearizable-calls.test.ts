@@ -12,8 +12,7 @@ const never = (): never => expect.unreachable();
 function handlers(records: OwnRecords, isCopying: boolean): LinearizableCalls {
   return linearizableHandlers({
     leaders: { of: () => expect.unreachable() },
-    steps: { serve: never },
-    planOf: never,
+    serveStep: never,
     env: new FakeEnv(),
     layout: { partitions: 8, classNumbers: [stableOwnerClass(3)], bucketOf: () => putOperation.bucket },
     records,

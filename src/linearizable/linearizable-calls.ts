@@ -27,10 +27,9 @@ import type { ReplyBody } from '../peer-link/peer-calls.ts';
 import type { PeerCallHandlers } from '../peer-link/served-calls.ts';
 import type { KeyCoordinator } from './key-coordinator.ts';
 import type { KeyMaintenance } from './key-maintenance.ts';
-import type { PassedOn } from './key-operation.ts';
+import type { KeyOperation, PassedOn } from './key-operation.ts';
 import type { Leaders } from './leaders.ts';
 import { leaderOf } from './peer-owner.ts';
-import type { KeyPlan, KeySteps } from '../transaction/key-steps.ts';
 
 export interface LinearizableCallsDependencies {
   readonly env: Pick<Env, 'clock'>;
@@ -43,9 +42,11 @@ export interface LinearizableCallsDependencies {
   readonly keyCoordinator: Pick<KeyCoordinator, 'keyOf' | 'relayTargetOf'>;
   readonly keyMaintenance: Pick<KeyMaintenance, 'lead'>;
   readonly leaders: Pick<Leaders, 'of'>;
-  readonly steps: Pick<KeySteps, 'serve'>;
-  /** Decodes `LockKey.plan`. */
-  readonly planOf: (bytes: Uint8Array) => KeyPlan;
+  /** Executes a transaction's encoded `KeyStep`. See `KeySteps.serve`. */
+  readonly serveStep: (
+    target: Pick<KeyOperation, 'bucket' | 'deadlineMs' | 'span' | 'recordKey' | 'passedOn'>,
+    step: Uint8Array,
+  ) => Promise<Uint8Array>;
   /** See `KeyValueService.executeOperation`. */
   readonly executeOperation: (
     bytes: Uint8Array,
@@ -115,7 +116,7 @@ export function linearizableHandlers(deps: LinearizableCallsDependencies): Linea
         const recordKey = new Uint8Array(call.key);
         // Leave time for the result to reach the sender before its timeout.
         const scope = { bucket: bucketOf(recordKey), deadlineMs: deadlineMs - timeoutMs * 0.05, span };
-        return led(await deps.steps.serve({ ...scope, recordKey, passedOn }, operation, deps.planOf));
+        return led(await deps.serveStep({ ...scope, recordKey, passedOn }, operation));
       } catch (error) {
         if (!(error instanceof NotLeadingError)) throw error;
         return notLed(error.leader);

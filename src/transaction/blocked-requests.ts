@@ -17,6 +17,7 @@ import type { Env, Timer } from '../env/env.ts';
 import { nameOf } from '../env/key-name.ts';
 import type { LinearizableMetrics } from '../observe/linearizable-metrics.ts';
 import { endAfter } from '../observe/tracing/span.ts';
+import type { KeyLocks } from '../linearizable/key-locks.ts';
 import type { KeyOperation } from '../linearizable/key-operation.ts';
 import type { PartitionRegions } from '../linearizable/partition-regions.ts';
 import type { KeySteps, StepScope } from './key-steps.ts';
@@ -50,7 +51,7 @@ const confirmation: KeyRequest = {
   step: { kind: 'resolve', attempt: undefined, apply: () => undefined },
 };
 
-export class BlockedRequests implements BackgroundService {
+export class BlockedRequests implements BackgroundService, KeyLocks {
   readonly #deps: BlockedRequestsDependencies;
   readonly #tasks: TaskGroup;
   readonly #waiters = new Map<string, Set<Waiter>>();
@@ -68,7 +69,6 @@ export class BlockedRequests implements BackgroundService {
     void this.#tasks.stop();
   }
 
-  /** Calls `run` until the request is no longer blocked. Rejects with OperationError if the key's lease can't be read. */
   async serve(
     scope: StepScope,
     key: AskedKey,
@@ -117,7 +117,6 @@ export class BlockedRequests implements BackgroundService {
     return notSent;
   }
 
-  /** Adds or removes a reader's hold if the step asks for that. */
   updateHolds(key: AskedKey, { request: { step }, holdsKey }: KeyOperation): void {
     const { env, regions } = this.#deps;
     if (step?.attempt === undefined) return;
@@ -131,7 +130,6 @@ export class BlockedRequests implements BackgroundService {
     }
   }
 
-  /** Returns true if the request must wait for a reader. */
   isHeld({ recordKey }: AskedKey, request: KeyRequest): boolean {
     if (this.#holds.isEmpty) return false;
     return this.#holds.delays(nameOf(recordKey), request, this.#deps.env.clock.monotonicMs());

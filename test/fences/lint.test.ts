@@ -38,7 +38,7 @@ const plantings: readonly { readonly rule: string; readonly file: string; readon
   },
   {
     rule: 'lint/style/noRestrictedImports',
-    file: 'src/core/b2.ts',
+    file: 'src/watch/core/b2.ts',
     text: `import { z } from 'zod';\n\nexport const use: unknown = z;\n`,
   },
   {
@@ -119,9 +119,9 @@ describe('planted', () => {
     expect(found).toContain(`${rule} ${file}`);
   });
 
-  test('the same expressions are allowed in env, cli and tests', async () => {
+  test('the same expressions are allowed in env, the CLI, its tools and tests', async () => {
     const allowed: Record<string, string> = {};
-    for (const folder of ['env', 'cli']) {
+    for (const folder of ['env', 'cli', 'backup']) {
       allowed[`src/${folder}/x.ts`] =
         `export const use: unknown = [Date.now(), Math.random(), performance.now()];\n`;
     }
@@ -145,6 +145,12 @@ test.each([
   const { exitCode, output } = await runCommand('tsc', ['-p', 'src/core'], { folder: tree.folder });
   expect(exitCode).not.toBe(0);
   expect(output).toMatch(new RegExp(`^src/core/p[.]ts.*Cannot find name '${name}'`, 'm'));
+});
+
+test("a feature's core has no ambient names either", async () => {
+  await using tree = await plant({ ...lawful, 'src/watch/core/p.ts': 'export const use: unknown = Buffer;\n' });
+  const { output } = await runCommand('tsc', ['-p', 'src/core'], { folder: tree.folder });
+  expect(output).toMatch(/^src\/watch\/core\/p[.]ts.*Cannot find name 'Buffer'/m);
 });
 
 test('a valid core compiles', async () => {

@@ -66,18 +66,21 @@ export async function read(): Promise<unknown> {
   'src/repair/hints/hints.ts': `import { engine } from '../../storage/engine.ts';\n\nexport const hints: unknown = engine;\n`,
   'src/repair/anti-entropy/trees.ts': `import { engine } from '../../storage/engine.ts';\n\nexport const trees: unknown = engine;\n`,
   'src/repair/tombstones/judge.ts': `import { trees } from '../anti-entropy/trees.ts';\n\nexport const judge: unknown = trees;\n`,
-  'src/api/get.ts': `import { read } from '../coordinator/reader.ts';
+  'src/key-value/get.ts': `import { read } from '../coordinator/reader.ts';
 import { server } from '../grpc-server/server.ts';
 
 export const get: unknown = [read, server];
 `,
-  'src/node/node.ts': `import { get } from '../api/get.ts';
+  'src/watch/core/log.ts': `import { tally } from '../../core/tally.ts';\n\nexport const log: number = tally;\n`,
+  'src/watch/feed.ts': `import { replica } from '../replica/replica.ts';\nimport { log } from './core/log.ts';\n\nexport const feed: unknown = [replica, log];\n`,
+  'src/watch/api/service.ts': `import { server } from '../../grpc-server/server.ts';\nimport { feed } from '../feed.ts';\n\nexport const service: unknown = [server, feed];\n`,
+  'src/node/node.ts': `import { get } from '../key-value/get.ts';
 import { replica } from '../replica/replica.ts';
 
 export const node: unknown = [get, replica];
 `,
-  'src/cli/serve.ts': `import { node } from '../node/node.ts';\n\nexport const serve: unknown = [node, Date.now()];\n`,
-  'src/main.ts': `import { serve } from './cli/serve.ts';\n\nexport const main: unknown = serve;\n`,
+  'src/cli/commands/serve.ts': `import { node } from '../../node/node.ts';\n\nexport const serve: unknown = [node, Date.now()];\n`,
+  'src/main.ts': `import { serve } from './cli/commands/serve.ts';\n\nexport const main: unknown = serve;\n`,
 };
 
 /** Writes `sources` and the configuration to a temporary folder, which is removed on disposal. */

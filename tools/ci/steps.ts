@@ -1,5 +1,8 @@
 /** The steps of CI. The release run includes all of them, and the gate includes those that have a `gate` field. */
 
+import { globSync } from 'node:fs';
+import { root } from '../command.ts';
+
 /** Phases run one after another, so that no compiler or simulator slows down the gate's real clusters. */
 export const phases = ['install', 'check', 'quick', 'clients', 'clusters', 'benchmark'] as const;
 export type Phase = (typeof phases)[number];
@@ -17,6 +20,8 @@ export interface Step {
   /** The gate runs the step either always, or if a file has changed whose path starts with one of these prefixes. */
   readonly gate?: 'always' | readonly string[] | undefined;
 }
+
+const coreFolders: readonly string[] = globSync('src/{core,*/core}', { cwd: root }).map((folder) => `${folder}/`);
 
 /** The static checks and the quick tests already cover the TypeScript client. */
 const otherClients: readonly string[] = ['rust', 'java', 'go', 'python'];
@@ -137,10 +142,10 @@ export const testGroups: readonly TestGroup[] = [
   {
     name: 'lock-command',
     paths: ['src/cli/commands/lock.test.ts', 'src/lock/'],
-    gate: ['src/cli/', 'clients/typescript/src/'],
+    gate: ['src/cli/', 'src/lock/', 'clients/typescript/src/'],
   },
-  { name: 'dev-cluster', paths: integration('dev-restart'), gate: ['src/dev/'] },
-  { name: 'core', paths: ['test/model/', 'test/property/'], phase: 'check', gate: ['src/core/'] },
+  { name: 'dev-cluster', paths: integration('dev-restart'), gate: ['src/dev/', 'src/supervisor/'] },
+  { name: 'core', paths: ['test/model/', 'test/property/'], phase: 'check', gate: coreFolders },
   {
     name: 'test-tools',
     paths: ['test/fences/', 'test/workload/', 'test/simulation/tool/'],

@@ -9,7 +9,7 @@ import { systemEnv } from '../../env/system-env.ts';
 import type { Node as NodeType } from '../../node/node.ts';
 import type { NodeOverrides } from '../../node/node-overrides.ts';
 import type { Logger } from '../../observe/log.ts';
-import { SERVER_EXIT } from '../exit-code.ts';
+import { exitCodeOf, SERVER_EXIT } from '../exit-code.ts';
 import type { Terminal } from '../output/terminal.ts';
 import type { CommandContext } from '../run-command.ts';
 import { freeMemoryReader } from '../server/available-memory.ts';
@@ -281,26 +281,6 @@ async function stopNode(
   } finally {
     clearTimeout(tooLong);
   }
-}
-
-const CAUSES_MAX = 10;
-
-/** Chooses the exit code by searching the chain of causes for an error that an operator can act on. */
-export function exitCodeOf(error: Error): number {
-  let at: unknown = error;
-  for (let depth = 0; depth < CAUSES_MAX && at instanceof Error; depth++) {
-    const code = (at as NodeJS.ErrnoException).code;
-    if (at.name === 'ConfigError' || at.name === 'JoinError') return SERVER_EXIT.usage;
-    if (at.name === 'EngineError' || at.name === 'IdentityError') return SERVER_EXIT.storage;
-    if (code === 'EADDRINUSE' || code === 'EADDRNOTAVAIL' || code === 'address-unavailable')
-      return SERVER_EXIT.portInUse;
-    if (at.message.includes('EADDRINUSE')) return SERVER_EXIT.portInUse;
-    // `listen` fails this way for privileged ports (below 1024).
-    if (code === 'EACCES' && (at as NodeJS.ErrnoException).syscall === 'listen') return SERVER_EXIT.portInUse;
-    if (code === 'ENOSPC' || code === 'EROFS' || code === 'EIO') return SERVER_EXIT.storage;
-    at = at.cause;
-  }
-  return SERVER_EXIT.failed;
 }
 
 /** Logs the stack trace only for bugs or at debug level. For an error that an operator can act on, the message is enough. */

@@ -6,7 +6,8 @@ import { conflictDocument, hasConflictMarkers, unionOfLines } from '../../core/m
 import { Version } from '../../gen/kindred/v1/types.ts';
 import { DEFAULT_ENDPOINT, parseEndpoints } from '../client/client.ts';
 import { LatencyHistogram } from '../client/load-run.ts';
-import { exitCodeOf, startAdvice } from '../commands/server.ts';
+import { startAdvice } from '../commands/server.ts';
+import { exitCodeOf } from '../exit-code.ts';
 import { lineFormatter } from '../../dev/merged-log.ts';
 import { busyPorts, planPorts } from '../../supervisor/port-plan.ts';
 import { largestOf, latestOf, oldestFirst } from '../merge-versions.ts';

@@ -9,8 +9,7 @@ import { systemEnv } from '../../env/system-env.ts';
 import { startServer } from '../../grpc-server/server.ts';
 import { Node } from '../../node/node.ts';
 import { createLogger } from '../../observe/log.ts';
-import { exitCodeOf } from '../../cli/commands/server.ts';
-import { SERVER_EXIT } from '../../cli/exit-code.ts';
+import { exitCodeOf, SERVER_EXIT } from '../../cli/exit-code.ts';
 import { openServingOutput } from '../../cli/server/serving-output.ts';
 import { surviveBrokenConnections } from '../../cli/server/uncaught-errors.ts';
 

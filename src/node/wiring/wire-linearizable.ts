@@ -145,5 +145,13 @@ export function linearizableCalls(
   { executeOperation, planOf }: Pick<KeyValueService, 'executeOperation' | 'planOf'>,
 ): LinearizableCalls {
   const { replicaId } = store.identity;
-  return linearizableHandlers({ ...parts, env, layout, records, store: replicaId, executeOperation, planOf });
+  return linearizableHandlers({
+    ...parts,
+    env,
+    layout,
+    records,
+    store: replicaId,
+    executeOperation,
+    serveStep: (target, step) => parts.steps.serve(target, step, planOf),
+  });
 }
