@@ -9,7 +9,7 @@ import { connect } from 'node:net';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { NodePorts } from './port-plan.ts';
-import type { DiskMessage } from '../dev/slow-disk.ts';
+import type { DiskMessage } from './slow-disk.ts';
 
 export interface DevNode extends NodePorts {
   /** Arguments after `main.ts`. */

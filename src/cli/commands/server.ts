@@ -152,7 +152,7 @@ async function runNode(
       {
         ...overrides,
         ...links,
-        ...(links.wrapNetwork && { openEngine: (await import('../../dev/slow-disk.ts')).openSlowableEngine }),
+        ...(links.wrapNetwork && { openEngine: (await import('../../supervisor/slow-disk.ts')).openSlowableEngine }),
         log,
         tracer: tracing?.tracer,
         migrationSignal: migration.signal,
