@@ -66,7 +66,8 @@ module.exports = {
     {
       name: 'shared-core-knows-no-feature',
       severity: 'error',
-      comment: 'src/core holds what features share, and cannot import a feature: move the shared code to src/core',
+      comment:
+        'src/core holds what features share, and cannot import a feature: move the shared code to src/core',
       from: sources('^src/core/'),
       to: { path: '^src/[^/]+/core/' },
     },
@@ -122,7 +123,8 @@ module.exports = {
     {
       name: 'grpc-server-stands-on-env',
       severity: 'error',
-      comment: 'grpc-server only transports client messages: features supply the handlers through an interface',
+      comment:
+        'grpc-server only transports client messages: features supply the handlers through an interface',
       from: sources('^src/grpc-server/'),
       to: outside('grpc-server|http2|tls|gen|config|observe|env|core'),
     },
@@ -152,7 +154,8 @@ module.exports = {
     {
       name: 'services-know-no-grpc-server',
       severity: 'error',
-      comment: 'RPC handlers convert client messages to internal types: pass those types on, not the messages',
+      comment:
+        'RPC handlers convert client messages to internal types: pass those types on, not the messages',
       from: { path: `^src/(${services.join('|')})/`, pathNot: [handlers, tests] },
       to: { path: '^src/grpc-server/' },
     },
@@ -210,7 +213,8 @@ module.exports = {
     {
       name: 'tools-know-no-commands',
       severity: 'error',
-      comment: 'commands parse and print, and call the tools: move the code that both need out of the command',
+      comment:
+        'commands parse and print, and call the tools: move the code that both need out of the command',
       from: sources(`^src/(${tools})/`),
       to: { path: '^src/cli/(commands|program)' },
     },

@@ -4,11 +4,11 @@ import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { clientsOf, failureOf, startClientPort } from '../../test/support/grpc/client-port.ts';
 import { newToken } from '../cli/new-token.ts';
 import type { AccessPolicy, AccessToken, Identity } from '../core/cluster-map/access-policy.ts';
-import type { CallerRights, PresentedCredentials } from './core/caller-rights.ts';
-import type { VerifiedToken } from './core/identify-caller.ts';
 import { callerOf } from '../tls/core/caller.ts';
 import { AccessControl, type AccessControlDependencies } from './access-control.ts';
 import type { RejectedAccess } from './access-observer.ts';
+import type { CallerRights, PresentedCredentials } from './core/caller-rights.ts';
+import type { VerifiedToken } from './core/identify-caller.ts';
 
 const identity = (name: string, more: Partial<Identity> = {}): Identity => ({
   name,

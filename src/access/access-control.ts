@@ -7,6 +7,11 @@ import {
   type Grant,
   type Quota,
 } from '../core/cluster-map/access-policy.ts';
+import type { Failure } from '../core/failure.ts';
+import { permissionText, type Target, type Verb } from '../core/permission.ts';
+import type { Clock } from '../env/env.ts';
+import type { AccessObserver } from './access-observer.ts';
+import { isToken, tokenIdOf } from './bearer-token.ts';
 import { AccessTable } from './core/access-table.ts';
 import type { CallerDescription, CallerRights, PresentedCredentials } from './core/caller-rights.ts';
 import {
@@ -17,11 +22,6 @@ import {
   rejectionOfUnknown,
   type VerifiedToken,
 } from './core/identify-caller.ts';
-import { permissionText, type Target, type Verb } from '../core/permission.ts';
-import type { Failure } from '../core/failure.ts';
-import type { Clock } from '../env/env.ts';
-import type { AccessObserver } from './access-observer.ts';
-import { isToken, tokenIdOf } from './bearer-token.ts';
 import type { JwtVerifier } from './jwt-verifier.ts';
 import { Quotas } from './quotas.ts';
 

@@ -10,8 +10,8 @@ import { type CryptoKey, exportJWK, generateKeyPair, type JWTPayload, SignJWT } 
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { TestAuthority } from '../../test/support/tls/test-authority.ts';
-import type { VerifiedToken } from './core/identify-caller.ts';
 import { silentLogger } from '../observe/log.ts';
+import type { VerifiedToken } from './core/identify-caller.ts';
 import { JwtVerifier } from './jwt-verifier.ts';
 
 interface Pair {

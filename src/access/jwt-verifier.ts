@@ -6,9 +6,9 @@
 import { hash } from 'node:crypto';
 import { decodeProtectedHeader, errors, type JWTPayload, type JWTVerifyOptions, jwtVerify } from 'jose';
 import type { JwtConfig } from '../config/config.ts';
-import type { VerifiedToken } from './core/identify-caller.ts';
 import type { BackgroundService } from '../env/background-service.ts';
 import type { Clock } from '../env/env.ts';
+import type { VerifiedToken } from './core/identify-caller.ts';
 import { KeySet, type KeySetDependencies } from './key-set.ts';
 
 const algorithms = 'RS256 RS384 RS512 PS256 PS384 PS512 ES256 ES384 ES512 EdDSA Ed25519'.split(' ');

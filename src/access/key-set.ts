@@ -8,9 +8,9 @@ import { createLocalJWKSet, errors, type JSONWebKeySet, type JWK, type JWTVerify
 import { isUrl } from '../config/host.ts';
 import { decodeTextFile } from '../config/text-file.ts';
 import type { Alarm } from '../core/alarm.ts';
-import { certificateProblem } from '../tls/core/certificate-problem.ts';
 import type { Env, Timer } from '../env/env.ts';
 import type { Logger } from '../observe/log.ts';
+import { certificateProblem } from '../tls/core/certificate-problem.ts';
 
 /** The reload interval, which is roughly how long a revoked key is still accepted. */
 const refreshMs = 300_000;

@@ -4,7 +4,6 @@ import { parse } from 'yaml';
 import { asWritten, settingsOf } from '../config/config.ts';
 import { ConfigError } from '../config/config-error.ts';
 import { parseConfig } from '../config/parse-config.ts';
-import { type BucketSettings, copiesProblem } from '../reconfiguration/core/change-bucket.ts';
 import {
   type ClusterMap,
   hasRegions,
@@ -12,11 +11,12 @@ import {
   membersOf,
   targetOf,
 } from '../core/cluster-map/cluster-map.ts';
-import { firstRegionOf } from '../reconfiguration/core/region-copies.ts';
 import { invalid, OperationError } from '../core/failure.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { parseRegionCopies } from '../core/layout/regions.ts';
 import { checkBucketName } from '../key-value/named-key.ts';
+import { type BucketSettings, copiesProblem } from '../reconfiguration/core/change-bucket.ts';
+import { firstRegionOf } from '../reconfiguration/core/region-copies.ts';
 
 type Settings = Readonly<Record<string, string>>;
 /** Settings in the form that a configuration file uses. */

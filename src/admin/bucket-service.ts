@@ -1,7 +1,7 @@
-import { onAnything } from '../core/permission.ts';
 import { grouped, invalid } from '../core/failure.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { leaderRegionOf } from '../core/layout/regions.ts';
+import { onAnything } from '../core/permission.ts';
 import {
   BucketServiceDefinition,
   ConflictPolicy,

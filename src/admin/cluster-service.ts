@@ -2,17 +2,15 @@
 
 import type { ClusterLayout } from '../config/cluster-layout.ts';
 import { asWritten, settingsOf } from '../config/config.ts';
-import { onBucket, onCluster } from '../core/permission.ts';
 import {
   type ChangeStep,
   type ClusterMap,
   hasRegions,
   type MapMember,
 } from '../core/cluster-map/cluster-map.ts';
-import { regionLosses } from '../reconfiguration/core/region-loss.ts';
 import { invalid } from '../core/failure.ts';
 import { nodeId } from '../core/identity.ts';
-import { revisionFloor } from '../linearizable/core/revision-floor.ts';
+import { onBucket, onCluster } from '../core/permission.ts';
 import {
   type BucketCopies,
   type ClusterChange,
@@ -26,12 +24,14 @@ import {
 } from '../gen/kindred/v1/cluster.ts';
 import { durationOfMs } from '../grpc-server/protobuf-time.ts';
 import { type Call, type Service, service } from '../grpc-server/service.ts';
+import { namedBucket } from '../key-value/named-key.ts';
+import { revisionFloor } from '../linearizable/core/revision-floor.ts';
 import type {
   Administration,
   MemberStatus,
   ObservedChange,
 } from '../reconfiguration/admin/administration.ts';
-import { namedBucket } from '../key-value/named-key.ts';
+import { regionLosses } from '../reconfiguration/core/region-loss.ts';
 import { accepted } from './accepted-change.ts';
 import { type MessageSizeLimits, newBucket, newSettings } from './bucket-changes.ts';
 import { bucketCopies, changeSpecOf, planMessage } from './plan-messages.ts';

@@ -2,7 +2,6 @@
 
 import { status } from '@grpc/grpc-js';
 import type { Coordination, ReplicaView } from '../coordinator/operation.ts';
-import { keyTarget, onBucketOrAll, onCluster, onKey } from '../core/permission.ts';
 import type { Alarm } from '../core/alarm.ts';
 import { dotText, type VectorClock } from '../core/causality/clocks.ts';
 import { distinctVersions, hasLiveState, isLive, type VersionedRecord } from '../core/causality/record.ts';
@@ -11,6 +10,7 @@ import type { NodeId } from '../core/identity.ts';
 import { stableClassOf } from '../core/layout/owner-class.ts';
 import { splitRecordKey } from '../core/layout/record-key.ts';
 import { partitionOf, tokenOf } from '../core/layout/token.ts';
+import { keyTarget, onBucketOrAll, onCluster, onKey } from '../core/permission.ts';
 import type { HotName, HotSpots } from '../core/traffic/hot-spots.ts';
 import type { Env } from '../env/env.ts';
 import {

@@ -1,11 +1,5 @@
 import { expect, test } from 'vitest';
-import {
-  GetResponse,
-  PutRequest,
-  PutResponse,
-  UpdateRequest,
-  UpdateResponse,
-} from '../gen/kindred/v1/kv.ts';
+import { GetResponse, PutRequest, PutResponse, UpdateRequest, UpdateResponse } from '../gen/kindred/v1/kv.ts';
 import { movedBytes } from './moved-bytes.ts';
 
 const key = { key: Buffer.from('key') };

@@ -1,10 +1,10 @@
 /** OperationService: starts, monitors and cancels long-running repairs, range deletions and barriers. */
 
 import { status } from '@grpc/grpc-js';
-import { onBucketOrAll, onCluster, type Permission, rangeTarget } from '../core/permission.ts';
 import { invalid, OperationError } from '../core/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
+import { onBucketOrAll, onCluster, type Permission, rangeTarget } from '../core/permission.ts';
 import { sleep } from '../env/async.ts';
 import type { Env } from '../env/env.ts';
 import {
@@ -18,6 +18,7 @@ import {
 import { ErrorReason, type ItemStatus, WriteOutcome } from '../gen/kindred/v1/types.ts';
 import { timestampOf } from '../grpc-server/protobuf-time.ts';
 import { type Service, type StreamingCall, service } from '../grpc-server/service.ts';
+import { namedBucket } from '../key-value/named-key.ts';
 import type {
   OperationScope,
   OperationState,
@@ -28,7 +29,6 @@ import type {
 } from '../repair/operations.ts';
 import { type BarrierDependencies, barrierProblem, runBarrier } from '../repair/regions/barrier.ts';
 import { type RepairDependencies, runRepair } from '../repair/repair-operation.ts';
-import { namedBucket } from '../key-value/named-key.ts';
 import { type DeleteRangeDependencies, deleteRange, deleteRangeOf } from '../scan/api/delete-range.ts';
 
 export interface OperationServiceDependencies {

@@ -1,18 +1,14 @@
 /** Converts between membership plans and their messages in cluster.proto. */
 
 import type { Arrangement } from '../core/cluster-map/cluster-map.ts';
-import { majorityLevels } from '../reconfiguration/core/region-plan.ts';
 import { invalid } from '../core/failure.ts';
 import { nodeId } from '../core/identity.ts';
 import { replicationText } from '../core/layout/regions.ts';
-import type {
-  BucketCopies,
-  PlanChangeRequest,
-  ChangePlan as WirePlan,
-} from '../gen/kindred/v1/cluster.ts';
+import type { BucketCopies, PlanChangeRequest, ChangePlan as WirePlan } from '../gen/kindred/v1/cluster.ts';
 import { ConsistencyLevel } from '../gen/kindred/v1/types.ts';
-import type { ChangePlan, ChangeSpec } from '../reconfiguration/admin/administration.ts';
 import { levelMessage } from '../key-value/request-options.ts';
+import type { ChangePlan, ChangeSpec } from '../reconfiguration/admin/administration.ts';
+import { majorityLevels } from '../reconfiguration/core/region-plan.ts';
 
 /**
  * Converts a request to a `ChangeSpec`. Empty region fields are omitted, so that all releases compute the

@@ -12,8 +12,8 @@ import {
 import type { ReplicaView } from '../coordinator/operation.ts';
 import type { Version, VersionedRecord } from '../core/causality/record.ts';
 import { nodeId, replicaId } from '../core/identity.ts';
-import { explain } from './diagnostic-service.ts';
 import { encodeValue } from '../key-value/stored-value.ts';
+import { explain } from './diagnostic-service.ts';
 
 let port: ClientPort;
 let clients: Clients;

@@ -1,6 +1,5 @@
 /** TopologyService: reports this node's view of the cluster's nodes and key placement. */
 
-import { onAnything, onKey } from '../core/permission.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { type Layout, type LayoutMember, ringNameOf } from '../core/layout/layout.ts';
@@ -15,6 +14,7 @@ import {
   tokenOf,
   tokenText,
 } from '../core/layout/token.ts';
+import { onAnything, onKey } from '../core/permission.ts';
 import type { SlowCause } from '../core/slowness.ts';
 import { sleep } from '../env/async.ts';
 import type { Timers } from '../env/env.ts';

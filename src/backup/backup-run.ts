@@ -2,13 +2,13 @@
 
 import { mkdir, readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { AccessServiceDefinition, GetAccessResponse } from '../gen/kindred/v1/access.ts';
-import { ClusterServiceDefinition } from '../gen/kindred/v1/cluster.ts';
-import { TopologyServiceDefinition } from '../gen/kindred/v1/topology.ts';
 import type { ClusterClient } from '../cli/client/client.ts';
 import { CallFailure } from '../cli/client/failure.ts';
 import { UsageError } from '../cli/output/terminal.ts';
 import { isWorkDirectory, WorkDirectory } from '../cli/work-directory.ts';
+import { AccessServiceDefinition, GetAccessResponse } from '../gen/kindred/v1/access.ts';
+import { ClusterServiceDefinition } from '../gen/kindred/v1/cluster.ts';
+import { TopologyServiceDefinition } from '../gen/kindred/v1/topology.ts';
 import {
   type BackupBucket,
   type BackupFile,

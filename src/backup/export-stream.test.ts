@@ -3,8 +3,8 @@
 import { type AddressInfo, connect, createServer as createSocketServer, type Socket } from 'node:net';
 import { createServer, ServerError, Status } from 'nice-grpc';
 import { afterEach, expect, test, vi } from 'vitest';
-import { ExportRequest, ExportServiceDefinition } from '../gen/kindred/v1/export.ts';
 import { ClusterClient } from '../cli/client/client.ts';
+import { ExportRequest, ExportServiceDefinition } from '../gen/kindred/v1/export.ts';
 import { ExportNode } from './export-stream.ts';
 import { isTransientFailure } from './retry-budget.ts';
 

@@ -1,11 +1,11 @@
 /** The plain formats of `kindred export`: one key and its current value per line, without version history. */
 
-import { withOwnFields } from '../transfer/own-fields.ts';
-import type { ScanRow } from '../gen/kindred/v1/kv.ts';
-import type { Key, Version } from '../gen/kindred/v1/types.ts';
 import { decodeText, formatBytes, previewBytes } from '../cli/output/bytes-text.ts';
 import { mergedJson } from '../cli/output/merged-text.ts';
 import { timestampText } from '../cli/output/response-text.ts';
+import type { ScanRow } from '../gen/kindred/v1/kv.ts';
+import type { Key, Version } from '../gen/kindred/v1/types.ts';
+import { withOwnFields } from '../transfer/own-fields.ts';
 import { ESCAPE_MARKER, escapedRow } from './csv-escape.ts';
 
 export interface PlainOptions {

@@ -13,8 +13,8 @@ import {
   toJson,
 } from '@bufbuild/protobuf';
 import { FileDescriptorSetSchema } from '@bufbuild/protobuf/wkt';
-import { descriptors } from '../gen/descriptors.ts';
 import { UsageError } from '../cli/output/terminal.ts';
+import { descriptors } from '../gen/descriptors.ts';
 
 const registry = createFileRegistry(fromBinary(FileDescriptorSetSchema, descriptors));
 const schema = registry.getMessage('kindred.v1.ExportedRecord') as DescMessage;

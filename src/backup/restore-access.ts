@@ -1,5 +1,7 @@
 /** Restores a backup's roles, identities and quotas, unless the cluster has access rules of its own. */
 
+import type { ClusterClient } from '../cli/client/client.ts';
+import { CallFailure } from '../cli/client/failure.ts';
 import {
   AccessChange,
   AccessMode,
@@ -7,8 +9,6 @@ import {
   type BucketQuota,
   GetAccessResponse,
 } from '../gen/kindred/v1/access.ts';
-import type { ClusterClient } from '../cli/client/client.ts';
-import { CallFailure } from '../cli/client/failure.ts';
 import type { BackupManifest } from './backup-folder.ts';
 
 export type RestoredAccess =

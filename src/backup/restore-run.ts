@@ -1,10 +1,10 @@
 /** Restores a backup: creates missing buckets and imports their records. See restore-access.ts for roles, identities and quotas. */
 
 import { join } from 'node:path';
-import { ClusterServiceDefinition } from '../gen/kindred/v1/cluster.ts';
 import type { ClusterClient } from '../cli/client/client.ts';
 import { CallFailure } from '../cli/client/failure.ts';
 import { UsageError } from '../cli/output/terminal.ts';
+import { ClusterServiceDefinition } from '../gen/kindred/v1/cluster.ts';
 import type { BackupBucket, BackupManifest } from './backup-folder.ts';
 import { ImportRun, type ImportTotals } from './import-run.ts';
 import { fileLines } from './line-reader.ts';

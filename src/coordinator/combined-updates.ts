@@ -7,14 +7,14 @@ import { canJoin, type UpdateIntent } from '../core/causality/coordinated-update
 import type { AppliedUpdate } from '../core/causality/coordinated-write.ts';
 import { withState } from '../core/causality/record.ts';
 import { areSameStrengths } from '../core/consistency-level.ts';
-import { OperationError } from '../core/failure.ts';
-import type { CoordinatedWrite, Queued } from '../replica/core/write-outcome.ts';
 import { updatesMax } from '../core/crdt/typed-state.ts';
+import { OperationError } from '../core/failure.ts';
 import { RenewedMap } from '../core/renewed-map.ts';
 import { SharedWait } from '../core/shared-wait.ts';
 import { Deadlines } from '../env/deadlines.ts';
 import { nameOf } from '../env/key-name.ts';
 import { sharesWork } from '../observe/tracing/span.ts';
+import type { CoordinatedWrite, Queued } from '../replica/core/write-outcome.ts';
 import type { WriteOperation, WriteResult } from './operation.ts';
 import type { CoordinatingReplica } from './replica-client.ts';
 import { ReplicatedWrite, type ReplicatedWriteDependencies } from './replicated-write.ts';

@@ -7,7 +7,6 @@
 
 import { demandOf } from '../core/consistency-level.ts';
 import { notEnoughReplicas, OperationError, requireLevel } from '../core/failure.ts';
-import { groupBeyond, replaceable } from './core/regional-handoff.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { stableClassOf } from '../core/layout/owner-class.ts';
@@ -15,6 +14,7 @@ import { SharedWait } from '../core/shared-wait.ts';
 import { hungMs } from '../core/slowness.ts';
 import { Deadlines } from '../env/deadlines.ts';
 import { CombinedUpdates, isUpdate } from './combined-updates.ts';
+import { groupBeyond, replaceable } from './core/regional-handoff.ts';
 import { DiskBypass, type DiskBypassDependencies } from './disk-bypass.ts';
 import { forwardWrite, notForwarded } from './forwarded-write.ts';
 import { type HintedWrites, HintsOnlyWrite } from './hinted-write.ts';

@@ -8,10 +8,10 @@
 import type { ClientIntent } from '../core/causality/coordinated-update.ts';
 import type { Demand } from '../core/consistency-level.ts';
 import { OperationError, type ReplicaFailure, shortfallOf, unmetLevel } from '../core/failure.ts';
-import { failureOfWrite, type HintedWrite } from '../replica/core/write-outcome.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import type { Timer } from '../env/env.ts';
+import { failureOfWrite, type HintedWrite } from '../replica/core/write-outcome.ts';
 import type { WriteOperation, WriteResult } from './operation.ts';
 import type { CoordinatorParts, Placed } from './replica-client.ts';
 import type { LeftHints } from './write-plan.ts';

@@ -3,12 +3,12 @@
 import { MalformedError } from '../core/binary.ts';
 import type { Dot } from '../core/causality/clocks.ts';
 import type { VersionedRecord } from '../core/causality/record.ts';
-import { absentDigest, type Digest } from './core/read-core.ts';
 import type { NodeId } from '../core/identity.ts';
 import { WrongLayoutError } from '../core/layout/wrong-layout.ts';
 import type { DiskLoad } from '../core/slowness.ts';
 import type { Timers } from '../env/env.ts';
 import { EngineError } from '../storage/engine.ts';
+import { absentDigest, type Digest } from './core/read-core.ts';
 import type {
   FailedCall,
   FindResponse,

@@ -1,7 +1,6 @@
 /** The coordinator's client for a replica on another node. */
 
 import type { ReplicaFailureReason } from '../core/failure.ts';
-import { absentDigest } from './core/read-core.ts';
 import { type NodeId, nodeId, replicaId } from '../core/identity.ts';
 import { nameOfDigest } from '../env/xxhash.ts';
 import { Origin, type ReplicaError, ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
@@ -11,6 +10,7 @@ import type { CallOf } from '../peer-link/peer-calls.ts';
 import type { PeerLink } from '../peer-link/peer-link.ts';
 import { type RequestFailure, typedOutcome } from '../peer-link/peer-request.ts';
 import { tracedLink } from '../peer-link/traced-calls.ts';
+import { absentDigest } from './core/read-core.ts';
 import {
   digestLength,
   type FailedCall,

@@ -13,9 +13,9 @@ import {
   type Strength,
 } from '../core/consistency-level.ts';
 import { OperationError, requireLevel, tooFewUp, unmetLevel } from '../core/failure.ts';
-import type { ReadCore } from './core/read-core.ts';
 import type { NodeId } from '../core/identity.ts';
 import { Deadlines } from '../env/deadlines.ts';
+import type { ReadCore } from './core/read-core.ts';
 import type { DiskBypass } from './disk-bypass.ts';
 import { findWrite } from './inspection.ts';
 import type { ReadOperation, ReadResult, WriteOutcomeResult } from './operation.ts';

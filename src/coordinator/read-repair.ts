@@ -19,12 +19,12 @@ import {
   staysLocal,
 } from '../core/consistency-level.ts';
 import { requireLevel } from '../core/failure.ts';
-import { fullRestoreGroupsOf } from './core/full-restore.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
 import { crc32 } from '../env/crc32.ts';
 import { endAfter, type Span } from '../observe/tracing/span.ts';
+import { fullRestoreGroupsOf } from './core/full-restore.ts';
 import { findWrite } from './inspection.ts';
 import type { WriteOperation } from './operation.ts';
 import { type ReadAttempt, ReadRun, type ReadRunOptions, type ReadRunResult } from './read-run.ts';

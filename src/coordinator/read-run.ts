@@ -5,13 +5,13 @@ import type { CausalContext, VersionedRecord } from '../core/causality/record.ts
 import { decodeRecord, encodeRecord } from '../core/causality/record-codec.ts';
 import type { ResponseGroup } from '../core/consistency-level.ts';
 import type { ReplicaFailureReason } from '../core/failure.ts';
-import { type Digest, ReadCore } from './core/read-core.ts';
-import type { ReadStep } from './core/read-options.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { crc32 } from '../env/crc32.ts';
 import type { Deadlines } from '../env/deadlines.ts';
 import type { Env, Timer } from '../env/env.ts';
+import { type Digest, ReadCore } from './core/read-core.ts';
+import type { ReadStep } from './core/read-options.ts';
 import {
   digestOfBytes,
   type MergeResponse,

@@ -12,19 +12,12 @@ import type { VersionedRecord } from '../core/causality/record.ts';
 import { encodedLength, encodeRecord } from '../core/causality/record-codec.ts';
 import { growsRecord } from '../core/causality/record-growth.ts';
 import { quorumLevelOf } from '../core/consistency-level.ts';
-import {
-  grouped,
-  invalid,
-  OperationError,
-  requireLevel,
-  tooFewUp,
-  unmetLevel,
-} from '../core/failure.ts';
-import { WriteCore } from './core/write-core.ts';
-import { mergeImported } from '../transfer/core/merge-imported.ts';
+import { grouped, invalid, OperationError, requireLevel, tooFewUp, unmetLevel } from '../core/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { crc32 } from '../env/crc32.ts';
+import { mergeImported } from '../transfer/core/merge-imported.ts';
+import { WriteCore } from './core/write-core.ts';
 import type { ReadOperation, ReadResult } from './operation.ts';
 import type { ReadRepair } from './read-repair.ts';
 import type { RelaySender } from './relay-sender.ts';

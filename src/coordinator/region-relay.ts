@@ -10,7 +10,6 @@
 import type { ClusterLayout } from '../config/cluster-layout.ts';
 import { MalformedError } from '../core/binary.ts';
 import { copyBytes } from '../core/byte-slab.ts';
-import type { Queued } from '../replica/core/write-outcome.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import type { Clock } from '../env/env.ts';
@@ -18,6 +17,7 @@ import { Origin, type RelayedCopy, ReplicaError_Kind } from '../gen/kindred/peer
 import { type Span, traceDiskWrite } from '../observe/tracing/span.ts';
 import { type CallOf, type ReplyBody, replicaError } from '../peer-link/peer-calls.ts';
 import type { CallContext, PeerCallHandlers, PeerResponse } from '../peer-link/served-calls.ts';
+import type { Queued } from '../replica/core/write-outcome.ts';
 import { type PeerLinks, peerReplicaOn } from './peer-replica.ts';
 import { hintable, type MergeResponse } from './replica-client.ts';
 import type { LeftHints } from './write-plan.ts';

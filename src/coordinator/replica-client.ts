@@ -11,16 +11,13 @@ import { siblingsOf, type VersionedRecord } from '../core/causality/record.ts';
 import { decodeRecord } from '../core/causality/record-codec.ts';
 import type { RegionOf } from '../core/consistency-level.ts';
 import { isLocalLevel, localSetOf, type Strength } from '../core/consistency-level.ts';
-import { OperationError, type ReplicaFailureReason, type ReplicaSets } from '../core/failure.ts';
-import { absentDigest, type Digest } from './core/read-core.ts';
-import type { CoordinatedWrite, Queued } from '../replica/core/write-outcome.ts';
 import type { DiskLevels } from '../core/disk-reserve.ts';
+import { OperationError, type ReplicaFailureReason, type ReplicaSets } from '../core/failure.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
 import type { Placement } from '../core/layout/placement.ts';
 import { type Hash64, partitionOf, tokenOf } from '../core/layout/token.ts';
-import type { HintOutcome } from '../repair/core/hint.ts';
 import type { Slowness } from '../core/slowness.ts';
 import { sleep } from '../env/async.ts';
 import { crc32 } from '../env/crc32.ts';
@@ -28,6 +25,9 @@ import type { Env } from '../env/env.ts';
 import { digestName64 } from '../env/xxhash.ts';
 import type { CounterSeries } from '../observe/instruments.ts';
 import type { SiblingAlarm } from '../observe/sibling-alarm.ts';
+import type { HintOutcome } from '../repair/core/hint.ts';
+import type { CoordinatedWrite, Queued } from '../replica/core/write-outcome.ts';
+import { absentDigest, type Digest } from './core/read-core.ts';
 
 export type MergeOrigin = 'write' | 'hint' | 'read-repair' | 'restore';
 

@@ -10,17 +10,13 @@
 
 import { siblingsIncluding } from '../core/causality/record.ts';
 import { OperationError } from '../core/failure.ts';
-import { type FallbackNode, WriteCore, writeFailure } from './core/write-core.ts';
-import {
-  type CoordinatedWrite,
-  failureOfWrite,
-  type WrittenVersion,
-} from '../replica/core/write-outcome.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { SharedWait } from '../core/shared-wait.ts';
 import type { Deadlines } from '../env/deadlines.ts';
+import { type CoordinatedWrite, failureOfWrite, type WrittenVersion } from '../replica/core/write-outcome.ts';
 import { EngineError } from '../storage/engine.ts';
 import { confirmAbsence } from './confirm-absence.ts';
+import { type FallbackNode, WriteCore, writeFailure } from './core/write-core.ts';
 import type { DiskBypass } from './disk-bypass.ts';
 import type { WriteOperation, WriteResult } from './operation.ts';
 import type { RepairOutcome, Repairs } from './read-repair.ts';

@@ -1,11 +1,11 @@
 /** The plan of a replicated write, and what the write keeps while it runs. */
 
 import type { ResponseGroup } from '../core/consistency-level.ts';
-import type { WriteCore } from './core/write-core.ts';
-import type { WrittenVersion } from '../replica/core/write-outcome.ts';
 import type { TypedState } from '../core/crdt/typed-state.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
+import type { WrittenVersion } from '../replica/core/write-outcome.ts';
+import type { WriteCore } from './core/write-core.ts';
 import type { RelayedWrite } from './relay-sender.ts';
 import type { Placed } from './replica-client.ts';
 

@@ -1,5 +1,4 @@
 import { expect, test } from 'vitest';
-import { nodeId } from './identity.ts';
 import {
   type ConsistencyLevel,
   quorumOf,
@@ -7,6 +6,7 @@ import {
   responsesNeeded,
   restoreResponsesOf,
 } from './consistency-level.ts';
+import { nodeId } from './identity.ts';
 
 /** The required responses for N = 1 to 5. `-` means invalid. */
 const table: readonly (readonly [ConsistencyLevel, string, string])[] = [

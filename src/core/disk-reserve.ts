@@ -7,8 +7,8 @@
 
 import type { VersionedRecord } from './causality/record.ts';
 import { growsRecord } from './causality/record-growth.ts';
-import { exists } from './crdt/fields.ts';
 import { isMajority, type OwnerGroups } from './cluster-map/owner-groups.ts';
+import { exists } from './crdt/fields.ts';
 import { ordinaryCompactionBytes } from './table-layout.ts';
 
 export type DiskLevel = 'ok' | 'low' | 'full';

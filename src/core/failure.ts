@@ -4,7 +4,6 @@
  */
 
 import type { VersionedRecord } from './causality/record.ts';
-import type { NodeId } from './identity.ts';
 import {
   countIn,
   type Demand,
@@ -17,6 +16,7 @@ import {
   requirementOf,
   type Strength,
 } from './consistency-level.ts';
+import type { NodeId } from './identity.ts';
 
 /** A `not-applied` write will never become visible. An `unknown` write may be on a replica, and repair may spread it. */
 export type WriteOutcome = 'not-a-write' | 'not-applied' | 'unknown';

@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { type NodeId, nodeId } from './identity.ts';
+import { WriteCore } from '../coordinator/core/write-core.ts';
 import {
   areSameStrengths,
   type ConsistencyLevel,
@@ -11,7 +11,7 @@ import {
   restoreGroupsOf,
   type Strength,
 } from './consistency-level.ts';
-import { WriteCore } from '../coordinator/core/write-core.ts';
+import { type NodeId, nodeId } from './identity.ts';
 
 /** The first letter of a node's name stands for its region. */
 const regionOf = (node: NodeId): string | undefined => node[0];

@@ -3,8 +3,8 @@
  * implementation.
  */
 
-import { escapeControls } from '../core/control-characters.ts';
 import { UsageError } from '../cli/output/terminal.ts';
+import { escapeControls } from '../core/control-characters.ts';
 import type { DevCluster } from '../supervisor/dev-cluster.ts';
 import type { DevRegions } from './dev-regions.ts';
 import type { MemberChanges } from './member-changes.ts';

@@ -1,12 +1,12 @@
 /** The interactive prompt of `kindred dev`. */
 
 import { createInterface } from 'node:readline';
-import { escapeControls } from '../core/control-characters.ts';
 import { expandAlias } from '../cli/aliases.ts';
 import { plainTable } from '../cli/output/table.ts';
 import { type Terminal, UsageError } from '../cli/output/terminal.ts';
-import type { DevActions } from './dev-actions.ts';
+import { escapeControls } from '../core/control-characters.ts';
 import type { DevCluster } from '../supervisor/dev-cluster.ts';
+import type { DevActions } from './dev-actions.ts';
 import type { DevRegions } from './dev-regions.ts';
 import type { NetworkCuts } from './network-cuts.ts';
 import { type Action, LOAD_RATE_MAX, NODE_ACTIONS } from './playground/playground-state.ts';

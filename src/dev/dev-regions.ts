@@ -1,9 +1,9 @@
 /** The regions of a development cluster, and the proxies that delay the traffic between them. */
 
-import { escapeControls } from '../core/control-characters.ts';
 import { UsageError } from '../cli/output/terminal.ts';
-import type { DataFolder } from './data-folder.ts';
+import { escapeControls } from '../core/control-characters.ts';
 import { portsOf } from '../supervisor/port-plan.ts';
+import type { DataFolder } from './data-folder.ts';
 import { Wan } from './wan.ts';
 
 export class DevRegions {

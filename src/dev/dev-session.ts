@@ -3,10 +3,6 @@
 import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { inspect } from 'node:util';
-import type { Config } from '../config/config.ts';
-import { membersOf } from '../core/cluster-map/cluster-map.ts';
-import { systemEnv } from '../env/system-env.ts';
-import type { LogOutput } from '../observe/log-output.ts';
 import { SERVER_EXIT } from '../cli/exit-code.ts';
 import { mainPath } from '../cli/main-path.ts';
 import { type Colors, colorsOf } from '../cli/output/colors.ts';
@@ -15,17 +11,11 @@ import { serverArguments } from '../cli/server/server-settings.ts';
 import { openServingOutput } from '../cli/server/serving-output.ts';
 import { onStopSignal } from '../cli/server/stop-signals.ts';
 import { surviveBrokenConnections } from '../cli/server/uncaught-errors.ts';
-import type { DataFolder } from './data-folder.ts';
-import { STOP_MS } from './dev-actions.ts';
-import { DevCertificates } from './dev-certificates.ts';
+import type { Config } from '../config/config.ts';
+import { membersOf } from '../core/cluster-map/cluster-map.ts';
+import { systemEnv } from '../env/system-env.ts';
+import type { LogOutput } from '../observe/log-output.ts';
 import { DevCluster, type DevNode } from '../supervisor/dev-cluster.ts';
-import { readCommands } from './dev-prompt.ts';
-import { DevRegions } from './dev-regions.ts';
-import { type LineFormatter, lineFormatter } from './merged-log.ts';
-import { NetworkCuts } from './network-cuts.ts';
-import { type DevFlags, HOST, serverFlagsOf } from './node-flags.ts';
-import { type ConsoleServer, startConsoleServer } from './playground/console-server.ts';
-import { Playground } from './playground/playground.ts';
 import {
   busyPorts,
   foundersOf,
@@ -35,6 +25,16 @@ import {
   planPorts,
   portsOf,
 } from '../supervisor/port-plan.ts';
+import type { DataFolder } from './data-folder.ts';
+import { STOP_MS } from './dev-actions.ts';
+import { DevCertificates } from './dev-certificates.ts';
+import { readCommands } from './dev-prompt.ts';
+import { DevRegions } from './dev-regions.ts';
+import { type LineFormatter, lineFormatter } from './merged-log.ts';
+import { NetworkCuts } from './network-cuts.ts';
+import { type DevFlags, HOST, serverFlagsOf } from './node-flags.ts';
+import { type ConsoleServer, startConsoleServer } from './playground/console-server.ts';
+import { Playground } from './playground/playground.ts';
 import { PromptClient, type RunCommandLine } from './prompt-client.ts';
 import { readyText } from './ready-text.ts';
 import { planStart, readStoredNode, type StartPlan, type StoredNode } from './stored-members.ts';

@@ -1,6 +1,8 @@
 /** The prompt's `add`, `remove` and `replace` commands. They automate the `kindred cluster` steps that an operator would run. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
+import { endText, planText, progressText } from '../cli/output/cluster-text.ts';
+import { askClusterStatus, watchChange } from '../cli/output/watch-change.ts';
 import {
   ChangeStep,
   type ClusterMember,
@@ -8,10 +10,8 @@ import {
   MemberState,
   PlanChangeRequest,
 } from '../gen/kindred/v1/cluster.ts';
-import { endText, planText, progressText } from '../cli/output/cluster-text.ts';
-import { askClusterStatus, watchChange } from '../cli/output/watch-change.ts';
-import type { DataFolder } from './data-folder.ts';
 import type { DevCluster } from '../supervisor/dev-cluster.ts';
+import type { DataFolder } from './data-folder.ts';
 import type { Timeline } from './playground/timeline.ts';
 import type { PromptClient } from './prompt-client.ts';
 

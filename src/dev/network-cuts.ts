@@ -1,9 +1,9 @@
 /** Tracks which pairs of nodes can't reach each other, and tells the nodes. `cuttable-network.ts` is the nodes' side. */
 
-import type { LinksMessage } from './cuttable-network.ts';
 import type { DevCluster } from '../supervisor/dev-cluster.ts';
-import type { DevRegions } from './dev-regions.ts';
 import { NODES_MAX, planPorts } from '../supervisor/port-plan.ts';
+import type { LinksMessage } from './cuttable-network.ts';
+import type { DevRegions } from './dev-regions.ts';
 
 /** How long to wait for a node to confirm a change. A node that takes longer still applies the change. */
 const confirmMs = 5_000;

@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import type { ServerFlags } from '../cli/server/server-settings.ts';
-import { type DevCertificates, devClusterId } from './dev-certificates.ts';
 import { foundersOf, foundingRegionOf, type NodePorts, planPorts, portsOf } from '../supervisor/port-plan.ts';
+import { type DevCertificates, devClusterId } from './dev-certificates.ts';
 
 export interface DevFlags {
   /** The number of founding nodes in each region, or in total if there are no regions. */

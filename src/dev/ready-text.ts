@@ -3,11 +3,11 @@
 import { join } from 'node:path';
 import type { Colors } from '../cli/output/colors.ts';
 import { plainTable } from '../cli/output/table.ts';
+import type { NodePorts } from '../supervisor/port-plan.ts';
 import type { DevCertificates } from './dev-certificates.ts';
 import { CLIENT_HELP, COMMAND_HELP, EXPERIMENT_HELP, regionHelp } from './dev-prompt.ts';
 import type { DevRegions } from './dev-regions.ts';
 import { HOST } from './node-flags.ts';
-import type { NodePorts } from '../supervisor/port-plan.ts';
 
 export interface ReadyCluster {
   readonly ports: readonly NodePorts[];

@@ -1,9 +1,9 @@
 /** The `--regions` and `--delay` flags of `kindred dev`. */
 
-import { escapeControls } from '../core/control-characters.ts';
-import { regionNamePattern, regionNameRule } from '../core/layout/regions.ts';
 import { parseDurationMs } from '../cli/output/duration-text.ts';
 import { UsageError } from '../cli/output/terminal.ts';
+import { escapeControls } from '../core/control-characters.ts';
+import { regionNamePattern, regionNameRule } from '../core/layout/regions.ts';
 import { DELAY_MS_MAX } from './playground/playground-state.ts';
 
 /**

@@ -1,5 +1,5 @@
-import type { Permission } from '../core/permission.ts';
 import { type Failure, grouped } from '../core/failure.ts';
+import type { Permission } from '../core/permission.ts';
 import { encodeMessage } from './encode-message.ts';
 import type { MessageType } from './service.ts';
 

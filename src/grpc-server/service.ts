@@ -5,9 +5,9 @@
 
 import type { CallerRights } from '../access/core/caller-rights.ts';
 import type { Permission } from '../core/permission.ts';
-import type { Caller } from '../tls/core/caller.ts';
 import type { ItemStatus } from '../gen/kindred/v1/types.ts';
 import type { Span } from '../observe/tracing/span.ts';
+import type { Caller } from '../tls/core/caller.ts';
 
 /** A generated message type (ts-proto). */
 export interface MessageType<T> {

@@ -6,6 +6,10 @@
  */
 
 import { randomBytes } from 'node:crypto';
+import { ExportNode } from '../backup/export-stream.ts';
+import { isOutdated, isTransientFailure, RetryBudget } from '../backup/retry-budget.ts';
+import type { ClusterClient } from '../cli/client/client.ts';
+import { CallFailure, itemFailure } from '../cli/client/failure.ts';
 import { groupedRecordKeyOf, recordKeyOf } from '../core/layout/record-key.ts';
 import { type Hash64, tokenOf } from '../core/layout/token.ts';
 import { RenewedMap } from '../core/renewed-map.ts';
@@ -17,10 +21,6 @@ import {
   ReadOptions,
   WriteOptions,
 } from '../gen/kindred/v1/types.ts';
-import type { ClusterClient } from '../cli/client/client.ts';
-import { CallFailure, itemFailure } from '../cli/client/failure.ts';
-import { ExportNode } from '../backup/export-stream.ts';
-import { isOutdated, isTransientFailure, RetryBudget } from '../backup/retry-budget.ts';
 import type { Entry } from './row-mapping.ts';
 import { WriteQueue } from './write-queue.ts';
 

@@ -1,5 +1,3 @@
-import { grouped } from '../core/failure.ts';
-import { BlindWrite } from '../gen/kindred/v1/types.ts';
 import { CallFailure } from '../cli/client/failure.ts';
 import { CLIENT_EXIT } from '../cli/exit-code.ts';
 import { previewValue } from '../cli/output/bytes-text.ts';
@@ -8,6 +6,8 @@ import { clusterCommand } from '../cli/output/suggested-command.ts';
 import { previewLength } from '../cli/output/terminal.ts';
 import type { CommandRun } from '../cli/run-command.ts';
 import { tuneGarbageCollection } from '../cli/server/garbage-collection.ts';
+import { grouped } from '../core/failure.ts';
+import { BlindWrite } from '../gen/kindred/v1/types.ts';
 import { BulkWriter } from './bulk-writer.ts';
 import { type Input, openFile } from './input-text.ts';
 import { RowImport, rowsText } from './row-import.ts';

@@ -3,9 +3,9 @@
 import { createReadStream } from 'node:fs';
 import { stat } from 'node:fs/promises';
 import type { Readable } from 'node:stream';
-import { encodingOf } from '../config/text-encoding.ts';
 import { decompressed, rethrowUnreadable } from '../backup/line-reader.ts';
 import { UsageError } from '../cli/output/terminal.ts';
+import { encodingOf } from '../config/text-encoding.ts';
 
 /** An input whose beginning has been read, so that its format can be detected without reading it twice. */
 export interface Input {

@@ -3,10 +3,10 @@
  * names, so a row is stored the same way wherever it appears.
  */
 
-import { grouped } from '../core/failure.ts';
 import { decodeText } from '../cli/output/bytes-text.ts';
 import { shellWord } from '../cli/output/suggested-command.ts';
 import { UsageError } from '../cli/output/terminal.ts';
+import { grouped } from '../core/failure.ts';
 import { membersOf } from './json-text.ts';
 import { type BadRow, type Field, findName, namesText, type Row } from './row.ts';
 

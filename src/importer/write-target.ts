@@ -1,10 +1,10 @@
 /** Looks up the target bucket, and decides how an import writes to it. */
 
+import type { ClusterClient } from '../cli/client/client.ts';
 import { loadHash64 } from '../env/xxhash.ts';
 import { BucketServiceDefinition, ConflictPolicy } from '../gen/kindred/v1/bucket.ts';
 import { TopologyServiceDefinition } from '../gen/kindred/v1/topology.ts';
 import { BlindWrite } from '../gen/kindred/v1/types.ts';
-import type { ClusterClient } from '../cli/client/client.ts';
 import type { WriteTarget } from './bulk-writer.ts';
 
 export interface TargetOptions {

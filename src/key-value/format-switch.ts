@@ -8,10 +8,10 @@ import { decideUpdate, type UpdateIntent } from '../core/causality/coordinated-u
 import type { VersionedRecord } from '../core/causality/record.ts';
 import { quorumLevelOf } from '../core/consistency-level.ts';
 import { OperationError } from '../core/failure.ts';
-import { failureOfWrite } from '../replica/core/write-outcome.ts';
 import { replicaId } from '../core/identity.ts';
 import type { Env } from '../env/env.ts';
 import type { KeyOperations } from '../linearizable/key-operation.ts';
+import { failureOfWrite } from '../replica/core/write-outcome.ts';
 
 export interface FormatSwitchDependencies {
   readonly env: Env;

@@ -4,11 +4,11 @@
  */
 
 import { type Failure, invalid } from '../core/failure.ts';
-import { NotLeadingError } from '../linearizable/core/leadership.ts';
 import type { Operation, OperationResult } from '../gen/kindred/v1/kv.ts';
 import type { ItemStatus } from '../gen/kindred/v1/types.ts';
 import { type Attempt, itemStatusOf, reasonText } from '../grpc-server/status.ts';
 import { codeText } from '../grpc-server/status-code.ts';
+import { NotLeadingError } from '../linearizable/core/leadership.ts';
 import {
   type Circumstances,
   type ClientOperation,

@@ -5,22 +5,17 @@
  */
 
 import type { AuditLog } from '../access/audit-log.ts';
-import type { LimitConfig } from '../config/config.ts';
-import type {
-  Coordination,
-  ReadOperation,
-  WriteOperation,
-  WriteResult,
-} from '../coordinator/operation.ts';
 import type { CallerRights } from '../access/core/caller-rights.ts';
-import { keyTarget, type Verb } from '../core/permission.ts';
+import { movedBytes } from '../admin/moved-bytes.ts';
+import type { LimitConfig } from '../config/config.ts';
+import type { Coordination, ReadOperation, WriteOperation, WriteResult } from '../coordinator/operation.ts';
 import type { ClientIntent } from '../core/causality/coordinated-update.ts';
 import { contextOf } from '../core/causality/record.ts';
 import type { ContextTokens } from '../core/causality/record-codec.ts';
 import { inRegion, type Strength } from '../core/consistency-level.ts';
 import { OperationError, prefixed } from '../core/failure.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
-import type { KeyRequest } from '../linearizable/core/key-request.ts';
+import { keyTarget, type Verb } from '../core/permission.ts';
 import type { HotSpots } from '../core/traffic/hot-spots.ts';
 import type { Env } from '../env/env.ts';
 import { nameOf } from '../env/key-name.ts';
@@ -42,10 +37,10 @@ import {
   StatusError,
 } from '../grpc-server/status.ts';
 import { codeText } from '../grpc-server/status-code.ts';
+import type { KeyRequest } from '../linearizable/core/key-request.ts';
 import type { KeyOperation, KeyOperations, PassedOn } from '../linearizable/key-operation.ts';
 import type { Metrics } from '../observe/metrics.ts';
 import type { Span } from '../observe/tracing/span.ts';
-import { movedBytes } from '../admin/moved-bytes.ts';
 import { auditWrite } from './audit-write.ts';
 import { enablingGroups } from './format-switch.ts';
 import { type NamedKey, namedKey } from './named-key.ts';

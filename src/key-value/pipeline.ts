@@ -11,12 +11,7 @@ import type { LimitConfig } from '../config/config.ts';
 import { type Failure, invalid, OperationError, tooLarge } from '../core/failure.ts';
 import { RenewedSet } from '../core/renewed-map.ts';
 import type { Env } from '../env/env.ts';
-import type {
-  Operation,
-  OperationResult,
-  PipelineRequest,
-  PipelineResponse,
-} from '../gen/kindred/v1/kv.ts';
+import type { Operation, OperationResult, PipelineRequest, PipelineResponse } from '../gen/kindred/v1/kv.ts';
 import type { ItemStatus } from '../gen/kindred/v1/types.ts';
 import type { Admission } from '../grpc-server/admission.ts';
 import { endCallSpan, startCallSpan, traceQueue } from '../grpc-server/call-span.ts';

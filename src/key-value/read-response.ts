@@ -10,8 +10,8 @@ import {
   type VersionedRecord,
 } from '../core/causality/record.ts';
 import type { ContextTokens } from '../core/causality/record-codec.ts';
-import { OperationError } from '../core/failure.ts';
 import type { TypedState } from '../core/crdt/typed-state.ts';
+import { OperationError } from '../core/failure.ts';
 import { type GetResponse, GetResponse_State } from '../gen/kindred/v1/kv.ts';
 import { Value, type Version as WireVersion } from '../gen/kindred/v1/types.ts';
 import { timestampOf } from '../grpc-server/protobuf-time.ts';

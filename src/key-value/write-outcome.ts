@@ -8,8 +8,8 @@ import {
   contextOf,
   versionOfRequest,
 } from '../core/causality/record.ts';
-import { invalid, OperationError } from '../core/failure.ts';
 import { updateOfRequest } from '../core/crdt/typed-state.ts';
+import { invalid, OperationError } from '../core/failure.ts';
 import { GetWriteOutcomeResponse_Outcome } from '../gen/kindred/v1/kv.ts';
 import { outcomeOfLinearizable } from '../linearizable/api/linearizable-reads.ts';
 import type { ClientOperation } from './operation.ts';

@@ -1,12 +1,12 @@
 /** Runs one partition's elections (Paxos phase 1) and tracks rival ballots. Election timing affects performance, but not safety. */
 
-import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
-import { type KnownLeader, Leadership } from './core/leadership.ts';
 import { allOwners, areSameGroups, isMajority, type OwnerGroups } from '../core/cluster-map/owner-groups.ts';
-import type { Leader, PartitionPromise } from './core/partition-promise.ts';
 import { firstCounterOf, roundMax } from '../core/cluster-map/stamp.ts';
+import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
 import type { Slowness } from '../core/slowness.ts';
 import type { Timers } from '../env/env.ts';
+import { type KnownLeader, Leadership } from './core/leadership.ts';
+import type { Leader, PartitionPromise } from './core/partition-promise.ts';
 import type { OwnersQueryOptions, OwnersQueryParts, Shown } from './owners-query.ts';
 
 export interface CandidacyParts

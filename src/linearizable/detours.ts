@@ -7,8 +7,8 @@
  */
 
 import type { NodeId } from '../core/identity.ts';
-import type { AskedKey } from './core/owner-query.ts';
 import { typedOutcome } from '../peer-link/peer-request.ts';
+import type { AskedKey } from './core/owner-query.ts';
 import type { QuorumReadParts } from './quorum-read.ts';
 
 const timeoutMs = 250;

@@ -7,20 +7,20 @@
  */
 
 import type { ClusterLayout } from '../config/cluster-layout.ts';
-import { copySources, type ReachableNodes } from '../reconfiguration/core/copy-sources.ts';
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
 import type { NodeId } from '../core/identity.ts';
 import { keyRanges } from '../core/layout/bucket-ranges.ts';
 import { stableClassOf } from '../core/layout/owner-class.ts';
-import { copyBound } from './core/history-copy.ts';
-import type { LinearizableRecord } from './core/linearizable-record.ts';
-import type { AskedKey } from './core/owner-query.ts';
-import type { HistoryGap } from './core/request-history.ts';
 import { forEachConcurrently } from '../env/async.ts';
 import type { ReadHistory } from '../gen/kindred/peer/v1/peer.ts';
 import type { PeerLink } from '../peer-link/peer-link.ts';
 import { isUnsupported, request } from '../peer-link/peer-request.ts';
+import { copySources, type ReachableNodes } from '../reconfiguration/core/copy-sources.ts';
 import type { DataStore } from '../storage/data-store.ts';
+import { copyBound } from './core/history-copy.ts';
+import type { LinearizableRecord } from './core/linearizable-record.ts';
+import type { AskedKey } from './core/owner-query.ts';
+import type { HistoryGap } from './core/request-history.ts';
 
 export interface HistoryCopyDependencies {
   readonly layout: ClusterLayout;

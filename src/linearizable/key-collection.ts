@@ -5,6 +5,7 @@ import { OperationError } from '../core/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { stableClassOf } from '../core/layout/owner-class.ts';
+import type { Env } from '../env/env.ts';
 import type { Asking } from './core/key-agreement.ts';
 import { collectDeletion, isCollectable } from './core/key-maintenance.ts';
 import { type KeyRequest, readRequest } from './core/key-request.ts';
@@ -12,9 +13,8 @@ import { Leadership, type LedKey } from './core/leadership.ts';
 import type { LinearizableRecord } from './core/linearizable-record.ts';
 import type { AskedKey } from './core/owner-query.ts';
 import { type BlockedRequest, type ServedRequest, serveRequest } from './core/serve-request.ts';
-import type { Env } from '../env/env.ts';
-import { drainTimeoutMs, type Leaders } from './leaders.ts';
 import type { KeyLocks } from './key-locks.ts';
+import { drainTimeoutMs, type Leaders } from './leaders.ts';
 import type { VotingOwners } from './voting-owners.ts';
 
 export interface KeyCollectionDependencies {

@@ -6,11 +6,11 @@ import {
   leadingNode,
   putOperation as put,
 } from '../../test/support/services/leading-node.ts';
+import { roundOf, stampOf } from '../core/cluster-map/stamp.ts';
 import { stableOwnerClass } from '../core/layout/owner-class.ts';
 import { absentSince, type LinearizableRecord } from './core/linearizable-record.ts';
 import { encodeLinearizableRecord } from './core/linearizable-record-codec.ts';
 import type { AskedOwner, AskedResponse } from './core/owner-query.ts';
-import { roundOf, stampOf } from '../core/cluster-map/stamp.ts';
 
 const rejected: AskedResponse = { kind: 'refused', round: 9, leader: undefined };
 const passedOn = { replaces: 0, relay: false };

@@ -5,34 +5,12 @@
  * A write is never resent once a leader may have started it. The client gets an unknown outcome instead.
  */
 
+import { isMajority } from '../core/cluster-map/owner-groups.ts';
 import { quorumOf } from '../core/consistency-level.ts';
 import { type Failure, invalid, OperationError } from '../core/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import { type OwnerClass, stableClassOf } from '../core/layout/owner-class.ts';
 import { type Hash64, partitionOf, tokenOf } from '../core/layout/token.ts';
-import { expires, mayHaveExpired } from './core/expiry.ts';
-import type { Asking, ReportedCorruption } from './core/key-agreement.ts';
-import { repairRecord } from './core/key-maintenance.ts';
-import type { KeyRequest } from './core/key-request.ts';
-import {
-  type KnownLeader,
-  Leadership,
-  type LedKey,
-  NotLeadingError,
-} from './core/leadership.ts';
-import {
-  absentSince,
-  dependsOnOtherKey,
-  type LinearizableRecord,
-} from './core/linearizable-record.ts';
-import { isMajority } from '../core/cluster-map/owner-groups.ts';
-import type { AskedKey } from './core/owner-query.ts';
-import {
-  type BlockedRequest,
-  notSent,
-  type ServedRequest,
-  serveRequest,
-} from './core/serve-request.ts';
 import { sleep } from '../env/async.ts';
 import { Backoff } from '../env/backoff.ts';
 import { Deadlines } from '../env/deadlines.ts';
@@ -43,7 +21,16 @@ import type { CallOutcome } from '../peer-link/call-outcome.ts';
 import { typedOutcome } from '../peer-link/peer-request.ts';
 import { tracedLink } from '../peer-link/traced-calls.ts';
 import { EngineError } from '../storage/engine.ts';
+import { expires, mayHaveExpired } from './core/expiry.ts';
+import type { Asking, ReportedCorruption } from './core/key-agreement.ts';
+import { repairRecord } from './core/key-maintenance.ts';
+import type { KeyRequest } from './core/key-request.ts';
+import { type KnownLeader, Leadership, type LedKey, NotLeadingError } from './core/leadership.ts';
+import { absentSince, dependsOnOtherKey, type LinearizableRecord } from './core/linearizable-record.ts';
+import type { AskedKey } from './core/owner-query.ts';
+import { type BlockedRequest, notSent, type ServedRequest, serveRequest } from './core/serve-request.ts';
 import { findDetour } from './detours.ts';
+import type { KeyLocks } from './key-locks.ts';
 import {
   gatedRequest,
   type KeyOperation,
@@ -56,7 +43,6 @@ import { type LeaderRoute, LeaderRoutes } from './leader-routes.ts';
 import type { Leaders } from './leaders.ts';
 import type { PartitionLeadParts, RequestProgress } from './partition-lead.ts';
 import { type QuorumReadParts, readQuorum } from './quorum-read.ts';
-import type { KeyLocks } from './key-locks.ts';
 
 export interface KeyCoordinatorDependencies extends QuorumReadParts {
   readonly env: Env;

@@ -6,16 +6,16 @@
 
 import type { ClusterLayout } from '../config/cluster-layout.ts';
 import { type OwnerClass, stableClassOf } from '../core/layout/owner-class.ts';
-import type { ReportedCorruption } from './core/key-agreement.ts';
-import { repairRecord, rewriteRecord } from './core/key-maintenance.ts';
-import type { KnownLeader } from './core/leadership.ts';
-import type { AskedKey } from './core/owner-query.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
 import type { Env } from '../env/env.ts';
 import { nameOf } from '../env/key-name.ts';
 import type { LeadKey } from '../gen/kindred/peer/v1/peer.ts';
 import type { Logger } from '../observe/log.ts';
 import { logFailure } from '../storage/log-failure.ts';
+import type { ReportedCorruption } from './core/key-agreement.ts';
+import { repairRecord, rewriteRecord } from './core/key-maintenance.ts';
+import type { KnownLeader } from './core/leadership.ts';
+import type { AskedKey } from './core/owner-query.ts';
 import type { KeyCoordinator } from './key-coordinator.ts';
 
 export interface KeyMaintenanceDependencies {

@@ -1,8 +1,8 @@
 /** Tracks requests that are waiting for an in-flight write of their key. */
 
-import type { LedKey } from './core/leadership.ts';
 import { Deadlines } from '../env/deadlines.ts';
 import type { Env } from '../env/env.ts';
+import type { LedKey } from './core/leadership.ts';
 
 interface Wait {
   readonly key: LedKey;

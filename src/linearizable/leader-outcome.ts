@@ -1,9 +1,9 @@
 /** Interprets the response to an operation that was sent to a key's leader. */
 
 import type { NodeId } from '../core/identity.ts';
-import type { KnownLeader } from './core/leadership.ts';
 import { type KeyLed, ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
 import type { RequestOutcome } from '../peer-link/peer-request.ts';
+import type { KnownLeader } from './core/leadership.ts';
 
 /** The result of one attempt to execute an operation on the key's leader. */
 export type Led<Result> =

@@ -7,8 +7,8 @@
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
 import type { NodeId } from '../core/identity.ts';
 import { PartitionTable } from '../core/layout/partition-table.ts';
-import type { KnownLeader } from './core/leadership.ts';
 import type { Env } from '../env/env.ts';
+import type { KnownLeader } from './core/leadership.ts';
 import type { PartitionRegions } from './partition-regions.ts';
 
 export interface LeaderRoutesDependencies {

@@ -2,14 +2,14 @@
 
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
 import { PartitionTable } from '../core/layout/partition-table.ts';
-import type { ExpiryClock } from './core/expiry.ts';
-import type { AskedKey } from './core/owner-query.ts';
-import type { OwnHistory } from './core/recall.ts';
 import { slowDiskMs } from '../core/slowness.ts';
 import type { BackgroundService } from '../env/background-service.ts';
 import { Deadlines } from '../env/deadlines.ts';
 import type { Env, Timer } from '../env/env.ts';
 import { bytesOfName } from '../env/key-name.ts';
+import type { ExpiryClock } from './core/expiry.ts';
+import type { AskedKey } from './core/owner-query.ts';
+import type { OwnHistory } from './core/recall.ts';
 import { KeyWaits } from './key-waits.ts';
 import type { OwnersQuery } from './owners-query.ts';
 import { majorityMsMax, PartitionLead, type PartitionLeadParts } from './partition-lead.ts';

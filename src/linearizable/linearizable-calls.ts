@@ -6,15 +6,6 @@ import type { PartitionId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { copiesMax, type OwnerClass, stableClassOf } from '../core/layout/owner-class.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
-import { idLength } from './core/applied-requests.ts';
-import { type KnownLeader, NotLeadingError } from './core/leadership.ts';
-import type {
-  AskedKey,
-  OwnerQuery,
-  OwnerReply,
-  OwnRecords,
-  PromiseQuery,
-} from './core/owner-query.ts';
 import type { Env } from '../env/env.ts';
 import {
   type AskOwner,
@@ -25,6 +16,9 @@ import {
 import type { Span } from '../observe/tracing/span.ts';
 import type { ReplyBody } from '../peer-link/peer-calls.ts';
 import type { PeerCallHandlers } from '../peer-link/served-calls.ts';
+import { idLength } from './core/applied-requests.ts';
+import { type KnownLeader, NotLeadingError } from './core/leadership.ts';
+import type { AskedKey, OwnerQuery, OwnerReply, OwnRecords, PromiseQuery } from './core/owner-query.ts';
 import type { KeyCoordinator } from './key-coordinator.ts';
 import type { KeyMaintenance } from './key-maintenance.ts';
 import type { KeyOperation, PassedOn } from './key-operation.ts';

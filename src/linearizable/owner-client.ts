@@ -1,15 +1,15 @@
 /** Sends requests from a leader or a reader to an acceptor, which may be this node or a peer. */
 
 import type { ClusterLayout } from '../config/cluster-layout.ts';
-import { keyRecoveryAdvice } from '../reconfiguration/core/recovery-advice.ts';
-import type { Queued } from '../replica/core/write-outcome.ts';
 import type { NodeId } from '../core/identity.ts';
-import type { AskedOwner, AskedResponse, OwnerReply, OwnRecords } from './core/owner-query.ts';
 import { SharedWait } from '../core/shared-wait.ts';
 import { type Span, traceDiskWrite } from '../observe/tracing/span.ts';
 import type { PeerLink } from '../peer-link/peer-link.ts';
 import { tracedLink } from '../peer-link/traced-calls.ts';
+import { keyRecoveryAdvice } from '../reconfiguration/core/recovery-advice.ts';
+import type { Queued } from '../replica/core/write-outcome.ts';
 import { EngineError } from '../storage/engine.ts';
+import type { AskedOwner, AskedResponse, OwnerReply, OwnRecords } from './core/owner-query.ts';
 import { askPeer } from './peer-owner.ts';
 
 type Respond = (response: AskedResponse) => void;

@@ -2,7 +2,12 @@
 
 import type { ClusterLayout } from '../config/cluster-layout.ts';
 import { MalformedError } from '../core/binary.ts';
+import { allOwners, areSameGroups, isMajority, type OwnerGroups } from '../core/cluster-map/owner-groups.ts';
 import type { NodeId } from '../core/identity.ts';
+import { crc32 } from '../env/crc32.ts';
+import type { Deadlines } from '../env/deadlines.ts';
+import type { Clock } from '../env/env.ts';
+import type { Span } from '../observe/tracing/span.ts';
 import {
   hasEnough,
   type OwnersCall,
@@ -10,13 +15,8 @@ import {
   type ShownState,
 } from './core/key-agreement.ts';
 import { decodeLinearizableRecord } from './core/linearizable-record-codec.ts';
-import { allOwners, areSameGroups, isMajority, type OwnerGroups } from '../core/cluster-map/owner-groups.ts';
 import type { AskedKey, AskedOwner, AskedResponse } from './core/owner-query.ts';
 import type { Leader } from './core/partition-promise.ts';
-import { crc32 } from '../env/crc32.ts';
-import type { Deadlines } from '../env/deadlines.ts';
-import type { Clock } from '../env/env.ts';
-import type { Span } from '../observe/tracing/span.ts';
 import type { OwnerClient } from './owner-client.ts';
 import type { PartitionRegions } from './partition-regions.ts';
 import type { VotingOwners } from './voting-owners.ts';

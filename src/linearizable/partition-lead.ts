@@ -1,16 +1,9 @@
 /** Leads one partition by running the generators in linearizable/core and sending their requests to the acceptors. */
 
+import { areSameGroups, isMajority } from '../core/cluster-map/owner-groups.ts';
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
 import { type DiskLevels, yieldsForSpace } from '../core/disk-reserve.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
-import type { Asking, OwnersCall, ReportedCorruption } from './core/key-agreement.ts';
-import type { KnownLeader, Leadership, LedKey } from './core/leadership.ts';
-import type { LinearizableRecord } from './core/linearizable-record.ts';
-import { encodeLinearizableRecord } from './core/linearizable-record-codec.ts';
-import { areSameGroups, isMajority } from '../core/cluster-map/owner-groups.ts';
-import type { AskedKey, AskedOwner } from './core/owner-query.ts';
-import type { Leader, PartitionPromise } from './core/partition-promise.ts';
-import type { OwnHistory } from './core/recall.ts';
 import type { DiskLoad } from '../core/slowness.ts';
 import { sleep } from '../env/async.ts';
 import { crc32 } from '../env/crc32.ts';
@@ -18,6 +11,13 @@ import { bytesOfName, nameOf } from '../env/key-name.ts';
 import type { LinearizableMetrics } from '../observe/linearizable-metrics.ts';
 import { type Span, sharesWork } from '../observe/tracing/span.ts';
 import { Candidacy, type CandidacyParts, type Query } from './candidacy.ts';
+import type { Asking, OwnersCall, ReportedCorruption } from './core/key-agreement.ts';
+import type { KnownLeader, Leadership, LedKey } from './core/leadership.ts';
+import type { LinearizableRecord } from './core/linearizable-record.ts';
+import { encodeLinearizableRecord } from './core/linearizable-record-codec.ts';
+import type { AskedKey, AskedOwner } from './core/owner-query.ts';
+import type { Leader, PartitionPromise } from './core/partition-promise.ts';
+import type { OwnHistory } from './core/recall.ts';
 import type { KeyWaits } from './key-waits.ts';
 import { OwnersQuery, type OwnersQueryParts, type Shown } from './owners-query.ts';
 import { quorumReadMs } from './quorum-read.ts';

@@ -3,9 +3,9 @@
  * without regions, every replica counts as being in the leader region, with a round-trip time of 0.
  */
 
+import { allOwners } from '../core/cluster-map/owner-groups.ts';
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
 import type { NodeId } from '../core/identity.ts';
-import { allOwners } from '../core/cluster-map/owner-groups.ts';
 import type { VotingOwners } from './voting-owners.ts';
 
 export interface PartitionRegionsDependencies {

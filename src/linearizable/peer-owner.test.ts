@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest';
 import { partitionId } from '../core/identity.ts';
 import { stableOwnerClass } from '../core/layout/owner-class.ts';
-import type { AskedResponse } from './core/owner-query.ts';
 import { ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
 import type { CallOutcome } from '../peer-link/call-outcome.ts';
 import type { PeerLink } from '../peer-link/peer-link.ts';
+import type { AskedResponse } from './core/owner-query.ts';
 import { askPeer } from './peer-owner.ts';
 
 const key = { recordKey: Uint8Array.of(1), ownerClass: stableOwnerClass(3), partition: partitionId(1) };

@@ -1,7 +1,5 @@
 /** Encodes requests to remote acceptors and decodes their responses. */
 
-import type { AskedOwner, AskedResponse } from './core/owner-query.ts';
-import type { Leader } from './core/partition-promise.ts';
 import {
   type AskOwner,
   AskOwner_Step,
@@ -11,6 +9,8 @@ import {
 } from '../gen/kindred/peer/v1/peer.ts';
 import type { PeerLink } from '../peer-link/peer-link.ts';
 import { type RequestOutcome, typedOutcome } from '../peer-link/peer-request.ts';
+import type { AskedOwner, AskedResponse } from './core/owner-query.ts';
+import type { Leader } from './core/partition-promise.ts';
 
 const nothing = new Uint8Array(0);
 

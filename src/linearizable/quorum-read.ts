@@ -4,13 +4,13 @@
  * began has reached at least one acceptor in that majority.
  */
 
-import { newestOf, type ShownState, stateOf } from './core/key-agreement.ts';
-import type { LinearizableRecord } from './core/linearizable-record.ts';
 import { allOwners, isMajority } from '../core/cluster-map/owner-groups.ts';
-import type { AskedKey, AskedResponse } from './core/owner-query.ts';
 import type { Slowness } from '../core/slowness.ts';
 import type { Env, Timer } from '../env/env.ts';
 import type { Span } from '../observe/tracing/span.ts';
+import { newestOf, type ShownState, stateOf } from './core/key-agreement.ts';
+import type { LinearizableRecord } from './core/linearizable-record.ts';
+import type { AskedKey, AskedResponse } from './core/owner-query.ts';
 import type { OwnerPeers } from './owner-client.ts';
 import { type OwnersQueryParts, shownState } from './owners-query.ts';
 

@@ -9,7 +9,6 @@
  */
 
 import type { ClusterLayout } from '../config/cluster-layout.ts';
-import type { CopyCounts, CopyRequest } from '../reconfiguration/core/copy-sources.ts';
 import { isAwaitingVote } from '../core/cluster-map/voting-stores.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
 import { stableClassOf } from '../core/layout/owner-class.ts';
@@ -17,6 +16,7 @@ import { sleep } from '../env/async.ts';
 import { type BackgroundService, TaskGroup } from '../env/background-service.ts';
 import type { Env, Timer } from '../env/env.ts';
 import type { Logger } from '../observe/log.ts';
+import type { CopyCounts, CopyRequest } from '../reconfiguration/core/copy-sources.ts';
 import { logFailure } from '../storage/log-failure.ts';
 
 export interface StoreRebuildDependencies {

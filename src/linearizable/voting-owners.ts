@@ -2,9 +2,9 @@
 
 import type { ClusterLayout } from '../config/cluster-layout.ts';
 import type { ClusterMap, VotingStore } from '../core/cluster-map/cluster-map.ts';
+import type { OwnerGroups } from '../core/cluster-map/owner-groups.ts';
 import { type KeyPartition, votingGroups } from '../core/cluster-map/voting-stores.ts';
 import type { NodeId } from '../core/identity.ts';
-import type { OwnerGroups } from '../core/cluster-map/owner-groups.ts';
 
 export interface VotedLayout extends Pick<ClusterLayout, 'ownersOf'> {
   readonly map: Pick<ClusterMap, 'voters' | 'roundsFrom'>;

@@ -1,16 +1,11 @@
 /** The keys that `kindred lock --attach` stores for as long as it holds the lock. */
 
 import { randomBytes } from 'node:crypto';
-import {
-  KeyValueServiceDefinition,
-  type Lease,
-  PutRequest,
-  TransactRequest,
-} from '../gen/kindred/v1/kv.ts';
 import type { ClusterClient } from '../cli/client/client.ts';
 import { CallFailure } from '../cli/client/failure.ts';
 import { type KeyFlags, keyOf } from '../cli/client/request-options.ts';
 import { type Terminal, UsageError } from '../cli/output/terminal.ts';
+import { KeyValueServiceDefinition, type Lease, PutRequest, TransactRequest } from '../gen/kindred/v1/kv.ts';
 
 export class AttachedKeys {
   readonly #client: ClusterClient;

@@ -1,6 +1,10 @@
 /** Runs this node's side of the storage format negotiation (membership/core/storage-format.ts). */
 
 import { closedEpochsFormat, firstFormat } from '../core/format-numbers.ts';
+import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
+import type { Logger } from '../observe/log.ts';
+import { formatOf, newestFormatOf } from '../peer-link/compatibility.ts';
+import type { IdentityStore } from '../storage/stores/identity-store.ts';
 import type { GossipState, MemberNews } from './core/gossip-state.ts';
 import {
   encodeFormatEntry,
@@ -11,10 +15,6 @@ import {
   targetFormat,
   writtenIn,
 } from './core/storage-format.ts';
-import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
-import type { Logger } from '../observe/log.ts';
-import { formatOf, newestFormatOf } from '../peer-link/compatibility.ts';
-import type { IdentityStore } from '../storage/stores/identity-store.ts';
 import type { FormatOnDemand } from './format-on-demand.ts';
 
 /** The key of the gossip entry. */

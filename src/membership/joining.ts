@@ -4,9 +4,9 @@
  */
 
 import type { NodeId } from '../core/identity.ts';
-import { type PeerRegions, regionRoundTripMsMax } from './core/peer-regions.ts';
 import type { Env, Timer } from '../env/env.ts';
 import type { Logger } from '../observe/log.ts';
+import { type PeerRegions, regionRoundTripMsMax } from './core/peer-regions.ts';
 
 export interface JoiningDependencies {
   readonly env: Env;

@@ -17,13 +17,13 @@ import {
   isSameAddress,
   type MemberAddress,
 } from '../core/cluster-map/member-address.ts';
-import { isSameProcess } from './core/store-process.ts';
 import type { Env } from '../env/env.ts';
 import type { Network } from '../env/network.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
 import type { Logger } from '../observe/log.ts';
 import { identify } from '../peer-link/identify.ts';
 import type { IdentityStore } from '../storage/stores/identity-store.ts';
+import { isSameProcess } from './core/store-process.ts';
 
 export interface PeerLocatorDependencies {
   readonly env: Env;

@@ -8,7 +8,6 @@ import type { Alarm } from '../core/alarm.ts';
 import { offeredMicros } from '../core/causality/start-window.ts';
 import type { MemberAddress } from '../core/cluster-map/member-address.ts';
 import type { NodeId } from '../core/identity.ts';
-import type { ProbeCounts } from './core/failure-detector.ts';
 import type { Timer } from '../env/env.ts';
 import type { FrameStream, Listener } from '../env/network.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
@@ -24,6 +23,7 @@ import {
   storingCalls,
 } from '../peer-link/served-calls.ts';
 import { EngineError } from '../storage/engine.ts';
+import type { ProbeCounts } from './core/failure-detector.ts';
 import { addressEntry, NodeGossip } from './gossip/node-gossip.ts';
 import { Joining, joinWaitMs } from './joining.ts';
 import { Heartbeats, hasSameAddress } from './liveness/heartbeats.ts';

@@ -5,11 +5,11 @@
 
 import type { ClusterLayout } from '../config/cluster-layout.ts';
 import { type NodeId, nodeId } from '../core/identity.ts';
-import { exclusionBy, isLost, mustDiscard, type StoreIds } from './core/store-validity.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
 import type { Logger } from '../observe/log.ts';
 import { EngineError } from '../storage/engine.ts';
 import type { IdentityStore } from '../storage/stores/identity-store.ts';
+import { exclusionBy, isLost, mustDiscard, type StoreIds } from './core/store-validity.ts';
 import type { HeartbeatsDependencies } from './liveness/heartbeats.ts';
 
 export interface StoreGuardDependencies {

@@ -1,8 +1,8 @@
 /** Membership problems that need an operator's attention. */
 
 import type { Alarm } from '../core/alarm.ts';
-import { clusterRecoveryAdvice } from '../reconfiguration/core/recovery-advice.ts';
 import { isAwaitingVote } from '../core/cluster-map/voting-stores.ts';
+import { clusterRecoveryAdvice } from '../reconfiguration/core/recovery-advice.ts';
 import type { NodeParts } from './wiring/wiring.ts';
 
 export function membershipAlarms(parts: NodeParts): readonly Alarm[] {

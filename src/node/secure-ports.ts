@@ -1,8 +1,6 @@
 /** A node's certificates, and the TLS requirements of each of its ports. */
 
 import type { Config } from '../config/config.ts';
-import type { Caller } from '../tls/core/caller.ts';
-import { type NodeNameOptions, nodeNameProblem } from '../tls/core/node-name.ts';
 import type { Env } from '../env/env.ts';
 import { peerChannels } from '../env/network.ts';
 import { type HttpGate, httpConnectionsMax } from '../observe/http.ts';
@@ -11,6 +9,8 @@ import type { Metrics } from '../observe/metrics.ts';
 import type { PeerSockets } from '../peer-link/peer-sockets.ts';
 import { type SecureSocketsDependencies, secureSockets } from '../peer-link/secure-sockets.ts';
 import { Certificates } from '../tls/certificates.ts';
+import type { Caller } from '../tls/core/caller.ts';
+import { type NodeNameOptions, nodeNameProblem } from '../tls/core/node-name.ts';
 import { Gate, type GateOptions } from '../tls/gate.ts';
 
 export interface SecurePorts {

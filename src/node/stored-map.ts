@@ -4,7 +4,6 @@ import {
   canonicalConfiguration,
   configurationDifferences,
 } from '../config/config.ts';
-import { mayStartWithJoinedMap } from '../reconfiguration/core/change-duties.ts';
 import {
   type ClusterMap,
   decodeMap,
@@ -13,11 +12,12 @@ import {
   type MapMember,
   membersOf,
 } from '../core/cluster-map/cluster-map.ts';
-import { formatOfMap } from '../reconfiguration/core/map-format.ts';
 import { membersAt } from '../core/cluster-map/member-address.ts';
 import { regionsFormat } from '../core/format-numbers.ts';
 import type { NodeId } from '../core/identity.ts';
 import { isLost } from '../membership/core/store-validity.ts';
+import { mayStartWithJoinedMap } from '../reconfiguration/core/change-duties.ts';
+import { formatOfMap } from '../reconfiguration/core/map-format.ts';
 import { IdentityError } from '../storage/stores/identity-format.ts';
 import type { IdentityStore } from '../storage/stores/identity-store.ts';
 import type { Foundation } from './foundation.ts';

@@ -6,9 +6,6 @@
  */
 
 import { assert } from '../core/assert.ts';
-import { LatencyWindow } from './core/latency-window.ts';
-import { PeerPace } from './core/peer-pace.ts';
-import { PeerSilence } from './core/peer-silence.ts';
 import { RenewedMap } from '../core/renewed-map.ts';
 import { Backoff } from '../env/backoff.ts';
 import type { Env, Timer } from '../env/env.ts';
@@ -21,6 +18,9 @@ import {
 import { encodeCalls, traceBytes } from './call-frames.ts';
 import type { CallOutcome, LostReason, NotSentReason } from './call-outcome.ts';
 import { incompatibility, newestFormatOf } from './compatibility.ts';
+import { LatencyWindow } from './core/latency-window.ts';
+import { PeerPace } from './core/peer-pace.ts';
+import { PeerSilence } from './core/peer-silence.ts';
 import { Dialer, type Disconnect, type DisconnectReason } from './dialer.ts';
 import { firstOccurrences } from './hello.ts';
 import {

@@ -2,10 +2,10 @@
 
 import { createServer, isIP } from 'node:net';
 import { connect } from 'node:tls';
-import { callerOf } from '../tls/core/caller.ts';
-import { type NodeNameOptions, nodeNameProblem } from '../tls/core/node-name.ts';
 import type { Certificates } from '../tls/certificates.ts';
 import { callerAt } from '../tls/connection-caller.ts';
+import { callerOf } from '../tls/core/caller.ts';
+import { type NodeNameOptions, nodeNameProblem } from '../tls/core/node-name.ts';
 import type { Gate } from '../tls/gate.ts';
 import { type PeerAddress, type PeerSockets, tcpSockets } from './peer-sockets.ts';
 

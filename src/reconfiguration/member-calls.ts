@@ -1,6 +1,5 @@
 /** Requests between members about the cluster map and about the progress of a change. */
 
-import type { ChangeReports } from './core/change-steps.ts';
 import { type ClusterMap, membersOf } from '../core/cluster-map/cluster-map.ts';
 import type { MemberAddress } from '../core/cluster-map/member-address.ts';
 import type { NodeId } from '../core/identity.ts';
@@ -11,6 +10,7 @@ import type { CallOf } from '../peer-link/peer-calls.ts';
 import type { PeerLink } from '../peer-link/peer-link.ts';
 import { type RequestOutcome, request, typedOutcome } from '../peer-link/peer-request.ts';
 import type { PeerCallHandler, PeerCallHandlers } from '../peer-link/served-calls.ts';
+import type { ChangeReports } from './core/change-steps.ts';
 
 /** The connections to the other members. `Peers` implements it. */
 export interface MemberLinks {

@@ -6,9 +6,9 @@
 import { ArrivalTime } from '../core/arrival-time.ts';
 import { type BackgroundClass, backgroundClasses, type Throttle } from '../core/rate-limit/throttle.ts';
 import { TokenBucket } from '../core/rate-limit/token-bucket.ts';
-import { BackgroundGovernor } from './core/background-governor.ts';
 import type { BackgroundService } from '../env/background-service.ts';
 import type { Env, Timer } from '../env/env.ts';
+import { BackgroundGovernor } from './core/background-governor.ts';
 
 export interface BackgroundWorkDependencies {
   readonly env: Env;

@@ -8,9 +8,9 @@ import { closeEpochs } from '../core/causality/closed-epochs.ts';
 import type { VersionedRecord } from '../core/causality/record.ts';
 import { closedEpochsFormat } from '../core/format-numbers.ts';
 import type { NodeId } from '../core/identity.ts';
-import { CompleteHistory, type ReportedStore } from './core/complete-history.ts';
 import type { HintStore } from '../storage/stores/hint-store.ts';
 import type { IdentityStore } from '../storage/stores/identity-store.ts';
+import { CompleteHistory, type ReportedStore } from './core/complete-history.ts';
 
 export interface EpochClosingDependencies {
   readonly layout: Pick<ClusterLayout, 'self' | 'others' | 'step' | 'map' | 'serving' | 'replicasOf'>;

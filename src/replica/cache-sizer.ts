@@ -4,12 +4,12 @@
  * assumes that the node has the machine to itself.
  */
 
-import { type CacheLimits, lowerLimits, lowMemoryLimits, makeRoomForIndexes } from './core/cache-limits.ts';
 import { yieldToEventLoop } from '../env/async.ts';
 import { type BackgroundService, TaskGroup } from '../env/background-service.ts';
 import type { Timers } from '../env/env.ts';
 import type { Logger } from '../observe/log.ts';
 import { logFailure } from '../storage/log-failure.ts';
+import { type CacheLimits, lowerLimits, lowMemoryLimits, makeRoomForIndexes } from './core/cache-limits.ts';
 import type { RecordCache } from './record-cache.ts';
 
 export interface CacheSizerDependencies {

@@ -1,8 +1,8 @@
 import type { VersionedRecord } from '../core/causality/record.ts';
 import { sizeOf } from '../core/crdt/fields.ts';
+import { digestName64 } from '../env/xxhash.ts';
 import { decodeShownRecord } from '../linearizable/core/shown-record.ts';
 import { deathOfEncoded } from '../repair/core/tombstone.ts';
-import { digestName64 } from '../env/xxhash.ts';
 
 /** A stored record. Small records also cache their decoded form. */
 export class CachedRecord {

@@ -6,7 +6,7 @@
 import { MalformedError } from '../core/binary.ts';
 import { copyBytes } from '../core/byte-slab.ts';
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
-import type { Queued } from './core/write-outcome.ts';
+import { nameOf } from '../env/key-name.ts';
 import {
   type HeldRecord,
   handleCall,
@@ -31,11 +31,11 @@ import {
 import type { OwnHistory } from '../linearizable/core/recall.ts';
 import { historyChange, unreadableHistory } from '../linearizable/core/request-history.ts';
 import { revisionFloor } from '../linearizable/core/revision-floor.ts';
-import { isStatusKey } from '../transaction/core/status-key.ts';
-import { nameOf } from '../env/key-name.ts';
 import { type DiskGuard, NoSpaceError } from '../storage/disk-guard.ts';
 import type { PromiseStore } from '../storage/stores/promise-store.ts';
 import type { RequestStore } from '../storage/stores/request-store.ts';
+import { isStatusKey } from '../transaction/core/status-key.ts';
+import type { Queued } from './core/write-outcome.ts';
 import type { NewestRecord, PendingRecords } from './pending-records.ts';
 
 export interface LinearizableRecordsDependencies {

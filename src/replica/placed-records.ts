@@ -1,7 +1,6 @@
 /** Gives the local coordinator and peers access to the replica by record key. Resolves each key's bucket and partition. */
 
 import { MalformedError } from '../core/binary.ts';
-import type { Queued } from './core/write-outcome.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { stableClassOf } from '../core/layout/owner-class.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
@@ -10,6 +9,7 @@ import { digest64, digestOfHash } from '../env/xxhash.ts';
 import { Origin, ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
 import { type CallOf, type ReplyBody, replicaError } from '../peer-link/peer-calls.ts';
 import type { PeerCallHandlers, PeerResponse } from '../peer-link/served-calls.ts';
+import type { Queued } from './core/write-outcome.ts';
 import type { LinearizableRecords } from './linearizable-records.ts';
 import type { ReadRecord } from './pending-records.ts';
 import type { KnownWrite, MergedRecord, MergeOptions, PlacedKey, Replica } from './replica.ts';

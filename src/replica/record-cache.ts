@@ -7,16 +7,16 @@
  */
 
 import { MalformedError } from '../core/binary.ts';
-import { DigestTable } from './core/digest-table.ts';
 import { hashOfKey } from '../core/flat-map.ts';
 import type { PartitionId } from '../core/identity.ts';
 import type { Hash64, Token } from '../core/layout/token.ts';
 import { RenewedMap } from '../core/renewed-map.ts';
-import { deathOfEncoded } from '../repair/core/tombstone.ts';
 import { nameOf } from '../env/key-name.ts';
 import { hash64, seededHash64 } from '../env/xxhash.ts';
+import { deathOfEncoded } from '../repair/core/tombstone.ts';
 import { CacheShard } from './cache-shard.ts';
 import type { CachedRecord } from './cached-record.ts';
+import { DigestTable } from './core/digest-table.ts';
 
 /** A shard is between one and two times this size. Its index can then double in a few milliseconds. */
 const shardBytesMin = 64 * 2 ** 20;

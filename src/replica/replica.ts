@@ -17,7 +17,6 @@ import { hasLiveState, type VersionedRecord, versionOfRequest } from '../core/ca
 import { decodeRecord, encodeRecord } from '../core/causality/record-codec.ts';
 import { growsLiveData } from '../core/causality/record-growth.ts';
 import { type RequestMemory, receiveRecord } from '../core/causality/request-memory.ts';
-import type { CoordinatedWrite, Queued, RejectedWrite } from './core/write-outcome.ts';
 import { updateOfRequest } from '../core/crdt/typed-state.ts';
 import type { PartitionId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
@@ -25,6 +24,7 @@ import { WrongLayoutError } from '../core/layout/wrong-layout.ts';
 import { crc32 } from '../env/crc32.ts';
 import type { DiskGuard } from '../storage/disk-guard.ts';
 import { EngineError } from '../storage/engine.ts';
+import type { CoordinatedWrite, Queued, RejectedWrite } from './core/write-outcome.ts';
 import {
   type CurrentRecord,
   PendingRecords,

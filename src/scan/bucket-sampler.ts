@@ -9,14 +9,14 @@ import type { PartitionId } from '../core/identity.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
 import { recordKeysOf } from '../core/layout/record-key.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
-import { isLiveRecord } from './core/live-record.ts';
-import { isStatusKey } from '../transaction/core/status-key.ts';
 import { type BackgroundService, TaskGroup } from '../env/background-service.ts';
 import type { Env } from '../env/env.ts';
 import type { BucketSample, BucketUsage } from '../gen/kindred/v1/diagnostic.ts';
 import type { Logger } from '../observe/log.ts';
 import { logFailure } from '../storage/log-failure.ts';
 import type { RecordStore, StoredEntry } from '../storage/stores/record-store.ts';
+import { isStatusKey } from '../transaction/core/status-key.ts';
+import { isLiveRecord } from './core/live-record.ts';
 
 interface BucketSamplerDependencies {
   readonly env: Pick<Env, 'clock' | 'timers'>;

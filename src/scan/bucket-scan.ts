@@ -1,18 +1,18 @@
 /** Scans a bucket across the cluster by finding the replicas of each partition and reading pages from them. */
 
 import type { ClusterLayout } from '../config/cluster-layout.ts';
+import { type OwnerGroups, scanQuorums } from '../core/cluster-map/owner-groups.ts';
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
 import type { Strength } from '../core/consistency-level.ts';
 import { OperationError, requireLevel } from '../core/failure.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
 import { stableClassOf } from '../core/layout/owner-class.ts';
 import { partitionOf, tokenOf } from '../core/layout/token.ts';
-import { type OwnerGroups, scanQuorums } from '../core/cluster-map/owner-groups.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
-import { isWithinKeyGroup } from './core/key-range.ts';
 import type { Slowness } from '../core/slowness.ts';
 import type { Env } from '../env/env.ts';
 import type { PeerLink } from '../peer-link/peer-link.ts';
+import { isWithinKeyGroup } from './core/key-range.ts';
 import { GatheredPages } from './gathered-pages.ts';
 import { OwnPages, PeerPages } from './page-calls.ts';
 import type { PageClient, PartitionPages } from './partition-pages.ts';

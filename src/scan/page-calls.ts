@@ -6,7 +6,6 @@ import type { ReplicaFailureReason } from '../core/failure.ts';
 import type { PartitionId } from '../core/identity.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
 import { WrongLayoutError } from '../core/layout/wrong-layout.ts';
-import { isInRange, orderOf, rangeAfter } from './core/key-range.ts';
 import {
   ReplicaError_Kind,
   type ScannedPartition,
@@ -18,6 +17,7 @@ import type { PeerLink } from '../peer-link/peer-link.ts';
 import { request } from '../peer-link/peer-request.ts';
 import type { PeerCallHandlers } from '../peer-link/served-calls.ts';
 import { EngineError } from '../storage/engine.ts';
+import { isInRange, orderOf, rangeAfter } from './core/key-range.ts';
 import {
   type FailedPage,
   type PagedRecord,

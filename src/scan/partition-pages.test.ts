@@ -5,7 +5,6 @@ import { encodeRecord } from '../core/causality/record-codec.ts';
 import { partitionId, replicaId } from '../core/identity.ts';
 import { stableOwnerClass } from '../core/layout/owner-class.ts';
 import { unthrottled } from '../core/rate-limit/throttle.ts';
-import { isInRange } from './core/key-range.ts';
 import {
   ReplicaError_Kind,
   ScannedPartition,
@@ -15,6 +14,7 @@ import {
 import type { CallOutcome } from '../peer-link/call-outcome.ts';
 import type { PeerLink } from '../peer-link/peer-link.ts';
 import type { StoredEntry } from '../storage/stores/record-store.ts';
+import { isInRange } from './core/key-range.ts';
 import { PeerPages, pageCalls } from './page-calls.ts';
 import { type PagesRequest, type PartitionPage, PartitionPages } from './partition-pages.ts';
 

@@ -5,16 +5,16 @@ import type { ReplicaFailureReason } from '../core/failure.ts';
 import type { PartitionId } from '../core/identity.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
 import type { Hash64 } from '../core/layout/token.ts';
-import { isDependentRecord } from '../linearizable/core/linearizable-record-codec.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
-import type { ListedPage, ListedRecord } from './core/joined-pages.ts';
-import type { RecordRange } from './core/key-range.ts';
-import { isLiveRecord } from './core/live-record.ts';
-import { isStatusKey } from '../transaction/core/status-key.ts';
 import { Semaphore } from '../env/async.ts';
 import type { Env } from '../env/env.ts';
 import { digestName64 } from '../env/xxhash.ts';
+import { isDependentRecord } from '../linearizable/core/linearizable-record-codec.ts';
 import type { StoredBlock, StoredEntry, StoredRead } from '../storage/stores/record-store.ts';
+import { isStatusKey } from '../transaction/core/status-key.ts';
+import type { ListedPage, ListedRecord } from './core/joined-pages.ts';
+import type { RecordRange } from './core/key-range.ts';
+import { isLiveRecord } from './core/live-record.ts';
 
 export interface PageRequest {
   readonly ownerClass: OwnerClass;

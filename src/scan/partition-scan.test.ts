@@ -4,8 +4,8 @@ import { expect, test } from 'vitest';
 import { type NodeId, nodeId } from '../core/identity.ts';
 import { stableOwnerClass } from '../core/layout/owner-class.ts';
 import { unthrottled } from '../core/rate-limit/throttle.ts';
-import { isInRange } from './core/key-range.ts';
 import { systemEnv } from '../env/system-env.ts';
+import { isInRange } from './core/key-range.ts';
 import { GatheredPages } from './gathered-pages.ts';
 import type {
   FailedPage,

@@ -13,28 +13,16 @@ import {
   nearestReplicas,
   type ResponseGroup,
 } from '../core/consistency-level.ts';
-import {
-  OperationError,
-  type ReplicaFailure,
-  shortfallOf,
-  tooFewUp,
-  unmetLevel,
-} from '../core/failure.ts';
+import { OperationError, type ReplicaFailure, shortfallOf, tooFewUp, unmetLevel } from '../core/failure.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
-import { joinPages } from './core/joined-pages.ts';
-import {
-  firstOfGroups,
-  lastOfThrough,
-  orderOf,
-  type RecordRange,
-  rangeThrough,
-} from './core/key-range.ts';
-import { isStatusKey } from '../transaction/core/status-key.ts';
 import { sleep } from '../env/async.ts';
 import type { Env } from '../env/env.ts';
 import { digestName64 } from '../env/xxhash.ts';
+import { isStatusKey } from '../transaction/core/status-key.ts';
+import { joinPages } from './core/joined-pages.ts';
+import { firstOfGroups, lastOfThrough, orderOf, type RecordRange, rangeThrough } from './core/key-range.ts';
 import type {
   PageClient,
   PagedRecord,

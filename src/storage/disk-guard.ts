@@ -2,7 +2,6 @@
 
 import type { VersionedRecord } from '../core/causality/record.ts';
 import { bytesInPlaceMax } from '../core/causality/record-growth.ts';
-import { OperationError } from '../core/failure.ts';
 import {
   addsData,
   compactionReserveBytes,
@@ -13,9 +12,10 @@ import {
   removesData,
   reserveOf,
 } from '../core/disk-reserve.ts';
+import { OperationError } from '../core/failure.ts';
 import { decodeLinearizableRecord } from '../linearizable/core/linearizable-record-codec.ts';
-import { isStatusKey } from '../transaction/core/status-key.ts';
 import type { Logger } from '../observe/log.ts';
+import { isStatusKey } from '../transaction/core/status-key.ts';
 import type { MeasureSpace } from './data-directory/disk-space.ts';
 import { EngineError } from './engine.ts';
 

@@ -6,12 +6,6 @@
 import { existsSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { inspect } from 'node:util';
-import { type Config, ownMember } from '../config/config.ts';
-import { ConfigError } from '../config/config-error.ts';
-import type { Timer } from '../env/env.ts';
-import { systemEnv } from '../env/system-env.ts';
-import type { LogOutput } from '../observe/log-output.ts';
-import { DevCluster } from './dev-cluster.ts';
 import { SERVER_EXIT } from '../cli/exit-code.ts';
 import { mainPath } from '../cli/main-path.ts';
 import type { Terminal } from '../cli/output/terminal.ts';
@@ -19,6 +13,12 @@ import type { LinesLostMessage } from '../cli/server/node-log.ts';
 import { loadConfig, type ServerFlags, serverArguments } from '../cli/server/server-settings.ts';
 import { openServingOutput } from '../cli/server/serving-output.ts';
 import { surviveBrokenConnections } from '../cli/server/uncaught-errors.ts';
+import { type Config, ownMember } from '../config/config.ts';
+import { ConfigError } from '../config/config-error.ts';
+import type { Timer } from '../env/env.ts';
+import { systemEnv } from '../env/system-env.ts';
+import type { LogOutput } from '../observe/log-output.ts';
+import { DevCluster } from './dev-cluster.ts';
 
 /** The delay before restarting a node that exited. It doubles with each restart. */
 const RESTART_MS_MIN = 1_000;

@@ -2,10 +2,10 @@ import { mkdirSync, renameSync, symlinkSync, unlinkSync, writeFileSync } from 'n
 import { join } from 'node:path';
 import { afterEach, beforeAll, beforeEach, expect, test } from 'vitest';
 import { TestAuthority, TestCredentials } from '../../test/support/tls/test-authority.ts';
-import { nodeNameProblem } from './core/node-name.ts';
 import { systemEnv } from '../env/system-env.ts';
 import { createLogger } from '../observe/log.ts';
 import { Certificates, type CertificatesOptions } from './certificates.ts';
+import { nodeNameProblem } from './core/node-name.ts';
 import type { CredentialFiles } from './credentials.ts';
 import type { KeyPair } from './issue-certificate.ts';
 

@@ -7,12 +7,12 @@ import { readFile } from 'node:fs/promises';
 import { ConfigError } from '../config/config-error.ts';
 import { decodeTextFile, readTextFile } from '../config/text-file.ts';
 import { type Alarm, sentenceOf } from '../core/alarm.ts';
-import type { Caller } from './core/caller.ts';
-import { daysLeft, isOverdue, isValidAt, type Life } from './core/certificate-life.ts';
-import { certificateProblem } from './core/certificate-problem.ts';
 import type { BackgroundService } from '../env/background-service.ts';
 import type { Env, Timer } from '../env/env.ts';
 import type { Logger } from '../observe/log.ts';
+import type { Caller } from './core/caller.ts';
+import { daysLeft, isOverdue, isValidAt, type Life } from './core/certificate-life.ts';
+import { certificateProblem } from './core/certificate-problem.ts';
 import {
   type ChainLink,
   type CredentialFiles,

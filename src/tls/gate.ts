@@ -8,14 +8,14 @@
 
 import type { Socket } from 'node:net';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
-import { type Caller, callerOf } from './core/caller.ts';
-import { certificateProblem, problemText } from './core/certificate-problem.ts';
 import { inheritSlot } from '../env/connection-slots.ts';
 import type { Env, Timer } from '../env/env.ts';
 import type { Logger } from '../observe/log.ts';
 import { LogThrottle } from '../observe/log-throttle.ts';
 import type { Certificates } from './certificates.ts';
 import { markCaller } from './connection-caller.ts';
+import { type Caller, callerOf } from './core/caller.ts';
+import { certificateProblem, problemText } from './core/certificate-problem.ts';
 import { lifeOf } from './credentials.ts';
 import { setServerContext } from './tls-server.ts';
 

@@ -4,22 +4,22 @@
  */
 
 import { OperationError } from '../core/failure.ts';
+import { type BackgroundService, TaskGroup } from '../env/background-service.ts';
+import type { Env, Timer } from '../env/env.ts';
+import { nameOf } from '../env/key-name.ts';
 import { type KeyRequest, readRequest } from '../linearizable/core/key-request.ts';
 import type { Attempt, Intent } from '../linearizable/core/linearizable-record.ts';
 import type { AskedKey } from '../linearizable/core/owner-query.ts';
 import { type BlockedRequest, notSent, type ServedRequest } from '../linearizable/core/serve-request.ts';
+import type { KeyLocks } from '../linearizable/key-locks.ts';
+import type { KeyOperation } from '../linearizable/key-operation.ts';
+import type { PartitionRegions } from '../linearizable/partition-regions.ts';
+import type { LinearizableMetrics } from '../observe/linearizable-metrics.ts';
+import { endAfter } from '../observe/tracing/span.ts';
 import { abandonedMs, isOlder, lockTimeoutMs } from './core/intent.ts';
 import { checkLease, needsLeaseCheck } from './core/lease.ts';
 import { ReadHolds } from './core/read-holds.ts';
 import { committedStamp } from './core/status-record.ts';
-import { type BackgroundService, TaskGroup } from '../env/background-service.ts';
-import type { Env, Timer } from '../env/env.ts';
-import { nameOf } from '../env/key-name.ts';
-import type { LinearizableMetrics } from '../observe/linearizable-metrics.ts';
-import { endAfter } from '../observe/tracing/span.ts';
-import type { KeyLocks } from '../linearizable/key-locks.ts';
-import type { KeyOperation } from '../linearizable/key-operation.ts';
-import type { PartitionRegions } from '../linearizable/partition-regions.ts';
 import type { KeySteps, StepScope } from './key-steps.ts';
 
 export interface BlockedRequestsDependencies {

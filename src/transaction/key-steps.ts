@@ -1,9 +1,12 @@
 /** Sends the steps of transactions to the leaders of their keys, and executes the steps for keys that this node leads. */
 
 import { MalformedError } from '../core/binary.ts';
-import { OperationError } from '../core/failure.ts';
 import type { DiskLevels } from '../core/disk-reserve.ts';
+import { OperationError } from '../core/failure.ts';
 import type { NodeId } from '../core/identity.ts';
+import { sleep } from '../env/async.ts';
+import type { Env } from '../env/env.ts';
+import { KeyStep, KeyStepResult, type LockKey } from '../gen/kindred/peer/v1/transaction.ts';
 import { type ExpiryClock, withRemainingLifetime } from '../linearizable/core/expiry.ts';
 import {
   type ChangedValue,
@@ -18,20 +21,11 @@ import {
   type Lease,
   type LinearizableRecord,
 } from '../linearizable/core/linearizable-record.ts';
+import type { KeyOperation, KeyOperations } from '../linearizable/key-operation.ts';
 import { withoutIntent } from './core/intent.ts';
 import { decodeStatus, encodeStatus } from './core/status-codec.ts';
 import { statusKeyOf } from './core/status-key.ts';
-import {
-  committed,
-  fenced,
-  forgotten,
-  type ProcessTime,
-  type Status,
-} from './core/status-record.ts';
-import { sleep } from '../env/async.ts';
-import type { Env } from '../env/env.ts';
-import { KeyStep, KeyStepResult, type LockKey } from '../gen/kindred/peer/v1/transaction.ts';
-import type { KeyOperation, KeyOperations } from '../linearizable/key-operation.ts';
+import { committed, fenced, forgotten, type ProcessTime, type Status } from './core/status-record.ts';
 
 /** What a transaction does with one key. */
 export interface KeyPlan {

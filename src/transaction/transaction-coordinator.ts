@@ -5,23 +5,12 @@
  */
 
 import { mapKeyOf } from '../core/bytes.ts';
-import { invalid, OperationError, type StartGate } from '../core/failure.ts';
 import type { DiskLevels } from '../core/disk-reserve.ts';
-import type { Attempt, Lease, LinearizableRecord } from '../linearizable/core/linearizable-record.ts';
-import { checkLease, withoutEndedLease } from './core/lease.ts';
-import { attemptIdOf, earlierReceipt, type OwnedRequest } from './core/request-owner.ts';
-import { encodeStatus } from './core/status-codec.ts';
-import { slotOf } from './core/status-key.ts';
-import {
-  type ListedIntent,
-  outcomes,
-  type Receipt,
-  receiptsMax,
-  type Status,
-} from './core/status-record.ts';
+import { invalid, OperationError, type StartGate } from '../core/failure.ts';
 import { forEachConcurrently } from '../env/async.ts';
 import type { Env } from '../env/env.ts';
 import type { KeyStepResult } from '../gen/kindred/peer/v1/transaction.ts';
+import type { Attempt, Lease, LinearizableRecord } from '../linearizable/core/linearizable-record.ts';
 import type { LinearizableMetrics } from '../observe/linearizable-metrics.ts';
 import { endAfter, type Span } from '../observe/tracing/span.ts';
 import {
@@ -30,6 +19,11 @@ import {
   type Revised,
   readConsistently,
 } from './consistent-reads.ts';
+import { checkLease, withoutEndedLease } from './core/lease.ts';
+import { attemptIdOf, earlierReceipt, type OwnedRequest } from './core/request-owner.ts';
+import { encodeStatus } from './core/status-codec.ts';
+import { slotOf } from './core/status-key.ts';
+import { type ListedIntent, outcomes, type Receipt, receiptsMax, type Status } from './core/status-record.ts';
 import { type KeyPlan, type KeySteps, type StepScope, stateOf } from './key-steps.ts';
 
 export interface TransactionKey {

@@ -1,10 +1,8 @@
-import { type Permission, rangeTarget } from '../core/permission.ts';
 import { decodeRecord } from '../core/causality/record-codec.ts';
 import { bulkLevelOf, inRegion, type Strength } from '../core/consistency-level.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { splitRecordKey } from '../core/layout/record-key.ts';
-import { decodeLinearizableRecord } from '../linearizable/core/linearizable-record-codec.ts';
-import { shownRecord } from '../linearizable/core/shown-record.ts';
+import { type Permission, rangeTarget } from '../core/permission.ts';
 import { crc32 } from '../env/crc32.ts';
 import {
   ExportedRecord,
@@ -20,6 +18,8 @@ import { execute, fromThisNode, type OperationDependencies } from '../key-value/
 import { versionMessage } from '../key-value/read-response.ts';
 import { forTransfer } from '../key-value/stored-limits.ts';
 import { appendedFields, transferGet } from '../key-value/transfer-get.ts';
+import { decodeLinearizableRecord } from '../linearizable/core/linearizable-record-codec.ts';
+import { shownRecord } from '../linearizable/core/shown-record.ts';
 import { namedRange } from '../scan/api/named-range.ts';
 import { type ScanningNode, type ScanStreamOptions, serveScan } from '../scan/api/scan-stream.ts';
 import { exportedRecord, exportedValue } from './exported-record.ts';

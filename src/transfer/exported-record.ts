@@ -5,7 +5,6 @@ import { ByteMeter, ByteReader, ByteWriter, MalformedError } from '../core/binar
 import { covers, type Dot, emptyClock, type VectorClock } from '../core/causality/clocks.ts';
 import { withoutClosed } from '../core/causality/closed-epochs.ts';
 import { type Version, type VersionedRecord, withState } from '../core/causality/record.ts';
-import { invalid } from '../core/failure.ts';
 import type { Change, Fields } from '../core/crdt/fields.ts';
 import { StateReader, StateWriter } from '../core/crdt/state-codec.ts';
 import {
@@ -15,11 +14,9 @@ import {
   type Update,
   updateState,
 } from '../core/crdt/typed-state.ts';
-import { recordProblem } from './core/record-problem.ts';
-import { changesToRebuild, removalsOf } from './core/removed-members.ts';
+import { invalid } from '../core/failure.ts';
 import { replicaId } from '../core/identity.ts';
 import { splitRecordKey } from '../core/layout/record-key.ts';
-import { dotOfRevision } from '../linearizable/core/linearizable-record.ts';
 import type { ExportedRecord, ExportedVersion } from '../gen/kindred/v1/export.ts';
 import type { GetResponse } from '../gen/kindred/v1/kv.ts';
 import { Value, type VectorClock as WireClock, Version as WireVersion } from '../gen/kindred/v1/types.ts';
@@ -29,6 +26,9 @@ import { requestIdOf } from '../key-value/request-options.ts';
 import { storedLimits } from '../key-value/stored-limits.ts';
 import { checkValue, encodeValue } from '../key-value/stored-value.ts';
 import { changesOf } from '../key-value/update-changes.ts';
+import { dotOfRevision } from '../linearizable/core/linearizable-record.ts';
+import { recordProblem } from './core/record-problem.ts';
+import { changesToRebuild, removalsOf } from './core/removed-members.ts';
 import { isSameValue, withOwnFields } from './own-fields.ts';
 
 const noBytes = new Uint8Array(0);

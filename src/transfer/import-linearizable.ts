@@ -6,7 +6,6 @@
 import { equalBytes } from '../core/bytes.ts';
 import { distinctVersions, hasLiveState, isLive, type VersionedRecord } from '../core/causality/record.ts';
 import { invalid } from '../core/failure.ts';
-import { removalsOf } from './core/removed-members.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { splitRecordKey } from '../core/layout/record-key.ts';
 import { type Change, PutRequest, UpdateRequest } from '../gen/kindred/v1/kv.ts';
@@ -21,6 +20,7 @@ import { ttlMicrosMax } from '../key-value/request-options.ts';
 import { encodeValue } from '../key-value/stored-value.ts';
 import { touch } from '../key-value/touch.ts';
 import { update } from '../key-value/update.ts';
+import { removalsOf } from './core/removed-members.ts';
 import { isSameValue } from './own-fields.ts';
 
 export interface LinearizableImport {

@@ -3,14 +3,13 @@
  * reading while it works, so HTTP/2 flow control blocks the client.
  */
 
+import type { CallerRights } from '../access/core/caller-rights.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
 import { type ImportResult, importTooLarge } from '../coordinator/record-import.ts';
-import type { CallerRights } from '../access/core/caller-rights.ts';
-import type { Verb } from '../core/permission.ts';
 import { hasClosed } from '../core/causality/closed-epochs.ts';
 import { growsRecord } from '../core/causality/record-growth.ts';
 import { type Failure, invalid, OperationError, tooLarge } from '../core/failure.ts';
-import { revisionOfContext } from '../linearizable/core/linearizable-record.ts';
+import type { Verb } from '../core/permission.ts';
 import { forEachConcurrently } from '../env/async.ts';
 import {
   ExportedRecord,
@@ -28,6 +27,7 @@ import { namedKey } from '../key-value/named-key.ts';
 import type { OperationDependencies } from '../key-value/operation.ts';
 import { forTransfer, storedLimits } from '../key-value/stored-limits.ts';
 import type { RevisionAdvance } from '../linearizable/api/revision-advance.ts';
+import { revisionOfContext } from '../linearizable/core/linearizable-record.ts';
 import { recordOfExport } from './exported-record.ts';
 import { importLinearizable } from './import-linearizable.ts';
 

@@ -3,9 +3,9 @@
  * after the commit, only a read resolves the intent, so this class reads any key that stays locked.
  */
 
-import { hasStagedWrite, isVisibleChange } from './core/visible-change.ts';
 import type { Timers } from '../env/env.ts';
 import type { ChangedPlace } from './change-feed.ts';
+import { hasStagedWrite, isVisibleChange } from './core/visible-change.ts';
 import { KeyTimers } from './key-timers.ts';
 
 export interface ChangeFilterDependencies {

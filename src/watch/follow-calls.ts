@@ -3,9 +3,6 @@
 import { MalformedError } from '../core/binary.ts';
 import type { ConsistencyLevel, Strength } from '../core/consistency-level.ts';
 import type { NodeId } from '../core/identity.ts';
-import { type RecordRange, rangeAfter } from '../scan/core/key-range.ts';
-import { isStatusKey } from '../transaction/core/status-key.ts';
-import type { WatchedKeys } from './core/watched-keys.ts';
 import type { Env } from '../env/env.ts';
 import {
   type FollowChanges,
@@ -18,9 +15,12 @@ import {
 import type { PeerLink } from '../peer-link/peer-link.ts';
 import { request } from '../peer-link/peer-request.ts';
 import type { PeerCallHandlers } from '../peer-link/served-calls.ts';
+import { type RecordRange, rangeAfter } from '../scan/core/key-range.ts';
 import { EngineError } from '../storage/engine.ts';
 import type { RecordStore } from '../storage/stores/record-store.ts';
+import { isStatusKey } from '../transaction/core/status-key.ts';
 import { type ChangeFeed, type ChangesQuery, pieceBytes, type ShowRecord } from './change-feed.ts';
+import type { WatchedKeys } from './core/watched-keys.ts';
 import type { FollowedShares } from './followed-share.ts';
 import type { SettledChanges } from './settled-changes.ts';
 import type { ReplicaResponse } from './watcher.ts';

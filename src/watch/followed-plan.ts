@@ -2,11 +2,11 @@
 
 import type { NodeId, PartitionId } from '../core/identity.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
+import { crc32 } from '../env/crc32.ts';
 import { chooseReplicas, planOf, planSum } from './core/followed-replicas.ts';
 import { moveWatch } from './core/moved-watch.ts';
 import type { LogPlace, ResumePoint } from './core/resume-point.ts';
 import type { WatchedKeys } from './core/watched-keys.ts';
-import { crc32 } from '../env/crc32.ts';
 import { onlyPartitionOf } from './followed-share.ts';
 import type { WatchDependencies } from './watcher.ts';
 

@@ -4,9 +4,9 @@ import { passUntil } from '../../test/support/fakes/scripted-replicas.ts';
 import type { ConsistencyLevel } from '../core/consistency-level.ts';
 import { nodeId, partitionId } from '../core/identity.ts';
 import { stableOwnerClass } from '../core/layout/owner-class.ts';
-import type { WatchedKeys } from './core/watched-keys.ts';
 import { silentLogger } from '../observe/log.ts';
 import { ChangeFeed } from './change-feed.ts';
+import type { WatchedKeys } from './core/watched-keys.ts';
 import { SettledChanges } from './settled-changes.ts';
 
 const [self, other] = [nodeId('n1'), nodeId('n2')];

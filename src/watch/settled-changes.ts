@@ -10,21 +10,16 @@
  * earlier writes to that partition.
  */
 
-import {
-  countIn,
-  lackingGroup,
-  type ResponseGroup,
-  type Strength,
-} from '../core/consistency-level.ts';
+import { countIn, lackingGroup, type ResponseGroup, type Strength } from '../core/consistency-level.ts';
 import { requireLevel } from '../core/failure.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
-import type { ComparedReplica } from './core/compared-replicas.ts';
-import { holdersNeeded } from './core/followed-replicas.ts';
 import { sleep } from '../env/async.ts';
 import type { Env } from '../env/env.ts';
 import type { Logger } from '../observe/log.ts';
 import type { ChangeFeed, ChangesQuery } from './change-feed.ts';
+import type { ComparedReplica } from './core/compared-replicas.ts';
+import { holdersNeeded } from './core/followed-replicas.ts';
 import type { FollowedShare, WatchedLayout } from './followed-share.ts';
 
 export interface SettledChangesDependencies {

@@ -7,11 +7,11 @@
  */
 
 import type { NodeId } from '../core/identity.ts';
-import { laterPlaces, placesOfOthers, stillAhead } from './core/moved-watch.ts';
-import type { FollowedPlace, LogPlace, ResumePoint } from './core/resume-point.ts';
 import { Semaphore, sleep } from '../env/async.ts';
 import type { Timer } from '../env/env.ts';
 import { type FollowChanges, FollowChanges_Step, type FollowedChanges } from '../gen/kindred/peer/v1/peer.ts';
+import { laterPlaces, placesOfOthers, stillAhead } from './core/moved-watch.ts';
+import type { FollowedPlace, LogPlace, ResumePoint } from './core/resume-point.ts';
 import { quorumMessage } from './follow-calls.ts';
 import type { FollowedPlan, FollowedPlans } from './followed-plan.ts';
 import type { WatchDependencies, Watcher, WatchMessage, WatchRequest } from './watcher.ts';

@@ -5,9 +5,9 @@ import {
   type ReplicasScript,
   scriptedReplicas,
 } from '../../test/support/fakes/scripted-replicas.ts';
+import { FollowChanges_Step as Step } from '../gen/kindred/peer/v1/peer.ts';
 import { allKeys, recordRangeOf } from '../scan/core/key-range.ts';
 import type { ResumePoint } from './core/resume-point.ts';
-import { FollowChanges_Step as Step } from '../gen/kindred/peer/v1/peer.ts';
 import { runWatch } from './watch-run.ts';
 import type { WatchMessage } from './watcher.ts';
 

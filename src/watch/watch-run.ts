@@ -5,8 +5,8 @@
 
 import { OperationError } from '../core/failure.ts';
 import type { NodeId } from '../core/identity.ts';
-import { isLater, type LogPlace, type ResumePoint } from './core/resume-point.ts';
 import { sleep } from '../env/async.ts';
+import { isLater, type LogPlace, type ResumePoint } from './core/resume-point.ts';
 import { FollowedPlans } from './followed-plan.ts';
 import { WatchRound } from './watch-round.ts';
 import type { WatchDependencies, Watcher, WatchRequest } from './watcher.ts';

@@ -1,9 +1,9 @@
 import type { Strength } from '../core/consistency-level.ts';
 import type { NodeId } from '../core/identity.ts';
-import type { ResumePoint } from './core/resume-point.ts';
-import type { WatchedKeys } from './core/watched-keys.ts';
 import type { Env } from '../env/env.ts';
 import type { FollowChanges, FollowedChanges, RangeEntry } from '../gen/kindred/peer/v1/peer.ts';
+import type { ResumePoint } from './core/resume-point.ts';
+import type { WatchedKeys } from './core/watched-keys.ts';
 import type { WatchedLayout } from './followed-share.ts';
 
 export interface WatchMessage {

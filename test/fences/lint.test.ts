@@ -148,7 +148,10 @@ test.each([
 });
 
 test("a feature's core has no ambient names either", async () => {
-  await using tree = await plant({ ...lawful, 'src/watch/core/p.ts': 'export const use: unknown = Buffer;\n' });
+  await using tree = await plant({
+    ...lawful,
+    'src/watch/core/p.ts': 'export const use: unknown = Buffer;\n',
+  });
   const { output } = await runCommand('tsc', ['-p', 'src/core'], { folder: tree.folder });
   expect(output).toMatch(/^src\/watch\/core\/p[.]ts.*Cannot find name 'Buffer'/m);
 });

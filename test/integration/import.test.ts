@@ -1,12 +1,12 @@
 /** Imports the records of one cluster into another through the client port. */
 
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { exportedRecord } from '../../src/transfer/exported-record.ts';
 import type { Bucket } from '../../src/core/layout/bucket.ts';
 import { recordKeyOf } from '../../src/core/layout/record-key.ts';
 import { ExportedRecord, type ImportRequest, type ImportResponse } from '../../src/gen/kindred/v1/export.ts';
 import type { Change } from '../../src/gen/kindred/v1/kv.ts';
 import { BlindWrite } from '../../src/gen/kindred/v1/types.ts';
+import { exportedRecord } from '../../src/transfer/exported-record.ts';
 import { type LocalNode, type LocalNodes, startLocalNodes } from '../support/clusters/local-nodes.ts';
 
 const settings = {

@@ -2,9 +2,9 @@
 
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { DigestTable } from '../../src/replica/core/digest-table.ts';
 import type { Token } from '../../src/core/layout/token.ts';
 import { hash64 } from '../../src/env/xxhash.ts';
+import { DigestTable } from '../../src/replica/core/digest-table.ts';
 
 const mib = 2 ** 20;
 const hashOf = (number: number): Token => hash64(Buffer.from(String(number)));

@@ -3,6 +3,7 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { compareBytes } from '../../src/core/bytes.ts';
+import { digest64 } from '../../src/env/xxhash.ts';
 import { Exchange, parentsMax, type TreeShape } from '../../src/repair/core/exchange.ts';
 import {
   type ListedKey,
@@ -11,7 +12,6 @@ import {
   type ListingSide,
 } from '../../src/repair/core/listing-difference.ts';
 import { type TreeLevel, treeHashBytes } from '../../src/repair/core/merkle-tree.ts';
-import { digest64 } from '../../src/env/xxhash.ts';
 
 /** The leaf hashes of every partition, and the inner hashes computed from their children's bytes. */
 class Reference {

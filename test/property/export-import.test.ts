@@ -3,8 +3,6 @@
 import { crc32 } from 'node:zlib';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { encodeValue } from '../../src/key-value/stored-value.ts';
-import { exportedRecord, recordOfExport } from '../../src/transfer/exported-record.ts';
 import {
   addVersion,
   contextOf,
@@ -12,11 +10,13 @@ import {
   type VersionedRecord,
 } from '../../src/core/causality/record.ts';
 import { encodeRecord } from '../../src/core/causality/record-codec.ts';
-import { mergeImported } from '../../src/transfer/core/merge-imported.ts';
 import { replicaId } from '../../src/core/identity.ts';
 import { recordKeyOf } from '../../src/core/layout/record-key.ts';
 import type { ExportedRecord } from '../../src/gen/kindred/v1/export.ts';
 import { Value } from '../../src/gen/kindred/v1/types.ts';
+import { encodeValue } from '../../src/key-value/stored-value.ts';
+import { mergeImported } from '../../src/transfer/core/merge-imported.ts';
+import { exportedRecord, recordOfExport } from '../../src/transfer/exported-record.ts';
 import { anyHistory } from '../support/record-history.ts';
 
 /** Returns the record that a quorum of the target cluster holds after an import. */

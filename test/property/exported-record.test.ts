@@ -3,14 +3,14 @@
 import { crc32 } from 'node:zlib';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { encodeValue } from '../../src/key-value/stored-value.ts';
-import { exportedRecord, recordOfExport } from '../../src/transfer/exported-record.ts';
 import { closeEpochs } from '../../src/core/causality/closed-epochs.ts';
 import type { VersionedRecord } from '../../src/core/causality/record.ts';
 import { encodeRecord } from '../../src/core/causality/record-codec.ts';
 import { recordKeyOf } from '../../src/core/layout/record-key.ts';
 import { ExportedRecord } from '../../src/gen/kindred/v1/export.ts';
 import { Value } from '../../src/gen/kindred/v1/types.ts';
+import { encodeValue } from '../../src/key-value/stored-value.ts';
+import { exportedRecord, recordOfExport } from '../../src/transfer/exported-record.ts';
 import { anyCrdtHistory } from '../support/crdt-history.ts';
 import { anyHistory } from '../support/record-history.ts';
 

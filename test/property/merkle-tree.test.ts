@@ -8,6 +8,7 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { type PartitionId, partitionId } from '../../src/core/identity.ts';
 import { partitionOf, type Token } from '../../src/core/layout/token.ts';
+import { loadHash64 } from '../../src/env/xxhash.ts';
 import {
   elementHash,
   leafOf,
@@ -19,7 +20,6 @@ import {
   TreeTable,
   treeHashes,
 } from '../../src/repair/core/merkle-tree.ts';
-import { loadHash64 } from '../../src/env/xxhash.ts';
 
 const hash64 = await loadHash64();
 

@@ -6,15 +6,11 @@
 
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { joinClocks, type VectorClock } from '../../src/core/causality/clocks.ts';
-import type { VersionedRecord } from '../../src/core/causality/record.ts';
-import {
-  quorumOf,
-  type ResponseGroup,
-  restoreGroupsOf,
-} from '../../src/core/consistency-level.ts';
 import { ReadCore } from '../../src/coordinator/core/read-core.ts';
 import type { ReadStep } from '../../src/coordinator/core/read-options.ts';
+import { joinClocks, type VectorClock } from '../../src/core/causality/clocks.ts';
+import type { VersionedRecord } from '../../src/core/causality/record.ts';
+import { quorumOf, type ResponseGroup, restoreGroupsOf } from '../../src/core/consistency-level.ts';
 import { type NodeId, nodeId, replicaId } from '../../src/core/identity.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
 

@@ -5,9 +5,9 @@
 
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { lackingGroup, requirementOf } from '../../src/core/consistency-level.ts';
 import { planRoutes, RelayCore } from '../../src/coordinator/core/relay-core.ts';
 import { WriteCore } from '../../src/coordinator/core/write-core.ts';
+import { lackingGroup, requirementOf } from '../../src/core/consistency-level.ts';
 import { type NodeId, nodeId } from '../../src/core/identity.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
 

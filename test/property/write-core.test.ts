@@ -6,8 +6,8 @@
 
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import type { ResponseGroup } from '../../src/core/consistency-level.ts';
 import { type FallbackNode, WriteCore } from '../../src/coordinator/core/write-core.ts';
+import type { ResponseGroup } from '../../src/core/consistency-level.ts';
 import { type NodeId, nodeId } from '../../src/core/identity.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
 

@@ -4,12 +4,12 @@
  * from before the deletion reports a gap.
  */
 
-import { exportedValue } from '../../src/transfer/exported-record.ts';
-import { recordKeyOf } from '../../src/core/layout/record-key.ts';
 import { stampOf } from '../../src/core/cluster-map/stamp.ts';
+import { recordKeyOf } from '../../src/core/layout/record-key.ts';
 import { type ExportedRecord, ExportRequest, ImportRequest } from '../../src/gen/kindred/v1/export.ts';
 import { GetResponse, PutRequest } from '../../src/gen/kindred/v1/kv.ts';
 import { WatchRequest, type WatchResponse } from '../../src/gen/kindred/v1/watch.ts';
+import { exportedValue } from '../../src/transfer/exported-record.ts';
 import type { Violation } from '../checkers/history.ts';
 import type { SeededRandom } from '../support/fakes/seeded-random.ts';
 import { restoredBucket } from '../workload/workload-buckets.ts';

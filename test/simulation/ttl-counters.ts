@@ -4,7 +4,6 @@
  */
 
 import { crc32 } from 'node:zlib';
-import { levelMessage } from '../../src/key-value/request-options.ts';
 import { hasLiveState, mergeRecords } from '../../src/core/causality/record.ts';
 import { decodeRecord } from '../../src/core/causality/record-codec.ts';
 import type { ConsistencyLevel } from '../../src/core/consistency-level.ts';
@@ -12,6 +11,7 @@ import { valuesOf } from '../../src/core/crdt/fields.ts';
 import { sleep } from '../../src/env/async.ts';
 import { TouchRequest, UpdateRequest } from '../../src/gen/kindred/v1/kv.ts';
 import { WriteOutcome } from '../../src/gen/kindred/v1/types.ts';
+import { levelMessage } from '../../src/key-value/request-options.ts';
 import type { Violation } from '../checkers/history.ts';
 import { type CounterHistory, incrementsSurvive } from '../checkers/increments-survive.ts';
 import type { SeededRandom } from '../support/fakes/seeded-random.ts';

@@ -3,7 +3,6 @@
  * what was acknowledged.
  */
 
-import { exportedRecord, recordOfExport } from '../../src/transfer/exported-record.ts';
 import { mergeRecords, type VersionedRecord } from '../../src/core/causality/record.ts';
 import { recordKeyOf } from '../../src/core/layout/record-key.ts';
 import type { Env } from '../../src/env/env.ts';
@@ -14,6 +13,7 @@ import type {
   ImportRequest,
   ImportResponse,
 } from '../../src/gen/kindred/v1/export.ts';
+import { exportedRecord, recordOfExport } from '../../src/transfer/exported-record.ts';
 import type { SeededRandom } from '../support/fakes/seeded-random.ts';
 import type { CallOptions, CallResult } from './client-transport.ts';
 

@@ -1,6 +1,5 @@
 /** Describes a client's next operation and builds its request. A retry sends an identical message. */
 
-import { blindWrites, durabilities, levelMessage } from '../../src/key-value/request-options.ts';
 import { assert } from '../../src/core/assert.ts';
 import type { Duration } from '../../src/gen/google/protobuf/duration.ts';
 import type {
@@ -20,6 +19,7 @@ import {
   type WriteOptions,
 } from '../../src/gen/kindred/v1/types.ts';
 import { durationOfMs } from '../../src/grpc-server/protobuf-time.ts';
+import { blindWrites, durabilities, levelMessage } from '../../src/key-value/request-options.ts';
 import type { HistoryLevel, WriteAttempt } from '../checkers/history.ts';
 import type { HeldContext } from './history-recorder.ts';
 import { keyFields } from './key-text.ts';

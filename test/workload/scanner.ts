@@ -3,7 +3,6 @@
  * Rows are recorded as reads that started with the scan.
  */
 
-import { levelMessage } from '../../src/key-value/request-options.ts';
 import type { Env } from '../../src/env/env.ts';
 import {
   ScanRequest_Content as Content,
@@ -13,6 +12,7 @@ import {
   type ScanRow,
 } from '../../src/gen/kindred/v1/kv.ts';
 import { ReadOptions, ReadReport } from '../../src/gen/kindred/v1/types.ts';
+import { levelMessage } from '../../src/key-value/request-options.ts';
 import type { ReadAttempt, Violation } from '../checkers/history.ts';
 import type { Request } from '../checkers/regional-quorums.ts';
 import { type FinishedScan, isScanned, RowsOnce } from '../checkers/scan-finds-all.ts';

@@ -21,7 +21,9 @@ export interface Step {
   readonly gate?: 'always' | readonly string[] | undefined;
 }
 
-const coreFolders: readonly string[] = globSync('src/{core,*/core}', { cwd: root }).map((folder) => `${folder}/`);
+const coreFolders: readonly string[] = globSync('src/{core,*/core}', { cwd: root }).map(
+  (folder) => `${folder}/`,
+);
 
 /** The static checks and the quick tests already cover the TypeScript client. */
 const otherClients: readonly string[] = ['rust', 'java', 'go', 'python'];

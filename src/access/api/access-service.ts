@@ -1,5 +1,6 @@
 /** AccessService: reads and changes the access policy, and reports the caller's identity. */
 
+import { accepted } from '../../admin/accepted-change.ts';
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import {
   type AccessMode,
@@ -9,9 +10,8 @@ import {
   openAccess,
   type Quota,
 } from '../../core/cluster-map/access-policy.ts';
-import type { AccessChange } from '../core/change-access.ts';
-import { onCluster, type Verb, verbs } from '../../core/permission.ts';
 import { grouped, invalid, tooLarge } from '../../core/failure.ts';
+import { onCluster, type Verb, verbs } from '../../core/permission.ts';
 import type { Clock } from '../../env/env.ts';
 import {
   AccessServiceDefinition,
@@ -25,7 +25,7 @@ import {
 import { microsOfTimestamp, timestampOf } from '../../grpc-server/protobuf-time.ts';
 import { type Service, service } from '../../grpc-server/service.ts';
 import type { Administration } from '../../reconfiguration/admin/administration.ts';
-import { accepted } from '../../admin/accepted-change.ts';
+import type { AccessChange } from '../core/change-access.ts';
 
 export interface AccessDependencies {
   readonly clock: Clock;

@@ -1,6 +1,5 @@
 /** An access policy, indexed for looking up identities and their permissions. */
 
-import type { Caller } from '../../tls/core/caller.ts';
 import {
   type AccessMode,
   type AccessPolicy,
@@ -8,6 +7,7 @@ import {
   adminRole,
   type Quota,
 } from '../../core/cluster-map/access-policy.ts';
+import type { Caller } from '../../tls/core/caller.ts';
 import { Rights } from './rights.ts';
 
 export class AccessTable {

@@ -1,9 +1,9 @@
 /** A caller's permissions. Each check uses the current policy, because the policy can change during a call. */
 
-import type { Failure } from '../../core/failure.ts';
-import type { Caller } from '../../tls/core/caller.ts';
 import type { AccessMode, AccessPolicy, Grant } from '../../core/cluster-map/access-policy.ts';
+import type { Failure } from '../../core/failure.ts';
 import type { Target, Verb } from '../../core/permission.ts';
+import type { Caller } from '../../tls/core/caller.ts';
 
 export interface PresentedCredentials {
   /** The `authorization` header. */

@@ -1,6 +1,5 @@
 /** Validates and applies changes to an access policy. Changes are idempotent, so they are safe to retry. */
 
-import { isBucketName } from '../../core/layout/record-key.ts';
 import {
   type AccessMode,
   type AccessPolicy,
@@ -12,6 +11,7 @@ import {
   openAccess,
   type Role,
 } from '../../core/cluster-map/access-policy.ts';
+import { isBucketName } from '../../core/layout/record-key.ts';
 
 export type AccessChange =
   | { readonly kind: 'mode'; readonly mode: AccessMode }

@@ -3,12 +3,12 @@
  * covers the whole connection. An invalid token fails authentication even if the certificate is valid.
  */
 
-import type { Failure } from '../../core/failure.ts';
-import type { Caller } from '../../tls/core/caller.ts';
 import { type AccessToken, anonymous } from '../../core/cluster-map/access-policy.ts';
+import type { Failure } from '../../core/failure.ts';
+import { permissionText, type Target, type Verb } from '../../core/permission.ts';
+import type { Caller } from '../../tls/core/caller.ts';
 import type { AccessTable } from './access-table.ts';
 import type { PresentedCredentials } from './caller-rights.ts';
-import { permissionText, type Target, type Verb } from '../../core/permission.ts';
 import type { Rights } from './rights.ts';
 
 /** The result of authentication, which is valid until `untilMicros`. */

@@ -1,9 +1,9 @@
 /** Applies permission changes to the cluster map. Such a change moves no data, so it takes one step and is allowed at any time. */
 
+import type { AccessPolicy } from '../../core/cluster-map/access-policy.ts';
+import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
 import type { BucketChange } from '../../reconfiguration/core/change-bucket.ts';
 import { followedBy } from '../../reconfiguration/core/change-steps.ts';
-import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
-import type { AccessPolicy } from '../../core/cluster-map/access-policy.ts';
 import { type AccessChange, changeAccess } from './change-access.ts';
 
 /**

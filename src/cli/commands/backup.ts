@@ -1,8 +1,8 @@
 import type { Command } from 'commander';
-import { addConnectionOptions, type ConnectionFlags, localOption } from '../client/request-options.ts';
-import { CLIENT_EXIT } from '../exit-code.ts';
 import { transactionWarnings } from '../../backup/backup-folder.ts';
 import { runBackup, withBackup } from '../../backup/backup-run.ts';
+import { addConnectionOptions, type ConnectionFlags, localOption } from '../client/request-options.ts';
+import { CLIENT_EXIT } from '../exit-code.ts';
 import { recordsText } from '../output/progress-line.ts';
 import { clusterCommand, optionWords } from '../output/suggested-command.ts';
 import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';

@@ -1,8 +1,8 @@
 import { Status as Code } from 'nice-grpc';
 import { expect, onTestFinished, test } from 'vitest';
 import { failureOf, found, useScriptedNode } from '../../../test/support/fakes/scripted-node.ts';
-import { ErrorReason } from '../../gen/kindred/v1/types.ts';
 import { Wan } from '../../dev/wan.ts';
+import { ErrorReason } from '../../gen/kindred/v1/types.ts';
 
 const { node, run } = useScriptedNode();
 

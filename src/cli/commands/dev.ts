@@ -1,13 +1,13 @@
 import { rmSync } from 'node:fs';
 import { type Command, Option } from 'commander';
 import { ConfigError } from '../../config/config-error.ts';
-import { collect, parseCount } from '../client/request-options.ts';
 import { DataFolder, FolderError } from '../../dev/data-folder.ts';
-import { childEnvironment } from '../../supervisor/dev-cluster.ts';
 import { type DevFlags, HOST, serverFlagsOf } from '../../dev/node-flags.ts';
-import { busyPorts, foundersOf, NODES_MAX, planPorts, portsOf } from '../../supervisor/port-plan.ts';
 import type { RunCommandLine } from '../../dev/prompt-client.ts';
 import { parseDelayMs, parseRegions } from '../../dev/region-flags.ts';
+import { childEnvironment } from '../../supervisor/dev-cluster.ts';
+import { busyPorts, foundersOf, NODES_MAX, planPorts, portsOf } from '../../supervisor/port-plan.ts';
+import { collect, parseCount } from '../client/request-options.ts';
 import { SERVER_EXIT } from '../exit-code.ts';
 import { type Terminal, UsageError } from '../output/terminal.ts';
 import type { CommandContext } from '../run-command.ts';

@@ -1,14 +1,5 @@
 import { rm } from 'node:fs/promises';
 import { type Command, Option } from 'commander';
-import { grouped } from '../../core/failure.ts';
-import { BucketServiceDefinition, ConflictPolicy } from '../../gen/kindred/v1/bucket.ts';
-import { ScanRequest, ScanRequest_Content } from '../../gen/kindred/v1/kv.ts';
-import { ConflictMode, ConsistencyLevel, KeyRange } from '../../gen/kindred/v1/types.ts';
-import type { ClusterClient } from '../client/client.ts';
-import { clusterTopology } from '../client/cluster-nodes.ts';
-import { addConnectionOptions, type ConnectionFlags, localOption } from '../client/request-options.ts';
-import { resumedScan } from '../client/resumed-stream.ts';
-import { CLIENT_EXIT } from '../exit-code.ts';
 import { exportRange } from '../../backup/export-stream.ts';
 import {
   PLAIN_WARNINGS,
@@ -20,6 +11,15 @@ import {
 import { fileOutput, type LineOutput, standardOutput, withResumedFile } from '../../backup/record-file.ts';
 import { recordLine } from '../../backup/record-json.ts';
 import { endLine, headerLine, noRecords, type RecordSum, withRecord } from '../../backup/record-lines.ts';
+import { grouped } from '../../core/failure.ts';
+import { BucketServiceDefinition, ConflictPolicy } from '../../gen/kindred/v1/bucket.ts';
+import { ScanRequest, ScanRequest_Content } from '../../gen/kindred/v1/kv.ts';
+import { ConflictMode, ConsistencyLevel, KeyRange } from '../../gen/kindred/v1/types.ts';
+import type { ClusterClient } from '../client/client.ts';
+import { clusterTopology } from '../client/cluster-nodes.ts';
+import { addConnectionOptions, type ConnectionFlags, localOption } from '../client/request-options.ts';
+import { resumedScan } from '../client/resumed-stream.ts';
+import { CLIENT_EXIT } from '../exit-code.ts';
 import { recordsText } from '../output/progress-line.ts';
 import { clusterCommand, optionWords } from '../output/suggested-command.ts';
 import { type Terminal, UsageError } from '../output/terminal.ts';

@@ -6,12 +6,12 @@
 import { randomBytes } from 'node:crypto';
 import { type Command, Option } from 'commander';
 import { acquireLease, Lease } from '../../../clients/typescript/src/lease.ts';
-import { CallFailure } from '../client/failure.ts';
-import { addConnectionOptions, type ConnectionFlags, collect, keyOf } from '../client/request-options.ts';
 import { AttachedKeys } from '../../lock/attached-keys.ts';
 import { runWhileHeld } from '../../lock/lock-job.ts';
 import { GRACE, LockKey } from '../../lock/lock-key.ts';
 import { Watchdog } from '../../lock/lock-watchdog.ts';
+import { CallFailure } from '../client/failure.ts';
+import { addConnectionOptions, type ConnectionFlags, collect, keyOf } from '../client/request-options.ts';
 import { parseDurationMs } from '../output/duration-text.ts';
 import { clusterCommand } from '../output/suggested-command.ts';
 import { UsageError } from '../output/terminal.ts';

@@ -7,12 +7,12 @@ import { createServer, type Server, ServerError, Status } from 'nice-grpc';
 import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest';
 import { until } from '../../../test/support/clusters/real-cluster.ts';
 import { type CommandResult, failureOf, runCommandLine } from '../../../test/support/fakes/scripted-node.ts';
+import type { BackupManifest } from '../../backup/backup-folder.ts';
+import { crcText, endLine, noRecords, withRecord } from '../../backup/record-lines.ts';
 import { type AccessChange, AccessServiceDefinition } from '../../gen/kindred/v1/access.ts';
 import { ClusterServiceDefinition } from '../../gen/kindred/v1/cluster.ts';
 import { ExportServiceDefinition } from '../../gen/kindred/v1/export.ts';
 import { WriteOutcome } from '../../gen/kindred/v1/types.ts';
-import type { BackupManifest } from '../../backup/backup-folder.ts';
-import { crcText, endLine, noRecords, withRecord } from '../../backup/record-lines.ts';
 
 const { exportConfiguration, createBucket } = ClusterServiceDefinition.methods;
 const cluster = { ...ClusterServiceDefinition, methods: { exportConfiguration, createBucket } };

@@ -1,11 +1,6 @@
 import { stat } from 'node:fs/promises';
 import { basename, dirname } from 'node:path';
 import { type Command, Option } from 'commander';
-import { grouped } from '../../core/failure.ts';
-import { copiesMax } from '../../core/layout/owner-class.ts';
-import type { ClusterClient } from '../client/client.ts';
-import { addConnectionOptions } from '../client/request-options.ts';
-import { CLIENT_EXIT } from '../exit-code.ts';
 import {
   type BackupBucket,
   type BackupManifest,
@@ -25,6 +20,11 @@ import {
   restoreCommand,
 } from '../../backup/restore-notes.ts';
 import { advanceRevisions, bucketImport, createBucket, planBuckets } from '../../backup/restore-run.ts';
+import { grouped } from '../../core/failure.ts';
+import { copiesMax } from '../../core/layout/owner-class.ts';
+import type { ClusterClient } from '../client/client.ts';
+import { addConnectionOptions } from '../client/request-options.ts';
+import { CLIENT_EXIT } from '../exit-code.ts';
 import { wholeNumber } from '../number-options.ts';
 import { recordsText } from '../output/progress-line.ts';
 import { clusterCommand, optionWords } from '../output/suggested-command.ts';

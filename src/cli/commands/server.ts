@@ -9,6 +9,7 @@ import { systemEnv } from '../../env/system-env.ts';
 import type { Node as NodeType } from '../../node/node.ts';
 import type { NodeOverrides } from '../../node/node-overrides.ts';
 import type { Logger } from '../../observe/log.ts';
+import { HostNodes, planHostNodes } from '../../supervisor/host-nodes.ts';
 import { exitCodeOf, SERVER_EXIT } from '../exit-code.ts';
 import type { Terminal } from '../output/terminal.ts';
 import type { CommandContext } from '../run-command.ts';
@@ -16,7 +17,6 @@ import { freeMemoryReader } from '../server/available-memory.ts';
 import { compileQuicklyAtFirst } from '../server/compiler-tiers.ts';
 import { tuneGarbageCollection } from '../server/garbage-collection.ts';
 import { limitHeap } from '../server/heap-limits.ts';
-import { HostNodes, planHostNodes } from '../../supervisor/host-nodes.ts';
 import type { NodeLog } from '../server/node-log.ts';
 import { addServerOptions, loadConfig, type ServerFlags } from '../server/server-settings.ts';
 import { onStopSignal } from '../server/stop-signals.ts';
@@ -86,7 +86,9 @@ export function addServerCommand(program: Command, context: CommandContext): voi
       }
       // Do this before opening the log, which also listens for IPC messages and would discard the first one.
       const links: LinkOverrides =
-        flags.devLinks === true ? await (await import('../../dev/cuttable-network.ts')).linksFromParent() : {};
+        flags.devLinks === true
+          ? await (await import('../../dev/cuttable-network.ts')).linksFromParent()
+          : {};
       // Storage, gRPC and metrics are slow to load, so load them only once the node is going to start.
       const { openNodeLog } = await import('../server/node-log.ts');
       const nodeLog = openNodeLog(loaded.config);
@@ -152,7 +154,9 @@ async function runNode(
       {
         ...overrides,
         ...links,
-        ...(links.wrapNetwork && { openEngine: (await import('../../supervisor/slow-disk.ts')).openSlowableEngine }),
+        ...(links.wrapNetwork && {
+          openEngine: (await import('../../supervisor/slow-disk.ts')).openSlowableEngine,
+        }),
         log,
         tracer: tracing?.tracer,
         migrationSignal: migration.signal,

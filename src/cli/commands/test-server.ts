@@ -1,9 +1,9 @@
 import { enableCompileCache, flushCompileCache } from 'node:module';
 import { createInterface } from 'node:readline';
 import type { Command } from 'commander';
+import { TestClock } from '../../dev/test-server/test-clock.ts';
 import { systemEnv } from '../../env/system-env.ts';
 import type { CommandContext } from '../run-command.ts';
-import { TestClock } from '../../dev/test-server/test-clock.ts';
 
 export function addTestServerCommand(program: Command, { terminal }: CommandContext): void {
   program

@@ -8,10 +8,10 @@ import {
   useScriptedNode,
   versionOf,
 } from '../../../test/support/fakes/scripted-node.ts';
+import { lineFormatter } from '../../dev/merged-log.ts';
 import { GetResponse_State } from '../../gen/kindred/v1/kv.ts';
 import { Version } from '../../gen/kindred/v1/types.ts';
 import { createLogger } from '../../observe/log.ts';
-import { lineFormatter } from '../../dev/merged-log.ts';
 import { colorsOf } from './colors.ts';
 import { shellWord } from './suggested-command.ts';
 

@@ -5,8 +5,8 @@
  * records that the restore merges anyway.
  */
 
-import type { NodeId } from '../../core/identity.ts';
 import type { ResponseGroup } from '../../core/consistency-level.ts';
+import type { NodeId } from '../../core/identity.ts';
 import type { ReadCore } from './read-core.ts';
 
 /**

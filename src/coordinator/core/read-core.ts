@@ -13,7 +13,6 @@
 import { assert } from '../../core/assert.ts';
 import { emptyClock } from '../../core/causality/clocks.ts';
 import { clockReaches, mergeRecords, type VersionedRecord } from '../../core/causality/record.ts';
-import type { NodeId } from '../../core/identity.ts';
 import {
   allBits,
   bitsOfGroups,
@@ -23,7 +22,13 @@ import {
   type ResponseGroup,
   replicasMax,
 } from '../../core/consistency-level.ts';
-import { type ReplicaFailure, type ReplicaFailureReason, type Shortfall, shortfallOf } from '../../core/failure.ts';
+import {
+  type ReplicaFailure,
+  type ReplicaFailureReason,
+  type Shortfall,
+  shortfallOf,
+} from '../../core/failure.ts';
+import type { NodeId } from '../../core/identity.ts';
 import type { ReadCoreOptions, ReadStep } from './read-options.ts';
 
 /** A hash of a record's bytes. Equal digests mean equal records, and `absentDigest` means no record. */

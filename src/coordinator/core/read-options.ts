@@ -1,9 +1,9 @@
 /** The input and the output of `ReadCore`. */
 
 import type { CausalContext, VersionedRecord } from '../../core/causality/record.ts';
+import type { ResponseGroup } from '../../core/consistency-level.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { ConflictPolicy } from '../../core/layout/bucket.ts';
-import type { ResponseGroup } from '../../core/consistency-level.ts';
 
 export interface ReadCoreOptions {
   /** The replicas that are up, in order of preference. No other node is queried. */

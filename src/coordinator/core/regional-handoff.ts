@@ -3,8 +3,8 @@
  * Otherwise the loss of one region could lose an EACH_QUORUM write, and a region without copies would store the bucket's data.
  */
 
-import type { NodeId } from '../../core/identity.ts';
 import { countIn, type RegionOf, type ResponseGroup } from '../../core/consistency-level.ts';
+import type { NodeId } from '../../core/identity.ts';
 
 /**
  * Returns how many of the replicas can be assigned a fallback node in their own region. Each fallback node

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import { type NodeId, nodeId } from '../../core/identity.ts';
 import { type ConsistencyLevel, requirementOf } from '../../core/consistency-level.ts';
+import { type NodeId, nodeId } from '../../core/identity.ts';
 import { planRoutes, relayHedgeMs } from './relay-core.ts';
 import { RelayWindow } from './relay-window.ts';
 

@@ -7,8 +7,8 @@
  * `WriteCore` counts each replica individually.
  */
 
-import type { NodeId } from '../../core/identity.ts';
 import { countIn, type RegionOf, type ResponseGroup } from '../../core/consistency-level.ts';
+import type { NodeId } from '../../core/identity.ts';
 import type { ReplicaState } from './write-core.ts';
 
 /** The route of a write to another region. */

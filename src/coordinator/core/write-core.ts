@@ -7,7 +7,6 @@
  */
 
 import { assert } from '../../core/assert.ts';
-import type { NodeId } from '../../core/identity.ts';
 import {
   allBits,
   bitsOfGroups,
@@ -18,6 +17,7 @@ import {
 } from '../../core/consistency-level.ts';
 import type { ReplicaFailure, ReplicaFailureReason } from '../../core/failure.ts';
 import { type OperationError, type Shortfall, shortfallOf, unmetLevel } from '../../core/failure.ts';
+import type { NodeId } from '../../core/identity.ts';
 import { replaceable } from './regional-handoff.ts';
 
 export type WriteStep =

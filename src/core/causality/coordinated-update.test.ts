@@ -1,9 +1,9 @@
 import { crc32 } from 'node:zlib';
 import { expect, test } from 'vitest';
+import { deathOf, deathOfEncoded } from '../../repair/core/tombstone.ts';
 import { type Change, valuesOf } from '../crdt/fields.ts';
 import { replicaId } from '../identity.ts';
 import type { ConflictPolicy } from '../layout/bucket.ts';
-import { deathOf, deathOfEncoded } from '../../repair/core/tombstone.ts';
 import { type Actor, allWrites } from './clocks.ts';
 import { type ClientIntent, decide, type UpdateRules } from './coordinated-update.ts';
 import type { Causality, WriteDecision } from './coordinated-write.ts';

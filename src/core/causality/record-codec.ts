@@ -31,9 +31,9 @@ import {
 } from '../binary.ts';
 import { allocateBytes } from '../byte-slab.ts';
 import { equalBytes } from '../bytes.ts';
-import { grouped, invalid } from '../failure.ts';
 import { StateReader, StateWriter } from '../crdt/state-codec.ts';
 import { decodeState, encodeState, type TypedState } from '../crdt/typed-state.ts';
+import { grouped, invalid } from '../failure.ts';
 import { revisionReplica } from '../identity.ts';
 import {
   clockLength,

@@ -8,10 +8,10 @@
  * - `tidy` (cleanup): only the new replicas count. The former replicas transfer their remaining data and drop it.
  */
 
-import type { AccessPolicy } from './access-policy.ts';
 import type { NodeId, PartitionId } from '../identity.ts';
 import type { Bucket } from '../layout/bucket.ts';
 import type { LayoutMember } from '../layout/layout.ts';
+import type { AccessPolicy } from './access-policy.ts';
 import type { SettledStore } from './settled-stores.ts';
 
 export interface MapMember extends LayoutMember {

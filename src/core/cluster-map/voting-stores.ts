@@ -12,9 +12,9 @@
 import { quorumOf } from '../consistency-level.ts';
 import type { NodeId, PartitionId } from '../identity.ts';
 import type { OwnerClass } from '../layout/owner-class.ts';
+import { type ClusterMap, membersOf, type VotingStore } from './cluster-map.ts';
 import type { OwnerGroups } from './owner-groups.ts';
 import { roundMax } from './stamp.ts';
-import { type ClusterMap, membersOf, type VotingStore } from './cluster-map.ts';
 
 type Buckets = Pick<ClusterMap, 'present' | 'change'>;
 

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import type { Arrangement } from '../cluster-map/cluster-map.ts';
 import { formatOfMap } from '../../reconfiguration/core/map-format.ts';
+import type { Arrangement } from '../cluster-map/cluster-map.ts';
 import type { Bucket } from './bucket.ts';
 import { copiesMax, copiesOf, ownerClass, ownerClasses } from './owner-class.ts';
 

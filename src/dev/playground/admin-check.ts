@@ -3,10 +3,10 @@
  * so that it remains available while no node is running.
  */
 
-import { AccessServiceDefinition, Verb } from '../../gen/kindred/v1/access.ts';
 import { ClusterClient } from '../../cli/client/client.ts';
 import { CallFailure } from '../../cli/client/failure.ts';
 import type { ClientTls } from '../../cli/client/secure-socket.ts';
+import { AccessServiceDefinition, Verb } from '../../gen/kindred/v1/access.ts';
 
 export type Verdict =
   | { readonly kind: 'allowed' }

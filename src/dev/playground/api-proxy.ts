@@ -15,9 +15,9 @@ import { buffer } from 'node:stream/consumers';
 import { connect as connectTls } from 'node:tls';
 import type { ClientTls } from '../../cli/client/secure-socket.ts';
 import type { DevCluster } from '../../supervisor/dev-cluster.ts';
+import { portsOf } from '../../supervisor/port-plan.ts';
 import type { NetworkCuts } from '../network-cuts.ts';
 import { HOST } from '../node-flags.ts';
-import { portsOf } from '../../supervisor/port-plan.ts';
 import { sessionHeader } from './browser-sessions.ts';
 import { endBrokenResponse, FrameCounter, sendNotApplied, sendUnknownOutcome } from './proxy-failure.ts';
 

@@ -3,9 +3,9 @@
  * a poll to see. Counters come from `GetClusterHealth`, which is called only while a page is asking for the state.
  */
 
+import { CallFailure } from '../../cli/client/failure.ts';
 import { DiagnosticServiceDefinition, type MemberHealth } from '../../gen/kindred/v1/diagnostic.ts';
 import { NodeState } from '../../gen/kindred/v1/topology.ts';
-import { CallFailure } from '../../cli/client/failure.ts';
 import type { DevCluster } from '../../supervisor/dev-cluster.ts';
 import type { DevRegions } from '../dev-regions.ts';
 import type { NetworkCuts } from '../network-cuts.ts';

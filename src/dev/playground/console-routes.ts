@@ -1,15 +1,15 @@
 /** Serves the console and the Playground's control API, and proxies the cluster's API. */
 
 import type { IncomingMessage, ServerResponse } from 'node:http';
+import { connectionSettings } from '../../cli/client/connection-settings.ts';
 import type { Config } from '../../config/config.ts';
 import { slotOf } from '../../env/connection-slots.ts';
 import { BrowserGuard } from '../../http-api/browser-guard.ts';
 import { ConsoleFiles, isConsoleUrl } from '../../http-api/console-files.ts';
 import { Rejection, sendProblem } from '../../http-api/problem.ts';
-import { connectionSettings } from '../../cli/client/connection-settings.ts';
+import { portsOf } from '../../supervisor/port-plan.ts';
 import type { DevCertificates } from '../dev-certificates.ts';
 import { HOST } from '../node-flags.ts';
-import { portsOf } from '../../supervisor/port-plan.ts';
 import { AdminCheck } from './admin-check.ts';
 import { type ProxyParts, proxyRequest } from './api-proxy.ts';
 import type { BrowserSessions } from './browser-sessions.ts';

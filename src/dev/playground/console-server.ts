@@ -10,8 +10,8 @@ import { ConnectionSlots } from '../../env/connection-slots.ts';
 import { descriptorLimit } from '../../env/descriptor-limit.ts';
 import { systemEnv } from '../../env/system-env.ts';
 import { toOriginForm } from '../../observe/http.ts';
-import { HOST } from '../node-flags.ts';
 import { consolePortOf } from '../../supervisor/port-plan.ts';
+import { HOST } from '../node-flags.ts';
 import { BrowserSessions } from './browser-sessions.ts';
 import type { RouteParts, Routes } from './console-routes.ts';
 

@@ -1,8 +1,8 @@
 /** Long-lived gRPC connections to the nodes, which use the same identity as the prompt. */
 
 import type { ClusterClient, Node } from '../../cli/client/client.ts';
-import { HOST } from '../node-flags.ts';
 import { portsOf } from '../../supervisor/port-plan.ts';
+import { HOST } from '../node-flags.ts';
 import type { PromptClient } from '../prompt-client.ts';
 
 export class NodeClients {

@@ -2,8 +2,8 @@
  * Aggregates the nodes' replication lag by region, and reports when the regions have caught up after a cut.
  */
 
-import type { RegionStatus } from '../../gen/kindred/v1/topology.ts';
 import { durationMsOf } from '../../cli/output/duration-text.ts';
+import type { RegionStatus } from '../../gen/kindred/v1/topology.ts';
 import type { DevRegions } from '../dev-regions.ts';
 import type { NetworkCuts } from '../network-cuts.ts';
 import type { RegionsState } from './playground-state.ts';

@@ -2,9 +2,9 @@
 
 import type { ServerDuplexStream, StatusObject } from '@grpc/grpc-js';
 import type { CallerRights } from '../../access/core/caller-rights.ts';
-import type { Caller } from '../../tls/core/caller.ts';
 import type { ItemStatus } from '../../gen/kindred/v1/types.ts';
 import { callerAt } from '../../tls/connection-caller.ts';
+import type { Caller } from '../../tls/core/caller.ts';
 import type { QueuedCall } from '../call-queue.ts';
 import type { LongStream } from '../call-rules.ts';
 import { addressAt, rightsOf } from '../caller-access.ts';

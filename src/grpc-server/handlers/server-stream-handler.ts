@@ -3,9 +3,9 @@
 import { type StatusObject, status } from '@grpc/grpc-js';
 import type { CallerRights } from '../../access/core/caller-rights.ts';
 import type { Failure } from '../../core/failure.ts';
-import type { Caller } from '../../tls/core/caller.ts';
 import type { Span } from '../../observe/tracing/span.ts';
 import { callerAt } from '../../tls/connection-caller.ts';
+import type { Caller } from '../../tls/core/caller.ts';
 import type { QueuedCall } from '../call-queue.ts';
 import type { LongStream } from '../call-rules.ts';
 import { endCallSpan, failCallSpan, startCallSpan, traceQueue } from '../call-span.ts';

@@ -2,9 +2,9 @@
 
 import { type StatusObject, status } from '@grpc/grpc-js';
 import type { CallerRights } from '../../access/core/caller-rights.ts';
-import type { Caller } from '../../tls/core/caller.ts';
 import type { Span } from '../../observe/tracing/span.ts';
 import { callerAt } from '../../tls/connection-caller.ts';
+import type { Caller } from '../../tls/core/caller.ts';
 import type { QueuedCall } from '../call-queue.ts';
 import { endCallSpan, failCallSpan, startCallSpan, traceQueue } from '../call-span.ts';
 import { addressAt, rejectionOf, rightsOf, whenVerified } from '../caller-access.ts';

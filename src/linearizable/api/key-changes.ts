@@ -3,18 +3,13 @@
 import { bytesInPlaceMax } from '../../core/causality/record-growth.ts';
 import { grouped, invalid, OperationError } from '../../core/failure.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
-import {
-  type ContentChange,
-  decodeContent,
-  encodeContent,
-  updateContent,
-} from '../core/key-content.ts';
+import type { OperationDependencies } from '../../key-value/operation.ts';
+import type { WireExpiry } from '../../key-value/request-options.ts';
+import { type ContentChange, decodeContent, encodeContent, updateContent } from '../core/key-content.ts';
 import type { ChangedValue } from '../core/key-request.ts';
 import type { LinearizableRecord } from '../core/linearizable-record.ts';
 import type { TotalRejection } from '../core/running-totals.ts';
 import { shownRecord } from '../core/shown-record.ts';
-import type { OperationDependencies } from '../../key-value/operation.ts';
-import type { WireExpiry } from '../../key-value/request-options.ts';
 import { expiresAt } from './linearizable-options.ts';
 
 /** The reason why a running total didn't change its counter. */

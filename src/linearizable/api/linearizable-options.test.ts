@@ -11,10 +11,10 @@ import {
 } from '../../../test/support/grpc/client-port.ts';
 import type { CallerRights } from '../../access/core/caller-rights.ts';
 import { nodeId } from '../../core/identity.ts';
-import type { KeyRequest } from '../core/key-request.ts';
-import { absentSince } from '../core/linearizable-record.ts';
 import { BlindWrite, ConsistencyLevel, Durability, Handoff } from '../../gen/kindred/v1/types.ts';
 import { reasonText } from '../../grpc-server/status.ts';
+import type { KeyRequest } from '../core/key-request.ts';
+import { absentSince } from '../core/linearizable-record.ts';
 
 const asked: KeyRequest[] = [];
 let mayRead = true;

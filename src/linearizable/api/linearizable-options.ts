@@ -4,10 +4,6 @@ import { equalBytes } from '../../core/bytes.ts';
 import type { ContextTokens } from '../../core/causality/record-codec.ts';
 import { invalid, tooLarge } from '../../core/failure.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
-import type { RequestFingerprint } from '../core/applied-requests.ts';
-import { decodeContent } from '../core/key-content.ts';
-import type { Condition } from '../core/key-request.ts';
-import { type LinearizableRecord, revisionOfContext } from '../core/linearizable-record.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { digest64 } from '../../env/xxhash.ts';
 import type { Condition as WireCondition } from '../../gen/kindred/v1/kv.ts';
@@ -22,6 +18,10 @@ import {
 } from '../../gen/kindred/v1/types.ts';
 import type { NamedKey } from '../../key-value/named-key.ts';
 import { expiryOf, requestIdOf, type WireExpiry } from '../../key-value/request-options.ts';
+import type { RequestFingerprint } from '../core/applied-requests.ts';
+import { decodeContent } from '../core/key-content.ts';
+import type { Condition } from '../core/key-request.ts';
+import { type LinearizableRecord, revisionOfContext } from '../core/linearizable-record.ts';
 
 /** Rejects a condition in a non-linearizable bucket, where it could be checked on only one replica and would be unreliable. */
 export function requireNoCondition({ condition }: { readonly condition?: WireCondition | undefined }): void {

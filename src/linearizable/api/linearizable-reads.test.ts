@@ -3,11 +3,11 @@
 import { expect, onTestFinished, test } from 'vitest';
 import { clientsOf, failureOf, startClientPort, testBucket } from '../../../test/support/grpc/client-port.ts';
 import { nodeId } from '../../core/identity.ts';
-import { withRequest } from '../core/applied-requests.ts';
-import { absentSince, type LinearizableRecord } from '../core/linearizable-record.ts';
 import { digest64 } from '../../env/xxhash.ts';
 import { GetResponse, OperationResult } from '../../gen/kindred/v1/kv.ts';
 import { encodeMessage } from '../../grpc-server/encode-message.ts';
+import { withRequest } from '../core/applied-requests.ts';
+import { absentSince, type LinearizableRecord } from '../core/linearizable-record.ts';
 import type { KeyOperation, KeyResult } from '../key-operation.ts';
 
 const key = { bucket: 'agreed', key: Buffer.from('k') };

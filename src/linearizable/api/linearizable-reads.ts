@@ -1,14 +1,6 @@
 import { emptyContext } from '../../core/causality/record.ts';
 import { OperationError } from '../../core/failure.ts';
 import { splitRecordKey } from '../../core/layout/record-key.ts';
-import { findRequest } from '../core/applied-requests.ts';
-import { readRequest, revisionUnder } from '../core/key-request.ts';
-import {
-  contextOfRevision,
-  dotOfRevision,
-  type LinearizableRecord,
-} from '../core/linearizable-record.ts';
-import { shownRecord } from '../core/shown-record.ts';
 import { sleep } from '../../env/async.ts';
 import { digest64 } from '../../env/xxhash.ts';
 import {
@@ -17,7 +9,6 @@ import {
   GetWriteOutcomeResponse_Outcome,
 } from '../../gen/kindred/v1/kv.ts';
 import { ConsistencyLevel, type ReadOptions } from '../../gen/kindred/v1/types.ts';
-import type { KeyReport } from '../key-operation.ts';
 import type { NamedKey } from '../../key-value/named-key.ts';
 import {
   decodeResult,
@@ -26,6 +17,11 @@ import {
   type OperationRun,
 } from '../../key-value/operation.ts';
 import { getResponseOf } from '../../key-value/read-response.ts';
+import { findRequest } from '../core/applied-requests.ts';
+import { readRequest, revisionUnder } from '../core/key-request.ts';
+import { contextOfRevision, dotOfRevision, type LinearizableRecord } from '../core/linearizable-record.ts';
+import { shownRecord } from '../core/shown-record.ts';
+import type { KeyReport } from '../key-operation.ts';
 import { checkReadOptions } from './linearizable-options.ts';
 
 /** The delay between attempts to look up a write's outcome while other clients are writing the key. */

@@ -1,20 +1,16 @@
 /** Implements Update for linearizable buckets. The leader applies changes serially, so counters are exact. */
 
 import { invalid, OperationError } from '../../core/failure.ts';
-import type { ContentChange } from '../core/key-content.ts';
-import type { ChangedValue, KeyRequest } from '../core/key-request.ts';
-import {
-  contextOfRevision,
-  dotOfRevision,
-  type LinearizableRecord,
-} from '../core/linearizable-record.ts';
-import { shownRecord } from '../core/shown-record.ts';
 import type { UpdateRequest, UpdateResponse } from '../../gen/kindred/v1/kv.ts';
 import { responseValue } from '../../key-value/merged-value.ts';
 import type { NamedKey } from '../../key-value/named-key.ts';
 import type { OperationRun } from '../../key-value/operation.ts';
 import type { WireExpiry } from '../../key-value/request-options.ts';
 import { writerIdOf } from '../../key-value/update-changes.ts';
+import type { ContentChange } from '../core/key-content.ts';
+import type { ChangedValue, KeyRequest } from '../core/key-request.ts';
+import { contextOfRevision, dotOfRevision, type LinearizableRecord } from '../core/linearizable-record.ts';
+import { shownRecord } from '../core/shown-record.ts';
 import { type UncountedTotal, updatedValue } from './key-changes.ts';
 import { writeChoices } from './linearizable-options.ts';
 import { rejection, reportMessage } from './linearizable-writes.ts';

@@ -1,12 +1,4 @@
 import { invalid, OperationError } from '../../core/failure.ts';
-import { encodeContent } from '../core/key-content.ts';
-import type { ChangedValue } from '../core/key-request.ts';
-import {
-  contextOfRevision,
-  dotOfRevision,
-  type LinearizableRecord,
-} from '../core/linearizable-record.ts';
-import { shownRecord } from '../core/shown-record.ts';
 import type {
   DeleteRequest,
   DeleteResponse,
@@ -16,11 +8,15 @@ import type {
   TouchResponse,
 } from '../../gen/kindred/v1/kv.ts';
 import { ConsistencyLevel, type Value, type WriteReport } from '../../gen/kindred/v1/types.ts';
-import type { KeyReport, KeyResult } from '../key-operation.ts';
 import type { NamedKey } from '../../key-value/named-key.ts';
 import { hasRequestId, type OperationRun } from '../../key-value/operation.ts';
 import { expiryOf } from '../../key-value/request-options.ts';
 import { encodeValue } from '../../key-value/stored-value.ts';
+import { encodeContent } from '../core/key-content.ts';
+import type { ChangedValue } from '../core/key-request.ts';
+import { contextOfRevision, dotOfRevision, type LinearizableRecord } from '../core/linearizable-record.ts';
+import { shownRecord } from '../core/shown-record.ts';
+import type { KeyReport, KeyResult } from '../key-operation.ts';
 import { deleteRejection, putRejection, putValue, rewriteRejection } from './key-changes.ts';
 import { bodySum, expiresAt, type WriteChoices, writeChoices } from './linearizable-options.ts';
 import { stateResponse } from './linearizable-reads.ts';

@@ -1,9 +1,9 @@
 /** Ensures that new revisions of linearizable keys are higher than the revisions of imported records. */
 
-import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
-import { restorableRevisionMax, revisionFloor } from '../core/revision-floor.ts';
-import type { Administration, DecidedMap } from '../../reconfiguration/admin/administration.ts';
 import { accepted } from '../../admin/accepted-change.ts';
+import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
+import type { Administration, DecidedMap } from '../../reconfiguration/admin/administration.ts';
+import { restorableRevisionMax, revisionFloor } from '../core/revision-floor.ts';
 
 export class RevisionAdvance {
   readonly #administration: Pick<Administration, 'advanceRevisions'>;

@@ -1,8 +1,8 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
+import { roundOf, stampOf } from '../../core/cluster-map/stamp.ts';
 import { type HeldRecord, handleCall, type OwnerCall } from './acceptor.ts';
 import { noPromise, type PartitionPromise } from './partition-promise.ts';
-import { roundOf, stampOf } from '../../core/cluster-map/stamp.ts';
 
 const promise: PartitionPromise = { round: 5, leader: { store: 1, process: 1 }, floor: 10 };
 const held: HeldRecord = { kind: 'found', stamp: stampOf(4, 7) };

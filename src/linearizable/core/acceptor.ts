@@ -6,8 +6,8 @@
  * the disk. It may respond only after everything is on stable storage.
  */
 
-import { type PartitionPromise, withFloor, withRound } from './partition-promise.ts';
 import { roundOf } from '../../core/cluster-map/stamp.ts';
+import { type PartitionPromise, withFloor, withRound } from './partition-promise.ts';
 
 export type HeldRecord =
   | { readonly kind: 'found'; readonly stamp: number }

@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest';
 import { emptyHistory } from '../../../test/support/fakes/empty-history.ts';
+import { stampOf } from '../../core/cluster-map/stamp.ts';
 import type { Asking, OwnersCall } from './key-agreement.ts';
 import type { KeyRequest } from './key-request.ts';
 import { Leadership } from './leadership.ts';
 import type { LinearizableRecord } from './linearizable-record.ts';
 import { type BlockedRequest, type ServedRequest, serveRequest } from './serve-request.ts';
-import { stampOf } from '../../core/cluster-map/stamp.ts';
 
 /** Adds one byte. */
 const increment: KeyRequest = {

@@ -3,10 +3,10 @@
  * source and the receiver may hold different records for the key.
  */
 
+import { roundOf } from '../../core/cluster-map/stamp.ts';
 import { newestRequestStamp } from './applied-requests.ts';
 import type { LinearizableRecord } from './linearizable-record.ts';
 import { type HistoryEntry, type HistoryGap, historyChange, isPastGaps, reaches } from './request-history.ts';
-import { roundOf } from '../../core/cluster-map/stamp.ts';
 
 export interface HistoryOffer {
   /** The ranges of version numbers that the source's history doesn't cover. */

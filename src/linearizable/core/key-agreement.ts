@@ -6,12 +6,17 @@
  * model (`test/model/consensus`) run these generators.
  */
 
+import {
+  allOwners,
+  isMajority,
+  meetsMajorities,
+  type OwnerGroups,
+} from '../../core/cluster-map/owner-groups.ts';
+import { roundOf } from '../../core/cluster-map/stamp.ts';
 import { idLength } from './applied-requests.ts';
 import type { Leadership, LedKey } from './leadership.ts';
 import { absentSince, type LinearizableRecord } from './linearizable-record.ts';
-import { allOwners, isMajority, meetsMajorities, type OwnerGroups } from '../../core/cluster-map/owner-groups.ts';
 import type { HistoryLookup } from './request-history.ts';
-import { roundOf } from '../../core/cluster-map/stamp.ts';
 
 /** A request that is sent to all acceptors at once, starting with the local store. */
 export type OwnersCall =

@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest';
+import { stampOf } from '../../core/cluster-map/stamp.ts';
 import { type Asking, writeRecord } from './key-agreement.ts';
 import { collectDeletion, isCollectable, repairRecord, rewriteRecord } from './key-maintenance.ts';
 import { Leadership } from './leadership.ts';
 import { absentSince, type LinearizableRecord } from './linearizable-record.ts';
-import { stampOf } from '../../core/cluster-map/stamp.ts';
 
 const deletion: LinearizableRecord = { ...absentSince(0), stamp: stampOf(1, 5), revision: stampOf(1, 4) };
 const shownBy = (owner: number, record: LinearizableRecord | undefined) => ({

@@ -1,5 +1,6 @@
 /** The leader's background work: collecting tombstones, repairing records, and transferring keys to new acceptors. */
 
+import { roundOf } from '../../core/cluster-map/stamp.ts';
 import {
   type Asking,
   floorOf,
@@ -10,7 +11,6 @@ import {
 } from './key-agreement.ts';
 import type { Leadership, LedKey } from './leadership.ts';
 import type { LinearizableRecord } from './linearizable-record.ts';
-import { roundOf } from '../../core/cluster-map/stamp.ts';
 
 /**
  * A tombstone can be collected only in a later ballot than the one in which it was written. By then, acceptors reject any delayed

@@ -3,12 +3,12 @@
  * acceptor (including the local store) promises a higher ballot, or when the partition's acceptors change.
  */
 
+import type { OwnerGroups } from '../../core/cluster-map/owner-groups.ts';
+import { roundOf, stampOf, stampsPerRound } from '../../core/cluster-map/stamp.ts';
 import type { NodeId } from '../../core/identity.ts';
 import { requestsMax } from './applied-requests.ts';
 import type { WaitingRequest } from './key-request.ts';
 import type { LinearizableRecord } from './linearizable-record.ts';
-import type { OwnerGroups } from '../../core/cluster-map/owner-groups.ts';
-import { roundOf, stampOf, stampsPerRound } from '../../core/cluster-map/stamp.ts';
 
 /** The leader's state for a key that is in use. */
 export interface LedKey {

@@ -1,12 +1,12 @@
 /** How a leader consults the request histories (`request-history.ts`) of its own store and of the other acceptors. */
 
+import { roundOf } from '../../core/cluster-map/stamp.ts';
 import { findRequest, nextEvictedStamp } from './applied-requests.ts';
 import type { Asking } from './key-agreement.ts';
 import type { KeyRequest } from './key-request.ts';
 import type { Leadership, LedKey } from './leadership.ts';
 import type { LinearizableRecord } from './linearizable-record.ts';
 import { isConclusive, type RecalledRequest, recallRequest, type ShownHistory } from './request-history.ts';
-import { roundOf } from '../../core/cluster-map/stamp.ts';
 
 /** The local store's view of one key, including queued writes. */
 export interface OwnHistory {

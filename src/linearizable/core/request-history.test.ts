@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest';
+import { stampOf } from '../../core/cluster-map/stamp.ts';
 import { withRequest } from './applied-requests.ts';
 import { offerHistory } from './history-copy.ts';
 import { absentSince, type LinearizableRecord } from './linearizable-record.ts';
 import { type HistoryGap, historyChange, recallRequest, type ShownHistory } from './request-history.ts';
-import { stampOf } from '../../core/cluster-map/stamp.ts';
 
 const requestsMax = 2;
 const later = stampOf(1, 1);

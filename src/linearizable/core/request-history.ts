@@ -8,6 +8,7 @@
  * - Every version of the key is covered by at least one acceptor's history.
  */
 
+import { roundOf } from '../../core/cluster-map/stamp.ts';
 import {
   type AppliedRequest,
   hasRequestAt,
@@ -19,7 +20,6 @@ import {
   type SeenRequest,
 } from './applied-requests.ts';
 import type { LinearizableRecord } from './linearizable-record.ts';
-import { roundOf } from '../../core/cluster-map/stamp.ts';
 
 /**
  * A request is never applied twice within this time after its first attempt. Acceptors measure the window in

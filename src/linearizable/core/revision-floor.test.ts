@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import { ballotBound, restorableRevisionMax, revisionFloor } from './revision-floor.ts';
 import { roundMax, stampOf } from '../../core/cluster-map/stamp.ts';
+import { ballotBound, restorableRevisionMax, revisionFloor } from './revision-floor.ts';
 
 const microsOf = (date: string): number => Date.parse(date) * 1_000;
 

@@ -1,12 +1,12 @@
 import { expect, test } from 'vitest';
 import { emptyHistory } from '../../../test/support/fakes/empty-history.ts';
+import { stampOf } from '../../core/cluster-map/stamp.ts';
 import { noRequests, withRequest } from './applied-requests.ts';
 import type { OwnersCall, ShownState } from './key-agreement.ts';
 import type { KeyRequest } from './key-request.ts';
 import { Leadership, type LedKey } from './leadership.ts';
 import { absentSince, type LinearizableRecord } from './linearizable-record.ts';
 import { type BlockedRequest, type ServedRequest, serveRequest } from './serve-request.ts';
-import { stampOf } from '../../core/cluster-map/stamp.ts';
 
 const groups = [[1, 2, 3]];
 const found: LinearizableRecord = {

@@ -1,8 +1,8 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { MalformedError } from '../../core/binary.ts';
-import type { MemberDelta, MemberDigest } from '../core/gossip-message.ts';
 import { GossipRequest, GossipResponse, Hello, HelloReply } from '../../gen/kindred/peer/v1/peer.ts';
+import type { MemberDelta, MemberDigest } from '../core/gossip-message.ts';
 import { GossipCodec } from './gossip-codec.ts';
 
 const members = ['n1', 'n2', 'n3', 'n10'];

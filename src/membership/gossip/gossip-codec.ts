@@ -5,6 +5,8 @@
  */
 
 import { MalformedError } from '../../core/binary.ts';
+import { Hello, HelloReply } from '../../gen/kindred/peer/v1/peer.ts';
+import { FrameWriter } from '../../peer-link/frame-writer.ts';
 import {
   deltaOverheadBytes,
   digestBytes,
@@ -17,8 +19,6 @@ import {
   utf8Bytes,
   valueBytesMax,
 } from '../core/gossip-message.ts';
-import { Hello, HelloReply } from '../../gen/kindred/peer/v1/peer.ts';
-import { FrameWriter } from '../../peer-link/frame-writer.ts';
 
 /** A frame in either direction. Its digests are still encoded (see {@link GossipCodec.decodeDigests}). */
 export interface GossipFrame<Handshake> {

@@ -1,8 +1,8 @@
 /** Compares digests and exchanges deltas. A node has one instance, which serves both incoming and outgoing streams. */
 
+import type { Env } from '../../env/env.ts';
 import type { MemberDelta } from '../core/gossip-message.ts';
 import type { GossipState, GossipStateCounters, MemberNews } from '../core/gossip-state.ts';
-import type { Env } from '../../env/env.ts';
 import type { GossipCodec } from './gossip-codec.ts';
 
 /** Cumulative gossip statistics. */

@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
-import { GossipState } from '../core/gossip-state.ts';
 import { MemoryNetwork } from '../../env/memory-network.ts';
 import type { FrameStream } from '../../env/network.ts';
 import { Hello } from '../../gen/kindred/peer/v1/peer.ts';
 import type { AcceptorOptions } from '../../peer-link/acceptor.ts';
+import { GossipState } from '../core/gossip-state.ts';
 import { Gossip, type GossipOptions } from './gossip.ts';
 import { GossipCodec } from './gossip-codec.ts';
 import { GossipExchange } from './gossip-exchange.ts';

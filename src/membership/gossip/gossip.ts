@@ -6,11 +6,11 @@
 
 import { assert } from '../../core/assert.ts';
 import { MalformedError } from '../../core/binary.ts';
-import { choosePartners } from '../core/gossip-partner.ts';
 import type { Timer } from '../../env/env.ts';
 import type { Hello, HelloReply } from '../../gen/kindred/peer/v1/peer.ts';
 import { Dialer, type DialerDependencies, type Disconnect } from '../../peer-link/dialer.ts';
 import { firstOccurrences, handshakeTimeoutMs } from '../../peer-link/hello.ts';
+import { choosePartners } from '../core/gossip-partner.ts';
 import type { GossipFrame } from './gossip-codec.ts';
 import type { GossipExchange } from './gossip-exchange.ts';
 

@@ -3,11 +3,11 @@
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import type { GossipConfig } from '../../config/config.ts';
 import { encodeAddress } from '../../core/cluster-map/member-address.ts';
-import { GossipState, type MemberNews } from '../core/gossip-state.ts';
 import type { Env, Timer } from '../../env/env.ts';
 import type { FrameStream, Network } from '../../env/network.ts';
 import type { Hello } from '../../gen/kindred/peer/v1/peer.ts';
 import type { Admit } from '../../peer-link/hello.ts';
+import { GossipState, type MemberNews } from '../core/gossip-state.ts';
 import type { LivenessChange, LivenessState } from '../liveness/liveness.ts';
 import { Gossip, type GossipPeer } from './gossip.ts';
 import { GossipCodec } from './gossip-codec.ts';

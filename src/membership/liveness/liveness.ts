@@ -4,14 +4,10 @@
  */
 
 import { assert } from '../../core/assert.ts';
-import {
-  type DetectorAction,
-  FailureDetector,
-  type ProbeCounts,
-} from '../core/failure-detector.ts';
+import type { Env, Timer } from '../../env/env.ts';
+import { type DetectorAction, FailureDetector, type ProbeCounts } from '../core/failure-detector.ts';
 import { PeerRegions, type RegionOfNode } from '../core/peer-regions.ts';
 import type { PeerState, WatchedChannel } from '../core/peer-suspicion.ts';
-import type { Env, Timer } from '../../env/env.ts';
 import { noVerdictBoard, type VerdictBoard } from '../gossip/verdict-board.ts';
 
 /** `up`: responding. `suspect`: silent for a while, or hasn't responded yet. `failed`: considered down. */

@@ -1,10 +1,10 @@
+import type { Config } from '../../config/config.ts';
+import type { Coordinator } from '../../coordinator/coordinator.ts';
 import {
   type KeyValueDependencies,
   type KeyValueService,
   keyValueService,
 } from '../../key-value/key-value-service.ts';
-import type { Config } from '../../config/config.ts';
-import type { Coordinator } from '../../coordinator/coordinator.ts';
 import type { Foundation } from '../foundation.ts';
 import { prefetchingCoordination, prefetchingKeyOperations } from '../prefetching.ts';
 import { stuckMapReason } from '../stuck-map.ts';

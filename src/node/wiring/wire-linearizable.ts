@@ -1,11 +1,9 @@
 /** Sets up the acceptor, leader and coordinator for linearizable keys. */
 
-import type { KeyValueService } from '../../key-value/key-value-service.ts';
-import { readFromLeader, unlessFailed } from '../../watch/api/watched-reads.ts';
 import type { ContextTokens } from '../../core/causality/record-codec.ts';
-import { bucketsToForget } from '../../reconfiguration/core/deleted-buckets.ts';
 import type { DiskLevels } from '../../core/disk-reserve.ts';
 import { stableClassOf } from '../../core/layout/owner-class.ts';
+import type { KeyValueService } from '../../key-value/key-value-service.ts';
 import { KeyCollection } from '../../linearizable/key-collection.ts';
 import { KeyCoordinator } from '../../linearizable/key-coordinator.ts';
 import { KeyMaintenance } from '../../linearizable/key-maintenance.ts';
@@ -15,13 +13,15 @@ import { OwnerClient } from '../../linearizable/owner-client.ts';
 import { PartitionRegions } from '../../linearizable/partition-regions.ts';
 import { hasFloor } from '../../linearizable/revision-floors.ts';
 import type { StoreRebuild } from '../../linearizable/store-rebuild.ts';
+import { VotingOwners } from '../../linearizable/voting-owners.ts';
+import type { Peers } from '../../membership/peers.ts';
+import { bucketsToForget } from '../../reconfiguration/core/deleted-buckets.ts';
+import { logFailure } from '../../storage/log-failure.ts';
 import { BlockedRequests } from '../../transaction/blocked-requests.ts';
 import { KeySteps } from '../../transaction/key-steps.ts';
 import { QuotaSweep } from '../../transaction/quota-sweep.ts';
 import { TransactionCoordinator } from '../../transaction/transaction-coordinator.ts';
-import { VotingOwners } from '../../linearizable/voting-owners.ts';
-import type { Peers } from '../../membership/peers.ts';
-import { logFailure } from '../../storage/log-failure.ts';
+import { readFromLeader, unlessFailed } from '../../watch/api/watched-reads.ts';
 import type { Foundation } from '../foundation.ts';
 import { prefetchingKeyOperations } from '../prefetching.ts';
 import type { ReplicaParts } from './wire-replica.ts';

@@ -3,9 +3,9 @@
 import type { Config } from '../../config/config.ts';
 import { newestFormat } from '../../core/format-numbers.ts';
 import { nodeId } from '../../core/identity.ts';
+import type { FrameStream } from '../../env/network.ts';
 import { foundingFormatOf } from '../../membership/core/storage-format.ts';
 import { approversOf } from '../../membership/core/store-validity.ts';
-import type { FrameStream } from '../../env/network.ts';
 import { FormatAgreement } from '../../membership/format-agreement.ts';
 import { roundedFact } from '../../membership/gossip/node-gossip.ts';
 import { ownHello } from '../../membership/own-hello.ts';

@@ -1,14 +1,14 @@
 /** Constructs both sides of a scan: the replica that lists its records, and the coordinator. */
 
-import type { ScanDependencies } from '../../scan/api/scan-stream.ts';
 import type { Config } from '../../config/config.ts';
-import { scanTokenForm } from '../../scan/core/resume-token.ts';
-import { StreamTokens } from '../../scan/core/stream-tokens.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { digest64 } from '../../env/xxhash.ts';
 import { VotingOwners } from '../../linearizable/voting-owners.ts';
 import type { Peers } from '../../membership/peers.ts';
+import type { ScanDependencies } from '../../scan/api/scan-stream.ts';
 import { bucketScan } from '../../scan/bucket-scan.ts';
+import { scanTokenForm } from '../../scan/core/resume-token.ts';
+import { StreamTokens } from '../../scan/core/stream-tokens.ts';
 import { type PageCalls, pageCalls } from '../../scan/page-calls.ts';
 import { PartitionPages, storedTreeHash } from '../../scan/partition-pages.ts';
 import type { Foundation } from '../foundation.ts';

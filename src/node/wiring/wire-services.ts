@@ -7,12 +7,12 @@ import { diagnosticService, type NodeSnapshot } from '../../admin/diagnostic-ser
 import { operationService } from '../../admin/operation-service.ts';
 import { probeService } from '../../admin/probe-service.ts';
 import { topologyService } from '../../admin/topology-service.ts';
-import { RevisionAdvance } from '../../linearizable/api/revision-advance.ts';
-import { exportService } from '../../transfer/export-service.ts';
 import type { Config } from '../../config/config.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { Service } from '../../grpc-server/service.ts';
+import { RevisionAdvance } from '../../linearizable/api/revision-advance.ts';
 import { linkLimits } from '../../peer-link/link-limits.ts';
+import { exportService } from '../../transfer/export-service.ts';
 import { addressesOfNode, viewOfNode } from '../node-view.ts';
 import { regionStatusOf } from '../region-status.ts';
 import type { NodeParts } from './wiring.ts';

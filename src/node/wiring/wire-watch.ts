@@ -1,19 +1,19 @@
 /** Builds the change feed that other nodes follow, and the watch service for clients. */
 
-import { type WatchServiceDependencies, watchService } from '../../watch/api/watch-service.ts';
-import { readFromLeader, unlessFailed } from '../../watch/api/watched-reads.ts';
 import type { Config } from '../../config/config.ts';
 import type { NodeId } from '../../core/identity.ts';
-import { StreamTokens } from '../../scan/core/stream-tokens.ts';
-import { watchTokenForm } from '../../watch/core/resume-point.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { digest64 } from '../../env/xxhash.ts';
 import type { Service } from '../../grpc-server/service.ts';
 import type { Peers } from '../../membership/peers.ts';
 import type { AntiEntropy } from '../../repair/anti-entropy/anti-entropy.ts';
 import { noCounts } from '../../repair/anti-entropy/exchange-run.ts';
+import { StreamTokens } from '../../scan/core/stream-tokens.ts';
+import { type WatchServiceDependencies, watchService } from '../../watch/api/watch-service.ts';
+import { readFromLeader, unlessFailed } from '../../watch/api/watched-reads.ts';
 import { ChangeFeed, showRecords } from '../../watch/change-feed.ts';
 import { ChangeFilter } from '../../watch/change-filter.ts';
+import { watchTokenForm } from '../../watch/core/resume-point.ts';
 import { askReplica, type FollowCalls, followCalls } from '../../watch/follow-calls.ts';
 import { FollowedShares, watchedLayout } from '../../watch/followed-share.ts';
 import { SettledChanges } from '../../watch/settled-changes.ts';

@@ -3,9 +3,6 @@
  * declares the interfaces that it needs.
  */
 
-import { forwardedCalls } from '../../key-value/forwarded-calls.ts';
-import type { KeyValueService } from '../../key-value/key-value-service.ts';
-import type { ScanDependencies } from '../../scan/api/scan-stream.ts';
 import type { Config } from '../../config/config.ts';
 import type { Coordinator } from '../../coordinator/coordinator.ts';
 import { LocalReplica } from '../../coordinator/local-replica.ts';
@@ -16,6 +13,8 @@ import { HotSpots } from '../../core/traffic/hot-spots.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { digest64 } from '../../env/xxhash.ts';
 import type { Service } from '../../grpc-server/service.ts';
+import { forwardedCalls } from '../../key-value/forwarded-calls.ts';
+import type { KeyValueService } from '../../key-value/key-value-service.ts';
 import { historyCalls } from '../../linearizable/history-calls.ts';
 import { HistoryCopy } from '../../linearizable/history-copy.ts';
 import { StoreRebuild } from '../../linearizable/store-rebuild.ts';
@@ -28,6 +27,7 @@ import type { HintReplay } from '../../repair/hints/hint-replay.ts';
 import { withRegionCalls } from '../../repair/regions/region-calls.ts';
 import { replicaCalls } from '../../replica/placed-records.ts';
 import type { PlacedKey } from '../../replica/replica.ts';
+import type { ScanDependencies } from '../../scan/api/scan-stream.ts';
 import type { ChangeFeed } from '../../watch/change-feed.ts';
 import { createFoundation, type Foundation } from '../foundation.ts';
 import type { NodeOverrides } from '../node-overrides.ts';

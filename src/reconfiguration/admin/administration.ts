@@ -10,17 +10,17 @@
  * Operator errors are returned as a `Rejection`. A call rejects only if this node's disk fails.
  */
 
-import type { AccessPolicy } from '../../core/cluster-map/access-policy.ts';
 import type { AccessChange } from '../../access/core/change-access.ts';
-import type { BucketSettings } from '../core/change-bucket.ts';
+import type { AccessPolicy } from '../../core/cluster-map/access-policy.ts';
 import type { Arrangement, ClusterMap, MapMember } from '../../core/cluster-map/cluster-map.ts';
+import type { NodeId } from '../../core/identity.ts';
+import type { Bucket } from '../../core/layout/bucket.ts';
+import type { ChangeProgress } from '../../gen/kindred/peer/v1/peer.ts';
+import type { BucketSettings } from '../core/change-bucket.ts';
 import type { CopiesLeft } from '../core/copies-left.ts';
 import type { PlannedMoves } from '../core/planned-moves.ts';
 import type { RegionLoss } from '../core/region-loss.ts';
 import type { RegionRequest } from '../core/region-plan.ts';
-import type { NodeId } from '../../core/identity.ts';
-import type { Bucket } from '../../core/layout/bucket.ts';
-import type { ChangeProgress } from '../../gen/kindred/peer/v1/peer.ts';
 
 export interface Administration {
   plan(wish: ChangeSpec): Promise<ChangePlan | Rejection>;

@@ -1,7 +1,18 @@
-import type { ClusterLayout } from '../../config/cluster-layout.ts';
-import type { AccessPolicy } from '../../core/cluster-map/access-policy.ts';
 import type { AccessChange } from '../../access/core/change-access.ts';
 import { mapWithAccess } from '../../access/core/map-with-access.ts';
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
+import type { AccessPolicy } from '../../core/cluster-map/access-policy.ts';
+import { type ClusterMap, type MapMember, membersOf } from '../../core/cluster-map/cluster-map.ts';
+import { quorumOf } from '../../core/consistency-level.ts';
+import type { DiskLevels } from '../../core/disk-reserve.ts';
+import { clusterMapFormat, regionsFormat } from '../../core/format-numbers.ts';
+import type { NodeId } from '../../core/identity.ts';
+import type { Bucket } from '../../core/layout/bucket.ts';
+import type { Env } from '../../env/env.ts';
+import type { ChangeProgress } from '../../gen/kindred/peer/v1/peer.ts';
+import { revisionFloor } from '../../linearizable/core/revision-floor.ts';
+import { newestFormatOf } from '../../peer-link/compatibility.ts';
+import type { PromiseStore } from '../../storage/stores/promise-store.ts';
 import {
   addBucket,
   advanceRevisions,
@@ -13,21 +24,10 @@ import {
 } from '../core/change-bucket.ts';
 import { type ChangeRequest, planChange, startPlan } from '../core/change-plan.ts';
 import { abortChange, type MapDraft, nextStepOf } from '../core/change-steps.ts';
-import { type ClusterMap, type MapMember, membersOf } from '../../core/cluster-map/cluster-map.ts';
 import { lowDiskNotes } from '../core/full-replicas.ts';
 import { formatOfMap } from '../core/map-format.ts';
 import { clusterRecoveryAdvice } from '../core/recovery-advice.ts';
 import { plannedLosses, regionsGivenUp } from '../core/region-loss.ts';
-import { quorumOf } from '../../core/consistency-level.ts';
-import type { DiskLevels } from '../../core/disk-reserve.ts';
-import { clusterMapFormat, regionsFormat } from '../../core/format-numbers.ts';
-import type { NodeId } from '../../core/identity.ts';
-import type { Bucket } from '../../core/layout/bucket.ts';
-import { revisionFloor } from '../../linearizable/core/revision-floor.ts';
-import type { Env } from '../../env/env.ts';
-import type { ChangeProgress } from '../../gen/kindred/peer/v1/peer.ts';
-import { newestFormatOf } from '../../peer-link/compatibility.ts';
-import type { PromiseStore } from '../../storage/stores/promise-store.ts';
 import { type AskMember, MemberReports } from '../member-calls.ts';
 import {
   type Administration,

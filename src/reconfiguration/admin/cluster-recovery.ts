@@ -2,10 +2,6 @@
 
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { type ClusterMap, hasRegions, membersOf } from '../../core/cluster-map/cluster-map.ts';
-import { copiesLeft } from '../core/copies-left.ts';
-import { electorateOf } from '../core/paxos/voters.ts';
-import { recoveredMap } from '../core/recovered-map.ts';
-import { regionsGivenUp } from '../core/region-loss.ts';
 import { closedEpochsFormat } from '../../core/format-numbers.ts';
 import type { NodeId } from '../../core/identity.ts';
 import { regionsOf } from '../../core/layout/regions.ts';
@@ -13,6 +9,10 @@ import type { Hello } from '../../gen/kindred/peer/v1/peer.ts';
 import { newestFormatOf } from '../../peer-link/compatibility.ts';
 import type { MapFetcher } from '../cluster-map/map-fetcher.ts';
 import type { NextMap } from '../cluster-map/next-map.ts';
+import { copiesLeft } from '../core/copies-left.ts';
+import { electorateOf } from '../core/paxos/voters.ts';
+import { recoveredMap } from '../core/recovered-map.ts';
+import { regionsGivenUp } from '../core/region-loss.ts';
 import {
   type ChangeSpec,
   type RecoveredCluster,

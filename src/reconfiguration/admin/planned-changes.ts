@@ -4,8 +4,8 @@
  */
 
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
-import type { ChangeRequest } from '../core/change-plan.ts';
 import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
+import type { ChangeRequest } from '../core/change-plan.ts';
 
 /** Shares plans between members. `GossipState` implements it. */
 export interface PlanGossip {

@@ -4,11 +4,11 @@
  */
 
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
-import { followedBy } from '../core/change-steps.ts';
 import { mapAt } from '../../core/cluster-map/member-address.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { Env } from '../../env/env.ts';
 import type { Hello } from '../../gen/kindred/peer/v1/peer.ts';
+import { followedBy } from '../core/change-steps.ts';
 import type { NextMap } from './next-map.ts';
 
 export interface AddressRecorderDependencies {

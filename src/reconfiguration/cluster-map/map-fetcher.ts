@@ -4,14 +4,14 @@ import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { softwareVersion } from '../../config/software-version.ts';
 import { type ClusterMap, decodeMap } from '../../core/cluster-map/cluster-map.ts';
 import { encodeAddress, type MemberAddress } from '../../core/cluster-map/member-address.ts';
-import { isFromOtherSideOfSplit } from '../core/recovered-map.ts';
 import type { NodeId } from '../../core/identity.ts';
-import { mayAdoptMap } from '../core/stranger-map.ts';
 import type { Env } from '../../env/env.ts';
 import type { FrameStream } from '../../env/network.ts';
 import { WaitRequest, WaitResponse } from '../../gen/kindred/peer/v1/peer.ts';
 import { request } from '../../peer-link/peer-request.ts';
 import type { IdentityStore } from '../../storage/stores/identity-store.ts';
+import { isFromOtherSideOfSplit } from '../core/recovered-map.ts';
+import { mayAdoptMap } from '../core/stranger-map.ts';
 import type { MemberLinks } from '../member-calls.ts';
 import type { MapKeeper } from './map-keeper.ts';
 

@@ -7,11 +7,11 @@
 
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { type ClusterMap, decodeMap, encodeMap } from '../../core/cluster-map/cluster-map.ts';
-import { formatOfMap } from '../core/map-format.ts';
 import { ReplicaError_Kind } from '../../gen/kindred/peer/v1/peer.ts';
 import { replicaError } from '../../peer-link/peer-calls.ts';
 import type { PeerCallHandlers } from '../../peer-link/served-calls.ts';
 import type { IdentityStore } from '../../storage/stores/identity-store.ts';
+import { formatOfMap } from '../core/map-format.ts';
 import { MapVoter, type MapVoterDependencies } from './map-voter.ts';
 
 export interface MapKeeperDependencies extends Pick<MapVoterDependencies, 'storeOf'> {

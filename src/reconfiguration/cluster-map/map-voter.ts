@@ -4,6 +4,9 @@
  */
 
 import { type ClusterMap, decodeMap, encodeMap, membersOf } from '../../core/cluster-map/cluster-map.ts';
+import type { NodeId } from '../../core/identity.ts';
+import type { MapVote, VoteOnMap } from '../../gen/kindred/peer/v1/peer.ts';
+import type { IdentityStore } from '../../storage/stores/identity-store.ts';
 import { formatOfMap } from '../core/map-format.ts';
 import {
   type AcceptorState,
@@ -18,9 +21,6 @@ import {
 import { ballotAbove } from '../core/paxos/ballot.ts';
 import { electorateOf, mayVote } from '../core/paxos/voters.ts';
 import { recoveredNumber } from '../core/recovered-map.ts';
-import type { NodeId } from '../../core/identity.ts';
-import type { MapVote, VoteOnMap } from '../../gen/kindred/peer/v1/peer.ts';
-import type { IdentityStore } from '../../storage/stores/identity-store.ts';
 
 export interface MapVoterDependencies {
   readonly self: NodeId;

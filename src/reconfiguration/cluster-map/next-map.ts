@@ -1,7 +1,6 @@
 /** Produces the next cluster map: selects its voters, runs Paxos, adopts the result and distributes it. */
 
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
-import type { MapDraft } from '../core/change-steps.ts';
 import {
   type ClusterMap,
   decodeMap,
@@ -10,15 +9,11 @@ import {
   membersOf,
   type VoterEntry,
 } from '../../core/cluster-map/cluster-map.ts';
-import {
-  chooseVoters,
-  electorateOf,
-  isBetterSpread,
-  survivorsOf,
-} from '../core/paxos/voters.ts';
-import { recoveredNumber } from '../core/recovered-map.ts';
 import { roundsFromOf, votersOf } from '../../core/cluster-map/voting-stores.ts';
 import type { NodeId } from '../../core/identity.ts';
+import type { MapDraft } from '../core/change-steps.ts';
+import { chooseVoters, electorateOf, isBetterSpread, survivorsOf } from '../core/paxos/voters.ts';
+import { recoveredNumber } from '../core/recovered-map.ts';
 import type { AskMember } from '../member-calls.ts';
 import type { MapKeeper } from './map-keeper.ts';
 import { type MapProposalDependencies, proposeMap } from './map-proposal.ts';

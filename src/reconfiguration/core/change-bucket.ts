@@ -4,6 +4,12 @@
  * anti-entropy. Changing the replication factor moves keys, so it goes through all three phases (change-steps.ts).
  */
 
+import {
+  type Arrangement,
+  type ClusterMap,
+  hasRegions,
+  targetOf,
+} from '../../core/cluster-map/cluster-map.ts';
 import { grouped } from '../../core/failure.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { classForNewBucket, lastClassOf } from '../../core/layout/region-classes.ts';
@@ -11,7 +17,6 @@ import { regionCopiesText, replicationText } from '../../core/layout/regions.ts'
 import { hasSameOwners } from '../../core/layout/same-owners.ts';
 import { ballotBound } from '../../linearizable/core/revision-floor.ts';
 import { beginChange, followedBy, type MapDraft } from './change-steps.ts';
-import { type Arrangement, type ClusterMap, hasRegions, targetOf } from '../../core/cluster-map/cluster-map.ts';
 import { gainsSecondRegion, regionCopiesProblem, withCopies, withSplitClasses } from './region-copies.ts';
 
 export type BucketChange =

@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest';
+import type { ChangedPartition, ChangeStep } from '../../core/cluster-map/cluster-map.ts';
 import { nodeId, partitionId } from '../../core/identity.ts';
 import { ownerClass, stableOwnerClass } from '../../core/layout/owner-class.ts';
 import {
@@ -8,7 +9,6 @@ import {
   mustRaiseEpochFloor,
   planCopy,
 } from './change-duties.ts';
-import type { ChangedPartition, ChangeStep } from '../../core/cluster-map/cluster-map.ts';
 
 const nodes = (letters: string) => [...letters].map(nodeId);
 const d = nodeId('d');

@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest';
-import { loadHash64 } from '../../env/xxhash.ts';
+import type { ClusterMap, MapMember } from '../../core/cluster-map/cluster-map.ts';
 import { nodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
+import { loadHash64 } from '../../env/xxhash.ts';
 import { type ChangeRequest, type PlannedChange, planChange } from './change-plan.ts';
 import { beginChange, nextStepOf } from './change-steps.ts';
-import type { ClusterMap, MapMember } from '../../core/cluster-map/cluster-map.ts';
 
 const hash = await loadHash64();
 const member = (id: string): MapMember => ({

@@ -3,12 +3,18 @@
  * already in the copy phase, the new plan starts from that change's target and replaces the change.
  */
 
+import {
+  type Arrangement,
+  type ClusterMap,
+  hasRegions,
+  type MapMember,
+  membersOf,
+} from '../../core/cluster-map/cluster-map.ts';
 import type { NodeId } from '../../core/identity.ts';
 import { layoutProblems, ringNameOf, weightMax, weightMin, zoneLengthMax } from '../../core/layout/layout.ts';
 import { hasSameOwners } from '../../core/layout/same-owners.ts';
 import type { Hash64 } from '../../core/layout/token.ts';
 import { beginChange, followedBy, type MapDraft } from './change-steps.ts';
-import { type Arrangement, type ClusterMap, hasRegions, type MapMember, membersOf } from '../../core/cluster-map/cluster-map.ts';
 import { copiesLeft } from './copies-left.ts';
 import { PlanRejected, type PlanRejection } from './plan-rejected.ts';
 import { movesTo, type PlannedMoves, replicationPairs } from './planned-moves.ts';

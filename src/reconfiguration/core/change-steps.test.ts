@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest';
+import type { Arrangement, ClusterMap, MapMember } from '../../core/cluster-map/cluster-map.ts';
 import { type NodeId, nodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { addBucket, changeBucket } from './change-bucket.ts';
 import { abortChange, beginChange, type MemberReport, nextStepOf } from './change-steps.ts';
-import type { Arrangement, ClusterMap, MapMember } from '../../core/cluster-map/cluster-map.ts';
 
 const member = (id: string): MapMember => ({
   id: nodeId(id),

@@ -8,8 +8,6 @@
  */
 
 import { assert } from '../../core/assert.ts';
-import type { NodeId } from '../../core/identity.ts';
-import { lastClassOf } from '../../core/layout/region-classes.ts';
 import {
   type Arrangement,
   type ClusterMap,
@@ -17,8 +15,10 @@ import {
   type LayoutChange,
   membersOf,
 } from '../../core/cluster-map/cluster-map.ts';
-import { withdrawnField } from './region-copies.ts';
 import { settledAfter } from '../../core/cluster-map/settled-stores.ts';
+import type { NodeId } from '../../core/identity.ts';
+import { lastClassOf } from '../../core/layout/region-classes.ts';
+import { withdrawnField } from './region-copies.ts';
 
 /** A map whose voters have not yet been chosen by `chooseVoters`. */
 export type MapDraft = Omit<ClusterMap, 'deciders'>;

@@ -1,8 +1,8 @@
+import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
 import type { NodeId, PartitionId } from '../../core/identity.ts';
 import { Placement } from '../../core/layout/placement.ts';
 import { replicationText } from '../../core/layout/regions.ts';
 import type { Hash64 } from '../../core/layout/token.ts';
-import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
 
 /**
  * Counts the copies that survive the loss of some members. In a cluster without regions, the counts describe

@@ -6,9 +6,9 @@
  * it checks which names were released since its previous map, and drops those buckets' records before adopting the new map.
  */
 
+import { type ClusterMap, membersOf } from '../../core/cluster-map/cluster-map.ts';
 import type { NodeId } from '../../core/identity.ts';
 import { followedBy, type MapDraft, type MemberReport } from './change-steps.ts';
-import { type ClusterMap, membersOf } from '../../core/cluster-map/cluster-map.ts';
 
 /**
  * Returns a map that releases the names of deleted buckets, or `undefined` if no name can be released yet. The caller must have

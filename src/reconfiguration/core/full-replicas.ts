@@ -3,10 +3,10 @@
  * change that waited for every replica to catch up could never relieve a full one.
  */
 
+import type { ChangedPartition, ChangeStep } from '../../core/cluster-map/cluster-map.ts';
 import { quorumOf } from '../../core/consistency-level.ts';
 import type { DiskLevels } from '../../core/disk-reserve.ts';
 import type { NodeId } from '../../core/identity.ts';
-import type { ChangedPartition, ChangeStep } from '../../core/cluster-map/cluster-map.ts';
 import type { PlannedMoves } from './planned-moves.ts';
 
 /** At least `count` of `nodes` must hold a record. */

@@ -1,3 +1,5 @@
+import { type ClusterMap, hasRegions } from '../../core/cluster-map/cluster-map.ts';
+import { hasLinearizableBuckets } from '../../core/cluster-map/voting-stores.ts';
 import {
   accessFormat,
   changedBucketsFormat,
@@ -6,8 +8,6 @@ import {
   regionsFormat,
 } from '../../core/format-numbers.ts';
 import { copiesMax, ownerClasses } from '../../core/layout/owner-class.ts';
-import { type ClusterMap, hasRegions } from '../../core/cluster-map/cluster-map.ts';
-import { hasLinearizableBuckets } from '../../core/cluster-map/voting-stores.ts';
 
 /**
  * Returns the storage format that a map requires. A release that would misinterpret the map can't read this format, so it rejects

@@ -1,10 +1,10 @@
 /** Counts the partition copies that a membership change moves. */
 
+import type { Arrangement, ClusterMap, MapMember } from '../../core/cluster-map/cluster-map.ts';
 import type { NodeId } from '../../core/identity.ts';
 import { Placement } from '../../core/layout/placement.ts';
 import { type Replication, replicationText } from '../../core/layout/regions.ts';
 import type { Hash64 } from '../../core/layout/token.ts';
-import type { Arrangement, ClusterMap, MapMember } from '../../core/cluster-map/cluster-map.ts';
 
 /**
  * The data that a change moves. In a cluster without regions, the counts describe buckets with the default

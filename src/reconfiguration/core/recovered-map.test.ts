@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import { nodeId } from '../../core/identity.ts';
 import type { ClusterMap, MapMember } from '../../core/cluster-map/cluster-map.ts';
+import { nodeId } from '../../core/identity.ts';
 import { isFromOtherSideOfSplit, recoveredMap, recoveredNumber } from './recovered-map.ts';
 
 const members = ['n1', 'n2', 'n3'].map((id) => ({ id: nodeId(id) }) as MapMember);

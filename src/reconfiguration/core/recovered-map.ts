@@ -11,9 +11,9 @@
  *   map, or a later recovery from that map, because each of them uses a different version.
  */
 
+import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
 import type { NodeId } from '../../core/identity.ts';
 import { followedBy, lostWith, type MapDraft, withoutField } from './change-steps.ts';
-import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
 
 /** An upper bound on the number of maps between two recoveries. */
 const mapsMax = 1_000_000;

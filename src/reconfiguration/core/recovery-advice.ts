@@ -4,9 +4,9 @@
  * the data in those stores.
  */
 
+import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
 import { quorumOf } from '../../core/consistency-level.ts';
 import type { NodeId } from '../../core/identity.ts';
-import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
 import { electorateOf } from './paxos/voters.ts';
 
 /** Returns the replica ID of a member's current store, or `undefined` if the member is down. */

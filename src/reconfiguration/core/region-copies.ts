@@ -3,6 +3,13 @@
  * bucket changes.
  */
 
+import {
+  type Arrangement,
+  type ClusterMap,
+  type LayoutChange,
+  type MapMember,
+  targetOf,
+} from '../../core/cluster-map/cluster-map.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { copiesMax } from '../../core/layout/owner-class.ts';
 import { lastClassOf, splitClasses } from '../../core/layout/region-classes.ts';
@@ -13,13 +20,6 @@ import {
   replicationOf,
   undersizedRegion,
 } from '../../core/layout/regions.ts';
-import {
-  type Arrangement,
-  type ClusterMap,
-  type LayoutChange,
-  type MapMember,
-  targetOf,
-} from '../../core/cluster-map/cluster-map.ts';
 
 /**
  * Returns the bucket with the given copies. A linearizable bucket keeps its leader region as long as the

@@ -1,9 +1,15 @@
 import { describe, expect, test } from 'vitest';
 import { ClusterLayout } from '../../config/cluster-layout.ts';
-import { loadHash64 } from '../../env/xxhash.ts';
+import {
+  type Arrangement,
+  type ClusterMap,
+  type MapMember,
+  membersOf,
+} from '../../core/cluster-map/cluster-map.ts';
 import { nodeId, partitionId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { replicationOf, replicationText } from '../../core/layout/regions.ts';
+import { loadHash64 } from '../../env/xxhash.ts';
 import {
   addBucket,
   type BucketChange,
@@ -14,7 +20,6 @@ import {
 } from './change-bucket.ts';
 import { type ChangeRequest, type Plan, planChange, startPlan } from './change-plan.ts';
 import { abortChange, type MapDraft, nextStepOf } from './change-steps.ts';
-import { type Arrangement, type ClusterMap, type MapMember, membersOf } from '../../core/cluster-map/cluster-map.ts';
 import { copiesLeft } from './copies-left.ts';
 import { formatOfMap } from './map-format.ts';
 import { chooseVoters, isBetterSpread } from './paxos/voters.ts';

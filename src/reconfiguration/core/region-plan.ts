@@ -1,8 +1,19 @@
 /** The parts of a membership plan that concern regions. See `change-plan.ts`. */
 
+import {
+  type Arrangement,
+  type ClusterMap,
+  hasRegions,
+  type MapMember,
+  membersOf,
+} from '../../core/cluster-map/cluster-map.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
-import { type RegionCopies, regionNamePattern, regionNameRule, regionsOf } from '../../core/layout/regions.ts';
-import { type Arrangement, type ClusterMap, hasRegions, type MapMember, membersOf } from '../../core/cluster-map/cluster-map.ts';
+import {
+  type RegionCopies,
+  regionNamePattern,
+  regionNameRule,
+  regionsOf,
+} from '../../core/layout/regions.ts';
 import { PlanRejected } from './plan-rejected.ts';
 import { gainsSecondRegion, regionCopiesProblem, withCopies, withSplitClasses } from './region-copies.ts';
 

@@ -3,16 +3,16 @@
  * others poll less often as a fallback. Concurrent drivers are safe, because Paxos chooses only one map per version.
  */
 
-import { followedBy, nextStepOf } from '../core/change-steps.ts';
 import { type ClusterMap, membersOf } from '../../core/cluster-map/cluster-map.ts';
-import { hasNamesInUse, mapWithFreeNames } from '../core/deleted-buckets.ts';
-import { electorateOf, mayVote } from '../core/paxos/voters.ts';
 import { hasLinearizableBuckets } from '../../core/cluster-map/voting-stores.ts';
 import type { NodeId } from '../../core/identity.ts';
 import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
 import type { Env } from '../../env/env.ts';
 import { AddressRecorder, type AddressRecorderDependencies } from '../cluster-map/address-recorder.ts';
 import type { NextMap } from '../cluster-map/next-map.ts';
+import { followedBy, nextStepOf } from '../core/change-steps.ts';
+import { hasNamesInUse, mapWithFreeNames } from '../core/deleted-buckets.ts';
+import { electorateOf, mayVote } from '../core/paxos/voters.ts';
 import { type AskMember, type MemberLinks, MemberReports } from '../member-calls.ts';
 
 export interface ChangeDriverDependencies extends AddressRecorderDependencies {

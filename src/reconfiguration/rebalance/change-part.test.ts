@@ -2,11 +2,11 @@ import { expect, test, vi } from 'vitest';
 import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import type { ChangeStep, ClusterMap } from '../../core/cluster-map/cluster-map.ts';
-import { copySources } from '../core/copy-sources.ts';
 import { type NodeId, nodeId, partitionId } from '../../core/identity.ts';
 import { ownerClass } from '../../core/layout/owner-class.ts';
 import { silentLogger } from '../../observe/log.ts';
 import type { IdentityStore } from '../../storage/stores/identity-store.ts';
+import { copySources } from '../core/copy-sources.ts';
 import { ChangePart, type ChangePartDependencies, type ExchangeEnd } from './change-part.ts';
 
 const nodes = (letters: string) => [...letters].map(nodeId);

@@ -9,20 +9,7 @@
  */
 
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
-import {
-  type CopyPlan,
-  mustCompare,
-  mustRaiseEpochFloor,
-  planCopy,
-} from '../core/change-duties.ts';
 import type { ChangeStep, ClusterMap } from '../../core/cluster-map/cluster-map.ts';
-import type { CopyCounts } from '../core/copy-sources.ts';
-import {
-  copiesToStayBehind,
-  diskSpaceAdvice,
-  mayCopyIntoReserve,
-  type RequiredCopies,
-} from '../core/full-replicas.ts';
 import type { DiskLevels } from '../../core/disk-reserve.ts';
 import type { NodeId, PartitionId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
@@ -36,6 +23,14 @@ import type { ChangeProgress } from '../../gen/kindred/peer/v1/peer.ts';
 import type { Logger } from '../../observe/log.ts';
 import type { DataStore } from '../../storage/data-store.ts';
 import { logFailure } from '../../storage/log-failure.ts';
+import { type CopyPlan, mustCompare, mustRaiseEpochFloor, planCopy } from '../core/change-duties.ts';
+import type { CopyCounts } from '../core/copy-sources.ts';
+import {
+  copiesToStayBehind,
+  diskSpaceAdvice,
+  mayCopyIntoReserve,
+  type RequiredCopies,
+} from '../core/full-replicas.ts';
 import type { DroppedBuckets } from './dropped-buckets.ts';
 import type { LateWrites } from './late-writes.ts';
 import type { CopyPartitions } from './partition-copy.ts';

@@ -9,11 +9,11 @@
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { allocateBytes } from '../../core/byte-slab.ts';
 import { compareBytes } from '../../core/bytes.ts';
-import type { Queued } from '../../replica/core/write-outcome.ts';
 import type { PartitionId } from '../../core/identity.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
 import type { Hash64 } from '../../core/layout/token.ts';
 import { leafOf, PartitionTree } from '../../repair/core/merkle-tree.ts';
+import type { Queued } from '../../replica/core/write-outcome.ts';
 
 export interface CopiedRecordsDependencies {
   readonly layout: Pick<ClusterLayout, 'partitions' | 'ownerClassOf'>;

@@ -5,7 +5,6 @@
 
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import type { ClusterMap, DeletedBucket } from '../../core/cluster-map/cluster-map.ts';
-import { bucketsToForget, hasNamesInUse } from '../core/deleted-buckets.ts';
 import { type PartitionId, partitionId } from '../../core/identity.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
@@ -16,6 +15,7 @@ import type { DataStore } from '../../storage/data-store.ts';
 import { logFailure } from '../../storage/log-failure.ts';
 import type { SpaceReclaimer } from '../../storage/space-reclaimer.ts';
 import type { HintOrder } from '../../storage/stores/hint-format.ts';
+import { bucketsToForget, hasNamesInUse } from '../core/deleted-buckets.ts';
 
 export interface DroppedBucketsDependencies {
   readonly env: Pick<Env, 'clock' | 'timers'>;

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest';
-import { abortChange, beginChange, followedBy, type MapDraft } from '../core/change-steps.ts';
 import type { Arrangement, ChangeStep, ClusterMap, MapMember } from '../../core/cluster-map/cluster-map.ts';
 import { nodeId, partitionId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
+import { abortChange, beginChange, followedBy, type MapDraft } from '../core/change-steps.ts';
 import { LateWrites } from './late-writes.ts';
 
 const bucket = { name: 'default', replication: 1, conflictPolicy: 'siblings', ttlMs: undefined } as Bucket;

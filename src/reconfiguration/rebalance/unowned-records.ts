@@ -1,9 +1,7 @@
 /** Drops the records that this node no longer owns. */
 
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
-import { mustDropBeforeAdopting } from '../core/change-duties.ts';
 import { type ClusterMap, hasRegions } from '../../core/cluster-map/cluster-map.ts';
-import { bucketsLeaving } from '../core/region-copies.ts';
 import { type PartitionId, partitionId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
@@ -16,6 +14,8 @@ import type { Logger } from '../../observe/log.ts';
 import type { DataStore } from '../../storage/data-store.ts';
 import { logFailure } from '../../storage/log-failure.ts';
 import type { SpaceReclaimer } from '../../storage/space-reclaimer.ts';
+import { mustDropBeforeAdopting } from '../core/change-duties.ts';
+import { bucketsLeaving } from '../core/region-copies.ts';
 
 export interface UnownedRecordsDependencies {
   readonly env: Pick<Env, 'timers'>;

@@ -15,7 +15,10 @@ import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { type ClusterMap, encodeMap } from '../../core/cluster-map/cluster-map.ts';
 import { type NodeId, storeOf } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
+import { digest64 } from '../../env/xxhash.ts';
 import type { HandshakeStore } from '../../membership/core/store-process.ts';
+import type { ExchangeStore, StoredExchangeLog } from '../../storage/stores/exchange-store.ts';
+import type { IdentityStore } from '../../storage/stores/identity-store.ts';
 import {
   collectableBefore,
   type EndedExchange,
@@ -37,9 +40,6 @@ import {
   newestOpenFence,
   stricterFence,
 } from '../core/store-fence.ts';
-import { digest64 } from '../../env/xxhash.ts';
-import type { ExchangeStore, StoredExchangeLog } from '../../storage/stores/exchange-store.ts';
-import type { IdentityStore } from '../../storage/stores/identity-store.ts';
 
 export interface ExchangeLogDependencies {
   readonly store: ExchangeStore;

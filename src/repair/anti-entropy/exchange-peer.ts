@@ -5,10 +5,7 @@
 
 import type { PartitionId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
-import type { StoreProcess } from '../../membership/core/store-process.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
-import type { ListingPage } from '../core/listing-difference.ts';
-import type { TreeLevel } from '../core/merkle-tree.ts';
 import { sleep } from '../../env/async.ts';
 import type { Env } from '../../env/env.ts';
 import {
@@ -18,6 +15,7 @@ import {
   ReplicaError_Kind,
   type TreeHashes,
 } from '../../gen/kindred/peer/v1/peer.ts';
+import type { StoreProcess } from '../../membership/core/store-process.ts';
 import type { CallOutcome } from '../../peer-link/call-outcome.ts';
 import {
   type CallBody,
@@ -29,6 +27,8 @@ import {
 } from '../../peer-link/peer-calls.ts';
 import type { PeerLink } from '../../peer-link/peer-link.ts';
 import { type RequestOutcome, typedOutcome } from '../../peer-link/peer-request.ts';
+import type { ListingPage } from '../core/listing-difference.ts';
+import type { TreeLevel } from '../core/merkle-tree.ts';
 import type { ComparedScope } from './held-partitions.ts';
 import type { KeyWindow } from './key-window.ts';
 

@@ -2,20 +2,20 @@
 
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { MalformedError } from '../../core/binary.ts';
-import type { RequiredCopies } from '../../reconfiguration/core/full-replicas.ts';
 import type { NodeId, PartitionId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
-import { isSameProcess, type StoreProcess } from '../../membership/core/store-process.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
+import { forEachConcurrently, sleep } from '../../env/async.ts';
+import type { Env } from '../../env/env.ts';
+import { isSameProcess, type StoreProcess } from '../../membership/core/store-process.ts';
+import type { RequiredCopies } from '../../reconfiguration/core/full-replicas.ts';
+import { NoSpaceError } from '../../storage/disk-guard.ts';
 import type { ReportedStore } from '../core/complete-history.ts';
 import { closestHashes, Exchange } from '../core/exchange.ts';
 import { ListingDifference, type ListingPage } from '../core/listing-difference.ts';
 import { leavesPerPartition, partitionsPerGroup, skippingUnbuilt } from '../core/merkle-tree.ts';
-import { forEachConcurrently, sleep } from '../../env/async.ts';
-import type { Env } from '../../env/env.ts';
-import { NoSpaceError } from '../../storage/disk-guard.ts';
 import {
   type ExchangeFailure,
   type ExchangeLink,

@@ -3,12 +3,12 @@ import { beforeEach, expect, test } from 'vitest';
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { nodeId } from '../../core/identity.ts';
 import { stableOwnerClass } from '../../core/layout/owner-class.ts';
-import type { HandshakeStore } from '../../membership/core/store-process.ts';
-import type { FencedStore } from '../core/store-fence.ts';
 import { systemEnv } from '../../env/system-env.ts';
+import type { HandshakeStore } from '../../membership/core/store-process.ts';
 import { GroupCommit } from '../../storage/engines/group-commit.ts';
 import { openMemoryEngine } from '../../storage/engines/memory.ts';
 import { ExchangeStore } from '../../storage/stores/exchange-store.ts';
+import type { FencedStore } from '../core/store-fence.ts';
 import { type ExchangeLog, openExchangeLog } from './exchange-log.ts';
 
 const graceMs = 1_600;

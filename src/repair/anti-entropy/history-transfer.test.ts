@@ -3,8 +3,8 @@ import { MalformedError } from '../../core/binary.ts';
 import type { ChangeStep } from '../../core/cluster-map/cluster-map.ts';
 import { nodeId, type PartitionId, partitionId } from '../../core/identity.ts';
 import { stableOwnerClass } from '../../core/layout/owner-class.ts';
-import type { FencedStore } from '../core/store-fence.ts';
 import type { Collected } from '../../storage/stores/tombstone-store.ts';
+import type { FencedStore } from '../core/store-fence.ts';
 import { HistoryTransfer, type HistoryTransferDependencies } from './history-transfer.ts';
 
 const [owner, next] = [nodeId('a'), nodeId('d')];

@@ -12,10 +12,10 @@ import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { MalformedError } from '../../core/binary.ts';
 import { type NodeId, nodeId, type PartitionId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
-import { isTransferring, needsPromises } from '../core/exchange.ts';
 import type { ComparisonEnded, ToldPromise } from '../../gen/kindred/peer/v1/peer.ts';
 import type { DataStore } from '../../storage/data-store.ts';
 import type { PromiseStore } from '../../storage/stores/promise-store.ts';
+import { isTransferring, needsPromises } from '../core/exchange.ts';
 import type { ExchangeLog } from './exchange-log.ts';
 
 export interface HistoryTransferDependencies {

@@ -8,6 +8,11 @@ import { mapKeyOf } from '../../core/bytes.ts';
 import type { NodeId, PartitionId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { type Hash64, partitionOf, tokenOf } from '../../core/layout/token.ts';
+import { yieldToEventLoop } from '../../env/async.ts';
+import type { BackgroundService } from '../../env/background-service.ts';
+import type { Env, Timer } from '../../env/env.ts';
+import { digest64 } from '../../env/xxhash.ts';
+import type { TreeStore } from '../../storage/stores/tree-store.ts';
 import type { ListedKey, ListingPage } from '../core/listing-difference.ts';
 import {
   corruptDigest,
@@ -17,11 +22,6 @@ import {
   type TreeLevel,
   treeHashes,
 } from '../core/merkle-tree.ts';
-import { yieldToEventLoop } from '../../env/async.ts';
-import type { BackgroundService } from '../../env/background-service.ts';
-import type { Env, Timer } from '../../env/env.ts';
-import { digest64 } from '../../env/xxhash.ts';
-import type { TreeStore } from '../../storage/stores/tree-store.ts';
 import {
   assignAll,
   type ComparedScope,

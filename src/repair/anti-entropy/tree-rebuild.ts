@@ -8,14 +8,8 @@ import type { PartitionId } from '../../core/identity.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
 import type { Hash64 } from '../../core/layout/token.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
-import {
-  corruptDigest,
-  elementHash,
-  leafOf,
-  PartitionTree,
-  type TreeHash,
-} from '../core/merkle-tree.ts';
 import type { RecordStore, StoredRead } from '../../storage/stores/record-store.ts';
+import { corruptDigest, elementHash, leafOf, PartitionTree, type TreeHash } from '../core/merkle-tree.ts';
 
 /** A write that hasn't reached the disk yet. */
 export interface UnstoredChange {

@@ -16,7 +16,11 @@
  * reject the rolled-back store.
  */
 
-import { type HandshakeStore, isSameProcess, type StoreProcess } from '../../membership/core/store-process.ts';
+import {
+  type HandshakeStore,
+  isSameProcess,
+  type StoreProcess,
+} from '../../membership/core/store-process.ts';
 
 /** A successful exchange. */
 export interface EndedExchange {

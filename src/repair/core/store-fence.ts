@@ -7,7 +7,11 @@
  */
 
 import type { NodeId } from '../../core/identity.ts';
-import { type HandshakeStore, isSameProcess, type StoreProcess } from '../../membership/core/store-process.ts';
+import {
+  type HandshakeStore,
+  isSameProcess,
+  type StoreProcess,
+} from '../../membership/core/store-process.ts';
 
 /** The minimum watermark that a store must have. */
 export interface Fence {

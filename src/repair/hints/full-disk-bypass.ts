@@ -3,10 +3,10 @@
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
-import { afterBypass, type HintDelivery, hintReceivers, lostTargets } from '../core/hint.ts';
 import type { Env } from '../../env/env.ts';
 import type { Metrics } from '../../observe/metrics.ts';
 import type { Hint, HintStore } from '../../storage/stores/hint-store.ts';
+import { afterBypass, type HintDelivery, hintReceivers, lostTargets } from '../core/hint.ts';
 
 export interface FullDiskBypassDependencies {
   readonly env: Pick<Env, 'clock'>;

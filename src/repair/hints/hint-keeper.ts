@@ -13,7 +13,6 @@ import { MalformedError } from '../../core/binary.ts';
 import { decodeRecord } from '../../core/causality/record-codec.ts';
 import { type NodeId, nodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
-import { isLeaving, isRemoteTarget, isResident, remoteShare } from '../core/hint.ts';
 import { crc32 } from '../../env/crc32.ts';
 import type { KeepHint } from '../../gen/kindred/peer/v1/peer.ts';
 import type { Logger } from '../../observe/log.ts';
@@ -21,6 +20,7 @@ import type { Metrics } from '../../observe/metrics.ts';
 import type { ReplyBody } from '../../peer-link/peer-calls.ts';
 import { logFailure } from '../../storage/log-failure.ts';
 import type { HintStore } from '../../storage/stores/hint-store.ts';
+import { isLeaving, isRemoteTarget, isResident, remoteShare } from '../core/hint.ts';
 
 /** The reason that a hint was dropped. Anti-entropy must then deliver the write to the hint's target. */
 export type DroppedHint =

@@ -16,14 +16,6 @@ import type { NodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
 import { TokenBucket } from '../../core/rate-limit/token-bucket.ts';
-import {
-  type HintDelivery,
-  hintReceivers,
-  isRemoteTarget,
-  lostTargets,
-  overallDelivery,
-} from '../core/hint.ts';
-import { ReplayWindow } from '../core/replay-window.ts';
 import { sleep } from '../../env/async.ts';
 import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
 import { crc32 } from '../../env/crc32.ts';
@@ -33,6 +25,14 @@ import type { Metrics } from '../../observe/metrics.ts';
 import { logFailure } from '../../storage/log-failure.ts';
 import type { HintOrder } from '../../storage/stores/hint-format.ts';
 import type { Hint, HintStore } from '../../storage/stores/hint-store.ts';
+import {
+  type HintDelivery,
+  hintReceivers,
+  isRemoteTarget,
+  lostTargets,
+  overallDelivery,
+} from '../core/hint.ts';
+import { ReplayWindow } from '../core/replay-window.ts';
 import { FullDiskBypass } from './full-disk-bypass.ts';
 import type { DroppedHint, HintTargets } from './hint-keeper.ts';
 import { MisplacedHints } from './misplaced-hints.ts';

@@ -9,12 +9,12 @@
 
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import type { NodeId } from '../../core/identity.ts';
-import { blocksChange, isLeaving, isResident } from '../core/hint.ts';
 import type { Env } from '../../env/env.ts';
 import type { Logger } from '../../observe/log.ts';
 import type { Metrics } from '../../observe/metrics.ts';
 import type { HintOrder } from '../../storage/stores/hint-format.ts';
 import type { Hint, HintStore } from '../../storage/stores/hint-store.ts';
+import { blocksChange, isLeaving, isResident } from '../core/hint.ts';
 import type { HintReplay } from './hint-replay.ts';
 
 export interface HintTransferDependencies {

@@ -15,14 +15,14 @@ import { type ClientIntent, decide } from '../../core/causality/coordinated-upda
 import { exceedsBounds } from '../../core/causality/coordinated-write.ts';
 import { mergeRecords, type VersionedRecord } from '../../core/causality/record.ts';
 import { decodeRecord, encodedLength, encodeRecord } from '../../core/causality/record-codec.ts';
-import type { HintedWrite } from '../../replica/core/write-outcome.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
-import { type HintOutcome, isLeaving, isResident } from '../core/hint.ts';
 import { crc32 } from '../../env/crc32.ts';
 import type { Env } from '../../env/env.ts';
+import type { HintedWrite } from '../../replica/core/write-outcome.ts';
 import { EngineError } from '../../storage/engine.ts';
 import type { HintStore } from '../../storage/stores/hint-store.ts';
+import { type HintOutcome, isLeaving, isResident } from '../core/hint.ts';
 import type { HintTargets } from './hint-keeper.ts';
 
 export interface HintedWriterDependencies {

@@ -8,8 +8,8 @@
 
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import type { NodeId } from '../../core/identity.ts';
-import { lostTargets } from '../core/hint.ts';
 import type { Env } from '../../env/env.ts';
+import { lostTargets } from '../core/hint.ts';
 
 export interface MisplacedHintsDependencies {
   readonly env: Pick<Env, 'clock'>;

@@ -13,7 +13,6 @@
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import type { NodeId } from '../../core/identity.ts';
 import { regionsOf } from '../../core/layout/regions.ts';
-import { skippedMajority } from '../core/barrier-scope.ts';
 import { sleep } from '../../env/async.ts';
 import type { Env } from '../../env/env.ts';
 import {
@@ -24,6 +23,7 @@ import {
 } from '../../gen/kindred/peer/v1/peer.ts';
 import type { PeerLink } from '../../peer-link/peer-link.ts';
 import { request } from '../../peer-link/peer-request.ts';
+import { skippedMajority } from '../core/barrier-scope.ts';
 import { OperationFailedError, type OperationRun } from '../operations.ts';
 import { type BarrierSteps, pollWaitMs } from './barrier-steps.ts';
 

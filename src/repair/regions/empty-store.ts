@@ -12,8 +12,8 @@ import type { NodeId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
 import { regionsOf } from '../../core/layout/regions.ts';
-import { unproven } from '../core/region-proofs.ts';
 import type { ExchangeStore } from '../../storage/stores/exchange-store.ts';
+import { unproven } from '../core/region-proofs.ts';
 import type { RegionProofs } from './region-proofs.ts';
 
 export interface EmptyStoreDependencies {

@@ -8,6 +8,7 @@ import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { hasSameOwners } from '../../core/layout/same-owners.ts';
+import type { Clock } from '../../env/env.ts';
 import {
   carriedProofs,
   isPartitionSynced,
@@ -17,7 +18,6 @@ import {
   type RegionReplicas,
   unproven,
 } from '../core/region-proofs.ts';
-import type { Clock } from '../../env/env.ts';
 
 export type RegionLayout = Pick<
   ClusterLayout,

@@ -8,21 +8,21 @@ import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { MalformedError } from '../../core/binary.ts';
 import type { PartitionId } from '../../core/identity.ts';
 import { stableClassOf } from '../../core/layout/owner-class.ts';
+import type { Throttle } from '../../core/rate-limit/throttle.ts';
+import { yieldToEventLoop } from '../../env/async.ts';
+import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
+import type { Env } from '../../env/env.ts';
 import { expires, remainingMicros } from '../../linearizable/core/expiry.ts';
 import {
   decodeLinearizableRecord,
   isLinearizableRecord,
   mayGo,
 } from '../../linearizable/core/linearizable-record-codec.ts';
-import type { Throttle } from '../../core/rate-limit/throttle.ts';
-import { CollectionSchedule } from '../core/collection-schedule.ts';
-import { deathOfEncoded } from '../core/tombstone.ts';
-import { yieldToEventLoop } from '../../env/async.ts';
-import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
-import type { Env } from '../../env/env.ts';
 import type { StoredRead } from '../../storage/stores/record-store.ts';
 import type { Collected, IndexedTombstone, TombstoneStore } from '../../storage/stores/tombstone-store.ts';
 import type { ExchangeLog } from '../anti-entropy/exchange-log.ts';
+import { CollectionSchedule } from '../core/collection-schedule.ts';
+import { deathOfEncoded } from '../core/tombstone.ts';
 import type { CheckedPlace, TombstonePolicy } from './tombstone-policy.ts';
 
 /** This node's replica. Reads and removals throw EngineError. */

@@ -15,12 +15,17 @@ import { stableClassOf } from '../../core/layout/owner-class.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
 import { hasSameOwners } from '../../core/layout/same-owners.ts';
 import { partitionOf, tokenOf } from '../../core/layout/token.ts';
+import { crc32 } from '../../env/crc32.ts';
+import { digest64 } from '../../env/xxhash.ts';
 import { keepsAge } from '../../linearizable/core/expiry.ts';
 import {
   decodeLinearizableRecord,
   isLinearizableRecord,
   mayGo,
 } from '../../linearizable/core/linearizable-record-codec.ts';
+import type { IdentityStore } from '../../storage/stores/identity-store.ts';
+import type { Collected, TombstoneStore } from '../../storage/stores/tombstone-store.ts';
+import type { ExchangeLog, ReplicasCompared } from '../anti-entropy/exchange-log.ts';
 import { isHintOutdated } from '../core/hint.ts';
 import { SteadyClock } from '../core/steady-clock.ts';
 import {
@@ -33,11 +38,6 @@ import {
   type TombstoneRules,
   type TombstoneTimes,
 } from '../core/tombstone.ts';
-import { crc32 } from '../../env/crc32.ts';
-import { digest64 } from '../../env/xxhash.ts';
-import type { IdentityStore } from '../../storage/stores/identity-store.ts';
-import type { Collected, TombstoneStore } from '../../storage/stores/tombstone-store.ts';
-import type { ExchangeLog, ReplicasCompared } from '../anti-entropy/exchange-log.ts';
 
 export interface TombstonePolicyDependencies {
   readonly layout: Pick<

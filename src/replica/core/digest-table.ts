@@ -132,7 +132,8 @@ export class DigestTable {
   #enlarged(words: Uint32Array, bytes: number): Uint32Array {
     if (bytes <= words.buffer.byteLength) return new Uint32Array(words.buffer, 0, bytes / 4);
     // See `FlatMapOptions.isLongLived` for why this memory is shared.
-    const buffer = bytes > copiedBytesMax ? new SharedArrayBuffer(this.#segmentBytes) : new ArrayBuffer(bytes);
+    const buffer =
+      bytes > copiedBytesMax ? new SharedArrayBuffer(this.#segmentBytes) : new ArrayBuffer(bytes);
     const longer = new Uint32Array(buffer, 0, bytes / 4);
     longer.set(words);
     return longer;

@@ -6,8 +6,8 @@
 import type { Dot } from '../../core/causality/clocks.ts';
 import type { AppliedWrite, WriteDecision } from '../../core/causality/coordinated-write.ts';
 import { type CausalContext, siblingsOf, type VersionedRecord } from '../../core/causality/record.ts';
-import type { Bucket } from '../../core/layout/bucket.ts';
 import type { Failure } from '../../core/failure.ts';
+import type { Bucket } from '../../core/layout/bucket.ts';
 
 /** A version that this node created and stored, either now or during an earlier attempt of the same request. */
 export interface WrittenVersion extends Pick<AppliedWrite, 'made'> {

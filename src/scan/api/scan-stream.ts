@@ -3,16 +3,16 @@
 import type { Strength } from '../../core/consistency-level.ts';
 import { OperationError } from '../../core/failure.ts';
 import { partitionId } from '../../core/identity.ts';
-import { endOfGroup, endOfRange, fractionDone } from '../core/key-range.ts';
-import type { ScanPosition, ScanTokens } from '../core/resume-token.ts';
 import type { Env } from '../../env/env.ts';
 import type { StreamingCall } from '../../grpc-server/service.ts';
 import { itemStatusOfError, reasonText, StatusError } from '../../grpc-server/status.ts';
 import { codeText } from '../../grpc-server/status-code.ts';
-import type { FoundKey } from '../partition-scan.ts';
-import { type ScanBucket, scanStart } from '../range-scan.ts';
 import type { OperationDependencies } from '../../key-value/operation.ts';
 import { strengthText } from '../../key-value/request-options.ts';
+import { endOfGroup, endOfRange, fractionDone } from '../core/key-range.ts';
+import type { ScanPosition, ScanTokens } from '../core/resume-token.ts';
+import type { FoundKey } from '../partition-scan.ts';
+import { type ScanBucket, scanStart } from '../range-scan.ts';
 import type { NamedRange } from './named-range.ts';
 
 export interface ScanDependencies {

@@ -3,7 +3,10 @@
 import { isLive, type VersionedRecord } from '../../core/causality/record.ts';
 import { decodeRecord } from '../../core/causality/record-codec.ts';
 import { isLiveState } from '../../core/crdt/typed-state.ts';
-import { isDependentRecord, isLinearizableRecord } from '../../linearizable/core/linearizable-record-codec.ts';
+import {
+  isDependentRecord,
+  isLinearizableRecord,
+} from '../../linearizable/core/linearizable-record-codec.ts';
 import { decodeShownRecord } from '../../linearizable/core/shown-record.ts';
 import { deathOfEncoded } from '../../repair/core/tombstone.ts';
 

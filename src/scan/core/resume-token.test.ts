@@ -1,9 +1,9 @@
 import { crc32 } from 'node:zlib';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { digest64 } from '../../env/xxhash.ts';
 import { OperationError } from '../../core/failure.ts';
 import { partitionId } from '../../core/identity.ts';
+import { digest64 } from '../../env/xxhash.ts';
 import { type ScanState, scanTokenForm } from './resume-token.ts';
 import { StreamTokens } from './stream-tokens.ts';
 

@@ -7,7 +7,14 @@
  *     u32         CRC-32 of everything before it
  */
 
-import { ByteMeter, ByteReader, type ByteSink, ByteWriter, type Crc32, MalformedError } from '../../core/binary.ts';
+import {
+  ByteMeter,
+  ByteReader,
+  type ByteSink,
+  ByteWriter,
+  type Crc32,
+  MalformedError,
+} from '../../core/binary.ts';
 import { equalBytes } from '../../core/bytes.ts';
 import { grouped, invalid } from '../../core/failure.ts';
 

@@ -9,8 +9,8 @@ import {
 } from '../engine.ts';
 import { createRocksDirectory, finishSwitch, usesRocksDb } from '../migration/library-switch.ts';
 import { openBtreeEngine } from './btree/btree.ts';
-import { loadRocksDb } from './load-rocksdb.ts';
 import { openLsmEngine } from './leveldb/leveldb.ts';
+import { loadRocksDb } from './load-rocksdb.ts';
 import { openMemoryEngine } from './memory.ts';
 
 export const openEngine: OpenEngine = async (options): Promise<StorageEngine> => {

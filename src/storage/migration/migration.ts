@@ -10,8 +10,8 @@ import { defaultReserveBytes } from '../../core/disk-reserve.ts';
 import { directorySizeBytes, syncTree } from '../data-directory/directories.ts';
 import type { MeasureSpace } from '../data-directory/disk-space.ts';
 import type { EngineMemory, EngineOperation, KeyRange, StorageEngine } from '../engine.ts';
-import { loadRocksDb } from '../engines/load-rocksdb.ts';
 import { openLsmEngine } from '../engines/leveldb/leveldb.ts';
+import { loadRocksDb } from '../engines/load-rocksdb.ts';
 import { isLargeValue } from '../engines/rocksdb/large-values.ts';
 import { commitStagedCopy, finishSwitch, stagingPathOf, usesRocksDb } from './library-switch.ts';
 

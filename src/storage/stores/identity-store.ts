@@ -8,8 +8,8 @@
 
 import { firstFormat, linearizableFormat, valueFilesFormat } from '../../core/format-numbers.ts';
 import type { NodeId, ReplicaId } from '../../core/identity.ts';
-import { RunningTime } from '../core/running-time.ts';
 import type { Env } from '../../env/env.ts';
+import { RunningTime } from '../core/running-time.ts';
 import type { EngineError, EngineOperation } from '../engine.ts';
 import { GroupCommit } from '../engines/group-commit.ts';
 import { number64 } from '../number64.ts';

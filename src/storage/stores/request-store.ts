@@ -15,6 +15,8 @@
 import { ByteReader, ByteWriter, varintLength } from '../../core/binary.ts';
 import { type PartitionId, partitionId } from '../../core/identity.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
+import { SharedWait } from '../../core/shared-wait.ts';
+import { digest64 } from '../../env/xxhash.ts';
 import { idLength } from '../../linearizable/core/applied-requests.ts';
 import type { AskedKey } from '../../linearizable/core/owner-query.ts';
 import {
@@ -26,8 +28,6 @@ import {
   retryWindowMs,
   unreadableHistory,
 } from '../../linearizable/core/request-history.ts';
-import { SharedWait } from '../../core/shared-wait.ts';
-import { digest64 } from '../../env/xxhash.ts';
 import type { KeyRange } from '../engine.ts';
 import { openValue, sealValue } from '../value-envelope.ts';
 import type { StoreDependencies } from './store-dependencies.ts';

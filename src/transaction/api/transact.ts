@@ -1,7 +1,4 @@
 import { invalid, OperationError, tooLarge } from '../../core/failure.ts';
-import type { RequestFingerprint } from '../../linearizable/core/applied-requests.ts';
-import type { OwnedRequest } from '../core/request-owner.ts';
-import { outcomes } from '../core/status-record.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { digest64 } from '../../env/xxhash.ts';
 import { type Mutation, TransactRequest, type TransactResponse } from '../../gen/kindred/v1/kv.ts';
@@ -9,13 +6,16 @@ import { ItemStatus, type Value } from '../../gen/kindred/v1/types.ts';
 import { encodeMessage } from '../../grpc-server/encode-message.ts';
 import type { Call } from '../../grpc-server/service.ts';
 import { itemStatusOf, StatusError } from '../../grpc-server/status.ts';
-import type { TransactionResult } from '../transaction-coordinator.ts';
 import { hasRequestId } from '../../key-value/operation.ts';
 import { requestIdOf } from '../../key-value/request-options.ts';
 import { encodeValue } from '../../key-value/stored-value.ts';
 import { fingerprintOf } from '../../key-value/update.ts';
 import { WriteStart } from '../../key-value/write-start.ts';
 import { bodySum, checkWriteOptions } from '../../linearizable/api/linearizable-options.ts';
+import type { RequestFingerprint } from '../../linearizable/core/applied-requests.ts';
+import type { OwnedRequest } from '../core/request-owner.ts';
+import { outcomes } from '../core/status-record.ts';
+import type { TransactionResult } from '../transaction-coordinator.ts';
 import { type PlannedTransaction, planTransaction } from './key-plan.ts';
 import {
   type KeyAccess,

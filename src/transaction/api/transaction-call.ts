@@ -1,18 +1,18 @@
 /** Applies permissions, quotas, metrics, auditing and tracing to every key of a call. `OperationRun` does this for a single key. */
 
-import { keyTarget, type Verb } from '../../core/permission.ts';
 import { OperationError } from '../../core/failure.ts';
+import { keyTarget, type Verb } from '../../core/permission.ts';
 import { nameOf } from '../../env/key-name.ts';
 import type { ItemStatus, Key } from '../../gen/kindred/v1/types.ts';
 import type { Call } from '../../grpc-server/service.ts';
 import { itemStatusOfError, reasonText, StatusError } from '../../grpc-server/status.ts';
 import { codeText } from '../../grpc-server/status-code.ts';
-import type { TransactionCoordinator } from '../transaction-coordinator.ts';
-import type { Span } from '../../observe/tracing/span.ts';
 import { auditWrite } from '../../key-value/audit-write.ts';
 import type { NamedKey } from '../../key-value/named-key.ts';
 import { isOutcomeUnknown, type OperationDependencies } from '../../key-value/operation.ts';
 import { describeKey, endOperationSpan } from '../../key-value/operation-span.ts';
+import type { Span } from '../../observe/tracing/span.ts';
+import type { TransactionCoordinator } from '../transaction-coordinator.ts';
 
 export interface TransactionDependencies extends OperationDependencies {
   readonly transactions: Pick<TransactionCoordinator, 'execute' | 'check' | 'read'>;

@@ -8,8 +8,6 @@ import { testBucket } from '../../../test/support/grpc/client-port.ts';
 import { OperationError } from '../../core/failure.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { recordKeyOf } from '../../core/layout/record-key.ts';
-import { StreamTokens } from '../../scan/core/stream-tokens.ts';
-import { watchTokenForm } from '../core/resume-point.ts';
 import { digest64 } from '../../env/xxhash.ts';
 import { FollowChanges_Step as Step } from '../../gen/kindred/peer/v1/peer.ts';
 import { GetResponse, GetResponse_State, OperationResult } from '../../gen/kindred/v1/kv.ts';
@@ -17,6 +15,8 @@ import { ErrorReason, KeyRange, Version } from '../../gen/kindred/v1/types.ts';
 import { WatchRequest, type WatchResponse } from '../../gen/kindred/v1/watch.ts';
 import type { StreamingCall } from '../../grpc-server/service.ts';
 import type { KeyOperations } from '../../linearizable/key-operation.ts';
+import { StreamTokens } from '../../scan/core/stream-tokens.ts';
+import { watchTokenForm } from '../core/resume-point.ts';
 import { watchService } from './watch-service.ts';
 
 const exact: Bucket = { ...testBucket, conflictPolicy: 'linearizable' };

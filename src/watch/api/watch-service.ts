@@ -1,15 +1,13 @@
 /** WatchService: streams key changes to clients. src/watch chooses which replicas to follow and handles replica failures. */
 
 import { status } from '@grpc/grpc-js';
-import { keyTarget, rangeTarget, type Target } from '../../core/permission.ts';
 import { compareBytes } from '../../core/bytes.ts';
 import { type ContextTokens, decodeRecord } from '../../core/causality/record-codec.ts';
 import { quorumLevelOf, responsesNeeded, type Strength } from '../../core/consistency-level.ts';
 import { invalid, OperationError } from '../../core/failure.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { splitRecordKey } from '../../core/layout/record-key.ts';
-import type { WatchTokens } from '../core/resume-point.ts';
-import type { WatchedKeys } from '../core/watched-keys.ts';
+import { keyTarget, rangeTarget, type Target } from '../../core/permission.ts';
 import { Semaphore, sleep } from '../../env/async.ts';
 import { crc32 } from '../../env/crc32.ts';
 import type { Env } from '../../env/env.ts';
@@ -26,14 +24,16 @@ import { encodeMessage } from '../../grpc-server/encode-message.ts';
 import { timestampOf } from '../../grpc-server/protobuf-time.ts';
 import { type Service, type StreamingCall, service } from '../../grpc-server/service.ts';
 import { itemStatusOf, StatusError } from '../../grpc-server/status.ts';
-import type { KeyOperations } from '../../linearizable/key-operation.ts';
-import { runWatch } from '../watch-run.ts';
-import type { WatchDependencies, WatchMessage } from '../watcher.ts';
 import { type KeyLimits, namedKey } from '../../key-value/named-key.ts';
 import type { OperationDependencies } from '../../key-value/operation.ts';
 import { getResponseOf } from '../../key-value/read-response.ts';
 import { levelOf } from '../../key-value/request-options.ts';
+import type { KeyOperations } from '../../linearizable/key-operation.ts';
 import { namedRange } from '../../scan/api/named-range.ts';
+import type { WatchTokens } from '../core/resume-point.ts';
+import type { WatchedKeys } from '../core/watched-keys.ts';
+import { runWatch } from '../watch-run.ts';
+import type { WatchDependencies, WatchMessage } from '../watcher.ts';
 import { ExpiryEvents } from './expiry-events.ts';
 import { isReadFailure, readFromLeader } from './watched-reads.ts';
 

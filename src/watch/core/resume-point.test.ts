@@ -1,9 +1,9 @@
 import { crc32 } from 'node:zlib';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { digest64 } from '../../env/xxhash.ts';
 import { OperationError } from '../../core/failure.ts';
 import { nodeId } from '../../core/identity.ts';
+import { digest64 } from '../../env/xxhash.ts';
 import { StreamTokens } from '../../scan/core/stream-tokens.ts';
 import { type ResumePoint, watchTokenForm } from './resume-point.ts';
 

@@ -1,11 +1,11 @@
 /** Hides the bookkeeping of transactions from watches. Locking and unlocking a key rewrite its record without changing its value. */
 
+import { roundOf } from '../../core/cluster-map/stamp.ts';
 import {
   decodeLinearizableRecord,
   isDependentRecord,
   isLinearizableRecord,
 } from '../../linearizable/core/linearizable-record-codec.ts';
-import { roundOf } from '../../core/cluster-map/stamp.ts';
 import { isStatusKey } from '../../transaction/core/status-key.ts';
 
 /** Returns false if the write can't change what a client reads. */

@@ -1,5 +1,5 @@
-import { Leadership } from '../../../src/linearizable/core/leadership.ts';
 import { roundOf } from '../../../src/core/cluster-map/stamp.ts';
+import { Leadership } from '../../../src/linearizable/core/leadership.ts';
 import { type Node, newOwner, recordText, type World } from './world.ts';
 
 /** Returns true if every earlier loss has been repaired. The model assumes one loss at a time. */

@@ -1,5 +1,6 @@
 /** The leader role, which acquires ballots and executes the steps yielded by the generators in `src/linearizable/core`. */
 
+import { allOwners, type OwnerGroups } from '../../../src/core/cluster-map/owner-groups.ts';
 import type { OwnerCall } from '../../../src/linearizable/core/acceptor.ts';
 import {
   type Asking,
@@ -9,7 +10,6 @@ import {
 } from '../../../src/linearizable/core/key-agreement.ts';
 import { Leadership, type LedKey } from '../../../src/linearizable/core/leadership.ts';
 import type { LinearizableRecord } from '../../../src/linearizable/core/linearizable-record.ts';
-import { allOwners, type OwnerGroups } from '../../../src/core/cluster-map/owner-groups.ts';
 import { serveCall } from './owner.ts';
 import { endWait } from './waits.ts';
 import {

@@ -1,3 +1,4 @@
+import { allOwners } from '../../../src/core/cluster-map/owner-groups.ts';
 import {
   collectDeletion,
   isCollectable,
@@ -7,7 +8,6 @@ import {
 } from '../../../src/linearizable/core/key-maintenance.ts';
 import type { Leadership } from '../../../src/linearizable/core/leadership.ts';
 import type { LinearizableRecord } from '../../../src/linearizable/core/linearizable-record.ts';
-import { allOwners } from '../../../src/core/cluster-map/owner-groups.ts';
 import type { Clients } from './clients.ts';
 import { lead } from './leader.ts';
 import type { Message, Node, World } from './world.ts';

@@ -1,5 +1,6 @@
 /** The acceptor role, which executes the decisions of `acceptor.ts` and responds once they are on disk. */
 
+import { roundOf } from '../../../src/core/cluster-map/stamp.ts';
 import {
   type HeldRecord,
   handleCall,
@@ -7,7 +8,6 @@ import {
   type OwnerDecision,
 } from '../../../src/linearizable/core/acceptor.ts';
 import { promiseRound, withRound } from '../../../src/linearizable/core/partition-promise.ts';
-import { roundOf } from '../../../src/core/cluster-map/stamp.ts';
 import { extendHistory, lookUp } from './request-history.ts';
 import { receiveResponse } from './waits.ts';
 import {

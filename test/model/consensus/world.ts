@@ -1,11 +1,11 @@
 /** The state of one run: nodes, disks, in-flight messages and the sequence of layouts. */
 
+import type { OwnerGroups } from '../../../src/core/cluster-map/owner-groups.ts';
 import type { OwnerCall, OwnerResponse } from '../../../src/linearizable/core/acceptor.ts';
 import type { AppliedRequest } from '../../../src/linearizable/core/applied-requests.ts';
 import type { ShownState } from '../../../src/linearizable/core/key-agreement.ts';
 import type { Leadership, LedKey } from '../../../src/linearizable/core/leadership.ts';
 import type { LinearizableRecord } from '../../../src/linearizable/core/linearizable-record.ts';
-import type { OwnerGroups } from '../../../src/core/cluster-map/owner-groups.ts';
 import {
   type Leader,
   noPromise,

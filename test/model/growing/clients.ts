@@ -1,5 +1,6 @@
 /** The coordinator's handling of client reads and writes. */
 
+import { WriteCore } from '../../../src/coordinator/core/write-core.ts';
 import { assert } from '../../../src/core/assert.ts';
 import {
   countIn,
@@ -7,7 +8,6 @@ import {
   type ResponseGroup,
   requirementOf,
 } from '../../../src/core/consistency-level.ts';
-import { WriteCore } from '../../../src/coordinator/core/write-core.ts';
 import type { NodeId } from '../../../src/core/identity.ts';
 import type { OwnerLevel } from './check.ts';
 import { type ClusterMap, isOwner, nextOwners, ownerSets } from './cluster-map.ts';

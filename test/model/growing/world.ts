@@ -1,7 +1,7 @@
 /** The state of one run: nodes, disks, in-flight messages and client requests. */
 
-import type { ResponseGroup } from '../../../src/core/consistency-level.ts';
 import type { WriteCore } from '../../../src/coordinator/core/write-core.ts';
+import type { ResponseGroup } from '../../../src/core/consistency-level.ts';
 import { type NodeId, nodeId } from '../../../src/core/identity.ts';
 import { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import { Evaluator, type OwnerLevel, type ReadPromise } from './check.ts';

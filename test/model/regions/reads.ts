@@ -1,10 +1,6 @@
 /** Quorum reads with blocking read repair, and the reads that restore a corrupt record. */
 
-import {
-  lackingGroup,
-  nodesWithin,
-  restoreGroupsOf,
-} from '../../../src/core/consistency-level.ts';
+import { lackingGroup, nodesWithin, restoreGroupsOf } from '../../../src/core/consistency-level.ts';
 import type { NodeId } from '../../../src/core/identity.ts';
 import { type HeldRecord, isSameHeld, mergeHeld, nothingHeld } from '../growing/held-record.ts';
 import type { Level } from './check.ts';

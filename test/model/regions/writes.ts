@@ -1,8 +1,8 @@
 /** Puts and deletes: forwarding, relays, sloppy quorums, and writes that only hints hold. */
 
-import { localSetOf, type ResponseGroup } from '../../../src/core/consistency-level.ts';
 import { groupBeyond } from '../../../src/coordinator/core/regional-handoff.ts';
 import { planRoutes, type RegionRoute } from '../../../src/coordinator/core/relay-core.ts';
+import { localSetOf, type ResponseGroup } from '../../../src/core/consistency-level.ts';
 import type { NodeId } from '../../../src/core/identity.ts';
 import type { HeldRecord } from '../growing/held-record.ts';
 import { type Level, type Request, writesOf } from './check.ts';

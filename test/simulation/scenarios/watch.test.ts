@@ -2,10 +2,10 @@
 
 import { crc32 } from 'node:zlib';
 import { beforeEach, expect, test } from 'vitest';
+import { digest64 } from '../../../src/env/xxhash.ts';
 import { allKeys, recordRangeOf } from '../../../src/scan/core/key-range.ts';
 import { StreamTokens } from '../../../src/scan/core/stream-tokens.ts';
 import { watchTokenForm } from '../../../src/watch/core/resume-point.ts';
-import { digest64 } from '../../../src/env/xxhash.ts';
 import { clusterId } from '../world/node-config.ts';
 import { OpenWatch, rangeOf, type WatchRequest } from './harness/open-watch.ts';
 import { at, keyOf, names, textOf } from './harness/requests.ts';

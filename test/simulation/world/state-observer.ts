@@ -7,8 +7,8 @@ import {
   decodeLinearizableRecord,
   isLinearizableRecord,
 } from '../../../src/linearizable/core/linearizable-record-codec.ts';
-import { isStatusKey, slotOf } from '../../../src/transaction/core/status-key.ts';
 import { openValue } from '../../../src/storage/value-envelope.ts';
+import { isStatusKey, slotOf } from '../../../src/transaction/core/status-key.ts';
 import type { StoredState } from '../../checkers/readers-change-nothing.ts';
 import { textOfKey } from '../../workload/key-text.ts';
 import { keyPrefix, type SimulatedDisk } from './simulated-disk.ts';

@@ -10,15 +10,11 @@ import { encodeRecord } from '../../../src/core/causality/record-codec.ts';
 import { type ChangeStep, partitionOwners } from '../../../src/core/cluster-map/cluster-map.ts';
 import type { ConsistencyLevel } from '../../../src/core/consistency-level.ts';
 import { type Failure, OperationError } from '../../../src/core/failure.ts';
-import type {
-  CoordinatedWrite,
-  Queued,
-  WrittenVersion,
-} from '../../../src/replica/core/write-outcome.ts';
 import { type NodeId, nodeId, replicaId } from '../../../src/core/identity.ts';
 import type { Bucket } from '../../../src/core/layout/bucket.ts';
 import { stableOwnerClass } from '../../../src/core/layout/owner-class.ts';
 import { unthrottled } from '../../../src/core/rate-limit/throttle.ts';
+import type { CoordinatedWrite, Queued, WrittenVersion } from '../../../src/replica/core/write-outcome.ts';
 import { FakeEnv } from '../fakes/fake-env.ts';
 import { FakeReplica } from '../fakes/fake-replica.ts';
 import { idleDisk, noSlowNodes } from '../fakes/healthy-nodes.ts';

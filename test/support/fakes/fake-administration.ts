@@ -1,26 +1,16 @@
 /** Membership changes without other nodes. Plans, layouts and the client port are real, and the test advances the phases. */
 
+import { mapWithAccess } from '../../../src/access/core/map-with-access.ts';
 import { clusterService } from '../../../src/admin/cluster-service.ts';
 import { type TopologyDependencies, topologyService } from '../../../src/admin/topology-service.ts';
 import { ClusterLayout } from '../../../src/config/cluster-layout.ts';
 import { parseConfig } from '../../../src/config/parse-config.ts';
-import { mapWithAccess } from '../../../src/access/core/map-with-access.ts';
-import {
-  addBucket,
-  type BucketChange,
-  type BucketSettings,
-  changeBucket,
-  deleteBucket,
-} from '../../../src/reconfiguration/core/change-bucket.ts';
-import { planChange } from '../../../src/reconfiguration/core/change-plan.ts';
 import type {
   Arrangement,
   ClusterMap,
   LayoutChange,
   MapMember,
 } from '../../../src/core/cluster-map/cluster-map.ts';
-import { copiesLeft } from '../../../src/reconfiguration/core/copies-left.ts';
-import { recoveredMap } from '../../../src/reconfiguration/core/recovered-map.ts';
 import { type NodeId, nodeId } from '../../../src/core/identity.ts';
 import type { Bucket } from '../../../src/core/layout/bucket.ts';
 import { stableOwnerClass } from '../../../src/core/layout/owner-class.ts';
@@ -41,6 +31,16 @@ import type {
   RecoveryRequest,
   Rejection,
 } from '../../../src/reconfiguration/admin/administration.ts';
+import {
+  addBucket,
+  type BucketChange,
+  type BucketSettings,
+  changeBucket,
+  deleteBucket,
+} from '../../../src/reconfiguration/core/change-bucket.ts';
+import { planChange } from '../../../src/reconfiguration/core/change-plan.ts';
+import { copiesLeft } from '../../../src/reconfiguration/core/copies-left.ts';
+import { recoveredMap } from '../../../src/reconfiguration/core/recovered-map.ts';
 
 const mebibyte = 1024 * 1024;
 const sizeLimits = { frameBytesMax: 40 * mebibyte, recordBytesMax: 8 * mebibyte };

@@ -4,7 +4,6 @@
  */
 
 import assert from 'node:assert';
-import { keyValueService } from '../../../src/key-value/key-value-service.ts';
 import { HybridClock } from '../../../src/core/causality/clocks.ts';
 import type { Bucket } from '../../../src/core/layout/bucket.ts';
 import type { Env } from '../../../src/env/env.ts';
@@ -33,6 +32,7 @@ import {
 import { Admission } from '../../../src/grpc-server/admission.ts';
 import type { DuplexCall, DuplexListener, StreamingCall } from '../../../src/grpc-server/service.ts';
 import { StatusError } from '../../../src/grpc-server/status.ts';
+import { keyValueService } from '../../../src/key-value/key-value-service.ts';
 import { Metrics } from '../../../src/observe/metrics.ts';
 import type { CallOptions, CallResult, ClientTransport } from '../../workload/client-transport.ts';
 import { contextTokens } from '../context-tokens.ts';

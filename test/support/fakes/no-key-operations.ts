@@ -1,6 +1,6 @@
-import type { TransactionDependencies } from '../../../src/transaction/api/transaction-call.ts';
 import { OperationError } from '../../../src/core/failure.ts';
 import type { KeyOperations } from '../../../src/linearizable/key-operation.ts';
+import type { TransactionDependencies } from '../../../src/transaction/api/transaction-call.ts';
 
 const unexpected = (): Promise<never> => Promise.reject(new Error('this test has no linearizable bucket'));
 

@@ -6,8 +6,6 @@ import { type Channel, type Client, createChannel, createClientFactory, type Met
 import { bucketService } from '../../../src/admin/bucket-service.ts';
 import { type DiagnosticDependencies, diagnosticService } from '../../../src/admin/diagnostic-service.ts';
 import { type TopologyDependencies, topologyService } from '../../../src/admin/topology-service.ts';
-import { type KeyValueService, keyValueService } from '../../../src/key-value/key-value-service.ts';
-import type { OperationDependencies } from '../../../src/key-value/operation.ts';
 import { HybridClock } from '../../../src/core/causality/clocks.ts';
 import type { ContextTokens } from '../../../src/core/causality/record-codec.ts';
 import { nodeId } from '../../../src/core/identity.ts';
@@ -33,6 +31,8 @@ import type { CallerAccess } from '../../../src/grpc-server/caller-access.ts';
 import { type ClientServer, type ServerOptions, startServer } from '../../../src/grpc-server/server.ts';
 import type { Call, Service } from '../../../src/grpc-server/service.ts';
 import { detailsTrailer, errorDetailOf } from '../../../src/grpc-server/status.ts';
+import { type KeyValueService, keyValueService } from '../../../src/key-value/key-value-service.ts';
+import type { OperationDependencies } from '../../../src/key-value/operation.ts';
 import type { KeyOperations } from '../../../src/linearizable/key-operation.ts';
 import { Metrics } from '../../../src/observe/metrics.ts';
 import type { Tracer } from '../../../src/observe/tracing/span.ts';

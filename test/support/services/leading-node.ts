@@ -3,12 +3,12 @@
 import { crc32 } from 'node:zlib';
 import { expect } from 'vitest';
 import { type NodeId, nodeId } from '../../../src/core/identity.ts';
+import { Deadlines } from '../../../src/env/deadlines.ts';
 import { repairRecord } from '../../../src/linearizable/core/key-maintenance.ts';
 import type { LinearizableRecord } from '../../../src/linearizable/core/linearizable-record.ts';
 import { decodeLinearizableRecord } from '../../../src/linearizable/core/linearizable-record-codec.ts';
 import type { AskedOwner, AskedResponse } from '../../../src/linearizable/core/owner-query.ts';
 import { noPromise, type PartitionPromise } from '../../../src/linearizable/core/partition-promise.ts';
-import { Deadlines } from '../../../src/env/deadlines.ts';
 import { KeyCoordinator } from '../../../src/linearizable/key-coordinator.ts';
 import type { KeyOperation } from '../../../src/linearizable/key-operation.ts';
 import { Leaders } from '../../../src/linearizable/leaders.ts';

@@ -20,8 +20,8 @@ import {
   versionOfRequest,
 } from '../../../src/core/causality/record.ts';
 import { OperationError } from '../../../src/core/failure.ts';
-import { failureOfWrite } from '../../../src/replica/core/write-outcome.ts';
 import { nodeId, replicaId } from '../../../src/core/identity.ts';
+import { failureOfWrite } from '../../../src/replica/core/write-outcome.ts';
 
 const self = nodeId('n1');
 

@@ -1,14 +1,14 @@
 /** Scans over a `MemoryCoordination`. All keys are in the second of four partitions and are read one at a time. */
 
 import { crc32 } from 'node:zlib';
-import type { ScanDependencies } from '../../../src/scan/api/scan-stream.ts';
 import { compareBytes } from '../../../src/core/bytes.ts';
 import type { Strength } from '../../../src/core/consistency-level.ts';
 import { partitionId } from '../../../src/core/identity.ts';
+import { digest64 } from '../../../src/env/xxhash.ts';
+import type { ScanDependencies } from '../../../src/scan/api/scan-stream.ts';
 import { isInRange } from '../../../src/scan/core/key-range.ts';
 import { scanTokenForm } from '../../../src/scan/core/resume-token.ts';
 import { StreamTokens } from '../../../src/scan/core/stream-tokens.ts';
-import { digest64 } from '../../../src/env/xxhash.ts';
 import type { FoundKey } from '../../../src/scan/partition-scan.ts';
 import type { RangeScanOptions, ScanBucket } from '../../../src/scan/range-scan.ts';
 import type { MemoryCoordination } from './memory-coordination.ts';

@@ -7,11 +7,11 @@ import type { Causality, WriteIntent } from '../../../src/core/causality/coordin
 import type { VersionedRecord } from '../../../src/core/causality/record.ts';
 import { decodeRecord } from '../../../src/core/causality/record-codec.ts';
 import { RequestMemory } from '../../../src/core/causality/request-memory.ts';
-import type { CoordinatedWrite } from '../../../src/replica/core/write-outcome.ts';
 import type { Change } from '../../../src/core/crdt/fields.ts';
 import { nodeId, partitionId } from '../../../src/core/identity.ts';
 import { nameOf } from '../../../src/env/key-name.ts';
 import { systemEnv } from '../../../src/env/system-env.ts';
+import type { CoordinatedWrite } from '../../../src/replica/core/write-outcome.ts';
 import { type PlacedKey, Replica } from '../../../src/replica/replica.ts';
 import { GroupCommit } from '../../../src/storage/engines/group-commit.ts';
 import { openIdentityStore } from '../../../src/storage/stores/identity-store.ts';

@@ -1,9 +1,9 @@
-import { nodeNameProblem } from '../../../src/tls/core/node-name.ts';
 import { systemEnv } from '../../../src/env/system-env.ts';
 import { silentLogger } from '../../../src/observe/log.ts';
 import type { PeerSockets } from '../../../src/peer-link/peer-sockets.ts';
 import { secureSockets } from '../../../src/peer-link/secure-sockets.ts';
 import { Certificates } from '../../../src/tls/certificates.ts';
+import { nodeNameProblem } from '../../../src/tls/core/node-name.ts';
 import { Gate } from '../../../src/tls/gate.ts';
 import type { KeyPair } from '../../../src/tls/issue-certificate.ts';
 import { TestAuthority, TestCredentials } from './test-authority.ts';

@@ -4,9 +4,9 @@
  * results.
  */
 
-import { levelMessage } from '../../../src/key-value/request-options.ts';
 import type { Change, UpdateRequest } from '../../../src/gen/kindred/v1/kv.ts';
 import { WriteOutcome } from '../../../src/gen/kindred/v1/types.ts';
+import { levelMessage } from '../../../src/key-value/request-options.ts';
 import type { ClientCalls } from '../client-calls.ts';
 import type { ClientTransport } from '../client-transport.ts';
 import { keyOf } from '../intended-operation.ts';

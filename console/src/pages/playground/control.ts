@@ -1,11 +1,7 @@
 /** The client of the control API that `kindred dev` serves. */
 
 import { type UseQueryResult, useQuery } from '@tanstack/react-query';
-import type {
-  Action,
-  ActionResult,
-  StateResponse,
-} from '../../../../src/dev/playground/playground-state.ts';
+import type { Action, ActionResult, StateResponse } from '../../../../src/dev/playground/playground-state.ts';
 import { queryClient } from '../../api/query-client.ts';
 import { credentialHeaders } from '../../api/token.ts';
 

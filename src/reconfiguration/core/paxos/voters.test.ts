@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import { nodeId } from '../../../core/identity.ts';
 import type { MapMember, VoterEntry } from '../../../core/cluster-map/cluster-map.ts';
+import { nodeId } from '../../../core/identity.ts';
 import { ballotAbove } from './ballot.ts';
 import { chooseVoters, electorateOf, mayVote } from './voters.ts';
 

@@ -7,10 +7,15 @@
  * ensures that any two proposals have a voter in common.
  */
 
+import {
+  type ClusterMap,
+  type MapMember,
+  membersOf,
+  type VoterEntry,
+} from '../../../core/cluster-map/cluster-map.ts';
 import { quorumOf } from '../../../core/consistency-level.ts';
 import type { NodeId } from '../../../core/identity.ts';
 import { regionsOf } from '../../../core/layout/regions.ts';
-import { type ClusterMap, type MapMember, membersOf, type VoterEntry } from '../../../core/cluster-map/cluster-map.ts';
 
 export interface Voter {
   readonly node: NodeId;
