@@ -40,22 +40,28 @@ Exit codes of server and dev:
   130  a second signal interrupted the shutdown
 `;
 
-const CAUSES_MAX = 10;
+const causesMax = 10;
+
+/** Returns an error followed by its chain of causes. */
+export function causesOf(error: Error): readonly NodeJS.ErrnoException[] {
+  const causes: Error[] = [];
+  for (let at: unknown = error; at instanceof Error && causes.length < causesMax; at = at.cause)
+    causes.push(at);
+  return causes;
+}
 
 /** Chooses the exit code by searching the chain of causes for an error that an operator can act on. */
 export function exitCodeOf(error: Error): number {
-  let at: unknown = error;
-  for (let depth = 0; depth < CAUSES_MAX && at instanceof Error; depth++) {
-    const code = (at as NodeJS.ErrnoException).code;
+  for (const at of causesOf(error)) {
+    const { code } = at;
     if (at.name === 'ConfigError' || at.name === 'JoinError') return SERVER_EXIT.usage;
     if (at.name === 'EngineError' || at.name === 'IdentityError') return SERVER_EXIT.storage;
     if (code === 'EADDRINUSE' || code === 'EADDRNOTAVAIL' || code === 'address-unavailable')
       return SERVER_EXIT.portInUse;
     if (at.message.includes('EADDRINUSE')) return SERVER_EXIT.portInUse;
     // `listen` fails this way for privileged ports (below 1024).
-    if (code === 'EACCES' && (at as NodeJS.ErrnoException).syscall === 'listen') return SERVER_EXIT.portInUse;
+    if (code === 'EACCES' && at.syscall === 'listen') return SERVER_EXIT.portInUse;
     if (code === 'ENOSPC' || code === 'EROFS' || code === 'EIO') return SERVER_EXIT.storage;
-    at = at.cause;
   }
   return SERVER_EXIT.failed;
 }

@@ -10,7 +10,7 @@ import type { Node as NodeType } from '../../node/node.ts';
 import type { NodeOverrides } from '../../node/node-overrides.ts';
 import type { Logger } from '../../observe/log.ts';
 import { HostNodes, planHostNodes } from '../../supervisor/host-nodes.ts';
-import { exitCodeOf, SERVER_EXIT } from '../exit-code.ts';
+import { causesOf, exitCodeOf, SERVER_EXIT } from '../exit-code.ts';
 import type { Terminal } from '../output/terminal.ts';
 import type { CommandContext } from '../run-command.ts';
 import { freeMemoryReader } from '../server/available-memory.ts';
@@ -313,11 +313,7 @@ export function startAdvice(error: Error, config: Config): string {
 }
 
 function textOf(error: Error): string {
-  const parts: string[] = [];
-  let at: unknown = error;
-  for (let depth = 0; depth < CAUSES_MAX && at instanceof Error; depth++) {
-    parts.push(String((at as NodeJS.ErrnoException).code), at.message);
-    at = at.cause;
-  }
-  return parts.join(' ');
+  return causesOf(error)
+    .map(({ code, message }) => `${code} ${message}`)
+    .join(' ');
 }

@@ -29,28 +29,13 @@ import {
   shortfallOf,
 } from '../../core/failure.ts';
 import type { NodeId } from '../../core/identity.ts';
-import type { ReadCoreOptions, ReadStep } from './read-options.ts';
+import type { Held, ReadCoreOptions, ReadStep, Response } from './read-options.ts';
 
 /** A hash of a record's bytes. Equal digests mean equal records, and `absentDigest` means no record. */
 export type Digest = string;
 export const absentDigest: Digest = '';
 
 const none: readonly never[] = [];
-
-export interface Held {
-  readonly record: VersionedRecord | undefined;
-  readonly digest: Digest;
-}
-
-interface Response {
-  readonly node: NodeId;
-  readonly digest: Digest;
-  /** The digest of the replica's first response. Unlike `digest`, it doesn't change when the replica is repaired. */
-  readonly firstDigest: Digest;
-  /** False while only the digest is known. */
-  readonly full: boolean;
-  readonly record: VersionedRecord | undefined;
-}
 
 export class ReadCore {
   readonly #options: ReadCoreOptions;

@@ -31,3 +31,18 @@ export type ReadStep =
   | { readonly kind: 'answer'; readonly record: VersionedRecord | undefined }
   | { readonly kind: 'unmet' }
   | { readonly kind: 'context-not-reached' };
+
+export interface Held {
+  readonly record: VersionedRecord | undefined;
+  readonly digest: string;
+}
+
+export interface Response {
+  readonly node: NodeId;
+  readonly digest: string;
+  /** The digest of the replica's first response. Unlike `digest`, it doesn't change when the replica is repaired. */
+  readonly firstDigest: string;
+  /** False while only the digest is known. */
+  readonly full: boolean;
+  readonly record: VersionedRecord | undefined;
+}
