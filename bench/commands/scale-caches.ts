@@ -1,6 +1,7 @@
 /** The rows of `bench scale` that measure the caches. Only the nodes' own warmers and ordinary requests fill them. */
 
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { root, runOrThrow } from '../../tools/command.ts';
 import { untaggedReleases } from '../../tools/releases.ts';
 import { cacheUsage, hitRate, untilWarm } from '../profiling/cache-usage.ts';
@@ -30,10 +31,11 @@ const steadySeconds = 90;
 const growthBudgetMiB = 12 * 1024;
 const grownMiB = 2 * 1024;
 const growthPerSecond = 1_000;
-const windowsPerRound = 6;
-/** Gets alone grow a cache more slowly than this. If it does so for `stalledWindows`, the warmer has run out of keys. */
-const growthMiBPerSecondMin = 0.5;
-const stalledWindows = 4;
+const windowsPerGroup = 2;
+/** The length of a pause between two groups of windows, as a share of `--seconds`. An idle node fills its cache many times faster. */
+const growthPauseShare = 3 / 4;
+/** Gets alone add less than this to a cache during a group of windows. The warmer has then run out of keys. */
+const growthMiBPerGroupMin = 8;
 /** This budget has a record cache for about 120,000 keys, and no digest table that could hide an eviction. */
 const smallBudgetMiB = 256;
 /** The hot set is read so slowly that an export through the cache would evict each key between two of its reads. */
@@ -135,28 +137,25 @@ export async function restart(context: Context): Promise<void> {
 interface GrowthWindow extends Figures {
   readonly cacheMiB: number;
   readonly slowestMs: number;
-  /** True if the benchmark was reading the store into the page cache, which competes for the cores. */
-  readonly isDisturbed: boolean;
 }
 
 /** The same cluster is measured while its cache grows and then when it is steady, because two such clusters may not fit in memory. */
 export async function growth(context: Context): Promise<void> {
   const { card, largest, rounds } = context;
   const subject = await open(context, largest, { settings: [budgetSetting(growthBudgetMiB)], isCold: true });
-  const growing = await growthWindows(context, subject, (windows) => {
-    const [before, now = 0] = [windows.at(-1 - stalledWindows)?.cacheMiB, windows.at(-1)?.cacheMiB];
-    const addedMiBMin = (growthMiBPerSecondMin * stalledWindows * context.seconds) / 4;
-    return now >= grownMiB || (before !== undefined && now - before < addedMiBMin);
+  const growing = await growthWindows(context, subject, context.seconds * growthPauseShare, (windows) => {
+    const [before = 0, now = 0] = [windows.at(-1 - windowsPerGroup)?.cacheMiB, windows.at(-1)?.cacheMiB];
+    return now >= grownMiB || now - before < growthMiBPerGroupMin;
   });
   await untilWarm(subject.name, subject.cluster);
   const steady = await growthWindows(
     context,
     subject,
-    (windows) => undisturbed(windows).length >= rounds * windowsPerRound,
+    0,
+    (windows) => windows.length >= rounds * windowsPerGroup,
   );
-  const [own, other] = [undisturbed(growing), undisturbed(steady)];
-  const overall = ratioOf('p99Ms', [{ p99Ms: overallP99Ms(own) }], [{ p99Ms: overallP99Ms(other) }]);
-  const typical = ratioOf('p99Ms', own, other);
+  const overall = ratioOf('p99Ms', [{ p99Ms: overallP99Ms(growing) }], [{ p99Ms: overallP99Ms(steady) }]);
+  const typical = ratioOf('p99Ms', growing, steady);
   card.add(
     atMost('p99 of all gets while the cache grows / steady', overall.value, 2, overall.detail),
     atMost('p99 of the median window while the cache grows / steady', typical.value, 2, typical.detail),
@@ -183,13 +182,11 @@ export async function growth(context: Context): Promise<void> {
   card.expectNoErrors('growth', [...growing, ...steady]);
 }
 
-/**
- * Sends gets at a fixed rate until `isDone`. The load must not pause, or the warmer would speed up and do part of its work
- * unobserved. Each round therefore reads the store into the page cache during its first windows instead of before them.
- */
+/** Sends gets at a fixed rate until `isDone`. Before each group of windows, it pauses and reads the store into the page cache. */
 async function growthWindows(
   context: Context,
   { cluster, program, job }: Subject,
+  pauseSeconds: number,
   isDone: (windows: readonly GrowthWindow[]) => boolean,
 ): Promise<GrowthWindow[]> {
   const seconds = context.seconds / 4;
@@ -199,28 +196,21 @@ async function growthWindows(
     quantiles: Math.ceil(growthPerSecond * seconds),
   };
   const windows: GrowthWindow[] = [];
-  const measure = async (isDisturbed: boolean): Promise<void> => {
+  const measure = async (): Promise<void> => {
     const figures = await program.run({ ...job(0, seconds), ...fixedRate }, 0);
     const cacheMiB = (await cacheUsage(cluster)).recordBytes / context.nodes / mib;
     const slowestMs = figures.quantilesMs?.at(-1) ?? Number.NaN;
-    const note = isDisturbed ? ', while reading the store' : '';
     notify(
-      `          cache of ${whole(cacheMiB)} MiB: ${summary(figures)}, slowest ${slowestMs.toFixed(1)} ms${note}`,
+      `          cache of ${whole(cacheMiB)} MiB: ${summary(figures)}, slowest ${slowestMs.toFixed(1)} ms`,
     );
-    windows.push({ ...figures, cacheMiB, slowestMs, isDisturbed });
+    windows.push({ ...figures, cacheMiB, slowestMs });
   };
-  for (;;) {
-    const reading = Promise.all((cluster.nodes ?? []).map(({ data }) => loadIntoPageCache(data)));
-    await repeatDuring(reading, () => measure(true));
-    for (let window = 0; window < windowsPerRound; window++) {
-      await measure(false);
-      if (isDone(windows)) return windows;
-    }
-  }
-}
-
-function undisturbed(windows: readonly GrowthWindow[]): GrowthWindow[] {
-  return windows.filter(({ isDisturbed }) => !isDisturbed);
+  do {
+    const reading = (cluster.nodes ?? []).map(({ data }) => loadIntoPageCache(data));
+    await Promise.all([...reading, sleep(1000 * pauseSeconds)]);
+    for (let window = 0; window < windowsPerGroup; window++) await measure();
+  } while (!isDone(windows));
+  return windows;
 }
 
 function overallP99Ms(windows: readonly Figures[]): number {

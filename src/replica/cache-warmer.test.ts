@@ -110,22 +110,33 @@ test.each([
   expect(env.timersPending).toBe(0);
 });
 
-test.each([
-  ['keys', { keysPerSecond: 256 }],
-  [
-    'bytes',
-    { bytesPerSecond: 256 * (keyOf(0).length + 7 + encodedRecordOf(1_000, { valueBytes: 100 }).length) },
-  ],
-])('limits the rate of %s, and speeds up once the node is idle', async (_, rates) => {
+test('limits the rate of bytes', async () => {
+  const pageBytes = 256 * (keyOf(0).length + 7 + encodedRecordOf(1_000, { valueBytes: 100 }).length);
   const cache = recordCacheOf(16_384 * kib);
-  const { state, advance } = await startWarmer(cache, { keys: 12_000, rates });
+  const { state, advance } = await startWarmer(cache, { keys: 3_000, rates: { bytesPerSecond: pageBytes } });
+  await advance(5_000, () => cache.get(keyOf(0)));
+  expect(state.pages).toBe(3);
+});
+
+test('limits the rate of keys according to the load, and speeds up once the node is idle', async () => {
+  const cache = recordCacheOf(16_384 * kib);
+  const { state, advance } = await startWarmer(cache, { keys: 36_000, rates: { keysPerSecond: 256 } });
   // The background rate is one page per second.
-  await advance(1_900, () => cache.get(keyOf(0)));
-  expect(state.pages).toBe(6);
-  await advance(1_000);
-  const { pages } = state;
-  await advance(1_000);
-  expect(state.pages - pages).toBe(20);
+  const pagesIn = async (durationMs: number, lookupsPerSecond: number): Promise<number> => {
+    let dueLookups = 0;
+    const serve = (): void => {
+      for (dueLookups += lookupsPerSecond / 100; dueLookups >= 1; dueLookups--) cache.get(keyOf(0));
+    };
+    // The warmer adjusts its pace after its current pause.
+    await advance(3_000, serve);
+    const { pages } = state;
+    await advance(durationMs, serve);
+    return state.pages - pages;
+  };
+  expect(await pagesIn(4_000, 10)).toBe(2);
+  expect(await pagesIn(4_000, 100)).toBe(6);
+  expect(await pagesIn(2_000, 1_000)).toBe(8);
+  expect(await pagesIn(1_000, 0)).toBe(20);
 });
 
 test('reads large records a few at a time, and leaves most of the time to requests on a slow disk', async () => {

@@ -32,9 +32,14 @@ const pageLimits = { keys: 256, bytes: 256 * 1024 } as const;
  * therefore tiny, and a serving node first rests for several times as long as the page took.
  */
 const largeRecords = { bytesMin: 2 * 1024, pageLimits: { ...pageLimits, keys: 4 }, restFactor: 4 } as const;
-/** The multiples of the background rates at which the warmer reads, depending on whether the node is serving requests. */
-const rateFactors = { serving: 3, idle: 20 } as const;
-/** The node counts as idle if its cache has had no lookup for this long. */
+/** The multiples of the background rates at which the warmer reads. */
+const rateFactors = { servingMin: 0.5, servingMax: 4, idle: 20 } as const;
+/**
+ * A serving node reads this many records for each lookup. With few requests, a cold cache costs little, and a fast warmer would cause
+ * most of their delay.
+ */
+const keysPerLookup = 4;
+/** The node counts as idle if its cache has had no lookup for this long. The rate of lookups is measured over the same period. */
 const idleMs = 500;
 /** The warmer reads at most this many bytes for each byte of the digest table, so that it doesn't read all of a store of large values. */
 const bytesPerDigestByte = 32;
@@ -45,6 +50,8 @@ export class CacheWarmer implements BackgroundService {
   readonly #tasks: TaskGroup;
   #lookups = 0;
   #lookedUpMs = 0;
+  #period = { startMs: 0, lookups: 0 };
+  #lookupsPerSecond = 0;
 
   constructor(dependencies: CacheWarmerDependencies, options: CacheWarmerOptions) {
     this.#deps = dependencies;
@@ -64,6 +71,7 @@ export class CacheWarmer implements BackgroundService {
     const { env, log, cache } = this.#deps;
     const startMs = env.clock.monotonicMs();
     this.#lookedUpMs = startMs;
+    this.#period = { startMs, lookups: cache.counts.lookups };
     const { recordBytes, digestBytes } = cache.sizes;
     const records = await this.#pass('addRecord', 2 * recordBytes, signal);
     const needsDigests = !records.isComplete && digestBytes > 0;
@@ -118,13 +126,20 @@ export class CacheWarmer implements BackgroundService {
     const { lookups } = this.#deps.cache.counts;
     if (lookups !== this.#lookups) this.#lookedUpMs = nowMs;
     this.#lookups = lookups;
+    const periodMs = nowMs - this.#period.startMs;
+    if (periodMs >= idleMs) {
+      this.#lookupsPerSecond = (1000 * (lookups - this.#period.lookups)) / periodMs;
+      this.#period = { startMs: nowMs, lookups };
+    }
     return nowMs - this.#lookedUpMs < idleMs;
   }
 
   /** Returns how long a page should take at the current rate. */
   #durationMs({ entries, bytes }: StoredPage, isServing: boolean): number {
     const { keysPerSecond, bytesPerSecond } = this.#options;
-    const factor = isServing ? rateFactors.serving : rateFactors.idle;
+    const { servingMin, servingMax, idle } = rateFactors;
+    const wanted = (keysPerLookup * this.#lookupsPerSecond) / keysPerSecond;
+    const factor = isServing ? Math.min(servingMax, Math.max(servingMin, wanted)) : idle;
     return (1000 * Math.max(entries.length / keysPerSecond, bytes / bytesPerSecond)) / factor;
   }
 }

@@ -57,10 +57,22 @@ describe('shards', () => {
     expect(keys.slice(-1_000).filter((key) => !cache.has(key))).toEqual([]);
   });
 
+  test('grow their indexes at different times', () => {
+    const cache = recordCacheOf(1_024 * mib);
+    const record = new Uint8Array(8);
+    const addedBytes = Array.from({ length: 50 }, (_, step) => {
+      const before = cache.bytes;
+      for (let at = 0; at < 6_000; at++) cache.set(Buffer.from(`key-${step}-${at}`), record);
+      return cache.bytes - before;
+    });
+    // With equal shards, all 16 indexes would grow by 256 KiB within two steps.
+    expect(Math.max(...addedBytes)).toBeLessThan(1.5 * mib);
+  });
+
   test('still accept large records while the limit is lowered', () => {
     const cache = recordCacheOf(4_096 * mib);
     cache.resize({ recordBytes: 64 * mib, digestBytes: 0 });
-    cache.set(a, new Uint8Array(400 * kib));
+    cache.set(a, new Uint8Array(300 * kib));
     expect(cache.has(a)).toBe(true);
   });
 

@@ -18,7 +18,7 @@ import { CacheShard } from './cache-shard.ts';
 import type { CachedRecord } from './cached-record.ts';
 import { DigestTable } from './core/digest-table.ts';
 
-/** A shard is between one and two times this size. Its index can then double in a few milliseconds. */
+/** The average shard is between one and two times this size. Its index can then double in a few milliseconds. */
 const shardBytesMin = 64 * 2 ** 20;
 /** A fill gives up if this many keys change while it reads. */
 const changedKeysMax = 100_000;
@@ -97,7 +97,10 @@ export class RecordCache {
     this.#deps = dependencies;
     this.#sizes = sizes;
     const length = Math.max(1, Math.floor(sizes.recordBytes / shardBytesMin));
-    this.#shards = Array.from({ length }, () => new CacheShard(sizes.recordBytes / length, length));
+    this.#shards = Array.from(
+      { length },
+      (_, at) => new CacheShard(sizes.recordBytes * shareOfShard(at, length), length),
+    );
     this.#digests = new DigestTable(sizes.digestBytes);
     this.#firstGeneration = this.#newGeneration(0);
   }
@@ -176,7 +179,8 @@ export class RecordCache {
   /** Changes the limits, and evicts what no longer fits. */
   resize(sizes: CacheSizes): void {
     this.#sizes = sizes;
-    for (const shard of this.#shards) shard.resize(sizes.recordBytes / this.#shards.length);
+    for (const [at, shard] of this.#shards.entries())
+      shard.resize(sizes.recordBytes * shareOfShard(at, this.#shards.length));
     this.#digests.resize(sizes.digestBytes);
   }
 
@@ -303,7 +307,7 @@ export class RecordCache {
   #shardOf(recordKey: Uint8Array, suffix: Uint8Array): CacheShard {
     // A shard's index uses the low bits of the same hash.
     const share = (hashOfKey(recordKey, suffix) >>> 0) / 2 ** 32;
-    return this.#shards[Math.floor(share * this.#shards.length)] as CacheShard;
+    return this.#shards[Math.floor(Math.log2(1 + share) * this.#shards.length)] as CacheShard;
   }
 
   #generationOf(recordKey: Uint8Array): Generation {
@@ -316,6 +320,14 @@ export class RecordCache {
     const suffix = new Uint8Array(Uint32Array.of(number).buffer);
     return { suffix, hashKey: seededHash64(BigInt(this.#deps.seed) + BigInt(number)), removals };
   }
+}
+
+/**
+ * Returns a shard's share of the keys. The shares grow geometrically, and the last is twice the first. With equal shares, all indexes
+ * would double at the same moment.
+ */
+function shareOfShard(at: number, shards: number): number {
+  return 2 ** ((at + 1) / shards) - 2 ** (at / shards);
 }
 
 /** Returns false for a record that can be garbage-collected, because a read reports it as absent from a certain time on. */
