@@ -120,7 +120,7 @@ test('limits the rate of bytes', async () => {
 
 test('limits the rate of keys according to the load, and speeds up once the node is idle', async () => {
   const cache = recordCacheOf(16_384 * kib);
-  const { state, advance } = await startWarmer(cache, { keys: 36_000, rates: { keysPerSecond: 256 } });
+  const { state, advance } = await startWarmer(cache, { keys: 40_000, rates: { keysPerSecond: 256 } });
   // The background rate is one page per second.
   const pagesIn = async (durationMs: number, lookupsPerSecond: number): Promise<number> => {
     let dueLookups = 0;
@@ -135,7 +135,8 @@ test('limits the rate of keys according to the load, and speeds up once the node
   };
   expect(await pagesIn(4_000, 10)).toBe(2);
   expect(await pagesIn(4_000, 100)).toBe(6);
-  expect(await pagesIn(2_000, 1_000)).toBe(8);
+  // A busy node reads pages of three times the size.
+  expect(await pagesIn(3_000, 1_000)).toBe(4);
   expect(await pagesIn(1_000, 0)).toBe(20);
 });
 

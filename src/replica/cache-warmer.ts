@@ -27,6 +27,8 @@ export interface CacheWarmerOptions {
 
 /** A page is small, because requests wait while the node adds it to the cache. */
 const pageLimits = { keys: 256, bytes: 256 * 1024 } as const;
+/** On a busy node, each page waits for several iterations of the event loop, so small pages would limit the rate. */
+const busyPageLimits = { ...pageLimits, keys: 768 } as const;
 /**
  * The engine may read each record of this size from its own place on disk, on the main thread. After such a record, the next page is
  * therefore tiny, and a serving node first rests for several times as long as the page took.
@@ -97,7 +99,8 @@ export class CacheWarmer implements BackgroundService {
     let from: Uint8Array | undefined;
     let dueMs = env.clock.monotonicMs();
     while (!signal.aborted && !isFull && bytes < bytesMax) {
-      const limits = hasLarge ? largeRecords.pageLimits : pageLimits;
+      const usualLimits = this.#wantedFactor >= rateFactors.servingMax / 2 ? busyPageLimits : pageLimits;
+      const limits = hasLarge ? largeRecords.pageLimits : usualLimits;
       const startMs = env.clock.monotonicMs();
       const page = await cache.fill(async (fill) => {
         const read = await records.page(from, limits);
@@ -134,12 +137,15 @@ export class CacheWarmer implements BackgroundService {
     return nowMs - this.#lookedUpMs < idleMs;
   }
 
+  get #wantedFactor(): number {
+    return (keysPerLookup * this.#lookupsPerSecond) / this.#options.keysPerSecond;
+  }
+
   /** Returns how long a page should take at the current rate. */
   #durationMs({ entries, bytes }: StoredPage, isServing: boolean): number {
     const { keysPerSecond, bytesPerSecond } = this.#options;
     const { servingMin, servingMax, idle } = rateFactors;
-    const wanted = (keysPerLookup * this.#lookupsPerSecond) / keysPerSecond;
-    const factor = isServing ? Math.min(servingMax, Math.max(servingMin, wanted)) : idle;
+    const factor = isServing ? Math.min(servingMax, Math.max(servingMin, this.#wantedFactor)) : idle;
     return (1000 * Math.max(entries.length / keysPerSecond, bytes / bytesPerSecond)) / factor;
   }
 }
