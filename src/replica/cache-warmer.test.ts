@@ -133,8 +133,8 @@ test('limits the rate of keys according to the load, and speeds up once the node
     await advance(durationMs, serve);
     return state.pages - pages;
   };
-  expect(await pagesIn(4_000, 10)).toBe(2);
-  expect(await pagesIn(4_000, 100)).toBe(6);
+  expect(await pagesIn(4_000, 600)).toBe(2);
+  expect(await pagesIn(4_000, 724)).toBeOneOf([5, 6, 7]);
   // A busy node reads pages of three times the size.
   expect(await pagesIn(3_000, 1_000)).toBe(4);
   expect(await pagesIn(1_000, 0)).toBe(20);

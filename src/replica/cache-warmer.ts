@@ -37,10 +37,10 @@ const largeRecords = { bytesMin: 2 * 1024, pageLimits: { ...pageLimits, keys: 4 
 /** The multiples of the background rates at which the warmer reads. */
 const rateFactors = { servingMin: 0.5, servingMax: 4, idle: 20 } as const;
 /**
- * A serving node reads this many records for each lookup. With few requests, a cold cache costs little, and a fast warmer would cause
- * most of their delay.
+ * A serving node reads `keysPerLookup` records for each lookup beyond a light load. With few requests, a cold cache costs little, and a
+ * fast warmer would cause most of their delay.
  */
-const keysPerLookup = 4;
+const pace = { lightLookupsPerSecond: 700, keysPerLookup: 16 } as const;
 /** The node counts as idle if its cache has had no lookup for this long. The rate of lookups is measured over the same period. */
 const idleMs = 500;
 /** The warmer reads at most this many bytes for each byte of the digest table, so that it doesn't read all of a store of large values. */
@@ -138,7 +138,8 @@ export class CacheWarmer implements BackgroundService {
   }
 
   get #wantedFactor(): number {
-    return (keysPerLookup * this.#lookupsPerSecond) / this.#options.keysPerSecond;
+    const keysPerSecond = pace.keysPerLookup * (this.#lookupsPerSecond - pace.lightLookupsPerSecond);
+    return keysPerSecond / this.#options.keysPerSecond;
   }
 
   /** Returns how long a page should take at the current rate. */
