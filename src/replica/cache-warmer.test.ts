@@ -120,7 +120,7 @@ test('limits the rate of bytes', async () => {
 
 test('limits the rate of keys according to the load, and speeds up once the node is idle', async () => {
   const cache = recordCacheOf(16_384 * kib);
-  const { state, advance } = await startWarmer(cache, { keys: 40_000, rates: { keysPerSecond: 256 } });
+  const { state, advance } = await startWarmer(cache, { keys: 60_000, rates: { keysPerSecond: 256 } });
   // The background rate is one page per second.
   const pagesIn = async (durationMs: number, lookupsPerSecond: number): Promise<number> => {
     let dueLookups = 0;
