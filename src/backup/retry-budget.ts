@@ -7,19 +7,9 @@ import { systemEnv } from '../env/system-env.ts';
 
 const timeoutMs = 60_000;
 
-const passing: ReadonlySet<string> = new Set([
-  'UNAVAILABLE',
-  'ABORTED',
-  'CANCELLED',
-  'DEADLINE_EXCEEDED',
-  'RESOURCE_EXHAUSTED',
-  'INTERNAL',
-]);
-const lasting: ReadonlySet<string> = new Set(['TOO_LARGE', 'DISK_FULL']);
-
-/** Returns true if a retry may succeed. */
-export function isTransientFailure({ code, reason, hasNewToken }: CallFailure): boolean {
-  return hasNewToken || (passing.has(code) && !lasting.has(reason));
+/** Returns true if a retry may succeed. A bulk transfer also retries a node's internal errors, because it is costly to start over. */
+export function isTransientFailure(failure: CallFailure): boolean {
+  return failure.isTransient || failure.code === 'INTERNAL';
 }
 
 /**

@@ -19,8 +19,6 @@ import { durationOfMs } from '../grpc-server/protobuf-time.ts';
 export const GRACE = 0.1;
 /** Caps the renewal timeout, so that a very long TTL doesn't overflow Node's timers. */
 const touchMsMax = 12 * 3_600_000;
-const transientCodes: readonly string[] = ['UNAVAILABLE', 'DEADLINE_EXCEEDED', 'ABORTED'];
-const transientReasons: readonly string[] = ['NODE_OVERLOADED', 'DISK_FULL', 'STORAGE_FAILED'];
 
 /**
  * Sends the requests for a lock. After a failure, the next put or touch goes to a different node, because the node that failed may
@@ -109,11 +107,11 @@ export class LockKey implements LeaseKey<CallFailure> {
 
   isTransient(error: unknown, isFirstTry: boolean): error is CallFailure {
     if (!(error instanceof CallFailure)) return false;
-    const { code, reason, outcome } = error;
+    const { reason, outcome } = error;
     // If the first attempt can't reach any node, the address or the TLS settings are probably wrong.
     if (isFirstTry && reason === 'CONNECTION' && outcome === 'not-applied') return false;
-    const wasReset = reason === '' && (code === 'INTERNAL' || code === 'CANCELLED');
-    return transientCodes.includes(code) || transientReasons.includes(reason) || wasReset;
+    // A lock can wait long enough for an operator to free some disk space.
+    return error.isTransient || reason === 'DISK_FULL';
   }
 
   close(): void {

@@ -14,6 +14,15 @@ import type { CallError } from './node-connection.ts';
 
 export type Outcome = 'not-a-write' | 'not-applied' | 'unknown';
 
+const transientCodes: readonly string[] = [
+  'UNAVAILABLE',
+  'ABORTED',
+  'DEADLINE_EXCEEDED',
+  'RESOURCE_EXHAUSTED',
+];
+/** These reasons can come with a transient code, but waiting doesn't resolve them. */
+const permanentReasons: readonly string[] = ['TOO_LARGE', 'DISK_FULL'];
+
 /** The fields match the JSON output `{"error": ...}`, which is documented and stable. */
 export class CallFailure extends Error {
   override readonly name = 'CallFailure';
@@ -59,6 +68,16 @@ export class CallFailure extends Error {
   /** True if another attempt may succeed: no server responded, the node is draining, or there is a new token to send. */
   get isEndpointSpecific(): boolean {
     return this.reason === 'CONNECTION' || this.reason === 'NODE_DRAINING' || this.hasNewToken;
+  }
+
+  /** True if the failure may go away with time, so a long-running command should retry. */
+  get isTransient(): boolean {
+    const { code, reason } = this;
+    // Without a reason, these codes mean that a proxy or a node reset the stream.
+    const wasReset = reason === '' && (code === 'INTERNAL' || code === 'CANCELLED');
+    return (
+      this.hasNewToken || wasReset || (transientCodes.includes(code) && !permanentReasons.includes(reason))
+    );
   }
 
   /** True if the connection failed because of a misconfiguration that the user must fix, such as a bad certificate or clock. */

@@ -14,7 +14,8 @@ interface ResumeOptions<Message> {
   readonly stop: AbortSignal;
   /** Starts a call that continues after the last message, and that ends without an error when `stop` is aborted. */
   open(endpoint: string, stop: AbortSignal): AsyncIterable<Message>;
-  isTransient(failure: CallFailure): boolean;
+  /** Decides which failures to retry. Default: {@link CallFailure.isTransient}. */
+  isTransient?(failure: CallFailure): boolean;
   /** True to keep retrying if no endpoint accepts the initial call. By default, the stream fails in that case. */
   readonly waitsForFirst?: boolean;
   /** False to fail once every endpoint has been tried, even after the first message. */
@@ -27,7 +28,13 @@ interface ResumeOptions<Message> {
  */
 export async function* resumedStream<Message>(
   client: ClusterClient,
-  { stop, open, isTransient, waitsForFirst = false, mayWait = true }: ResumeOptions<Message>,
+  {
+    stop,
+    open,
+    isTransient = (failure) => failure.isTransient,
+    waitsForFirst = false,
+    mayWait = true,
+  }: ResumeOptions<Message>,
 ): AsyncGenerator<Message, void, undefined> {
   let mayRetry = waitsForFirst;
 
@@ -63,13 +70,6 @@ export async function* resumedStream<Message>(
 
 /** How long a scan waits for a message before it reconnects. A node normally reports progress every second. */
 const scanSilentMsMax = 60_000;
-/** Status codes that indicate busy nodes or too few responding replicas. */
-const transientScanCodes: readonly string[] = [
-  'UNAVAILABLE',
-  'ABORTED',
-  'DEADLINE_EXCEEDED',
-  'RESOURCE_EXHAUSTED',
-];
 
 /**
  * Yields the messages of a scan until the scan is done or reaches its limit, or until `stop` is aborted. Updates the resume token
@@ -88,7 +88,6 @@ export async function* resumedScan(
         stop,
         silentMsMax: scanSilentMsMax,
       }),
-    isTransient: (failure) => failure.isEndpointSpecific || transientScanCodes.includes(failure.code),
   });
   const hasLimit = request.limit > 0;
   for await (const message of messages) {

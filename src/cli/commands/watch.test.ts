@@ -1,4 +1,4 @@
-import { Status as Code } from 'nice-grpc';
+import { Status as Code, ServerError } from 'nice-grpc';
 import { expect, test } from 'vitest';
 import {
   bytes,
@@ -118,6 +118,30 @@ test('watch fails over if a node has reached its watch limit', async () => {
   };
   const result = await run(['watch', '--count', '2']);
   expect(result.out).toBe('"a": "1"\n"a": "3"\n');
+});
+
+test.each([Code.CANCELLED, Code.INTERNAL])(
+  'watch resumes if a proxy ends its stream with code %i',
+  async (code) => {
+    node.responses.watch = () => {
+      const { length } = node.asked.watches;
+      if (length === 2) throw new ServerError(code, 'the stream was reset');
+      return [{ changes: [change('a', found(String(length)))], resumeToken: bytes('t') }];
+    };
+    expect(await run(['watch', '--count', '2'])).toMatchObject({ code: 0, out: '"a": "1"\n"a": "3"\n' });
+  },
+);
+
+test.each([
+  [Code.INTERNAL, ErrorReason.ERROR_REASON_UNSPECIFIED],
+  [Code.RESOURCE_EXHAUSTED, ErrorReason.ERROR_REASON_TOO_LARGE],
+])("watch doesn't resume after a node's permanent error with code %i", async (code, reason) => {
+  node.responses.watch = (_, context) => {
+    const { length } = node.asked.watches;
+    if (length === 2) failureOf(code, 'permanent', { reason })(context);
+    return [{ changes: [change('a', found(String(length)))], resumeToken: bytes('t') }];
+  };
+  expect(await run(['watch', '--count', '2'])).toMatchObject({ code: 1, out: '"a": "1"\n' });
 });
 
 test('watch accepts a key or a prefix, and reports when no node is reachable', async () => {

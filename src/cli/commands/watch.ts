@@ -85,7 +85,6 @@ async function watch(run: CommandRun<WatchFlags>, keyArgument: string | undefine
     stop,
     open: (endpoint, stop) =>
       client.stream(endpoint, WatchServiceDefinition, 'watch', [request], { stop, silentMsMax }),
-    isTransient: isTransientWatchFailure,
   });
   let left = flags.count ?? Number.POSITIVE_INFINITY;
   for await (const whole of messages) {
@@ -130,11 +129,6 @@ function targetOf(keyText: string | undefined, flags: WatchFlags): WatchRequest[
   if (keyText === undefined) return { $case: 'range', value: rangeOf(flags) };
   if (flags.prefix !== undefined) throw new UsageError('KEY and --prefix cannot be used together');
   return { $case: 'key', value: keyOf(keyText, flags) };
-}
-
-/** Another node may accept the watch if this one is draining, is cut off from its peers, or has reached its watch limit. */
-function isTransientWatchFailure(failure: CallFailure): boolean {
-  return failure.isEndpointSpecific || failure.code === 'UNAVAILABLE' || failure.reason === 'NODE_OVERLOADED';
 }
 
 function expiryUnsupported(): CallFailure {
