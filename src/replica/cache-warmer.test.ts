@@ -120,7 +120,7 @@ test('limits the rate of bytes', async () => {
 
 test('limits the rate of keys according to the load, and speeds up once the node is idle', async () => {
   const cache = recordCacheOf(16_384 * kib);
-  const { state, advance } = await startWarmer(cache, { keys: 60_000, rates: { keysPerSecond: 256 } });
+  const { state, advance } = await startWarmer(cache, { keys: 40_000, rates: { keysPerSecond: 256 } });
   // The background rate is one page per second.
   const pagesIn = async (durationMs: number, lookupsPerSecond: number): Promise<number> => {
     let dueLookups = 0;
@@ -137,6 +137,8 @@ test('limits the rate of keys according to the load, and speeds up once the node
   expect(await pagesIn(4_000, 724)).toBeOneOf([5, 6, 7]);
   // A busy node reads pages of three times the size.
   expect(await pagesIn(3_000, 1_000)).toBe(4);
+  // The last large page is followed by a pause at the lowest rate.
+  await advance(5_000);
   expect(await pagesIn(1_000, 0)).toBe(20);
 });
 
