@@ -235,8 +235,14 @@ function changeMessage(map: ClusterMap, change: ObservedChange | undefined): Clu
     const state = ClusterChange_State.STATE_RUNNING;
     return { state, step, mapNumber: map.number, duration: undefined, buckets };
   }
-  const { state, mapNumber, durationMs } = change;
-  return { state: changeStates[state], step, mapNumber, duration: durationOfMs(durationMs), buckets };
+  const { state, mapVersion, durationMs } = change;
+  return {
+    state: changeStates[state],
+    step,
+    mapNumber: mapVersion,
+    duration: durationOfMs(durationMs),
+    buckets,
+  };
 }
 
 /** Returns the cluster's current configuration in the format of a JSON configuration file. */

@@ -39,7 +39,7 @@ export function changeSpecOf(request: PlanChangeRequest): ChangeSpec {
 
 export function planMessage({
   id,
-  mapNumber,
+  mapVersion,
   present,
   next,
   moves,
@@ -48,7 +48,7 @@ export function planMessage({
 }: ChangePlan): WirePlan {
   return {
     id,
-    mapNumber,
+    mapNumber: mapVersion,
     copiesMoved: moves.copies,
     copies: moves.of,
     members: moves.members.map(({ node, before, after, gains }) => ({

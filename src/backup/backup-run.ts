@@ -66,22 +66,22 @@ export async function withBackup<Result>(
 }
 
 async function sourceOf(client: ClusterClient): Promise<BackupSource> {
-  const { text, mapNumber, recentRevision } = await client.read(async (node) => {
+  const { text, mapVersion, recentRevision } = await client.read(async (node) => {
     const exported = await node.call(ClusterServiceDefinition, 'exportConfiguration', {});
     const { configuration, recentRevision = 0 } = exported;
     // Fetch the map version after the configuration, so that no exported bucket is newer than that version.
     const { topology } = await node.call(TopologyServiceDefinition, 'getTopology', { includeTokens: false });
-    return { text: configuration, recentRevision, mapNumber: topology?.epoch ?? 0 };
+    return { text: configuration, recentRevision, mapVersion: topology?.epoch ?? 0 };
   });
   const configuration = JSON.parse(text) as BackupManifest['configuration'] & { cluster: { id: string } };
   const cluster = configuration.cluster.id;
-  return { cluster, configuration, mapNumber, recentRevision, access: await accessOf(client) };
+  return { cluster, configuration, mapNumber: mapVersion, recentRevision, access: await accessOf(client) };
 }
 
 /** Returns the directory's unfinished backup, if any. Throws UsageError if the directory holds anything else. */
 async function resumableBackup(
   directory: string,
-  { cluster, mapNumber }: BackupSource,
+  { cluster, mapNumber: mapVersion }: BackupSource,
 ): Promise<BackupManifest | undefined> {
   // List the directory first. Another run that starts now writes its manifest before any other file.
   const names = await mkdir(directory, { recursive: true })
@@ -104,9 +104,9 @@ async function resumableBackup(
     throw new UsageError(
       `${directory} has an unfinished backup of ${found.cluster}, but this cluster is ${cluster}`,
     );
-  else if (mapNumber < (found.mapNumber ?? 0))
+  else if (mapVersion < (found.mapNumber ?? 0))
     throw new UsageError(
-      `${directory} has an unfinished backup from cluster map ${found.mapNumber}, but this node has the older map ${mapNumber}. Try again when the node has caught up, or choose another directory if the cluster was rebuilt`,
+      `${directory} has an unfinished backup from cluster map ${found.mapNumber}, but this node has the older map ${mapVersion}. Try again when the node has caught up, or choose another directory if the cluster was rebuilt`,
     );
   return found;
 }
@@ -118,7 +118,7 @@ async function openBackup(
   note: (text: string) => void,
   onCheck: (file: string) => void,
 ): Promise<BackupManifest> {
-  const { cluster, configuration, mapNumber, recentRevision, access } = source;
+  const { cluster, configuration, mapNumber: mapVersion, recentRevision, access } = source;
   const directory = work.parent;
   // Read the manifest again, because another run may have changed it before it was fenced.
   const found = await resumableBackup(directory, source);
@@ -127,7 +127,7 @@ async function openBackup(
   for (const bucket of found?.buckets ?? []) {
     // If the map has changed, any bucket may have been deleted and re-created, except for "default", which can't be deleted.
     const [reason] =
-      mapNumber === found?.mapNumber || bucket.name === 'default'
+      mapVersion === found?.mapNumber || bucket.name === 'default'
         ? await backupProblems(directory, [bucket], onCheck)
         : ['it may have been deleted and re-created'];
     if (reason !== undefined) restarts.set(bucket.name, reason);
@@ -139,7 +139,7 @@ async function openBackup(
     begun: found?.begun ?? new Date().toISOString(),
     finished: null,
     configuration,
-    mapNumber,
+    mapNumber: mapVersion,
     recentRevision,
     access: access ?? found?.access ?? null,
     buckets,
@@ -238,7 +238,7 @@ export async function runBackup(
 async function writeFile(
   client: ClusterClient,
   work: WorkDirectory,
-  { cluster, mapNumber = 0 }: Pick<BackupManifest, 'cluster' | 'mapNumber'>,
+  { cluster, mapNumber: mapVersion = 0 }: Pick<BackupManifest, 'cluster' | 'mapNumber'>,
   bucket: BackupBucket,
   {
     signal,
@@ -273,7 +273,7 @@ async function writeFile(
       reportTransactions: true,
       resumeToken: Buffer.from(resumeToken, 'base64'),
     };
-    for await (const part of exportRange(client, request, signal, { mapNumber, waitsForFirst, mayWait })) {
+    for await (const part of exportRange(client, request, signal, { mapVersion, waitsForFirst, mayWait })) {
       hasStarted = true;
       const lines = part.records.map(recordLine);
       for (const line of lines) sum = withRecord(sum, line);
@@ -289,7 +289,7 @@ async function writeFile(
   } catch (error) {
     if (!(error instanceof CallFailure)) throw error;
     // If the bucket was deleted after the backup started, there are no more keys to save.
-    isDone = error.reason === 'BUCKET_UNKNOWN' && !isOutdated(error, mapNumber);
+    isDone = error.reason === 'BUCKET_UNKNOWN' && !isOutdated(error, mapVersion);
     if (isDone)
       note(
         `bucket ${bucket.name} was deleted during the backup, so only the keys read before then were saved`,
@@ -299,7 +299,7 @@ async function writeFile(
   const hasWaited =
     failure !== undefined &&
     (waitsForFirst || hasStarted) &&
-    (isTransientFailure(failure) || isOutdated(failure, mapNumber));
+    (isTransientFailure(failure) || isOutdated(failure, mapVersion));
   await output.write(`${endLine(sum)}\n`);
   const file: BackupFile = {
     name,

@@ -60,7 +60,7 @@ const pipelineService = {
 
 /**
  * Exports a range through any endpoint, and fails over to the next one if a node fails. Ends early without an error when `stop` is
- * aborted. `mapNumber` is a cluster map version that includes the bucket (see `isOutdated`). If `waitsForFirst` is false, the
+ * aborted. `mapVersion` is a cluster map version that includes the bucket (see `isOutdated`). If `waitsForFirst` is false, the
  * export fails at once if no endpoint can start it. If `mayWait` is false, it doesn't wait to resume either. Throws CallFailure.
  */
 export async function* exportRange(
@@ -68,16 +68,16 @@ export async function* exportRange(
   wanted: ExportRequest,
   stop: AbortSignal,
   {
-    mapNumber = 0,
+    mapVersion = 0,
     waitsForFirst = true,
     mayWait = true,
-  }: { readonly mapNumber?: number; readonly waitsForFirst?: boolean; readonly mayWait?: boolean } = {},
+  }: { readonly mapVersion?: number; readonly waitsForFirst?: boolean; readonly mayWait?: boolean } = {},
 ): AsyncGenerator<ExportedPart, void, undefined> {
   const request = { ...wanted };
   const parts = resumedStream(client, {
     stop,
     open: (endpoint, stop) => new ExportNode(client, endpoint).export(request, stop),
-    isTransient: (failure) => isTransientFailure(failure) || isOutdated(failure, mapNumber),
+    isTransient: (failure) => isTransientFailure(failure) || isOutdated(failure, mapVersion),
     waitsForFirst,
     mayWait,
   });

@@ -13,10 +13,10 @@ export function isTransientFailure(failure: CallFailure): boolean {
 }
 
 /**
- * Returns true if the node doesn't know a bucket only because its cluster map is older than `mapNumber`, such as after a restart.
+ * Returns true if the node doesn't know a bucket only because its cluster map is older than `mapVersion`, such as after a restart.
  */
-export function isOutdated({ reason, detail }: CallFailure, mapNumber: number): boolean {
-  return reason === 'BUCKET_UNKNOWN' && (detail?.topologyEpoch ?? 0) < mapNumber;
+export function isOutdated({ reason, detail }: CallFailure, mapVersion: number): boolean {
+  return reason === 'BUCKET_UNKNOWN' && (detail?.topologyEpoch ?? 0) < mapVersion;
 }
 
 export class RetryBudget {

@@ -27,7 +27,7 @@ test('retries a read under the newer map when a replica rejects the old one', as
   behind(cluster, 'b', () => cluster.adopt('abd'));
   cluster.down.add(cluster.of('c').node);
   const result = await cluster.end(cluster.read('all', { strength: { kind: 'level', level: 'quorum' } }));
-  expect(result).toMatchObject({ report: { layoutVersion: 5 } });
+  expect(result).toMatchObject({ report: { mapVersion: 5 } });
   // Under the old map, this node would not have been queried.
   expect(cluster.of('c').calls).toEqual([]);
 });
@@ -102,7 +102,7 @@ test('resends the same version and restarts the count when a replica has a newer
   };
   expect(await cluster.end(cluster.write('all'))).toMatchObject({
     kind: 'written',
-    report: { acked: 3, layoutVersion: 5 },
+    report: { acked: 3, mapVersion: 5 },
   });
   expect(made).toBe(1);
   expect(cluster.of('d').record).toEqual(recordOf(9));
@@ -122,7 +122,7 @@ test('replicas fsync a write whose coordinating node fsynced it but is no longer
   cluster.of('c').merging = 'silent';
   behind(cluster, 'b', () => cluster.adopt('bcd'));
   const written = await cluster.end(cluster.write('quorum', { durability: 'sync-one' }));
-  expect(written).toMatchObject({ kind: 'written', report: { synced: 2, layoutVersion: 5 } });
+  expect(written).toMatchObject({ kind: 'written', report: { synced: 2, mapVersion: 5 } });
 });
 
 test('a write that was queued during a map change starts under the new map', async () => {

@@ -237,7 +237,7 @@ export class Coordinator implements Coordination {
     const { env, lists, clientOf } = this.#deps;
     const placed = lists.place(bucket.name, recordKey);
     const leftMs = (): number => Math.max(1, deadlineMs - env.clock.monotonicMs());
-    const key = { recordKey, placedBy: placed.layoutVersion };
+    const key = { recordKey, mapVersion: placed.mapVersion };
     const views = await inspectKey(placed.homes.map(clientOf), key, leftMs());
     const reasons = views.map(({ response }) => (response.kind === 'unreachable' ? response.why : undefined));
     // If a replica timed out, the deadline has passed and there is no time to retry.

@@ -27,14 +27,14 @@ const overloadedMs = 100;
 export async function forwardWrite(
   { encodeForwarded, forwardedUnder, deadlineMs, strength, gate, intent }: WriteOperation,
   alive: readonly NodeId[],
-  { demand, placed: { layoutVersion } }: { readonly demand: Demand; readonly placed: Placed },
+  { demand, placed: { mapVersion } }: { readonly demand: Demand; readonly placed: Placed },
   { clientOf, env, slow }: Pick<CoordinatorParts, 'clientOf' | 'env' | 'slow'>,
 ): Promise<
   | Extract<WriteResult, { readonly kind: 'forwarded' }>
   /** No node processed the write. */
   | { readonly kind: 'not-forwarded'; readonly failures: readonly ReplicaFailure[] }
 > {
-  if (forwardedUnder === layoutVersion)
+  if (forwardedUnder === mapVersion)
     throw invalid(
       'key',
       'the write was forwarded to a node that is not a replica of the key; the nodes disagree about the cluster map',
@@ -49,7 +49,7 @@ export async function forwardWrite(
     // Use slightly less than the remaining time, so that the response arrives before this node's deadline.
     const timeoutMs = Math.max(1, leftMs * 0.95);
     const { promise, resolve } = Promise.withResolvers<ForwardResponse>();
-    clientOf(node).forward(bytes, timeoutMs, resolve, layoutVersion, strength.region);
+    clientOf(node).forward(bytes, timeoutMs, resolve, mapVersion, strength.region);
     const stopWatching = slow.watch(node, () => {
       // Let the client resend the write. An update must wait, because it would count twice if only the stalled node has it.
       if (!('changes' in intent) && gate?.abandon() === true) resolve({ kind: 'failed', reason: 'lost' });

@@ -109,10 +109,10 @@ export class HintsOnlyWrite {
   #stored(made: HintedWrite): void {
     if (made.kind !== 'written') throw new OperationError(failureOfWrite(made, this.#operation.bucket));
     const { dot, context, hinted, replayed, bytes, record } = made;
-    const { layoutVersion } = this.#plan.placed;
+    const { mapVersion } = this.#plan.placed;
     const achieved = this.#operation.strength;
     const coordinator = this.#deps.self;
-    const report = { achieved, acked: 0, hinted, synced: 0, replayed, coordinator, layoutVersion };
+    const report = { achieved, acked: 0, hinted, synced: 0, replayed, coordinator, mapVersion };
     this.#state = 'asking';
     this.#timeoutMs = this.#remainingMs();
     // Report `versionsHeld` as 0 (unknown), because the replicas may hold versions that this node hasn't seen.

@@ -13,13 +13,13 @@ import type { FindResponse, ReplicaClient, ReplicaReadResponse } from './replica
 /** A key, and the version of the cluster map that was used to look up its replicas. */
 export interface AskedKey {
   readonly recordKey: Uint8Array;
-  readonly placedBy: number;
+  readonly mapVersion: number;
 }
 
 /** Returns each replica's view of the key, in the order of `clients`. Unreachable replicas are included. */
 export function inspectKey(
   clients: readonly ReplicaClient[],
-  { recordKey, placedBy }: AskedKey,
+  { recordKey, mapVersion }: AskedKey,
   timeoutMs: number,
 ): Promise<readonly ReplicaView[]> {
   const views = clients.map(
@@ -30,7 +30,7 @@ export function inspectKey(
           false,
           timeoutMs,
           (response) => resolve({ node: client.node, response: viewOf(response) }),
-          placedBy,
+          mapVersion,
         ),
       ),
   );
@@ -74,7 +74,7 @@ export type FoundWrite =
  */
 export async function findWrite(
   clients: readonly ReplicaClient[],
-  { recordKey, placedBy }: AskedKey,
+  { recordKey, mapVersion }: AskedKey,
   requestId: Uint8Array,
   groups: readonly ResponseGroup[],
   timeoutMs: number,
@@ -100,7 +100,7 @@ export async function findWrite(
       else failures.push({ node: client.node, reason: response.reason });
       decide();
     };
-    client.find(recordKey, requestId, timeoutMs, found, placedBy);
+    client.find(recordKey, requestId, timeoutMs, found, mapVersion);
   }
   const watches = [...awaited].map((node) => slow?.watch(node, decide));
   const result = await promise;

@@ -43,7 +43,7 @@ export interface LocalRecords {
   merge(
     recordKey: Uint8Array,
     record: Uint8Array,
-    options: { readonly sync: boolean; readonly restoreCorrupt: boolean; readonly placedBy: number },
+    options: { readonly sync: boolean; readonly restoreCorrupt: boolean; readonly mapVersion: number },
   ): Promise<Extract<MergeResponse, { readonly kind: 'merged' }> | { readonly kind: 'damaged' }>;
   findWrite(
     recordKey: Uint8Array,
@@ -82,10 +82,10 @@ export class LocalReplica implements ReplicaClient {
     digestOnly: boolean,
     _timeoutMs: number,
     done: (response: ReplicaReadResponse) => void,
-    placedBy: number,
+    mapVersion: number,
     includeSyncing = false,
   ): void {
-    if (placedBy !== this.#deps.layout.serving) {
+    if (mapVersion !== this.#deps.layout.serving) {
       done(wrongLayout);
       return;
     }
@@ -110,10 +110,10 @@ export class LocalReplica implements ReplicaClient {
     options: MergeOptions,
     timeoutMs: number,
     done: (response: MergeResponse) => void,
-    placedBy: number,
+    mapVersion: number,
   ): void {
     const { records, layout, onUnexpected } = this.#deps;
-    if (placedBy !== layout.serving) {
+    if (mapVersion !== layout.serving) {
       done(wrongLayout);
       return;
     }
@@ -129,7 +129,7 @@ export class LocalReplica implements ReplicaClient {
       return;
     }
     records
-      .merge(recordKey, record, { sync, restoreCorrupt: origin === 'restore', placedBy })
+      .merge(recordKey, record, { sync, restoreCorrupt: origin === 'restore', mapVersion })
       .then(
         (merged): MergeResponse =>
           merged.kind === 'merged' ? merged : { kind: 'failed', reason: 'record-damaged' },
@@ -173,9 +173,9 @@ export class LocalReplica implements ReplicaClient {
     requestId: Uint8Array,
     timeoutMs: number,
     done: (response: FindResponse) => void,
-    placedBy: number,
+    mapVersion: number,
   ): void {
-    if (placedBy !== this.#deps.layout.serving) {
+    if (mapVersion !== this.#deps.layout.serving) {
       done(wrongLayout);
       return;
     }

@@ -32,7 +32,7 @@ export interface ReadReport {
   readonly agreed: number;
   readonly repairStarted: boolean;
   readonly coordinator: NodeId;
-  readonly layoutVersion: number;
+  readonly mapVersion: number;
 }
 
 export interface ReadResult {
@@ -71,7 +71,7 @@ export interface WriteReport {
   /** True if the request ID was already known, so nothing new was written. */
   readonly replayed: boolean;
   readonly coordinator: NodeId;
-  readonly layoutVersion: number;
+  readonly mapVersion: number;
 }
 
 export type WriteResult =

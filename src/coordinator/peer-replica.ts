@@ -76,7 +76,7 @@ export class PeerReplica implements ReplicaClient {
     digestOnly: boolean,
     timeoutMs: number,
     done: (response: ReplicaReadResponse) => void,
-    placedBy: number,
+    mapVersion: number,
     includeSyncing?: boolean,
   ): void {
     const responded = (outcome: CallOutcome) => {
@@ -92,7 +92,7 @@ export class PeerReplica implements ReplicaClient {
       return done({ kind: 'record', bytes: found ? record : undefined });
     };
     const value = { key: recordKey, digestOnly, repair: includeSyncing };
-    this.#link.call({ $case: 'read', value }, timeoutMs, responded, placedBy);
+    this.#link.call({ $case: 'read', value }, timeoutMs, responded, mapVersion);
   }
 
   merge(
@@ -101,7 +101,7 @@ export class PeerReplica implements ReplicaClient {
     options: MergeOptions,
     timeoutMs: number,
     done: (response: MergeResponse) => void,
-    placedBy: number,
+    mapVersion: number,
   ): void {
     const value = {
       key: recordKey,
@@ -120,14 +120,14 @@ export class PeerReplica implements ReplicaClient {
           : { kind: 'merged', changed, synced, withoutReplaced: held },
       );
     };
-    this.#link.call({ $case: 'merge', value }, timeoutMs, responded, placedBy);
+    this.#link.call({ $case: 'merge', value }, timeoutMs, responded, mapVersion);
   }
 
   relay(
     value: CallOf<'relay'>,
     timeoutMs: number,
     done: (response: RelayResponse) => void,
-    placedBy: number,
+    mapVersion: number,
   ): void {
     const responded = (outcome: CallOutcome) => {
       const reply = typedOutcome('relay', outcome);
@@ -135,7 +135,7 @@ export class PeerReplica implements ReplicaClient {
       const replicas = reply.value.replicas.map(({ node, synced }) => ({ node: nodeId(node), synced }));
       return done({ kind: 'relayed', replicas });
     };
-    this.#link.call({ $case: 'relay', value }, timeoutMs, responded, placedBy);
+    this.#link.call({ $case: 'relay', value }, timeoutMs, responded, mapVersion);
   }
 
   find(
@@ -143,7 +143,7 @@ export class PeerReplica implements ReplicaClient {
     requestId: Uint8Array,
     timeoutMs: number,
     done: (response: FindResponse) => void,
-    placedBy: number,
+    mapVersion: number,
   ): void {
     const responded = (outcome: CallOutcome) => {
       const reply = typedOutcome('find', outcome);
@@ -155,7 +155,12 @@ export class PeerReplica implements ReplicaClient {
         dot: { replica: replicaId(dot.replica), epoch: dot.epoch, counter: dot.counter },
       });
     };
-    this.#link.call({ $case: 'find', value: { key: recordKey, requestId } }, timeoutMs, responded, placedBy);
+    this.#link.call(
+      { $case: 'find', value: { key: recordKey, requestId } },
+      timeoutMs,
+      responded,
+      mapVersion,
+    );
   }
 
   keepHint(
@@ -178,7 +183,7 @@ export class PeerReplica implements ReplicaClient {
     operation: Uint8Array,
     timeoutMs: number,
     done: (response: ForwardResponse) => void,
-    placedBy: number,
+    mapVersion: number,
     region?: string,
   ): void {
     const responded = (outcome: CallOutcome) => {
@@ -186,7 +191,7 @@ export class PeerReplica implements ReplicaClient {
       if (reply.kind !== 'reply') return done(failureOf(reply));
       return done({ kind: 'result', bytes: reply.value });
     };
-    this.#link.call({ $case: 'forwarded', value: { operation, region } }, timeoutMs, responded, placedBy);
+    this.#link.call({ $case: 'forwarded', value: { operation, region } }, timeoutMs, responded, mapVersion);
   }
 }
 

@@ -131,7 +131,7 @@ test('a read at ONE uses only the local replica unless that is unreadable or beh
   };
   expect(await cluster.end(cluster.read('one'))).toEqual({
     record: recordOf(7),
-    report: { ...own, repairStarted: false, layoutVersion: 4 },
+    report: { ...own, repairStarted: false, mapVersion: 4 },
   });
   expect(cluster.replicas.map(({ calls }) => calls)).toEqual([['read'], [], []]);
 

@@ -65,7 +65,7 @@ export class ReadCoordinator {
     const { bucket, recordKey, strength } = operation;
     const { lists, env, metrics, self, repairs } = this.#deps;
     const placed = lists.place(bucket.name, recordKey);
-    const { homes: replicas, layoutVersion } = placed;
+    const { homes: replicas, mapVersion } = placed;
     const wanted = attemptOf(strength, placed);
     const needsOne = mostResponses(wanted.groups) === 1;
     const isBehind = needsOne && this.#deps.bypass.isBehind && replicas.includes(self);
@@ -126,7 +126,7 @@ export class ReadCoordinator {
         agreed: core.agreed,
         repairStarted: repairStarted || behind.length > 0,
         coordinator: self,
-        layoutVersion,
+        mapVersion,
       },
     };
   }
@@ -137,7 +137,7 @@ export class ReadCoordinator {
    */
   #readHere(
     operation: ReadOperation,
-    { homes: replicas, layoutVersion }: Placed,
+    { homes: replicas, mapVersion }: Placed,
     { groups }: ReadAttempt,
   ): ReadResult | undefined {
     const { bucket, recordKey, strength, minContext } = operation;
@@ -145,7 +145,7 @@ export class ReadCoordinator {
     // The fault injection below is safe because the regular path can read from any replica.
     if (minContext !== undefined || !groups.every(({ nodes }) => nodes.includes(self))) return undefined;
     if (env.rarePath('read-farthest-first')) return undefined;
-    const copy = readOnce(clientOf(self), recordKey, layoutVersion);
+    const copy = readOnce(clientOf(self), recordKey, mapVersion);
     if (copy === undefined) return undefined;
     const { record } = copy;
     checkSiblings(this.#deps, bucket, recordKey, record);
@@ -160,7 +160,7 @@ export class ReadCoordinator {
         agreed: 1,
         repairStarted: false,
         coordinator: self,
-        layoutVersion,
+        mapVersion,
       },
     };
   }
@@ -169,7 +169,7 @@ export class ReadCoordinator {
     const { bucket, recordKey, strength, deadlineMs } = operation;
     const { lists, clientOf, env } = this.#deps;
     const placed = lists.place(bucket.name, recordKey);
-    const { homes: replicas, layoutVersion } = placed;
+    const { homes: replicas, mapVersion } = placed;
     const { groups } = attemptOf(strength, placed);
     // The lookup waits for every replica that it queries, so at a local level it must skip the other regions.
     const candidates = lists.up(
@@ -178,7 +178,7 @@ export class ReadCoordinator {
     const lacking = tooFewUp(groups, (node) => candidates.includes(node));
     if (lacking !== undefined) throw lacking;
     const timeoutMs = Math.max(1, deadlineMs - env.clock.monotonicMs());
-    const key = { recordKey, placedBy: layoutVersion };
+    const key = { recordKey, mapVersion };
     const found = await findWrite(
       candidates.map(clientOf),
       key,
@@ -199,7 +199,7 @@ export class ReadCoordinator {
 
   #run(
     operation: ReadOperation,
-    { layoutVersion, regionOf }: Placed,
+    { mapVersion, regionOf }: Placed,
     candidates: readonly NodeId[],
     attempts: readonly ReadAttempt[],
   ): Promise<ReadRunResult> {
@@ -207,7 +207,7 @@ export class ReadCoordinator {
       const options = {
         recordKey: operation.recordKey,
         bucket: operation.bucket,
-        placedBy: layoutVersion,
+        mapVersion,
         candidates,
         // This read only detects corruption. A later repair restores the record from a fresh read of the other replicas.
         restoreFrom: undefined,
@@ -242,13 +242,13 @@ export class ReadCoordinator {
 function readOnce(
   replica: ReplicaClient,
   recordKey: Uint8Array,
-  placedBy: number,
+  mapVersion: number,
 ): { readonly record: VersionedRecord | undefined } | undefined {
   let response: ReplicaReadResponse | undefined;
   const note = (given: ReplicaReadResponse): void => {
     response = given;
   };
-  replica.read(recordKey, false, localMs, note, placedBy);
+  replica.read(recordKey, false, localMs, note, mapVersion);
   // The compiler doesn't track assignments in callbacks.
   const given = response as ReplicaReadResponse | undefined;
   if (given?.kind !== 'record') return undefined;

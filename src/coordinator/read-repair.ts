@@ -242,7 +242,7 @@ export class ReadRepair {
    */
   async #fill(minContext: CausalContext, repair: PlacedRepair): Promise<RepairOutcome> {
     const { env, self, clientOf } = this.#deps;
-    const { recordKey, quorum, deadlineMs, placedBy } = repair;
+    const { recordKey, quorum, deadlineMs, mapVersion } = repair;
     const { kind, core } = await this.#search(minContext, repair, [quorum]);
     if (kind !== 'answer' && kind !== 'context-not-reached') return nothingLearned;
     if (core.merged === undefined) return { ...nothingLearned, hasQuorum: true };
@@ -255,7 +255,7 @@ export class ReadRepair {
         { origin: 'read-repair', sync: false },
         timeoutMs,
         done,
-        placedBy,
+        mapVersion,
       ),
     );
     return { ...nothingLearned, hasQuorum: response.kind === 'merged' };
@@ -280,11 +280,11 @@ export class ReadRepair {
   #placed({ bucket, recordKey, deadlineMs, strength }: RepairedKey): PlacedRepair {
     const { lists, env } = this.#deps;
     const placed = lists.place(bucket.name, recordKey);
-    const { homes: replicas, layoutVersion: placedBy } = placed;
+    const { homes: replicas, mapVersion } = placed;
     return {
       recordKey,
       bucket,
-      placedBy,
+      mapVersion,
       homes: replicas,
       quorum: requireLevel(quorumLevelOf(strength), placed, 'read').groups,
       candidates: lists.up(replicas),

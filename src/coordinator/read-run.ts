@@ -38,7 +38,7 @@ export interface ReadRunOptions {
   readonly recordKey: Uint8Array;
   readonly bucket: Bucket;
   /** The version of the cluster map that was used to look up the key's replicas. */
-  readonly placedBy: number;
+  readonly mapVersion: number;
   readonly candidates: readonly NodeId[];
   /** See `ReadCoreOptions`. */
   readonly restoreFrom: readonly ResponseGroup[] | undefined;
@@ -185,7 +185,7 @@ export class ReadRun {
         digestOnly,
         this.#remainingMs(),
         (response) => this.#responded(node, response),
-        this.#options.placedBy,
+        this.#options.mapVersion,
         this.#options.includeSyncing,
       );
   }
@@ -239,7 +239,7 @@ export class ReadRun {
     const sync = this.#options.bucket.durability !== 'buffered';
     for (const node of nodes) {
       const options = { origin: this.#core.isCorrupt(node) ? 'restore' : 'read-repair', sync } as const;
-      const { recordKey, placedBy } = this.#options;
+      const { recordKey, mapVersion } = this.#options;
       const merged = (response: MergeResponse): void => {
         if (this.#finished) return;
         if (response.kind === 'failed') this.#failed(node, response.reason);
@@ -247,7 +247,7 @@ export class ReadRun {
         else this.#repaired(node, response.withoutReplaced);
         this.#advance();
       };
-      this.#deps.clientOf(node).merge(recordKey, bytes, options, this.#remainingMs(), merged, placedBy);
+      this.#deps.clientOf(node).merge(recordKey, bytes, options, this.#remainingMs(), merged, mapVersion);
     }
   }
 

@@ -131,7 +131,7 @@ function replicate(
   placed: Placed,
   bytes: Uint8Array,
 ): Promise<'stored' | 'misplaced'> {
-  const { homes: replicas, learners, layoutVersion } = placed;
+  const { homes: replicas, learners, mapVersion } = placed;
   const { groups } = requireLevel({ kind: 'level', level: bucket.writeLevel }, placed, 'write', 'bucket');
   const up = lists.up(replicas);
   const isUp = (node: NodeId): boolean => up.includes(node);
@@ -173,11 +173,11 @@ function replicate(
         options,
         leftMs,
         (response) => responded(replica, response),
-        layoutVersion,
+        mapVersion,
       );
     // Learners are future replicas. If one misses the record, anti-entropy delivers it during the membership change.
     for (const node of learners.filter(isDirect))
-      clientOf(node).merge(recordKey, bytes, { ...options, sync: false }, leftMs, () => {}, layoutVersion);
+      clientOf(node).merge(recordKey, bytes, { ...options, sync: false }, leftMs, () => {}, mapVersion);
     remote?.start();
   });
 }

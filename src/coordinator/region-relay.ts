@@ -36,7 +36,7 @@ export interface RegionRelayDependencies {
     queueMerge(
       recordKey: Uint8Array,
       record: Uint8Array,
-      options: { readonly sync: boolean; readonly restoreCorrupt: boolean; readonly placedBy: number },
+      options: { readonly sync: boolean; readonly restoreCorrupt: boolean; readonly mapVersion: number },
     ): QueuedMerge | Promise<QueuedMerge>;
     /** Returns the key's record, including pending changes, or `undefined` if it is absent or corrupt. */
     newest(recordKey: Uint8Array): Uint8Array | undefined;
@@ -47,7 +47,7 @@ export interface RegionRelayDependencies {
 }
 
 /**
- * A key, together with its other replicas and learners in this region. `placedBy` is the version of the map
+ * A key, together with its other replicas and learners in this region. `mapVersion` is the version of the map
  * that lists them.
  */
 interface Neighbors {
@@ -55,7 +55,7 @@ interface Neighbors {
   readonly bucket: Bucket;
   readonly replicas: readonly NodeId[];
   readonly learners: readonly NodeId[];
-  readonly placedBy: number;
+  readonly mapVersion: number;
 }
 
 interface Delivery {
@@ -117,29 +117,29 @@ export class RegionRelay {
 
   /**
    * Returns the key's other replicas and learners in this region. Returns `undefined` in any of these cases:
-   * - `placedBy` is 0, which means that no map is being served.
+   * - `mapVersion` is 0, which means that no map is being served.
    * - The key's bucket is linearizable or doesn't exist.
    * - This node is neither a replica nor a learner of the key.
    */
-  #neighborsOf(recordKey: Uint8Array, placedBy: number): Neighbors | undefined {
+  #neighborsOf(recordKey: Uint8Array, mapVersion: number): Neighbors | undefined {
     const { layout } = this.#deps;
     const { id } = layout.self;
     const [bucket, owners] = [layout.bucketOf(recordKey), layout.ownersOfKey(recordKey)];
-    if (placedBy === 0 || owners === undefined) return undefined;
+    if (mapVersion === 0 || owners === undefined) return undefined;
     if (bucket === undefined || bucket.conflictPolicy === 'linearizable') return undefined;
     if (!owners.homes.includes(id) && !owners.learners.includes(id)) return undefined;
     const isNeighbor = (node: NodeId): boolean => node !== id && !this.#isRemote(node);
     const [replicas, learners] = [owners.homes.filter(isNeighbor), owners.learners.filter(isNeighbor)];
-    return { recordKey: copyBytes(recordKey), bucket, replicas, learners, placedBy };
+    return { recordKey: copyBytes(recordKey), bucket, replicas, learners, mapVersion };
   }
 
   #relay(call: CallOf<'relay'>, context: CallContext): PeerResponse | Promise<PeerResponse> {
     // Forward the record under the coordinator's map version. With a newer version, a former replica could
     // accept the record after it has dropped the partition.
-    const { placedBy } = context;
-    const neighbors = this.#neighborsOf(call.key, placedBy);
+    const { mapVersion } = context;
+    const neighbors = this.#neighborsOf(call.key, mapVersion);
     if (neighbors === undefined) throw new MalformedError('this node cannot relay writes to the key');
-    const options = { sync: call.sync, restoreCorrupt: false, placedBy };
+    const options = { sync: call.sync, restoreCorrupt: false, mapVersion };
     const queued = this.#deps.records.queueMerge(neighbors.recordKey, call.record, options);
     return queued instanceof Promise
       ? queued.then((later) => this.#merged(call, context, neighbors, later))
@@ -180,12 +180,12 @@ export class RegionRelay {
   /** Sends the merged record to the neighbors, and returns the number of replicas that it called. */
   #deliver(neighbors: Neighbors, { sync, timeoutMs, span, responded }: Delivery): number {
     const { records, peers, hints, repairLater } = this.#deps;
-    const { recordKey, bucket, replicas, learners, placedBy } = neighbors;
+    const { recordKey, bucket, replicas, learners, mapVersion } = neighbors;
     const merged = records.newest(recordKey);
     if (merged === undefined) return 0;
     const send = (node: NodeId, synced: boolean, done: (response: MergeResponse) => void): void => {
       const replica = peerReplicaOn(peers, node, responded !== undefined, span);
-      replica.merge(recordKey, merged, { origin: 'write', sync: synced }, timeoutMs, done, placedBy);
+      replica.merge(recordKey, merged, { origin: 'write', sync: synced }, timeoutMs, done, mapVersion);
     };
     for (const node of replicas) {
       send(node, sync, (response) => {

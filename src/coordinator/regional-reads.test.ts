@@ -243,7 +243,7 @@ test('a corrupt record is kept if a syncing store fails during the restore', asy
   const cluster = withSyncingRegion();
   store(cluster, 'b');
   const last = cluster.of('y');
-  last.read = (_key, _digestOnly, _timeoutMs, done, _placedBy, includeSyncing) =>
+  last.read = (_key, _digestOnly, _timeoutMs, done, _mapVersion, includeSyncing) =>
     done({ kind: 'failed', reason: includeSyncing ? 'lost' : 'syncing' });
   cluster.coordinator.repairLater(bucket, recordKey);
   await repaired(cluster);

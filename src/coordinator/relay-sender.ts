@@ -97,7 +97,7 @@ export class RelaySender {
     };
     const timeoutMs = wanted === 0 ? backgroundTimeoutMs : write.timeoutMs;
     const call = { key: recordKey, record: bytes, sync, wanted };
-    peerReplicaOn(peers, relay, wanted > 0, span).relay(call, timeoutMs, responded, placed.layoutVersion);
+    peerReplicaOn(peers, relay, wanted > 0, span).relay(call, timeoutMs, responded, placed.mapVersion);
   }
 
   /** Returns the time within which the route's relay usually responds. */
@@ -230,7 +230,7 @@ export class RelayedWrite {
         { origin: 'write', sync },
         timeoutMs,
         (response) => this.#write.responded(node, response),
-        placed.layoutVersion,
+        placed.mapVersion,
       );
     }
   }

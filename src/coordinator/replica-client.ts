@@ -84,7 +84,7 @@ export type KeepResponse = HintOutcome | FailedCall;
 
 export type ForwardResponse = { readonly kind: 'result'; readonly bytes: Uint8Array } | FailedCall;
 
-/** `placedBy` is the map version that the caller used to find the replicas. A replica rejects the call if its version differs. */
+/** `mapVersion` is the map version that the caller used to find the replicas. A replica rejects the call if its version differs. */
 export interface ReplicaClient {
   readonly node: NodeId;
   /** A store that started empty rejects reads until it has synced, unless `includeSyncing` is true. */
@@ -93,7 +93,7 @@ export interface ReplicaClient {
     digestOnly: boolean,
     timeoutMs: number,
     done: (response: ReplicaReadResponse) => void,
-    placedBy: number,
+    mapVersion: number,
     includeSyncing?: boolean,
   ): void;
   merge(
@@ -102,7 +102,7 @@ export interface ReplicaClient {
     options: MergeOptions,
     timeoutMs: number,
     done: (response: MergeResponse) => void,
-    placedBy: number,
+    mapVersion: number,
   ): void;
   /** Asks the node to store a durable hint for `target`. The node need not be a replica of the key. */
   keepHint(
@@ -118,7 +118,7 @@ export interface ReplicaClient {
     requestId: Uint8Array,
     timeoutMs: number,
     done: (response: FindResponse) => void,
-    placedBy: number,
+    mapVersion: number,
   ): void;
   /**
    * Forwards a `kindred.v1.Operation` for the node to coordinate. The response is an encoded
@@ -128,7 +128,7 @@ export interface ReplicaClient {
     operation: Uint8Array,
     timeoutMs: number,
     done: (response: ForwardResponse) => void,
-    placedBy: number,
+    mapVersion: number,
     region?: string,
   ): void;
 }
@@ -233,7 +233,7 @@ export interface Placed extends ReplicaSets {
   readonly coordinatingReplicas: readonly NodeId[];
   readonly learners: readonly NodeId[];
   /** The version of the cluster map that this placement is based on. */
-  readonly layoutVersion: number;
+  readonly mapVersion: number;
 }
 
 /**
@@ -267,9 +267,9 @@ export class PreferenceLists {
     if (ownerClass === undefined) throw new OperationError({ kind: 'bucket-unknown', bucket });
     const partition = partitionOf(tokenOf(hash64, recordKey), layout.partitions);
     const { homes, groups: owners, coordinatingReplicas, learners } = layout.ownersOf(ownerClass, partition);
-    const { region, version: layoutVersion } = layout;
+    const { region, version: mapVersion } = layout;
     const regionOf = region === undefined ? undefined : layout.regionOf;
-    return { partition, homes, owners, coordinatingReplicas, learners, layoutVersion, region, regionOf };
+    return { partition, homes, owners, coordinatingReplicas, learners, mapVersion, region, regionOf };
   }
 
   hasBucket(name: string): boolean {
@@ -277,15 +277,15 @@ export class PreferenceLists {
   }
 
   /** Returns whether the placement is based on the cluster map that this node is currently using. */
-  isCurrent({ layoutVersion }: Placed): boolean {
-    return layoutVersion === this.#deps.layout.serving;
+  isCurrent({ mapVersion }: Placed): boolean {
+    return mapVersion === this.#deps.layout.serving;
   }
 
   /** Waits for a newer cluster map. Returns false if the deadline passes first. */
-  async waitForNewerMap({ layoutVersion }: Placed, deadlineMs: number): Promise<boolean> {
+  async waitForNewerMap({ mapVersion }: Placed, deadlineMs: number): Promise<boolean> {
     const { env, layout } = this.#deps;
     const arrival = new AbortController();
-    void layout.reached(layoutVersion + 1).then(() => arrival.abort());
+    void layout.reached(mapVersion + 1).then(() => arrival.abort());
     await sleep(env.timers, Math.max(0, deadlineMs - env.clock.monotonicMs()), arrival.signal);
     return arrival.signal.aborted;
   }

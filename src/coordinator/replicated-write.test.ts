@@ -57,7 +57,7 @@ test('a write responds when its level is met but still goes to all replicas', as
   expect(result).toMatchObject({
     kind: 'written',
     versionsHeld: 1,
-    report: { acked: 2, synced: 2, layoutVersion: 4 },
+    report: { acked: 2, synced: 2, mapVersion: 4 },
   });
   expect([cluster.of('b').calls, cluster.of('c').calls]).toEqual([['merge'], ['merge']]);
 });

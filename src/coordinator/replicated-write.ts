@@ -240,7 +240,7 @@ export class ReplicatedWrite {
     const { self, clientOf, lists, relays } = this.#deps;
     const { recordKey, durability, deadlineMs, span } = this.#operation;
     const { placed, groups, fallbacks } = this.#plan;
-    const { homes: replicas, learners, layoutVersion, regionOf } = placed;
+    const { homes: replicas, learners, mapVersion, regionOf } = placed;
     const syncedOnly = durability === 'sync-quorum' || (this.#isBypassing && this.#sync);
     const down = fallbacks.length === 0 ? fallbacks : lists.down(replicas);
     const core = new WriteCore({ homes: replicas, groups, syncedOnly, fallbacks, down, regionOf });
@@ -273,13 +273,13 @@ export class ReplicatedWrite {
         merge,
         timeoutMs,
         (response) => this.#responded(core, node, response),
-        layoutVersion,
+        mapVersion,
       );
     }
     // If a learner misses the version, anti-entropy delivers it during the membership change.
     for (const node of learners) {
       if (remote?.covers(node) === true) continue;
-      clientOf(node).merge(recordKey, bytes, notSynced, timeoutMs, ignored, layoutVersion);
+      clientOf(node).merge(recordKey, bytes, notSynced, timeoutMs, ignored, mapVersion);
     }
     remote?.start();
     this.#decide(core);
@@ -388,14 +388,14 @@ export class ReplicatedWrite {
     const { self, replica } = this.#deps;
     const { recordKey, strength } = this.#operation;
     const { dot, context, bytes, replayed, versionsHeld, state } = this.#made as MadeVersion;
-    const { layoutVersion } = this.#plan.placed;
+    const { mapVersion } = this.#plan.placed;
     const result: WriteResult = {
       kind: 'written',
       dot,
       context,
       versionsHeld,
       state,
-      report: { achieved: strength, acked, hinted, synced, replayed, coordinator: self, layoutVersion },
+      report: { achieved: strength, acked, hinted, synced, replayed, coordinator: self, mapVersion },
     };
     if (this.#isBypassing) this.#deps.bypass.used();
     if (this.#isBypassing || replica.corruptionOf(recordKey) === this.#corruption)

@@ -24,11 +24,11 @@ export async function storeAgain(
 ): Promise<void> {
   const merge = { origin: 'write', sync: durability !== 'buffered' } as const;
   for (let tries = 0; tries < triesMax; tries++) {
-    const { layoutVersion } = lists.place(bucket.name, recordKey);
+    const { mapVersion } = lists.place(bucket.name, recordKey);
     const corruption = replica.corruptionOf(recordKey);
     const timeoutMs = Math.max(1, deadlineMs - env.clock.monotonicMs());
     const response = await new Promise<MergeResponse>((resolve) =>
-      clientOf(self).merge(recordKey, bytes, merge, timeoutMs, resolve, layoutVersion),
+      clientOf(self).merge(recordKey, bytes, merge, timeoutMs, resolve, mapVersion),
     );
     if (response.kind === 'merged') {
       if (replica.corruptionOf(recordKey) === corruption) return;

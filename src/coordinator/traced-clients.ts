@@ -30,12 +30,12 @@ function tracedLocal(client: ReplicaClient, parent: Span): ReplicaClient {
     node: client.node,
     read: (key, digestOnly, timeoutMs, done, ...rest) =>
       client.read(key, digestOnly, timeoutMs, timed('replica/read', done), ...rest),
-    merge: (key, record, options, timeoutMs, done, placedBy) => {
+    merge: (key, record, options, timeoutMs, done, mapVersion) => {
       const name = options.origin === 'write' ? 'replica/write' : 'replica/repair';
-      client.merge(key, record, options, timeoutMs, timed(name, done), placedBy);
+      client.merge(key, record, options, timeoutMs, timed(name, done), mapVersion);
     },
-    find: (key, requestId, timeoutMs, done, placedBy) =>
-      client.find(key, requestId, timeoutMs, timed('replica/find', done), placedBy),
+    find: (key, requestId, timeoutMs, done, mapVersion) =>
+      client.find(key, requestId, timeoutMs, timed('replica/find', done), mapVersion),
     keepHint: (...call) => client.keepHint(...call),
     forward: (...call) => client.forward(...call),
   };

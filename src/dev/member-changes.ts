@@ -112,16 +112,18 @@ export class MemberChanges {
       const { plan } = await client.query(ClusterServiceDefinition, 'planChange', request);
       if (plan === undefined) throw new Error('assertion failed: the response has no plan');
       say(planText(plan, Number.POSITIVE_INFINITY).trimEnd());
-      const { mapNumber } = await client.mutate(ClusterServiceDefinition, 'applyChange', { planId: plan.id });
-      let reported = { mapNumber: 0, atMs: 0 };
+      const { mapNumber: mapVersion } = await client.mutate(ClusterServiceDefinition, 'applyChange', {
+        planId: plan.id,
+      });
+      let reported = { mapVersion: 0, atMs: 0 };
       let phase: string | undefined;
-      const status = await watchChange(client, mapNumber, { lookMs: pollMs, silenceMsMax }, (now) => {
+      const status = await watchChange(client, mapVersion, { lookMs: pollMs, silenceMsMax }, (now) => {
         const current = phaseTexts.get(now.change?.step);
         if (current !== undefined && current !== phase) timeline.add('membership', current);
         phase = current ?? phase;
         const atMs = performance.now();
-        if (now.mapNumber === reported.mapNumber && atMs - reported.atMs < reportMs) return;
-        reported = { mapNumber: now.mapNumber, atMs };
+        if (now.mapNumber === reported.mapVersion && atMs - reported.atMs < reportMs) return;
+        reported = { mapVersion: now.mapNumber, atMs };
         say(progressText(now));
       });
       say(endText(status));

@@ -168,14 +168,14 @@ const readAttempt: Attempt = {
   kind: 'read',
   hasRequestId: false,
   isRetry: false,
-  layoutVersion: 0,
+  mapVersion: 0,
   encodeContext: undefined,
 };
 const writeAttempt: Attempt = {
   kind: 'write',
   hasRequestId: false,
   isRetry: false,
-  layoutVersion: 0,
+  mapVersion: 0,
   encodeContext: undefined,
 };
 const writeWithIdAttempt: Attempt = { ...writeAttempt, hasRequestId: true };

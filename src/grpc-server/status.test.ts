@@ -21,7 +21,7 @@ const read: Attempt = {
   kind: 'read',
   hasRequestId: false,
   isRetry: false,
-  layoutVersion: 3,
+  mapVersion: 3,
   encodeContext: undefined,
 };
 const write: Attempt = { ...read, kind: 'write' };

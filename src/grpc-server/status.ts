@@ -25,7 +25,7 @@ export interface Attempt extends FailedOperation {
   /** True if the failure ends a stream. Other operations on it may have been applied, but the client won't get their results. */
   readonly endsOthers?: boolean;
   /** The current cluster map version, or 0 if it is irrelevant to the failure. */
-  readonly layoutVersion: number;
+  readonly mapVersion: number;
   /** Encodes the key's causal context, which the client needs in order to resolve a conflict. */
   readonly encodeContext: ((record: VersionedRecord | undefined) => Uint8Array) | undefined;
 }
@@ -101,7 +101,7 @@ function ownStatusOf(failure: Failure, attempt: Attempt): ItemStatus {
       'failures' in failure
         ? failure.failures.map(({ node, reason }) => ({ nodeId: node, reason: replicaReasons[reason] }))
         : [],
-    topologyEpoch: attempt.layoutVersion,
+    topologyEpoch: attempt.mapVersion,
     context:
       'record' in failure && attempt.encodeContext !== undefined
         ? attempt.encodeContext(failure.record)
@@ -159,7 +159,7 @@ export function itemStatusOfError(
       alive: 0,
       answered: 0,
       failures: [],
-      topologyEpoch: attempt.layoutVersion,
+      topologyEpoch: attempt.mapVersion,
       context: noBytes,
       field: '',
     },

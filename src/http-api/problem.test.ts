@@ -10,7 +10,7 @@ function problemOfWrite(failure: Failure): Problem {
     kind: 'write',
     hasRequestId: false,
     isRetry: false,
-    layoutVersion: 0,
+    mapVersion: 0,
     encodeContext: undefined,
   } as const;
   return problemOf(RpcError.of(grpcStatusOf(itemStatusOf(failure, attempt))), 'PUT');

@@ -35,7 +35,7 @@ export interface WriteTarget {
    */
   readonly hasRequestIds: boolean;
   /** A cluster map version that includes the bucket. */
-  readonly mapNumber: number;
+  readonly mapVersion: number;
   /** The function that places keys on the ring. */
   readonly hash: Hash64;
 }
@@ -323,7 +323,7 @@ export class BulkWriter {
   }
 
   #isTransient(failure: CallFailure): boolean {
-    return isTransientFailure(failure) || isOutdated(failure, this.#target.mapNumber);
+    return isTransientFailure(failure) || isOutdated(failure, this.#target.mapVersion);
   }
 }
 

@@ -43,7 +43,7 @@ export async function writeTarget(
     ttlMs,
     hasRequestIds,
     hash: await loadHash64(),
-    mapNumber: topology.epoch,
+    mapVersion: topology.epoch,
     valueBytesMax: bucket.maxValueBytes,
   };
 }

@@ -10,9 +10,9 @@ export function forwardedCalls(
   keyValue: Pick<KeyValueService, 'executeOperation'>,
 ): Pick<PeerCallHandlers, 'forwarded'> {
   return {
-    forwarded: ({ operation, region }, { deadlineMs, placedBy, span }) =>
+    forwarded: ({ operation, region }, { deadlineMs, mapVersion, span }) =>
       keyValue
-        .executeOperation(operation, deadlineMs - clock.monotonicMs(), placedBy, undefined, span, region)
+        .executeOperation(operation, deadlineMs - clock.monotonicMs(), mapVersion, undefined, span, region)
         .then(
           (value): ReplyBody => ({ $case: 'operationResult', value }),
           // The promise rejects only if the operation can't be decoded, so nothing was applied. Other failures are in the result.

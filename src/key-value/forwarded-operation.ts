@@ -76,10 +76,10 @@ export class ForwardedOperations {
     attempt: Pick<Attempt, 'kind' | 'hasRequestId' | 'isRetry' | 'endsOthers'>,
     failure: Failure,
   ): ItemStatus {
-    const { layoutVersion, metrics } = this.#node;
+    const { mapVersion, metrics } = this.#node;
     const item = itemStatusOf(failure, {
       ...attempt,
-      layoutVersion: layoutVersion(),
+      mapVersion: mapVersion(),
       encodeContext: undefined,
     });
     const [code, reason] = [codeText(item.code), reasonText(item.detail?.reason ?? 0)];

@@ -64,7 +64,7 @@ function readReportMessage(report: ReadReport): GetResponse['report'] {
     replicasAgreed: report.agreed,
     repairStarted: report.repairStarted,
     coordinator: report.coordinator,
-    topologyEpoch: report.layoutVersion,
+    topologyEpoch: report.mapVersion,
     region: report.achieved.region,
   };
 }

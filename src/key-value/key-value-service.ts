@@ -65,14 +65,14 @@ export interface KeyValueService {
   readonly planOf: (bytes: Uint8Array) => KeyPlan;
   /**
    * Runs a forwarded `kindred.v1.Operation` and returns a `kindred.v1.OperationResult`, which includes any
-   * failure. `placedBy` is the sender's map version. `leads` is set if the sender expects this node to be the
+   * failure. `mapVersion` is the sender's map version. `leads` is set if the sender expects this node to be the
    * leader for a linearizable key. In that case, the call may reject with NotLeadingError. The only other
    * reason for a rejection is that the bytes can't be decoded.
    */
   readonly executeOperation: (
     operation: Uint8Array,
     timeoutMs: number,
-    placedBy: number,
+    mapVersion: number,
     leads?: PassedOn,
     span?: Span,
     region?: string,
@@ -121,9 +121,9 @@ export function keyValueService(
         ],
       },
     ),
-    async executeOperation(bytes, timeoutMs, placedBy, leads, span, region) {
+    async executeOperation(bytes, timeoutMs, mapVersion, leads, span, region) {
       const result = await forwardedOperations.execute(Operation.decode(bytes), {
-        caller: { kind: 'node', placedBy, leads, region },
+        caller: { kind: 'node', mapVersion, leads, region },
         // Leave time for the result to reach the sender before its timeout.
         deadlineMs: env.clock.monotonicMs() + timeoutMs * 0.95,
         isRetry: false,

@@ -80,7 +80,7 @@ export type Caller =
   | {
       readonly kind: 'node';
       /** The sender's map version. */
-      readonly placedBy: number;
+      readonly mapVersion: number;
       /** Set if the sender expects this node to be the key's leader. */
       readonly leads?: PassedOn | undefined;
       /** The region of the node that the client called. */
@@ -135,7 +135,7 @@ export interface OperationDependencies extends WriteStartDependencies {
   /** Returns the reason that this node can't serve any key, if there is one. */
   readonly stuckReason?: () => string | undefined;
   /** Returns the current map version, for error details. */
-  readonly layoutVersion: () => number;
+  readonly mapVersion: () => number;
   /** Returns this node's region, or `undefined` if the cluster has no regions. */
   readonly region?: () => string | undefined;
   /** The maximum total number of members and fields in a CRDT value. */
@@ -300,7 +300,7 @@ export class OperationRun<Name extends OperationName> {
       deadlineMs,
       encodeForwarded: () => encodeOperation(this.#operation.name, this.#request),
       gate: this.#gate(),
-      forwardedUnder: caller.kind === 'client' ? undefined : caller.placedBy,
+      forwardedUnder: caller.kind === 'client' ? undefined : caller.mapVersion,
       span: this.span,
     };
   }
@@ -363,14 +363,14 @@ export class OperationRun<Name extends OperationName> {
 
   /** Converts an error to a status and records it in the metrics. */
   failed(error: unknown): ItemStatus {
-    const { tokens, layoutVersion, reportIncident, metrics } = this.node;
+    const { tokens, mapVersion, reportIncident, metrics } = this.node;
     const key = this.#key;
     const { kind } = this.#operation;
     const attempt: Attempt = {
       kind,
       hasRequestId: kind === 'write' && hasRequestId(this.#request),
       isRetry: this.how.isRetry,
-      layoutVersion: layoutVersion(),
+      mapVersion: mapVersion(),
       encodeContext:
         key === undefined ? undefined : (record) => tokens.encode(contextOf(record), key.recordKey),
     };

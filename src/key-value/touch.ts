@@ -159,7 +159,7 @@ async function replayedTouch(
   { bucket, recordKey, strength, deadlineMs, span }: WriteOperation,
   requestId: Uint8Array,
   context: CausalContext | undefined,
-  { coordination, tokens, env, metrics, layoutVersion }: OperationDependencies,
+  { coordination, tokens, env, metrics, mapVersion }: OperationDependencies,
 ): Promise<TouchResponse | 'replicate-again' | undefined> {
   const nowMs = env.clock.monotonicMs();
   const read: ReadOperation = {
@@ -191,7 +191,7 @@ async function replayedTouch(
       synced: 0,
       replayed: true,
       coordinator: current?.report.coordinator ?? '',
-      topologyEpoch: layoutVersion(),
+      topologyEpoch: mapVersion(),
       region: strength.region,
     },
   };

@@ -28,7 +28,7 @@ export function writeReportMessage(report: WriteReport): PutResponse['report'] {
     synced: report.synced,
     replayed: report.replayed,
     coordinator: report.coordinator,
-    topologyEpoch: report.layoutVersion,
+    topologyEpoch: report.mapVersion,
     region: report.achieved.region,
   };
 }

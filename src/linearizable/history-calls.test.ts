@@ -13,7 +13,7 @@ test('a map change during the read returns an error, so that the caller retries'
   const deps = { layout, store: { requests: { page } }, acceptor: { own: () => undefined } };
   const { readHistory } = historyCalls(deps as unknown as HistoryCopyDependencies);
   const call = ReadHistory.create({ key: Buffer.from('locks\0k') });
-  expect(await readHistory(call, { node: 'a', deadlineMs: 1_000, placedBy: 1 })).toMatchObject({
+  expect(await readHistory(call, { node: 'a', deadlineMs: 1_000, mapVersion: 1 })).toMatchObject({
     $case: 'error',
     value: { kind: ReplicaError_Kind.KIND_WRONG_LAYOUT, layoutVersion: 2 },
   });

@@ -30,10 +30,10 @@ export function historyCalls(deps: Dependencies): Required<Pick<PeerCallHandlers
         requests: new Uint8Array(call.requests),
         after: new Uint8Array(call.after),
       };
-      const mapNumber = deps.layout.version;
+      const mapVersion = deps.layout.version;
       const page = await reads.run(() => readPage(deps, copied));
       const { newest } = deps.layout;
-      if (newest === mapNumber) return { $case: 'historyPage', value: page };
+      if (newest === mapVersion) return { $case: 'historyPage', value: page };
       // A newer map may have made this node drop part of the history during the read.
       return replicaError(
         ReplicaError_Kind.KIND_WRONG_LAYOUT,

@@ -49,13 +49,13 @@ const timeoutMs = 10_000;
 export class HistoryCopy {
   readonly #deps: HistoryCopyDependencies;
   readonly #signal: AbortSignal;
-  readonly #mapNumber: number;
+  readonly #mapVersion: number;
   #isComplete = true;
 
   constructor(dependencies: HistoryCopyDependencies, signal: AbortSignal) {
     this.#deps = dependencies;
     this.#signal = signal;
-    this.#mapNumber = dependencies.layout.version;
+    this.#mapVersion = dependencies.layout.version;
   }
 
   /**
@@ -83,7 +83,7 @@ export class HistoryCopy {
   }
 
   get #isOver(): boolean {
-    return this.#signal.aborted || this.#deps.layout.newest !== this.#mapNumber;
+    return this.#signal.aborted || this.#deps.layout.newest !== this.#mapVersion;
   }
 
   async #copyPartition(place: KeyPartition, buckets: ReadonlySet<string>): Promise<void> {

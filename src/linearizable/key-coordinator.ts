@@ -335,7 +335,7 @@ export class KeyCoordinator implements KeyOperations {
 
   #reportOf(acked: number): KeyReport {
     const { self, layout } = this.#deps;
-    return { acked, coordinator: self, layoutVersion: layout.version };
+    return { acked, coordinator: self, mapVersion: layout.version };
   }
 
   #askLeader(

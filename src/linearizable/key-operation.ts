@@ -47,7 +47,7 @@ export interface KeyReport {
   /** The number of acceptors known to have stored the key's record. */
   readonly acked: number;
   readonly coordinator: NodeId;
-  readonly layoutVersion: number;
+  readonly mapVersion: number;
 }
 
 export type KeyResult =

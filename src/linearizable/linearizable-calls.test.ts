@@ -31,7 +31,7 @@ test.each([{ partition: 8 }, { replication: 2 ** 31 }])('rejects a prepare reque
   const records = { promise: never, response: never };
   const { askOwner } = handlers(records, false);
   const asked = { step: AskOwner_Step.STEP_PROMISE, store: 2, round: 5, leaderStore: 1, ...place };
-  const context = { node: 'n1', deadlineMs: 100, placedBy: 1 };
+  const context = { node: 'n1', deadlineMs: 100, mapVersion: 1 };
   expect(() => askOwner(AskOwner.fromJSON(asked), context)).toThrow(/a prepare request needs/);
 });
 
@@ -39,7 +39,7 @@ test('a store that abstains promises nothing', () => {
   const records = { promise: never, response: never };
   const { askOwner } = handlers(records, true);
   const asked = { step: AskOwner_Step.STEP_PROMISE, store: 2, round: 5, leaderStore: 1, leaderProcess: 1 };
-  expect(askOwner(AskOwner.fromJSON(asked), { node: 'n1', deadlineMs: 100, placedBy: 1 })).toMatchObject({
+  expect(askOwner(AskOwner.fromJSON(asked), { node: 'n1', deadlineMs: 100, mapVersion: 1 })).toMatchObject({
     value: { kind: OwnerAnswer_Kind.KIND_OTHER_STORE },
   });
 });
@@ -52,7 +52,7 @@ test('a store that abstains still serves leaderless reads, which need no promise
     askOwner(AskOwner.fromJSON({ step: AskOwner_Step.STEP_SHOW, store: 2, round }), {
       node: 'n1',
       deadlineMs: 100,
-      placedBy: 1,
+      mapVersion: 1,
     });
   expect(kindUnder(0)).toMatchObject({ value: { kind: OwnerAnswer_Kind.KIND_DONE, stamp: 7 } });
   expect(kindUnder(5)).toMatchObject({ value: { kind: OwnerAnswer_Kind.KIND_OTHER_STORE } });

@@ -45,7 +45,7 @@ export interface LinearizableCallsDependencies {
   readonly executeOperation: (
     bytes: Uint8Array,
     timeoutMs: number,
-    placedBy: number,
+    mapVersion: number,
     leads: PassedOn,
     span: Span | undefined,
   ) => Promise<Uint8Array>;
@@ -94,7 +94,7 @@ export function linearizableHandlers(deps: LinearizableCallsDependencies): Linea
       const reply = wired(outcome);
       return stored === undefined ? reply : { reply, after: stored };
     },
-    leadKey: async (call, { deadlineMs, placedBy, span }) => {
+    leadKey: async (call, { deadlineMs, mapVersion, span }) => {
       const { operation, replaces, relay } = call;
       if (operation.length === 0) {
         if (relay) return notLed({ node: keyCoordinator.relayTargetOf(placeOf(call.key)), round: 0 });
@@ -106,7 +106,7 @@ export function linearizableHandlers(deps: LinearizableCallsDependencies): Linea
       try {
         const passedOn = { replaces, relay };
         if (call.key.length === 0)
-          return led(await executeOperation(operation, timeoutMs, placedBy, passedOn, span));
+          return led(await executeOperation(operation, timeoutMs, mapVersion, passedOn, span));
         const recordKey = new Uint8Array(call.key);
         // Leave time for the result to reach the sender before its timeout.
         const scope = { bucket: bucketOf(recordKey), deadlineMs: deadlineMs - timeoutMs * 0.05, span };

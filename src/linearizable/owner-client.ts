@@ -66,7 +66,7 @@ export class OwnerClient {
   }
 
   /**
-   * Calls `done` exactly once, possibly synchronously. The timeout applies only to peers. `placedBy` is the version of the map that
+   * Calls `done` exactly once, possibly synchronously. The timeout applies only to peers. `mapVersion` is the version of the map that
    * lists the node as a replica.
    */
   ask(
@@ -74,17 +74,22 @@ export class OwnerClient {
     asked: AskedOwner,
     timeoutMs: number,
     done: Respond,
-    placedBy: number,
+    mapVersion: number,
     span?: Span,
   ): void {
-    if (node === this.#deps.self) this.#askSelf(asked, done, placedBy, span);
-    else askPeer(tracedLink(this.#deps.peers.link(node), node, span), asked, timeoutMs, done, placedBy);
+    if (node === this.#deps.self) this.#askSelf(asked, done, mapVersion, span);
+    else askPeer(tracedLink(this.#deps.peers.link(node), node, span), asked, timeoutMs, done, mapVersion);
   }
 
-  #askSelf({ key, store, query }: AskedOwner, done: Respond, placedBy: number, span: Span | undefined): void {
+  #askSelf(
+    { key, store, query }: AskedOwner,
+    done: Respond,
+    mapVersion: number,
+    span: Span | undefined,
+  ): void {
     const { records, layout } = this.#deps;
-    if (placedBy !== layout.serving || store !== this.#deps.store) {
-      done(placedBy === layout.serving ? { kind: 'other-store' } : wrongLayout);
+    if (mapVersion !== layout.serving || store !== this.#deps.store) {
+      done(mapVersion === layout.serving ? { kind: 'other-store' } : wrongLayout);
       return;
     }
     let queued: Queued<OwnerReply>;

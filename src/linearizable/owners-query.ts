@@ -118,7 +118,7 @@ export class OwnersQuery {
     );
   }
 
-  #hear(store: number, node: NodeId, response: AskedResponse, placedBy: number): void {
+  #hear(store: number, node: NodeId, response: AskedResponse, mapVersion: number): void {
     const { onRejected, onCorrupt, onOwnFailure, needs } = this.#options;
     if (response.kind === 'done' || response.kind === 'damaged' || response.kind === 'busy')
       this.#reached.push(store);
@@ -138,7 +138,7 @@ export class OwnersQuery {
         // Don't retry a tombstone removal. Under the newer map, other nodes may hold the key and could resurrect it once the
         // tombstone is gone.
         if (needs === 'remove') break;
-        this.#askAgain(store, node, placedBy);
+        this.#askAgain(store, node, mapVersion);
         return;
       case 'unanswered':
         if (node === this.#parts.self) onOwnFailure();
@@ -153,10 +153,10 @@ export class OwnersQuery {
    * Retries a request once the newer map is in effect, provided that the partition's acceptors are unchanged. A retried write has
    * the same version number as the original, so it can't be applied twice.
    */
-  #askAgain(store: number, node: NodeId, placedBy: number): void {
+  #askAgain(store: number, node: NodeId, mapVersion: number): void {
     const { layout, owners } = this.#parts;
     const { key, groups } = this.#options;
-    void layout.reached(placedBy + 1).then(() => {
+    void layout.reached(mapVersion + 1).then(() => {
       if (this.#done !== undefined && areSameGroups(groups, owners.groupsOf(key))) this.#ask(store, node);
       this.#closeOne();
     });

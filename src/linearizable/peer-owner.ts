@@ -19,10 +19,10 @@ export function askPeer(
   asked: AskedOwner,
   timeoutMs: number,
   done: (response: AskedResponse) => void,
-  placedBy: number,
+  mapVersion: number,
 ): void {
   const call = { $case: 'askOwner', value: callOf(asked) } as const;
-  link.call(call, timeoutMs, (outcome) => done(responseOf(typedOutcome('askOwner', outcome))), placedBy);
+  link.call(call, timeoutMs, (outcome) => done(responseOf(typedOutcome('askOwner', outcome))), mapVersion);
 }
 
 /** Defaults for the fields that a step does not use. */

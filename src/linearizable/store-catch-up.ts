@@ -25,7 +25,7 @@ export interface StoreCatchUpDependencies {
 
 export class StoreCatchUp {
   readonly #deps: StoreCatchUpDependencies;
-  #mapNumber = 0;
+  #mapVersion = 0;
   /** The stores that this store has synced with, by owner class and node. */
   readonly #equal = new Map<string, number | undefined>();
 
@@ -33,10 +33,10 @@ export class StoreCatchUp {
     this.#deps = dependencies;
   }
 
-  /** Records a completed anti-entropy exchange with a peer. The whole exchange must have run under map version `mapNumber`. */
-  compared(peer: NodeId, ownerClass: OwnerClass, mapNumber: number): void {
-    if (mapNumber !== this.#mapNumber) this.#equal.clear();
-    this.#mapNumber = mapNumber;
+  /** Records a completed anti-entropy exchange with a peer. The whole exchange must have run under map version `mapVersion`. */
+  compared(peer: NodeId, ownerClass: OwnerClass, mapVersion: number): void {
+    if (mapVersion !== this.#mapVersion) this.#equal.clear();
+    this.#mapVersion = mapVersion;
     this.#equal.set(`${ownerClass} ${peer}`, this.#deps.storeOf(peer));
   }
 
@@ -50,7 +50,7 @@ export class StoreCatchUp {
   get uncompared(): readonly NodeId[] {
     const { map, pairs } = this.#deps;
     const classes = this.#classes;
-    const isPresent = map().number === this.#mapNumber;
+    const isPresent = map().number === this.#mapVersion;
     const due = pairs().filter(
       ({ peer, replication: ownerClass }) =>
         classes.has(ownerClass) && !(isPresent && this.#equal.has(`${ownerClass} ${peer}`)),

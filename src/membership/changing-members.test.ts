@@ -51,7 +51,7 @@ class World {
   async start(
     id: NodeId,
     members: readonly NodeId[],
-    options: { readonly mapNumber?: number; readonly port?: number; readonly watchedMax?: number } = {},
+    options: { readonly mapVersion?: number; readonly port?: number; readonly watchedMax?: number } = {},
   ): Promise<TestNode> {
     const { env } = this;
     const { port, watchedMax = 32 } = options;
@@ -106,7 +106,7 @@ class World {
       layout.adopt({ ...layout.map, number: layout.version + 1, present });
     };
     // Adopt maps before starting, like a node that finds a later map on disk.
-    while (layout.version < (options.mapNumber ?? 1)) adopt(members);
+    while (layout.version < (options.mapVersion ?? 1)) adopt(members);
     await peers.start(handlers);
     return { peers, dialled, adopt };
   }
@@ -162,7 +162,7 @@ test('a new member is connected, monitored and served without disturbing the oth
 
   for (const node of [first, second]) node.adopt([n1, n2, n3]);
   expect(first.peers.liveness.state(n3)).toBe('suspect');
-  const third = await world.start(n3, [n1, n2, n3], { mapNumber: 2 });
+  const third = await world.start(n3, [n1, n2, n3], { mapVersion: 2 });
   world.env.advance(1_000);
   for (const node of [first, second]) {
     expect(node.peers.isUp(n3)).toBe(true);
@@ -218,7 +218,7 @@ test.each([3, 4, 5, 6, 7, 40, 900, 4_000])(
     const second = await world.start(n2, [n1, n2]);
     world.env.advance(3_000);
     first.adopt([n1, n2, n3]);
-    const third = await world.start(n3, [n1, n2, n3], { mapNumber: 2 });
+    const third = await world.start(n3, [n1, n2, n3], { mapVersion: 2 });
     world.env.advance(laterMs);
     expect(third.peers.link(n2).connected).toBe(false);
     second.adopt([n1, n2, n3]);
@@ -240,7 +240,7 @@ test('a member that has moved is reached at its new address', async () => {
   world.env.advance(3_000);
   first.dialled.length = 0;
   first.adopt([n1, n2], { n2: 7600 });
-  const moved = await world.start(n2, [n1, n2], { port: 7600, mapNumber: 2 });
+  const moved = await world.start(n2, [n1, n2], { port: 7600, mapVersion: 2 });
   world.env.advance(3_000);
   expect(world.call(first.peers.link(n2))).toEqual(responded);
   expect(world.call(moved.peers.link(n1))).toEqual(responded);
@@ -284,8 +284,8 @@ test('no live member is declared failed during membership changes when each node
   const ids = Array.from({ length: 14 }, (_, i) => nodeId(`n${i + 1}`));
   const nodes = new Map<NodeId, TestNode>();
   const failed: string[] = [];
-  const start = async (id: NodeId, members: readonly NodeId[], mapNumber: number): Promise<void> => {
-    const node = await world.start(id, members, { mapNumber, watchedMax: 4 });
+  const start = async (id: NodeId, members: readonly NodeId[], mapVersion: number): Promise<void> => {
+    const node = await world.start(id, members, { mapVersion, watchedMax: 4 });
     node.peers.liveness.onChange((change) => {
       if (change.to === 'failed') failed.push(`${id}: ${change.node} ${change.reason}`);
     });

@@ -20,7 +20,7 @@ export function memberLink(
     hello,
     clock,
     checkStore,
-    layoutVersion: () => layout.version,
+    mapVersion: () => layout.version,
     onNewerMap: () => deps.onNewerMap(peer as NodeId),
     onRejected: (reason) => log.error({ peer }, `handshake with ${peer} was rejected: ${reason}`),
     wanTrafficOf: (node) => deps.wanTrafficOf?.(node),

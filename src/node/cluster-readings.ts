@@ -14,7 +14,7 @@ export function readCluster(metrics: ClusterMetrics, parts: NodeParts): void {
 const stepNumber = { copy: 1, both: 2, tidy: 3 } as const;
 
 function readChange(metrics: ClusterMetrics, { layout, changePart }: NodeParts): void {
-  metrics.mapNumber.readWith(() => layout.version);
+  metrics.mapVersion.readWith(() => layout.version);
   metrics.changeStep.readWith(() => (layout.step === undefined ? 0 : stepNumber[layout.step]));
   metrics.changePartitionsLeft.readWith(() => {
     const { partitions, partitionsDone } = changePart.progress;

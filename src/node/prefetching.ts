@@ -57,7 +57,7 @@ export function prefetchingCalls(
       return wait.then(async (result) => {
         if (result === 'expired')
           return replicaError(ReplicaError_Kind.KIND_EXPIRED, 'the disk did not return the record in time');
-        if (context.placedBy !== layout.serving)
+        if (context.mapVersion !== layout.serving)
           throw new WrongLayoutError('the cluster map changed while the record was being read');
         return await handler(call, context);
       });

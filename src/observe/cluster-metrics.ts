@@ -55,7 +55,7 @@ export class ClusterMetrics extends MetricSet {
     'reason',
   );
 
-  readonly mapNumber = this.gauge(
+  readonly mapVersion = this.gauge(
     'kindred_cluster_map',
     'Version of the cluster map that this node uses. If nodes report different versions for more than a few seconds, one of them ' +
       'is not receiving updates.',

@@ -5,7 +5,7 @@ import { FrameWriter } from './frame-writer.ts';
 import { callBytes, envelopeBytes, messageOf, replyBytes, replyMessageOf } from './peer-calls.ts';
 
 /** Encodes an `ExchangeRequest` without a handshake. */
-export function encodeCalls(layoutVersion: number, calls: readonly ReplicaCall[], fence = 0): Uint8Array {
+export function encodeCalls(mapVersion: number, calls: readonly ReplicaCall[], fence = 0): Uint8Array {
   let capacity = envelopeBytes;
   for (const { call, trace } of calls)
     capacity += (call === undefined ? envelopeBytes : callBytes(call)) + traceBytes(trace);
@@ -29,7 +29,7 @@ export function encodeCalls(layoutVersion: number, calls: readonly ReplicaCall[]
     frame.number(1, id);
     frame.close(2, end);
   }
-  frame.number(1, layoutVersion);
+  frame.number(1, mapVersion);
   return frame.finish();
 }
 

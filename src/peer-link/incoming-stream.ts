@@ -59,7 +59,7 @@ interface ReceivedFrame {
   readonly receivedMs: number;
   /** See `PeerServerDependencies`. */
   readonly arrivedMs: number;
-  readonly placedBy: number;
+  readonly mapVersion: number;
 }
 
 export interface StreamOwner {
@@ -156,21 +156,21 @@ export class IncomingStream {
     const frame: ReceivedFrame = {
       receivedMs,
       arrivedMs: arrivedMs?.() ?? receivedMs,
-      placedBy: request.layoutVersion,
+      mapVersion: request.layoutVersion,
     };
-    const { placedBy } = frame;
+    const { mapVersion } = frame;
     for (const call of request.calls) {
       if (this.#ended) return;
       this.#counters.calls++;
-      if (placedBy === layout.serving || isUnplaced(call)) this.#start(call, frame);
-      else if (placedBy < layout.newest) this.#wrongLayout(call.id, placedBy);
+      if (mapVersion === layout.serving || isUnplaced(call)) this.#start(call, frame);
+      else if (mapVersion < layout.newest) this.#wrongLayout(call.id, mapVersion);
       else this.#startLater(call, frame);
     }
   }
 
   /** Delays a call until this node has the caller's newer map. */
   #startLater(call: ReplicaCall, frame: ReceivedFrame): void {
-    const { placedBy } = frame;
+    const { mapVersion } = frame;
     const { env, layout, onNewerMap } = this.#deps;
     const bytes = call.call === undefined ? 0 : callBytes(call.call);
     const held = this.#callBytesInFlight;
@@ -185,7 +185,7 @@ export class IncomingStream {
       );
       return;
     }
-    if (placedBy > layout.newest) onNewerMap?.(this.caller?.nodeId ?? '');
+    if (mapVersion > layout.newest) onNewerMap?.(this.caller?.nodeId ?? '');
     this.#awaitingMap++;
     this.#callBytesInFlight += bytes;
     let isOver = false;
@@ -198,12 +198,12 @@ export class IncomingStream {
       return true;
     };
     const timer = env.timers.after(call.timeoutMs, () => {
-      if (end()) this.#wrongLayout(call.id, placedBy);
+      if (end()) this.#wrongLayout(call.id, mapVersion);
     });
-    layout.reached(placedBy).then(() => {
+    layout.reached(mapVersion).then(() => {
       if (!end()) return;
-      if (placedBy === layout.serving) this.#start(call, frame);
-      else this.#wrongLayout(call.id, placedBy);
+      if (mapVersion === layout.serving) this.#start(call, frame);
+      else this.#wrongLayout(call.id, mapVersion);
     }, this.#onUnexpected);
   }
 
@@ -228,7 +228,7 @@ export class IncomingStream {
 
   #start(
     { id, timeoutMs, call, trace }: ReplicaCall,
-    { receivedMs, arrivedMs, placedBy }: ReceivedFrame,
+    { receivedMs, arrivedMs, mapVersion }: ReceivedFrame,
   ): void {
     if (call === undefined || this.#deps.handlers[call.$case] === undefined) {
       this.#reply(
@@ -277,7 +277,7 @@ export class IncomingStream {
       response = handler(call.value, {
         node,
         deadlineMs,
-        placedBy,
+        mapVersion,
         isBackground: this.#owner.isBackground,
         trace,
       });

@@ -49,7 +49,7 @@ export const linkDefaults: Required<Omit<PeerLinkOptions, keyof DialTarget | 'he
 
 export interface PeerLinkDependencies extends DialerDependencies {
   /** Returns the version of the cluster map that this node uses to route keys. */
-  readonly layoutVersion: () => number;
+  readonly mapVersion: () => number;
   /** Called whenever the peer reports a newer cluster map than this node's. */
   readonly onNewerMap?: (version: number) => void;
   /** Called when either node rejects the other's handshake, once per distinct reason. */

@@ -433,8 +433,8 @@ const failure: Message<ReplicaError> = {
 const replies: { [name: string]: Message<unknown> } = { error: failure as Message<unknown> };
 for (const { reply } of Object.values(peerCalls)) replies[reply.name] = reply as Message<unknown>;
 
-export function replicaError(kind: ReplicaError_Kind, message: string, layoutVersion = 0): ReplyBody {
-  return { $case: 'error', value: { kind, message, layoutVersion } };
+export function replicaError(kind: ReplicaError_Kind, message: string, mapVersion = 0): ReplyBody {
+  return { $case: 'error', value: { kind, message, layoutVersion: mapVersion } };
 }
 
 /** Returns a slight overestimate of a call's encoded size. */

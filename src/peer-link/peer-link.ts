@@ -96,7 +96,7 @@ export class PeerLink {
       {
         firstFrame: (hello) => {
           this.#dialedMs = this.#env.clock.monotonicMs();
-          return ExchangeRequest.encode({ layoutVersion: deps.layoutVersion(), calls: [], hello }).finish();
+          return ExchangeRequest.encode({ layoutVersion: deps.mapVersion(), calls: [], hello }).finish();
         },
         decode: (frame) => this.#decode(frame),
         check: (peer) => deps.checkStore?.(peer),
@@ -178,13 +178,13 @@ export class PeerLink {
    * in `body` must not change until `callback` runs. Without a connection, the call fails at the end of this tick, so that the
    * caller can try other replicas without waiting.
    *
-   * `placedBy` is the version of the cluster map that was used to route the call. A peer with a different map doesn't execute it.
+   * `mapVersion` is the version of the cluster map that was used to route the call. A peer with a different map doesn't execute it.
    */
   call(
     body: CallBody,
     timeoutMs: number,
     callback: (outcome: CallOutcome) => void,
-    placedBy: number = this.#deps.layoutVersion(),
+    mapVersion: number = this.#deps.mapVersion(),
     trace?: TraceContext,
   ): void {
     assert(timeoutMs >= 0, 'the timeout of a call must not be negative');
@@ -210,7 +210,7 @@ export class PeerLink {
       bytes,
       startedMs,
       deadlineMs,
-      placedBy,
+      mapVersion,
       callback,
       state: 'queued',
     };
@@ -280,7 +280,7 @@ export class PeerLink {
     while (dialer.isWritable && taken < queue.length) {
       const calls: Call[] = [];
       let frameBytes = 0;
-      let placedBy = 0;
+      let mapVersion = 0;
       for (; taken < queue.length; taken++) {
         const call = queue[taken]!;
         if (call.state !== 'queued') continue;
@@ -288,8 +288,8 @@ export class PeerLink {
         const full =
           frameBytes + call.bytes > this.#options.frameBytesMax || this.#env.rarePath('peer-frame-cut-short');
         // All calls in a frame share one map version.
-        if (calls.length > 0 && (full || call.placedBy !== placedBy)) break;
-        placedBy = call.placedBy;
+        if (calls.length > 0 && (full || call.mapVersion !== mapVersion)) break;
+        mapVersion = call.mapVersion;
         frameBytes += call.bytes;
         call.state = 'sent';
         call.timeoutMs = remainingMs(call, nowMs);
@@ -300,7 +300,7 @@ export class PeerLink {
       this.counters.callsSent += calls.length;
       this.#silence.sent(nowMs);
       this.pace.sent(nowMs);
-      const frame = encodeCalls(placedBy, calls, this.#deps.clock?.fence);
+      const frame = encodeCalls(mapVersion, calls, this.#deps.clock?.fence);
       this.#wan?.sentCalls(frame, calls);
       for (const call of calls) call.call = undefined;
       this.counters.framesSent++;
@@ -435,7 +435,7 @@ export class PeerLink {
   }
 
   #noteMapVersion(version: number): void {
-    if (version > this.#deps.layoutVersion()) this.#deps.onNewerMap?.(version);
+    if (version > this.#deps.mapVersion()) this.#deps.onNewerMap?.(version);
   }
 
   #endAll(notSent: NotSentReason, lost: LostReason): void {

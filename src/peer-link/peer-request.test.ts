@@ -9,7 +9,7 @@ const toldMap: CallOutcome = { kind: 'reply', reply: { $case: 'toldMap', value: 
 
 test('a request passes its call, timeout and map version to the link, and resolves to the reply', async () => {
   const call = vi.fn<PeerLink['call']>((_body, _timeoutMs, callback) => callback(toldMap));
-  const outcome = await request({ call }, 'tellMap', { map: 'ours' }, { timeoutMs: 250, placedBy: 7 });
+  const outcome = await request({ call }, 'tellMap', { map: 'ours' }, { timeoutMs: 250, mapVersion: 7 });
   expect(outcome).toEqual({ kind: 'reply', value: { map: 'theirs' } });
   expect(call.mock.calls).toEqual([
     [{ $case: 'tellMap', value: { map: 'ours' } }, 250, expect.any(Function), 7],

@@ -17,17 +17,17 @@ export type RequestOutcome<Name extends CallName> =
   | { readonly kind: 'reply'; readonly value: ReplyTo<Name> }
   | RequestFailure;
 
-/** Sends one call, and never rejects. `link` is `undefined` for a node that isn't a member. See `PeerLink.call` for `placedBy`. */
+/** Sends one call, and never rejects. `link` is `undefined` for a node that isn't a member. See `PeerLink.call` for `mapVersion`. */
 export function request<Name extends CallName>(
   link: Pick<PeerLink, 'call'> | undefined,
   name: Name,
   value: CallOf<Name>,
-  { timeoutMs, placedBy }: { readonly timeoutMs: number; readonly placedBy?: number | undefined },
+  { timeoutMs, mapVersion }: { readonly timeoutMs: number; readonly mapVersion?: number | undefined },
 ): Promise<RequestOutcome<Name>> {
   return new Promise((resolve) => {
     if (link === undefined) return resolve({ kind: 'not-sent', reason: 'not-connected' });
     const body = { $case: name, value } as CallBody;
-    link.call(body, timeoutMs, (outcome) => resolve(typedOutcome(name, outcome)), placedBy);
+    link.call(body, timeoutMs, (outcome) => resolve(typedOutcome(name, outcome)), mapVersion);
   });
 }
 

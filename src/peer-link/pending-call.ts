@@ -16,7 +16,7 @@ export interface Call {
   readonly startedMs: number;
   deadlineMs: number;
   /** The version of the cluster map that was used to route the call. */
-  readonly placedBy: number;
+  readonly mapVersion: number;
   readonly callback: (outcome: CallOutcome) => void;
   state: 'queued' | 'sent' | 'ended';
 }

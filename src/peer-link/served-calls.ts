@@ -15,7 +15,7 @@ export interface CallContext {
   /**
    * The version of the cluster map that the caller used to route the call. This node was using the same map when the call started.
    */
-  readonly placedBy: number;
+  readonly mapVersion: number;
   /** True if the call arrived on the background channel, so that no client is waiting for it. */
   readonly isBackground?: boolean;
   /** The caller's span, if its request is sampled. */

@@ -14,7 +14,7 @@ type Link = Pick<PeerLink, 'call'>;
 export function tracedLink(link: Link, node: string, parent: Span | undefined): Link {
   if (parent === undefined) return link;
   return {
-    call(body, timeoutMs, callback, placedBy) {
+    call(body, timeoutMs, callback, mapVersion) {
       const name = spanNameOf(body);
       const span = parent.child(name, { kind: 'client' });
       span.set({ 'rpc.system.name': 'kindred', 'rpc.method': name, 'kindred.peer': node });
@@ -23,7 +23,7 @@ export function tracedLink(link: Link, node: string, parent: Span | undefined): 
         span.end(errorOfOutcome(outcome));
         callback(outcome);
       };
-      link.call(body, timeoutMs, responded, placedBy, span.context());
+      link.call(body, timeoutMs, responded, mapVersion, span.context());
     },
   };
 }

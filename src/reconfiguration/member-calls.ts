@@ -43,7 +43,7 @@ export function memberRequests(
   return async (node, name, value) => {
     if (node !== self) return await request(peers.link(node), name, value, { timeoutMs: memberTimeoutMs });
     const handler = handlers[name] as PeerCallHandler<typeof value>;
-    const caller = { node, deadlineMs: clock.monotonicMs() + memberTimeoutMs, placedBy: 0 };
+    const caller = { node, deadlineMs: clock.monotonicMs() + memberTimeoutMs, mapVersion: 0 };
     return typedOutcome(name, { kind: 'reply', reply: await handler(value, caller) });
   };
 }

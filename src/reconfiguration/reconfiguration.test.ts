@@ -35,7 +35,7 @@ test('a waiting node joins in four maps, and every store then locks out earlier 
   const { change: seen } = await cluster.outcomeOf(
     cluster.member('n2').reconfiguration.administration.status(),
   );
-  expect(seen).toMatchObject({ state: 'done', mapNumber: 5 });
+  expect(seen).toMatchObject({ state: 'done', mapVersion: 5 });
 });
 
 test('other members adopt a new map while the proposer is still storing it', async () => {
@@ -75,7 +75,7 @@ test('all members compute the same plan ID and can apply a plan from another mem
   await cluster.join('n4');
   const [one, other] = ['n1', 'n3'].map((id) => cluster.member(id).reconfiguration.administration);
   const plan = await one?.plan({ add: [n4] });
-  expect(plan).toMatchObject({ kind: 'planned', id: expect.stringMatching(/^[0-9a-f]{6}$/), mapNumber: 1 });
+  expect(plan).toMatchObject({ kind: 'planned', id: expect.stringMatching(/^[0-9a-f]{6}$/), mapVersion: 1 });
   expect(await other?.plan({ add: [n4] })).toEqual(plan);
   const id = plan?.kind === 'planned' ? plan.id : '';
   expect(await cluster.outcomeOf(other?.apply(id) as Promise<unknown>)).toMatchObject({ kind: 'decided' });

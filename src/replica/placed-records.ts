@@ -178,7 +178,7 @@ export function replicaCalls(records: PlacedRecords): Pick<PeerCallHandlers, 're
       }
     },
 
-    merge: (call, { placedBy }) => {
+    merge: (call, { mapVersion }) => {
       const restoreCorrupt = call.origin === Origin.ORIGIN_RESTORE;
       if (
         call.origin === Origin.ORIGIN_HINT &&
@@ -189,7 +189,7 @@ export function replicaCalls(records: PlacedRecords): Pick<PeerCallHandlers, 're
       }
       const { sync, origin } = call;
       const unread = origin === Origin.ORIGIN_HINT || origin === Origin.ORIGIN_ANTI_ENTROPY;
-      const queued = records.queueMerge(call.key, call.record, { sync, restoreCorrupt, placedBy, unread });
+      const queued = records.queueMerge(call.key, call.record, { sync, restoreCorrupt, mapVersion, unread });
       return queued instanceof Promise
         ? queued.then((later) => responseToMerge(call, later))
         : responseToMerge(call, queued);

@@ -87,7 +87,7 @@ export interface MergeOptions {
   readonly unread?: boolean;
   /** True if this replica is known to have no record for the key. */
   readonly isNew?: boolean;
-  readonly placedBy?: number;
+  readonly mapVersion?: number;
 }
 
 export type MergedRecord =
@@ -279,7 +279,7 @@ export class Replica {
    * corruption occurred. The lost dots are never reused, because this replica starts a new epoch for the key. An ordinary write may
    * lack versions that this replica acknowledged, so letting it replace the record could break quorum intersection.
    *
-   * `placedBy` is the version of the map that the caller used to route the record, and must be the current version. Rejects with
+   * `mapVersion` is the version of the map that the caller used to route the record, and must be the current version. Rejects with
    * WrongLayoutError if the map changes before the record is queued. See `PendingRecords.write` for `unread`.
    */
   queueMerge(
@@ -311,9 +311,9 @@ export class Replica {
     options: MergeOptions,
   ): Promise<Queued<MergedRecord>> {
     const { identity, serving } = this.#deps;
-    const { placedBy } = options;
+    const { mapVersion } = options;
     while (identity.epochsLeft <= 0) await identity.ensureEpochs();
-    if (placedBy !== undefined && placedBy !== serving())
+    if (mapVersion !== undefined && mapVersion !== serving())
       throw new WrongLayoutError('the cluster map changed while the record was waiting to be merged');
     return this.#merge(key, bytes, incoming, { ...options, isNew: false });
   }

@@ -92,5 +92,5 @@ function scannedOwners(
           { owners: layout.ownersOf(ownerClass, partition).groups, regionOf, region },
           'read',
         ).groups;
-  return { ownerClass, groups, layoutVersion: layout.version };
+  return { ownerClass, groups, mapVersion: layout.version };
 }

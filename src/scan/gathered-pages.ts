@@ -4,7 +4,7 @@ import type { PageClient, PageRequest, PageResponse, PagesClient } from './parti
 
 interface WantedPage {
   readonly request: PageRequest;
-  readonly placedBy: number;
+  readonly mapVersion: number;
   readonly answered: (response: PageResponse) => void;
   readonly failed: (error: unknown) => void;
 }
@@ -17,9 +17,9 @@ export class GatheredPages implements PageClient {
     this.#replica = replica;
   }
 
-  read(request: PageRequest, placedBy: number): Promise<PageResponse> {
+  read(request: PageRequest, mapVersion: number): Promise<PageResponse> {
     return new Promise((responded, failed) => {
-      this.#wanted.push({ request, placedBy, answered: responded, failed });
+      this.#wanted.push({ request, mapVersion, answered: responded, failed });
       if (this.#wanted.length === 1) queueMicrotask(() => this.#askAll());
     });
   }
@@ -49,10 +49,10 @@ export class GatheredPages implements PageClient {
   }
 
   async #askOnce(wanted: readonly WantedPage[]): Promise<void> {
-    const [{ request, placedBy }] = wanted as [WantedPage];
+    const [{ request, mapVersion }] = wanted as [WantedPage];
     const { partition: _, ...alike } = request;
     const partitions = wanted.map((page) => page.request.partition);
-    const response = await this.#replica.read({ ...alike, partitions }, placedBy);
+    const response = await this.#replica.read({ ...alike, partitions }, mapVersion);
     if (response.kind === 'failed') {
       // After a storage error, retry each partition separately. An unreadable block in one partition must not
       // make this replica fail for the others.
@@ -75,7 +75,7 @@ export class GatheredPages implements PageClient {
 function mayJoin(first: WantedPage, last: WantedPage, next: WantedPage): boolean {
   const [one, other] = [first.request, next.request];
   return (
-    first.placedBy === next.placedBy &&
+    first.mapVersion === next.mapVersion &&
     one.ownerClass === other.ownerClass &&
     one.range === other.range &&
     one.content === other.content &&

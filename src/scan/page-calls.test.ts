@@ -35,7 +35,7 @@ test('does not report a partition as empty if it is transferred while its reques
   const own = replica.read({ ...what, partitions: [partitionId(1)], range }, 1);
   const { scanPartition } = pageCalls(pages, layout);
   const call = ScanPartition.create({ ...range, recordsMax: 9 });
-  const ofPeer = scanPartition(call, { node: 'n2', placedBy: 1, deadlineMs: 9_000 });
+  const ofPeer = scanPartition(call, { node: 'n2', mapVersion: 1, deadlineMs: 9_000 });
   layout.serving = 2;
   turn.resolve();
   await expect(ofPeer).rejects.toThrow(WrongLayoutError);
@@ -52,8 +52,8 @@ test('a scan that needs a replica on release 0.1.0 reports which node to upgrade
     {
       env: { ...env, timers: { ...timers, after: (_ms, run) => timers.after(0, run) } },
       clientOf: () => ({
-        read: (request, placedBy) =>
-          peer.read({ ...request, partitions: [request.partition] }, placedBy) as Promise<FailedPage>,
+        read: (request, mapVersion) =>
+          peer.read({ ...request, partitions: [request.partition] }, mapVersion) as Promise<FailedPage>,
       }),
       nearest: (nodes) => nodes,
       layout: { reached: async () => {} },
@@ -63,7 +63,7 @@ test('a scan that needs a replica on release 0.1.0 reports which node to upgrade
       ownersOf: () => ({
         ownerClass: stableOwnerClass(1),
         groups: [{ nodes: [nodeId('n2')], responses: 1 }],
-        layoutVersion: 1,
+        mapVersion: 1,
       }),
       records: false,
       withDeleted: false,

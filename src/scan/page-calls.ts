@@ -44,7 +44,7 @@ export type PageCalls = Required<Pick<PeerCallHandlers, 'scanPartition'>>;
 
 export function pageCalls(pages: PartitionPages, layout: Pick<ClusterLayout, 'serving'>): PageCalls {
   return {
-    scanPartition: async (call, { deadlineMs, placedBy }) => {
+    scanPartition: async (call, { deadlineMs, mapVersion }) => {
       const { replication, partition, further, from, to, withDeleted, recordsMax, reverse } = call;
       const partitions = [partition, ...further] as PartitionId[];
       if (partitions.some((each, at) => each <= (partitions[at - 1] ?? -1)))
@@ -73,7 +73,7 @@ export function pageCalls(pages: PartitionPages, layout: Pick<ClusterLayout, 'se
         return replicaError(ReplicaError_Kind.KIND_EXPIRED, error.message);
       }
       // If the cluster map has changed, this node may have dropped the partitions before the read.
-      if (placedBy !== layout.serving)
+      if (mapVersion !== layout.serving)
         throw new WrongLayoutError('the cluster map changed while the page request was queued');
       const [first, ...rest] = read.map((page) => messageOf(page, reverse)) as [ScannedPartition];
       return { $case: 'scannedPartition', value: { ...first, further: rest } };
@@ -110,13 +110,13 @@ export class OwnPages implements PagesClient {
     this.#layout = layout;
   }
 
-  async read(request: PagesRequest, placedBy: number): Promise<PagesResponse> {
-    if (placedBy !== this.#layout.serving) return failed('wrong-layout');
+  async read(request: PagesRequest, mapVersion: number): Promise<PagesResponse> {
+    if (mapVersion !== this.#layout.serving) return failed('wrong-layout');
     if (this.#pages.isSyncing(request.ownerClass)) return failed('syncing');
     try {
       const pages = await this.#pages.read(request);
       // If the cluster map has changed, this node may have dropped the partitions before the read.
-      return placedBy === this.#layout.serving ? { kind: 'pages', pages } : failed('wrong-layout');
+      return mapVersion === this.#layout.serving ? { kind: 'pages', pages } : failed('wrong-layout');
     } catch (error) {
       if (error instanceof EngineError) return failed('storage-failed');
       throw error;
@@ -131,8 +131,8 @@ export class PeerPages implements PagesClient {
     this.#link = link;
   }
 
-  async read(request: PagesRequest, placedBy: number): Promise<PagesResponse> {
-    const reply = await this.#ask(request, placedBy);
+  async read(request: PagesRequest, mapVersion: number): Promise<PagesResponse> {
+    const reply = await this.#ask(request, mapVersion);
     // Release 0.1.0 doesn't support scans. It is the only release whose handshake omits the newest storage format.
     if ('kind' in reply) return { ...reply, isUnsupported: this.#link.peer?.newestStorageFormat === 0 };
     const { range, recordsMax } = request;
@@ -142,11 +142,11 @@ export class PeerPages implements PagesClient {
     const first = responseOf(reply, { ...request, range: ascending });
     if (first.kind === 'failed') return first;
     const rest = (after: Uint8Array): Promise<PagesResponse> =>
-      this.read({ ...request, range: rangeAfter(ascending, after) }, placedBy);
+      this.read({ ...request, range: rangeAfter(ascending, after) }, mapVersion);
     return await reversedPage(first.pages[0] as PartitionPage, rest, recordsMax);
   }
 
-  async #ask(wanted: PagesRequest, placedBy: number): Promise<ScannedPartition | FailedPage> {
+  async #ask(wanted: PagesRequest, mapVersion: number): Promise<ScannedPartition | FailedPage> {
     const { ownerClass, partitions, range, content, withDeleted, recordsMax } = wanted;
     const [partition, ...further] = partitions as [PartitionId];
     const value = {
@@ -161,7 +161,7 @@ export class PeerPages implements PagesClient {
       reverse: range?.reverse === true,
     };
     const store = this.#link.peer?.replicaId;
-    const outcome = await request(this.#link, 'scanPartition', value, { timeoutMs, placedBy });
+    const outcome = await request(this.#link, 'scanPartition', value, { timeoutMs, mapVersion });
     // If the node's store was replaced during the call, it is no longer the replica that the scan chose.
     if (this.#link.peer?.replicaId !== store) return failed('lost');
     if (outcome.kind === 'reply') return outcome.value;

@@ -155,7 +155,7 @@ test('limits concurrent reads, and skips a request whose deadline has passed', a
   });
   const { scanPartition } = pageCalls(pages, { serving: 1 });
   const call = ScanPartition.create({ from: Uint8Array.of(0), to: Uint8Array.of(255), recordsMax: 9 });
-  const context = { node: 'n2', placedBy: 1 };
+  const context = { node: 'n2', mapVersion: 1 };
   const responses = Array.from({ length: 6 }, (_, at) =>
     scanPartition(call, { ...context, deadlineMs: at === 4 ? 1_000 : 9_000 }),
   );

@@ -60,16 +60,16 @@ export interface FailedPage {
   readonly isUnsupported?: boolean;
 }
 
-/** Reads pages from a replica. `placedBy` is the version of the cluster map that the caller used to choose the replica. */
+/** Reads pages from a replica. `mapVersion` is the version of the cluster map that the caller used to choose the replica. */
 export interface PageClient {
-  read(request: PageRequest, placedBy: number): Promise<PageResponse>;
+  read(request: PageRequest, mapVersion: number): Promise<PageResponse>;
 }
 
 /** One page per requested partition, in order. A successful response may omit trailing partitions, but has at least one page. */
 export type PagesResponse = { readonly kind: 'pages'; readonly pages: readonly PartitionPage[] } | FailedPage;
 
 export interface PagesClient {
-  read(request: PagesRequest, placedBy: number): Promise<PagesResponse>;
+  read(request: PagesRequest, mapVersion: number): Promise<PagesResponse>;
 }
 
 export interface PartitionPagesDependencies {

@@ -79,7 +79,7 @@ async function scan(scenario: Scenario): Promise<{ keys: number[]; batches: numb
       throttle: unthrottled,
     },
     {
-      ownersOf: () => ({ ownerClass: stableOwnerClass(3), groups: [{ nodes, responses }], layoutVersion: 1 }),
+      ownersOf: () => ({ ownerClass: stableOwnerClass(3), groups: [{ nodes, responses }], mapVersion: 1 }),
       range: { from: Uint8Array.of(0), to: Uint8Array.of(255), reverse },
       from: scanStart,
       records: false,

@@ -35,7 +35,7 @@ import type {
 export interface ScannedOwners {
   readonly ownerClass: OwnerClass;
   readonly groups: readonly ResponseGroup[];
-  readonly layoutVersion: number;
+  readonly mapVersion: number;
 }
 
 export interface PartitionScanDependencies {
@@ -184,7 +184,7 @@ export class PartitionScan<Read> {
   }
 
   async #ask(
-    { ownerClass, layoutVersion }: ScannedOwners,
+    { ownerClass, mapVersion }: ScannedOwners,
     replicas: Replicas,
     what: (at: number) => Pick<PageRequest, 'range' | 'content' | 'withDeleted'>,
   ): Promise<readonly [PartitionPage, ...PartitionPage[]] | 'failed' | 'other-map'> {
@@ -193,7 +193,7 @@ export class PartitionScan<Read> {
       replicas.map((replica, at) =>
         this.#deps
           .clientOf(replica)
-          .read({ ownerClass, partition: this.#partition, recordsMax, ...what(at) }, layoutVersion),
+          .read({ ownerClass, partition: this.#partition, recordsMax, ...what(at) }, mapVersion),
       ),
     );
     const pages: PartitionPage[] = [];
@@ -250,13 +250,10 @@ export class PartitionScan<Read> {
     return { found: found.filter((key) => key !== undefined), through, bytes: bytesOf(first) };
   }
 
-  async #newerMap({ layoutVersion }: ScannedOwners): Promise<void> {
+  async #newerMap({ mapVersion }: ScannedOwners): Promise<void> {
     // Wait for the next cluster map, with a timeout. The map may never arrive, because this node may already be up to date or the
     // peer may have reverted to its old map.
-    await Promise.race([
-      this.#deps.layout.reached(layoutVersion + 1),
-      sleep(this.#deps.env.timers, newMapMs),
-    ]);
+    await Promise.race([this.#deps.layout.reached(mapVersion + 1), sleep(this.#deps.env.timers, newMapMs)]);
   }
 
   #failure({ groups }: ScannedOwners): OperationError {

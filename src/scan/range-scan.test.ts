@@ -33,7 +33,7 @@ function scanOf(bytesOf: (partition: number) => number): {
     ownersOf: () => ({
       ownerClass: stableOwnerClass(1),
       groups: [{ nodes: [replica], responses: 1 }],
-      layoutVersion: 1,
+      mapVersion: 1,
     }),
     range: { from: Uint8Array.of(0), to: Uint8Array.of(255, 255) },
     from: scanStart,

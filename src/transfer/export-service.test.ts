@@ -84,7 +84,7 @@ test('an import buffers no pieces for a caller that may not import', async () =>
     grants: () => [{ verbs: ['read'], bucket: '*', prefix: '' }],
     describe: () => ({ identity: 'reader' }),
   } as unknown as CallerRights;
-  const dependencies = { ...ofNothing, layoutVersion: () => 1 } as unknown as Dependencies;
+  const dependencies = { ...ofNothing, mapVersion: () => 1 } as unknown as Dependencies;
   const port = await startClientPort({
     access: { verify: () => undefined, rightsOf: () => rights },
     services: [exportService(dependencies, {} as Options)],
@@ -103,7 +103,7 @@ test('the pieces of unfinished records count toward admission control until thei
   const dependencies = {
     ...ofNothing,
     admission,
-    layoutVersion: () => 1,
+    mapVersion: () => 1,
     peerMessageBytesMax: () => 100_000,
   };
   const open = () => {
@@ -145,7 +145,7 @@ test('an import that a quota rejects does not raise the storage format', async (
     dataTypes: format,
     groups: format,
     storedBytes: { isFull: () => true },
-    layoutVersion: () => 1,
+    mapVersion: () => 1,
     peerMessageBytesMax: () => 100_000,
     reportIncident: () => '',
   } as unknown as Dependencies;

@@ -232,7 +232,7 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
 
   /** Imports one record. Never rejects: a failure is returned as a status. */
   async #importOne(record: ExportedRecord, field: string): Promise<ImportResult | 'kept' | ItemStatus> {
-    const { env, metrics, reportIncident, layoutVersion } = this.#deps;
+    const { env, metrics, reportIncident, mapVersion } = this.#deps;
     const startedMs = env.clock.monotonicMs();
     const bucketName = record.key?.bucket || 'default';
     const ended = (known: string, status?: ItemStatus): void => {
@@ -246,7 +246,7 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
       ended(bucketName);
       return result;
     } catch (error) {
-      const reported: Attempt = { ...attempt, layoutVersion: layoutVersion() };
+      const reported: Attempt = { ...attempt, mapVersion: mapVersion() };
       const status = itemStatusOfError(withPath(error, field), reported, reportIncident);
       ended(this.#deps.buckets.has(bucketName) ? bucketName : '', status);
       return status;
@@ -294,7 +294,7 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
 
   #fail(failure: Failure): void {
     this.#end('failed');
-    this.#call.fail(itemStatusOf(failure, { ...attempt, layoutVersion: this.#deps.layoutVersion() }));
+    this.#call.fail(itemStatusOf(failure, { ...attempt, mapVersion: this.#deps.mapVersion() }));
   }
 }
 

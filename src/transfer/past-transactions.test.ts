@@ -27,7 +27,7 @@ test.each([
       }),
     );
   });
-  const owners = { ownerClass: stableOwnerClass(2), groups: [{ nodes, responses: 2 }], layoutVersion: 1 };
+  const owners = { ownerClass: stableOwnerClass(2), groups: [{ nodes, responses: 2 }], mapVersion: 1 };
   const scanBucket: ScanBucket = (_bucket, _strength, options) =>
     scanRange(
       {

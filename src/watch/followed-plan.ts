@@ -113,8 +113,8 @@ export class FollowedPlans {
    * Returns true if the bucket was deleted after this map version. The watch must then report a gap, because the change log doesn't
    * record the deletion of a bucket.
    */
-  #wasDeletedAfter(mapNumber: number): boolean {
-    return this.#deps.layout.deletedBy(this.bucket) > mapNumber;
+  #wasDeletedAfter(mapVersion: number): boolean {
+    return this.#deps.layout.deletedBy(this.bucket) > mapVersion;
   }
 
   get #partitions(): readonly PartitionId[] {

@@ -48,7 +48,7 @@ test('an unrepairable key delays a watch, and then only its partition is skipped
     flush: nothing,
     compare: async () => ({
       kind: 'equal',
-      mapNumber: 1,
+      mapVersion: 1,
       place: { log: 7, position: 3 },
       left: new Set([partitionId(1)]),
     }),
@@ -155,7 +155,7 @@ function regionalSync(stalled: string) {
       compared.push(node);
       return stalled.includes(node)
         ? new Promise(() => {})
-        : Promise.resolve({ kind: 'equal', mapNumber: 1, place: undefined });
+        : Promise.resolve({ kind: 'equal', mapVersion: 1, place: undefined });
     },
     log: silentLogger(),
   });

@@ -44,7 +44,7 @@ export interface SettledChangesDependencies {
 /** A successful anti-entropy exchange. */
 export interface EqualReplicas {
   readonly kind: 'equal';
-  readonly mapNumber: number;
+  readonly mapVersion: number;
   /** See `ComparedReplica`. */
   readonly place: ComparedReplica['place'];
   /** Partitions with keys that cannot be repaired. */
@@ -202,7 +202,7 @@ export class SettledChanges {
     keys: readonly Uint8Array[] | undefined,
   ): Promise<EqualReplicas | undefined> {
     const outcome = await this.#deps.compare(node, ownerClass, keys);
-    return outcome.kind === 'equal' && outcome.mapNumber === this.#deps.layout.version ? outcome : undefined;
+    return outcome.kind === 'equal' && outcome.mapVersion === this.#deps.layout.version ? outcome : undefined;
   }
 
   #isEnough(ownerClass: OwnerClass, node: NodeId, { left }: EqualReplicas): boolean {

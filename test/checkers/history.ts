@@ -75,7 +75,7 @@ export type WriteOutcomeSeen =
       readonly replayed: boolean;
       readonly coordinator: string;
       /** The version of the cluster map that placed the key, if reported. */
-      readonly mapNumber?: number | undefined;
+      readonly mapVersion?: number | undefined;
     }
   /** The server reported that the write was definitely not applied. */
   | { readonly kind: 'not-applied'; readonly code: number; readonly reason: number; readonly message: string }
@@ -116,7 +116,7 @@ export type ReadOutcomeSeen =
       readonly agreed: number;
       readonly repaired: boolean;
       readonly coordinator: string;
-      readonly mapNumber?: number | undefined;
+      readonly mapVersion?: number | undefined;
     }
   | {
       readonly kind: 'failed';

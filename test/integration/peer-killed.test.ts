@@ -47,7 +47,7 @@ function watch(port: number): { link: PeerLink; liveness: AccrualLiveness } {
   });
   const address = { host: '127.0.0.1', port };
   const liveness = new AccrualLiveness({ env }, { self: 'n1', peers: ['n2'] });
-  const link = new PeerLink({ network, env, hello, layoutVersion: () => 1 }, { peer: 'n2', address });
+  const link = new PeerLink({ network, env, hello, mapVersion: () => 1 }, { peer: 'n2', address });
   link.onStateChange((state) => {
     if (state.kind === 'connected') liveness.channelOpened('n2', 'data');
     else liveness.channelBroken('n2', 'data', state.message);

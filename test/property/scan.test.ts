@@ -85,7 +85,7 @@ test('a scan returns majority-held values once and in order despite interruption
               ownersOf: () => ({
                 ownerClass: stableOwnerClass(3),
                 groups: [{ nodes: primaries, responses: 2 }],
-                layoutVersion: 1,
+                mapVersion: 1,
               }),
               range,
               from,

@@ -88,13 +88,13 @@ export class RegionMonitors {
     while (!this.#isStopped) {
       await this.#pause(lagCheckMs);
       const askedMs = time.nowMs;
-      const mapNumber = cluster.maps.number;
+      const mapVersion = cluster.maps.number;
       const result = await members.find((member) => member.node === node)?.topology(callOptions);
       // The report is about the keys that the node has in its own map.
       if (
         result?.kind !== 'answered' ||
-        result.response.topology?.epoch !== mapNumber ||
-        mapNumber !== cluster.maps.number
+        result.response.topology?.epoch !== mapVersion ||
+        mapVersion !== cluster.maps.number
       )
         continue;
       const lagsMs = new Map(

@@ -83,7 +83,7 @@ test('records a response with its decoded context', () => {
     synced: 2,
     replayed: true,
     coordinator: 'n2',
-    mapNumber: 1,
+    mapVersion: 1,
   });
   expect(history.underWay).toBe(0);
   expect(trace.map(({ atMicros, text, attempt }) => ({ atMicros, text, attempt }))).toEqual([
@@ -141,7 +141,7 @@ test('records the values, deletions and expiry times of a read', () => {
     answered: 2,
     agreed: 1,
     repaired: true,
-    mapNumber: 1,
+    mapVersion: 1,
     coordinator: 'n1',
   });
 });

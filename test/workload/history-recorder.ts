@@ -227,7 +227,7 @@ export class HistoryRecorder {
       hinted: report?.hinted ?? 0,
       replayed: report?.replayed ?? false,
       coordinator: report?.coordinator ?? '',
-      mapNumber: report?.topologyEpoch,
+      mapVersion: report?.topologyEpoch,
     };
     if (this.#trace !== undefined) {
       const made = dot ?? (report === undefined ? 'nothing to touch' : 'a version with an unknown dot');
@@ -265,7 +265,7 @@ export class HistoryRecorder {
       agreed: report.replicasAgreed,
       repaired: report.repairStarted,
       coordinator: report.coordinator,
-      mapNumber: report.topologyEpoch,
+      mapVersion: report.topologyEpoch,
     };
     if (this.#trace !== undefined) {
       const values = attempt.outcome.versions.map(({ value }) => value ?? 'deleted');

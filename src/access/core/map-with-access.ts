@@ -14,10 +14,10 @@ export function mapWithAccess(
   map: ClusterMap,
   changes: readonly AccessChange[],
   keepsAdministering: (policy: AccessPolicy) => boolean,
-  ifMapNumber?: number,
+  ifMapVersion?: number,
 ): BucketChange {
-  if (ifMapNumber !== undefined && ifMapNumber !== map.number) {
-    const reason = `the cluster map has changed from version ${ifMapNumber} to ${map.number} since the permissions were read: try again`;
+  if (ifMapVersion !== undefined && ifMapVersion !== map.number) {
+    const reason = `the cluster map has changed from version ${ifMapVersion} to ${map.number} since the permissions were read: try again`;
     return { kind: 'refused', cause: 'state', reason };
   }
   const changed = changeAccess(map.access, changes);

@@ -62,7 +62,7 @@ test('adding a node: status lists it, plan shows what moves, and apply starts th
   administration.progress = new Map([
     ['n4', ChangeProgress.create({ partitions: 48, partitionsDone: 12, records: 5, bytes: 31_400_000 })],
   ]);
-  administration.change = { state: 'running', mapNumber: 2, durationMs: 60_000 };
+  administration.change = { state: 'running', mapVersion: 2, durationMs: 60_000 };
   administration.waitsFor = ['n3 is down: start it'];
   const during = await run('status');
   expect(during.out).toContain('map 2: copying, 25%, 31 MB, 3m left; n3 is down: start it\n');

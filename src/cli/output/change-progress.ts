@@ -14,13 +14,13 @@ const silenceMsMax = 60_000;
 const watchOptions: WatchOptions = { lookMs: pollMs, silenceMsMax };
 
 /** Reports that a change has started, and how to follow it. */
-export function tellMap(run: CommandRun, mapNumber: number, what: string): void {
-  run.print({ mapNumber }, `map version ${mapNumber}: ${what}\n`);
+export function tellMap(run: CommandRun, mapVersion: number, what: string): void {
+  run.print({ mapNumber: mapVersion }, `map version ${mapVersion}: ${what}\n`);
   run.note(`To follow the progress: ${clusterCommand(run.flags, 'cluster', 'status', '--watch')}`);
 }
 
 /** Shows progress until the change finishes. On a terminal, it redraws a single line. Otherwise, it prints one line per step. */
-export async function watchToEnd(run: CommandRun, mapNumber: number): Promise<number> {
+export async function watchToEnd(run: CommandRun, mapVersion: number): Promise<number> {
   const { client, flags, terminal } = run;
   let shown = '';
   const show = (now: ClusterStatus): void => {
@@ -35,7 +35,7 @@ export async function watchToEnd(run: CommandRun, mapNumber: number): Promise<nu
   };
   const command = clusterCommand(flags, 'cluster', 'status', '--watch');
   run.explainInterrupt(`\nThe change continues in the background. To follow the progress: ${command}\n`);
-  const status = await watchChange(client, mapNumber, watchOptions, show);
+  const status = await watchChange(client, mapVersion, watchOptions, show);
   if (terminal.errIsTerminal && flags.json !== true) redrawLine(terminal, '');
   run.print(clusterStatusJson(status), `${endText(status)}\n`);
   return status.change?.state === ClusterChange_State.STATE_ABORTED ? CLIENT_EXIT.failed : CLIENT_EXIT.ok;

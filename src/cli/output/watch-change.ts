@@ -23,12 +23,12 @@ export async function askClusterStatus(client: ClusterClient): Promise<ClusterSt
 }
 
 /**
- * Calls `show` with each status until a node at map version `mapNumber` or later reports no change in progress. Returns the final
+ * Calls `show` with each status until a node at map version `mapVersion` or later reports no change in progress. Returns the final
  * status. Throws CallFailure.
  */
 export async function watchChange(
   client: ClusterClient,
-  mapNumber: number,
+  mapVersion: number,
   { lookMs: pollMs, silenceMsMax }: WatchOptions,
   show: (status: ClusterStatus) => void,
 ): Promise<ClusterStatus> {
@@ -38,7 +38,7 @@ export async function watchChange(
       const status = await askClusterStatus(client);
       respondedMs = performance.now();
       // The responding node may not have the latest map yet.
-      if (status.mapNumber >= mapNumber && !isUnderWay(status)) return status;
+      if (status.mapNumber >= mapVersion && !isUnderWay(status)) return status;
       show(status);
     } catch (error) {
       if (!(error instanceof CallFailure) || performance.now() - respondedMs > silenceMsMax) throw error;

@@ -42,7 +42,7 @@ beforeAll(async () => {
     keyOperations: {
       execute: async ({ request }) => {
         asked.push(request);
-        const report = { acked: 1, coordinator: nodeId('n1'), layoutVersion: 1 };
+        const report = { acked: 1, coordinator: nodeId('n1'), mapVersion: 1 };
         return { kind: 'unchanged', state: absentSince(7), report };
       },
     },

@@ -39,7 +39,7 @@ function shown(stamp: number): KeyResult {
   const mark = { id: digest64(requestId), body: 1 };
   const { requests } = withRequest(new Uint8Array(), mark, stamp, 32);
   const state: LinearizableRecord = { ...absentSince(0), stamp: 90, revision: 90, requests };
-  return { kind: 'unchanged', state, report: { acked: 2, coordinator: nodeId('n1'), layoutVersion: 1 } };
+  return { kind: 'unchanged', state, report: { acked: 2, coordinator: nodeId('n1'), mapVersion: 1 } };
 }
 
 test('takes the outcome from a record that is at least as new as the read of the leader', async () => {

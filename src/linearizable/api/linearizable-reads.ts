@@ -54,7 +54,7 @@ export function stateResponse(
     replicasAgreed: read.acked,
     repairStarted: false,
     coordinator: read.coordinator,
-    topologyEpoch: read.layoutVersion,
+    topologyEpoch: read.mapVersion,
   };
   // The leader has already checked expiration. Checking again with the local clock could give a different result.
   const view = { recordKey, nowMicros: 0, onConflict: 'return-all', omitData } as const;

@@ -165,10 +165,7 @@ function writeResponse(
   };
 }
 
-export function reportMessage(
-  { acked, coordinator, layoutVersion }: KeyReport,
-  replayed: boolean,
-): WriteReport {
+export function reportMessage({ acked, coordinator, mapVersion }: KeyReport, replayed: boolean): WriteReport {
   return {
     achieved: ConsistencyLevel.CONSISTENCY_LEVEL_LINEARIZABLE,
     acked,
@@ -176,7 +173,7 @@ export function reportMessage(
     synced: acked,
     replayed,
     coordinator,
-    topologyEpoch: layoutVersion,
+    topologyEpoch: mapVersion,
   };
 }
 

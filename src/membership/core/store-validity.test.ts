@@ -27,8 +27,8 @@ test.each([
   ['nothing is discarded while the peer has a newer map', mapOf(5), 6, false],
   ['a lost store is not discarded automatically', mapOf(5, [7]), 5, false],
   ['a copy of a lost store is not discarded automatically', mapOf(5, [6]), 5, false],
-])('%s', (_name, map, peerMapNumber, isDiscarded) => {
-  expect(mustDiscard(map, store, peerMapNumber)).toBe(isDiscarded);
+])('%s', (_name, map, peerMapVersion, isDiscarded) => {
+  expect(mustDiscard(map, store, peerMapVersion)).toBe(isDiscarded);
 });
 
 test.each([

@@ -42,9 +42,9 @@ export function exclusionBy(
 export function mustDiscard(
   map: Pick<ClusterMap, 'number' | 'lost'>,
   own: StoreIds,
-  peerMapNumber: number,
+  peerMapVersion: number,
 ): boolean {
-  return peerMapNumber <= map.number && !isLost(map, own);
+  return peerMapVersion <= map.number && !isLost(map, own);
 }
 
 /** Returns the nodes that must approve this node's store before it can serve requests, and log text that explains the wait. */

@@ -42,7 +42,7 @@ export function wireKeyValue(
       storedBytes,
       diskGuard,
       buckets: layout.buckets,
-      layoutVersion: () => layout.version,
+      mapVersion: () => layout.version,
       region: () => layout.region,
     },
     { ...timeouts, limits, pipelineOperationsMax: limits.pipelineOperationsMax },

@@ -26,7 +26,7 @@ test('rejects a record that was waiting while the cluster map changed', async ()
   const { record } = written(await (await openHints()).write('k', 'v'));
   const { epochs } = store.identity;
   while (epochs.epochsLeft > 0) epochs.nextEpoch();
-  const how = { sync: true, restoreCorrupt: false, placedBy: 1 };
+  const how = { sync: true, restoreCorrupt: false, mapVersion: 1 };
   const merged = records.merge(keyOf('k'), encodeRecord(record, crc32), how);
   foundation.layout.holdCalls(2);
   await expect(merged).rejects.toThrow(WrongLayoutError);
@@ -40,7 +40,7 @@ test('gives up a corrupt record only after that same record was found lost twice
   const { records, gc } = await wireReplica(foundation, store, config);
   const { record } = written(await (await openHints()).write('k', 'v'));
   const place = records.place(keyOf('k'));
-  const how = { sync: true, restoreCorrupt: true, placedBy: 1 };
+  const how = { sync: true, restoreCorrupt: true, mapVersion: 1 };
   const write = () => records.merge(place.recordKey, encodeRecord(record, crc32), how);
   const rot = () =>
     engine.replace({ from: Uint8Array.of(1), to: Uint8Array.of(2) }, () => Buffer.from('rot'));

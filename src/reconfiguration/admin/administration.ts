@@ -48,7 +48,7 @@ export interface Administration {
   changeAccess(
     changes: readonly AccessChange[],
     keepsAdministering: (policy: AccessPolicy) => boolean,
-    ifMapNumber?: number,
+    ifMapVersion?: number,
   ): Promise<DecidedMap | Rejection>;
 }
 
@@ -77,7 +77,7 @@ export interface ChangePlan {
   /** Six lowercase hex digits. */
   readonly id: string;
   /** The map version that the plan was made for. The plan can't be applied to any other version. */
-  readonly mapNumber: number;
+  readonly mapVersion: number;
   readonly moves: PlannedMoves;
   /** The arrangements before and after the change. */
   readonly present: Arrangement;
@@ -150,7 +150,7 @@ export interface MemberStatus {
 export interface ObservedChange {
   readonly state: 'running' | 'done' | 'aborted';
   /** The version of the change's latest map. */
-  readonly mapNumber: number;
+  readonly mapVersion: number;
   /** How long the change has been running, or how long it ran. Measured from when this node learned of the change. */
   readonly durationMs: number;
 }

@@ -101,7 +101,7 @@ export class ClusterAdministration implements Administration {
     const { id } = plans.add(map, request);
     const notes = [...planned.notes, ...this.#awayNotes(wish), ...lowDiskNotes(moves, disks)];
     const regionLosses = plannedLosses(map, next);
-    return { kind: 'planned', id, mapNumber: map.number, present, next, moves, notes, regionLosses };
+    return { kind: 'planned', id, mapVersion: map.number, present, next, moves, notes, regionLosses };
   }
 
   /** Warns about departing nodes that are down. The change will wait for them to transfer their data. */
@@ -244,9 +244,9 @@ export class ClusterAdministration implements Administration {
   changeAccess(
     changes: readonly AccessChange[],
     keepsAdministering: (policy: AccessPolicy) => boolean,
-    ifMapNumber?: number,
+    ifMapVersion?: number,
   ): Promise<DecidedMap | Rejection> {
-    return this.#changeMap((map) => mapWithAccess(map, changes, keepsAdministering, ifMapNumber));
+    return this.#changeMap((map) => mapWithAccess(map, changes, keepsAdministering, ifMapVersion));
   }
 
   /** `mayBeApplied` tells `change` that the map may already contain the result of an earlier attempt. */

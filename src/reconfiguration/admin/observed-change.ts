@@ -36,6 +36,6 @@ export class ChangeObserver {
   }
 
   #observed(state: ObservedChange['state'], begunMs: number): ObservedChange {
-    return { state, mapNumber: this.#layout.map.number, durationMs: this.#clock.monotonicMs() - begunMs };
+    return { state, mapVersion: this.#layout.map.number, durationMs: this.#clock.monotonicMs() - begunMs };
   }
 }

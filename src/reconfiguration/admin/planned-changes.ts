@@ -13,6 +13,7 @@ export interface PlanGossip {
   get(node: string, key: string): string | undefined;
 }
 
+/** Members gossip a plan as JSON, so the property names must not change. */
 export interface KnownPlan {
   readonly id: string;
   readonly mapNumber: number;

@@ -8,7 +8,7 @@ import { MapKeeper } from './map-keeper.ts';
 
 const { config } = parseConfig({ flags: [], environment: {} });
 const hash64 = await loadHash64();
-const context = { node: 'n2', placedBy: 0, deadlineMs: 0 };
+const context = { node: 'n2', mapVersion: 0, deadlineMs: 0 };
 
 let layout: ClusterLayout;
 let keeper: MapKeeper;

@@ -46,14 +46,14 @@ export class PartitionCopy {
   readonly #deps: PartitionCopyDependencies;
   readonly #request: CopyRequest;
   readonly #signal: AbortSignal;
-  readonly #mapNumber: number;
+  readonly #mapVersion: number;
   readonly #pace: CopyPace;
 
   constructor(dependencies: PartitionCopyDependencies, copyRequest: CopyRequest, signal: AbortSignal) {
     this.#deps = dependencies;
     this.#request = copyRequest;
     this.#signal = signal;
-    this.#mapNumber = dependencies.layout.version;
+    this.#mapVersion = dependencies.layout.version;
     this.#pace = new CopyPace(dependencies, copyRequest, signal);
   }
 
@@ -71,7 +71,7 @@ export class PartitionCopy {
   get #isOver(): boolean {
     const { diskGuard, layout } = this.#deps;
     const lacksSpace = this.#request.mayUseReserve === true ? diskGuard.isFull : diskGuard.isLow;
-    return this.#signal.aborted || lacksSpace || layout.newest !== this.#mapNumber;
+    return this.#signal.aborted || lacksSpace || layout.newest !== this.#mapVersion;
   }
 
   /**

@@ -3,7 +3,7 @@ import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { rangeCalls } from './range-calls.ts';
 
 const names = Array.from({ length: 10 }, (_, at) => `${at === 5 ? 'kept' : 'moved'}\0key-${at}`);
-const caller = { node: 'n4', deadlineMs: 0, placedBy: 2 };
+const caller = { node: 'n4', deadlineMs: 0, mapVersion: 2 };
 const ask = { partition: 1, after: new Uint8Array(0), bytesMax: 2 ** 20 };
 /** Only the bucket "moved" is assigned to the caller. */
 const layout = {

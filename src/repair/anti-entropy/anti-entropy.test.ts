@@ -315,9 +315,9 @@ test('follows the members of a new map, and soon retries an exchange that the ch
   const antiEntropy = make(4_000);
   antiEntropy.start();
   await until(async () => ended.length > 0);
-  expect(ended.every(({ peer, mapNumber }) => peer === b.id && mapNumber === 1)).toBe(true);
+  expect(ended.every(({ peer, mapVersion }) => peer === b.id && mapVersion === 1)).toBe(true);
 
-  for (const { node } of [{ node: a }, { node: c }]) node.mapNumber = 2;
+  for (const { node } of [{ node: a }, { node: c }]) node.mapVersion = 2;
   setPeers(b.id, c.id);
   expect(antiEntropy.rounds().map(({ peer, lastOutcome }) => [peer, lastOutcome])).toEqual([
     ['b', 'equal'],
@@ -327,9 +327,9 @@ test('follows the members of a new map, and soon retries an exchange that the ch
   // The peer doesn't have the new map yet.
   antiEntropy.compareSoon(b.id);
   await until(async () => compared.some(({ outcome }) => outcome === 'failed'));
-  b.mapNumber = 2;
-  await until(async () => ended.some(({ peer, mapNumber }) => peer === b.id && mapNumber === 2), 3_000);
-  await until(async () => ended.some(({ peer, mapNumber }) => peer === c.id && mapNumber === 2), 6_000);
+  b.mapVersion = 2;
+  await until(async () => ended.some(({ peer, mapVersion }) => peer === b.id && mapVersion === 2), 3_000);
+  await until(async () => ended.some(({ peer, mapVersion }) => peer === c.id && mapVersion === 2), 6_000);
 
   setPeers(c.id);
   expect(antiEntropy.rounds().map(({ peer }) => peer)).toEqual(['c']);

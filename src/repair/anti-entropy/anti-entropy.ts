@@ -42,7 +42,7 @@ export interface EndedExchange {
   readonly process: StoreProcess;
   readonly peerMark: number;
   /** The map version that both nodes used during the exchange. It is still this node's current version. */
-  readonly mapNumber: number;
+  readonly mapVersion: number;
   /** See `ExchangePeer.place`. */
   readonly place: PeerPlace | undefined;
 }
@@ -71,7 +71,7 @@ export interface AntiEntropyDependencies extends ExchangeRunDependencies {
   readonly closing: Pick<EpochClosing, 'waitsFor' | 'compared'>;
   readonly throttle: Throttle;
   readonly exchanges: Pick<ExchangeLog, 'told'>;
-  readonly storeCatchUp: { compared(peer: NodeId, ownerClass: OwnerClass, mapNumber: number): void };
+  readonly storeCatchUp: { compared(peer: NodeId, ownerClass: OwnerClass, mapVersion: number): void };
   readonly running: { now(): number };
   readonly regions: RegionExchanges;
   /** Called after each scheduled exchange that succeeds. */
@@ -272,9 +272,9 @@ export class AntiEntropy implements BackgroundService {
         { peer: peer.node, replication, yieldsToHints: true, allowsPartial: true },
         noCounts(),
       );
-      if (outcome.kind === 'equal' && outcome.mapNumber === layout.version) {
-        const { process, storedMark: peerMark, mapNumber, place } = outcome;
-        this.#succeeded({ peer: peer.node, replication, startedAtMs, process, peerMark, mapNumber, place });
+      if (outcome.kind === 'equal' && outcome.mapVersion === layout.version) {
+        const { process, storedMark: peerMark, mapVersion, place } = outcome;
+        this.#succeeded({ peer: peer.node, replication, startedAtMs, process, peerMark, mapVersion, place });
         store = outcome.store;
         isPeerSyncing ||= outcome.isPeerSyncing === true;
         worst ??= 'equal';
@@ -298,9 +298,9 @@ export class AntiEntropy implements BackgroundService {
 
   #succeeded(ended: EndedExchange): void {
     const { exchanges, storeCatchUp, running, onEqual } = this.#deps;
-    const { peer, replication, startedAtMs, process, peerMark, mapNumber } = ended;
+    const { peer, replication, startedAtMs, process, peerMark, mapVersion } = ended;
     exchanges.told(peer, replication, { startedAtMs, process, peerMark });
-    storeCatchUp.compared(peer, replication, mapNumber);
+    storeCatchUp.compared(peer, replication, mapVersion);
     onEqual(ended, running.now() - startedAtMs);
   }
 
@@ -314,7 +314,7 @@ export class AntiEntropy implements BackgroundService {
     if (ownerClass === undefined) return undefined;
     const request = { peer, ownerClass, throttle, signal: this.#tasks.signal };
     const outcome = await runExchange(this.#deps, request, noCounts());
-    return outcome.kind === 'equal' && outcome.mapNumber === layout.version ? outcome.store : undefined;
+    return outcome.kind === 'equal' && outcome.mapVersion === layout.version ? outcome.store : undefined;
   }
 
   async #compare(wanted: WantedExchange, counts: ExchangeCounts): Promise<ExchangeOutcome> {
@@ -346,7 +346,10 @@ export class AntiEntropy implements BackgroundService {
     if (keys !== undefined || isTransfer || scope !== 'owned') return;
     // The trees include writes that haven't reached the disk yet.
     await regions.flush();
-    if (outcome.mapNumber !== layout.version || trees.sharedPartitions(peer, replication, scope).length === 0)
+    if (
+      outcome.mapVersion !== layout.version ||
+      trees.sharedPartitions(peer, replication, scope).length === 0
+    )
       return;
     regions.onProof(peer, replication, startedMs, outcome.isPeerSyncing === true);
   }

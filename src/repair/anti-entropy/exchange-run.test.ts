@@ -22,7 +22,7 @@ test('two equal replicas exchange only a few hundred bytes', async () => {
     kind: 'equal',
     storedMark: 1,
     process: { replicaId, generation, openedAtMark },
-    mapNumber: 1,
+    mapVersion: 1,
     store: { replica: replicaId, newestEpoch: 1, keepsHints: false },
   });
   expect(counts).toMatchObject({ progress: 1, partitionsCompared: 8, keysCompared: 0, keysRepaired: 0 });
@@ -371,29 +371,29 @@ test('reports incomplete trees, and stops on request', async () => {
 test('requires both nodes to have the same map, and ends if the map changes', async () => {
   const { a, b } = await pair();
   for (let i = 0; i < 20; i++) await a.write(`k${i}`, 'v');
-  b.mapNumber = 2;
+  b.mapVersion = 2;
   const otherMap = { kind: 'failed', why: 'other-map' };
   expect((await compare(a, b)).outcome).toMatchObject(otherMap);
   expect((await b.contents()).size).toBe(0);
 
   // The local map changes when the first record is sent, so the rest are neither sent nor counted as left.
-  a.mapNumber = 2;
+  a.mapVersion = 2;
   b.intercept = (body) => {
-    if (body.$case === 'merge') a.mapNumber = 3;
+    if (body.$case === 'merge') a.mapVersion = 3;
     return undefined;
   };
   const { outcome, counts } = await compare(a, b);
   expect(outcome).toMatchObject(otherMap);
   expect(counts.keysLeft).toBe(0);
 
-  b.mapNumber = 3;
+  b.mapVersion = 3;
   b.intercept = (body) => {
-    if (body.$case === 'endComparison') a.mapNumber = 4;
+    if (body.$case === 'endComparison') a.mapVersion = 4;
     return undefined;
   };
   expect((await compare(a, b)).outcome).toMatchObject(otherMap);
-  b.mapNumber = 4;
-  expect((await compare(a, b)).outcome).toMatchObject({ kind: 'equal', mapNumber: 4 });
+  b.mapVersion = 4;
+  expect((await compare(a, b)).outcome).toMatchObject({ kind: 'equal', mapVersion: 4 });
 });
 
 test('adopts the collection progress of the peer before reporting success', async () => {
@@ -407,7 +407,7 @@ test('adopts the collection progress of the peer before reporting success', asyn
   expect((await compare(a, b)).outcome.kind).toBe('equal');
   expect(a.toldHistories).toEqual([b.history]);
   const take = async (): Promise<void> => {
-    a.mapNumber = 2;
+    a.mapVersion = 2;
   };
   const slow = { ...a.comparing(b), history: { take } };
   const request = {

@@ -94,12 +94,12 @@ export interface ExchangeCounts extends ExchangeTraffic {
 }
 
 export type ExchangeOutcome =
-  /** All data that the nodes shared at the start is in sync and durable on the peer. Both nodes used map `mapNumber` throughout. */
+  /** All data that the nodes shared at the start is in sync and durable on the peer. Both nodes used map `mapVersion` throughout. */
   | {
       readonly kind: 'equal';
       readonly storedMark: number;
       readonly process: StoreProcess;
-      readonly mapNumber: number;
+      readonly mapVersion: number;
       readonly store: ReportedStore;
       /** See `ExchangePeer.place`. */
       readonly place: PeerPlace | undefined;
@@ -244,7 +244,7 @@ class ExchangeRun {
         kind: 'equal',
         storedMark,
         process,
-        mapNumber: this.#peer.startMapVersion,
+        mapVersion: this.#peer.startMapVersion,
         store: { replica, newestEpoch, keepsHints },
         place: this.#peer.place,
         left: this.#left.size === 0 ? undefined : this.#left,

@@ -38,7 +38,7 @@ import type { DroppedHint, HintTargets } from './hint-keeper.ts';
 import { MisplacedHints } from './misplaced-hints.ts';
 import { RejectingTargets } from './rejecting-targets.ts';
 
-/** A local or remote replica that receives hints. It rejects a hint unless its own cluster map version equals `placedBy`. */
+/** A local or remote replica that receives hints. It rejects a hint unless its own cluster map version equals `mapVersion`. */
 export interface HintReceiver {
   merge(
     recordKey: Uint8Array,
@@ -46,7 +46,7 @@ export interface HintReceiver {
     options: { readonly origin: 'hint'; readonly sync: true; readonly receiverMark: number },
     timeoutMs: number,
     done: (response: MergeResponse) => void,
-    placedBy: number,
+    mapVersion: number,
   ): void;
 }
 
@@ -309,7 +309,7 @@ export class HintReplay implements BackgroundService {
     const { hints, peers, layout } = this.#deps;
     const { recordKey, record } = hint;
     // Read the version first, because the map may change while the hint is being marked as sent.
-    const mapNumber = layout.version;
+    const mapVersion = layout.version;
     // Don't trust `hint.unsent` if the cluster map shows that one of the hint's writes was already delivered. In that case, the
     // flag is set only because this store was rolled back.
     const isUnsent =
@@ -329,11 +329,11 @@ export class HintReplay implements BackgroundService {
     if (isUnsent) await this.#aboutToSend(target, hint);
     if (marked === undefined) {
       const { receiverMark } = hint.unsent ? (hints.get(target, recordKey) ?? { receiverMark: 0 }) : hint;
-      return [await this.#merge(target, { ...hint, receiverMark }, mapNumber)];
+      return [await this.#merge(target, { ...hint, receiverMark }, mapVersion)];
     }
     return await Promise.all(
       marked.map(({ home: replica, receiverMark }) =>
-        this.#merge(replica, { ...hint, receiverMark }, mapNumber),
+        this.#merge(replica, { ...hint, receiverMark }, mapVersion),
       ),
     );
   }
@@ -341,13 +341,13 @@ export class HintReplay implements BackgroundService {
   async #merge(
     node: NodeId,
     { recordKey, record, receiverMark }: Hint,
-    mapNumber: number,
+    mapVersion: number,
   ): Promise<HintDelivery> {
     const { layout, clientOf } = this.#deps;
     if (!layout.isMember(node)) return 'unreachable';
     const options = { origin: 'hint', sync: true, receiverMark } as const;
     const response = await new Promise<MergeResponse>((done) =>
-      clientOf(node).merge(recordKey, record, options, timeoutMs, done, mapNumber),
+      clientOf(node).merge(recordKey, record, options, timeoutMs, done, mapVersion),
     );
     if (response.kind === 'merged') return response.synced ? 'confirmed' : 'refused';
     const { reason } = response;

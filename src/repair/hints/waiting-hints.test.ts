@@ -46,14 +46,14 @@ test('sends a hint with the map version that selected its receivers, even if the
   await store.write('k', 'v');
   const targets = { a: new Target(), b: new Target() };
   targets.b.up = false;
-  let mapNumber = 1;
-  const { look: poll, mapNumbers } = startReplay(store.hints, targets, { mapNumber: () => mapNumber });
+  let mapVersion = 1;
+  const { look: poll, mapVersions } = startReplay(store.hints, targets, { mapVersion: () => mapVersion });
   // The hint must be marked as sent on disk before it's sent.
   store.engine.hold();
   await poll();
   expect(targets.a.deliveries).toBe(0);
-  mapNumber = 2;
+  mapVersion = 2;
   store.engine.release();
   await poll();
-  expect(mapNumbers).toEqual([1]);
+  expect(mapVersions).toEqual([1]);
 });

@@ -230,13 +230,13 @@ class Barrier {
   }
 
   /** Returns the member's progress. If the poll fails, returns a short description of the failure. */
-  async #poll(member: NodeId, call: BarrierStep, placedBy: number): Promise<BarrierProgress | string> {
+  async #poll(member: NodeId, call: BarrierStep, mapVersion: number): Promise<BarrierProgress | string> {
     const { layout, peers, steps } = this.#deps;
     if (member === layout.self.id) return await steps.poll(call);
     if (!peers.isUp(member)) return 'unreachable';
     const outcome = await request(peers.link(member), 'barrierStep', call, {
       timeoutMs: callTimeoutMs,
-      placedBy,
+      mapVersion,
     });
     if (outcome.kind === 'reply') return outcome.value;
     if (outcome.kind !== 'error') return 'unreachable';

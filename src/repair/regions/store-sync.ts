@@ -112,14 +112,14 @@ export class StoreSync implements BackgroundService {
    */
   async #isMapRecent(): Promise<boolean> {
     const { layout, peers } = this.#deps;
-    const { version: placedBy, others, defaultClass: replication } = layout;
+    const { version: mapVersion, others, defaultClass: replication } = layout;
     const root = { replication, level: 0, parents: [], changing: false };
     const up = others.filter(({ id }) => peers.isUp(id));
     const outcomes = await Promise.all(
-      up.map(({ id }) => request(peers.background(id), 'readTree', root, { timeoutMs, placedBy })),
+      up.map(({ id }) => request(peers.background(id), 'readTree', root, { timeoutMs, mapVersion })),
     );
     const replies = outcomes.flatMap((outcome) => (outcome.kind === 'reply' ? outcome.value : []));
     const isConfirmed = replies.length === others.length || replies.some(({ syncing }) => syncing !== true);
-    return isConfirmed && layout.version === placedBy;
+    return isConfirmed && layout.version === mapVersion;
   }
 }

@@ -87,7 +87,7 @@ export async function serveScan<Read, Row, Response>(
   method: 'Scan' | 'Export',
   bucket: string,
   call: StreamingCall<Response>,
-  { env, buckets, metrics, layoutVersion, reportIncident, scans }: ScanningNode,
+  { env, buckets, metrics, mapVersion, reportIncident, scans }: ScanningNode,
   optionsOf: () => ScanStreamOptions<Read, Row, Response>,
 ): Promise<boolean> {
   const startedMs = env.clock.monotonicMs();
@@ -104,7 +104,7 @@ export async function serveScan<Read, Row, Response>(
     return isWhole;
   } catch (error) {
     const attempt = { kind: 'read', hasRequestId: false, isRetry: false, encodeContext: undefined } as const;
-    const item = itemStatusOfError(error, { ...attempt, layoutVersion: layoutVersion() }, reportIncident);
+    const item = itemStatusOfError(error, { ...attempt, mapVersion: mapVersion() }, reportIncident);
     ended(codeText(item.code), reasonText(item.detail?.reason ?? 0));
     throw new StatusError(item);
   }

@@ -183,14 +183,11 @@ function planOf(
   };
 }
 
-function rejected({ failure }: OperationError, { layoutVersion }: OperationDependencies): Evaluation {
+function rejected({ failure }: OperationError, { mapVersion }: OperationDependencies): Evaluation {
   const attempt = { kind: 'write', hasRequestId: true, isRetry: false, encodeContext: undefined } as const;
   return {
     needsRoom: failure.kind === 'disk-full' || failure.kind === 'bucket-full',
-    rejection: encodeMessage(
-      ItemStatus,
-      itemStatusOf(failure, { ...attempt, layoutVersion: layoutVersion() }),
-    ),
+    rejection: encodeMessage(ItemStatus, itemStatusOf(failure, { ...attempt, mapVersion: mapVersion() })),
   };
 }
 

@@ -120,7 +120,7 @@ function responseOf(
   request: TransactRequest,
   node: TransactionDependencies,
 ): TransactResponse {
-  if (result.kind === 'unknown') throw unknownOutcome(hasRequestId(request), node.layoutVersion());
+  if (result.kind === 'unknown') throw unknownOutcome(hasRequestId(request), node.mapVersion());
   if (result.kind === 'rejected') {
     const status = ItemStatus.decode(result.rejection);
     const field = `mutations[${result.at}]`;
@@ -142,12 +142,12 @@ function responseOf(
 }
 
 /** The usual advice for an unknown outcome doesn't apply, because GetWriteOutcome can't find a transaction. */
-function unknownOutcome(hasId: boolean, layoutVersion: number): StatusError {
+function unknownOutcome(hasId: boolean, mapVersion: number): StatusError {
   const attempt = {
     kind: 'write',
     hasRequestId: hasId,
     isRetry: false,
-    layoutVersion,
+    mapVersion,
     encodeContext: undefined,
   } as const;
   const remedy = hasId

@@ -60,12 +60,12 @@ export class TransactionCall {
       this.#ended({ response });
       return response;
     } catch (error) {
-      const { layoutVersion, reportIncident, metrics } = this.#node;
+      const { mapVersion, reportIncident, metrics } = this.#node;
       const attempt = {
         kind: this.#kind,
         hasRequestId,
         isRetry: this.#call.isRetry,
-        layoutVersion: layoutVersion(),
+        mapVersion: mapVersion(),
         encodeContext: undefined,
       };
       const failure = itemStatusOfError(error, attempt, reportIncident);

@@ -64,7 +64,7 @@ const attempt = {
   kind: 'read',
   hasRequestId: false,
   isRetry: false,
-  layoutVersion: 0,
+  mapVersion: 0,
   encodeContext: undefined,
 } as const;
 

@@ -124,7 +124,7 @@ export function networkBed(open: () => Promise<NetworkHarness>): NetworkBed {
         network: harness.network,
         env: harness.env,
         hello: () => helloOf('n1'),
-        layoutVersion: () => 1,
+        mapVersion: () => 1,
         ...dependencies,
       },
       { peer: 'n2', address, ...options },

@@ -98,7 +98,7 @@ export function rejectedCalls(name: string, { harness, listen, serve, link }: Ne
       const replica = new Replica();
       const { route } = await serve(replica, { layout: layoutAt(8) });
       let version = 7;
-      const peer = link(route.address, { layoutVersion: () => version });
+      const peer = link(route.address, { mapVersion: () => version });
       await harness.until(() => peer.connected, 'the connection');
       const outcomes: CallOutcome[] = [];
       peer.call(merge(1), 5_000, (outcome) => outcomes.push(outcome));
@@ -127,7 +127,7 @@ export function rejectedCalls(name: string, { harness, listen, serve, link }: Ne
       const layout = { serving: 7, newest: 7, reached: () => reached.promise };
       const heard: string[] = [];
       const { route } = await serve(replica, { layout, onNewerMap: (node) => heard.push(node) });
-      const peer = link(route.address, { layoutVersion: () => 8 });
+      const peer = link(route.address, { mapVersion: () => 8 });
       await harness.until(() => peer.connected, 'the connection');
       const outcomes: CallOutcome[] = [];
       peer.call(merge(1), 5_000, (outcome) => outcomes.push(outcome));
@@ -141,13 +141,13 @@ export function rejectedCalls(name: string, { harness, listen, serve, link }: Ne
       Object.assign(layout, { serving: 8, newest: 8 });
       reached.resolve();
       await harness.until(() => outcomes.length === 2, 'the reply');
-      expect(replica.contexts.map(({ placedBy }) => placedBy)).toEqual([7, 8]);
+      expect(replica.contexts.map(({ mapVersion }) => mapVersion)).toEqual([7, 8]);
     });
 
     test('a call whose map never arrives is rejected without being executed', async () => {
       const replica = new Replica();
       const { route } = await serve(replica);
-      const peer = link(route.address, { layoutVersion: () => 2 });
+      const peer = link(route.address, { mapVersion: () => 2 });
       await harness.until(() => peer.connected, 'the connection');
       const outcomes: CallOutcome[] = [];
       peer.call(merge(1), 200, (outcome) => outcomes.push(outcome));

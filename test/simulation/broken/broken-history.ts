@@ -65,7 +65,7 @@ export const brokenHistory: readonly BrokenVersion[] = [
     patches: [
       {
         file: 'src/watch/followed-plan.ts',
-        was: 'return this.#deps.layout.deletedBy(this.bucket) > mapNumber;',
+        was: 'return this.#deps.layout.deletedBy(this.bucket) > mapVersion;',
         becomes: 'return false;',
       },
     ],

@@ -27,8 +27,8 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     patches: [
       {
         file: 'src/coordinator/forwarded-write.ts',
-        was: 'layoutVersion, strength.region)',
-        becomes: 'layoutVersion, undefined)',
+        was: 'mapVersion, strength.region)',
+        becomes: 'mapVersion, undefined)',
       },
     ],
   },
@@ -98,8 +98,8 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
       },
       {
         file: relay,
-        was: 'const { placedBy } = context;',
-        becomes: 'const placedBy = this.#deps.layout.serving;',
+        was: 'const { mapVersion } = context;',
+        becomes: 'const mapVersion = this.#deps.layout.serving;',
       },
     ],
   },
@@ -122,9 +122,9 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     patches: [
       {
         file: relay,
-        was: 'const options = { sync: call.sync, restoreCorrupt: false, placedBy };',
+        was: 'const options = { sync: call.sync, restoreCorrupt: false, mapVersion };',
         becomes:
-          'const options = { sync: call.sync, restoreCorrupt: false, placedBy }; neighbors.received = copyBytes(call.record);',
+          'const options = { sync: call.sync, restoreCorrupt: false, mapVersion }; neighbors.received = copyBytes(call.record);',
       },
       {
         file: relay,

@@ -74,7 +74,7 @@ test('new replicas fill through anti-entropy under a shared map, and inherit the
   expect(nodes.map(({ layout }) => layout.version)).toEqual([2, 2, 2, 2]);
   for (const node of nodes) adopt(node, 'both');
   await cluster.until(() => nodes.every(({ trees }) => trees.ready(3)));
-  const equal = expect.objectContaining({ kind: 'equal', mapNumber: 3 });
+  const equal = expect.objectContaining({ kind: 'equal', mapVersion: 3 });
   expect(await compareAll(first)).toEqual([equal, equal, equal]);
   await cluster.until(() => holds(first) === keys.length);
   await cluster.until(() => first.store.tombstones.collected(gained)?.diedMicros === 1_000);

@@ -194,11 +194,11 @@ test('retries keep working after every store has been rebuilt', async () => {
   await evict();
   for (const id of nodes) {
     const { process } = cluster.node(id);
-    const { mapNumber } = process;
+    const { mapVersion } = process;
     await cluster.wipe(id);
     await cluster.start(id);
     // One map lists the new store, and the next one lets it vote.
-    await cluster.until(() => process.mapNumber >= mapNumber + 2);
+    await cluster.until(() => process.mapVersion >= mapVersion + 2);
   }
   await evict();
   expect(await put('late')).toMatchObject(replayed);

@@ -37,7 +37,7 @@ test('nodes move one by one with only their own entry changed, and find each oth
   await cluster.restart(...founders);
   for (const id of founders) await seenAt(cluster, id, `${id}:7401`);
   // The configuration files still define the cluster.
-  expect(cluster.node('n1').process.mapNumber).toBe(1);
+  expect(cluster.node('n1').process.mapVersion).toBe(1);
 });
 
 test('a node that joined moves with its data and with an empty disk, and so does the whole cluster', async () => {

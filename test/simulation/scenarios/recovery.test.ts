@@ -197,7 +197,7 @@ describe('a running node that was declared lost during a partition', () => {
   });
 
   test('keeps running with its own map if it has declared the other side lost too', async () => {
-    const mapVersions = () => cluster.nodes.map(({ process }) => process.mapNumber);
+    const mapVersions = () => cluster.nodes.map(({ process }) => process.mapVersion);
     await recover(cluster, 'n2', ['n1']);
     await cluster.node('n2').admin.createBucket({ name: 'later' });
     await cluster.advance(connectionTimeoutMs);

@@ -144,7 +144,7 @@ test('the lag survives a new bucket, and is unproven after a restart', async () 
 
   const settings = { copies: 'eu=1,us=2', read_level: 'local-quorum', write_level: 'local-quorum' };
   await cluster.node('eu1').admin.createBucket({ name: 'fresh', settings });
-  await cluster.until(() => us1.process.mapNumber === 2);
+  await cluster.until(() => us1.process.mapVersion === 2);
   expect(await lagMs()).toBeLessThan(Number.POSITIVE_INFINITY);
 
   await cluster.restart('us1');

@@ -29,7 +29,7 @@ class Disks {
       ]),
     ),
     placeOf: () => ({ homes: replicas, engineKey, recordKey }),
-    groupsOf: (_key, mapNumber) => (mapNumber === 7 ? [replicas, ['n2', 'n3', 'n4']] : undefined),
+    groupsOf: (_key, mapVersion) => (mapVersion === 7 ? [replicas, ['n2', 'n3', 'n4']] : undefined),
     memoryLosses: this.losses,
     mayBeCollected: () => false,
     nowMs: () => nowMs,
@@ -118,13 +118,13 @@ test('reports a replica that lacks a write that it acknowledged', () => {
 });
 
 test('in the joint phase, each replica set must hold the write', () => {
-  const claim = { acked: 2, synced: 2, mapNumber: 7 };
+  const claim = { acked: 2, synced: 2, mapVersion: 7 };
   expect(new Disks().holds('n1', 2).holds('n2', 2).holds('n4', 2).told(claim)).toEqual([]);
   expect(
     new Disks()
       .holds('n1', 2)
       .holds('n2', 2)
-      .told({ ...claim, mapNumber: 6 }),
+      .told({ ...claim, mapVersion: 6 }),
   ).toEqual([]);
   expect(new Disks().holds('n1', 2).holds('n2', 2).told(claim)).toEqual([
     expect.stringMatching(/: 2 of n2, n3, n4 had fsynced, but only n2 of its replicas would keep it$/),
@@ -207,7 +207,7 @@ test('ignores a touch that found no value', () => {
   const observer = new AcknowledgementObserver({
     disks: new Map(),
     placeOf: () => ({ homes: replicas, engineKey, recordKey }),
-    groupsOf: (_key, mapNumber) => (mapNumber === 7 ? [replicas, ['n2', 'n3', 'n4']] : undefined),
+    groupsOf: (_key, mapVersion) => (mapVersion === 7 ? [replicas, ['n2', 'n3', 'n4']] : undefined),
     memoryLosses: [],
     mayBeCollected: () => false,
     nowMs: () => nowMs,

@@ -57,7 +57,10 @@ export interface AcknowledgementObserverDependencies {
   readonly disks: ReadonlyMap<string, ObservedDisk>;
   readonly placeOf: (bucket: string, key: string) => KeyPlace;
   /** See `MapObserver.groupsOf`. */
-  readonly groupsOf: (recordKey: Uint8Array, mapNumber: number) => readonly (readonly string[])[] | undefined;
+  readonly groupsOf: (
+    recordKey: Uint8Array,
+    mapVersion: number,
+  ) => readonly (readonly string[])[] | undefined;
   /** Absent if the cluster has no regions. */
   readonly regionOf?: ((node: string) => string) | undefined;
   /** Appended to during the run. */
@@ -132,9 +135,9 @@ export class AcknowledgementObserver {
   }
 
   /** Lists the former replicas that may have dropped the key while the response was in flight. Without regions, `copiesOf` covers this. */
-  #cleanedUp({ outcome: { mapNumber } }: DoneWrite, place: KeyPlace): readonly string[] {
+  #cleanedUp({ outcome: { mapVersion } }: DoneWrite, place: KeyPlace): readonly string[] {
     const { groupsOf, disks } = this.#deps;
-    const isOutdated = mapNumber !== undefined && groupsOf(place.recordKey, mapNumber) === undefined;
+    const isOutdated = mapVersion !== undefined && groupsOf(place.recordKey, mapVersion) === undefined;
     if (!isOutdated || place.placements === undefined) return [];
     return (place.formerReplicas ?? []).filter(
       (node) => disks.get(node)?.entryNow(place.engineKey) === undefined,
@@ -145,7 +148,7 @@ export class AcknowledgementObserver {
   readDone(read: ReadAttempt): void {
     const { placeOf, groupsOf, regionOf, isCollecting, disks, nowMs } = this.#deps;
     const { bucket, key, outcome } = read;
-    if (regionOf === undefined || outcome.kind !== 'done' || outcome.mapNumber === undefined) return;
+    if (regionOf === undefined || outcome.kind !== 'done' || outcome.mapVersion === undefined) return;
     const place = placeOf(bucket, key);
     if (!isQuorum(place, read) || isCollecting?.(bucket, key) === true) return;
     const losses = this.#lossesOf(read, place).filter(({ atMs }) => atMs >= read.invokedMs);
@@ -155,7 +158,7 @@ export class AcknowledgementObserver {
       const holding = holdingOf(place.engineKey, sealed, dots);
       return holding !== 'lacks' || losses.some((loss) => loss.node === node);
     };
-    const sets = dots.length === 0 ? [] : (groupsOf(place.recordKey, outcome.mapNumber) ?? []);
+    const sets = dots.length === 0 ? [] : (groupsOf(place.recordKey, outcome.mapVersion) ?? []);
     for (const { nodes, responses } of sets.flatMap((set) => levelGroups(read, byRegion(set, regionOf)))) {
       const holding = nodes.filter(mayHold).length;
       if (holding >= responses) continue;
@@ -167,11 +170,11 @@ export class AcknowledgementObserver {
   /** Checks each replica set. Former replicas may count toward `acked` and `synced`, but not here. */
   #checkGroups(write: DoneWrite, place: KeyPlace, losses: readonly MemoryLoss[]): void {
     const { level, durability, outcome } = write;
-    const { mapNumber, hinted, replayed } = outcome;
-    if (mapNumber === undefined || level === 'any') return;
+    const { mapVersion, hinted, replayed } = outcome;
+    if (mapVersion === undefined || level === 'any') return;
     // A replayed touch reports only one replica.
     if (write.action === 'touch' && replayed) return;
-    const groups = this.#deps.groupsOf(place.recordKey, mapNumber) ?? [];
+    const groups = this.#deps.groupsOf(place.recordKey, mapVersion) ?? [];
     const expect = (group: readonly string[], needed: number, view: keyof ObservedDisk): void => {
       const holding = group.filter((node) => this.#replica(node, place, write, view) === 'holds');
       const counted = losses.filter(({ lost }) => view === 'entryNow' || lost !== 'unsynced');

@@ -160,8 +160,8 @@ export class Cluster {
               if (!this.faults.quarantine(node))
                 onBug(node, 'quarantined its data directory, although its disk was never rolled back');
             },
-            onServing: (node, mapNumber) => this.maps.serves(node, mapNumber),
-            onServed: (node, mapNumber) => this.maps.served(node, mapNumber),
+            onServing: (node, mapVersion) => this.maps.serves(node, mapVersion),
+            onServed: (node, mapVersion) => this.maps.served(node, mapVersion),
           },
           {
             id,
@@ -207,7 +207,7 @@ export class Cluster {
           disks,
           regionsOf: (bucket) => this.maps.regionsOf(bucket),
           newestMap: () => this.maps.number,
-          mapOf: (node) => this.#process(node).mapNumber,
+          mapOf: (node) => this.#process(node).mapVersion,
           nowMs: () => this.#nowMs,
         },
         plan.regions,
@@ -228,7 +228,7 @@ export class Cluster {
       regionOf: plan.regions && ((node) => plan.regions?.ofNodes[node] ?? ''),
       isCollecting: (bucket, key) =>
         this.#mortalRecords(bucket, key)?.some(({ mayGoMs }) => mayGoMs <= this.#nowMs) === true,
-      groupsOf: (recordKey, mapNumber) => this.maps.groupsOf(recordKey, mapNumber),
+      groupsOf: (recordKey, mapVersion) => this.maps.groupsOf(recordKey, mapVersion),
     });
     if (rots) this.damage = new CorruptionObserver({ ...known, disks, writes: this.acknowledgements.writes });
     this.hints =
@@ -299,7 +299,7 @@ export class Cluster {
 
   /** True if every member uses the newest map. */
   get isMapAdopted(): boolean {
-    return this.maps.members.every((id) => this.#process(id).mapNumber === this.maps.number);
+    return this.maps.members.every((id) => this.#process(id).mapVersion === this.maps.number);
   }
 
   /** Returns each node's view of the peers that it doesn't consider up. */

@@ -162,8 +162,8 @@ export class MapObserver {
   }
 
   /** Returns the replica sets that must each meet a request's level, or `undefined` if the request used an outdated map. */
-  groupsOf(recordKey: Uint8Array, mapNumber: number): readonly (readonly string[])[] | undefined {
-    if (mapNumber !== this.number) return undefined;
+  groupsOf(recordKey: Uint8Array, mapVersion: number): readonly (readonly string[])[] | undefined {
+    if (mapVersion !== this.number) return undefined;
     const present = this.#replicasIn(this.#present, recordKey);
     return this.#next === undefined ? [present] : [present, this.#replicasIn(this.#next, recordKey)];
   }

@@ -49,9 +49,9 @@ export interface ProcessDependencies {
   /** Called with each log line. Without a trace, the node logs only errors. */
   readonly onLog?: (line: string) => void;
   /** Called with the initial map version when a process starts serving. */
-  readonly onServing?: (node: string, mapNumber: number) => void;
+  readonly onServing?: (node: string, mapVersion: number) => void;
   /** Called with the final map version when a process ends. */
-  readonly onServed?: (node: string, mapNumber: number) => void;
+  readonly onServed?: (node: string, mapVersion: number) => void;
 }
 
 /** One run of the process, from start to exit. */
@@ -217,7 +217,7 @@ export class SimulatedProcess {
         (node) => {
           life.node = node;
           this.#notify('serves');
-          this.#deps.onServing?.(this.id, this.mapNumber);
+          this.#deps.onServing?.(this.id, this.mapVersion);
           void node.removed?.then(() => {
             this.#notify('was removed');
             // The process exits with code 0, so the service manager doesn't restart it.
@@ -277,7 +277,7 @@ export class SimulatedProcess {
   }
 
   /** The version of the node's cluster map, or 0 if it isn't serving. */
-  get mapNumber(): number {
+  get mapVersion(): number {
     return this.#life?.node?.snapshot.gauges['cluster_map'] ?? 0;
   }
 
@@ -374,7 +374,7 @@ export class SimulatedProcess {
 
   #exit(life: Life, how: 'process' | 'power'): void {
     if (this.#life !== life) return;
-    if (life.node !== undefined) this.#deps.onServed?.(this.id, this.mapNumber);
+    if (life.node !== undefined) this.#deps.onServed?.(this.id, this.mapVersion);
     this.#keepCounts(life);
     this.#life = undefined;
     life.owner.state = 'halted';

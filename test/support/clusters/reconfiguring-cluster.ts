@@ -193,7 +193,7 @@ export class ReconfiguringCluster {
       return { kind: 'not-sent', reason: 'not-connected' };
     const { calls } = receiver.reconfiguration;
     const handler = calls[call.$case as keyof typeof calls] as PeerCallHandler<CallBody['value']>;
-    return { kind: 'reply', reply: await handler(call.value, { node: from, placedBy: 0, deadlineMs: 0 }) };
+    return { kind: 'reply', reply: await handler(call.value, { node: from, mapVersion: 0, deadlineMs: 0 }) };
   }
 }
 

@@ -70,7 +70,7 @@ interface Event {
   readonly run: () => void;
 }
 
-const context = { node: 'n1', placedBy: 0, deadlineMs: 0 };
+const context = { node: 'n1', mapVersion: 0, deadlineMs: 0 };
 const addressOf = { host: '127.0.0.1', clientPort: 1, httpPort: 1, weight: 1 };
 
 function firstMapOf(ids: readonly NodeId[]): ClusterMap {

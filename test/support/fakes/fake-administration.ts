@@ -96,7 +96,7 @@ export class FakeAdministration implements Administration {
     if (planned.kind === 'refused') return planned;
     const id = `7f3a0${this.#plans.size}`;
     this.#plans.set(id, planned.next);
-    return { ...planned, id, mapNumber: map.number, regionLosses: [] };
+    return { ...planned, id, mapVersion: map.number, regionLosses: [] };
   }
 
   async apply(planId: string): Promise<DecidedMap | Rejection> {
@@ -104,14 +104,14 @@ export class FakeAdministration implements Administration {
     if (this.refusal !== undefined) return this.refusal;
     if (next === undefined) return { kind: 'refused', cause: 'state', reason: `no plan ${planId} is known` };
     this.#waiting = this.#waiting.filter(({ id }) => !next.members.some((member) => member.id === id));
-    this.change = { state: 'running', mapNumber: this.layout.version + 1, durationMs: 0 };
+    this.change = { state: 'running', mapVersion: this.layout.version + 1, durationMs: 0 };
     return this.decide(this.layout.map.present, { step: 'copy', other: next });
   }
 
   async abort({ lost = [] }: { readonly lost?: readonly NodeId[] } = {}): Promise<DecidedMap | Rejection> {
     if (this.refusal !== undefined) return this.refusal;
     this.lost = lost;
-    this.change = { state: 'aborted', mapNumber: this.layout.version + 1, durationMs: 5_000 };
+    this.change = { state: 'aborted', mapVersion: this.layout.version + 1, durationMs: 5_000 };
     return this.decide(this.layout.map.present, undefined);
   }
 
@@ -193,7 +193,7 @@ export class FakeAdministration implements Administration {
   /** Finishes the change, which leaves only its new members. */
   finish(): void {
     const { change, present } = this.layout.map;
-    this.change = { state: 'done', mapNumber: this.layout.version + 1, durationMs: 65_000 };
+    this.change = { state: 'done', mapVersion: this.layout.version + 1, durationMs: 65_000 };
     this.decide(change?.other ?? present, undefined);
   }
 }

@@ -45,7 +45,7 @@ export class FakeReplica implements ReplicaClient {
     digestOnly: boolean,
     timeoutMs: number,
     done: (response: ReplicaReadResponse) => void,
-    _placedBy?: number,
+    _mapVersion?: number,
     includeSyncing = false,
   ): void {
     this.calls.push(digestOnly ? 'digest' : 'read');

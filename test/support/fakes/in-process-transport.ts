@@ -75,7 +75,7 @@ export class InProcessStore {
         arrivedMs: () => env.clock.monotonicMs(),
         buckets: new Map(options.buckets.map((bucket) => [bucket.name, bucket])),
         tokens: contextTokens(options.clusterId),
-        layoutVersion: () => 1,
+        mapVersion: () => 1,
         dataTypes: { isOpen: true, open: async () => {} },
         groups: { isOpen: true, open: async () => {} },
         storedBytes: { isFull: () => false },

@@ -132,7 +132,7 @@ export async function startClientPort(options: ClientPortOptions = {}): Promise<
       arrivedMs: () => env.clock.monotonicMs(),
       buckets,
       tokens,
-      layoutVersion: () => 1,
+      mapVersion: () => 1,
       dataTypes: { isOpen: true, open: async () => {} },
       groups: { isOpen: true, open: async () => {} },
       storedBytes: { isFull: () => false },

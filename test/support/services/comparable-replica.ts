@@ -83,7 +83,7 @@ export class ComparableReplica {
   /** Runs before each call. A returned outcome replaces the call. */
   intercept: (body: CallBody) => CallOutcome | undefined = () => undefined;
   /** The cluster map version. The replica rejects calls with any other version. */
-  mapNumber = 1;
+  mapVersion = 1;
   logPlace: PeerPlace | undefined;
   /** The tombstone collection history that the replica sends to peers, and the histories that it received. */
   history: History = { collected: [], fences: [], promises: [] };
@@ -261,14 +261,14 @@ export class ComparableReplica {
   }
 
   comparing(...others: readonly ComparableReplica[]): ExchangeRunDependencies {
-    const mapNumber = (): number => this.mapNumber;
+    const mapVersion = (): number => this.mapVersion;
     return {
       env: this.env,
       trees: this.trees,
       records: this.records,
       layout: {
         get version() {
-          return mapNumber();
+          return mapVersion();
         },
         region: undefined,
         isMember: () => true,
@@ -294,15 +294,15 @@ export class ComparableReplica {
       get peer() {
         return other.hello;
       },
-      call: (body, timeoutMs, callback, placedBy) => {
+      call: (body, timeoutMs, callback, mapVersion) => {
         env.timers.endOfTick(() => {
           const instead = other.intercept(body);
           if (instead !== undefined) {
             callback(instead);
             return;
           }
-          if (placedBy !== other.mapNumber) {
-            const reply = replicaError(ReplicaError_Kind.KIND_WRONG_LAYOUT, 'another map', other.mapNumber);
+          if (mapVersion !== other.mapVersion) {
+            const reply = replicaError(ReplicaError_Kind.KIND_WRONG_LAYOUT, 'another map', other.mapVersion);
             callback({ kind: 'reply', reply });
             return;
           }
@@ -320,7 +320,7 @@ export class ComparableReplica {
   async #response(node: NodeId, body: CallBody): Promise<ReplyBody> {
     const name = body.$case as keyof ComparedCalls;
     const handler = this.#handlers[name] as PeerCallHandler<CallBody['value'], PeerResponse>;
-    const response = await handler(body.value, { node, placedBy: 1, deadlineMs: Number.POSITIVE_INFINITY });
+    const response = await handler(body.value, { node, mapVersion: 1, deadlineMs: Number.POSITIVE_INFINITY });
     if (!('after' in response)) return response;
     await response.after;
     return response.reply;

@@ -119,12 +119,12 @@ export class DistantRegions {
     const later = (run: () => void): void => void this.#env.timers.after(roundTripMs / 2, run);
     return {
       peer: link.peer,
-      call: (body, timeoutMs, callback, placedBy) => {
+      call: (body, timeoutMs, callback, mapVersion) => {
         const respond: typeof callback = (outcome) => {
           if (body.$case === 'merge') this.#passOn(to, body.value.key);
           later(() => callback(outcome));
         };
-        later(() => link.call(body, timeoutMs, respond, placedBy));
+        later(() => link.call(body, timeoutMs, respond, mapVersion));
       },
     };
   }

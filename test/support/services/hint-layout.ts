@@ -17,7 +17,7 @@ export interface HintLayoutState {
   readonly isLeaving?: () => boolean;
   readonly lost?: readonly NodeId[];
   readonly settled?: ClusterMap['settled'];
-  readonly mapNumber?: () => number;
+  readonly mapVersion?: () => number;
   readonly ownersOf?: (recordKey: Uint8Array) => Partial<PartitionOwners> | undefined;
 }
 
@@ -33,7 +33,7 @@ export function hintLayout(state: HintLayoutState = {}): ClusterLayout & { adopt
       return { present: { members: [] }, change, settled: state.settled };
     },
     get version() {
-      return state.mapNumber?.() ?? 1;
+      return state.mapVersion?.() ?? 1;
     },
     isMember: (node: string) => state.members?.includes(node) ?? true,
     bucketOf: (key: Uint8Array) => (bucketNameOf(key) === state.bucket?.name ? state.bucket : undefined),

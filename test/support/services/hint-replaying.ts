@@ -48,7 +48,7 @@ export interface Replaying {
   readonly countedDropped: string[];
   /** The bytes of background budget granted for each hint. */
   readonly granted: number[];
-  readonly mapNumbers: number[];
+  readonly mapVersions: number[];
   readonly errors: unknown[];
   /** Advances time by one replay interval and waits until nothing is in flight. */
   look(ms?: number): Promise<void>;
@@ -61,7 +61,7 @@ export function startReplay(
     readonly env?: FakeEnv;
     readonly wallMicros?: () => number;
     readonly homes?: readonly NodeId[] | undefined;
-    readonly mapNumber?: () => number;
+    readonly mapVersion?: () => number;
     readonly markOf?: () => number;
     readonly take?: () => Promise<void>;
     readonly settled?: HintLayoutState['settled'];
@@ -75,7 +75,7 @@ export function startReplay(
   const replicas = 'homes' in options ? options.homes : [a, b];
   const granted: number[] = [];
   const rejected: string[] = [];
-  const mapNumbers: number[] = [];
+  const mapVersions: number[] = [];
   const { log, metrics, dropped, warnings: countedDropped, replayed, errors } = new HintReports();
   const layout = hintLayout({
     ...options,
@@ -99,10 +99,10 @@ export function startReplay(
         },
       },
       clientOf: (node) => ({
-        merge: async (recordKey, record, { receiverMark }, _timeoutMs, done, mapNumber) => {
+        merge: async (recordKey, record, { receiverMark }, _timeoutMs, done, mapVersion) => {
           const target = targets[node] as Target;
           running++;
-          mapNumbers.push(mapNumber);
+          mapVersions.push(mapVersion);
           target.marks.push(receiverMark);
           const reason = await target.take(recordKey, record);
           running--;
@@ -130,7 +130,7 @@ export function startReplay(
     dropped,
     countedDropped,
     granted,
-    mapNumbers,
+    mapVersions,
     errors,
     async look(ms = 500) {
       // A periodic task is skipped until its previous run has resolved, so the clock advances one interval at a time.

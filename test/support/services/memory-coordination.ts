@@ -98,7 +98,7 @@ export class MemoryCoordination implements Coordination {
         synced: 3,
         replayed: decision.kind === 'replayed',
         coordinator: self,
-        layoutVersion: 1,
+        mapVersion: 1,
       },
     };
   }
@@ -122,7 +122,7 @@ export class MemoryCoordination implements Coordination {
       agreed: 2,
       repairStarted: false,
       coordinator: self,
-      layoutVersion: 1,
+      mapVersion: 1,
     };
   }
 }

@@ -322,11 +322,14 @@ export class SimulatedCluster {
       for (const node of this.running) {
         if (!(await this.#checkView(node))) continue;
         const { unreadyReason, config } = node.server;
-        const { mapNumber } = node.process;
+        const { mapVersion } = node.process;
         if (unreadyReason !== undefined) throw new Error(`${node.id} is not ready: ${unreadyReason}`);
-        if (mapNumber === 1 && config.buckets.some(({ conflictPolicy }) => conflictPolicy === 'linearizable'))
+        if (
+          mapVersion === 1 &&
+          config.buckets.some(({ conflictPolicy }) => conflictPolicy === 'linearizable')
+        )
           throw new Error(`the map of ${node.id} lists no voting stores`);
-        mapVersions.add(mapNumber);
+        mapVersions.add(mapVersion);
       }
       if (mapVersions.size > 1) throw new Error(`the nodes have map versions ${[...mapVersions].join(', ')}`);
     });
