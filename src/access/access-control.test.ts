@@ -31,7 +31,7 @@ const enforced: AccessPolicy = {
 class World {
   readonly env = new FakeEnv();
   policy: AccessPolicy | undefined = enforced;
-  readonly refused: RejectedAccess[] = [];
+  readonly rejected: RejectedAccess[] = [];
   readonly moved: (readonly [identity: string, bytes: number])[] = [];
   jwt: AccessControlDependencies['jwt'];
   readonly members = ['n1', 'n2'];
@@ -46,7 +46,7 @@ class World {
         clock: this.env.clock,
         layout: this,
         observer: {
-          rejected: (rejected) => this.refused.push(rejected),
+          rejected: (rejected) => this.rejected.push(rejected),
           operationStarted: () => {},
           bytesTransferred: (identity, bytes) => this.moved.push([identity, bytes]),
         },
@@ -92,7 +92,7 @@ test.each<[string, Partial<PresentedCredentials>, string, string]>([
 test('applies policy changes and token expiry to an existing caller', () => {
   const world = new World();
   const caller = world.caller(bearer(alice.text));
-  const mayRead = (): string | undefined => caller.refusal('read', { kind: 'cluster' })?.kind;
+  const mayRead = (): string | undefined => caller.rejection('read', { kind: 'cluster' })?.kind;
   expect(mayRead()).toBeUndefined();
   world.policy = { ...enforced, identities: [identity('alice', { roles: [] })] };
   expect(mayRead()).toBe('permission-denied');
@@ -103,7 +103,7 @@ test('applies policy changes and token expiry to an existing caller', () => {
   expect(mayRead()).toBeUndefined();
   world.env.advance(1_000);
   expect(mayRead()).toBe('unauthenticated');
-  expect(world.refused.map(({ identity: who }) => who)).toEqual(['alice', '', '']);
+  expect(world.rejected.map(({ identity: who }) => who)).toEqual(['alice', '', '']);
   world.policy = undefined;
   expect(mayRead()).toBeUndefined();
 });
@@ -139,11 +139,11 @@ test('report mode allows requests that it reports', () => {
   const world = new World();
   world.policy = { ...enforced, mode: 'report' };
   const stranger = world.caller({});
-  expect([stranger.objection(), stranger.refusal('write', { kind: 'cluster' })]).toEqual([
+  expect([stranger.objection(), stranger.rejection('write', { kind: 'cluster' })]).toEqual([
     undefined,
     undefined,
   ]);
-  expect(world.refused).toMatchObject([{ identity: '', permission: 'write:*', isEnforced: false }]);
+  expect(world.rejected).toMatchObject([{ identity: '', permission: 'write:*', isEnforced: false }]);
   expect(stranger.allows('write', { kind: 'cluster' })).toBe(true);
   expect(stranger.holds('write', { kind: 'cluster' })).toBe(false);
 });
@@ -197,11 +197,11 @@ test('report mode reports a watch only once', async () => {
     port.see([failed]);
     await watch.next();
   }
-  expect(world.refused).toMatchObject([{ permission: 'read:*', isEnforced: false }]);
+  expect(world.rejected).toMatchObject([{ permission: 'read:*', isEnforced: false }]);
   world.policy = enforced;
   port.see([]);
   await expect(watch.next()).rejects.toMatchObject({ code: 16 });
-  expect(world.refused).toMatchObject([{ isEnforced: false }, { isEnforced: true }]);
+  expect(world.rejected).toMatchObject([{ isEnforced: false }, { isEnforced: true }]);
   channel.close();
   await port.stop();
 });
@@ -247,7 +247,7 @@ test('an unverified JWT is not treated as invalid, and a valid one can be revoke
   const jwt = { revision: 0, verify: () => undefined, resultOf: () => result };
   world.jwt = jwt;
   const caller = world.caller(bearer('a.b.c'));
-  const mayRead = (): string | undefined => caller.refusal('read', { kind: 'cluster' })?.kind;
+  const mayRead = (): string | undefined => caller.rejection('read', { kind: 'cluster' })?.kind;
   expect(caller.objection()).toMatchObject({ kind: 'overloaded', retryAfterMs: 1_000 });
   expect(mayRead()).toBe('overloaded');
   const untilMicros = Number.POSITIVE_INFINITY;
@@ -256,7 +256,7 @@ test('an unverified JWT is not treated as invalid, and a valid one can be revoke
     kind: 'overloaded',
     problem: expect.stringContaining('provider'),
   });
-  expect(world.refused).toEqual([]);
+  expect(world.rejected).toEqual([]);
   result = { kind: 'valid', identity: 'alice', untilMicros };
   expect([caller.objection(), mayRead()]).toEqual([undefined, undefined]);
   // The verifier has evicted the result.

@@ -108,7 +108,7 @@ class PresentedCaller implements CallerRights {
     return this.#rejected(table.mode, rejectionOfUnknown(known), '');
   }
 
-  refusal(verb: Verb | 'any', target: Target, reported?: Set<string>): Failure | undefined {
+  rejection(verb: Verb | 'any', target: Target, reported?: Set<string>): Failure | undefined {
     const table = this.#enforcedTable();
     if (table === undefined) return undefined;
     const failure = rejectionOfCaller(this.#identify(table), verb, target);

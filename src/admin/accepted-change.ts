@@ -13,7 +13,7 @@ export async function accepted<Response extends { readonly kind: string }>(
     if (!(error instanceof EngineError)) throw error;
     throw new OperationError({ kind: 'storage-failed', outcome: 'unknown', problem: error.message });
   }
-  if (response.kind !== 'refused') return response as Response;
+  if (response.kind !== 'rejected') return response as Response;
   const { cause, reason } = response as Rejection;
-  throw new OperationError({ kind: 'change-refused', cause, problem: reason });
+  throw new OperationError({ kind: 'change-rejected', cause, problem: reason });
 }

@@ -158,7 +158,7 @@ function checkedBucket(map: ClusterMap, written: Written, sizeLimits: MessageSiz
   const others = map.present.buckets.filter(({ name }) => name !== written['name']);
   const copies = Number(written['replication'] ?? map.replication);
   const problem = Number.isInteger(copies) ? copiesProblem(copies, members.length) : undefined;
-  if (problem !== undefined) throw new OperationError({ kind: 'change-refused', cause: 'state', problem });
+  if (problem !== undefined) throw new OperationError({ kind: 'change-rejected', cause: 'state', problem });
   // The config parser requires `cluster.replication` to be at least as high as every bucket's replication factor.
   const greatest = Math.max(map.replication, ...others.map(({ replication }) => replication), copies || 1);
   return parsedBucket(members, greatest, { replication: map.replication, ...written }, sizeLimits);

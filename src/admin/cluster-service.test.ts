@@ -111,8 +111,8 @@ test.each([
 ] as const)(
   'maps the rejection cause %s to its own status code',
   async (cause, planCode, applyCode, outcome) => {
-    const rejection: Rejection = { kind: 'refused', cause, reason: 'n9 is no member: do something else' };
-    administration.refusal = rejection;
+    const rejection: Rejection = { kind: 'rejected', cause, reason: 'n9 is no member: do something else' };
+    administration.rejection = rejection;
     const planned = await failureOf((options: CallOptions) => client.planChange({ add: ['n9'] }, options));
     expect([planned.code, planned.details]).toEqual([planCode, rejection.reason]);
     const applied = await failureOf((options: CallOptions) => client.applyChange({ planId: 'x' }, options));
@@ -192,8 +192,8 @@ test('a cluster with 1,000 buckets rejects another one, and can still update its
 });
 
 test.each(['x', ' ', '€', '😀'])('a very long error made of %j reaches the client', async (character) => {
-  administration.refusal = {
-    kind: 'refused',
+  administration.rejection = {
+    kind: 'rejected',
     cause: 'state',
     reason: `problem ${character.repeat(100_000)} advice`,
   };

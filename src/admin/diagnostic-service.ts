@@ -68,7 +68,7 @@ export function diagnosticService(dependencies: DiagnosticDependencies, limits: 
       async inspectKey(request: InspectKeyRequest, call: Call): Promise<InspectKeyResponse> {
         // Permission to inspect a key does not imply permission to read its values.
         const target = keyTarget(request.key);
-        const rejection = request.includeData ? call.rights?.refusal('read', target) : undefined;
+        const rejection = request.includeData ? call.rights?.rejection('read', target) : undefined;
         if (rejection !== undefined) throw new OperationError(rejection);
         const mayRead = call.rights?.allows('read', target) !== false;
         const shown = request.includeData ? 'all' : mayRead ? 'metadata' : 'nothing';

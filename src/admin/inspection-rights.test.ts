@@ -19,7 +19,7 @@ const rights: CallerRights = {
   isAuthenticated: true,
   objection: () => undefined,
   grants: () => [],
-  refusal(verb, target) {
+  rejection(verb, target) {
     asked.push([verb, target]);
     return undefined;
   },

@@ -76,7 +76,7 @@ beforeAll(async () => {
       reportIncident: (error) => {
         throw error;
       },
-      refused: () => {},
+      rejected: () => {},
     },
     {
       host: '127.0.0.1',

@@ -29,8 +29,8 @@ class SlowCounter extends CoordinatedCluster {
           return this.#time;
         },
       });
-      if (decision.kind === 'refused')
-        return queued({ kind: 'refused', why: decision.why, record: this.record });
+      if (decision.kind === 'rejected')
+        return queued({ kind: 'rejected', why: decision.why, record: this.record });
       const bytes = encodeRecord(decision.record, crc32);
       this.record = decision.record;
       const disk = Promise.withResolvers<void>();

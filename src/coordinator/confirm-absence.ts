@@ -32,6 +32,6 @@ export async function confirmAbsence(
   );
   // If the cluster map has changed, the write starts over with the new replicas.
   if (repaired.hasQuorum || !needsQuorum || !lists.isCurrent(placed)) return repaired;
-  const rejected = { kind: 'refused', why: 'may-be-stale', record: undefined } as const;
+  const rejected = { kind: 'rejected', why: 'may-be-stale', record: undefined } as const;
   throw new OperationError(failureOfWrite(rejected, operation.bucket));
 }

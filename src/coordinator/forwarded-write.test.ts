@@ -4,7 +4,7 @@ import { CoordinatedCluster } from '../../test/support/clusters/coordinated-clus
 for (const [first, outcome] of [
   ['not-sent', 'tried elsewhere'],
   ['overloaded', 'tried elsewhere'],
-  ['refused', 'tried elsewhere'],
+  ['rejected', 'tried elsewhere'],
   ['lost', { kind: 'replica-failure', outcome: 'unknown' }],
   ['storage-failed', { kind: 'replica-failure', outcome: 'unknown' }],
   ['timed-out', { kind: 'quorum-timeout', outcome: 'unknown' }],

@@ -17,7 +17,7 @@ import type { CoordinatorParts, ForwardResponse, Placed } from './replica-client
 const didNothing: ReadonlySet<string> = new Set<ReplicaFailure['reason']>([
   'not-sent',
   'overloaded',
-  'refused',
+  'rejected',
   'wrong-layout',
 ]);
 /** The retry delay that is suggested to the client if the replicas are overloaded. */

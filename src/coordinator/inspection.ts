@@ -2,7 +2,7 @@
 
 import { MalformedError } from '../core/binary.ts';
 import { countIn, lackingGroup, type ResponseGroup } from '../core/consistency-level.ts';
-import { type ReplicaFailure, type Shortfall, shortfallOf } from '../core/failure.ts';
+import { type ReplicaFailure, reportedReason, type Shortfall, shortfallOf } from '../core/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Slowness } from '../core/slowness.ts';
 import { crc32 } from '../env/crc32.ts';
@@ -55,7 +55,7 @@ function viewOf(response: ReplicaReadResponse): ReplicaView['response'] {
       return { kind: 'unreachable', why: 'returned a digest instead of the record' };
     case 'failed':
       if (response.reason === 'record-damaged') return { kind: 'damaged' };
-      return { kind: 'unreachable', why: response.reason };
+      return { kind: 'unreachable', why: reportedReason(response.reason) };
   }
 }
 

@@ -134,7 +134,7 @@ export class LocalReplica implements ReplicaClient {
         (merged): MergeResponse =>
           merged.kind === 'merged' ? merged : { kind: 'failed', reason: 'record-damaged' },
         (error: unknown): MergeResponse => {
-          if (error instanceof MalformedError) return { kind: 'failed', reason: 'refused' };
+          if (error instanceof MalformedError) return { kind: 'failed', reason: 'rejected' };
           if (error instanceof WrongLayoutError) return wrongLayout;
           if (!(error instanceof EngineError)) onUnexpected(error);
           else if (error.code === 'disk-full') return { kind: 'failed', reason: error.code };

@@ -201,7 +201,7 @@ function failureOf(outcome: RequestFailure): FailedCall {
       return failed(reasonOf(outcome.error));
     case 'not-sent':
       // An oversized request can never succeed. Report it as rejected, so that hints and repairs don't keep retrying it.
-      return failed(outcome.reason === 'too-large' ? 'refused' : 'not-sent');
+      return failed(outcome.reason === 'too-large' ? 'rejected' : 'not-sent');
     case 'lost':
       return failed('lost');
     case 'timed-out':
@@ -230,7 +230,7 @@ function reasonOf({ kind, message }: ReplicaError): ReplicaFailureReason {
     case ReplicaError_Kind.KIND_WRONG_LAYOUT:
       return 'wrong-layout';
     case ReplicaError_Kind.KIND_INVALID:
-      return 'refused';
+      return 'rejected';
     default:
       // This release doesn't know the error kind, so assume that the peer may have applied the request.
       return 'lost';

@@ -15,7 +15,7 @@ async function caughtUp(cluster: CoordinatedCluster, intent: Partial<UpdateInten
   cluster.coordinate = (_key, _intent, { hasAsked, hasQuorum, attempt }) => {
     if (hasAsked) reported.push({ hasQuorum, attempt });
     const record = cluster.of('a').record;
-    return queued(hasAsked ? madeOf(recordOf(9)) : { kind: 'refused', why: 'context-not-reached', record });
+    return queued(hasAsked ? madeOf(recordOf(9)) : { kind: 'rejected', why: 'context-not-reached', record });
   };
   const fromMs = cluster.env.clock.monotonicMs();
   await cluster.end(

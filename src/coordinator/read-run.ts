@@ -261,7 +261,7 @@ export class ReadRun {
       this.#core.repaired(node, { record: decodeRecord(held, crc32), digest: digestOfBytes(held) });
     } catch (error) {
       if (!(error instanceof MalformedError)) throw error;
-      this.#core.failed(node, 'refused');
+      this.#core.failed(node, 'rejected');
     }
   }
 

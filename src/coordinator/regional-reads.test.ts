@@ -280,7 +280,7 @@ async function caughtUp(
   let result: object | undefined;
   cluster.coordinate = (_key, _intent, { hasAsked, hasQuorum, attempt }) => {
     const { record: held } = cluster.of('a');
-    if (!hasAsked) return queued({ kind: 'refused', why: 'context-not-reached', record: held });
+    if (!hasAsked) return queued({ kind: 'rejected', why: 'context-not-reached', record: held });
     const tookMs = cluster.env.clock.monotonicMs() - fromMs;
     result = {
       hasQuorum,

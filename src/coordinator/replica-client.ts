@@ -40,7 +40,7 @@ export interface MergeOptions {
 
 export interface FailedCall {
   readonly kind: 'failed';
-  /** `not-sent`, `overloaded`, `refused`, `outdated` and `wrong-layout` prove that the replica did nothing. */
+  /** `not-sent`, `overloaded`, `rejected`, `outdated` and `wrong-layout` prove that the replica did nothing. */
   readonly reason: ReplicaFailureReason;
 }
 

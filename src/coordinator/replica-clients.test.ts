@@ -54,7 +54,7 @@ test('a local merge reports its result once and never causes an unhandled reject
   });
   for (const [error, reason, unexpected] of [
     [broken, 'storage-failed', []],
-    [new MalformedError('no record'), 'refused', []],
+    [new MalformedError('no record'), 'rejected', []],
     [bug, 'storage-failed', [bug]],
   ] as const) {
     const merged = await mergedBy({ merge: () => Promise.reject(error) });
@@ -167,7 +167,7 @@ function through(outcome: CallOutcome) {
 for (const [what, outcome, reason] of [
   ['was never sent', { kind: 'not-sent', reason: 'queue-full' }, 'not-sent'],
   ['was lost', { kind: 'lost', reason: 'reset' }, 'lost'],
-  ['was too large to send', { kind: 'not-sent', reason: 'too-large' }, 'refused'],
+  ['was too large to send', { kind: 'not-sent', reason: 'too-large' }, 'rejected'],
   ['timed out in the queue', { kind: 'timed-out', sent: false }, 'not-sent'],
   ['timed out', { kind: 'timed-out', sent: true }, 'timed-out'],
   [
@@ -185,7 +185,7 @@ for (const [what, outcome, reason] of [
     { kind: 'reply', reply: replicaError(ReplicaError_Kind.KIND_WRONG_LAYOUT, '') },
     'wrong-layout',
   ],
-  ['was invalid', { kind: 'reply', reply: replicaError(ReplicaError_Kind.KIND_INVALID, '') }, 'refused'],
+  ['was invalid', { kind: 'reply', reply: replicaError(ReplicaError_Kind.KIND_INVALID, '') }, 'rejected'],
   [
     'hit a disk failure',
     { kind: 'reply', reply: replicaError(ReplicaError_Kind.KIND_STORAGE_FAILED, '') },

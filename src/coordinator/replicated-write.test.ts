@@ -129,7 +129,7 @@ test('stores a hint for every replica that may have missed a write, but not for 
       { node: nodeId('c'), record: encodeRecord(recordOf(9), crc32), sync: true },
     ]);
   }
-  for (const reason of ['record-damaged', 'refused'] as const) {
+  for (const reason of ['record-damaged', 'rejected'] as const) {
     const cluster = new CoordinatedCluster('abc');
     cluster.of('c').merging = reason;
     expect(await cluster.end(cluster.write('quorum'))).toMatchObject({ report: { acked: 2 } });
@@ -169,7 +169,7 @@ test('a replica that does not recognize a retried update queries the other repli
   cluster.coordinate = (_key, _intent, { hasAsked, attempt }) => {
     attempts.push(attempt);
     if (hasAsked) return queued(madeOf(recordOf(9)));
-    return queued({ kind: 'refused', why: 'context-not-reached', record: undefined });
+    return queued({ kind: 'rejected', why: 'context-not-reached', record: undefined });
   };
   const update = { changes: [], context: undefined, expiresAt: undefined, setsExpiry: false, fingerprint: 1 };
   const intent = { ...update, requestId: new Uint8Array(16), isRetry: true };
@@ -184,7 +184,7 @@ test('a write that times out while catching up is not applied', async () => {
   let tries = 0;
   cluster.coordinate = () => {
     tries++;
-    return queued({ kind: 'refused', why: 'context-not-reached', record: undefined });
+    return queued({ kind: 'rejected', why: 'context-not-reached', record: undefined });
   };
   const epochs = Promise.withResolvers<void>();
   cluster.prepare = () => (tries === 0 ? undefined : epochs.promise);

@@ -156,7 +156,7 @@ export class ReplicatedWrite {
       else storing.add(stored, this);
       return;
     }
-    const why = outcome.kind === 'refused' ? outcome.why : outcome.kind;
+    const why = outcome.kind === 'rejected' ? outcome.why : outcome.kind;
     const mayCatchUp = why === 'damaged' || why === 'context-not-reached' || why === 'may-be-stale';
     const made = repaired === undefined && mayCatchUp ? this.#catchUp(why) : this.#reject(outcome, stored);
     made.catch((error) => this.#fail(error));

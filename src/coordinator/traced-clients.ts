@@ -1,5 +1,6 @@
 /** Replica clients that record each call as a span. */
 
+import { reportedReason } from '../core/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Span } from '../observe/tracing/span.ts';
 import { PeerReplica } from './peer-replica.ts';
@@ -22,7 +23,7 @@ function tracedLocal(client: ReplicaClient, parent: Span): ReplicaClient {
     const span = parent.child(name);
     return (response) => {
       const { reason } = response as Partial<FailedCall>;
-      span.end(reason?.replaceAll('-', '_').toUpperCase());
+      span.end(reason && reportedReason(reason).replaceAll('-', '_').toUpperCase());
       done(response);
     };
   };

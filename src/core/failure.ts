@@ -22,7 +22,7 @@ import type { NodeId } from './identity.ts';
 export type WriteOutcome = 'not-a-write' | 'not-applied' | 'unknown';
 
 /**
- * These reasons prove that the replica did nothing: `not-sent`, `overloaded`, `refused`, `outdated` (the
+ * These reasons prove that the replica did nothing: `not-sent`, `overloaded`, `rejected`, `outdated` (the
  * record may predate garbage-collected tombstones) and `wrong-layout` (the replica has a different cluster
  * map). After any other failure, assume that the replica may have executed the request.
  */
@@ -35,11 +35,16 @@ export type ReplicaFailureReason =
   | 'disk-full'
   | 'record-damaged'
   | 'not-synced'
-  | 'refused'
+  | 'rejected'
   | 'outdated'
   /** The replica's store started empty and doesn't serve reads of this bucket yet. */
   | 'syncing'
   | 'wrong-layout';
+
+/** Returns the released name of a reason, which spans and `InspectKey` report. */
+export function reportedReason(reason: ReplicaFailureReason): string {
+  return reason === 'rejected' ? 'refused' : reason;
+}
 
 export interface ReplicaFailure {
   readonly node: NodeId;
@@ -130,7 +135,7 @@ export type Failure =
    * or too few members responded (`unreachable`). In the last case the change may still start. `problem` includes the remedy.
    */
   | {
-      readonly kind: 'change-refused';
+      readonly kind: 'change-rejected';
       readonly cause: 'request' | 'state' | 'unreachable';
       readonly problem: string;
     }

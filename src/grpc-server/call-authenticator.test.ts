@@ -107,7 +107,7 @@ describe.for(['own', 'node'] as const)('HTTP/2: %s', (http2) => {
     ]);
     expect(span.set.mock.lastCall).toMatchObject([{ 'rpc.response.status_code': 'UNAUTHENTICATED' }]);
     expect(span.end).toHaveBeenCalledOnce();
-    expect(port.observed).toEqual(['Put refused 16 0']);
+    expect(port.observed).toEqual(['Put rejected 16 0']);
     expect(observer.rejected).toHaveBeenCalledOnce();
   });
 

@@ -84,13 +84,13 @@ export class CallAuthenticator {
 
   #failureOf({ method }: Route, call: CallHeaders): Failure | undefined {
     if (method.permission === 'none' || this.isAuthenticated(call)) return undefined;
-    return this.#parts.rules.refusal(method, call, rightsOf(this.#parts.access, call));
+    return this.#parts.rules.rejection(method, call, rightsOf(this.#parts.access, call));
   }
 
   /** Counts and traces a rejected call as its handler would have, and returns its status. */
   #report({ method, type }: Route, failure: Failure, call: CallHeaders, request?: Buffer): StatusObject {
     const { failures, tracer, clock } = this.#parts;
-    const status = failures.refuse(method, failure, call, request);
+    const status = failures.reject(method, failure, call, request);
     if (type === 'bidi') return status;
     // An unread write may have a request ID. Allowing a retry is safe, because nodes reject automatic retries that have none.
     if (request === undefined && failure.kind === 'overloaded')

@@ -19,7 +19,7 @@ export interface CallFailuresDependencies {
   readonly admission: Admission;
   readonly reportIncident: ReportIncident;
   /** Counts a call that was rejected before it reached its handler. */
-  readonly refused: (method: string, code: number, reason: ErrorReason) => void;
+  readonly rejected: (method: string, code: number, reason: ErrorReason) => void;
 }
 
 /** The mean retry delay. The actual delay is jittered by up to a third, so that rejected clients don't all retry at once. */
@@ -51,7 +51,7 @@ export class CallFailures {
    * Returns the status of a rejected call. `request` is set if the call has a single request message. `endsOthers` means that other
    * operations on the stream keep running, but their results won't be delivered.
    */
-  refuse(
+  reject(
     method: Method,
     failure: Failure,
     call: CallHeaders,
@@ -133,7 +133,7 @@ export class CallFailures {
   }
 
   #count(method: Method, { code, detail }: ItemStatus): void {
-    this.#dependencies.refused(method.name, code, (detail as NonNullable<typeof detail>).reason);
+    this.#dependencies.rejected(method.name, code, (detail as NonNullable<typeof detail>).reason);
   }
 }
 

@@ -40,7 +40,7 @@ beforeEach(() => {
       env: { ...env, timers: { ...env.timers, endOfTick: (run) => ends.push(run) } },
       admission,
       reportIncident: () => 'incident',
-      refused: () => {},
+      rejected: () => {},
     },
     { headerBytesMax: 8192, queueMsMax: 40, requestMs: 5_000, requestMsMax: 10_000, deadlineMarginMs: 20 },
   );

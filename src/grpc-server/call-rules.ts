@@ -50,7 +50,7 @@ export class CallRules {
   }
 
   /** Returns the reason to reject the call, or undefined if it may start. */
-  refusal(method: Method, call: CallHeaders, rights: CallerRights | undefined): Failure | undefined {
+  rejection(method: Method, call: CallHeaders, rights: CallerRights | undefined): Failure | undefined {
     if (this.#isDraining && !method.alwaysOn) return { kind: 'draining' };
     if (rights !== undefined && method.permission !== 'none') {
       const objection = rights.objection();

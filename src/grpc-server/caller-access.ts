@@ -56,7 +56,7 @@ export function addressAt(connection: object): string | undefined {
   return (connection as { readonly socket?: { readonly remoteAddress?: string } }).socket?.remoteAddress;
 }
 
-/** Returns a failure if the caller may not make this request. `reported` is passed to `CallerRights.refusal`. */
+/** Returns a failure if the caller may not make this request. `reported` is passed to `CallerRights.rejection`. */
 export function rejectionOf<Request>(
   permission: Permission<Request>,
   request: Request,
@@ -68,6 +68,6 @@ export function rejectionOf<Request>(
   if (other !== undefined && rights.holds(other.verb, other.target)) return undefined;
   const { verb, also } = permission;
   const target = permission.on(request);
-  const rejection = rights.refusal(verb, target, reported);
-  return rejection === undefined && also !== undefined ? rights.refusal(also, target, reported) : rejection;
+  const rejection = rights.rejection(verb, target, reported);
+  return rejection === undefined && also !== undefined ? rights.rejection(also, target, reported) : rejection;
 }

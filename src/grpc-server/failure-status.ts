@@ -182,7 +182,7 @@ const statuses: {
       ErrorReason.ERROR_REASON_OPERATION_RUNNING,
       `${failure.problem}. Wait for it to finish, or cancel it`,
     ),
-  'change-refused': ({ cause, problem }, operation) => {
+  'change-rejected': ({ cause, problem }, operation) => {
     if (cause === 'request') {
       return notApplied(status.INVALID_ARGUMENT, ErrorReason.ERROR_REASON_INVALID_REQUEST, problem);
     }

@@ -139,7 +139,7 @@ describe.each(['own', 'node'] as const)(
         pushback: '-1',
         detail: { reason, writeOutcome: 1, safeToRetry: true },
       });
-      expect(port.observed).toEqual(method === 'Append' ? [] : [`${method} refused ${code} ${reason}`]);
+      expect(port.observed).toEqual(method === 'Append' ? [] : [`${method} rejected ${code} ${reason}`]);
       // An earlier attempt may have reached a node that accepts such requests.
       const repeated = await rawCall(port.address, { ...path, 'grpc-previous-rpc-attempts': '1' }, body);
       expect(repeated).toMatchObject({ grpcStatus: '10', detail: { reason, writeOutcome: 2 } });

@@ -84,7 +84,7 @@ test('a full node rejects calls immediately with a retry delay', async () => {
   expect(waitMs).toBeGreaterThanOrEqual(50);
   expect(waitMs).toBeLessThanOrEqual(101);
   expect(Number(failure.pushback)).toBe(Math.ceil(waitMs));
-  expect(port.observed).toContain('Put refused 8 13');
+  expect(port.observed).toContain('Put rejected 8 13');
   for (const resume of waiting) resume();
   await Promise.all(running);
   port.coordination.before = () => {};
@@ -112,10 +112,10 @@ function neverReading(
   method: string,
   request: Uint8Array,
   count: number,
-): { refused: number; close(): void } {
+): { rejected: number; close(): void } {
   const session = connectHttp2(`http://${port.address}`, { settings: { initialWindowSize: 0 } });
   session.on('error', () => {});
-  const state = { refused: 0, close: () => session.destroy() };
+  const state = { rejected: 0, close: () => session.destroy() };
   for (let i = 0; i < count; i++) {
     const stream = session.request({
       ':method': 'POST',
@@ -125,7 +125,7 @@ function neverReading(
     });
     stream.on('error', () => {});
     stream.on('response', (headers) => {
-      if (headers['grpc-status'] === '8') state.refused++;
+      if (headers['grpc-status'] === '8') state.rejected++;
     });
     stream.end(grpcMessage(request));
   }
@@ -139,8 +139,8 @@ test('counts unread responses, and rejects reads above the limit', async () => {
   await clients.keyValue.put({ key, value: { data: Buffer.alloc(mebibyte - 1024) } });
   const request = GetRequest.encode(GetRequest.fromPartial({ key })).finish();
   const silent = neverReading('Get', request, 100);
-  await expect.poll(() => port.coordination.reads + silent.refused).toBeGreaterThanOrEqual(100);
-  await expect.poll(() => silent.refused).toBeGreaterThanOrEqual(92);
+  await expect.poll(() => port.coordination.reads + silent.rejected).toBeGreaterThanOrEqual(100);
+  await expect.poll(() => silent.rejected).toBeGreaterThanOrEqual(92);
   expect(port.server.bytesInFlight).toBeGreaterThan(6 * mebibyte);
   expect(port.server.bytesInFlight).toBeLessThanOrEqual(8 * mebibyte);
   expect(await failureOf((options) => clients.keyValue.get({ key }, options))).toMatchObject({
@@ -157,7 +157,7 @@ test('a full node resets responses that stay unread for the maximum call duratio
   await clients.keyValue.put({ key, value: { data: Buffer.alloc(mebibyte - 1024) } });
   const request = GetRequest.encode(GetRequest.fromPartial({ key })).finish();
   const silent = neverReading('Get', request, 20);
-  await expect.poll(() => silent.refused).toBeGreaterThan(0);
+  await expect.poll(() => silent.rejected).toBeGreaterThan(0);
   await expect.poll(() => port.server.bytesInFlight).toBe(0);
   expect((await clients.keyValue.get({ key })).versions).toHaveLength(1);
   silent.close();

@@ -181,6 +181,6 @@ test('a permanently rejected write is sent only once', async () => {
   const metadata = Metadata({ 'x-pad': 'x'.repeat(9_000) });
   const failure = await failureOf((options) => repeating.keyValue.put(put, { ...options, metadata }));
   expect(failure).toMatchObject({ code: 8, detail: { reason: 10, writeOutcome: 1 } });
-  expect(port.observed).toEqual(['Put refused 8 10']);
+  expect(port.observed).toEqual(['Put rejected 8 10']);
   repeating.channel.close();
 });

@@ -83,10 +83,10 @@ const failures: { readonly [K in Failure['kind']]: readonly (Failure & { readonl
   'operation-unknown': [{ kind: 'operation-unknown', node: nodeId('n1') }],
   'operation-running': [{ kind: 'operation-running', problem }],
   'not-ready': [{ kind: 'not-ready', problem }],
-  'change-refused': [
-    { kind: 'change-refused', cause: 'request', problem },
-    { kind: 'change-refused', cause: 'state', problem },
-    { kind: 'change-refused', cause: 'unreachable', problem },
+  'change-rejected': [
+    { kind: 'change-rejected', cause: 'request', problem },
+    { kind: 'change-rejected', cause: 'state', problem },
+    { kind: 'change-rejected', cause: 'unreachable', problem },
   ],
 };
 
@@ -130,7 +130,7 @@ test('every failure of an automatically retried write has an unknown outcome', (
       const retry: Attempt = { ...write, encodeContext, hasRequestId, isRetry: true };
       const item = itemStatusOf(failure, retry);
       expect([status.ABORTED, status.DEADLINE_EXCEEDED], failure.kind).toContain(item.code);
-      if (failure.kind === 'change-refused' && failure.cause === 'unreachable') {
+      if (failure.kind === 'change-rejected' && failure.cause === 'unreachable') {
         // This failure carries its own advice, because rewriting a key doesn't apply.
         expect(item.message).toBe(problem);
       } else if (failure.kind === 'retried-without-id')
@@ -212,7 +212,7 @@ test('forbids automatic retries of permanent failures', () => {
     'bucket-full',
     'operation-unknown',
     'operation-running',
-    'change-refused',
+    'change-rejected',
     'not-ready',
   ];
   const byKey = ['conflict', 'key-exists', 'type-mismatch', 'too-many-siblings'];

@@ -128,7 +128,7 @@ const replicaReasons: Readonly<Record<ReplicaFailureReason, ErrorReason>> = {
   'disk-full': ErrorReason.ERROR_REASON_DISK_FULL,
   'record-damaged': ErrorReason.ERROR_REASON_STORAGE_FAILED,
   'not-synced': ErrorReason.ERROR_REASON_REPLICA_FAILURE,
-  refused: ErrorReason.ERROR_REASON_REPLICA_FAILURE,
+  rejected: ErrorReason.ERROR_REASON_REPLICA_FAILURE,
   outdated: ErrorReason.ERROR_REASON_REPLICA_FAILURE,
   syncing: ErrorReason.ERROR_REASON_REPLICA_FAILURE,
   'wrong-layout': ErrorReason.ERROR_REASON_REPLICA_FAILURE,

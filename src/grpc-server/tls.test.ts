@@ -106,7 +106,7 @@ test('rejects plaintext with an explanation, also on node:http2', async () => {
     const plain = clientsOf(port.address);
     cleanups.push(() => plain.channel.close());
     expect(await rejection(plain)).toMatch(/^this port takes TLS only, but the connection is plaintext/);
-    expect(port.refused).toEqual(['plain-text']);
+    expect(port.rejected).toEqual(['plain-text']);
     expect(port.coordination.writes).toBe(0);
     await works(client(port));
   }
@@ -182,10 +182,10 @@ test('incomplete handshakes are limited, time out, and do not block other client
     }),
   );
   await works(client(port));
-  await expect.poll(() => port.refused.filter((reason) => reason === 'too-many').length).toBeGreaterThan(7);
+  await expect.poll(() => port.rejected.filter((reason) => reason === 'too-many').length).toBeGreaterThan(7);
   late.advance(1_000);
   await expect.poll(() => port.gate.handshakes).toBe(0);
-  expect(port.refused).toContain('too-slow');
+  expect(port.rejected).toContain('too-slow');
   await expect.poll(() => idle.every((socket) => socket.closed)).toBe(true);
   await works(client(port));
 });
@@ -253,7 +253,7 @@ test('a silent connection leaves no trace', async () => {
     await new Promise((resolve) => socket.once('close', resolve));
   }
   await expect.poll(() => [port.gate.handshakes, port.server.connections]).toEqual([0, 0]);
-  expect(port.refused).toEqual([]);
+  expect(port.rejected).toEqual([]);
 });
 
 test('logs the reason and source of failed handshakes once', async () => {

@@ -58,7 +58,7 @@ export async function batchWrite(
       const { failure } = invalid(`mutations[${index}].op`, `is required; set one of ${oneOf(mutations)}`);
       const { isRetry } = call;
       const attempt = { kind: 'write', hasRequestId: false, isRetry } as const;
-      return { index, status: operations.refuse('BatchWrite', attempt, failure), result: undefined };
+      return { index, status: operations.reject('BatchWrite', attempt, failure), result: undefined };
     }
     const how = fromClient(call, `mutations[${index}].${op.$case}.`);
     const { status, result } = await operations.execute({ id: index, op, timeout: undefined }, how);

@@ -86,6 +86,6 @@ async function tryUpdate(
   const rules = { bucket, own: anyReplica, nowMicros, tick: () => nowMicros, membersMax, hasQuorum: true };
   const decision = decideUpdate(record, intent, rules);
   // A replica may still find the writes of the context on a node that this read didn't include.
-  if (decision.kind === 'refused' && decision.why !== 'context-not-reached')
+  if (decision.kind === 'rejected' && decision.why !== 'context-not-reached')
     throw new OperationError(failureOfWrite({ ...decision, record }, bucket));
 }

@@ -37,7 +37,7 @@ export class ForwardedOperations {
   async execute({ id, op }: Operation, how: Circumstances): Promise<OperationResult> {
     if (op === undefined) {
       const { failure } = invalid('op', `is required; set one of ${oneOf(this.#operations)}`);
-      const status = this.refuse('Pipeline', { kind: 'read', hasRequestId: false, isRetry: false }, failure);
+      const status = this.reject('Pipeline', { kind: 'read', hasRequestId: false, isRetry: false }, failure);
       return { id, status, result: undefined };
     }
     const isTransfer = id === transferId && how.caller.kind === 'node';
@@ -67,11 +67,11 @@ export class ForwardedOperations {
   rejectOperation(method: string, op: Operation['op'], isRetry: boolean, failure: Failure): ItemStatus {
     const isWrite = op !== undefined && !this.isRead(op);
     const kind = isWrite ? 'write' : 'read';
-    return this.refuse(method, { kind, hasRequestId: isWrite && hasRequestId(op.value), isRetry }, failure);
+    return this.reject(method, { kind, hasRequestId: isWrite && hasRequestId(op.value), isRetry }, failure);
   }
 
   /** Like `rejectOperation`, but also works for requests other than an `Operation`. */
-  refuse(
+  reject(
     method: string,
     attempt: Pick<Attempt, 'kind' | 'hasRequestId' | 'isRetry' | 'endsOthers'>,
     failure: Failure,

@@ -220,7 +220,7 @@ export class OperationRun<Name extends OperationName> {
    * reveals something about the cluster. A forwarded operation has already been checked by the node that forwarded it.
    */
   checkRights(): void {
-    const rejection = this.#rights?.refusal(this.#operation.verb, keyTarget(this.#request.key));
+    const rejection = this.#rights?.rejection(this.#operation.verb, keyTarget(this.#request.key));
     const wait = rejection ?? this.#rights?.begin(this.#bucketName);
     if (wait !== undefined) throw new OperationError(wait);
   }
@@ -236,7 +236,7 @@ export class OperationRun<Name extends OperationName> {
 
   /** Throws OperationError unless `mayRead` is true. Used by writes whose response reveals something about the value. */
   requireRead(): void {
-    const rejection = this.#rights?.refusal('read', keyTarget(this.#request.key));
+    const rejection = this.#rights?.rejection('read', keyTarget(this.#request.key));
     if (rejection !== undefined) throw new OperationError(rejection);
   }
 

@@ -334,7 +334,7 @@ export class Pipeline implements DuplexListener<PipelineRequest> {
   #rejectionOfStream(failure: Failure, endsOthers: boolean): ItemStatus {
     const { isRetry } = this.#call;
     const attempt = { kind: 'write', hasRequestId: false, isRetry, endsOthers } as const;
-    return this.#deps.operations.refuse('Pipeline', attempt, failure);
+    return this.#deps.operations.reject('Pipeline', attempt, failure);
   }
 }
 

@@ -12,7 +12,7 @@ import { absentSince, type LinearizableRecord } from './core/linearizable-record
 import { encodeLinearizableRecord } from './core/linearizable-record-codec.ts';
 import type { AskedOwner, AskedResponse } from './core/owner-query.ts';
 
-const rejected: AskedResponse = { kind: 'refused', round: 9, leader: undefined };
+const rejected: AskedResponse = { kind: 'rejected', round: 9, leader: undefined };
 const passedOn = { replaces: 0, relay: false };
 
 test('a write succeeds once a majority has stored it', async () => {
@@ -96,7 +96,7 @@ test.each<[string, AskedResponse, string | undefined]>([
 });
 
 test('a leader that is preempted during a read reports the new leader', async () => {
-  const outbid: AskedResponse = { kind: 'refused', round: 9, leader: { store: 2, process: 1 } };
+  const outbid: AskedResponse = { kind: 'rejected', round: 9, leader: { store: 2, process: 1 } };
   const { coordinator } = leadingNode({ others: ({ kind }) => (kind === 'show' ? outbid : done) });
   await expect(coordinator.execute({ ...put, passedOn })).rejects.toMatchObject({
     leader: { node: 'n2', round: 9 },
@@ -107,7 +107,7 @@ test('after a short call times out, the leader is replaced only after a second o
   const asked: string[] = [];
   const leader = { store: 2, process: 1 };
   const { coordinator, env } = leadingNode({
-    others: () => ({ kind: 'refused', round: 9, leader }),
+    others: () => ({ kind: 'rejected', round: 9, leader }),
     linkOf: (node) => ({
       call: (body, _timeoutMs, responded) => {
         if (body.$case === 'leadKey')
@@ -135,7 +135,7 @@ async function afterTie(rivalStore: number) {
     others: (query) => {
       if (++asked % 2 === 0) return undefined;
       const isTie = query.kind === 'promise' && query.round === 1;
-      return isTie ? { kind: 'refused', round: 1, leader: { store: rivalStore, process: 1 } } : done;
+      return isTie ? { kind: 'rejected', round: 1, leader: { store: rivalStore, process: 1 } } : done;
     },
   });
   const partition = leaders.of(coordinator.keyOf(put.recordKey, stableOwnerClass(3)));
@@ -155,7 +155,7 @@ test('after a tie, the acceptor with the smaller replica ID quickly takes the ne
 });
 
 test('an acceptor that requests a ballot that a rival has won reports the rival as the leader', async () => {
-  const lost: AskedResponse = { kind: 'refused', round: 1, leader: { store: 2, process: 1 } };
+  const lost: AskedResponse = { kind: 'rejected', round: 1, leader: { store: 2, process: 1 } };
   const { leaders, coordinator } = leadingNode({
     others: (query) => (query.kind === 'promise' && query.round === 1 ? lost : done),
   });

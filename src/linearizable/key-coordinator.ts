@@ -247,7 +247,7 @@ export class KeyCoordinator implements KeyOperations {
         case 'not-leading':
           this.#routes.named(key, route.node, led.leader);
           break;
-        case 'refused':
+        case 'rejected':
           if (!led.isExcused) this.#routes.failed(key, route);
           break;
         case 'abandoned':

@@ -13,7 +13,7 @@ export type Led<Result> =
    * The node did not execute the operation. `isExcused` is true for a timeout that doesn't indicate a node
    * failure. Either the deadline was short, or the node has since responded to other calls.
    */
-  | { readonly kind: 'refused'; readonly isExcused?: boolean }
+  | { readonly kind: 'rejected'; readonly isExcused?: boolean }
   /** The node did nothing, because it has a different cluster map. */
   | { readonly kind: 'misplaced' }
   /** The node may have executed the operation. */
@@ -24,18 +24,18 @@ export type Led<Result> =
 export function ledOf(outcome: RequestOutcome<'leadKey'>, isExcused: boolean): Led<Uint8Array> {
   switch (outcome.kind) {
     case 'not-sent':
-      return { kind: 'refused' };
+      return { kind: 'rejected' };
     case 'lost':
       return { kind: 'lost' };
     case 'timed-out':
-      return { kind: outcome.sent ? 'lost' : 'refused', isExcused };
+      return { kind: outcome.sent ? 'lost' : 'rejected', isExcused };
     case 'reply':
       return ledResponse(outcome.value);
     case 'error': {
       const { kind } = outcome.error;
       if (kind === ReplicaError_Kind.KIND_WRONG_LAYOUT) return { kind: 'misplaced' };
-      if (kind === ReplicaError_Kind.KIND_EXPIRED) return { kind: 'refused', isExcused };
-      return { kind: kind === ReplicaError_Kind.KIND_STORAGE_FAILED ? 'lost' : 'refused' };
+      if (kind === ReplicaError_Kind.KIND_EXPIRED) return { kind: 'rejected', isExcused };
+      return { kind: kind === ReplicaError_Kind.KIND_STORAGE_FAILED ? 'lost' : 'rejected' };
     }
   }
 }

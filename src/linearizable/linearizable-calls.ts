@@ -165,7 +165,7 @@ function responseMessage(reply: OwnerReply): OwnerAnswer {
       const history = reply.history && { found: reply.history.found, gaps: [...reply.history.gaps] };
       return { ...emptyResponse, kind: OwnerAnswer_Kind.KIND_DONE, stamp, floor, record, history };
     }
-    case 'refused': {
+    case 'rejected': {
       const { round, leader } = reply;
       const whose = { leaderStore: leader?.store ?? 0, leaderProcess: leader?.process ?? 0 };
       return { ...emptyResponse, kind: OwnerAnswer_Kind.KIND_REFUSED, round, ...whose };

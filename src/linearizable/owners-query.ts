@@ -126,7 +126,7 @@ export class OwnersQuery {
       case 'done':
         this.#count(store, response);
         break;
-      case 'refused':
+      case 'rejected':
         onRejected(response.round, response.leader, store);
         break;
       case 'damaged':

@@ -96,7 +96,7 @@ function replyOf(response: OwnerAnswer): AskedResponse {
     case OwnerAnswer_Kind.KIND_DONE:
       return { kind: 'done', stamp, floor, record: record.length === 0 ? undefined : record, history };
     case OwnerAnswer_Kind.KIND_REFUSED:
-      return { kind: 'refused', round, leader: leaderOf(response) };
+      return { kind: 'rejected', round, leader: leaderOf(response) };
     case OwnerAnswer_Kind.KIND_DAMAGED:
       return { kind: 'damaged', damage: corruption };
     case OwnerAnswer_Kind.KIND_OTHER_STORE:

@@ -52,7 +52,7 @@ function readMembership(metrics: ClusterMetrics, { peers }: NodeParts): void {
   metrics.gossipIgnored.readWith(() => {
     const { counters } = gossip;
     return {
-      'refused-greeting': counters.refused,
+      'refused-greeting': counters.rejected,
       'malformed-frame': counters.malformedFrames,
       'unknown-member': counters.unknownMembers,
       'future-generation': counters.futureGenerations,

@@ -209,7 +209,7 @@ export class Node {
         access: this.#parts.access.control,
         tracer: this.#parts.tracer,
         reportIncident: this.#parts.reportIncident,
-        refused: (method, code, reason) =>
+        rejected: (method, code, reason) =>
           this.metrics.requestRejected(method, codeText(code), reasonText(reason)),
       },
       { ...timeouts, ...limits, host, http2, port: clientPort },

@@ -75,7 +75,7 @@ export function securePorts(
     options: Omit<GateOptions, 'advice' | keyof typeof bounds> & Partial<typeof bounds>,
   ): Gate =>
     new Gate(
-      { env, log, certificates, refused: (reason) => metrics.connectionsRejected.with(port, reason).add() },
+      { env, log, certificates, rejected: (reason) => metrics.connectionsRejected.with(port, reason).add() },
       { ...bounds, ...options, advice: advice[port] },
     );
   const { clients, peers, clientCertificates } = tls;

@@ -33,7 +33,7 @@ export interface DialerOptions extends DialTarget {
 export type DisconnectReason =
   | 'unreachable' // Nothing listens at the address.
   | 'reset' // The stream broke, or the peer closed it.
-  | 'refused' // One of the two nodes rejected the other.
+  | 'rejected' // One of the two nodes rejected the other.
   | 'malformed' // The peer sent an invalid frame.
   | 'silent' // The peer didn't respond in time.
   | 'closed'; // This node closed the link.
@@ -134,7 +134,7 @@ export class Dialer<Response extends { readonly hello?: HelloReply | undefined }
     if (stream === undefined) return;
     const { backoff, rejectedRetryMs } = this.#options;
     if (backoff === undefined) this.#isClosed = true;
-    else if (disconnect.reason === 'refused' && rejectedRetryMs !== undefined)
+    else if (disconnect.reason === 'rejected' && rejectedRetryMs !== undefined)
       this.#dialAfter(rejectedRetryMs * (0.5 + this.#deps.env.random.fraction() / 2));
     else this.#dialAfter(backoff.next());
     this.#channel.ended(disconnect);
@@ -193,7 +193,7 @@ export class Dialer<Response extends { readonly hello?: HelloReply | undefined }
     const peer = reply.self as Hello;
     const rejection = rejectionIn(reply, expected) ?? this.#channel.check?.(peer);
     if (rejection !== undefined) {
-      this.disconnect({ reason: 'refused', message: rejection, reply });
+      this.disconnect({ reason: 'rejected', message: rejection, reply });
       return;
     }
     this.#timer?.cancel();

@@ -222,7 +222,7 @@ export class GrpcNetwork implements Network {
       this.#connectionOptions,
     );
     const reason = (): NetworkError | undefined => {
-      if (response.kind === 'refusal') return response.error;
+      if (response.kind === 'rejection') return response.error;
       if (response.kind === 'ended') return undefined;
       const { fault, isEstablished } = connection;
       if (fault !== undefined && !isEstablished) {
@@ -336,7 +336,7 @@ type Response =
   | { readonly kind: 'goes-on' }
   /** The stream has ended with status OK. */
   | { readonly kind: 'ended' }
-  | { readonly kind: 'refusal'; readonly error: NetworkError };
+  | { readonly kind: 'rejection'; readonly error: NetworkError };
 
 const notPeer = 'the address is not a Kindred peer port (is it the client port?)';
 
@@ -344,13 +344,13 @@ function responseOf(fields: readonly HeaderField[], peer: string): Response {
   const httpStatus = headerValue(fields, ':status');
   if (httpStatus !== undefined && httpStatus !== '200') {
     const text = `stream to ${peer}: HTTP status ${httpStatus}; ${notPeer}`;
-    return { kind: 'refusal', error: new NetworkError('not-a-peer', text) };
+    return { kind: 'rejection', error: new NetworkError('not-a-peer', text) };
   }
   const code = headerValue(fields, 'grpc-status');
   if (code === undefined) return { kind: 'goes-on' };
   if (Number(code) === status.OK) return { kind: 'ended' };
   const message = `stream to ${peer}: ${decodedMessage(headerValue(fields, 'grpc-message') ?? `status ${code}`)}`;
-  return { kind: 'refusal', error: rejectionOf(Number(code), message) };
+  return { kind: 'rejection', error: rejectionOf(Number(code), message) };
 }
 
 function rejectionOf(code: number, message: string): NetworkError {

@@ -137,7 +137,7 @@ export class PeerLink {
   /** Disconnects if a change to this node's handshake has made the peer incompatible. */
   recheck(): void {
     const rejection = this.peer && incompatibility(this.peer, this.#deps.hello());
-    if (rejection !== undefined) this.#dialer.disconnect({ reason: 'refused', message: rejection });
+    if (rejection !== undefined) this.#dialer.disconnect({ reason: 'rejected', message: rejection });
   }
 
   /** Changes the size limits for later calls. */
@@ -419,7 +419,7 @@ export class PeerLink {
   #disconnected({ reason, message, reply }: Disconnect): void {
     this.counters.disconnects++;
     if (reason === 'malformed') this.counters.malformedFrames++;
-    if (reason === 'refused') {
+    if (reason === 'rejected') {
       this.counters.rejections++;
       if (this.#isNewRejection(message)) this.#deps.onRejected?.(message);
     }

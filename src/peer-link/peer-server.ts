@@ -119,8 +119,8 @@ export class PeerServer {
   }
 
   #check(caller: Hello): Rejection | undefined {
-    const refusal = this.#deps.checkStore?.(caller);
-    if (refusal !== undefined) return { refusal };
+    const rejection = this.#deps.checkStore?.(caller);
+    if (rejection !== undefined) return { refusal: rejection };
     const connected = this.#byNode.get(caller.nodeId)?.caller;
     if (connected === undefined || !this.#isOlder(caller, connected)) return undefined;
     return {

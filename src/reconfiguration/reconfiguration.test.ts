@@ -16,9 +16,9 @@ const [n1, n2, n4] = ['n1', 'n2', 'n4'].map(nodeId) as [
 async function change(cluster: ReconfiguringCluster, wish: ChangeSpec, at = 'n1'): Promise<void> {
   const { administration } = cluster.member(at).reconfiguration;
   const plan = await administration.plan(wish);
-  if (plan.kind === 'refused') throw new Error(plan.reason);
+  if (plan.kind === 'rejected') throw new Error(plan.reason);
   const outcome = await cluster.outcomeOf(administration.apply(plan.id));
-  if (outcome.kind === 'refused') throw new Error(outcome.reason);
+  if (outcome.kind === 'rejected') throw new Error(outcome.reason);
 }
 
 test('a waiting node joins in four maps, and every store then locks out earlier releases', async () => {

@@ -66,7 +66,7 @@ test('an empty store accepts copies from any ballot, in any order', async () => 
 test('a copy must respect the promise', async () => {
   const owner = await openOwner();
   owner.promise(keyOf(''), { kind: 'promise', round: 5, leader: { store: 1, process: 1 } });
-  expect(owner.take(keyOf('k'), recordOf(4)).outcome).toBe('refused');
+  expect(owner.take(keyOf('k'), recordOf(4)).outcome).toBe('rejected');
   expect(owner.take(keyOf('k'), recordOf(5)).outcome).toBe('stored');
   expect(owner.take(keyOf('k'), recordOf(5)).outcome).toBe('known');
 });
@@ -75,7 +75,7 @@ test('a new store accepts older copies once all leaders that it has promised are
   let roundsFrom = 0;
   const owner = await openOwner(() => roundsFrom);
   owner.promise(keyOf(''), { kind: 'promise', round: 5, leader: { store: 1, process: 1 } });
-  expect(owner.take(keyOf('k'), recordOf(4)).outcome).toBe('refused');
+  expect(owner.take(keyOf('k'), recordOf(4)).outcome).toBe('rejected');
   // Most replicas then lose their disks.
   roundsFrom = 100;
   expect(owner.take(keyOf('k'), recordOf(4)).outcome).toBe('stored');
@@ -87,7 +87,7 @@ test('rejects a write below the ballot of a copied record and reports that ballo
   const leader = { store: 1, process: 1 };
   await owner.promise(key, { kind: 'promise', round: 4, leader }).stored;
   await owner.take(key, recordOf(5)).stored;
-  const rejected = { kind: 'refused', round: 5, leader: undefined };
+  const rejected = { kind: 'rejected', round: 5, leader: undefined };
   expect(owner.response(key, { kind: 'store', record: recordOf(4), mends: 0 }).outcome).toEqual(rejected);
   expect(owner.response(key, { kind: 'show', round: 4, isStampEnough: true }).outcome).toEqual(rejected);
   // The leader can still write other keys.
@@ -97,7 +97,7 @@ test('rejects a write below the ballot of a copied record and reports that ballo
   const late = owner.response(key, { kind: 'store', record: recordOf(3), mends: 0 }).outcome;
   expect(late).toEqual(rejected);
   const other = owner.response(keyOf('other'), { kind: 'store', record: recordOf(3), mends: 0 }).outcome;
-  expect(other).toEqual({ kind: 'refused', round: 4, leader });
+  expect(other).toEqual({ kind: 'rejected', round: 4, leader });
 });
 
 /** Creates an acceptor whose disk has transient read errors. */

@@ -103,9 +103,9 @@ export class LinearizableRecords {
 
   /**
    * Stores a record copied from another replica (see `OwnerCall`), unless the local version is at least as new. If the result is
-   * `refused`, the leader must rewrite the key.
+   * `rejected`, the leader must rewrite the key.
    */
-  take(key: AskedKey, record: Uint8Array): Queued<'stored' | 'known' | 'refused'> {
+  take(key: AskedKey, record: Uint8Array): Queued<'stored' | 'known' | 'rejected'> {
     // Copies are background work, so they must not evict the records that clients use.
     const newest = this.#deps.pending.newest(key, true);
     const stamp = stampOfRecord(record, this.#deps.crc32);
@@ -114,9 +114,9 @@ export class LinearizableRecords {
     const call = { kind: 'copy', stamp, roundsFrom: this.#deps.roundsFrom() } as const;
     const { outcome, stored } = this.#decide(key, newest, call, record);
     // Report a lack of space first, because a rewrite by the leader wouldn't fit either.
-    if (outcome.kind === 'refused' && newest.kind !== 'damaged')
+    if (outcome.kind === 'rejected' && newest.kind !== 'damaged')
       this.#checkSpace(key, newest.kind === 'found' ? newest.bytes : undefined, record, call);
-    return { outcome: outcome.kind === 'done' ? 'stored' : 'refused', stored };
+    return { outcome: outcome.kind === 'done' ? 'stored' : 'rejected', stored };
   }
 
   /** `newest` is the local record, which must have been read in the same synchronous step. `record` is the incoming record. */
@@ -274,7 +274,7 @@ export class LinearizableRecords {
     isWanted: boolean,
   ): OwnerReply {
     const { floor: collected, round, leader } = this.#deps.promises.get(place);
-    if (response.kind === 'refused') {
+    if (response.kind === 'rejected') {
       // The request may have been rejected because the stored record has a higher ballot than the promised one. In that case, this
       // node doesn't know which leader used the higher ballot.
       return { ...response, leader: response.round === round ? leader : undefined };
@@ -295,7 +295,7 @@ function decoded(newest: NewestRecord): LinearizableRecord | 'damaged' | undefin
 }
 
 function rejectionOf({ round, leader }: PartitionPromise): OwnerReply {
-  return { kind: 'refused', round, leader };
+  return { kind: 'rejected', round, leader };
 }
 
 function callOf(query: OwnerQuery, crc32: (bytes: Uint8Array) => number): OwnerCall {

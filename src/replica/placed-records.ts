@@ -120,7 +120,7 @@ export class PlacedRecords {
     const place = { recordKey, partition, ownerClass: stableClassOf(bucket) };
     const { outcome, stored } = this.#deps.acceptor.take(place, record);
     // Report the rejection as corruption, so that the sender asks the leader to rewrite the key.
-    if (outcome === 'refused') return { outcome: { kind: 'damaged' }, stored };
+    if (outcome === 'rejected') return { outcome: { kind: 'damaged' }, stored };
     return { outcome: { kind: 'merged', changed: outcome === 'stored', synced: true }, stored };
   }
 

@@ -205,7 +205,7 @@ test('does not reapply the retry of a superseded write', async () => {
   // A later last-write-wins write with this context must come after the write that it saw.
   expect(retried.context.writtenAt).toBe(first.context.writtenAt);
   const other = await coordinate(store, key, intentOf('other', addSibling, 7), synced);
-  expect(other).toMatchObject({ kind: 'refused', why: 'request-id-reused' });
+  expect(other).toMatchObject({ kind: 'rejected', why: 'request-id-reused' });
 });
 
 test('finds a pending write by its request ID and waits until it is stored', async () => {

@@ -210,7 +210,7 @@ export class Replica {
       const decision = this.#closed(this.#decide(key, options.from ?? held?.record, intent, own, options));
       const bytes = decision.kind === 'write' ? encodeRecord(decision.record, crc32) : held?.bytes;
       const why =
-        decision.kind === 'refused'
+        decision.kind === 'rejected'
           ? decision.why
           : (this.#oversize(decision, bytes, held) ?? this.#overfills(key, decision, held?.record));
       if (why !== undefined && 'others' in intent) {
@@ -222,8 +222,12 @@ export class Replica {
         const again = decision.kind === 'write' ? withOneEpoch(own, decision.dot.epoch) : own;
         if (from !== held.record) return this.coordinate(key, intent, { ...options, from, own: again });
       }
-      if (why !== undefined || decision.kind === 'refused' || bytes === undefined) {
-        const rejected = { kind: 'refused', why: why as RejectedWrite['why'], record: held?.record } as const;
+      if (why !== undefined || decision.kind === 'rejected' || bytes === undefined) {
+        const rejected = {
+          kind: 'rejected',
+          why: why as RejectedWrite['why'],
+          record: held?.record,
+        } as const;
         // The response includes the record, so it must not be sent until the record is on disk.
         return { outcome: rejected, stored: held?.stored };
       }
@@ -422,7 +426,7 @@ export class Replica {
 
   /** Checks the size limits. A write that shrinks a record is always accepted, so that clients can fix an oversized record. */
   #oversize(
-    decision: Exclude<WriteDecision, { kind: 'refused' }>,
+    decision: Exclude<WriteDecision, { kind: 'rejected' }>,
     bytes: Uint8Array | undefined,
     before: Extract<CurrentRecord, { kind: 'found' }> | undefined,
   ): 'record-too-large' | 'context-too-large' | undefined {

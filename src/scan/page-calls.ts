@@ -186,7 +186,7 @@ function reasonOf(kind: ReplicaError_Kind): ReplicaFailureReason {
     case ReplicaError_Kind.KIND_STORAGE_FAILED:
       return 'storage-failed';
     default:
-      return 'refused';
+      return 'rejected';
   }
 }
 

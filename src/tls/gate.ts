@@ -54,7 +54,7 @@ export interface GateDependencies {
   readonly log: Logger;
   readonly certificates: Certificates;
   /** Counts a rejected connection. */
-  readonly refused: (reason: string) => void;
+  readonly rejected: (reason: string) => void;
 }
 
 /**
@@ -119,7 +119,7 @@ export class Gate {
     if (this.#arrivals.size + this.#strangers.size >= this.#options.handshakesMax) this.#dropOldest();
     const { timers } = this.#deps.env;
     const timer = timers.after(this.#options.handshakeMsMax, () => {
-      this.#deps.refused('too-slow');
+      this.#deps.rejected('too-slow');
       this.#leave(name, socket);
       socket.destroy();
     });
@@ -155,7 +155,7 @@ export class Gate {
   }
 
   #report(socket: Socket, reason: string, problem: string): void {
-    this.#deps.refused(reason);
+    this.#deps.rejected(reason);
     this.#warn(reason, socket, `a connection was rejected: ${problem}`);
   }
 
@@ -224,7 +224,7 @@ export class Gate {
     if (code === 'ECONNRESET' || code === undefined) return;
     const name = nameOf(socket);
     if (name !== undefined) this.#leave(name);
-    this.#deps.refused('handshake');
+    this.#deps.rejected('handshake');
     const reason = /UNKNOWN_CA|BAD_CERTIFICATE|CERTIFICATE_UNKNOWN/.test(code)
       ? 'the client does not trust the certificate of this node'
       : error.message.replace(/^.*:SSL routines:[^:]*:/, '').replace(/:[^:]*:\d+:.*$/s, '');
@@ -261,7 +261,7 @@ export class Gate {
     const [oldest = ''] = silent === undefined ? this.#arrivals.keys() : [silent];
     const arrival = this.#leave(oldest);
     if (arrival === undefined) return;
-    this.#deps.refused('too-many');
+    this.#deps.rejected('too-many');
     arrival.socket.destroy();
   }
 

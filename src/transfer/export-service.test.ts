@@ -54,7 +54,7 @@ test.each(['read', 'inspect'])('an export ends when the %s permission is revoked
   const rights = {
     isAuthenticated: true,
     objection: () => undefined,
-    refusal: (wanted: string) =>
+    rejection: (wanted: string) =>
       isWithdrawn && wanted === verb
         ? { kind: 'permission-denied', identity: 'backup', permission: `${verb}:default` }
         : undefined,
@@ -80,7 +80,7 @@ test('an import buffers no pieces for a caller that may not import', async () =>
   const rights = {
     isAuthenticated: true,
     objection: () => undefined,
-    refusal: () => ({ kind: 'permission-denied', identity: 'reader', permission: 'write:*' }),
+    rejection: () => ({ kind: 'permission-denied', identity: 'reader', permission: 'write:*' }),
     grants: () => [{ verbs: ['read'], bucket: '*', prefix: '' }],
     describe: () => ({ identity: 'reader' }),
   } as unknown as CallerRights;

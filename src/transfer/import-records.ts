@@ -300,7 +300,7 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
 
 function rejectionOf(rights: CallerRights | undefined, bucket: string): Failure | undefined {
   for (const verb of verbs) {
-    const rejection = rights?.refusal(verb, { kind: 'bucket', bucket });
+    const rejection = rights?.rejection(verb, { kind: 'bucket', bucket });
     if (rejection !== undefined) return rejection;
   }
   return undefined;

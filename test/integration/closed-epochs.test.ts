@@ -94,7 +94,7 @@ async function write(at: number, value: number): Promise<void> {
   );
   await stored;
   if (written.kind !== 'written')
-    throw new Error(`write ${value}: ${written.kind === 'refused' ? written.why : written.kind}`);
+    throw new Error(`write ${value}: ${written.kind === 'rejected' ? written.why : written.kind}`);
   const how = { sync: true, restoreCorrupt: false };
   for (const other of nodes)
     if (other !== nodes[at]) await other.records.merge(recordKey, written.bytes, how);

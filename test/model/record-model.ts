@@ -283,7 +283,7 @@ class RecordRun {
       requests: { memory: replica.requests, recordKey },
       tick: (after) => replica.clock.tick(after),
     });
-    if (decision.kind === 'refused') {
+    if (decision.kind === 'rejected') {
       const isReused = decision.why === 'request-id-reused' && this.#idsAreReused;
       if (isReused) return;
       if (decision.why !== 'context-not-reached') throw new Error(`rejected: ${decision.why}`);

@@ -161,7 +161,7 @@ export const plantedBugs: Readonly<Record<string, RecordRules>> = {
     ...realRules,
     decide: (local, intent, rules) => {
       const decision = decideWrite(local, intent, rules);
-      return decision.kind === 'refused' ? decision : { ...decision, context: contextOf(decision.record) };
+      return decision.kind === 'rejected' ? decision : { ...decision, context: contextOf(decision.record) };
     },
   },
 

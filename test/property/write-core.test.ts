@@ -97,7 +97,7 @@ function play({ seed, groups: drawn, fallbacks: fallbackCount, downPercent, fail
         core.failed(replica, 'lost', true);
         if (!isAsked && !copies.hinted.has(replica)) hintable.add(replica);
       } else {
-        core.failed(replica, 'refused');
+        core.failed(replica, 'rejected');
         hintable.delete(replica);
       }
     } else {

@@ -85,7 +85,7 @@ function played(policy: ConflictPolicy, steps: readonly Step[], retries: boolean
         const tick = (after: number): number => Math.max(after + 1, Math.floor(time++ / 4));
         const bucket = { conflictPolicy: policy, siblingsMax: 100 };
         const decision = decideWrite(local, intent, { bucket, own: own(step.at), nowMicros: time, tick });
-        if (decision.kind === 'refused') break;
+        if (decision.kind === 'rejected') break;
         held[step.at] = decision.record;
         contexts[step.at] = decision.context;
         records.push(decision.record);

@@ -50,7 +50,7 @@ export const lock: Campaign = {
     return [
       shown('holders paused', rounds),
       shown('lock acquisitions', resource.takings),
-      atLeast('late writes from paused holders that were rejected', resource.refused, 1),
+      atLeast('late writes from paused holders that were rejected', resource.rejected, 1),
       none('tokens that did not increase', resource.smallerTokens),
       none('concurrent holders of unexpired locks', resource.overlaps),
       none('clients that crashed', ended),
@@ -67,7 +67,7 @@ interface Attempt {
 /** The resource that the lock protects. It rejects any token that is smaller than one it has seen. */
 class FencedResource {
   takings = 0;
-  refused = 0;
+  rejected = 0;
   smallerTokens = 0;
   overlaps = 0;
   /** The paused holder, until it writes. */
@@ -110,7 +110,7 @@ class FencedResource {
         this.#holders.delete(child);
         if (child !== this.stopped) break;
         this.stopped = undefined;
-        if (message.token < this.#greatest) this.refused++;
+        if (message.token < this.#greatest) this.rejected++;
         break;
       case 'failed':
         this.#say(`a client is retrying: ${message.why}`);

@@ -23,8 +23,8 @@ export interface CallerRights {
    * Returns the reason to deny the action, if any. A long-running call invokes this method repeatedly with the same `reported` set,
    * so that each violation is reported only once in `report` mode.
    */
-  refusal(verb: Verb | 'any', target: Target, reported?: Set<string>): Failure | undefined;
-  /** Like `refusal`, but doesn't report violations. */
+  rejection(verb: Verb | 'any', target: Target, reported?: Set<string>): Failure | undefined;
+  /** Like `rejection`, but doesn't report violations. */
   allows(verb: Verb | 'any', target: Target): boolean;
   /** Like `allows`, but also returns false in `report` mode if the caller lacks the permission. */
   holds(verb: Verb | 'any', target: Target): boolean;

@@ -21,7 +21,7 @@ const token = (id: string, owner: string, more: Partial<AccessToken> = {}): Acce
 
 function policyAfter(changes: readonly AccessChange[], before?: AccessPolicy): AccessPolicy {
   const changed = changeAccess(before, changes);
-  if (changed.kind === 'refused') throw new Error(changed.reason);
+  if (changed.kind === 'rejected') throw new Error(changed.reason);
   return changed.policy;
 }
 
@@ -68,7 +68,7 @@ test.each<[AccessChange, string]>([
   [token('a', 'bob'), 'another token already has'],
 ])('rejects %j', (change, reason) => {
   const changed = changeAccess(before, [role('other'), change]);
-  expect(changed).toMatchObject({ kind: 'refused', reason: expect.stringContaining(reason) });
+  expect(changed).toMatchObject({ kind: 'rejected', reason: expect.stringContaining(reason) });
 });
 
 test('limits the size of a policy', () => {
@@ -79,6 +79,6 @@ test('limits the size of a policy', () => {
       Array.from({ length: 16 }, (__, at) => `${index} ${at}`.padEnd(250, 'x')),
     ),
   );
-  expect(changeAccess(openAccess, many)).toMatchObject({ kind: 'refused', cause: 'state' });
+  expect(changeAccess(openAccess, many)).toMatchObject({ kind: 'rejected', cause: 'state' });
   expect(changeAccess(openAccess, many.slice(0, 100)).kind).toBe('changed');
 });

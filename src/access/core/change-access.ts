@@ -27,7 +27,7 @@ export type AccessChange =
 export type ChangedAccess =
   | { readonly kind: 'changed'; readonly policy: AccessPolicy }
   /** `reason` explains how to fix the problem. `cause` is `'request'` if the change would be invalid under any policy. */
-  | { readonly kind: 'refused'; readonly cause: 'request' | 'state'; readonly reason: string };
+  | { readonly kind: 'rejected'; readonly cause: 'request' | 'state'; readonly reason: string };
 
 /** The maximum length of the policy's JSON. The policy is part of the cluster map, which every node receives and stores. */
 const policyLengthMax = 512 * 1024;
@@ -45,7 +45,7 @@ export function changeAccess(
   let policy = before ?? openAccess;
   for (const change of changes) {
     const changed = changeOne(policy, change);
-    if (changed.kind === 'refused') return changed;
+    if (changed.kind === 'rejected') return changed;
     policy = changed.policy;
   }
   if (JSON.stringify(policy).length > policyLengthMax) {
@@ -181,5 +181,5 @@ function changed(policy: AccessPolicy): ChangedAccess {
 }
 
 function rejected(cause: 'request' | 'state', reason: string): ChangedAccess {
-  return { kind: 'refused', cause, reason };
+  return { kind: 'rejected', cause, reason };
 }

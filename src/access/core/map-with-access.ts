@@ -18,17 +18,17 @@ export function mapWithAccess(
 ): BucketChange {
   if (ifMapVersion !== undefined && ifMapVersion !== map.number) {
     const reason = `the cluster map has changed from version ${ifMapVersion} to ${map.number} since the permissions were read: try again`;
-    return { kind: 'refused', cause: 'state', reason };
+    return { kind: 'rejected', cause: 'state', reason };
   }
   const changed = changeAccess(map.access, changes);
-  if (changed.kind === 'refused') return changed;
+  if (changed.kind === 'rejected') return changed;
   const { policy } = changed;
   if (JSON.stringify(policy) === JSON.stringify(map.access)) return { kind: 'unchanged' };
   if (policy.mode === 'enforce' && !keepsAdministering(policy)) {
     const reason =
       'this change would lock you out of changing permissions: make it with the token or certificate of an identity that keeps ' +
       'the admin role';
-    return { kind: 'refused', cause: 'state', reason };
+    return { kind: 'rejected', cause: 'state', reason };
   }
   return { kind: 'changed', map: followedBy(map, { access: policy }) };
 }

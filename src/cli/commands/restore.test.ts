@@ -29,7 +29,7 @@ let present: { name: string; conflict_policy?: string; copies?: object }[];
 let created: string[];
 let imported: string[];
 /** How the node responds to the records of each bucket. */
-let fate: Record<string, 'silence' | 'refusal' | 'invalid'>;
+let fate: Record<string, 'silence' | 'rejection' | 'invalid'>;
 let members: { region?: string }[];
 /** The cluster's access policy, or undefined if the caller may not read it. */
 let policy: object | undefined;
@@ -76,7 +76,7 @@ beforeAll(async () => {
           { index: 1, status: { code: Status.PERMISSION_DENIED, message: 'may not write' } },
         ];
         if (fate[bucket] === 'invalid') yield { merged: 1, failures: failures.slice(0, 1) };
-        else yield fate[bucket] === 'refusal' ? { failures } : { merged: records.length };
+        else yield fate[bucket] === 'rejection' ? { failures } : { merged: records.length };
       }
     },
   });
@@ -151,8 +151,8 @@ test('Ctrl-C ends a restore with the command for the same buckets', async () => 
 });
 
 test('a failed restore reports what it has restored', async () => {
-  const folder = backup('refused');
-  fate = { users: 'refusal' };
+  const folder = backup('rejected');
+  fate = { users: 'rejection' };
   const { code, out, err } = await run('restore', folder);
   expect([code, out]).toEqual([
     1,
@@ -172,7 +172,7 @@ test('a failed restore reports what it has restored', async () => {
 test('a failed import lists the records that were rejected earlier', async () => {
   const file = join(directory, 'users.jsonl');
   writeFileSync(file, linesOf('users').join('\n'));
-  fate = { users: 'refusal' };
+  fate = { users: 'rejection' };
   const { code, err } = await run('import', file, '--incomplete');
   expect([code, err]).toEqual([1, expect.stringMatching(/line 1: is too old.*may not write/s)]);
   expect((await run('import', file, '--incomplete', '--json')).json()).toMatchObject({

@@ -89,7 +89,7 @@ export class ReadCore {
     if ((this.#awaitedBits & bit) === 0) return;
     if ((this.#fetchingBits & bit) !== 0) {
       // The replica sent another digest instead of the requested record. Asking again could loop forever.
-      this.failed(from, 'refused');
+      this.failed(from, 'rejected');
       return;
     }
     this.#awaitedBits &= ~bit;

@@ -108,7 +108,7 @@ test('a replica that rejected the record gets no fallback node, because it would
   const core = coreOf({ required: 2, fallbacks: [D, E], down: [C] });
   core.acknowledged(A, true);
   core.failed(B, 'record-damaged');
-  core.failed(C, 'refused');
+  core.failed(C, 'rejected');
   expect(core.fallbackNodes()).toEqual([]);
   expect(core.step().kind).toBe('unmet');
 });

@@ -53,13 +53,13 @@ class Replica {
     const options = { context: undefined, expiresAt: undefined, setsExpiry: false, requestId: undefined };
     const intent = { ...options, fingerprint: 1, isRetry: false, changes, ...more } as ClientIntent;
     const decision = this.decide(intent, rules);
-    return decision.kind === 'refused' ? decision.why : decision.kind;
+    return decision.kind === 'rejected' ? decision.why : decision.kind;
   }
 
   write(value: Uint8Array | undefined, causality: Causality, rules?: Partial<UpdateRules>): string {
     const intent = { value, causality, expiry: { kind: 'never' }, requestId: undefined } as const;
     const decision = this.decide(intent, rules);
-    return decision.kind === 'refused' ? decision.why : decision.kind;
+    return decision.kind === 'rejected' ? decision.why : decision.kind;
   }
 
   take({ record }: Replica): void {

@@ -107,17 +107,17 @@ export function decideUpdate(
   const state = local?.state;
   const earlier = local && requestId && earlierAttempt(local, requestId, rules);
   if (local !== undefined && earlier !== undefined) {
-    if (earlier.fingerprint !== intent.fingerprint) return { kind: 'refused', why: 'request-id-reused' };
+    if (earlier.fingerprint !== intent.fingerprint) return { kind: 'rejected', why: 'request-id-reused' };
     return { kind: 'replayed', record: local, dot: earlier.dot, context: contextOf(local) };
   }
   const { attempt } = rules;
   if (attempt !== undefined) {
     if (local === undefined || !covers(local.clock, attempt))
-      return { kind: 'refused', why: 'context-not-reached' };
+      return { kind: 'rejected', why: 'context-not-reached' };
     return { kind: 'replayed', record: local, dot: attempt, context: contextOf(local) };
   }
   if (local?.versions.some((version) => isLive(version, rules.nowMicros)))
-    return { kind: 'refused', why: 'type-mismatch' };
+    return { kind: 'rejected', why: 'type-mismatch' };
 
   const known = local?.clock ?? emptyClock;
   const removes = changes.some(removesSeen);
@@ -131,10 +131,10 @@ export function decideUpdate(
   const needsQuorum = (removes && !isReported) || intent.isRetry || startsOver;
   const isReached = !(removes || isTouch) || clockReaches(known, seen);
   if (!isReached || (needsQuorum && rules.hasQuorum !== true))
-    return { kind: 'refused', why: 'context-not-reached' };
+    return { kind: 'rejected', why: 'context-not-reached' };
   // The update would create the value, but other replicas may have one whose expiry must apply. Unlike starting over, this erases
   // nothing here, so a write below QUORUM can proceed if no quorum responds.
-  if (!lives && !isTouch && rules.mayCatchUp === true) return { kind: 'refused', why: 'may-be-stale' };
+  if (!lives && !isTouch && rules.mayCatchUp === true) return { kind: 'rejected', why: 'may-be-stale' };
 
   const actor = coordinatingActor(local?.clock, closureOf(seen), rules.own);
   const dot: Dot = { replica: actor.replica, epoch: actor.epoch, counter: counterOf(known, actor) + 1 };
@@ -150,7 +150,7 @@ export function decideUpdate(
   const size = liveSizeOf(next.fields);
   const grows = size > (startsOver ? 0 : liveSizeOf(state?.fields ?? []));
   // Removals are always allowed.
-  if (size > rules.membersMax && grows) return { kind: 'refused', why: 'too-many-members' };
+  if (size > rules.membersMax && grows) return { kind: 'rejected', why: 'too-many-members' };
   // Any remaining plain versions are tombstones or have expired. A last-write-wins bucket must keep them, or the old value could
   // reappear.
   const versions = rules.bucket.conflictPolicy === 'last-write-wins' ? (local?.versions ?? []) : [];

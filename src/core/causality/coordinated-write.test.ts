@@ -58,7 +58,7 @@ function decide(
 }
 
 function text(decision: WriteDecision): string {
-  if (decision.kind === 'refused') return decision.why;
+  if (decision.kind === 'rejected') return decision.why;
   const name = (d: Dot): string => `${String.fromCharCode(96 + d.replica)}${d.counter}`;
   const { record: made, context } = decision;
   const list = (dots: readonly Dot[]): string => dots.map(name).join(' ');
@@ -66,7 +66,7 @@ function text(decision: WriteDecision): string {
 }
 
 function written(decision: WriteDecision): Version {
-  if (decision.kind === 'refused') expect.fail(decision.why);
+  if (decision.kind === 'rejected') expect.fail(decision.why);
   return decision.record.versions.find((v) => v.dot === decision.dot) as Version;
 }
 
@@ -134,7 +134,7 @@ test.for<[string, string, 'writes' | 'conflict']>([
     exact: true,
   };
   const decision = decide(record('a1 b1', 'a1 b1'), causality);
-  expect(decision.kind === 'refused' ? decision.why : 'writes').toBe(expected);
+  expect(decision.kind === 'rejected' ? decision.why : 'writes').toBe(expected);
 });
 
 const held = (count: number): VersionedRecord => {
@@ -151,7 +151,9 @@ test.for<[string, number, Causality, boolean]>([
   ['replacing all above the limit', 9, blind('overwrite'), true],
 ])('with a limit of 4 siblings: %s', ([, count, causality, passes]) => {
   const decision = decide(held(count), causality, { siblingsMax: 4 });
-  expect(decision.kind === 'refused' ? decision.why : 'passes').toBe(passes ? 'passes' : 'too-many-siblings');
+  expect(decision.kind === 'rejected' ? decision.why : 'passes').toBe(
+    passes ? 'passes' : 'too-many-siblings',
+  );
 });
 
 test('the sibling limit does not apply to last-write-wins', () => {
@@ -231,9 +233,9 @@ test('a write with the current context gets the next dot', () => {
 test('a write that keeps the expiry waits until the replica has reached its context', () => {
   const keep = { intent: { expiry: { kind: 'keep' } } } satisfies Setting;
   // b1 has an expiry, but this replica hasn't received b1.
-  expect(decide(undefined, seen('b1'), keep)).toEqual({ kind: 'refused', why: 'context-not-reached' });
+  expect(decide(undefined, seen('b1'), keep)).toEqual({ kind: 'rejected', why: 'context-not-reached' });
   expect(decide(record('c1', 'c1'), seen('b1'), keep)).toEqual({
-    kind: 'refused',
+    kind: 'rejected',
     why: 'context-not-reached',
   });
   expect(written(decide(record('b1', 'b1', { expiresAt: 2000 }), seen('b1'), keep)).expiresAt).toBe(2000);
@@ -270,9 +272,9 @@ test('after catching up, a compacted context supersedes the local writes that it
         tick: (after) => after + 1,
       },
     );
-  expect(write(true)).toEqual({ kind: 'refused', why: 'context-not-reached' });
+  expect(write(true)).toEqual({ kind: 'rejected', why: 'context-not-reached' });
   const made = write(false);
-  if (made.kind === 'refused') expect.fail(made.why);
+  if (made.kind === 'rejected') expect.fail(made.why);
   expect(made.record.versions.map((held) => held.dot)).toEqual([made.dot, unread]);
   // Only the client claims that epoch 2 is compacted, so the record doesn't adopt that.
   expect(made.record.clock).toEqual([made.dot, old, unread]);
@@ -297,7 +299,7 @@ test('with last-write-wins, a backdated delete loses to a later write regardless
   const read = seen('b1', { writtenAt: 10 });
   const later = record('b1 b2', 'b2', { writtenAt: 12 });
   const lost = decide(later, read, { policy: 'last-write-wins', intent: deletion });
-  if (lost.kind === 'refused') expect.fail(lost.why);
+  if (lost.kind === 'rejected') expect.fail(lost.why);
   expect(lost.record.versions).toEqual(later.versions);
   const won = decide(record('b1', 'b1'), read, { policy: 'last-write-wins', intent: deletion });
   expect(written(won)).toMatchObject({ value: undefined, writtenAt: 11 });

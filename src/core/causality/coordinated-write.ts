@@ -104,7 +104,7 @@ export type WriteDecision =
       readonly context: CausalContext;
     }
   | {
-      readonly kind: 'refused';
+      readonly kind: 'rejected';
       /**
        * `context-not-reached` means that this replica must catch up before it can apply the write. There are two causes:
        * - An epoch is compacted in the context but not in the local clock, and the other replicas haven't been read yet.
@@ -154,7 +154,7 @@ export function decideWrite(
   if (local !== undefined && requestId !== undefined) {
     const earlier = versionOfRequest(local, requestId);
     if (earlier !== undefined) {
-      if (!sameBody(earlier.value, value)) return { kind: 'refused', why: 'request-id-reused' };
+      if (!sameBody(earlier.value, value)) return { kind: 'rejected', why: 'request-id-reused' };
       // The stored version's clock omits compacted epochs, so copy those epochs from the retry's context.
       const sent = causality.kind === 'context' ? causality.context.clock : emptyClock;
       const seen = { clock: joinClocks(earlier.clock, sent), dots: [], writtenAt: earlier.writtenAt };
@@ -164,7 +164,7 @@ export function decideWrite(
     const superseded = rules.requests?.memory.attemptSeen(rules.requests.recordKey, requestId, local);
     if (rules.requests !== undefined && superseded !== undefined) {
       if (superseded.fingerprint !== rules.requests.memory.fingerprint(value))
-        return { kind: 'refused', why: 'request-id-reused' };
+        return { kind: 'rejected', why: 'request-id-reused' };
       const seen = causality.kind === 'context' ? causality.context : emptyContext;
       const context = contextAfterWrite(seen, superseded.dot, superseded.writtenAt);
       return { kind: 'replayed', record: local, dot: superseded.dot, context };
@@ -177,12 +177,12 @@ export function decideWrite(
     causality.mode === 'reject' &&
     (isTyped || held.some((version) => isLive(version, rules.nowMicros)))
   ) {
-    return { kind: 'refused', why: 'key-exists' };
+    return { kind: 'rejected', why: 'key-exists' };
   }
-  if (isTyped && value !== undefined) return { kind: 'refused', why: 'type-mismatch' };
+  if (isTyped && value !== undefined) return { kind: 'rejected', why: 'type-mismatch' };
   // The put would erase a CRDT that only looks expired if this replica has missed a touch.
   if (value !== undefined && rules.hasQuorum !== true && isExpiredState(local?.state, rules.nowMicros))
-    return { kind: 'refused', why: 'context-not-reached' };
+    return { kind: 'rejected', why: 'context-not-reached' };
   const known = local?.clock ?? emptyClock;
   const reported = seenBy(causality, local);
   const seen = hasClosed(reported.clock) ? withKnownEpochs(reported, known) : reported;
@@ -190,17 +190,17 @@ export function decideWrite(
     (seen !== reported && rules.needsClosed === true) ||
     seen.dots.some((single) => !covers(known, single) && !covers(seen.clock, single));
   // In a last-write-wins bucket, timestamps alone decide which version survives, so the replica doesn't need to catch up.
-  if (isBehind && !lastWriteWins) return { kind: 'refused', why: 'context-not-reached' };
+  if (isBehind && !lastWriteWins) return { kind: 'rejected', why: 'context-not-reached' };
   if (causality.kind === 'context' && intent.expiry.kind === 'keep' && !clockReaches(known, seen)) {
     // The write must inherit its expiry from the versions that it supersedes, and this replica may not have them all yet.
-    return { kind: 'refused', why: 'context-not-reached' };
+    return { kind: 'rejected', why: 'context-not-reached' };
   }
   if ((value === undefined || causality.kind === 'context') && mustCatchUp(local, seen, intent, rules))
-    return { kind: 'refused', why: 'context-not-reached' };
+    return { kind: 'rejected', why: 'context-not-reached' };
   const hasSeen = (dot: Dot): boolean => contextCovers(seen, dot);
   const superseded = held.filter((version) => hasSeenRequest(version, held, rules.requests, hasSeen));
   if (causality.kind === 'context' && causality.exact && superseded.length < held.length) {
-    return { kind: 'refused', why: 'conflict' };
+    return { kind: 'rejected', why: 'conflict' };
   }
   // A write that doesn't increase the number of siblings is always accepted, so that conflicts can be resolved.
   if (!lastWriteWins && held.length - superseded.length + 1 > rules.bucket.siblingsMax) {
@@ -208,7 +208,7 @@ export function decideWrite(
     const kept = held.filter((version) => !superseded.includes(version));
     const siblings = distinctVersions({ versions: kept }).length + 1;
     if (siblings > rules.bucket.siblingsMax && siblings > distinctVersions({ versions: held }).length)
-      return { kind: 'refused', why: 'too-many-siblings' };
+      return { kind: 'rejected', why: 'too-many-siblings' };
   }
 
   const actor = coordinatingActor(local?.clock, closureOf(seen), rules.own);
@@ -218,7 +218,7 @@ export function decideWrite(
   const dot: Dot = { replica: actor.replica, epoch: actor.epoch, counter };
   const isDatedBack = lastWriteWins && intent.keepsLater === true;
   const writtenAt = isDatedBack ? seen.writtenAt + 1 : rules.tick(latestWrittenAt(seen, local));
-  if (writtenAt > (intent.startByMicros ?? writtenAt)) return { kind: 'refused', why: 'late' };
+  if (writtenAt > (intent.startByMicros ?? writtenAt)) return { kind: 'rejected', why: 'late' };
   const version: Version = {
     dot,
     clock: seen.clock,

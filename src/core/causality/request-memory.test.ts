@@ -216,7 +216,7 @@ describe('request memory', () => {
     a.receive(record('c1', version('c1', '', 1)));
     a.put(2, { kind: 'blind', mode: 'add-sibling' });
     expect(names(a.record as VersionedRecord)).toBe('a1 b1 c1');
-    expect(() => a.put(3, { kind: 'blind', mode: 'add-sibling' })).toThrow(/refused/);
+    expect(() => a.put(3, { kind: 'blind', mode: 'add-sibling' })).toThrow(/rejected/);
   });
 
   test('returns the smallest attempt that the record covers', () => {

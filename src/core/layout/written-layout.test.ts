@@ -51,8 +51,8 @@ test.each([
     layout(four, { default: 2 }),
     layout(members as LayoutMember[], { default: copies }),
   );
-  expect(decision).toMatchObject({ kind: 'refuse', changes: named });
-  expect(decision.kind === 'refuse' && decision.partitions).toBeGreaterThan(0);
+  expect(decision).toMatchObject({ kind: 'reject', changes: named });
+  expect(decision.kind === 'reject' && decision.partitions).toBeGreaterThan(0);
 });
 
 test('serves and stores a change that keeps all replicas', () => {
@@ -108,7 +108,7 @@ test('serves a layout if and only if every partition keeps its replicas', () => 
       };
       const same = owners(before).join(' ') === owners(after).join(' ');
       const decision = change(layout(before, { default: copies }), layout(after, { default: copies }));
-      expect(decision.kind).toBe(same ? 'serve' : 'refuse');
+      expect(decision.kind).toBe(same ? 'serve' : 'reject');
     }),
     { numRuns: 200 },
   );

@@ -31,7 +31,7 @@ export type LayoutDecision =
   /** `remember` is the serialized layout, which the node persists and checks at its next startup. */
   | { readonly kind: 'serve'; readonly remember: string }
   | {
-      readonly kind: 'refuse';
+      readonly kind: 'reject';
       /** The differences, described with configuration file paths, such as `members.n4.zone was b and is a`. */
       readonly changes: readonly string[];
       /** The number of partitions whose replicas would change. */
@@ -65,7 +65,7 @@ export function decideLayout(written: string | undefined, now: Ownership, hash: 
   if (partitions === 0) return { kind: 'serve', remember };
   const ids = new Set(after.members.map(({ id }) => id));
   const remaining = before.members.map(({ id }) => id).filter((id) => ids.has(id));
-  return { kind: 'refuse', changes: changesBetween(before, after), partitions, remember, remaining };
+  return { kind: 'reject', changes: changesBetween(before, after), partitions, remember, remaining };
 }
 
 /** Counts the partitions whose replicas change in at least one bucket of `before`. */

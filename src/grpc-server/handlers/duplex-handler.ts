@@ -77,9 +77,9 @@ export class DuplexHandler implements DuplexCall<any, any>, LongStream, QueuedCa
     const call = this.#call;
     if (call.cancelled) return;
     const { rules, failures } = this.#parts;
-    const rejection = rules.refusal(this.#method, this.#incoming, this.rights);
+    const rejection = rules.rejection(this.#method, this.#incoming, this.rights);
     if (rejection !== undefined) {
-      call.emit('error', failures.refuse(this.#method, rejection, this.#incoming));
+      call.emit('error', failures.reject(this.#method, rejection, this.#incoming));
       return;
     }
     this.deadlineMs = rules.giveUpMs(this.#incoming, this.arrivedMs, true);
@@ -110,7 +110,7 @@ export class DuplexHandler implements DuplexCall<any, any>, LongStream, QueuedCa
       const request = decodeRequest(this.#method, bytes);
       if (isFailure(request)) {
         // Operations from earlier messages may still be running, and their results won't be delivered.
-        this.#finish(failures.refuse(this.#method, request, this.#incoming, undefined, this.#delivered));
+        this.#finish(failures.reject(this.#method, request, this.#incoming, undefined, this.#delivered));
         return;
       }
       if (!this.#delivered) {

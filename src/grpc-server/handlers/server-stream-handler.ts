@@ -76,7 +76,7 @@ export class ServerStreamHandler<Q, A> implements StreamingCall<A>, LongStream, 
 
   #stop(failure: Failure): void {
     this.#stopped = true;
-    this.#end(this.#parts.failures.refuse(this.#method, failure, this.#incoming, this.#incoming.request));
+    this.#end(this.#parts.failures.reject(this.#method, failure, this.#incoming, this.#incoming.request));
     this.#over();
   }
 
@@ -164,20 +164,20 @@ export class ServerStreamHandler<Q, A> implements StreamingCall<A>, LongStream, 
     const { admission, rules, failures } = this.#parts;
     const method = this.#method;
     const { rights } = this;
-    const rejection = rules.refusal(method, this.#incoming, rights);
+    const rejection = rules.rejection(method, this.#incoming, rights);
     if (rejection !== undefined) {
-      this.#fail(failures.refuse(method, rejection, call, call.request));
+      this.#fail(failures.reject(method, rejection, call, call.request));
       return;
     }
     const bytes = this.requestBytes;
     const isCounted = !method.alwaysOn && !method.watches;
     if (isCounted && !admission.enter(bytes)) {
-      this.#fail(failures.refuse(method, failures.full(), call, call.request));
+      this.#fail(failures.reject(method, failures.full(), call, call.request));
       return;
     }
     const tooMany = method.watches ? rules.openWatch(this) : undefined;
     if (tooMany !== undefined) {
-      this.#fail(failures.refuse(method, failures.overloaded(tooMany), call, call.request));
+      this.#fail(failures.reject(method, failures.overloaded(tooMany), call, call.request));
       return;
     }
     const leave = (): void => {
@@ -192,7 +192,7 @@ export class ServerStreamHandler<Q, A> implements StreamingCall<A>, LongStream, 
     const problem = isFailure(request) ? request : permitted();
     if (problem !== undefined) {
       leave();
-      this.#fail(failures.refuse(method, problem, call, call.request));
+      this.#fail(failures.reject(method, problem, call, call.request));
       return;
     }
     if (method.watches) this.#permitted = permitted;

@@ -108,15 +108,15 @@ class UnaryHandler<Q, A> implements Call, QueuedCall, UnreadResponse {
     const { admission, rules, failures, clock } = this.#parts;
     const method = this.#method;
     const { rights } = this;
-    const rejection = rules.refusal(method, incoming, rights);
+    const rejection = rules.rejection(method, incoming, rights);
     if (rejection !== undefined) {
-      this.#fail(failures.refuse(method, rejection, incoming, incoming.request));
+      this.#fail(failures.reject(method, rejection, incoming, incoming.request));
       return;
     }
     const isCounted = !method.alwaysOn;
     const reserved = this.requestBytes + (method.writes ? 0 : admission.expectedResponseBytes);
     if (isCounted && !admission.enter(reserved)) {
-      this.#fail(failures.refuse(method, failures.full(), incoming, incoming.request));
+      this.#fail(failures.reject(method, failures.full(), incoming, incoming.request));
       return;
     }
     this.deadlineMs = rules.giveUpMs(incoming, this.arrivedMs, false);
@@ -129,7 +129,7 @@ class UnaryHandler<Q, A> implements Call, QueuedCall, UnreadResponse {
     const problem = isFailure(request) ? request : rejectionOf(method.permission, request, rights);
     if (problem !== undefined) {
       if (isCounted) admission.leave(reserved);
-      this.#fail(failures.refuse(method, problem, incoming, incoming.request));
+      this.#fail(failures.reject(method, problem, incoming, incoming.request));
       return;
     }
     this.#handle(request as Q, this).then(
@@ -152,7 +152,7 @@ class UnaryHandler<Q, A> implements Call, QueuedCall, UnreadResponse {
     const mayReject = !method.writes && !method.alwaysOn;
     // If the node has no room to buffer the response, reject the call before spending time on encoding.
     if (mayReject && !admission.hasRoomFor(admission.expectedResponseBytes)) {
-      this.#fail(failures.refuse(method, failures.full(), incoming, incoming.request));
+      this.#fail(failures.reject(method, failures.full(), incoming, incoming.request));
       return;
     }
     let encoded: Buffer;
@@ -167,7 +167,7 @@ class UnaryHandler<Q, A> implements Call, QueuedCall, UnreadResponse {
       admission.answered(encoded.length);
       // Only reads are rejected here, because they can be retried. The outcome of a write is always sent.
       if (!admission.hasRoomFor(held)) {
-        this.#fail(failures.refuse(method, failures.full(), incoming, incoming.request));
+        this.#fail(failures.reject(method, failures.full(), incoming, incoming.request));
         return;
       }
     }

@@ -34,7 +34,7 @@ export interface CallOrigin extends IncomingCall {
   onceOver(listener: () => void): void;
 }
 
-interface Dependencies extends Pick<CallFailuresDependencies, 'env' | 'refused' | 'reportIncident'> {
+interface Dependencies extends Pick<CallFailuresDependencies, 'env' | 'rejected' | 'reportIncident'> {
   readonly parts: Pick<HandlerParts, 'access' | 'admission' | 'rules' | 'untaken'>;
   readonly authenticator: CallAuthenticator;
 }
@@ -88,7 +88,7 @@ export class InProcessTransport {
     const method = this.#routes.get(path)?.method;
     const { code, message, detail } = error;
     if (method === undefined || detail === undefined) return error;
-    this.#dependencies.refused(method.name, code, detail.reason);
+    this.#dependencies.rejected(method.name, code, detail.reason);
     if (method.writes) return error;
     return new RpcError(code, message, { ...detail, writeOutcome: WriteOutcome.WRITE_OUTCOME_UNSPECIFIED });
   }

@@ -23,7 +23,7 @@ const rights: CallerRights = {
   isAuthenticated: true,
   objection: () => undefined,
   grants: () => [],
-  refusal: (verb) => (verb === 'read' && !mayRead ? denied : undefined),
+  rejection: (verb) => (verb === 'read' && !mayRead ? denied : undefined),
   allows: (verb) => verb !== 'read' || mayRead,
   holds: () => true,
   begin: () => undefined,

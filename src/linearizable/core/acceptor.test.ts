@@ -23,7 +23,7 @@ test('rejects a call with a ballot below the promise and changes nothing', () =>
   ];
   for (const call of calls) {
     const decision = handleCall(promise, held, call);
-    expect(decision).toEqual({ response: { kind: 'refused', round: 5 }, promise, change: undefined });
+    expect(decision).toEqual({ response: { kind: 'rejected', round: 5 }, promise, change: undefined });
   }
 });
 
@@ -50,7 +50,7 @@ test('a copy respects the promise but does not raise it', () => {
   const copy = (round: number, roundsFrom = 0): OwnerCall => ({
     ...{ kind: 'copy', stamp: stampOf(round, 1), roundsFrom },
   });
-  expect(handleCall(promise, absent, copy(4)).response).toEqual({ kind: 'refused', round: 5 });
+  expect(handleCall(promise, absent, copy(4)).response).toEqual({ kind: 'rejected', round: 5 });
   expect(handleCall(promise, absent, copy(8))).toEqual({
     response: { kind: 'done' },
     promise,
@@ -63,13 +63,13 @@ test('a copy respects the promise but does not raise it', () => {
     promise,
     change: 'store',
   });
-  expect(handleCall(promise, absent, copy(4, 4)).response.kind).toBe('refused');
+  expect(handleCall(promise, absent, copy(4, 4)).response.kind).toBe('rejected');
   const later: HeldRecord = { kind: 'found', stamp: stampOf(8, 1) };
   expect(handleCall(promise, later, copy(7)).change).toBeUndefined();
   // The record's leader has superseded all earlier ballots.
   for (const call of [write(7, 2), { kind: 'read', round: 7 } as const])
     expect(handleCall(promise, later, call)).toEqual({
-      ...{ response: { kind: 'refused', round: 8 }, promise, change: undefined },
+      ...{ response: { kind: 'rejected', round: 8 }, promise, change: undefined },
     });
 });
 

@@ -47,7 +47,7 @@ export type OwnerResponse =
    * The call's ballot is lower than `round`. The acceptor has promised `round`, or it holds a record from
    * that ballot.
    */
-  | { readonly kind: 'refused'; readonly round: number }
+  | { readonly kind: 'rejected'; readonly round: number }
   /** The acceptor's record of this key is corrupt. The acceptor still votes in elections. */
   | { readonly kind: 'damaged'; readonly damage: number }
   /** The response to a read. The caller adds the record. */
@@ -71,7 +71,7 @@ export function handleCall(before: PartitionPromise, held: HeldRecord, call: Own
   const isReader = call.kind === 'read' && round === 0;
   const least = leastRound(before, held, call);
   if (round < least && !isReader)
-    return { response: { kind: 'refused', round: least }, promise: before, change: undefined };
+    return { response: { kind: 'rejected', round: least }, promise: before, change: undefined };
   const promise = isCopy ? before : withRound(before, round);
   // Only a repair for this specific corruption may overwrite a corrupt record. Any other write could carry older data.
   if (held.kind === 'damaged' && !(call.kind === 'write' && call.mends === held.damage))

@@ -45,7 +45,7 @@ export type OwnerReply =
       readonly history?: HistoryLookup | undefined;
     }
   /** See `OwnerResponse`. `leader` is the holder of the ballot, if known. */
-  | { readonly kind: 'refused'; readonly round: number; readonly leader: Leader | undefined }
+  | { readonly kind: 'rejected'; readonly round: number; readonly leader: Leader | undefined }
   /** See `HeldRecord`. */
   | { readonly kind: 'damaged'; readonly damage: number }
   /** The request was addressed to a store that the node no longer has. */

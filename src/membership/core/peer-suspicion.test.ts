@@ -12,7 +12,7 @@ function recovering(): PeerSuspicion {
   const peer = new PeerSuspicion(options, 0);
   for (let nowMs = 0; nowMs <= 10_000; nowMs += 500) peer.answered(nowMs, true, 1);
   for (const channel of ['data', 'control'] as const)
-    peer.broke(channel, { reason: 'connection reset', refused: false });
+    peer.broke(channel, { reason: 'connection reset', rejected: false });
   peer.look(10_100, context);
   expect(peer.look(10_100, context)).toEqual({ kind: 'probe', through: ['n2'] });
   peer.opened('data');

@@ -42,7 +42,7 @@ export interface SuspicionOptions {
 export interface WhyBroken {
   readonly reason: string;
   /** True if the peer responded but rejected the handshake. */
-  readonly refused: boolean;
+  readonly rejected: boolean;
 }
 
 export interface FoundState {
@@ -181,7 +181,7 @@ export class PeerSuspicion {
   }
 
   /** Records a rejected or disconnected channel. If both channels are broken, the peer's process is dead or unreachable. */
-  broke(channel: WatchedChannel, { reason, refused: rejected }: WhyBroken): void {
+  broke(channel: WatchedChannel, { reason, rejected }: WhyBroken): void {
     this.#broken[channel] = true;
     this.#brokenBecause = reason;
     if (channel === 'control') {

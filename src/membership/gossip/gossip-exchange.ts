@@ -17,7 +17,7 @@ export interface GossipCounters extends Readonly<GossipStateCounters> {
   readonly bytesSent: number;
   readonly bytesReceived: number;
   /** Handshakes that either side rejected because of a cluster ID mismatch, an unknown sender or a configuration mismatch. */
-  readonly refused: number;
+  readonly rejected: number;
   /** Invalid frames received. Each one caused its stream to be closed. */
   readonly malformedFrames: number;
 }
@@ -44,7 +44,7 @@ export class GossipExchange {
     entriesLearned: 0,
     bytesSent: 0,
     bytesReceived: 0,
-    refused: 0,
+    rejected: 0,
     malformedFrames: 0,
   };
   readonly #deps: GossipExchangeDependencies;

@@ -37,7 +37,7 @@ export class GossipServer {
     const isFirst = this.acceptor.callerOn(stream) === undefined;
     const reply = isFirst ? this.acceptor.handshake(stream, hello) : undefined;
     if (reply?.accepted === false) {
-      exchange.counted.refused++;
+      exchange.counted.rejected++;
       this.#send(stream, { hello: reply });
       this.acceptor.close(stream);
       return;

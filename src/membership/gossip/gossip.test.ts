@@ -110,7 +110,7 @@ test('the state of each node reaches all other nodes within a few rounds', async
   for (const { exchange } of joined) {
     expect(exchange.counters.exchanges).toBeGreaterThan(15);
     expect(exchange.counters.entriesLearned).toBeGreaterThanOrEqual(11);
-    expect(exchange.counters.malformedFrames + exchange.counters.refused).toBe(0);
+    expect(exchange.counters.malformedFrames + exchange.counters.rejected).toBe(0);
   }
 });
 
@@ -143,8 +143,8 @@ test('both sides reject and count a different cluster, an unknown sender and a d
     a.gossip.start();
     env.advance(5_000);
     expect(a.rejections).toEqual([expect.stringMatching(reason)]);
-    expect(a.exchange.counters.refused).toBeGreaterThan(1);
-    expect(b.exchange.counters.refused).toBe(a.exchange.counters.refused);
+    expect(a.exchange.counters.rejected).toBeGreaterThan(1);
+    expect(b.exchange.counters.rejected).toBe(a.exchange.counters.rejected);
     expect(b.state.get('n1', 'zone')).toBeUndefined();
     expect(a.state.get('n2', 'zone')).toBeUndefined();
     a.gossip.close();

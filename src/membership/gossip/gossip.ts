@@ -245,8 +245,8 @@ export class Gossip {
   #disconnected(conversation: Conversation, { reason, message }: Disconnect): void {
     const { exchange, onRejected } = this.#deps;
     if (reason === 'malformed') exchange.counted.malformedFrames++;
-    if (reason === 'refused') {
-      exchange.counted.refused++;
+    if (reason === 'rejected') {
+      exchange.counted.rejected++;
       if (this.#isNewRejection(message)) onRejected?.(conversation.peer.node, message);
     }
     this.#end(conversation);

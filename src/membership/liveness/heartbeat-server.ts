@@ -67,9 +67,9 @@ export class HeartbeatServer {
   #checkStore(caller: Hello): Rejection | undefined {
     const outdated = this.#deps.outdated?.(caller);
     const setBack = this.#deps.witness?.setBack(caller);
-    const refusal = outdated ?? setBack;
-    if (refusal === undefined) return undefined;
-    return { refusal, outdated: outdated !== undefined, setBack: setBack !== undefined };
+    const rejection = outdated ?? setBack;
+    if (rejection === undefined) return undefined;
+    return { refusal: rejection, outdated: outdated !== undefined, setBack: setBack !== undefined };
   }
 
   #probe(connection: Connection, node: string): void {

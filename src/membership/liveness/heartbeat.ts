@@ -17,8 +17,8 @@ import type { StoreWitness } from '../store-witness.ts';
 import type { StoredMarks } from '../stored-watermarks.ts';
 import type { HeartbeatSample } from './liveness.ts';
 
-/** `stopping`: the peer closed the channel gracefully. `refused`: the peer is alive, but the handshake was rejected. */
-export type ChannelEnd = 'broken' | 'stopping' | 'refused';
+/** `stopping`: the peer closed the channel gracefully. `rejected`: the peer is alive, but the handshake was rejected. */
+export type ChannelEnd = 'broken' | 'stopping' | 'rejected';
 
 /** The state that each end of a control stream needs in order to report on its own store and validate the peer's store. */
 export interface HeartbeatState {
@@ -262,7 +262,7 @@ export class Heartbeat {
     const isFromPeer = sender?.nodeId === this.#options.peer && sender.clusterId === hello().clusterId;
     if (isFromPeer && reply.outdated) onOutdated?.(message, sender);
     else if (isFromPeer && reply.setBack) onSetBack?.(message);
-    if (!this.#dialer.isClosed) onBroken?.(`rejected: ${message}`, isFromPeer ? 'refused' : 'broken');
+    if (!this.#dialer.isClosed) onBroken?.(`rejected: ${message}`, isFromPeer ? 'rejected' : 'broken');
   }
 
   #beat(): void {

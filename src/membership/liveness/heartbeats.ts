@@ -196,7 +196,7 @@ export class Heartbeats {
           // Emit the event before notifying the detector, so that a graceful shutdown is already known when the detector's state
           // change is logged. The change is then logged at a lower level.
           this.#events.broken(id, end === 'stopping');
-          detector.channelBroken(id, 'control', reason, end === 'refused');
+          detector.channelBroken(id, 'control', reason, end === 'rejected');
         },
       } satisfies Required<HeartbeatDependencies>,
       {

@@ -242,7 +242,7 @@ export class AccrualLiveness implements Liveness {
    * failed unless an indirect probe reaches it. `rejected` is true if the peer responded but rejected the handshake.
    */
   channelBroken(node: string, channel: WatchedChannel, reason: string, rejected = false): void {
-    this.#act(this.#detector.broke(node, channel, { reason, refused: rejected }, this.#nowMs));
+    this.#act(this.#detector.broke(node, channel, { reason, rejected }, this.#nowMs));
   }
 
   /** Records the result of an indirect probe. */

@@ -112,7 +112,7 @@ export interface RecoveredCluster {
 }
 
 export interface Rejection {
-  readonly kind: 'refused';
+  readonly kind: 'rejected';
   /**
    * The cause of the rejection.
    * - `request`: the request is invalid.
@@ -156,5 +156,5 @@ export interface ObservedChange {
 }
 
 export function rejected(cause: Rejection['cause'], reason: string): Rejection {
-  return { kind: 'refused', cause, reason };
+  return { kind: 'rejected', cause, reason };
 }

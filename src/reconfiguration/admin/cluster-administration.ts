@@ -91,7 +91,7 @@ export class ClusterAdministration implements Administration {
     const request = this.#requestOf(wish);
     if ('kind' in request) return request;
     const planned = planChange(layout.locatedMap, request, layout.hash64);
-    if (planned.kind === 'refused') return planned;
+    if (planned.kind === 'rejected') return planned;
     const { present, next, moves } = planned;
     const obstacle =
       wish.nameRegion === undefined
@@ -140,7 +140,7 @@ export class ClusterAdministration implements Administration {
       return rejected('state', reason);
     }
     const planned = planChange(layout.locatedMap, plan.request, layout.hash64);
-    if (planned.kind === 'refused') return planned;
+    if (planned.kind === 'rejected') return planned;
     const { lost = [] } = plan.request;
     // Check again that the lost nodes are down. Their region may only have been disconnected, and may have
     // come back since the plan was made.
@@ -216,7 +216,7 @@ export class ClusterAdministration implements Administration {
     // If a concurrent request created the bucket first, this caller will probably use the bucket right away.
     // Distribute the map first, because the other request may not have notified every member yet.
     const { map } = this.#deps.layout;
-    if (outcome.kind === 'refused' && map.present.buckets.some(({ name }) => name === bucket.name))
+    if (outcome.kind === 'rejected' && map.present.buckets.some(({ name }) => name === bucket.name))
       await this.#distribute(map);
     return outcome;
   }
@@ -261,13 +261,13 @@ export class ClusterAdministration implements Administration {
       const changed = change(map, open !== undefined);
       // If an earlier attempt took effect, it may be the cause of this rejection (for example, "bucket does not exist"). In that
       // case, report that the outcome is unknown.
-      if (changed.kind === 'refused') return open ?? changed;
+      if (changed.kind === 'rejected') return open ?? changed;
       if (changed.kind === 'unchanged') {
         await this.#distribute(map);
         return { kind: 'decided', map };
       }
       outcome = await this.#decide(changed.map);
-      if (outcome.kind === 'refused' && outcome.mayFollow === true) open = outcome;
+      if (outcome.kind === 'rejected' && outcome.mayFollow === true) open = outcome;
       // Retry only if a different map was chosen.
       if (outcome.kind === 'decided' || this.#deps.layout.map === map) return outcome;
     }

@@ -55,7 +55,7 @@ test('rejects an invalid or unnecessary recovery with advice', async () => {
   const cluster = await start('n1 n2 n3 n4');
   const rejection = async (lost: string, confirm?: string): Promise<string> => {
     const outcome = await recover(cluster, 'n4', lost, confirm);
-    return outcome.kind === 'refused' ? outcome.reason : '';
+    return outcome.kind === 'rejected' ? outcome.reason : '';
   };
   expect(await rejection('', 'green')).toContain('add --confirm blue');
   expect(await rejection('')).toContain('there is nothing to recover');
@@ -148,7 +148,7 @@ test('a recovery does not undo a map that the voters chose while it was waiting 
   expect(await addBucket(cluster, 'n1', 'second')).toMatchObject({ map: { number: 3 } });
   slow.resolve();
   expect(await cluster.outcomeOf(recovering)).toMatchObject({
-    kind: 'refused',
+    kind: 'rejected',
     reason: expect.stringContaining('another change was decided first'),
   });
   await cluster.pass(5_000);

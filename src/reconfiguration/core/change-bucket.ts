@@ -26,7 +26,7 @@ export type BucketChange =
   | BucketRejection;
 
 interface BucketRejection {
-  readonly kind: 'refused';
+  readonly kind: 'rejected';
   readonly cause: 'request' | 'state';
   readonly reason: string;
 }
@@ -210,5 +210,5 @@ function withBuckets(
 }
 
 function rejected(cause: BucketRejection['cause'], reason: string): BucketRejection {
-  return { kind: 'refused', cause, reason };
+  return { kind: 'rejected', cause, reason };
 }

@@ -35,7 +35,7 @@ function planned(
   map = settled,
 ): Extract<PlannedChange, { readonly kind: 'planned' }> {
   const plan = planChange(map, request, hash);
-  if (plan.kind === 'refused') throw new Error(plan.reason);
+  if (plan.kind === 'rejected') throw new Error(plan.reason);
   return plan;
 }
 
@@ -98,7 +98,7 @@ test.each<[string, ChangeRequest, ClusterMap]>([
   ['n4 is already being added', { add: [member('n4')] }, copying],
   ['this would undo the change in progress; abort that change instead', { remove: [n4] }, copying],
 ])('rejects a plan: %s', (reason, request, map) => {
-  expect(planChange(map, request, hash)).toMatchObject({ kind: 'refused', reason });
+  expect(planChange(map, request, hash)).toMatchObject({ kind: 'rejected', reason });
 });
 
 test('a plan builds on a change in the copy phase, and is rejected in later phases', () => {
@@ -113,7 +113,7 @@ test('a plan builds on a change in the copy phase, and is rejected in later phas
   );
   const step = nextStepOf(copying, { reports, awayMs: () => 0 });
   const both = step.kind === 'due' ? { ...step.map, deciders: [] } : copying;
-  expect(planChange(both, { add: [member('n5')] }, hash)).toMatchObject({ kind: 'refused', cause: 'state' });
+  expect(planChange(both, { add: [member('n5')] }, hash)).toMatchObject({ kind: 'rejected', cause: 'state' });
 });
 
 test('a departing member can be declared lost after the change has started', () => {

@@ -71,7 +71,7 @@ export function planChange(map: ClusterMap, request: ChangeRequest, hash: Hash64
   try {
     return request.nameRegion === undefined ? planned(map, request, hash) : named(map, request, hash);
   } catch (error) {
-    if (error instanceof PlanRejected) return error.refusal;
+    if (error instanceof PlanRejected) return error.rejection;
     throw error;
   }
 }

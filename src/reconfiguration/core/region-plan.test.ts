@@ -80,7 +80,7 @@ const decided = (draft: MapDraft): ClusterMap => ({ ...draft, deciders: [] });
 
 function plan(map: ClusterMap, request: ChangeRequest): Plan {
   const planned = planChange(map, request, hash);
-  if (planned.kind === 'refused') throw new Error(planned.reason);
+  if (planned.kind === 'rejected') throw new Error(planned.reason);
   return planned;
 }
 
@@ -89,7 +89,7 @@ function started(map: ClusterMap, request: ChangeRequest): ClusterMap {
 }
 
 function changed(change: BucketChange): ClusterMap {
-  if (change.kind !== 'changed') throw new Error(change.kind === 'refused' ? change.reason : change.kind);
+  if (change.kind !== 'changed') throw new Error(change.kind === 'rejected' ? change.reason : change.kind);
   return decided(change.map);
 }
 

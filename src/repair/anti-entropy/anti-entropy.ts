@@ -369,7 +369,7 @@ export class AntiEntropy implements BackgroundService {
       const text = `anti-entropy with ${peer} failed: ${message}`;
       // Unreachable peers and new cluster maps have their own log messages.
       if (why === 'away' || why === 'other-map') log.debug(fields, text);
-      else log.warn({ ...fields, why }, text);
+      else log.warn({ ...fields, why: why === 'rejected' ? 'refused' : why }, text);
     }
     if (keysRepaired > 0) {
       log.info(fields, `repaired ${keysRepaired} keys with ${peer}: ${bytesExchanged} bytes exchanged`);

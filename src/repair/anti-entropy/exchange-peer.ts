@@ -38,10 +38,10 @@ export type ExchangeLink = Pick<PeerLink, 'peer' | 'call'>;
 export interface ExchangeFailure {
   readonly kind: 'failed';
   /**
-   * `away`: no connection, or a timeout. `refused`: the peer rejected the request. `disk`: the peer's disk failed. `other-map`:
+   * `away`: no connection, or a timeout. `rejected`: the peer rejected the request. `disk`: the peer's disk failed. `other-map`:
    * either node's cluster map differs from the one that the exchange started with. `no-space`: a disk is too full for a record.
    */
-  readonly why: 'away' | 'refused' | 'disk' | 'no-space' | 'malformed' | 'other-map';
+  readonly why: 'away' | 'rejected' | 'disk' | 'no-space' | 'malformed' | 'other-map';
   readonly message: string;
 }
 
@@ -182,7 +182,7 @@ export class ExchangePeer {
       return record && { key, record, origin: Origin.ORIGIN_ANTI_ENTROPY, sync: true, receiverMark: 0 };
     });
     if (reply.kind !== 'reply') return corruptOrFailure(reply);
-    if (!reply.value.synced) return { kind: 'failed', why: 'refused', message: 'a merge was not synced' };
+    if (!reply.value.synced) return { kind: 'failed', why: 'rejected', message: 'a merge was not synced' };
     return { kind: 'merged', changed: reply.value.changed };
   }
 
@@ -214,7 +214,7 @@ export class ExchangePeer {
       this.#owed.bytes = 0;
       await throttle.take(keys, bytes);
       const value = message();
-      if (value === undefined) return { kind: 'failed', why: 'refused', message: 'the record was removed' };
+      if (value === undefined) return { kind: 'failed', why: 'rejected', message: 'the record was removed' };
       const body = { $case: name, value } as CallBody;
       const raw = await new Promise<CallOutcome>((resolve) =>
         link.call(body, timeoutMs, resolve, this.startMapVersion),
@@ -230,7 +230,7 @@ export class ExchangePeer {
       if (outcome.kind === 'reply' || outcome.kind === 'error') return outcome;
       if (raw.kind === 'reply')
         return { kind: 'failed', why: 'malformed', message: `${raw.reply.$case} is not a reply to ${name}` };
-      const why = outcome.kind === 'not-sent' && outcome.reason === 'too-large' ? 'refused' : 'away';
+      const why = outcome.kind === 'not-sent' && outcome.reason === 'too-large' ? 'rejected' : 'away';
       return {
         kind: 'failed',
         why,
@@ -269,5 +269,5 @@ function failureOf(outcome: ErrorReply | ExchangeFailure): ExchangeFailure {
     return { kind: 'failed', why: 'no-space', message: 'its disk is almost full' };
   if (kind === ReplicaError_Kind.KIND_STORAGE_FAILED) return { kind: 'failed', why: 'disk', message };
   if (kind === ReplicaError_Kind.KIND_WRONG_LAYOUT) return { kind: 'failed', why: 'other-map', message };
-  return { kind: 'failed', why: isBusy(outcome) ? 'away' : 'refused', message };
+  return { kind: 'failed', why: isBusy(outcome) ? 'away' : 'rejected', message };
 }

@@ -394,7 +394,7 @@ class ExchangeRun {
       }
       case 'failed':
         if (repair.why === 'no-space') return await this.#rejected('there', recordKey, repair.message);
-        if (repair.why !== 'refused') return this.#end(repair);
+        if (repair.why !== 'rejected') return this.#end(repair);
         // The record is too large to send, or the peer isn't allowed to store it. Other records aren't affected, so continue.
         this.#leave(partition);
         return;

@@ -10,15 +10,15 @@ export type HintOutcome = { readonly kind: 'stored' } | { readonly kind: 'full' 
 /**
  * The result of sending a hint.
  * - `confirmed`: the record is durable on the target.
- * - `refused`: the target's record of this key is corrupt and awaits repair. Other hints may still succeed.
+ * - `rejected`: the target's record of this key is corrupt and awaits repair. Other hints may still succeed.
  * - `outdated`: the target has collected tombstones that may be newer than the hint.
  * - `unreachable`: the target didn't respond.
  */
-export type HintDelivery = 'confirmed' | 'refused' | 'outdated' | 'unreachable';
+export type HintDelivery = 'confirmed' | 'rejected' | 'outdated' | 'unreachable';
 
 /** Combines the results from several replicas. `confirmed` outranks `outdated`, because the write is safe if any replica has accepted it. */
 export function overallDelivery(deliveries: readonly HintDelivery[]): HintDelivery {
-  const order = ['unreachable', 'refused', 'confirmed', 'outdated'] as const;
+  const order = ['unreachable', 'rejected', 'confirmed', 'outdated'] as const;
   return order.find((kind) => deliveries.includes(kind)) ?? 'unreachable';
 }
 

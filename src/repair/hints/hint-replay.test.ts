@@ -55,9 +55,9 @@ test('a rejected hint does not block later hints', async () => {
   for (const name of ['k1', 'k2', 'k3']) await store.write(name, 'v');
   const targets = { a: new Target(), b: new Target() };
   targets.a.before = async (recordKey) => {
-    targets.a.response = Buffer.from(recordKey).toString().endsWith('k1') ? 'refused' : 'confirmed';
+    targets.a.response = Buffer.from(recordKey).toString().endsWith('k1') ? 'rejected' : 'confirmed';
   };
-  const { look: poll, replayed, refused: rejected } = startReplay(store.hints, targets, { inFlightMax: 1 });
+  const { look: poll, replayed, rejected } = startReplay(store.hints, targets, { inFlightMax: 1 });
   await poll();
   await poll();
   expect([targets.a.values('k1'), targets.a.values('k2'), targets.a.values('k3')]).toEqual([
@@ -76,8 +76,8 @@ test('backs off from a target that rejects every hint, until it accepts one or g
   for (const name of ['k1', 'k2']) await store.write(name, 'v');
   const targets = { a: new Target(), b: new Target() };
   targets.b.up = false;
-  targets.a.response = 'refused';
-  const { look: poll, refused: rejected } = startReplay(store.hints, targets);
+  targets.a.response = 'rejected';
+  const { look: poll, rejected } = startReplay(store.hints, targets);
   const triesWithin = async (seconds: number): Promise<number> => {
     const before = targets.a.deliveries;
     for (let i = 0; i < 2 * seconds; i++) await poll();
@@ -94,7 +94,7 @@ test('backs off from a target that rejects every hint, until it accepts one or g
   expect(await triesWithin(3)).toBe(2);
   // Once k1 is repaired, the target accepts a hint, which resets the backoff.
   targets.a.before = async (recordKey) => {
-    targets.a.response = Buffer.from(recordKey).toString().endsWith('k1') ? 'confirmed' : 'refused';
+    targets.a.response = Buffer.from(recordKey).toString().endsWith('k1') ? 'confirmed' : 'rejected';
   };
   await poll();
   expect([targets.a.values('k1'), store.hints.targets().get(a)?.count]).toEqual([['v'], 1]);
@@ -160,7 +160,7 @@ test('rejects a record that is too large to send, so that it cannot block later 
   const first = written(await store.write('k', 'x'.repeat(60 * 1024)));
   const before = store.hints.bytes;
   expect(await store.write('k', 'y'.repeat(60 * 1024), emptyContext)).toMatchObject({
-    kind: 'refused',
+    kind: 'rejected',
     why: 'record-too-large',
   });
   expect(store.hints.bytes).toBe(before);

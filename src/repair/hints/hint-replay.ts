@@ -104,7 +104,7 @@ interface Run {
   bytesInFlight: number;
   count: number;
   confirmed: number;
-  refused: number;
+  rejected: number;
   /** True if no more hints may be sent, because the target is unreachable or the replay is stopping. */
   ended: boolean;
   /** Called whenever an in-flight hint completes. */
@@ -185,7 +185,7 @@ export class HintReplay implements BackgroundService {
       bytesInFlight: 0,
       count: 0,
       confirmed: 0,
-      refused: 0,
+      rejected: 0,
       ended: false,
       onHintCompleted: () => undefined,
     };
@@ -349,11 +349,11 @@ export class HintReplay implements BackgroundService {
     const response = await new Promise<MergeResponse>((done) =>
       clientOf(node).merge(recordKey, record, options, timeoutMs, done, mapVersion),
     );
-    if (response.kind === 'merged') return response.synced ? 'confirmed' : 'refused';
+    if (response.kind === 'merged') return response.synced ? 'confirmed' : 'rejected';
     const { reason } = response;
     if (reason === 'outdated') return 'outdated';
     if (reason === 'disk-full') this.#bypass.foundFull(node);
-    return reason === 'refused' || reason === 'record-damaged' ? 'refused' : 'unreachable';
+    return reason === 'rejected' || reason === 'record-damaged' ? 'rejected' : 'unreachable';
   }
 
   /**
@@ -383,9 +383,9 @@ export class HintReplay implements BackgroundService {
         if (isOwn) run.ended = true;
         else this.#strays.leave(target);
         return;
-      case 'refused': {
+      case 'rejected': {
         // Keep the hint, and continue with the later ones.
-        run.refused++;
+        run.rejected++;
         if (!isOwn) this.#strays.leave(target);
         // The target will reject the hint until the key is repaired. Request the repair now, because the key might never be read.
         const bucket = layout.bucketOf(recordKey);

@@ -58,7 +58,7 @@ test('waits only for hints of acknowledged writes that block the change, until t
 test('stops waiting for hints that have been rejected for a minute, and logs one warning', async () => {
   const { store, targets, look: poll, layout, givenUp, left } = await start();
   await store.write('due', 'v');
-  targets.a.response = 'refused';
+  targets.a.response = 'rejected';
   const passMinute = async (): Promise<void> => {
     for (let i = 0; i < 120; i++) await poll();
   };
@@ -82,7 +82,7 @@ test('stops waiting for hints that have been rejected for a minute, and logs one
 test('waits for a target that rejected its hints and then went down', async () => {
   const { store, targets, look: poll, givenUp, left } = await start();
   await store.write('due', 'v');
-  targets.a.response = 'refused';
+  targets.a.response = 'rejected';
   targets.b.up = false;
   await poll();
   targets.a.up = false;

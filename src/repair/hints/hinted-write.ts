@@ -100,11 +100,11 @@ export class HintedWriter {
         needsClosed: true,
         membersMax: this.#options.membersMax,
       });
-      if (decision.kind === 'refused') return { kind: 'refused', why: decision.why, record: local };
+      if (decision.kind === 'rejected') return { kind: 'rejected', why: decision.why, record: local };
       const bytes = encodeRecord(decision.record, crc32);
       const before = local === undefined ? 0 : encodedLength(local);
       const why = exceedsBounds(decision.record, bytes.length, before, this.#options.recordBytesMax);
-      if (decision.kind === 'write' && why !== undefined) return { kind: 'refused', why, record: local };
+      if (decision.kind === 'write' && why !== undefined) return { kind: 'rejected', why, record: local };
       // From here on, a failure leaves the write's outcome unknown.
       begun = true;
       const outcomes = await Promise.all(targets.map((target) => this.#keep(target, key, bytes, unsent)));

@@ -18,7 +18,7 @@ export interface RejectingTargetsDependencies {
 /** The number of hints that were confirmed and rejected in one replay. */
 export interface RunResult {
   readonly confirmed: number;
-  readonly refused: number;
+  readonly rejected: number;
   /** False if the target was down. In that case, the replay only sent misplaced hints to other nodes. */
   readonly isUp: boolean;
 }
@@ -63,7 +63,7 @@ export class RejectingTargets {
     }
   }
 
-  ended(target: NodeId, { confirmed, refused: rejected, isUp }: RunResult): void {
+  ended(target: NodeId, { confirmed, rejected, isUp }: RunResult): void {
     if (confirmed > 0) {
       this.#pauses.delete(target);
       this.#rejected.delete(target);

@@ -24,9 +24,9 @@ export interface WrittenVersion extends Pick<AppliedWrite, 'made'> {
 
 /** The write would violate a condition or limit. Nothing was stored. */
 export interface RejectedWrite {
-  readonly kind: 'refused';
+  readonly kind: 'rejected';
   readonly why:
-    | Extract<WriteDecision, { readonly kind: 'refused' }>['why']
+    | Extract<WriteDecision, { readonly kind: 'rejected' }>['why']
     | 'record-too-large'
     | 'context-too-large'
     | 'bucket-full';
@@ -80,7 +80,7 @@ export function failureOfWrite(
   bucket: Pick<Bucket, 'name' | 'siblingsMax'>,
 ): Failure {
   switch (outcome.kind) {
-    case 'refused':
+    case 'rejected':
       return failureOfRejection(outcome, bucket);
     case 'abandoned':
       return { kind: 'expired', outcome: 'not-applied' };

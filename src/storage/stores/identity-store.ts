@@ -148,7 +148,7 @@ function layoutToServe(
       return { remember: decision.remember, witnesses: [] };
     case 'damaged':
       throw corruptIdentity('layout', options);
-    case 'refuse': {
+    case 'reject': {
       const { changes, partitions, remember, remaining } = decision;
       if (!hasData) return { remember, witnesses: remaining.filter((node) => node !== options.nodeId) };
       const shown = changes.slice(0, changesShownMax).join(', ');

@@ -24,7 +24,7 @@ const rights: CallerRights = {
   isAuthenticated: true,
   objection: () => undefined,
   grants: () => [],
-  refusal: (verb) => {
+  rejection: (verb) => {
     seen.verbs.push(verb);
     return verb === deniedVerb
       ? { kind: 'permission-denied', identity: 'teller', permission: `${verb}:bank` }

@@ -79,7 +79,7 @@ export class TransactionCall {
   authorize(accesses: readonly KeyAccess[]): void {
     this.#accesses = accesses;
     for (const { verb, key } of accesses) {
-      const rejection = this.#call.rights?.refusal(verb, keyTarget(key));
+      const rejection = this.#call.rights?.rejection(verb, keyTarget(key));
       if (rejection !== undefined) throw new OperationError(rejection);
     }
   }

@@ -43,7 +43,7 @@ export function handshakes(name: string, { harness, serve, link }: NetworkBed): 
       await harness.until(() => peer.counters.rejections >= 3, 'three rejections');
       expect(reported).toEqual([message]);
       expect(toldThere).toEqual([message]);
-      expect(states[0]).toEqual({ kind: 'disconnected', reason: 'refused', message });
+      expect(states[0]).toEqual({ kind: 'disconnected', reason: 'rejected', message });
       expect(server.counters.accepted).toBe(0);
     });
 

@@ -60,7 +60,7 @@ function servePromise(world: World, message: CallMessage, { round, leader }: Pro
   reply(
     world,
     message,
-    promise === undefined ? { kind: 'refused', round: held.promise.round } : { kind: 'done' },
+    promise === undefined ? { kind: 'rejected', round: held.promise.round } : { kind: 'done' },
     held,
   );
 }

@@ -13,7 +13,7 @@ export function receiveResponse(
       if (response.layout > node.held.layout) world.change(node, { layout: response.layout });
       endWait(node, wait, undefined);
       return;
-    case 'refused':
+    case 'rejected':
       node.greatestRound = Math.max(node.greatestRound, response.round);
       if (world.bug !== 'refusal-ignored' && (node.lead?.round ?? response.round) < response.round)
         node.lead = undefined;

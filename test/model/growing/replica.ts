@@ -20,7 +20,7 @@ export function deliver(world: World, message: Message): void {
   if (node.state === 'left' || node.state === 'down') return;
   switch (kind) {
     case 'map':
-    case 'refused':
+    case 'rejected':
       world.learn(node, map);
       if (request !== undefined && !request.isOver && request.map.number < node.map.number) {
         reroute(world, request);
@@ -74,7 +74,7 @@ function serve(world: World, message: Message, response: Message['kind']): void 
     bug === 'no-fence' || bug === 'naive-change' || (bug === 'own-replica-unchecked' && from === node);
   const takes = isOwner(node.map, key, node.id) || (kind !== 'read' && isNextOwner(node.map, key, node.id));
   if (!isUnchecked && (map.number < node.map.number || !takes)) {
-    world.send('refused', node, from, node.map, key, { request });
+    world.send('rejected', node, from, node.map, key, { request });
     return;
   }
   if (kind !== 'read') take(node, key, message.record);

@@ -118,7 +118,7 @@ type MessageKind =
   | 'stored'
   | 'read'
   | 'answer'
-  | 'refused'
+  | 'rejected'
   | 'map'
   | 'compare'
   | 'compared'

@@ -232,7 +232,7 @@ export const brokenRepair: readonly BrokenVersion[] = [
       },
       {
         file: 'src/repair/anti-entropy/exchange-peer.ts',
-        was: "if (!reply.value.synced) return { kind: 'failed', why: 'refused', message: 'a merge was not synced' };",
+        was: "if (!reply.value.synced) return { kind: 'failed', why: 'rejected', message: 'a merge was not synced' };",
         becomes: '',
       },
     ],

@@ -22,7 +22,7 @@ test('nodes exchange state, pick up the new generation of a restarted peer, and 
 
   cluster.node('n3').configure({ cluster: { id: 'other', partitions } });
   cluster.node('n3').start();
-  await cluster.until(() => ['n1', 'n3'].every((id) => gossipOf(id).counters.refused > 0));
+  await cluster.until(() => ['n1', 'n3'].every((id) => gossipOf(id).counters.rejected > 0));
   expect(state.entriesOf('n3')).toEqual([]);
   expect(gossipOf('n3').state.entriesOf('n1')).toEqual([]);
   expect(gossipOf('n1').counters.malformedFrames).toBe(0);

@@ -57,7 +57,7 @@ export class FakeAdministration implements Administration {
   readonly layout: ClusterLayout;
   readonly wishes: ChangeSpec[] = [];
   /** The rejection to return from the next call. */
-  refusal: Rejection | undefined;
+  rejection: Rejection | undefined;
   change: ObservedChange | undefined;
   waitsFor: readonly string[] = [];
   progress: ReadonlyMap<string, ChangeProgress> = new Map();
@@ -81,7 +81,7 @@ export class FakeAdministration implements Administration {
 
   async plan(wish: ChangeSpec): Promise<ChangePlan | Rejection> {
     this.wishes.push(wish);
-    if (this.refusal !== undefined) return this.refusal;
+    if (this.rejection !== undefined) return this.rejection;
     const waiting = (id: NodeId): MapMember => this.#waiting.find((node) => node.id === id) as MapMember;
     const { map } = this.layout;
     const planned = planChange(
@@ -93,7 +93,7 @@ export class FakeAdministration implements Administration {
       },
       hash64,
     );
-    if (planned.kind === 'refused') return planned;
+    if (planned.kind === 'rejected') return planned;
     const id = `7f3a0${this.#plans.size}`;
     this.#plans.set(id, planned.next);
     return { ...planned, id, mapVersion: map.number, regionLosses: [] };
@@ -101,26 +101,26 @@ export class FakeAdministration implements Administration {
 
   async apply(planId: string): Promise<DecidedMap | Rejection> {
     const next = this.#plans.get(planId);
-    if (this.refusal !== undefined) return this.refusal;
-    if (next === undefined) return { kind: 'refused', cause: 'state', reason: `no plan ${planId} is known` };
+    if (this.rejection !== undefined) return this.rejection;
+    if (next === undefined) return { kind: 'rejected', cause: 'state', reason: `no plan ${planId} is known` };
     this.#waiting = this.#waiting.filter(({ id }) => !next.members.some((member) => member.id === id));
     this.change = { state: 'running', mapVersion: this.layout.version + 1, durationMs: 0 };
     return this.decide(this.layout.map.present, { step: 'copy', other: next });
   }
 
   async abort({ lost = [] }: { readonly lost?: readonly NodeId[] } = {}): Promise<DecidedMap | Rejection> {
-    if (this.refusal !== undefined) return this.refusal;
+    if (this.rejection !== undefined) return this.rejection;
     this.lost = lost;
     this.change = { state: 'aborted', mapVersion: this.layout.version + 1, durationMs: 5_000 };
     return this.decide(this.layout.map.present, undefined);
   }
 
   async recover({ lost = [], confirm }: RecoveryRequest): Promise<RecoveredCluster | Rejection> {
-    if (this.refusal !== undefined) return this.refusal;
+    if (this.rejection !== undefined) return this.rejection;
     this.lost = lost;
     const { map, hash64 } = this.layout;
     if (confirm !== map.clusterId)
-      return { kind: 'refused', cause: 'request', reason: `add --confirm ${map.clusterId}` };
+      return { kind: 'rejected', cause: 'request', reason: `add --confirm ${map.clusterId}` };
     const voters = [{ node: nodeId('n1'), store: 1 }];
     const recovered = { ...recoveredMap(map, { nodes: lost, stores: [2] }), deciders: voters };
     this.layout.adopt(recovered);
@@ -150,7 +150,7 @@ export class FakeAdministration implements Administration {
   }
 
   async createBucket(bucket: Bucket): Promise<DecidedMap | Rejection> {
-    if (this.refusal !== undefined) return this.refusal;
+    if (this.rejection !== undefined) return this.rejection;
     return this.#decideBucket(addBucket(this.layout.map, bucket));
   }
 
@@ -161,7 +161,7 @@ export class FakeAdministration implements Administration {
   async deleteBucket(name: string): Promise<DecidedMap | Rejection> {
     const deleted = deleteBucket(this.layout.map, name, 0, 0);
     if (deleted.kind === 'changed') this.layout.adopt({ ...deleted.map, deciders: [] });
-    return deleted.kind === 'refused' ? deleted : { kind: 'decided', map: this.layout.map };
+    return deleted.kind === 'rejected' ? deleted : { kind: 'decided', map: this.layout.map };
   }
 
   recentRevision(): number {
@@ -175,11 +175,11 @@ export class FakeAdministration implements Administration {
   async changeAccess(...change: Parameters<Administration['changeAccess']>): Promise<DecidedMap | Rejection> {
     const changed = mapWithAccess(this.layout.map, ...change);
     if (changed.kind === 'changed') this.layout.adopt({ ...changed.map, deciders: [] });
-    return changed.kind === 'refused' ? changed : { kind: 'decided', map: this.layout.map };
+    return changed.kind === 'rejected' ? changed : { kind: 'decided', map: this.layout.map };
   }
 
   #decideBucket(change: BucketChange): DecidedMap | Rejection {
-    if (change.kind === 'refused') return change;
+    if (change.kind === 'rejected') return change;
     if (change.kind === 'unchanged') return { kind: 'decided', map: this.layout.map };
     return this.decide(change.map.present, change.map.change);
   }
@@ -239,7 +239,7 @@ export async function startClusterPort(
       reportIncident: (error) => {
         throw error;
       },
-      refused: () => {},
+      rejected: () => {},
     },
     {
       host: '127.0.0.1',

@@ -181,7 +181,7 @@ export async function startClientPort(options: ClientPortOptions = {}): Promise<
       access: options.access,
       tracer: options.tracer,
       reportIncident,
-      refused: (method, code, reason) => observed.push(`${method} refused ${code} ${reason}`),
+      rejected: (method, code, reason) => observed.push(`${method} rejected ${code} ${reason}`),
     },
     {
       host: '127.0.0.1',

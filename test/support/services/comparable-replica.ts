@@ -194,7 +194,7 @@ export class ComparableReplica {
     );
     this.records = new PlacedRecords({
       replica: this.#replica,
-      acceptor: { take: () => ({ outcome: 'refused', stored: undefined }) },
+      acceptor: { take: () => ({ outcome: 'rejected', stored: undefined }) },
       isCollectable: () => false,
       isHintOutdated: () => false,
       buckets,

@@ -42,7 +42,7 @@ export interface Replaying {
   readonly replay: HintReplay;
   readonly layout: ReturnType<typeof hintLayout>;
   readonly replayed: string[];
-  readonly refused: string[];
+  readonly rejected: string[];
   readonly dropped: string[];
   /** Reports of dropped hints that had counted toward a write's consistency level. */
   readonly countedDropped: string[];
@@ -126,7 +126,7 @@ export function startReplay(
     replay,
     layout,
     replayed,
-    refused: rejected,
+    rejected,
     dropped,
     countedDropped,
     granted,

@@ -80,8 +80,8 @@ export class MemoryCoordination implements Coordination {
       hasQuorum: true,
       membersMax: 20,
     });
-    if (decision.kind === 'refused') {
-      const rejected = { kind: 'refused', why: decision.why, record: this.records.get(key) } as const;
+    if (decision.kind === 'rejected') {
+      const rejected = { kind: 'rejected', why: decision.why, record: this.records.get(key) } as const;
       throw new OperationError(failureOfWrite(rejected, operation.bucket));
     }
     this.records.set(key, decision.record);

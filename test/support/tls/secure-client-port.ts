@@ -13,7 +13,7 @@ export interface SecureClientPort extends ClientPort {
   readonly credentials: TestCredentials;
   readonly certificates: Certificates;
   /** The reasons for rejected connections. */
-  readonly refused: readonly string[];
+  readonly rejected: readonly string[];
   /** The port's log, with one JSON object per line. */
   readonly log: readonly string[];
 }
@@ -39,7 +39,7 @@ export async function startSecureClientPort(
   );
   const rejected: string[] = [];
   const gate = new Gate(
-    { env, log, certificates, refused: (reason) => rejected.push(reason) },
+    { env, log, certificates, rejected: (reason) => rejected.push(reason) },
     {
       tls: 'required',
       certificates: 'off',
@@ -55,7 +55,7 @@ export async function startSecureClientPort(
     gate,
     credentials,
     certificates,
-    refused: rejected,
+    rejected,
     log: lines,
     stop: async () => {
       certificates.stop();

@@ -41,7 +41,7 @@ export async function secureTestSockets({
   );
   const names = { template, cluster };
   const gate = new Gate(
-    { env, log, certificates, refused: () => {} },
+    { env, log, certificates, rejected: () => {} },
     {
       tls: peers === 'required' ? 'required' : 'optional',
       certificates: 'required',
