@@ -170,7 +170,7 @@ function viewMessage(
       };
     case 'absent':
       return empty;
-    case 'damaged':
+    case 'corrupt':
       return { ...empty, damaged: true };
     case 'unreachable':
       return { ...empty, error: unreachable(response.why) };
@@ -205,7 +205,7 @@ export function explain(
   nowMicros: number,
 ): string {
   const silent = views.filter(({ response }) => response.kind === 'unreachable').map(({ node }) => node);
-  const corrupt = views.filter(({ response }) => response.kind === 'damaged').map(({ node }) => node);
+  const corrupt = views.filter(({ response }) => response.kind === 'corrupt').map(({ node }) => node);
   const behind = views
     .filter(({ response }) => merged !== undefined && isBehind(response, merged))
     .map(({ node }) => node);

@@ -88,7 +88,7 @@ function record(...counters: readonly number[]): VersionedRecord {
 }
 
 function views(
-  ...responses: readonly (VersionedRecord | 'absent' | 'damaged' | 'unreachable')[]
+  ...responses: readonly (VersionedRecord | 'absent' | 'corrupt' | 'unreachable')[]
 ): ReplicaView[] {
   return responses.map((response, index) => ({
     node: nodeId(`n${index}`),
@@ -115,8 +115,8 @@ test.each([
     { differ: true, lackedSinceMicros: nowMicros - 2e6 },
   ],
   ['one has no record', views(record(3), 'absent'), { differ: true, lackedSinceMicros: nowMicros - 3e6 }],
-  ['one is corrupt', views(record(1), 'damaged'), { differ: true, lackedSinceMicros: nowMicros - 1e6 }],
-  ['all are corrupt', views('damaged', 'damaged'), { differ: true, lackedSinceMicros: undefined }],
+  ['one is corrupt', views(record(1), 'corrupt'), { differ: true, lackedSinceMicros: nowMicros - 1e6 }],
+  ['all are corrupt', views('corrupt', 'corrupt'), { differ: true, lackedSinceMicros: undefined }],
   ['one is unreachable', views(record(1), 'unreachable', 'absent'), 'unknown'],
 ])('%s', (_name, seen, expected) => {
   expect(compareViews(seen, bucket)).toEqual(expected);

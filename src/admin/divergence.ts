@@ -115,7 +115,7 @@ export function compareViews(
 ): 'unknown' | { readonly differ: boolean; readonly lackedSinceMicros: number | undefined } {
   if (views.some(({ response }) => response.kind === 'unreachable')) return 'unknown';
   const merged = mergeViews(views, bucket);
-  if (new Set(views.map(nameOf)).size <= 1 && !views.some(({ response }) => response.kind === 'damaged')) {
+  if (new Set(views.map(nameOf)).size <= 1 && !views.some(({ response }) => response.kind === 'corrupt')) {
     return { differ: false, lackedSinceMicros: undefined };
   }
   let lackedSinceMicros: number | undefined;

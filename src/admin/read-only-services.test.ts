@@ -246,8 +246,8 @@ function record(...versions: Version[]): VersionedRecord {
   return { clock: versions.map(({ dot }) => dot), versions };
 }
 
-function view(node: string, response: VersionedRecord | 'absent' | 'damaged' | 'unreachable'): ReplicaView {
-  if (response === 'absent' || response === 'damaged')
+function view(node: string, response: VersionedRecord | 'absent' | 'corrupt' | 'unreachable'): ReplicaView {
+  if (response === 'absent' || response === 'corrupt')
     return { node: nodeId(node), response: { kind: response } };
   if (response === 'unreachable')
     return { node: nodeId(node), response: { kind: response, why: 'no route' } };
@@ -300,7 +300,7 @@ test.each([
     'The key holds one version. n2 is out of date; read the key at QUORUM to trigger a repair. n3 did not respond.',
   ],
   [
-    [record(version(1, 'live'), version(2, 'deleted')), 'damaged'],
+    [record(version(1, 'live'), version(2, 'deleted')), 'corrupt'],
     'The key holds 2 concurrent versions, 1 of them deleted or expired. Read them, merge them, and put the result with the ' +
       'context. The record on n2 failed its checksum and is not served. The next read or write restores it from the other replicas.',
   ],

@@ -25,7 +25,7 @@ test('works with replication factors 1 and 2', async () => {
   // The bucket had a higher replication factor when the write arrived.
   expect(await alone.end(alone.write('two'))).toMatchObject({ report: { acked: 1 } });
   expect(await alone.end(alone.read('any'))).toMatchObject({ kind: 'invalid' });
-  alone.of('a').reading = 'record-damaged';
+  alone.of('a').reading = 'record-corrupt';
   expect(await alone.end(alone.read('one'))).toMatchObject({ kind: 'replica-failure', answered: 0 });
 
   const pair = new CoordinatedCluster('ab');

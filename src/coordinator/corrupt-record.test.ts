@@ -21,13 +21,13 @@ for (const [how, down, known] of [
     const cluster = new CoordinatedCluster('abc');
     for (const node of down) cluster.down.add(nodeId(node));
     const own = cluster.of('a');
-    own.reading = 'record-damaged';
+    own.reading = 'record-corrupt';
     if (known) cluster.of('b').record = recordOf(5);
     const forgot: boolean[] = [];
     cluster.coordinate = (_key, _intent, { forgetCorrupt }) => {
       forgot.push(forgetCorrupt);
       const isCorrupt = own.record === undefined && !forgetCorrupt;
-      return queued(isCorrupt ? { kind: 'damaged' } : madeOf(recordOf(9)));
+      return queued(isCorrupt ? { kind: 'corrupt' } : madeOf(recordOf(9)));
     };
     const result = await cluster.end(cluster.write('quorum'));
     expect(forgot).toEqual([false, !known]);
@@ -42,7 +42,7 @@ test('a write does not start from an empty record if the corrupt record was not 
   const cluster = new CoordinatedCluster('abcde');
   for (const node of 'bcd') cluster.of(node).record = recordOf(5);
   const own = cluster.of('a');
-  own.reading = 'record-damaged';
+  own.reading = 'record-corrupt';
   const last = cluster.of('e');
   last.reading = 'timed-out';
   const read = last.read.bind(last);
@@ -55,7 +55,7 @@ test('a write does not start from an empty record if the corrupt record was not 
   cluster.coordinate = (_key, _intent, { forgetCorrupt }) => {
     forgot.push(forgetCorrupt);
     const isCorrupt = own.record === undefined && !forgetCorrupt;
-    return queued(isCorrupt ? { kind: 'damaged' } : madeOf(recordOf(9)));
+    return queued(isCorrupt ? { kind: 'corrupt' } : madeOf(recordOf(9)));
   };
   const deadlineMs = cluster.env.clock.monotonicMs() + 30_000;
   expect(await cluster.end(cluster.write('quorum', { deadlineMs }))).toMatchObject({
@@ -68,8 +68,8 @@ test('a write does not start from an empty record if the corrupt record was not 
 test('a replica with a corrupt record rejects the write and is repaired', async () => {
   const cluster = new CoordinatedCluster('abc');
   for (const node of ['a', 'b']) cluster.of(node).record = recordOf(9);
-  cluster.of('c').merging = 'record-damaged';
-  cluster.of('c').reading = 'record-damaged';
+  cluster.of('c').merging = 'record-corrupt';
+  cluster.of('c').reading = 'record-corrupt';
   expect(await cluster.end(cluster.write('quorum'))).toMatchObject({ report: { acked: 2 } });
   expect(cluster.of('c').calls).toEqual(['merge', 'digest', 'digest', 'merge']);
 });
@@ -81,12 +81,12 @@ for (const isRestored of [true, false]) {
   test(`a write whose local record becomes corrupt ${isRestored ? 'is stored again before the response' : 'has an unknown outcome'}`, async () => {
     const cluster = new CoordinatedCluster('abc');
     const [own, other] = [cluster.of('a'), cluster.of('b')];
-    if (!isRestored) own.merging = 'record-damaged';
+    if (!isRestored) own.merging = 'record-corrupt';
     cluster.coordinate = madeBefore;
     const merge = other.merge.bind(other);
     other.merge = (...call) => {
       // The stored record is found corrupt before another replica has the write, so the restored record lacks it.
-      cluster.damage++;
+      cluster.corruptionId++;
       merge(...call);
     };
     expect(await cluster.end(cluster.write('quorum'))).toMatchObject(
@@ -100,13 +100,13 @@ for (const isRestored of [true, false]) {
 test('a write with a corrupt local record fails immediately if too few replicas can restore it', async () => {
   const cluster = new CoordinatedCluster('abc');
   const [own, other] = [cluster.of('a'), cluster.of('b')];
-  own.merging = 'record-damaged';
-  own.reading = 'record-damaged';
-  cluster.of('c').reading = 'record-damaged';
+  own.merging = 'record-corrupt';
+  own.reading = 'record-corrupt';
+  cluster.of('c').reading = 'record-corrupt';
   cluster.coordinate = madeBefore;
   const merge = other.merge.bind(other);
   other.merge = (...call) => {
-    cluster.damage++;
+    cluster.corruptionId++;
     merge(...call);
   };
   expect(await cluster.end(cluster.write('quorum'))).toMatchObject({
@@ -120,7 +120,7 @@ test('restores a corrupt record from reads made after the corruption was detecte
   const cluster = new CoordinatedCluster('abc');
   const [other, corrupt] = [cluster.of('b'), cluster.of('c')];
   for (const node of ['a', 'b']) cluster.of(node).record = recordOf(5);
-  corrupt.reading = 'record-damaged';
+  corrupt.reading = 'record-corrupt';
   const read = corrupt.read.bind(corrupt);
   corrupt.read = (...call) => {
     // This replica and the corrupt one acknowledge a write between the first read and the detection of the corruption.
@@ -149,7 +149,7 @@ test('restores a corrupt record from reads made after the corruption was detecte
 test('a read at ALL fails on a corrupt record and triggers its repair', async () => {
   const cluster = new CoordinatedCluster('abc');
   for (const node of ['a', 'b']) cluster.of(node).record = recordOf(9);
-  cluster.of('c').reading = 'record-damaged';
+  cluster.of('c').reading = 'record-corrupt';
   expect(await cluster.end(cluster.read('all'))).toMatchObject({ kind: 'replica-failure', answered: 2 });
   expect(cluster.of('c').calls).toContain('merge');
 });
@@ -171,7 +171,7 @@ test('discards a corrupt record only after all other replicas report that they h
     return cluster.givenUp;
   };
   expect(await repaired()).toBe(0);
-  a.reading = 'record-damaged';
+  a.reading = 'record-corrupt';
   expect(await repaired()).toBe(1);
   // In each of these cases, a replica might have the record.
   b.record = recordOf(5);
@@ -185,7 +185,7 @@ test('discards a corrupt record only after all other replicas report that they h
   cluster.down.clear();
   // This node must not discard another node's corrupt record.
   a.reading = 'answer';
-  b.reading = 'record-damaged';
+  b.reading = 'record-corrupt';
   expect(await repaired()).toBe(0);
 });
 
@@ -193,7 +193,7 @@ test.each([true, false])(
   'discards an unrecoverable corrupt record only if its bucket still exists: %s',
   async (exists) => {
     const cluster = new CoordinatedCluster('abc');
-    cluster.of('a').reading = 'record-damaged';
+    cluster.of('a').reading = 'record-corrupt';
     const last = cluster.of('c');
     const read = last.read.bind(last);
     last.read = (...call) => {

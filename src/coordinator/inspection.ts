@@ -48,13 +48,13 @@ function viewOf(response: ReplicaReadResponse): ReplicaView['response'] {
           bytes: response.bytes.length,
         };
       } catch (error) {
-        if (error instanceof MalformedError) return { kind: 'damaged' };
+        if (error instanceof MalformedError) return { kind: 'corrupt' };
         throw error;
       }
     case 'digest':
       return { kind: 'unreachable', why: 'returned a digest instead of the record' };
     case 'failed':
-      if (response.reason === 'record-damaged') return { kind: 'damaged' };
+      if (response.reason === 'record-corrupt') return { kind: 'corrupt' };
       return { kind: 'unreachable', why: reportedReason(response.reason) };
   }
 }

@@ -30,7 +30,7 @@ export type LocalRead =
       readonly digest: Digest;
     }
   | { readonly kind: 'absent' }
-  | { readonly kind: 'damaged' };
+  | { readonly kind: 'corrupt' };
 
 /** All methods can throw EngineError, or MalformedError for an invalid record key. `merge` can reject with WrongLayoutError. */
 export interface LocalRecords {
@@ -44,14 +44,14 @@ export interface LocalRecords {
     recordKey: Uint8Array,
     record: Uint8Array,
     options: { readonly sync: boolean; readonly restoreCorrupt: boolean; readonly mapVersion: number },
-  ): Promise<Extract<MergeResponse, { readonly kind: 'merged' }> | { readonly kind: 'damaged' }>;
+  ): Promise<Extract<MergeResponse, { readonly kind: 'merged' }> | { readonly kind: 'corrupt' }>;
   findWrite(
     recordKey: Uint8Array,
     requestId: Uint8Array,
   ):
     | { readonly kind: 'found'; readonly dot: Dot; readonly stored?: Promise<void> | undefined }
     | { readonly kind: 'unseen' }
-    | { readonly kind: 'damaged' };
+    | { readonly kind: 'corrupt' };
 }
 
 export interface LocalReplicaDependencies {
@@ -98,7 +98,7 @@ export class LocalReplica implements ReplicaClient {
     }
     // Report a corrupt record even while the store is syncing. The sync can't finish until read repair has
     // restored the record.
-    const isCorrupt = response.kind === 'failed' && response.reason === 'record-damaged';
+    const isCorrupt = response.kind === 'failed' && response.reason === 'record-corrupt';
     const isRejected = !isCorrupt && !includeSyncing && this.#deps.isSyncing(recordKey);
     done(isRejected ? { kind: 'failed', reason: 'syncing' } : response);
   }
@@ -132,7 +132,7 @@ export class LocalReplica implements ReplicaClient {
       .merge(recordKey, record, { sync, restoreCorrupt: origin === 'restore', mapVersion })
       .then(
         (merged): MergeResponse =>
-          merged.kind === 'merged' ? merged : { kind: 'failed', reason: 'record-damaged' },
+          merged.kind === 'merged' ? merged : { kind: 'failed', reason: 'record-corrupt' },
         (error: unknown): MergeResponse => {
           if (error instanceof MalformedError) return { kind: 'failed', reason: 'rejected' };
           if (error instanceof WrongLayoutError) return wrongLayout;
@@ -190,7 +190,7 @@ export class LocalReplica implements ReplicaClient {
         );
         return;
       }
-      response = found.kind === 'damaged' ? { kind: 'failed', reason: 'record-damaged' } : found;
+      response = found.kind === 'corrupt' ? { kind: 'failed', reason: 'record-corrupt' } : found;
     } catch (error) {
       if (!(error instanceof EngineError)) throw error;
       response = { kind: 'failed', reason: 'storage-failed' };
@@ -208,7 +208,7 @@ export class LocalReplica implements ReplicaClient {
 }
 
 function responseOf(stored: LocalRead, digestOnly: boolean): ReplicaReadResponse {
-  if (stored.kind === 'damaged') return { kind: 'failed', reason: 'record-damaged' };
+  if (stored.kind === 'corrupt') return { kind: 'failed', reason: 'record-corrupt' };
   if (stored.kind === 'absent')
     return digestOnly ? { kind: 'digest', digest: absentDigest } : { kind: 'record', bytes: undefined };
   const { record: bytes, digest } = stored;
@@ -217,6 +217,6 @@ function responseOf(stored: LocalRead, digestOnly: boolean): ReplicaReadResponse
     return { kind: 'record', bytes, record: stored.decoded, digest };
   } catch (error) {
     if (!(error instanceof MalformedError)) throw error;
-    return { kind: 'failed', reason: 'record-damaged' };
+    return { kind: 'failed', reason: 'record-corrupt' };
   }
 }

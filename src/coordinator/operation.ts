@@ -95,7 +95,7 @@ export interface ReplicaView {
   readonly response:
     | { readonly kind: 'found'; readonly record: VersionedRecord; readonly bytes: number }
     | { readonly kind: 'absent' }
-    | { readonly kind: 'damaged' }
+    | { readonly kind: 'corrupt' }
     | { readonly kind: 'unreachable'; readonly why: string };
 }
 

@@ -222,7 +222,7 @@ function reasonOf({ kind, message }: ReplicaError): ReplicaFailureReason {
     case ReplicaError_Kind.KIND_STORAGE_FAILED:
       return message === 'disk-full' ? message : 'storage-failed';
     case ReplicaError_Kind.KIND_RECORD_DAMAGED:
-      return 'record-damaged';
+      return 'record-corrupt';
     case ReplicaError_Kind.KIND_OUTDATED:
       return 'outdated';
     case ReplicaError_Kind.KIND_SYNCING:

@@ -138,7 +138,7 @@ test('a read at ONE uses only the local replica unless that is unreadable or beh
   const minContext = contextOf(recordOf(5, 7));
   expect(await cluster.end(cluster.read('one', { minContext }))).toMatchObject({ record: recordOf(5, 7) });
 
-  cluster.of('a').reading = 'record-damaged';
+  cluster.of('a').reading = 'record-corrupt';
   expect(await cluster.end(cluster.read('one'))).toMatchObject({
     record: recordOf(5, 7),
     report: { asked: 2, answered: 1 },
@@ -173,7 +173,7 @@ test('finding a write takes one replica, but reporting it as not seen must meet 
   expect(await find()).toMatchObject({ kind: 'applied', dot });
   expect(cluster.env.clock.monotonicMs()).toBe(0);
 
-  cluster.of('c').finding = { kind: 'failed', reason: 'record-damaged' };
+  cluster.of('c').finding = { kind: 'failed', reason: 'record-corrupt' };
   expect(await find()).toMatchObject({ kind: 'quorum-timeout', outcome: 'not-a-write', answered: 1 });
 });
 

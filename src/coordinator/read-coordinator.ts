@@ -273,7 +273,7 @@ function attemptOf(strength: Strength, placed: Placed): ReadAttempt {
  * `undefined` if a record is corrupt, because restoring it requires the replicas in all regions.
  */
 function repairScope(strength: Strength, { failures }: ReadCore): Strength | undefined {
-  return failures.some(({ reason }) => reason === 'record-damaged') ? undefined : strength;
+  return failures.some(({ reason }) => reason === 'record-corrupt') ? undefined : strength;
 }
 
 function readFailure(

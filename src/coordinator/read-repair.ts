@@ -157,7 +157,7 @@ export class ReadRepair {
     let result = await this.#read({ ...options, restoreFrom: undefined });
     // If a record is corrupt, read the replicas again before restoring it. Since the first read, the replicas (including the
     // corrupt one) may have acknowledged a new write. Restoring the record from the first read would lose that write.
-    const isCorrupt = result.core.failures.some(({ reason }) => reason === 'record-damaged');
+    const isCorrupt = result.core.failures.some(({ reason }) => reason === 'record-corrupt');
     if (isCorrupt && isLocal) return await this.#repair(key, false);
     if (isCorrupt) result = await this.#read({ ...options, restoreFrom });
     // Syncing stores never count toward a quorum, so check the quorum before a read that includes them.
@@ -335,7 +335,7 @@ function isLostHere(
   replicas: number,
 ): boolean {
   if (record !== undefined || core.answered !== replicas - 1) return false;
-  return core.failures.some(({ node, reason }) => node === self && reason === 'record-damaged');
+  return core.failures.some(({ node, reason }) => node === self && reason === 'record-corrupt');
 }
 
 /** Returns the writer's causal context. If there is none, the local replica only needs to catch up with a quorum. */

@@ -222,7 +222,7 @@ export class ReadRun {
       this.#core.responseRecord(node, recordOf(response), response.digest ?? digestOfBytes(response.bytes));
     } catch (error) {
       if (!(error instanceof MalformedError)) throw error;
-      this.#core.failed(node, 'record-damaged');
+      this.#core.failed(node, 'record-corrupt');
     }
   }
 

@@ -150,7 +150,7 @@ function replicate(
       else {
         const { reason } = response;
         if (reason === 'wrong-layout') resolve('misplaced');
-        if (reason === 'record-damaged') repairs.later(bucket, recordKey);
+        if (reason === 'record-corrupt') repairs.later(bucket, recordKey);
         if (hintable.has(reason)) missed(replica);
         core.failed(replica, reason);
       }

@@ -23,7 +23,7 @@ import { hintable, type MergeResponse } from './replica-client.ts';
 import type { LeftHints } from './write-plan.ts';
 
 type RelayCalls = Required<Pick<PeerCallHandlers, 'merge' | 'relay'>>;
-type QueuedMerge = Queued<{ readonly kind: 'merged' | 'damaged' }>;
+type QueuedMerge = Queued<{ readonly kind: 'merged' | 'corrupt' }>;
 
 export interface RegionRelayDependencies {
   readonly clock: Pick<Clock, 'monotonicMs'>;
@@ -152,7 +152,7 @@ export class RegionRelay {
     neighbors: Neighbors,
     { outcome, stored }: QueuedMerge,
   ): PeerResponse | Promise<PeerResponse> {
-    if (outcome.kind === 'damaged')
+    if (outcome.kind === 'corrupt')
       return replicaError(ReplicaError_Kind.KIND_RECORD_DAMAGED, 'the stored record failed its checksum');
     const { layout, clock } = this.#deps;
     const timeoutMs = Math.max(deliveryMsMin, deadlineMs - clock.monotonicMs());
@@ -192,7 +192,7 @@ export class RegionRelay {
         responded?.(node, response);
         if (response.kind === 'merged') return;
         const { reason } = response;
-        if (reason === 'record-damaged') repairLater(bucket, recordKey);
+        if (reason === 'record-corrupt') repairLater(bucket, recordKey);
         else if (hintable.has(reason) || reason === 'wrong-layout')
           hints.missed(node, neighbors, merged, sync);
       });

@@ -194,7 +194,7 @@ test('a local lookup of a request ID stays in the region', async () => {
 test('a corrupt record is restored only once its own region has responded too', async () => {
   const cluster = regional();
   store(cluster, 'b');
-  cluster.of('a').reading = 'record-damaged';
+  cluster.of('a').reading = 'record-corrupt';
   for (const name of 'xyz') cluster.of(name).record = recordOf(1);
   cluster.down.add(nodeId('b'));
   cluster.coordinator.repairLater(bucket, recordKey);
@@ -210,7 +210,7 @@ test('a corrupt record is restored only once its own region has responded too', 
 test('the only local replica is restored from another region after a local read finds it corrupt', async () => {
   const cluster = regional('axyz');
   store(cluster, 'xyz');
-  cluster.of('a').reading = 'record-damaged';
+  cluster.of('a').reading = 'record-corrupt';
   expect(await read(cluster, 'local-quorum')).toMatchObject({ kind: 'replica-failure' });
   await repaired(cluster);
   expect(cluster.of('a').record).toEqual(record);
@@ -219,7 +219,7 @@ test('the only local replica is restored from another region after a local read 
 /** The local record is corrupt, and it can't be restored without the stores in `us`, which are still syncing. */
 function withSyncingRegion(): CoordinatedCluster {
   const cluster = regional('abxy');
-  cluster.of('a').reading = 'record-damaged';
+  cluster.of('a').reading = 'record-corrupt';
   for (const name of 'xy') cluster.of(name).reading = 'syncing';
   return cluster;
 }

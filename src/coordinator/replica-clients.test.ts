@@ -60,14 +60,14 @@ test('a local merge reports its result once and never causes an unhandled reject
     const merged = await mergedBy({ merge: () => Promise.reject(error) });
     expect(merged).toEqual({ responses: [{ kind: 'failed', reason }], unexpected, timers: 0 });
   }
-  expect((await mergedBy({ merge: () => Promise.resolve({ kind: 'damaged' }) })).responses).toEqual([
-    { kind: 'failed', reason: 'record-damaged' },
+  expect((await mergedBy({ merge: () => Promise.resolve({ kind: 'corrupt' }) })).responses).toEqual([
+    { kind: 'failed', reason: 'record-corrupt' },
   ]);
 });
 
 test.each([
   ['absent', 'syncing'],
-  ['damaged', 'record-damaged'],
+  ['corrupt', 'record-corrupt'],
 ] as const)('a syncing store fails a local read of a record that is %s with %s', (kind, reason) => {
   const responses: ReplicaReadResponse[] = [];
   localOf({ read: () => ({ kind }) }, true).replica.read(key, false, 100, (each) => responses.push(each), 1);
@@ -119,10 +119,10 @@ test('only a merge with the restore origin replaces a corrupt record', () => {
 });
 
 test('a corrupt local record does not report a write as unseen', () => {
-  const { replica } = localOf({ findWrite: () => ({ kind: 'damaged' }) });
+  const { replica } = localOf({ findWrite: () => ({ kind: 'corrupt' }) });
   const responses: FindResponse[] = [];
   replica.find(key, key, 100, (response) => responses.push(response), 1);
-  expect(responses).toEqual([{ kind: 'failed', reason: 'record-damaged' }]);
+  expect(responses).toEqual([{ kind: 'failed', reason: 'record-corrupt' }]);
 });
 
 test.each([
@@ -194,7 +194,7 @@ for (const [what, outcome, reason] of [
   [
     'hit a corrupt record',
     { kind: 'reply', reply: replicaError(ReplicaError_Kind.KIND_RECORD_DAMAGED, '') },
-    'record-damaged',
+    'record-corrupt',
   ],
   [
     'failed with an unknown error kind',

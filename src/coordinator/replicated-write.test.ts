@@ -129,7 +129,7 @@ test('stores a hint for every replica that may have missed a write, but not for 
       { node: nodeId('c'), record: encodeRecord(recordOf(9), crc32), sync: true },
     ]);
   }
-  for (const reason of ['record-damaged', 'rejected'] as const) {
+  for (const reason of ['record-corrupt', 'rejected'] as const) {
     const cluster = new CoordinatedCluster('abc');
     cluster.of('c').merging = reason;
     expect(await cluster.end(cluster.write('quorum'))).toMatchObject({ report: { acked: 2 } });

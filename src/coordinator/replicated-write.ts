@@ -157,7 +157,7 @@ export class ReplicatedWrite {
       return;
     }
     const why = outcome.kind === 'rejected' ? outcome.why : outcome.kind;
-    const mayCatchUp = why === 'damaged' || why === 'context-not-reached' || why === 'may-be-stale';
+    const mayCatchUp = why === 'corrupt' || why === 'context-not-reached' || why === 'may-be-stale';
     const made = repaired === undefined && mayCatchUp ? this.#catchUp(why) : this.#reject(outcome, stored);
     made.catch((error) => this.#fail(error));
   }
@@ -168,11 +168,11 @@ export class ReplicatedWrite {
    * replicas respond, the record stays corrupt, because their records might lack acknowledged writes. The
    * write starts from an empty record only if none of the responding replicas has a record.
    */
-  async #catchUp(why: 'damaged' | 'context-not-reached' | 'may-be-stale'): Promise<void> {
+  async #catchUp(why: 'corrupt' | 'context-not-reached' | 'may-be-stale'): Promise<void> {
     this.#state = 'waiting';
     this.#checkDiskLater();
     if (why === 'may-be-stale') this.#make(await confirmAbsence(this.#deps, this.#operation, this.#plan));
-    else this.#make(await this.#deps.repairs.catchUp(this.#operation, why !== 'damaged'));
+    else this.#make(await this.#deps.repairs.catchUp(this.#operation, why !== 'corrupt'));
   }
 
   /** Waits until the record that caused the rejection is on disk, then rejects with a client-facing error. */
@@ -299,7 +299,7 @@ export class ReplicatedWrite {
     }
     const canBeHinted = hintable.has(reason);
     core.failed(replica, reason, canBeHinted);
-    if (reason === 'record-damaged') this.#corrupt();
+    if (reason === 'record-corrupt') this.#corrupt();
     this.#decide(core);
     if (canBeHinted) this.#missed(replica);
   }

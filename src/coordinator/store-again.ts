@@ -34,7 +34,7 @@ export async function storeAgain(
       if (replica.corruptionOf(recordKey) === corruption) return;
       continue;
     }
-    if (response.reason !== 'record-damaged') break;
+    if (response.reason !== 'record-corrupt') break;
     const { restorable } = await repairs.now(bucket, recordKey, deadlineMs);
     // Too few replicas responded in time. More attempts would only delay the client.
     if (!restorable || env.clock.monotonicMs() >= deadlineMs) break;

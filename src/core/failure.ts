@@ -33,7 +33,7 @@ export type ReplicaFailureReason =
   | 'overloaded'
   | 'storage-failed'
   | 'disk-full'
-  | 'record-damaged'
+  | 'record-corrupt'
   | 'not-synced'
   | 'rejected'
   | 'outdated'
@@ -43,6 +43,7 @@ export type ReplicaFailureReason =
 
 /** Returns the released name of a reason, which spans and `InspectKey` report. */
 export function reportedReason(reason: ReplicaFailureReason): string {
+  if (reason === 'record-corrupt') return 'record-damaged';
   return reason === 'rejected' ? 'refused' : reason;
 }
 

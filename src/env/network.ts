@@ -16,7 +16,7 @@ export type NetworkErrorCode =
   | 'unreachable' // the connection was never established, so nothing was sent
   | 'reset' // the connection broke, or the peer's process died
   | 'not-a-peer' // the remote side doesn't speak Kindred's peer protocol
-  | 'frame-damaged' // a frame is corrupt, so the connection can't be trusted
+  | 'frame-corrupt' // a frame is corrupt, so the connection can't be trusted
   | 'frame-too-large'; // a frame above the network's limit was sent or received
 
 export class NetworkError extends Error {

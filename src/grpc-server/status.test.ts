@@ -171,7 +171,7 @@ test('the detail includes the counts, the replica failures and the context', () 
       failures: [
         { node: nodeId('n2'), reason: 'timed-out' },
         { node: nodeId('n3'), reason: 'overloaded' },
-        { node: nodeId('n4'), reason: 'record-damaged' },
+        { node: nodeId('n4'), reason: 'record-corrupt' },
         { node: nodeId('n5'), reason: 'lost' },
       ],
     },

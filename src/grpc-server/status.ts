@@ -126,7 +126,7 @@ const replicaReasons: Readonly<Record<ReplicaFailureReason, ErrorReason>> = {
   overloaded: ErrorReason.ERROR_REASON_NODE_OVERLOADED,
   'storage-failed': ErrorReason.ERROR_REASON_STORAGE_FAILED,
   'disk-full': ErrorReason.ERROR_REASON_DISK_FULL,
-  'record-damaged': ErrorReason.ERROR_REASON_STORAGE_FAILED,
+  'record-corrupt': ErrorReason.ERROR_REASON_STORAGE_FAILED,
   'not-synced': ErrorReason.ERROR_REASON_REPLICA_FAILURE,
   rejected: ErrorReason.ERROR_REASON_REPLICA_FAILURE,
   outdated: ErrorReason.ERROR_REASON_REPLICA_FAILURE,

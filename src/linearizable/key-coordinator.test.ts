@@ -83,7 +83,7 @@ test('a leader steps down when its own disk falls far behind', async () => {
 
 /** The last column is the leader that the node reports afterward. */
 test.each<[string, AskedResponse, string | undefined]>([
-  ['have corrupt records', { kind: 'damaged', damage: 1 }, 'n1'],
+  ['have corrupt records', { kind: 'corrupt', corruptionId: 1 }, 'n1'],
   ['are too busy', { kind: 'busy' }, 'n1'],
   ['cannot be reached', { kind: 'unanswered', isSent: false }, undefined],
 ])('a leader cannot read a key because the acceptors %s', async (_why, response, node) => {

@@ -135,7 +135,7 @@ export class KeyCoordinator implements KeyOperations {
     // On an idle partition, no other request would replace the leader.
     if (route === undefined || (route.relay && route.relayedRound === undefined)) return;
     if (route.node !== this.#deps.self) {
-      const call = { damagedStore: corruption?.owner ?? 0, damage: corruption?.damage ?? 0 };
+      const call = { damagedStore: corruption?.owner ?? 0, damage: corruption?.corruptionId ?? 0 };
       const asked = { ...call, operation: nothing, key: recordKey, replaces: route.replaces, relay: false };
       const led = await this.#askLeader(key, route, asked, deadlineMs);
       if (led.kind === 'not-leading') this.#routes.named(key, route.node, led.leader);

@@ -15,10 +15,10 @@ test('does not loop on a record that cannot be repaired yet', async () => {
     env,
     keyCoordinator: {
       tend: async (_recordKey, _replication, _begin, corruption) => {
-        tended.push(corruption?.damage ?? 0);
+        tended.push(corruption?.corruptionId ?? 0);
         // The local store has the corrupt record, and reports it to this node as the leader.
-        maintenance.damaged(key, stableOwnerClass(3));
-        maintenance.damaged(key, stableOwnerClass(3), { owner: 1, damage: 7 });
+        maintenance.scheduleRepair(key, stableOwnerClass(3));
+        maintenance.scheduleRepair(key, stableOwnerClass(3), { owner: 1, corruptionId: 7 });
       },
       repairHere: () => expect.unreachable(),
     },
@@ -27,11 +27,11 @@ test('does not loop on a record that cannot be repaired yet', async () => {
     log: silentLogger(),
   });
   const settled = () => new Promise((resolve) => setImmediate(resolve));
-  maintenance.damaged(key, stableOwnerClass(3));
+  maintenance.scheduleRepair(key, stableOwnerClass(3));
   await settled();
   expect(tended).toEqual([0, 7]);
   env.advance(1_000);
-  maintenance.damaged(key, stableOwnerClass(3));
+  maintenance.scheduleRepair(key, stableOwnerClass(3));
   await settled();
   expect(tended).toEqual([0, 7, 0, 7]);
 });

@@ -29,7 +29,7 @@ export interface KeyMaintenanceDependencies {
 interface Waiting {
   readonly recordKey: Uint8Array;
   readonly ownerClass: OwnerClass;
-  readonly damage: ReportedCorruption | undefined;
+  readonly corruption: ReportedCorruption | undefined;
 }
 
 const keysMax = 10_000;
@@ -51,7 +51,7 @@ export class KeyMaintenance {
   /** Handles a corrupt record in the local store. Records in non-linearizable buckets are ignored. */
   foundCorrupt(recordKey: Uint8Array): void {
     const bucket = this.#deps.layout.bucketOf(recordKey);
-    if (bucket?.conflictPolicy === 'linearizable') this.damaged(recordKey, stableClassOf(bucket));
+    if (bucket?.conflictPolicy === 'linearizable') this.scheduleRepair(recordKey, stableClassOf(bucket));
   }
 
   /**
@@ -59,7 +59,7 @@ export class KeyMaintenance {
    * Repeated reports within a second of a repair are ignored. This prevents a loop when too few acceptors have a readable record,
    * because each repair reads the key and so reports the corruption again.
    */
-  damaged(recordKey: Uint8Array, ownerClass: OwnerClass, corruption?: ReportedCorruption): void {
+  scheduleRepair(recordKey: Uint8Array, ownerClass: OwnerClass, corruption?: ReportedCorruption): void {
     const repaired = this.#repaired.get(nameOf(recordKey));
     const isNews = corruption !== undefined && repaired?.isReported === false;
     if (repaired === undefined || isNews || this.#nowMs - repaired.atMs >= repairMsMin)
@@ -74,7 +74,7 @@ export class KeyMaintenance {
     this.#waiting.set(name, {
       recordKey: recordKey.slice(),
       ownerClass,
-      damage: corruption ?? known?.damage,
+      corruption: corruption ?? known?.corruption,
     });
     if (this.#workers < workersMax) void this.#worker();
   }
@@ -85,9 +85,9 @@ export class KeyMaintenance {
    */
   lead(
     key: AskedKey,
-    { replaces, damagedStore: owner, damage: corruption }: LeadKey,
+    { replaces, damagedStore: owner, damage: corruptionId }: LeadKey,
   ): Promise<KnownLeader | undefined> {
-    const begin = this.#begin(owner === 0 ? undefined : { owner, damage: corruption });
+    const begin = this.#begin(owner === 0 ? undefined : { owner, corruptionId });
     return this.#deps.keyCoordinator.repairHere(key, replaces, begin, this.#deadlineMs);
   }
 
@@ -119,7 +119,7 @@ export class KeyMaintenance {
     this.#workers++;
     const { keyCoordinator, throttle, layout, log } = this.#deps;
     try {
-      for (const [name, { recordKey, ownerClass, damage: corruption }] of this.#waiting) {
+      for (const [name, { recordKey, ownerClass, corruption }] of this.#waiting) {
         this.#waiting.delete(name);
         await throttle.take(1, 0);
         // Skip keys of deleted buckets. The local store may have already dropped them, and a repair would bring them back.

@@ -170,8 +170,8 @@ function responseMessage(reply: OwnerReply): OwnerAnswer {
       const whose = { leaderStore: leader?.store ?? 0, leaderProcess: leader?.process ?? 0 };
       return { ...emptyResponse, kind: OwnerAnswer_Kind.KIND_REFUSED, round, ...whose };
     }
-    case 'damaged':
-      return { ...emptyResponse, kind: OwnerAnswer_Kind.KIND_DAMAGED, damage: reply.damage };
+    case 'corrupt':
+      return { ...emptyResponse, kind: OwnerAnswer_Kind.KIND_DAMAGED, damage: reply.corruptionId };
     case 'other-store':
       return { ...emptyResponse, kind: OwnerAnswer_Kind.KIND_OTHER_STORE };
   }

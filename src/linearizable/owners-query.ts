@@ -120,7 +120,7 @@ export class OwnersQuery {
 
   #hear(store: number, node: NodeId, response: AskedResponse, mapVersion: number): void {
     const { onRejected, onCorrupt, onOwnFailure, needs } = this.#options;
-    if (response.kind === 'done' || response.kind === 'damaged' || response.kind === 'busy')
+    if (response.kind === 'done' || response.kind === 'corrupt' || response.kind === 'busy')
       this.#reached.push(store);
     switch (response.kind) {
       case 'done':
@@ -129,8 +129,8 @@ export class OwnersQuery {
       case 'rejected':
         onRejected(response.round, response.leader, store);
         break;
-      case 'damaged':
-        onCorrupt({ owner: store, damage: response.damage });
+      case 'corrupt':
+        onCorrupt({ owner: store, corruptionId: response.corruptionId });
         // An acceptor with a corrupt record can still confirm the ballot.
         if (needs === 'confirm') this.#count(store, { stamp: 0, floor: 0, record: undefined });
         break;

@@ -417,7 +417,7 @@ function queriesOf(
     case 'write': {
       const { mends } = call;
       const record = encodeLinearizableRecord(call.record, crc32);
-      return (store) => ({ kind: 'store', record, mends: mends?.owner === store ? mends.damage : 0 });
+      return (store) => ({ kind: 'store', record, mends: mends?.owner === store ? mends.corruptionId : 0 });
     }
     case 'remove': {
       const { stamp, revision } = call.record;

@@ -91,14 +91,14 @@ function responseOf(outcome: RequestOutcome<'askOwner'>): AskedResponse {
 }
 
 function replyOf(response: OwnerAnswer): AskedResponse {
-  const { kind, stamp, record, floor, round, damage: corruption, history } = response;
+  const { kind, stamp, record, floor, round, damage: corruptionId, history } = response;
   switch (kind) {
     case OwnerAnswer_Kind.KIND_DONE:
       return { kind: 'done', stamp, floor, record: record.length === 0 ? undefined : record, history };
     case OwnerAnswer_Kind.KIND_REFUSED:
       return { kind: 'rejected', round, leader: leaderOf(response) };
     case OwnerAnswer_Kind.KIND_DAMAGED:
-      return { kind: 'damaged', damage: corruption };
+      return { kind: 'corrupt', corruptionId };
     case OwnerAnswer_Kind.KIND_OTHER_STORE:
       return { kind: 'other-store' };
     default:

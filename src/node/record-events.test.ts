@@ -16,7 +16,7 @@ function notifiedBy(act: (events: RecordEvents) => void): string {
   const events = new RecordEvents(() => ({
     tombstones: tracker('tombstones'),
     lostRecords: { replaced: note('lostRecords') },
-    trees: { ...tracker('trees'), damaged: note('rebuild'), isWalked: () => false },
+    trees: { ...tracker('trees'), foundCorrupt: note('rebuild'), isWalked: () => false },
     lateWrites: tracker('lateWrites'),
     storedBytes: tracker('storedBytes'),
     reclaimer: tracker('reclaimer'),
@@ -36,7 +36,7 @@ test.for([
   ['a collected tombstone', short, undefined, 'tombstones trees lateWrites storedBytes reclaimer'],
   [
     'a repaired record',
-    'damaged',
+    'corrupt',
     short,
     'tombstones lostRecords trees lateWrites storedBytes reclaimer watcher',
   ],

@@ -15,7 +15,7 @@ import type { SpaceReclaimer } from '../storage/space-reclaimer.ts';
 export interface RecordTrackers {
   readonly tombstones: Pick<TombstonePolicy, 'changed' | 'layoutChanged'>;
   readonly lostRecords: { replaced(place: RecordPlace): void };
-  readonly trees: Pick<ReplicaTrees, 'changed' | 'layoutChanged' | 'damaged' | 'isWalked'>;
+  readonly trees: Pick<ReplicaTrees, 'changed' | 'layoutChanged' | 'foundCorrupt' | 'isWalked'>;
   readonly lateWrites: Pick<LateWrites, 'changed' | 'layoutChanged'>;
   readonly storedBytes: Pick<StoredBytes, 'changed' | 'layoutChanged'>;
   readonly reclaimer: Pick<SpaceReclaimer, 'changed'>;
@@ -28,7 +28,7 @@ export interface RecordTrackers {
 export class RecordEvents implements RecordChanges {
   /** Receives each new version. The change feed sets this only while it keeps a log, so that other writes stay cheap. */
   watcher:
-    | ((place: RecordPlace, before: Uint8Array | 'damaged' | undefined, after: Uint8Array) => void)
+    | ((place: RecordPlace, before: Uint8Array | 'corrupt' | undefined, after: Uint8Array) => void)
     | undefined;
   readonly #trackers: () => RecordTrackers;
 
@@ -39,13 +39,13 @@ export class RecordEvents implements RecordChanges {
 
   changed(
     place: RecordPlace,
-    before: Uint8Array | 'damaged' | undefined,
+    before: Uint8Array | 'corrupt' | undefined,
     after: Uint8Array | undefined,
     sync: boolean,
   ): void {
     const { tombstones, lostRecords, trees, lateWrites, storedBytes, reclaimer } = this.#trackers();
     tombstones.changed(place, before, after);
-    if (before === 'damaged') lostRecords.replaced(place);
+    if (before === 'corrupt') lostRecords.replaced(place);
     trees.changed(place, before, after, sync);
     lateWrites.changed(place);
     storedBytes.changed(place, before, after);
@@ -68,7 +68,7 @@ export class RecordEvents implements RecordChanges {
     const { recordCache, trees, closing } = this.#trackers();
     // The Merkle tree treats a corrupt record as missing, so the cache must not serve it either.
     recordCache.evict(recordKey);
-    trees.damaged(recordKey);
+    trees.foundCorrupt(recordKey);
     closing.resetHistory();
   }
 

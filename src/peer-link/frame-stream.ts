@@ -205,7 +205,7 @@ export class GrpcFrameStream implements FrameStream, StreamReceiver {
       return;
     }
     const text = `a frame from ${this.#end.peer} was corrupted in transit: its checksum does not match`;
-    this.#breakOff(new NetworkError('frame-damaged', text));
+    this.#breakOff(new NetworkError('frame-corrupt', text));
   }
 
   get #isDeaf(): boolean {
@@ -260,7 +260,7 @@ export class GrpcFrameStream implements FrameStream, StreamReceiver {
         );
       }
       case 'compressed':
-        return new NetworkError('frame-damaged', `a frame from ${peer} is marked as compressed`);
+        return new NetworkError('frame-corrupt', `a frame from ${peer} is marked as compressed`);
     }
   }
 }

@@ -255,7 +255,7 @@ test('a frame that is corrupted in transit breaks the connection and is not deli
   stream.send(good);
   stream.send(new Uint8Array(300).fill(0xcd));
   await expect.poll(() => closes.length).toBe(1);
-  expect(closes[0]?.code).toBe('frame-damaged');
+  expect(closes[0]?.code).toBe('frame-corrupt');
   expect(received.map((frame) => Buffer.from(frame))).toEqual([Buffer.from(good)]);
   expect(await closed).toBeDefined();
   proxy.close();

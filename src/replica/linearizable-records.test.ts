@@ -109,7 +109,7 @@ function ownerAfterReadErrors() {
     diskGuard: { checkAccept: () => {}, isFull: false, problem: '' },
     pending: {
       newest: (key) =>
-        isFailing ? { kind: 'damaged' } : (held.get(nameOf(key)) ?? { kind: 'absent', stored: undefined }),
+        isFailing ? { kind: 'corrupt' } : (held.get(nameOf(key)) ?? { kind: 'absent', stored: undefined }),
       write: async (key, _before, bytes) =>
         void held.set(nameOf(key), { kind: 'found', bytes, stored: undefined }),
       take: async () => {},
@@ -133,12 +133,12 @@ test('a leader does not trust a copy after a transient read error', () => {
   const { owner, store, whileFailing } = ownerAfterReadErrors();
   store('k', 1);
   const first = whileFailing(() => [store('k', 2), store('k', 3)]);
-  expect(first).toEqual([2, 2].map((corruption) => ({ kind: 'damaged', damage: corruption })));
+  expect(first).toEqual([2, 2].map((corruptionId) => ({ kind: 'corrupt', corruptionId })));
   // Another replica missed the last write and sends its stale record.
   expect(owner.take(keyOf('k'), recordOf(1, 2)).outcome).toBe('stored');
   expect(owner.own(keyOf('k'))).toBeUndefined();
   // A repair for the first corruption must not overwrite the copy.
-  expect(whileFailing(() => store('k', 4))).toEqual({ kind: 'damaged', damage: 3 });
+  expect(whileFailing(() => store('k', 4))).toEqual({ kind: 'corrupt', corruptionId: 3 });
   store('k', 5);
   expect(owner.own(keyOf('k'))).toMatchObject({ stamp: stampOf(1, 5) });
 });

@@ -61,11 +61,11 @@ const lockAgesMax = 10_000;
 export class LinearizableRecords {
   readonly #deps: LinearizableRecordsDependencies;
   /** Maps each corrupt key to a unique corruption ID. A write must include this ID to replace the record. See `HeldRecord`. */
-  readonly #damages = new Map<string, number>();
+  readonly #corruptionIds = new Map<string, number>();
   /** For a locked key whose current and staged values both expire, the age of the current value when the key was locked. */
   readonly #lockAgesMs = new Map<string, number>();
   #lastCorruption: number;
-  /** Set when `#damages` overflows. From then until the next restart, the leader trusts none of this store's records. */
+  /** Set when `#corruptionIds` overflows. From then until the next restart, the leader trusts none of this store's records. */
   #hasOverflowedCorruptionIds = false;
 
   constructor(dependencies: LinearizableRecordsDependencies) {
@@ -114,7 +114,7 @@ export class LinearizableRecords {
     const call = { kind: 'copy', stamp, roundsFrom: this.#deps.roundsFrom() } as const;
     const { outcome, stored } = this.#decide(key, newest, call, record);
     // Report a lack of space first, because a rewrite by the leader wouldn't fit either.
-    if (outcome.kind === 'rejected' && newest.kind !== 'damaged')
+    if (outcome.kind === 'rejected' && newest.kind !== 'corrupt')
       this.#checkSpace(key, newest.kind === 'found' ? newest.bytes : undefined, record, call);
     return { outcome: outcome.kind === 'done' ? 'stored' : 'rejected', stored };
   }
@@ -130,18 +130,18 @@ export class LinearizableRecords {
     const { pending, promises, requests } = this.#deps;
     const before = promises.get(key);
     const { response, promise, change } = handleCall(before, this.#heldOf(key.recordKey, newest), call);
-    if (change === 'store' && record !== undefined && newest.kind !== 'damaged')
+    if (change === 'store' && record !== undefined && newest.kind !== 'corrupt')
       this.#checkSpace(key, newest.kind === 'found' ? newest.bytes : undefined, record, call, isSpare);
     // Queue the Paxos promise before the record, so that a crash can't leave the record on disk without the promise.
     if (promise !== before) void this.#keep(key, promise);
     const after = change === 'store' && record !== undefined ? decodeLinearizableRecord(record) : undefined;
     if (change !== undefined) requests.add(key, historyChange(decoded(newest), after, requestsMax));
-    let stored = newest.kind === 'damaged' ? undefined : newest.stored;
+    let stored = newest.kind === 'corrupt' ? undefined : newest.stored;
     if (change === 'store' && record !== undefined) {
       // Copy the bytes, because they belong to a network frame and the record may be cached.
       stored = pending.write(key, newest, copyBytes(record), { sync: true, unread: call.kind === 'copy' });
       this.#trackLockAge(key, record, after as LinearizableRecord);
-      if (this.#damages.size > 0) this.#replaced(nameOf(key.recordKey), call);
+      if (this.#corruptionIds.size > 0) this.#replaced(nameOf(key.recordKey), call);
     } else if (change === 'remove') stored = pending.take(key, newest);
     return { outcome: response, stored: both(promises.storing(key), stored) };
   }
@@ -182,7 +182,7 @@ export class LinearizableRecords {
     // Don't trust the record of a key that has had a read error, even a transient one. This store may have missed writes while the
     // key was unreadable.
     if (this.#hasOverflowedCorruptionIds) return undefined;
-    if (this.#damages.size > 0 && this.#damages.has(nameOf(key.recordKey))) return undefined;
+    if (this.#corruptionIds.size > 0 && this.#corruptionIds.has(nameOf(key.recordKey))) return undefined;
     const newest = this.#deps.pending.newest(key, unread);
     if (newest.kind !== 'found') return undefined;
     requireLinearizable(newest.bytes);
@@ -199,7 +199,7 @@ export class LinearizableRecords {
       },
       show: (id) => {
         const record = decoded(pending.newest(key));
-        if (record === 'damaged') return { record: undefined, history: unreadableHistory };
+        if (record === 'corrupt') return { record: undefined, history: unreadableHistory };
         return { record, history: requests.lookUp(key, id, record?.stamp ?? promises.get(key).floor) };
       },
     };
@@ -242,27 +242,27 @@ export class LinearizableRecords {
       case 'found':
         requireLinearizable(newest.bytes);
         return { kind: 'found', stamp: stampOfRecord(newest.bytes) };
-      case 'damaged':
-        return { kind: 'damaged', damage: this.#corruptionOf(nameOf(recordKey)) };
+      case 'corrupt':
+        return { kind: 'corrupt', corruptionId: this.#corruptionOf(nameOf(recordKey)) };
     }
   }
 
   /** Clears the key's corruption ID after its record is replaced, so that later corruption gets a new ID. */
   #replaced(name: string, { kind }: OwnerCall): void {
-    const wasCorrupt = this.#damages.delete(name);
+    const wasCorrupt = this.#corruptionIds.delete(name);
     // A copied record may predate writes that the leader made while the key was corrupt, so `own` must not trust it yet.
     if (wasCorrupt && kind === 'copy') this.#corruptionOf(name);
   }
 
   #corruptionOf(name: string): number {
-    const known = this.#damages.get(name);
+    const known = this.#corruptionIds.get(name);
     if (known !== undefined) return known;
-    if (this.#damages.size >= corruptionIdsMax) {
-      this.#damages.clear();
+    if (this.#corruptionIds.size >= corruptionIdsMax) {
+      this.#corruptionIds.clear();
       this.#hasOverflowedCorruptionIds = true;
     }
     this.#lastCorruption++;
-    this.#damages.set(name, this.#lastCorruption);
+    this.#corruptionIds.set(name, this.#lastCorruption);
     return this.#lastCorruption;
   }
 
@@ -279,7 +279,7 @@ export class LinearizableRecords {
       // node doesn't know which leader used the higher ballot.
       return { ...response, leader: response.round === round ? leader : undefined };
     }
-    if (response.kind === 'damaged') return response;
+    if (response.kind === 'corrupt') return response;
     const bytes = newest.kind === 'found' ? newest.bytes : undefined;
     const stamp = bytes === undefined ? 0 : stampOfRecord(bytes);
     // A client may still hold a revision from before a restore or a bucket deletion. Raise the revision floor, so that a
@@ -289,9 +289,9 @@ export class LinearizableRecords {
   }
 }
 
-function decoded(newest: NewestRecord): LinearizableRecord | 'damaged' | undefined {
+function decoded(newest: NewestRecord): LinearizableRecord | 'corrupt' | undefined {
   if (newest.kind === 'found') return decodeLinearizableRecord(newest.bytes);
-  return newest.kind === 'damaged' ? 'damaged' : undefined;
+  return newest.kind === 'corrupt' ? 'corrupt' : undefined;
 }
 
 function rejectionOf({ round, leader }: PartitionPromise): OwnerReply {

@@ -25,7 +25,7 @@ export interface RecordChanges {
   /** `before` and `after` are encoded records, or `undefined` if absent. `sync` is true if the change will be fsynced. */
   changed(
     place: RecordPlace,
-    before: Uint8Array | 'damaged' | undefined,
+    before: Uint8Array | 'corrupt' | undefined,
     after: Uint8Array | undefined,
     sync: boolean,
   ): void;
@@ -52,14 +52,14 @@ export type CurrentRecord =
       readonly stored: Promise<void> | undefined;
     }
   | { readonly kind: 'absent' }
-  | { readonly kind: 'damaged' };
+  | { readonly kind: 'corrupt' };
 
 /** Like `CurrentRecord`, but not decoded. */
 export type NewestRecord =
   | { readonly kind: 'found'; readonly bytes: Uint8Array; readonly stored: Promise<void> | undefined }
   /** `stored` resolves when a pending removal is on disk. */
   | { readonly kind: 'absent'; readonly stored: Promise<void> | undefined }
-  | { readonly kind: 'damaged' };
+  | { readonly kind: 'corrupt' };
 
 export type ReadRecord = CachedRecord | Exclude<StoredRead, { readonly kind: 'found' }>;
 
@@ -77,7 +77,7 @@ interface NewRecords {
 
 const corruptMax = 1_024;
 const absent: CurrentRecord = { kind: 'absent' };
-const corrupt = { kind: 'damaged' } as const;
+const corrupt = { kind: 'corrupt' } as const;
 
 export class PendingRecords {
   readonly #records: Records;
@@ -189,7 +189,7 @@ export class PendingRecords {
   #readStored(partition: PartitionId, recordKey: Uint8Array): ReadRecord {
     const stored = this.#records.read(partition, recordKey);
     if (stored.kind === 'found') return new CachedRecord(stored.record);
-    if (stored.kind === 'damaged') this.#rememberCorruption(nameOf(recordKey));
+    if (stored.kind === 'corrupt') this.#rememberCorruption(nameOf(recordKey));
     // The disk may have lost a record that the cache still knows.
     this.#cache.evict(recordKey);
     return stored;
@@ -290,7 +290,7 @@ export class PendingRecords {
     // Bypass the cache. If the record is corrupt on disk, it must be repaired before it can be considered for removal.
     const current = this.#decoded(place.recordKey, this.readDisk(place.partition, place.recordKey));
     if (current.kind === 'absent') return { kind: 'absent' };
-    if (current.kind === 'damaged' || !mayRemove(current.record)) return { kind: 'kept' };
+    if (current.kind === 'corrupt' || !mayRemove(current.record)) return { kind: 'kept' };
     return { kind: 'removed', stored: this.#remove(place, current.bytes, false) };
   }
 
@@ -302,7 +302,7 @@ export class PendingRecords {
   /** Returns true if the record is corrupt on disk and no pending change will replace it. Throws EngineError. */
   isCorrupt({ partition, recordKey }: RecordPlace): boolean {
     if (this.has(recordKey)) return false;
-    return this.#decoded(recordKey, this.readDisk(partition, recordKey)).kind === 'damaged';
+    return this.#decoded(recordKey, this.readDisk(partition, recordKey)).kind === 'corrupt';
   }
 
   /**
@@ -311,11 +311,11 @@ export class PendingRecords {
    */
   removeCorrupt(place: RecordPlace): boolean {
     if (!this.isCorrupt(place)) return false;
-    void this.#remove(place, 'damaged', false);
+    void this.#remove(place, 'corrupt', false);
     return true;
   }
 
-  #remove(place: RecordPlace, before: Uint8Array | 'damaged' | undefined, sync: boolean): Promise<void> {
+  #remove(place: RecordPlace, before: Uint8Array | 'corrupt' | undefined, sync: boolean): Promise<void> {
     this.#changes.changed(place, before, undefined, sync);
     const stored = this.#records.remove(place.partition, place.recordKey, { sync });
     this.#keep(place, undefined, stored);
@@ -336,6 +336,6 @@ export class PendingRecords {
   }
 }
 
-function bytesOf(current: CurrentRecord | NewestRecord): Uint8Array | 'damaged' | undefined {
-  return current.kind === 'found' ? current.bytes : current.kind === 'damaged' ? 'damaged' : undefined;
+function bytesOf(current: CurrentRecord | NewestRecord): Uint8Array | 'corrupt' | undefined {
+  return current.kind === 'found' ? current.bytes : current.kind === 'corrupt' ? 'corrupt' : undefined;
 }

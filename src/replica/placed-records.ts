@@ -120,7 +120,7 @@ export class PlacedRecords {
     const place = { recordKey, partition, ownerClass: stableClassOf(bucket) };
     const { outcome, stored } = this.#deps.acceptor.take(place, record);
     // Report the rejection as corruption, so that the sender asks the leader to rewrite the key.
-    if (outcome === 'rejected') return { outcome: { kind: 'damaged' }, stored };
+    if (outcome === 'rejected') return { outcome: { kind: 'corrupt' }, stored };
     return { outcome: { kind: 'merged', changed: outcome === 'stored', synced: true }, stored };
   }
 
@@ -146,7 +146,7 @@ function responseToMerge(
   { origin }: CallOf<'merge'>,
   { outcome, stored }: Queued<MergedRecord>,
 ): PeerResponse {
-  if (outcome.kind === 'damaged') return corruptRecord();
+  if (outcome.kind === 'corrupt') return corruptRecord();
   const { changed, synced, withoutReplaced } = outcome;
   const record = origin === Origin.ORIGIN_READ_REPAIR ? withoutReplaced : undefined;
   const reply: ReplyBody =
@@ -166,7 +166,7 @@ export function replicaCalls(records: PlacedRecords): Pick<PeerCallHandlers, 're
       switch (stored.kind) {
         case 'absent':
           return { $case: 'stored', value: { found: false, record: nothing, digest: nothing } };
-        case 'damaged':
+        case 'corrupt':
           return corruptRecord();
         case 'found': {
           const { record } = stored;
@@ -200,7 +200,7 @@ export function replicaCalls(records: PlacedRecords): Pick<PeerCallHandlers, 're
       if (requestId.length !== requestIdLength)
         return replicaError(ReplicaError_Kind.KIND_INVALID, 'a request ID must be 16 bytes long');
       const found = records.findWrite(key, requestId);
-      if (found.kind === 'damaged') return corruptRecord();
+      if (found.kind === 'corrupt') return corruptRecord();
       if (found.kind === 'unseen') return { $case: 'found', value: { found: false, dot: undefined } };
       const reply: ReplyBody = { $case: 'found', value: { found: true, dot: found.dot } };
       return found.stored === undefined ? reply : found.stored.then(() => reply);

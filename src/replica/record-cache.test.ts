@@ -38,7 +38,7 @@ class Disk implements Records {
   read(_partition: number, key: Uint8Array): StoredRead {
     this.reads++;
     if (this.failure !== undefined) throw this.failure;
-    if (this.isCorrupt) return { kind: 'damaged' };
+    if (this.isCorrupt) return { kind: 'corrupt' };
     const record = this.#stored.get(String(key));
     return record === undefined ? { kind: 'absent' } : { kind: 'found', record: new Uint8Array(record) };
   }
@@ -188,7 +188,7 @@ test('bypasses the cache for anti-entropy and for writes during a partition scan
   disk.isCorrupt = true;
   expect(pending.current(p1, recordKey).kind).toBe('found');
   disk.isWalked = true;
-  expect(pending.current(p1, recordKey)).toEqual({ kind: 'damaged' });
+  expect(pending.current(p1, recordKey)).toEqual({ kind: 'corrupt' });
 });
 
 test('removes a corrupt record only while it is still corrupt on disk', async () => {
@@ -226,7 +226,7 @@ test('checks the disk before a removal and keeps a corrupt record', async () => 
   disk.isCorrupt = true;
   const place = { recordKey: Buffer.from('a'), partition: p1 };
   expect(pending.remove(place, () => true)).toEqual({ kind: 'kept' });
-  expect(pending.read(p1, place.recordKey)).toEqual({ kind: 'damaged' });
+  expect(pending.read(p1, place.recordKey)).toEqual({ kind: 'corrupt' });
 });
 
 test('a cached record is unaffected by later changes to its frame', async () => {

@@ -133,11 +133,11 @@ for (const [what, change] of [
     expect(await store.engine.replace(records, change)).toBe(1);
 
     const before = store.replica.corruptionOf(key.recordKey);
-    expect(await coordinate(store, key, intentOf('v'), synced)).toEqual({ kind: 'damaged' });
+    expect(await coordinate(store, key, intentOf('v'), synced)).toEqual({ kind: 'corrupt' });
     expect(store.replica.corruptionOf(key.recordKey)).not.toBe(before);
-    expect(store.replica.findWrite(key, new Uint8Array(16).fill(7))).toEqual({ kind: 'damaged' });
+    expect(store.replica.findWrite(key, new Uint8Array(16).fill(7))).toEqual({ kind: 'corrupt' });
     // One coordinator's record may not cover everything that this replica acknowledged.
-    expect(await store.replica.merge(key, theirs.bytes, write)).toEqual({ kind: 'damaged' });
+    expect(await store.replica.merge(key, theirs.bytes, write)).toEqual({ kind: 'corrupt' });
     expect(await store.replica.merge(key, theirs.bytes, repair)).toMatchObject({
       kind: 'merged',
       changed: true,

@@ -103,14 +103,14 @@ export type MergedRecord =
       readonly withoutReplaced?: Uint8Array;
     }
   /** Nothing was stored, because the local record is corrupt and the incoming record may lack some of the lost versions. */
-  | { readonly kind: 'damaged' };
+  | { readonly kind: 'corrupt' };
 
 export type KnownWrite =
   /** If the write is still pending, `stored` resolves when it is on disk. */
   | { readonly kind: 'found'; readonly dot: Dot; readonly stored?: Promise<void> | undefined }
   | { readonly kind: 'unseen' }
   /** The record is corrupt, so it is unknown whether the write was applied. */
-  | { readonly kind: 'damaged' };
+  | { readonly kind: 'corrupt' };
 
 export class Replica {
   readonly #deps: ReplicaDependencies;
@@ -204,8 +204,8 @@ export class Replica {
     const own = options.own ?? ('others' in intent ? withOneEpoch(this.#deps.identity) : this.#deps.identity);
     try {
       const current = this.#pending.current(key.partition, key.recordKey);
-      if (current.kind === 'damaged' && !options.forgetCorrupt)
-        return { outcome: { kind: 'damaged' }, stored: undefined };
+      if (current.kind === 'corrupt' && !options.forgetCorrupt)
+        return { outcome: { kind: 'corrupt' }, stored: undefined };
       const held = current.kind === 'found' ? current : undefined;
       const decision = this.#closed(this.#decide(key, options.from ?? held?.record, intent, own, options));
       const bytes = decision.kind === 'write' ? encodeRecord(decision.record, crc32) : held?.bytes;
@@ -332,8 +332,8 @@ export class Replica {
     const current = options.isNew
       ? absent
       : this.#pending.current(key.partition, key.recordKey, options.unread);
-    if (current.kind === 'damaged' && !options.restoreCorrupt)
-      return { outcome: { kind: 'damaged' }, stored: undefined };
+    if (current.kind === 'corrupt' && !options.restoreCorrupt)
+      return { outcome: { kind: 'corrupt' }, stored: undefined };
     const held = current.kind === 'found' ? current : undefined;
     const { requests, identity } = this.#deps;
     // Bulk copies must not evict the IDs of recent client requests.
@@ -346,7 +346,7 @@ export class Replica {
             recordKey: key.recordKey,
           });
     const changed = merged !== held?.record;
-    if (changed && current.kind !== 'damaged') this.#deps.diskGuard.checkMerge(held?.record, merged);
+    if (changed && current.kind !== 'corrupt') this.#deps.diskGuard.checkMerge(held?.record, merged);
     // If the merged record is identical to the incoming one, reuse the incoming bytes instead of encoding it again.
     const isIncoming = merged === incoming;
     const next = isIncoming ? bytes : changed ? encodeRecord(merged, crc32) : (held?.bytes ?? bytes);
@@ -382,7 +382,7 @@ export class Replica {
   }
 
   #findIn(key: PlacedKey, requestId: Uint8Array, current: CurrentRecord): KnownWrite {
-    if (current.kind === 'damaged') return current;
+    if (current.kind === 'corrupt') return current;
     const record = current.kind === 'found' ? current.record : undefined;
     const version = record === undefined ? undefined : versionOfRequest(record, requestId);
     const dot =

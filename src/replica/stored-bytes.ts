@@ -102,7 +102,7 @@ export class StoredBytes implements BackgroundService {
   /** See `RecordChanges.changed`. */
   changed(
     { recordKey, partition }: RecordPlace,
-    before: Uint8Array | 'damaged' | undefined,
+    before: Uint8Array | 'corrupt' | undefined,
     after: Uint8Array | undefined,
   ): void {
     if (this.#buckets.size === 0) return;

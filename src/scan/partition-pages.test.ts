@@ -55,7 +55,7 @@ test('the hash matches the snapshot, despite concurrent writes', async () => {
 test('a page reports how far it read, including tombstones, and lists corrupt records', async () => {
   const stored: readonly StoredEntry[] = [
     entry(1, undefined),
-    [Uint8Array.of(2), { kind: 'damaged' }],
+    [Uint8Array.of(2), { kind: 'corrupt' }],
     [Uint8Array.of(3), { kind: 'found', record: Uint8Array.of(1, 2, 3) }],
     entry(4, undefined),
     entry(5, Uint8Array.of(1)),

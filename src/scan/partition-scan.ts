@@ -206,7 +206,7 @@ export class PartitionScan<Read> {
       } else if (hasCorruptRecord(response.page) && !this.#failures.has(replica)) {
         // Prefer another replica. If no other replica is available, a later attempt accepts this replica's
         // page.
-        this.#failures.set(replica, 'record-damaged');
+        this.#failures.set(replica, 'record-corrupt');
       } else pages.push(response.page);
     }
     if (responses.some((response) => response.kind === 'failed' && response.reason === 'wrong-layout'))

@@ -186,7 +186,7 @@ export interface EngineOptions {
 /** Opens or creates the engine's files under `path` and locks out other processes. Throws EngineError. */
 export type OpenEngine = (options: EngineOptions) => Promise<StorageEngine>;
 
-/** The category of a storage error, which determines what the operator should do. */
+/** The category of a storage error, which determines what the operator should do. Logs and peers see these codes. */
 export type EngineErrorCode =
   | 'locked' // another process has the store open
   | 'disk-full'

@@ -81,10 +81,10 @@ export class SpaceReclaimer implements BackgroundService {
   /** Must be called for each record change. Overwrites count only once the disk is low, because they trigger compactions themselves. */
   changed(
     { partition, recordKey }: { readonly partition: PartitionId; readonly recordKey: Uint8Array },
-    before: Uint8Array | 'damaged' | undefined,
+    before: Uint8Array | 'corrupt' | undefined,
     after: Uint8Array | undefined,
   ): void {
-    if (before === undefined || before === 'damaged') return;
+    if (before === undefined || before === 'corrupt') return;
     if (after === undefined) this.freed(partition, recordKey.length + before.length);
     else if (this.#deps.diskGuard.isLow || after.length < before.length / 2)
       this.freed(partition, before.length);

@@ -24,10 +24,10 @@ export interface ChangedPlace {
 }
 
 /**
- * Returns the record to show to a client. `damaged` means that the record is corrupt, and its repair will produce another change.
+ * Returns the record to show to a client. `corrupt` means that the record failed its checksum, and its repair will produce another change.
  * `forgotten` means that the key was deleted and its tombstone has been collected. Throws EngineError.
  */
-export type ShowRecord = (recordKey: Uint8Array) => Uint8Array | 'damaged' | 'forgotten';
+export type ShowRecord = (recordKey: Uint8Array) => Uint8Array | 'corrupt' | 'forgotten';
 
 /** Omits the records of linearizable keys, because only the leader knows their state. */
 export function showRecords(
@@ -38,7 +38,7 @@ export function showRecords(
     const bucket = layout.bucketOf(recordKey);
     if (bucket === undefined || bucket.conflictPolicy === 'linearizable') return noRecord;
     const read = records.read(recordKey);
-    if (read.kind === 'damaged') return 'damaged';
+    if (read.kind === 'corrupt') return 'corrupt';
     return read.kind === 'found' ? read.record : 'forgotten';
   };
 }
@@ -268,7 +268,7 @@ export class ChangeFeed implements BackgroundService {
       if (bytes >= pieceBytes) return { position: place.position - 1, end, entries };
       const record = shown(place.recordKey);
       if (record === 'forgotten') return undefined;
-      if (record === 'damaged') continue;
+      if (record === 'corrupt') continue;
       entries.push({ key: place.recordKey, record });
       bytes += entryBytes + place.recordKey.length + record.length;
     }

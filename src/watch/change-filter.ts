@@ -29,7 +29,7 @@ export class ChangeFilter {
 
   readonly changed = (
     place: ChangedPlace,
-    before: Uint8Array | 'damaged' | undefined,
+    before: Uint8Array | 'corrupt' | undefined,
     after: Uint8Array,
   ): void => {
     const { log, read } = this.#deps;

@@ -30,7 +30,7 @@ test('an unrepairable key delays a watch, and then only its partition is skipped
     {
       env,
       layout,
-      shown: () => 'damaged',
+      shown: () => 'corrupt',
       storing: () => undefined,
       written: nothing,
       nextName: () => 1,
@@ -89,7 +89,7 @@ test('a watch has to retry its sync if the replicas of its bucket change', async
     {
       env,
       layout: changing,
-      shown: () => 'damaged',
+      shown: () => 'corrupt',
       storing: () => undefined,
       written: nothing,
       nextName: () => 1,
@@ -134,7 +134,7 @@ function regionalSync(stalled: string) {
     {
       env,
       layout: regional,
-      shown: () => 'damaged',
+      shown: () => 'corrupt',
       storing: () => undefined,
       written: nothing,
       nextName: () => 1,

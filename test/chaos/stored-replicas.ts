@@ -24,7 +24,7 @@ export async function storedReplicas(through: RealNode, name: KeyName): Promise<
       const record = Buffer.concat([Buffer.from(contextText), ...bytes]).toString('hex');
       return {
         node: nodeId,
-        record: corrupt ? 'damaged' : contextText === '' ? undefined : record,
+        record: corrupt ? 'corrupt' : contextText === '' ? undefined : record,
         // A CRDT value has no dot, so it appears only in `record`.
         versions: versions.filter(({ dot }) => dot !== undefined).map(seenVersion),
         clock: clockOf(contextText),

@@ -59,7 +59,7 @@ export function acknowledgedNotLost(key: KeyHistory, run: RunHistory): readonly 
   const left = (write: DoneWrite): number => copiesOrHintsKept(key, run, write, run.endedMs);
   const promised = known.doneWrites.filter((write) => write.outcome.dot !== undefined && left(write) > 0);
 
-  const intact = key.replicas.every((replica) => replica.record !== 'damaged');
+  const intact = key.replicas.every((replica) => replica.record !== 'corrupt');
   const states = new Map<string, { readonly nodes: string[]; readonly state: FinalState }>();
   for (const { node, record, versions, clock } of intact ? key.replicas : []) {
     const same = states.get(record ?? '');

@@ -161,8 +161,8 @@ export class HandMadeHistory {
     return this;
   }
 
-  damaged(node: string): this {
-    this.#replicas.push({ node, record: 'damaged', versions: [], clock: [] });
+  corrupt(node: string): this {
+    this.#replicas.push({ node, record: 'corrupt', versions: [], clock: [] });
     return this;
   }
 

@@ -154,8 +154,8 @@ export interface MemoryLoss {
 /** One replica's state for a key at the end of the run. */
 export interface ReplicaState {
   readonly node: string;
-  /** The stored record in hexadecimal, `undefined` if there is none, or `damaged` if its checksum fails. */
-  readonly record: string | undefined | 'damaged';
+  /** The stored record in hexadecimal, `undefined` if there is none, or `corrupt` if its checksum fails. */
+  readonly record: string | undefined | 'corrupt';
   /** The record's versions. Empty if there is no record. */
   readonly versions: readonly SeenVersion[];
   readonly clock: ClockEntries;

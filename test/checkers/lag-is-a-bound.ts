@@ -71,7 +71,7 @@ export function isMissing(
   dot: DotName | undefined,
   atMs: number,
 ): boolean {
-  if (dot === undefined || record === 'damaged') return false;
+  if (dot === undefined || record === 'corrupt') return false;
   return (
     !seenCovers({ clock, dots: versions.map((version) => version.dot) }, dot) &&
     !mayBeCollected(key, dot, atMs)

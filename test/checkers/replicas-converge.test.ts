@@ -28,7 +28,7 @@ test('reports replicas whose versions or clocks differ', () => {
 });
 
 test('reports a replica that stays corrupt', () => {
-  const history = new HandMadeHistory().rest('a1', [v1], 'n1').damaged('n2').rest('a1', [v1], 'n3');
+  const history = new HandMadeHistory().rest('a1', [v1], 'n1').corrupt('n2').rest('a1', [v1], 'n3');
   expect(violations(history)).toEqual(['the record is still corrupt on n2 at the end']);
 });
 

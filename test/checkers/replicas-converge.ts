@@ -24,11 +24,11 @@ export function replicasConverge(key: KeyHistory, run: RunHistory): readonly Vio
     if (nodes === undefined) holders.set(text, [node]);
     else nodes.push(node);
   }
-  const corrupt = holders.get('damaged');
+  const corrupt = holders.get('corrupt');
   if (corrupt !== undefined) {
     const message = `the record is still corrupt on ${corrupt.join(', ')} at the end`;
     violations.push(violationOf(name, key, [], run.endedMs, message));
-    holders.delete('damaged');
+    holders.delete('corrupt');
   }
   if (holders.size > 1) {
     const parts = [...holders].map(

@@ -42,7 +42,7 @@ const digestOf = (writes: Writes): string => (writes === 0 ? '' : `d${writes}`);
 interface Replica {
   readonly node: NodeId;
   writes: Writes;
-  damaged: boolean;
+  corrupt: boolean;
 }
 
 interface InFlight {
@@ -109,7 +109,7 @@ function read(run: Run, groups: readonly ResponseGroup[], blockingRepair: boolea
           for (const { nodes, responses } of groups) {
             const holders = nodes.filter((node) => {
               const replica = find(node);
-              return !replica.damaged && (replica.writes & writes) === writes;
+              return !replica.corrupt && (replica.writes & writes) === writes;
             });
             expect(holders.length).toBeGreaterThanOrEqual(responses);
           }
@@ -123,7 +123,7 @@ function read(run: Run, groups: readonly ResponseGroup[], blockingRepair: boolea
     if (random.percent(15)) execute(core.hedge());
     // A concurrent write reaches one replica.
     const late = random.pick(replicas);
-    if (random.percent(writePercent) && !late.damaged) late.writes |= 1 << random.below(8);
+    if (random.percent(writePercent) && !late.corrupt) late.writes |= 1 << random.below(8);
     // An unfinished read must have something in flight, or it would wait forever.
     expect(inFlight.length).toBeGreaterThan(0);
     const [arrived] = inFlight.splice(random.below(inFlight.length), 1) as [InFlight];
@@ -134,16 +134,16 @@ function read(run: Run, groups: readonly ResponseGroup[], blockingRepair: boolea
     if (kind === 'repair') {
       if (!lost || random.percent(50)) {
         replica.writes |= writes;
-        replica.damaged = false;
+        replica.corrupt = false;
       }
       if (lost) core.failed(node, 'timed-out');
       else core.repaired(node);
     } else if (lost) {
       responded.delete(node);
       core.failed(node, 'lost');
-    } else if (replica.damaged) {
+    } else if (replica.corrupt) {
       responded.delete(node);
-      core.failed(node, 'record-damaged');
+      core.failed(node, 'record-corrupt');
     } else if (kind === 'record') {
       responded.add(node);
       core.responseRecord(node, recordOf(replica.writes), digestOf(replica.writes));
@@ -180,7 +180,7 @@ function runOf(shape: {
   const replicas = Array.from({ length: shape.n }, (_, index) => ({
     node: nodeId(`n${index}`),
     writes: random.percent(30) ? 0 : random.below(256) & random.below(256),
-    damaged: random.percent(shape.corruptPercent),
+    corrupt: random.percent(shape.corruptPercent),
   }));
   return { random, replicas, failPercent: shape.failPercent, writePercent: shape.writePercent };
 }
@@ -226,9 +226,9 @@ test('a quorum read sees a quorum write, even while records are corrupted and re
       let acknowledged: Writes = 0;
       for (let round = 0; round < 3; round++) {
         // Only one record is corrupt at a time. A replica with a corrupt record neither stores nor acknowledges a write.
-        const intact = replicas.filter((replica) => !replica.damaged);
+        const intact = replicas.filter((replica) => !replica.corrupt);
         const bit = 1 << round;
-        if (intact.length >= quorum && !replicas.some((replica) => replica.damaged)) {
+        if (intact.length >= quorum && !replicas.some((replica) => replica.corrupt)) {
           for (let count = 0; count < quorum; count++) {
             const [replica] = intact.splice(random.below(intact.length), 1) as [Replica];
             replica.writes |= bit;
@@ -236,7 +236,7 @@ test('a quorum read sees a quorum write, even while records are corrupted and re
           acknowledged |= bit;
           const corrupt = random.pick(replicas);
           if (shape.n > 1 && random.percent(50)) {
-            corrupt.damaged = true;
+            corrupt.corrupt = true;
             corrupt.writes = 0;
           }
         }

@@ -184,7 +184,7 @@ export class Convergence {
     const { replicas } = this.#deps.cluster.observed(key.bucket, key.key);
     const parts = replicas.map(({ node, record, versions }) => {
       const dots = versions.map(({ dot }) => dot).join(' ');
-      return `${node}: ${record === undefined ? 'nothing' : record === 'damaged' ? record : `{${dots}}`}`;
+      return `${node}: ${record === undefined ? 'nothing' : record === 'corrupt' ? record : `{${dots}}`}`;
     });
     return `the replicas of ${key.bucket}/${key.key} differ: ${parts.join('; ')}`;
   }

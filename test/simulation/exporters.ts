@@ -67,7 +67,7 @@ export class Exporters {
       const [replica] = cluster.observed(bucket, key).replicas;
       // A record that is being collected may disappear at any moment.
       const isThere =
-        replica?.record !== undefined && replica.record !== 'damaged' && replica.isAged !== true;
+        replica?.record !== undefined && replica.record !== 'corrupt' && replica.isAged !== true;
       if (bucket !== 'default' || !isThere) continue;
       const held = decodeRecord(Buffer.from(replica.record, 'hex'), crc32);
       if (held.versions.some(({ value, expiresAt }) => value !== undefined && expiresAt === undefined))

@@ -204,7 +204,7 @@ class Simulation {
       ...cluster.exchanges.violations,
       ...cluster.maps.violations,
       ...(cluster.hints?.violations ?? []),
-      ...(cluster.damage?.violations ?? []),
+      ...(cluster.corruptions?.violations ?? []),
     ];
     const values = checkValues(this.#recorder, cluster, this.#time.nowMs);
     this.#violations.push(...observed, ...checkRun(this.#history), ...values);

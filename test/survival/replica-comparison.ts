@@ -44,7 +44,7 @@ export async function isInSync(
   try {
     const replicas = await storedReplicas(through, { bucket: '', key: key.toString('utf8') });
     const first = replicas[0]?.record;
-    if (first === 'damaged' || (first === undefined && !mayBeAbsent)) return false;
+    if (first === 'corrupt' || (first === undefined && !mayBeAbsent)) return false;
     return replicas.length > 0 && replicas.every(({ record }) => record === first);
   } catch {
     return false;

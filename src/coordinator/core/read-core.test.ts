@@ -199,17 +199,17 @@ const scenarios: readonly (readonly [string, Shape, string])[] = [
   [
     'a replica whose record cannot be fetched no longer counts',
     {},
-    'start -> ask A/B\n A: x -> wait\n B# y -> ask B/\n B! record-damaged -> ask C/\n C: x -> repair B with x, return x',
+    'start -> ask A/B\n A: x -> wait\n B# y -> ask B/\n B! record-corrupt -> ask C/\n C: x -> repair B with x, return x',
   ],
   [
     'restores a corrupt replica only from enough intact replicas',
     { required: 1, restoreResponses: 2 },
-    'start -> ask A/\n A! record-damaged -> ask B/\n B: x -> return x',
+    'start -> ask A/\n A! record-corrupt -> ask B/\n B: x -> return x',
   ],
   [
     'with a single replica, a corrupt record is an error rather than an absent key',
     { nodes: 'A', required: 1, restoreResponses: 0 },
-    'start -> ask A/\n A! record-damaged -> unmet',
+    'start -> ask A/\n A! record-corrupt -> unmet',
   ],
   ['fewer candidates than required responses', { nodes: 'A' }, 'start -> unmet'],
   [
@@ -268,6 +268,6 @@ test('the report counts the replicas whose original response matched the result'
 
 test('stale replicas with no repair in flight need background repair', () => {
   const core = coreOf({ required: 1, blockingRepair: false });
-  play(core, 'start -> ask A/\n hedge -> ask B/\n A! record-damaged -> wait\n B: x -> return x');
+  play(core, 'start -> ask A/\n hedge -> ask B/\n A! record-corrupt -> wait\n B: x -> return x');
   expect(core.behind()).toEqual(['A']);
 });

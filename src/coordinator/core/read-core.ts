@@ -113,7 +113,7 @@ export class ReadCore {
     this.#responses = this.#responses.filter(({ node }) => node !== from);
     this.#respondedBits &= ~bit;
     this.#failedBits |= bit;
-    if (reason === 'record-damaged') {
+    if (reason === 'record-corrupt') {
       this.#corrupt ??= new Set();
       this.#corrupt.add(from);
     }

@@ -107,7 +107,7 @@ test('tries the next fallback node after a failure, and is unmet when none is le
 test('a replica that rejected the record gets no fallback node, because it would reject the hint too', () => {
   const core = coreOf({ required: 2, fallbacks: [D, E], down: [C] });
   core.acknowledged(A, true);
-  core.failed(B, 'record-damaged');
+  core.failed(B, 'record-corrupt');
   core.failed(C, 'rejected');
   expect(core.fallbackNodes()).toEqual([]);
   expect(core.step().kind).toBe('unmet');

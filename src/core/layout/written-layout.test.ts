@@ -78,7 +78,7 @@ test('rejects a removed bucket that returns with another replication factor, bec
 
 test('treats unrecognized text as corrupt', () => {
   for (const text of ['', '{', '{}', '{"members":[]}', 'null'])
-    expect(decideLayout(text, layout(four, { default: 2 }), hash)).toEqual({ kind: 'damaged' });
+    expect(decideLayout(text, layout(four, { default: 2 }), hash)).toEqual({ kind: 'corrupt' });
 });
 
 test('serves a layout if and only if every partition keeps its replicas', () => {

@@ -42,7 +42,7 @@ export type LayoutDecision =
       readonly remaining: readonly NodeId[];
     }
   /** The stored text is corrupt. */
-  | { readonly kind: 'damaged' };
+  | { readonly kind: 'corrupt' };
 
 export function ownershipOf(layout: Layout, buckets: Iterable<Bucket>): Ownership {
   const copies = new Map<string, Copies>();
@@ -57,7 +57,7 @@ export function ownershipOf(layout: Layout, buckets: Iterable<Bucket>): Ownershi
 export function decideLayout(written: string | undefined, now: Ownership, hash: Hash64): LayoutDecision {
   if (written === undefined) return { kind: 'serve', remember: textOf(now) };
   const before = parse(written, now.partitions);
-  if (before === undefined) return { kind: 'damaged' };
+  if (before === undefined) return { kind: 'corrupt' };
   const after: Ownership = { ...now, copies: new Map([...before.copies, ...now.copies]) };
   const remember = textOf(after);
   if (remember === written) return { kind: 'serve', remember };

@@ -7,7 +7,7 @@ import { noPromise, type PartitionPromise } from './partition-promise.ts';
 const promise: PartitionPromise = { round: 5, leader: { store: 1, process: 1 }, floor: 10 };
 const held: HeldRecord = { kind: 'found', stamp: stampOf(4, 7) };
 const absent: HeldRecord = { kind: 'absent' };
-const corrupt: HeldRecord = { kind: 'damaged', damage: 3 };
+const corrupt: HeldRecord = { kind: 'corrupt', corruptionId: 3 };
 const write = (round: number, counter: number, mends = 0): OwnerCall => ({
   kind: 'write',
   stamp: stampOf(round, counter),

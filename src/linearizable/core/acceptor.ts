@@ -12,14 +12,14 @@ import { type PartitionPromise, withFloor, withRound } from './partition-promise
 export type HeldRecord =
   | { readonly kind: 'found'; readonly stamp: number }
   | { readonly kind: 'absent' }
-  /** The record failed its checksum. `damage` is a unique, nonzero ID for this instance of corruption. */
-  | { readonly kind: 'damaged'; readonly damage: number };
+  /** The record failed its checksum. `corruptionId` is a unique, nonzero ID for this instance of corruption. */
+  | { readonly kind: 'corrupt'; readonly corruptionId: number };
 
 export type OwnerCall =
   /** Reads the acceptor's record. `round` is the leader's ballot, or 0 for a leaderless read. */
   | { readonly kind: 'read'; readonly round: number }
   /**
-   * A write from the leader. `stamp` is a version number from the leader's ballot. `mends` is the `damage` ID of the corrupt record
+   * A write from the leader. `stamp` is a version number from the leader's ballot. `mends` is the ID of the corrupt record
    * that the write replaces, or 0 if there is none. The leader must have received that ID before it created the new record.
    */
   | { readonly kind: 'write'; readonly stamp: number; readonly mends: number }
@@ -49,7 +49,7 @@ export type OwnerResponse =
    */
   | { readonly kind: 'rejected'; readonly round: number }
   /** The acceptor's record of this key is corrupt. The acceptor still votes in elections. */
-  | { readonly kind: 'damaged'; readonly damage: number }
+  | { readonly kind: 'corrupt'; readonly corruptionId: number }
   /** The response to a read. The caller adds the record. */
   | { readonly kind: 'shown' }
   | { readonly kind: 'done' };
@@ -74,7 +74,7 @@ export function handleCall(before: PartitionPromise, held: HeldRecord, call: Own
     return { response: { kind: 'rejected', round: least }, promise: before, change: undefined };
   const promise = isCopy ? before : withRound(before, round);
   // Only a repair for this specific corruption may overwrite a corrupt record. Any other write could carry older data.
-  if (held.kind === 'damaged' && !(call.kind === 'write' && call.mends === held.damage))
+  if (held.kind === 'corrupt' && !(call.kind === 'write' && call.mends === held.corruptionId))
     return { response: held, promise, change: undefined };
   switch (call.kind) {
     case 'read':

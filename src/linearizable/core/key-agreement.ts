@@ -48,10 +48,10 @@ export type OwnersCall =
   /** Sends nothing. Waits until a write of the key with at least this version number has finished. */
   | { readonly kind: 'wait'; readonly stamp: number };
 
-/** Identifies a corrupt record by its acceptor (`owner`) and corruption ID (`damage`). See `HeldRecord`. */
+/** Identifies a corrupt record by its acceptor (`owner`) and its corruption ID. See `HeldRecord`. */
 export interface ReportedCorruption {
   readonly owner: number;
-  readonly damage: number;
+  readonly corruptionId: number;
 }
 
 /**

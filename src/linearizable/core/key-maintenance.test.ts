@@ -65,7 +65,7 @@ test('rewrites a tombstone that one acceptor lacks, for a later ballot to collec
 });
 
 test('repairs a corrupt record with a write made after the corruption was reported', () => {
-  const corruption = { owner: 3, damage: 12 };
+  const corruption = { owner: 3, corruptionId: 12 };
   const steps = begin((lead) =>
     rewriteRecord(
       lead,

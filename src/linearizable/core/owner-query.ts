@@ -47,7 +47,7 @@ export type OwnerReply =
   /** See `OwnerResponse`. `leader` is the holder of the ballot, if known. */
   | { readonly kind: 'rejected'; readonly round: number; readonly leader: Leader | undefined }
   /** See `HeldRecord`. */
-  | { readonly kind: 'damaged'; readonly damage: number }
+  | { readonly kind: 'corrupt'; readonly corruptionId: number }
   /** The request was addressed to a store that the node no longer has. */
   | { readonly kind: 'other-store' };
 

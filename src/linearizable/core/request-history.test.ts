@@ -33,7 +33,7 @@ test.for([
   ],
   ['a discarded write', written(1, 2, 3), written(1, 2, 9), [], gap(3, 3)],
   ['a copy to a new replica', undefined, written(1, 2, 3), [], gap(0, 1)],
-  ['a repair', 'damaged', written(1), [], gap(0, 1)],
+  ['a repair', 'corrupt', written(1), [], gap(0, 1)],
   ['a collected tombstone', written(1, 2, 3), undefined, [2, 3], undefined],
 ] as const)('the history records %s', ([, before, after, evicted, expectedGap]) => {
   const change = historyChange(before, after, requestsMax);

@@ -88,11 +88,11 @@ export const unreadableHistory: HistoryLookup = {
 
 /** Returns what an acceptor adds to its history when it replaces a record. `after` is undefined if a tombstone is collected. */
 export function historyChange(
-  before: LinearizableRecord | 'damaged' | undefined,
+  before: LinearizableRecord | 'corrupt' | undefined,
   after: LinearizableRecord | undefined,
   requestsMax: number,
 ): HistoryChange {
-  if (before === 'damaged') return { evicted: [], gap: after && gapOf(0, after.stamp) };
+  if (before === 'corrupt') return { evicted: [], gap: after && gapOf(0, after.stamp) };
   if (before === undefined) {
     // Requests can have been evicted only if the list is full. Otherwise, `forgotten` is just the partition's
     // revision floor.

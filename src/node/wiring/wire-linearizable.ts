@@ -76,7 +76,7 @@ export function wireLinearizable(
     promises: disk.promises,
     leader: { store, process: options.startedAtMicros },
     metrics: metrics.linearizable,
-    onCorrupt: (key, corruption) => keyMaintenance.damaged(key.recordKey, key.ownerClass, corruption),
+    onCorrupt: (key, corruption) => keyMaintenance.scheduleRepair(key.recordKey, key.ownerClass, corruption),
     onUnsettled: (key) => keyMaintenance.later(key.recordKey, key.ownerClass),
   });
   const { partitions } = layout;

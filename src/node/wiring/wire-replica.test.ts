@@ -53,10 +53,10 @@ test('gives up a corrupt record only after that same record was found lost twice
   };
   await write();
   await rot();
-  expect(await findLostAfterGrace()).toBe('damaged');
+  expect(await findLostAfterGrace()).toBe('corrupt');
   await write();
   await rot();
-  expect(await findLostAfterGrace()).toBe('damaged');
+  expect(await findLostAfterGrace()).toBe('corrupt');
   expect(await findLostAfterGrace()).toBe('absent');
   await store.close();
 });

@@ -24,7 +24,7 @@ test('returns a range in pages, skipping corrupt records and keys that are not m
           if (at !== 5 && Buffer.compare(Buffer.from(name), from) < 0) return [];
           const read =
             at === 3
-              ? ({ kind: 'damaged' } as const)
+              ? ({ kind: 'corrupt' } as const)
               : ({ kind: 'found', record: Buffer.from('record') } as const);
           return [[Buffer.from(name), read] as const];
         });

@@ -46,7 +46,7 @@ export interface ExchangeFailure {
 }
 
 /** The peer's record of a key is corrupt. */
-type Corrupt = { readonly kind: 'damaged' };
+type Corrupt = { readonly kind: 'corrupt' };
 type Reply<Name extends CallName> = { readonly kind: 'reply'; readonly value: ReplyTo<Name> };
 type ErrorReply = { readonly kind: 'error'; readonly error: ReplicaError };
 
@@ -259,7 +259,7 @@ function isBusy<Name extends CallName>(outcome: RequestOutcome<Name>): boolean {
 
 function corruptOrFailure(outcome: ErrorReply | ExchangeFailure): Corrupt | ExchangeFailure {
   const isCorrupt = outcome.kind === 'error' && outcome.error.kind === ReplicaError_Kind.KIND_RECORD_DAMAGED;
-  return isCorrupt ? { kind: 'damaged' } : failureOf(outcome);
+  return isCorrupt ? { kind: 'corrupt' } : failureOf(outcome);
 }
 
 function failureOf(outcome: ErrorReply | ExchangeFailure): ExchangeFailure {

@@ -326,7 +326,7 @@ test('leaves a corrupt record on the peer to a repair that reads all replicas', 
 test('does not replace a corrupt local record with the copy of a single peer', async () => {
   const { a, b } = await pair();
   await b.write('k', 'v');
-  vi.spyOn(a.records, 'readStored').mockReturnValue({ kind: 'damaged' });
+  vi.spyOn(a.records, 'readStored').mockReturnValue({ kind: 'corrupt' });
   const merge = vi.spyOn(a.records, 'merge');
   await compare(a, b);
   expect(merge).not.toHaveBeenCalled();

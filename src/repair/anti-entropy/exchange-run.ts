@@ -386,7 +386,7 @@ class ExchangeRun {
         counts.keysDiffering++;
         if (!dryRun) counts.keysRepaired++;
         return;
-      case 'damaged': {
+      case 'corrupt': {
         this.#leave(partition);
         const bucket = layout.bucketOf(recordKey);
         if (!dryRun && bucket !== undefined) coordinator.repairLater(bucket, recordKey);

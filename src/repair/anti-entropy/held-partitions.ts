@@ -43,7 +43,7 @@ export interface HeldPartition {
   /** True if the trees include writes that may not be durable. */
   unsynced: boolean;
   /** The keys of the records that were corrupt at the last rebuild. */
-  damaged: ReadonlySet<string> | undefined;
+  corrupt: ReadonlySet<string> | undefined;
   /** The rebuild in progress. Use `cancelRebuild` to end it early. */
   rebuild: TreeRebuild | undefined;
   /** Resolves when the records that are being dropped are gone. */
@@ -278,7 +278,7 @@ function emptyPartition(id: PartitionId): HeldPartition {
     changedAt: -1,
     // The previous process's writes may still be only in the page cache.
     unsynced: true,
-    damaged: undefined,
+    corrupt: undefined,
     rebuild: undefined,
     emptying: undefined,
   };

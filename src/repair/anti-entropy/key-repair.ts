@@ -21,7 +21,7 @@ export interface RepairedRecords {
     recordKey: Uint8Array,
     record: Uint8Array,
     options: { readonly sync: boolean; readonly restoreCorrupt: boolean; readonly unread: boolean },
-  ): Promise<{ readonly kind: 'merged'; readonly changed: boolean } | { readonly kind: 'damaged' }>;
+  ): Promise<{ readonly kind: 'merged'; readonly changed: boolean } | { readonly kind: 'corrupt' }>;
 }
 
 /** The result of repairing a key that differed between the two nodes' listings. */
@@ -33,7 +33,7 @@ export type KeyRepair =
   /**
    * One side's record is corrupt. A single intact copy doesn't prove that nothing was lost, so the repair must read all replicas.
    */
-  | { readonly kind: 'damaged' }
+  | { readonly kind: 'corrupt' }
   | ExchangeFailure;
 
 export interface KeyRepairDependencies {
@@ -55,7 +55,7 @@ export async function checkKey(
   const theirs = await peer.read(recordKey, { digestOnly: true });
   if (theirs.kind === 'failed') return theirs;
   const own = records.readStored(recordKey);
-  if (theirs.kind === 'damaged' || own.kind === 'damaged') return { kind: 'damaged' };
+  if (theirs.kind === 'corrupt' || own.kind === 'corrupt') return { kind: 'corrupt' };
   if (own.kind === 'absent') return { kind: theirs.kind === 'absent' ? 'equal' : 'repaired' };
   const isEqual =
     theirs.kind === 'found'
@@ -72,7 +72,7 @@ export async function repairKey(
   const theirs = await peer.read(recordKey);
   if (theirs.kind === 'failed') return theirs;
   const before = records.readStored(recordKey);
-  if (theirs.kind === 'damaged' || before.kind === 'damaged') return { kind: 'damaged' };
+  if (theirs.kind === 'corrupt' || before.kind === 'corrupt') return { kind: 'corrupt' };
   if (isSame(before, theirs)) return { kind: 'equal' };
   // If one replica has collected a tombstone and the other hasn't yet, don't copy the tombstone back.
   if (theirs.kind === 'absent' && before.kind === 'found' && tombstones.isAged(recordKey, before.record))
@@ -87,12 +87,12 @@ export async function repairKey(
       restoreCorrupt: false,
       unread: true,
     });
-    if (merged.kind === 'damaged') return { kind: 'damaged' };
+    if (merged.kind === 'corrupt') return { kind: 'corrupt' };
     changed = merged.changed;
     if (changed) onPulled?.(recordKey);
   }
   const own = records.readStored(recordKey);
-  if (own.kind === 'damaged') return { kind: 'damaged' };
+  if (own.kind === 'corrupt') return { kind: 'corrupt' };
   if (own.kind === 'found' && !isSame(own, theirs)) {
     const sent = await peer.merge(recordKey, () => {
       const newest = records.readStored(recordKey);
@@ -119,7 +119,7 @@ export async function transferKey(
   if (isLinearizableRecord(own.record)) return { kind: 'equal' };
   const theirs = await peer.read(recordKey);
   if (theirs.kind === 'failed') return theirs;
-  if (theirs.kind === 'damaged') return { kind: 'damaged' };
+  if (theirs.kind === 'corrupt') return { kind: 'corrupt' };
   if (theirs.kind === 'found' && covers(theirs.record, own.record)) return { kind: 'equal' };
   const sent = await peer.merge(recordKey, () => own.record);
   if (sent.kind !== 'merged') return sent;

@@ -167,7 +167,7 @@ test('drops a record from its tree once it is found corrupt, and restores it aft
   const isPlace = (engineKey: Uint8Array): boolean => Buffer.from(engineKey.subarray(3)).equals(key);
   await engine.replace(allRecords, (value, engineKey) => (isPlace(engineKey) ? flipBit(value) : value));
   expect(node.leaves()).toEqual(before);
-  expect(node.records.read(place.partition, place.recordKey)).toEqual({ kind: 'damaged' });
+  expect(node.records.read(place.partition, place.recordKey)).toEqual({ kind: 'corrupt' });
   await expectTrue(node);
   expect(node.leaves()).not.toEqual(before);
   expect(node.repaired).toEqual([place.partition]);
@@ -197,7 +197,7 @@ test('drops a second corrupt record from its tree while the first awaits repair'
     await engine.replace(allRecords, (value, engineKey) =>
       Buffer.from(engineKey.subarray(3)).equals(key) ? flipBit(value) : value,
     );
-    expect(node.records.read(partition, recordKey)).toEqual({ kind: 'damaged' });
+    expect(node.records.read(partition, recordKey)).toEqual({ kind: 'corrupt' });
     await expectTrue(node);
   }
 });

@@ -207,7 +207,7 @@ export class ReplicaTrees implements BackgroundService {
    */
   changed(
     place: { readonly recordKey: Uint8Array; readonly partition: PartitionId },
-    before: Uint8Array | 'damaged' | undefined,
+    before: Uint8Array | 'corrupt' | undefined,
     after: Uint8Array | undefined,
     sync: boolean,
   ): void {
@@ -230,7 +230,7 @@ export class ReplicaTrees implements BackgroundService {
     const token = keyHash64(place.recordKey);
     const leaf = leafOf(token, this.#options.partitions);
     if (before !== undefined) {
-      const element = elementHash(token, before === 'damaged' ? corruptDigest : hash64(before));
+      const element = elementHash(token, before === 'corrupt' ? corruptDigest : hash64(before));
       table.toggle(held.slot, leaf, element);
       rebuild?.trees[tree]?.toggle(leaf, element);
     }
@@ -240,7 +240,7 @@ export class ReplicaTrees implements BackgroundService {
       rebuild?.trees[tree]?.toggle(leaf, element);
     }
     // Rebuild the trees, because they may still include the hash that the record had before it became corrupt.
-    if (before === 'damaged') this.#enqueue(held.id);
+    if (before === 'corrupt') this.#enqueue(held.id);
   }
 
   /**
@@ -276,10 +276,10 @@ export class ReplicaTrees implements BackgroundService {
   }
 
   /** Schedules a rebuild after a corrupt record is found, because the trees still include the record's original hash. */
-  damaged(recordKey: Uint8Array): void {
+  foundCorrupt(recordKey: Uint8Array): void {
     const held = this.#held.of(partitionOf(tokenOf(this.#deps.hash64, recordKey), this.#options.partitions));
     if (held === undefined || held.rebuild !== undefined) return;
-    const { damaged: corrupt = new Set() } = held;
+    const { corrupt = new Set() } = held;
     // Skip records that the last rebuild already found corrupt. If that rebuild found too many to track, wait
     // for the periodic rebuild.
     if (corrupt.size < corruptMax && !corrupt.has(mapKeyOf(recordKey))) this.#enqueue(held.id);
@@ -429,7 +429,7 @@ export class ReplicaTrees implements BackgroundService {
     }
     this.#rebuilt++;
     this.#keysRead += rebuild.keys;
-    held.damaged = rebuild.damaged;
+    held.corrupt = rebuild.corrupt;
     const { trees } = rebuild;
     if (!held.built) {
       this.#held.complete(held, trees);

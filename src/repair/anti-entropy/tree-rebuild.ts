@@ -60,7 +60,7 @@ export class TreeRebuild {
   }
 
   /** The keys (`mapKeyOf`) of up to `corruptMax` records that failed their checksum, or `undefined` if none did. */
-  get damaged(): ReadonlySet<string> | undefined {
+  get corrupt(): ReadonlySet<string> | undefined {
     return this.#corrupt.size === 0 ? undefined : this.#corrupt;
   }
 
@@ -122,7 +122,7 @@ export class TreeRebuild {
     if (read.kind === 'found') {
       this.#add(recordKey, this.#deps.hash64(read.record));
       this.#deps.onRead?.(recordKey, read.record);
-    } else if (read.kind === 'damaged') {
+    } else if (read.kind === 'corrupt') {
       if (this.#corrupt.size < corruptMax) this.#corrupt.add(mapKeyOf(recordKey));
       this.#add(recordKey, corruptDigest);
     }

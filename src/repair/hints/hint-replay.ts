@@ -353,7 +353,7 @@ export class HintReplay implements BackgroundService {
     const { reason } = response;
     if (reason === 'outdated') return 'outdated';
     if (reason === 'disk-full') this.#bypass.foundFull(node);
-    return reason === 'rejected' || reason === 'record-damaged' ? 'rejected' : 'unreachable';
+    return reason === 'rejected' || reason === 'record-corrupt' ? 'rejected' : 'unreachable';
   }
 
   /**

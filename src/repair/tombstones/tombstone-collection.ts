@@ -205,7 +205,7 @@ export class TombstoneCollection<Place extends CheckedPlace> implements Backgrou
     if (place === undefined || !this.#mayBeDue(entry, place)) return agedMs;
     this.#keysRead++;
     const read = replica.readDisk(place);
-    if (read.kind === 'damaged') return agedMs;
+    if (read.kind === 'corrupt') return agedMs;
     if (read.kind === 'absent') return await this.#unindex(place);
     if (isLinearizableRecord(read.record))
       return await this.#pollLinearizable(place, read.record, arrivedAtMs);

@@ -132,7 +132,7 @@ export class TombstonePolicy {
    */
   changed(
     { recordKey, partition }: Pick<CheckedPlace, 'recordKey' | 'partition'>,
-    before: Uint8Array | 'damaged' | undefined,
+    before: Uint8Array | 'corrupt' | undefined,
     after: Uint8Array | undefined,
   ): void {
     const { index, onError } = this.#deps;
@@ -373,7 +373,7 @@ function aheadMicros({ graceMs }: TombstoneRules): number {
   return Math.ceil(graceMs / 16) * 1_000;
 }
 
-function isRewrite(before: Uint8Array | 'damaged' | undefined, after: Uint8Array): before is Uint8Array {
+function isRewrite(before: Uint8Array | 'corrupt' | undefined, after: Uint8Array): before is Uint8Array {
   if (!(before instanceof Uint8Array) || !isLinearizableRecord(before) || !isLinearizableRecord(after))
     return false;
   return keepsAge(decodeLinearizableRecord(before), decodeLinearizableRecord(after));

@@ -49,7 +49,7 @@ export interface UnstoredWrite {
 
 /** The local record failed its checksum and must be repaired from peers first. Nothing was stored. */
 export interface CorruptRecord {
-  readonly kind: 'damaged';
+  readonly kind: 'corrupt';
 }
 
 /** This node's hint storage is full. Nothing was stored. */
@@ -92,7 +92,7 @@ export function failureOfWrite(
         problem: error.message,
       };
     }
-    case 'damaged': {
+    case 'corrupt': {
       const problem =
         "the key's record on this node is corrupt, and too few other replicas responded in time to restore it";
       return { kind: 'storage-failed', outcome: 'not-applied', problem };

@@ -63,7 +63,7 @@ test('a stored cluster map locks out releases that would place keys by the confi
   await store.saveMapVotes('votes', undefined);
   expect([store.format, store.mapVotes, store.clusterMap]).toEqual([1, 'votes', undefined]);
   await store.saveClusterMap('map 2', 2);
-  const again = await open({ decideLayout: () => ({ kind: 'damaged' }) });
+  const again = await open({ decideLayout: () => ({ kind: 'corrupt' }) });
   expect([again.format, again.mapVotes, again.clusterMap]).toEqual([2, 'votes', 'map 2']);
   await expect(open({ newestFormat: 1 })).rejects.toMatchObject({ code: 'newer-format' });
 });

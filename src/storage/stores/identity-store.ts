@@ -146,7 +146,7 @@ function layoutToServe(
   switch (decision.kind) {
     case 'serve':
       return { remember: decision.remember, witnesses: [] };
-    case 'damaged':
+    case 'corrupt':
       throw corruptIdentity('layout', options);
     case 'reject': {
       const { changes, partitions, remember, remaining } = decision;

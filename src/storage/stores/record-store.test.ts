@@ -71,7 +71,7 @@ describe('records', () => {
       const flipped = value.slice();
       flipped[bit >> 3] = (flipped[bit >> 3] as number) ^ (1 << (bit & 7));
       await engine.write([{ kind: 'put', key, value: flipped }], synced);
-      expect(store.read(p7, bytes('b\0k'))).toEqual({ kind: 'damaged' });
+      expect(store.read(p7, bytes('b\0k'))).toEqual({ kind: 'corrupt' });
     }
     expect(store.corruptReads).toBe(value.length * 8);
     expect(reported).toEqual(Array.from({ length: value.length * 8 }, () => 'b\0k'));
@@ -94,14 +94,14 @@ describe('records', () => {
   test.each([0, 1, 3])('a value truncated to %s bytes is corrupt', async (length) => {
     const key = Buffer.from('\x01\x00\x07k', 'latin1');
     await engine.write([{ kind: 'put', key, value: new Uint8Array(length) }], synced);
-    expect(store.read(p7, bytes('k'))).toEqual({ kind: 'damaged' });
+    expect(store.read(p7, bytes('k'))).toEqual({ kind: 'corrupt' });
   });
 
   test('an intact record under the wrong key is corrupt', async () => {
     await store.write(p7, bytes('a'), bytes('of a'), synced);
     const value = engine.get(Buffer.from('\x01\x00\x07a', 'latin1')) as Uint8Array;
     await engine.write([{ kind: 'put', key: Buffer.from('\x01\x00\x07b', 'latin1'), value }], synced);
-    expect(store.read(p7, bytes('b'))).toEqual({ kind: 'damaged' });
+    expect(store.read(p7, bytes('b'))).toEqual({ kind: 'corrupt' });
   });
 
   test('iterates over one partition in order, including corrupt records', async () => {
@@ -121,7 +121,7 @@ describe('records', () => {
         listed.push(`${Buffer.from(recordKey).toString()}=${record}`);
       }
     }
-    expect(listed).toEqual(['a=7a', 'b=damaged', 'c=7c', 'a=65535a', 'b=65535b', 'c=65535c']);
+    expect(listed).toEqual(['a=7a', 'b=corrupt', 'c=7c', 'a=65535a', 'b=65535b', 'c=65535c']);
   });
 
   test('a read error throws instead of reporting the key as absent', () => {

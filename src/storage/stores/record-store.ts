@@ -23,11 +23,11 @@ import type { StoreDependencies } from './store-dependencies.ts';
 
 const recordPrefix = 0x01;
 
-/** Unlike `absent`, `damaged` means that the replica had a record and must recover it from its peers. */
+/** Unlike `absent`, `corrupt` means that the replica had a record and must recover it from its peers. */
 export type StoredRead =
   | { readonly kind: 'found'; readonly record: Uint8Array }
   | { readonly kind: 'absent' }
-  | { readonly kind: 'damaged' };
+  | { readonly kind: 'corrupt' };
 
 export type StoredEntry = readonly [recordKey: Uint8Array, read: StoredRead];
 
@@ -47,7 +47,7 @@ export interface StoredPage {
 }
 
 const absent: StoredRead = { kind: 'absent' };
-const corrupt: StoredRead = { kind: 'damaged' };
+const corrupt: StoredRead = { kind: 'corrupt' };
 const headerLength = 3;
 /** The number of entries after which an iterator yields to the event loop. */
 const entriesPerTick = 64;

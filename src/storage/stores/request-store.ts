@@ -96,7 +96,7 @@ export class RequestStore {
     this.#generationEntries = generationEntries;
     this.#generation = generation;
     const saved = this.#read(stateKey);
-    const [, startedMs, entries] = saved !== 'damaged' && saved?.[0] === generation ? saved : [];
+    const [, startedMs, entries] = saved !== 'corrupt' && saved?.[0] === generation ? saved : [];
     this.#startedMs = startedMs ?? deps.running.now();
     this.#entries = entries ?? 0;
   }
@@ -116,7 +116,7 @@ export class RequestStore {
    */
   lookUp(place: Place, id: Uint8Array, stamp: number): HistoryLookup {
     const entry = this.#find(place, id);
-    if (entry === 'damaged') return unreadableHistory;
+    if (entry === 'corrupt') return unreadableHistory;
     return { found: entry && requestOf(entry), gaps: this.gaps(place, stamp) };
   }
 
@@ -128,7 +128,7 @@ export class RequestStore {
   gaps(place: Place, stamp: number): HistoryGap[] {
     const nowMs = this.#deps.running.now();
     let gaps = this.#gapsOf(place);
-    if (gaps === 'damaged') {
+    if (gaps === 'corrupt') {
       gaps = [[0, stamp, nowMs]];
       this.#putGaps(place, gaps);
     }
@@ -151,7 +151,7 @@ export class RequestStore {
         const numbers = this.#decode(key, value);
         entries.push({
           id: key.subarray(start.length),
-          ...requestOf(numbers === 'damaged' ? [0, 0] : numbers),
+          ...requestOf(numbers === 'corrupt' ? [0, 0] : numbers),
         });
         if (entries.length === pageEntries) return { entries, next: key };
       }
@@ -166,7 +166,7 @@ export class RequestStore {
   async adopt(place: Place, entries: readonly HistoryEntry[]): Promise<void> {
     for (const { id, body, stamp, keptAt } of entries) {
       const numbers = this.#find(place, id);
-      const own = numbers === undefined || numbers === 'damaged' ? undefined : requestOf(numbers);
+      const own = numbers === undefined || numbers === 'corrupt' ? undefined : requestOf(numbers);
       if (own !== undefined && (own.keptAt ?? own.stamp) >= (keptAt ?? stamp)) continue;
       if (own === undefined || own.stamp <= stamp)
         this.#append(place, id, keptAt === undefined ? [body, stamp] : [body, stamp, keptAt]);
@@ -177,7 +177,7 @@ export class RequestStore {
   /** Shrinks the `filled` gaps to their overlap with `uncovered`. Call this after `adopt`. Throws EngineError. */
   narrow(place: Place, filled: readonly HistoryGap[], uncovered: readonly HistoryGap[]): void {
     const gaps = this.#gapsOf(place);
-    if (gaps === 'damaged') return;
+    if (gaps === 'corrupt') return;
     const left = gaps.flatMap(([after, upTo, atMs]): StoredGap[] => {
       const gap = filled.find((each) => each.after === after && each.upTo === upTo);
       if (gap === undefined) return [[after, upTo, atMs]];
@@ -221,9 +221,9 @@ export class RequestStore {
     return this.#cleanup;
   }
 
-  #gapsOf(place: Place): StoredGap[] | 'damaged' {
+  #gapsOf(place: Place): StoredGap[] | 'corrupt' {
     const numbers = this.#find(place, noId) ?? [];
-    if (numbers === 'damaged') return numbers;
+    if (numbers === 'corrupt') return numbers;
     const gaps: StoredGap[] = [];
     for (let at = 0; at < numbers.length; at += 3)
       gaps.push(numbers.slice(at, at + 3) as [number, number, number]);
@@ -233,7 +233,7 @@ export class RequestStore {
   #withGap(place: Place, { after, upTo }: HistoryGap): StoredGap[] {
     const nowMs = this.#deps.running.now();
     const gaps = this.#gapsOf(place);
-    return gaps === 'damaged' ? [[0, upTo, nowMs]] : [...gaps, [after, upTo, nowMs]];
+    return gaps === 'corrupt' ? [[0, upTo, nowMs]] : [...gaps, [after, upTo, nowMs]];
   }
 
   #putGaps(place: Place, gaps: StoredGap[]): void {
@@ -244,7 +244,7 @@ export class RequestStore {
     this.#append(place, noId, gaps.flat());
   }
 
-  #find(place: Place, id: Uint8Array): readonly number[] | 'damaged' | undefined {
+  #find(place: Place, id: Uint8Array): readonly number[] | 'corrupt' | undefined {
     const current = this.#read(entryKey(this.#generation, place, id));
     if (current !== undefined || this.#generation === 0) return current;
     return this.#read(entryKey(this.#generation - 1, place, id));
@@ -266,16 +266,16 @@ export class RequestStore {
       this.#write(stateKey, [this.#generation, this.#startedMs, this.#entries]);
   }
 
-  #read(key: Buffer): readonly number[] | 'damaged' | undefined {
+  #read(key: Buffer): readonly number[] | 'corrupt' | undefined {
     const queued = this.#queued.get(key.toString('latin1'));
     if (queued !== undefined) return queued.numbers;
     const value = this.#deps.engine.get(key);
     return value && this.#decode(key, value);
   }
 
-  #decode(key: Uint8Array, value: Uint8Array): readonly number[] | 'damaged' {
+  #decode(key: Uint8Array, value: Uint8Array): readonly number[] | 'corrupt' {
     const payload = openValue(this.#deps.crc32, key, value);
-    if (payload === undefined) return 'damaged';
+    if (payload === undefined) return 'corrupt';
     const reader = new ByteReader(payload);
     const numbers: number[] = [];
     while (reader.remaining > 0) numbers.push(reader.varint());

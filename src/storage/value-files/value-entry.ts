@@ -30,12 +30,12 @@ export function entryHead(key: Uint8Array, valueLength: number): Buffer {
   return head;
 }
 
-/** Parses the entry at the start of `bytes`. Returns `cut` if the header or key is incomplete, and `damaged` if it is invalid. */
-export function entryAt(bytes: Buffer): ValueEntry | 'cut' | 'damaged' {
+/** Parses the entry at the start of `bytes`. Returns `cut` if the header or key is incomplete, and `corrupt` if it is invalid. */
+export function entryAt(bytes: Buffer): ValueEntry | 'cut' | 'corrupt' {
   if (bytes.length < headerBytes) return 'cut';
   const valueAt = headerBytes + bytes.readUInt16BE(0);
   if (bytes.length < valueAt) return 'cut';
   const key = bytes.subarray(headerBytes, valueAt);
-  if (crc32(key, crc32(bytes.subarray(0, sumAt))) !== bytes.readUInt32BE(sumAt)) return 'damaged';
+  if (crc32(key, crc32(bytes.subarray(0, sumAt))) !== bytes.readUInt32BE(sumAt)) return 'corrupt';
   return { key, valueAt, valueLength: bytes.readUInt32BE(2) };
 }

@@ -11,12 +11,12 @@ import { isStatusKey } from '../../transaction/core/status-key.ts';
 /** Returns false if the write can't change what a client reads. */
 export function isVisibleChange(
   recordKey: Uint8Array,
-  before: Uint8Array | 'damaged' | undefined,
+  before: Uint8Array | 'corrupt' | undefined,
   after: Uint8Array,
 ): boolean {
   if (!isLinearizableRecord(after)) return true;
   if (isStatusKey(recordKey)) return false;
-  if (before === 'damaged' || (before !== undefined && !isLinearizableRecord(before))) return true;
+  if (before === 'corrupt' || (before !== undefined && !isLinearizableRecord(before))) return true;
   const next = decodeLinearizableRecord(after);
   // Locking a key that has no record creates a tombstone without a write time.
   if (before === undefined) return next.value !== undefined || next.writtenAt !== 0;

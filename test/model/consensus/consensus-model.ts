@@ -53,7 +53,7 @@ function act(world: World, node: Node, clients: Clients): void {
   if (world.chance(weather.restless)) takeRound(world, node);
   if (world.chance(weather.collections)) collect(world, node, clients);
   if (world.chance(0.1)) handOver(world, node);
-  const corrupt = world.nodes.find((each) => each.held.damage > 0);
+  const corrupt = world.nodes.find((each) => each.held.corruptionId > 0);
   if (corrupt !== undefined && world.chance(weather.reports)) report(world, corrupt);
   if (world.chance(weather.repairs)) {
     const to = anyOwner(world, node);

@@ -8,7 +8,7 @@ function isWhole({ newestLayout: { step, groups }, nodes }: World): boolean {
   return (
     step === 'settled' &&
     owners.every((store) => nodes.some(({ held }) => held.store === store)) &&
-    nodes.every(({ held }) => held.damage === 0)
+    nodes.every(({ held }) => held.corruptionId === 0)
   );
 }
 
@@ -43,7 +43,7 @@ export function corruptRecord(world: World, node: Node): boolean {
   const { record } = node.held;
   if (record === undefined || node.queue.length > 0 || !isWhole(world)) return false;
   world.trace?.(`${recordText(record)} is corrupted on node ${node.index}`);
-  const corruption = world.bug === 'damage-taken-for-absence' ? 0 : world.newCorruption();
-  for (const state of [node.held, node.disk]) Object.assign(state, { record: undefined, damage: corruption });
+  const corruptionId = world.bug === 'damage-taken-for-absence' ? 0 : world.newCorruption();
+  for (const state of [node.held, node.disk]) Object.assign(state, { record: undefined, corruptionId });
   return true;
 }

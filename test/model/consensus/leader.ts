@@ -246,7 +246,7 @@ function write(
     call: (owner) => ({
       kind: 'write',
       stamp: sent.stamp,
-      mends: mends?.owner === owner ? mends.damage : 0,
+      mends: mends?.owner === owner ? mends.corruptionId : 0,
     }),
     record: sent,
     needs: 'write',

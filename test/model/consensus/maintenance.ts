@@ -73,19 +73,19 @@ export function anyOwner(world: World, node: Node): Node | undefined {
 }
 
 export function report(world: World, { held }: Node): void {
-  const { store: owner, damage: corruption } = held;
-  if (corruption > 0)
-    world.send({ kind: 'damage', to: world.random.pick(world.nodes), owner, damage: corruption });
+  const { store: owner, corruptionId } = held;
+  if (corruptionId > 0)
+    world.send({ kind: 'damage', to: world.random.pick(world.nodes), owner, corruptionId });
 }
 
 export function mend(
   world: World,
-  { to, owner, damage: corruption }: Extract<Message, { readonly kind: 'damage' }>,
+  { to, owner, corruptionId }: Extract<Message, { readonly kind: 'damage' }>,
 ): void {
   lead(
     world,
     to,
-    (present, key) => rewriteRecord(present, key, { owner, damage: corruption }),
+    (present, key) => rewriteRecord(present, key, { owner, corruptionId }),
     () => undefined,
   );
 }

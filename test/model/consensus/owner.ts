@@ -46,8 +46,8 @@ export function serveCall(world: World, message: CallMessage): void {
     world.change(node, { record: undefined });
   }
   if (change === 'store') {
-    if (held.damage > 0) world.counts.repaired++;
-    world.change(node, { record: message.record, damage: 0 });
+    if (held.corruptionId > 0) world.counts.repaired++;
+    world.change(node, { record: message.record, corruptionId: 0 });
   }
   reply(world, message, answer, shown);
 }
@@ -68,10 +68,10 @@ function servePromise(world: World, message: CallMessage, { round, leader }: Pro
 /** Mirrors the real implementation, except for the planted bugs. */
 function decide({ bug }: World, { to, call, isForced }: CallMessage): OwnerDecision {
   const { held } = to;
-  const { promise, record, damage: corruption } = held;
+  const { promise, record, corruptionId } = held;
   const holds: HeldRecord =
-    corruption > 0
-      ? { kind: 'damaged', damage: corruption }
+    corruptionId > 0
+      ? { kind: 'corrupt', corruptionId }
       : record === undefined
         ? { kind: 'absent' }
         : { kind: 'found', stamp: record.stamp };
@@ -80,7 +80,7 @@ function decide({ bug }: World, { to, call, isForced }: CallMessage): OwnerDecis
     const ignoresPromise =
       isForced || bug === (call.kind === 'copy' ? 'repairs-ignore-promises' : 'lower-round-accepted');
     const replaces = bug === 'damage-replaced-by-a-write';
-    const asked: OwnerCall = replaces ? { kind: 'write', stamp: call.stamp, mends: corruption } : call;
+    const asked: OwnerCall = replaces ? { kind: 'write', stamp: call.stamp, mends: corruptionId } : call;
     if (!ignoresPromise) return handleCall(promise, holds, asked);
     const decision = handleCall({ ...promise, round: 0 }, holds, asked);
     return { ...decision, promise: withRound(promise, roundOf(call.stamp)) };

@@ -12,16 +12,16 @@ import type { Node, OwnerState, World } from './world.ts';
 
 /** Queues the change to the history that precedes replacing or removing the node's record. */
 export function extendHistory(world: World, node: Node, after: LinearizableRecord | undefined): void {
-  const { record, damage, evicted, gaps } = node.held;
-  const change = historyChange(damage > 0 ? 'damaged' : record, after, world.weather.requestsKept);
+  const { record, corruptionId, evicted, gaps } = node.held;
+  const change = historyChange(corruptionId > 0 ? 'corrupt' : record, after, world.weather.requestsKept);
   if (change.gap !== undefined && world.bug !== 'history-gaps-ignored')
     world.enqueue(node, { gaps: [...gaps, change.gap] });
   if (change.evicted.length > 0 && world.bug !== 'evicted-requests-dropped')
     world.enqueue(node, { evicted: [...evicted, ...change.evicted] });
 }
 
-export function lookUp({ damage, evicted, gaps }: OwnerState, id: Uint8Array): HistoryLookup {
-  return damage > 0 ? unreadableHistory : { found: requestWithId(evicted, id), gaps };
+export function lookUp({ corruptionId, evicted, gaps }: OwnerState, id: Uint8Array): HistoryLookup {
+  return corruptionId > 0 ? unreadableHistory : { found: requestWithId(evicted, id), gaps };
 }
 
 export function ownHistory(node: Node): OwnHistory {

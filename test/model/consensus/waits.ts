@@ -18,7 +18,7 @@ export function receiveResponse(
       if (world.bug !== 'refusal-ignored' && (node.lead?.round ?? response.round) < response.round)
         node.lead = undefined;
       return;
-    case 'damaged':
+    case 'corrupt':
       if (wait.countsCorrupt) count(node, wait, shown);
       return;
     case 'shown':

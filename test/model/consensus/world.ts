@@ -33,7 +33,7 @@ export interface OwnerState {
   promise: PartitionPromise;
   record: LinearizableRecord | undefined;
   /** See `HeldRecord`. 0 means no corruption. */
-  damage: number;
+  corruptionId: number;
   /** The request history. */
   evicted: readonly AppliedRequest[];
   gaps: readonly HistoryGap[];
@@ -114,7 +114,7 @@ export type Message =
       readonly response: Response;
       readonly shown: ShownState;
     }
-  | { readonly kind: 'damage'; readonly to: Node; readonly owner: number; readonly damage: number }
+  | { readonly kind: 'damage'; readonly to: Node; readonly owner: number; readonly corruptionId: number }
   | {
       readonly kind: 'request';
       readonly to: Node;
@@ -165,7 +165,7 @@ export class World {
   /** The current network partition. If `other` is undefined, `one` is isolated from all nodes. */
   #cut: { readonly one: Node; readonly other: Node | undefined } | undefined;
   #stores: number;
-  #damages = 0;
+  #corruptionIds = 0;
 
   constructor(seed: number, bug: ConsensusBug | undefined, trace: Trace | undefined) {
     this.random = new SeededRandom(seed);
@@ -239,7 +239,7 @@ export class World {
   }
 
   newCorruption(): number {
-    return ++this.#damages;
+    return ++this.#corruptionIds;
   }
 
   /** Applies a change in memory immediately, queues it for the disk, and calls `stored` once it is durable. */
@@ -262,7 +262,7 @@ export class World {
 }
 
 export function newOwner(store: number): OwnerState {
-  return { store, layout: 0, promise: noPromise, record: undefined, damage: 0, evicted: [], gaps: [] };
+  return { store, layout: 0, promise: noPromise, record: undefined, corruptionId: 0, evicted: [], gaps: [] };
 }
 
 function newNode(index: number, owner: OwnerState): Node {

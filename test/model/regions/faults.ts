@@ -9,8 +9,8 @@ function isHealthy({ isStable, nodes }: World): boolean {
 }
 
 /** Other nodes disregard their exchanges with a store that has lost data. */
-function forgetExchanges(world: World, damaged: readonly Node[]): void {
-  for (const { store } of world.nodes) for (const node of damaged) store.synced.delete(node);
+function forgetExchanges(world: World, corrupt: readonly Node[]): void {
+  for (const { store } of world.nodes) for (const node of corrupt) store.synced.delete(node);
 }
 
 export function corruptRecord(world: World): void {

@@ -131,7 +131,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     patches: [
       {
         file: records,
-        was: "return { kind: 'damaged', damage: this.#corruptionOf(nameOf(recordKey)) };",
+        was: "return { kind: 'corrupt', corruptionId: this.#corruptionOf(nameOf(recordKey)) };",
         becomes: "return { kind: 'absent' };",
       },
     ],

@@ -41,9 +41,9 @@ export const brokenRepair: readonly BrokenVersion[] = [
     patches: [
       {
         file: trees,
-        was: "const element = elementHash(token, before === 'damaged' ? corruptDigest : hash64(before));",
+        was: "const element = elementHash(token, before === 'corrupt' ? corruptDigest : hash64(before));",
         becomes:
-          "if (after !== undefined) return;\n      const element = elementHash(token, before === 'damaged' ? corruptDigest : hash64(before));",
+          "if (after !== undefined) return;\n      const element = elementHash(token, before === 'corrupt' ? corruptDigest : hash64(before));",
       },
     ],
   },
@@ -116,8 +116,8 @@ export const brokenRepair: readonly BrokenVersion[] = [
     patches: [
       {
         file: 'src/repair/anti-entropy/key-repair.ts',
-        was: "if (theirs.kind === 'damaged' || before.kind === 'damaged') return { kind: 'damaged' };",
-        becomes: "if (theirs.kind === 'damaged') return { kind: 'damaged' };",
+        was: "if (theirs.kind === 'corrupt' || before.kind === 'corrupt') return { kind: 'corrupt' };",
+        becomes: "if (theirs.kind === 'corrupt') return { kind: 'corrupt' };",
       },
       {
         file: 'src/repair/anti-entropy/key-repair.ts',

@@ -185,12 +185,12 @@ export const brokenStorage: readonly BrokenVersion[] = [
     patches: [
       {
         file: replica,
-        was: "if (current.kind === 'damaged' && !options.restoreCorrupt)",
+        was: "if (current.kind === 'corrupt' && !options.restoreCorrupt)",
         becomes: 'if (!current)',
       },
       {
         file: replica,
-        was: "if (current.kind === 'damaged' && !options.forgetCorrupt)",
+        was: "if (current.kind === 'corrupt' && !options.forgetCorrupt)",
         becomes: 'if (!current)',
       },
     ],

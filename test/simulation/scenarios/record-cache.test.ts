@@ -1,4 +1,4 @@
-/** The record cache keeps the keys that clients use, saves disk reads, and doesn't hide a damaged disk from anti-entropy. */
+/** The record cache keeps the keys that clients use, saves disk reads, and doesn't hide a corrupt disk from anti-entropy. */
 
 import { expect, test, vi } from 'vitest';
 import { mapKeyOf } from '../../../src/core/bytes.ts';

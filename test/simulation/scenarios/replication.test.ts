@@ -74,7 +74,7 @@ function stored(name: string, key: string): string {
   for (let partition = 0; partition < partitions; partition++) {
     const read = store.records.read(partition as never, recordKeyOf('default', Buffer.from(key)));
     if (read.kind === 'found') return Buffer.from(read.record).toString('hex');
-    if (read.kind === 'damaged') return 'damaged';
+    if (read.kind === 'corrupt') return 'corrupt';
   }
   return '';
 }
@@ -82,7 +82,7 @@ function stored(name: string, key: string): string {
 /** Returns true if all nodes store the same intact record. */
 function converged(key: string): boolean {
   const all = new Set(cluster.ids.map((name) => stored(name, key)));
-  return all.size === 1 && !all.has('') && !all.has('damaged');
+  return all.size === 1 && !all.has('') && !all.has('corrupt');
 }
 
 function operationOf(at: string | NodeParts, key: string, level: ConsistencyLevel) {
@@ -198,7 +198,7 @@ test('does not serve a corrupt record, and restores it from the peers', async ()
   const good = stored('n2', 'k');
   expect(cluster.node('n1').disk.flipBits(1)).toHaveLength(1);
   expect(valuesOf(await get('n1', 'k', 'quorum'))).toEqual(['v']);
-  await cluster.until(() => stored('n1', 'k') !== 'damaged');
+  await cluster.until(() => stored('n1', 'k') !== 'corrupt');
   // The repaired replica has opened a new epoch, which its peers learn about on the next read at ALL.
   expect(stored('n1', 'k').length).toBeGreaterThan(good.length);
   await get('n2', 'k', 'all');
@@ -216,7 +216,7 @@ test('does not overwrite a corrupt record while another replica is down', async 
   await cluster.stop('n3');
   expect(await failureOf(put('n1', 'k', 'w', 'quorum'))).toBe('storage-failed');
   expect(await failureOf(get('n2', 'k', 'quorum'))).toBe('replica-failure');
-  expect(stored('n1', 'k')).toBe('damaged');
+  expect(stored('n1', 'k')).toBe('corrupt');
   await cluster.start('n3');
   await put('n1', 'k', 'w', 'quorum');
   expect(valuesOf(await get('n3', 'k', 'quorum'))).toEqual(['w']);

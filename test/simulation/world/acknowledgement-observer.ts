@@ -73,7 +73,7 @@ export interface AcknowledgementObserverDependencies {
 }
 
 /** Whether a disk holds a dot. */
-type Holding = 'holds' | 'lacks' | 'damaged';
+type Holding = 'holds' | 'lacks' | 'corrupt';
 
 export class AcknowledgementObserver {
   readonly violations: Violation[] = [];
@@ -321,7 +321,7 @@ function holdingOf(engineKey: Uint8Array, sealed: Uint8Array | undefined, dots: 
   if (sealed === undefined) return 'lacks';
   const bytes = openValue(crc32, engineKey, sealed);
   const record = bytes === undefined ? undefined : openedRecord(bytes);
-  if (record === undefined) return 'damaged';
+  if (record === undefined) return 'corrupt';
   return dots.every((dot) => knows(record, dot)) ? 'holds' : 'lacks';
 }
 

@@ -11,7 +11,7 @@ const engineKey = Buffer.concat([Uint8Array.of(1, 0, 0), recordKey]);
 
 interface State {
   readonly written?: string;
-  readonly damage?: 'flipped' | 'lost';
+  readonly corruption?: 'flipped' | 'lost';
   readonly isReported?: boolean;
   readonly isPending?: boolean;
   readonly record?: string;
@@ -23,7 +23,7 @@ function messagesOf(state: State): readonly string[] {
   const bytesOf = (text: string | undefined) => (text === undefined ? undefined : Buffer.from(text));
   const written = bytesOf(state.written);
   const sealed = written && sealValue(crc32, engineKey, written);
-  const damaged = state.damage === 'flipped' ? sealed?.map((byte) => byte ^ 1) : undefined;
+  const corrupt = state.corruption === 'flipped' ? sealed?.map((byte) => byte ^ 1) : undefined;
   let [step, report] = [(): void => {}, (_: Uint8Array): void => {}];
   let cached: State = {};
   const observer = new CacheObserver({
@@ -37,8 +37,8 @@ function messagesOf(state: State): readonly string[] {
     disk: {
       onStored: (listener) => listener(engineKey, new Uint8Array()),
       onRecordRemoved: () => {},
-      entryNow: () => (state.damage === undefined ? sealed : damaged),
-      undamagedNow: () => sealed,
+      entryNow: () => (state.corruption === undefined ? sealed : corrupt),
+      intactNow: () => sealed,
     },
     parts: {
       recordCache: {
@@ -67,8 +67,11 @@ test.each<[string, State]>([
   ['matching entries', { written: 'new', record: 'new', digest: 'new' }],
   ['an empty cache', { written: 'new' }],
   ['old entries behind a pending change', { written: 'new', record: 'old', isPending: true }],
-  ['the original of a corrupt record', { written: 'new', damage: 'flipped', record: 'new', digest: 'new' }],
-  ['the original of a lost record', { written: 'new', damage: 'lost', record: 'new' }],
+  [
+    'the original of a corrupt record',
+    { written: 'new', corruption: 'flipped', record: 'new', digest: 'new' },
+  ],
+  ['the original of a lost record', { written: 'new', corruption: 'lost', record: 'new' }],
   ['a late report about a repaired record', { written: 'new', isReported: true, record: 'new' }],
 ])('accepts %s', (_, state) => {
   expect(messagesOf(state)).toEqual([]);
@@ -78,8 +81,8 @@ test.each<[string, State]>([
   ['caches a record that differs', { written: 'new', record: 'old' }],
   ['caches a digest that differs', { written: 'new', record: 'new', digest: 'old' }],
   ['caches a digest, but its disk has no record', { digest: 'old' }],
-  ['caches a record that differs', { written: 'new', damage: 'flipped', record: 'old' }],
-  ['still caches a digest', { written: 'new', damage: 'flipped', isReported: true, digest: 'new' }],
+  ['caches a record that differs', { written: 'new', corruption: 'flipped', record: 'old' }],
+  ['still caches a digest', { written: 'new', corruption: 'flipped', isReported: true, digest: 'new' }],
 ])('reports once that a node %s', (problem, state) => {
   expect(messagesOf(state)).toEqual([expect.stringContaining(`n1 ${problem}`)]);
 });

@@ -28,7 +28,7 @@ export interface CachingNode {
 
 export interface CachingMachine {
   readonly id: string;
-  readonly disk: Pick<SimulatedDisk, 'onStored' | 'onRecordRemoved' | 'entryNow' | 'undamagedNow'>;
+  readonly disk: Pick<SimulatedDisk, 'onStored' | 'onRecordRemoved' | 'entryNow' | 'intactNow'>;
   /** Absent unless this release is serving. */
   readonly parts: CachingNode | undefined;
 }
@@ -134,7 +134,7 @@ function problemOf(key: WatchedKey, cache: CachingNode['recordCache']): string |
   if (record === undefined && digest === undefined) return undefined;
   const entry = record === undefined ? 'a digest' : 'a record';
   const { disk } = watched.machine;
-  const value = disk.undamagedNow(engineKey);
+  const value = disk.intactNow(engineKey);
   const expected = value && openValue(crc32, engineKey, value);
   if (expected === undefined) return `caches ${entry}, but its disk has no record`;
   if (key.corruptValue !== undefined && key.corruptValue === disk.entryNow(engineKey))

@@ -82,7 +82,7 @@ export class Cluster {
   readonly observer: DiskObserver;
   readonly acknowledgements: AcknowledgementObserver;
   /** Absent if the plan corrupts no records. */
-  readonly damage: CorruptionObserver | undefined;
+  readonly corruptions: CorruptionObserver | undefined;
   readonly caches: CacheObserver;
   readonly collections: CollectionObserver;
   /** Absent if hints may expire during the run. */
@@ -230,7 +230,8 @@ export class Cluster {
         this.#mortalRecords(bucket, key)?.some(({ mayGoMs }) => mayGoMs <= this.#nowMs) === true,
       groupsOf: (recordKey, mapVersion) => this.maps.groupsOf(recordKey, mapVersion),
     });
-    if (rots) this.damage = new CorruptionObserver({ ...known, disks, writes: this.acknowledgements.writes });
+    if (rots)
+      this.corruptions = new CorruptionObserver({ ...known, disks, writes: this.acknowledgements.writes });
     this.hints =
       this.#graceMs === undefined
         ? new HintObserver({
@@ -392,7 +393,7 @@ export class Cluster {
     return keys.find(({ bucket, key }) => {
       const { replicas } = this.observed(bucket, key);
       const listed = replicas.map((state) => (this.#isSurelyAged(state) ? undefined : state.record));
-      return !listed.every((record) => record !== 'damaged' && record === listed[0]);
+      return !listed.every((record) => record !== 'corrupt' && record === listed[0]);
     });
   }
 

@@ -210,7 +210,7 @@ export class CollectionObserver {
     const isKnown = (dot: string): boolean =>
       held.some(
         ({ record, versions: theirs, clock }) =>
-          record === 'damaged' ||
+          record === 'corrupt' ||
           theirs.some((version) => version.dot === dot) ||
           coversParts(clock, partsOf(dot)),
       );

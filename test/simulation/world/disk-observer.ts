@@ -211,9 +211,9 @@ export function replicaState(
 ): ReplicaState {
   if (sealed === undefined) return { node, record: undefined, versions: [], clock: [] };
   const bytes = openValue(crc32, engineKey, sealed);
-  if (bytes === undefined) return { node, record: 'damaged', versions: [], clock: [] };
+  if (bytes === undefined) return { node, record: 'corrupt', versions: [], clock: [] };
   const record = openedRecord(bytes);
-  if (record === undefined) return { node, record: 'damaged', versions: [], clock: [] };
+  if (record === undefined) return { node, record: 'corrupt', versions: [], clock: [] };
   return {
     node,
     record: Buffer.from(bytes).toString('hex'),

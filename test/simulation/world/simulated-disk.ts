@@ -241,7 +241,7 @@ export class SimulatedDisk {
   }
 
   /** Returns what `entryNow` would return without `flipBits` and `loseRecord`. */
-  undamagedNow(key: Uint8Array): Uint8Array | undefined {
+  intactNow(key: Uint8Array): Uint8Array | undefined {
     const value = this.entryNow(key) ?? this.#lost.get(mapKeyOf(key));
     return value && (this.#originals.get(value) ?? value);
   }

@@ -69,7 +69,7 @@ export class CoordinatedCluster {
   givenUp = 0;
   usualMs: number | undefined;
   /** The corruption counter of the local replica. */
-  damage = 0;
+  corruptionId = 0;
   /** Returns a promise if the local replica must wait before it can create a version. */
   prepare: CoordinatingReplica['prepare'] = () => undefined;
   coordinate: Coordinate = () => queued(madeOf(recordOf(9)));
@@ -120,7 +120,7 @@ export class CoordinatedCluster {
         replica: {
           prepare: () => this.prepare(),
           coordinate: (...call) => this.coordinate(...call),
-          corruptionOf: () => this.damage,
+          corruptionOf: () => this.corruptionId,
         },
         hints: {
           write: (...call) => this.hinted(...call),

@@ -149,7 +149,7 @@ export class ComparableReplica {
     const cache = recordCacheOf(2 ** 20);
     this.store.onCorrupt((recordKey) => {
       cache.evict(recordKey);
-      this.trees.damaged(recordKey);
+      this.trees.foundCorrupt(recordKey);
     });
     const own = replicaId(++replicas);
     this.hello = {
@@ -248,7 +248,7 @@ export class ComparableReplica {
     await this.records.merge(keyOf(key, bucket), record, { sync: false, restoreCorrupt: false });
   }
 
-  /** Returns the stored records by key, with `damaged` in place of a corrupt record. */
+  /** Returns the stored records by key, with `corrupt` in place of a corrupt record. */
   async contents(): Promise<Map<string, string>> {
     const all = new Map<string, string>();
     for (let partition = 0; partition < this.#partitions; partition++) {

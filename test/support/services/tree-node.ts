@@ -130,7 +130,7 @@ export class TreeNode {
     this.pending = new PendingRecords(this.records, this.trees, cache);
     this.records.onCorrupt((recordKey) => {
       cache.evict(recordKey);
-      this.trees.damaged(recordKey);
+      this.trees.foundCorrupt(recordKey);
     });
   }
 

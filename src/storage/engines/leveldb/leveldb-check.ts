@@ -35,7 +35,7 @@ export async function checkLsmFiles(
   }
   const current = await currentManifest(folder, names);
   const manifest = readLog(await readFile(join(folder, current)));
-  const live = manifest.state === 'damaged' ? undefined : liveFilesIn(manifest.entries);
+  const live = manifest.state === 'corrupt' ? undefined : liveFilesIn(manifest.entries);
   if (live === undefined) throw corruptError(folder, `${current} has unreadable entries`);
 
   // The log that the manifest refers to must exist, because LevelDB deletes a log only after the manifest refers to a newer one. If
@@ -51,7 +51,7 @@ export async function checkLsmFiles(
   const logs: LoggedBatches[] = [];
   for (const name of logNames) {
     const { state, end, entries } = readLog(await readFile(join(folder, name)));
-    if (state === 'damaged')
+    if (state === 'corrupt')
       throw corruptError(join(folder, name), 'entries in the middle of the log are unreadable');
     // Truncate at the hole, because LevelDB would otherwise skip it and apply the later entries.
     if (state === 'holed') await truncate(join(folder, name), end);

@@ -11,10 +11,10 @@ import { crc32c } from '@node-rs/crc32';
  * - `torn`: the file ends inside an entry with nothing readable after it, as after a power failure.
  * - `holed`: an unwritten page precedes readable data. A power failure can cause this, because unsynced pages reach the disk in any
  *   order. Nothing from the hole onward was ever synced.
- * - `damaged`: any other unreadable data precedes readable data.
+ * - `corrupt`: any other unreadable data precedes readable data.
  */
 export interface LogFile {
-  readonly state: 'whole' | 'torn' | 'holed' | 'damaged';
+  readonly state: 'whole' | 'torn' | 'holed' | 'corrupt';
   /** The offset of the first unreadable entry, or the end of the file. */
   readonly end: number;
   /** The entries before the first unreadable one. */
@@ -84,11 +84,11 @@ function fragmentEnd(bytes: Uint8Array, at: number, blockEnd: number): number | 
  * Classifies a log that has a bad fragment at `at`. The log is torn if no intact fragment follows. This function checks every later
  * offset for an intact fragment, because the bad fragment's length field may be corrupt.
  */
-function brokenState(bytes: Uint8Array, at: number): 'torn' | 'holed' | 'damaged' {
+function brokenState(bytes: Uint8Array, at: number): 'torn' | 'holed' | 'corrupt' {
   for (let probe = at + 1; probe + headerLength <= bytes.length; probe++) {
     const blockEnd = Math.min(bytes.length, probe - (probe % blockLength) + blockLength);
     if (blockEnd - probe >= headerLength && fragmentEnd(bytes, probe, blockEnd) !== undefined)
-      return hasHole(bytes, at, probe) ? 'holed' : 'damaged';
+      return hasHole(bytes, at, probe) ? 'holed' : 'corrupt';
   }
   return 'torn';
 }

@@ -32,7 +32,7 @@ export async function checkRocksFiles(folder: string): Promise<{ readonly tailDr
   }
   const current = await currentManifest(folder, names);
   const manifest = readLog(await readFile(join(folder, current)));
-  if (manifest.state === 'damaged') throw corruptError(folder, `${current} has unreadable entries`);
+  if (manifest.state === 'corrupt') throw corruptError(folder, `${current} has unreadable entries`);
 
   // After a flush, the manifest has the exact number of the oldest log. Until then, it has only a lower bound, and the log is the one
   // that RocksDB created just before the manifest. This check also fails if the manifest has lost the edit of a completed flush.
@@ -44,7 +44,7 @@ export async function checkRocksFiles(folder: string): Promise<{ readonly tailDr
   const torn = new Map<string, number>(manifest.state === 'whole' ? [] : [[current, manifest.end]]);
   for (const name of live) {
     const { state, end } = readLog(await readFile(join(folder, name)));
-    if (state === 'damaged')
+    if (state === 'corrupt')
       throw corruptError(join(folder, name), 'entries in the middle of the log are unreadable');
     if (state !== 'whole') torn.set(name, end);
   }
