@@ -196,7 +196,7 @@ export class ClusterLayout implements Layout {
     const { present, other, byPartition, byReplicas } = this.#ownersFor(ownerClass);
     const known = byPartition[partition];
     if (known !== undefined) return known;
-    const [now, then] = [present.homes(partition), other?.homes(partition)];
+    const [now, then] = [present.replicas(partition), other?.replicas(partition)];
     const byOther = byReplicas.get(now) ?? new Map<Replicas | undefined, PartitionOwners>();
     const owners = byOther.get(then) ?? partitionOwners(now, this.step, then);
     byReplicas.set(now, byOther.set(then, owners));
@@ -236,7 +236,7 @@ export class ClusterLayout implements Layout {
     }
     return (ownerClass, partition) =>
       [...(placements.get(ownerClass) ?? [])].some((placement) => {
-        const replicas = placement.homes(partition);
+        const replicas = placement.replicas(partition);
         return replicas.includes(this.self.id) || replicas.every((replica) => lost.includes(replica));
       });
   }
@@ -251,7 +251,7 @@ export class ClusterLayout implements Layout {
     if (other === undefined) return changed;
     for (let id = 0; id < this.partitions; id++) {
       const partition = partitionId(id);
-      const [now, then] = [present.homes(partition), other.homes(partition)];
+      const [now, then] = [present.replicas(partition), other.replicas(partition)];
       if (now.length === then.length && now.every((node) => then.includes(node))) continue;
       changed.push({ partition, present: now, other: then });
     }
@@ -273,7 +273,7 @@ export class ClusterLayout implements Layout {
 
   /** Returns `undefined` if the record's bucket was deleted. */
   replicasOf(recordKey: Uint8Array): readonly NodeId[] | undefined {
-    return this.ownersOfKey(recordKey)?.homes;
+    return this.ownersOfKey(recordKey)?.replicas;
   }
 
   /** Returns the replicas of a record and their roles, or `undefined` if its bucket was deleted. */
@@ -289,8 +289,8 @@ export class ClusterLayout implements Layout {
     for (const ownerClass of this.classNumbers) {
       const { present, other } = this.#ownersFor(ownerClass);
       for (const partition of this.heldPartitions(ownerClass, this.self.id)) {
-        for (const replica of present.homes(partition)) nodes.add(replica);
-        for (const replica of other?.homes(partition) ?? []) nodes.add(replica);
+        for (const replica of present.replicas(partition)) nodes.add(replica);
+        for (const replica of other?.replicas(partition) ?? []) nodes.add(replica);
       }
     }
     nodes.delete(this.self.id);

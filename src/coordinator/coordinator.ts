@@ -183,7 +183,7 @@ export class Coordinator implements Coordination {
     if (failures.some(({ reason }) => reason === 'wrong-layout')) return { kind: 'misplaced', placed };
     // Hints on this node and its fallback nodes count only for the replicas in this region.
     const isNear = (node: NodeId): boolean => placed.regionOf?.(node) === placed.region;
-    const [targets, fallbacks] = [placed.homes.filter(isNear), plan.fallbacks.filter(isNear)];
+    const [targets, fallbacks] = [placed.replicas.filter(isNear), plan.fallbacks.filter(isNear)];
     // If no replica is up and the cluster has no regions, `#plan` has already checked that enough nodes can
     // store hints.
     const isCounted = forwarded === undefined && placed.regionOf === undefined;
@@ -199,7 +199,7 @@ export class Coordinator implements Coordination {
   #plan({ bucket, recordKey, strength, handoff }: WriteOperation, state: 'new' | 'begun'): WritePlan {
     const { self, lists } = this.#deps;
     const placed = lists.place(bucket.name, recordKey);
-    const { homes: replicas, region, regionOf } = placed;
+    const { replicas, region, regionOf } = placed;
     const { groups, hintCounts } = requireLevel(strength, placed, 'write');
     const isCoordinatingReplica = placed.coordinatingReplicas.includes(self);
     const fallbacks = handoff === 'sloppy' ? lists.fallbacks(placed, stableClassOf(bucket)) : none;
@@ -238,7 +238,7 @@ export class Coordinator implements Coordination {
     const placed = lists.place(bucket.name, recordKey);
     const leftMs = (): number => Math.max(1, deadlineMs - env.clock.monotonicMs());
     const key = { recordKey, mapVersion: placed.mapVersion };
-    const views = await inspectKey(placed.homes.map(clientOf), key, leftMs());
+    const views = await inspectKey(placed.replicas.map(clientOf), key, leftMs());
     const reasons = views.map(({ response }) => (response.kind === 'unreachable' ? response.why : undefined));
     // If a replica timed out, the deadline has passed and there is no time to retry.
     if (!reasons.includes('wrong-layout') || reasons.includes('timed-out')) return views;

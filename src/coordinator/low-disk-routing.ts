@@ -22,10 +22,10 @@ export function coordinatorsBySpace(
 ): readonly NodeId[] | undefined {
   if (!disks.isAnyLow) return undefined;
   const hasSpace = (node: NodeId): boolean => disks.of(node) === 'ok';
-  const up = lists.up(placed.homes);
+  const up = lists.up(placed.replicas);
   if (up.every(hasSpace)) return undefined;
   // `fallbacks` omits this node, but the replica that gets the write can use this node as a fallback.
-  const isFallback = mayActAsFallback && !placed.homes.includes(self);
+  const isFallback = mayActAsFallback && !placed.replicas.includes(self);
   const fits =
     (isFallback && hasSpace(self)) ||
     fallbacks.some(hasSpace) ||

@@ -65,7 +65,7 @@ export class ReadCoordinator {
     const { bucket, recordKey, strength } = operation;
     const { lists, env, metrics, self, repairs } = this.#deps;
     const placed = lists.place(bucket.name, recordKey);
-    const { homes: replicas, mapVersion } = placed;
+    const { replicas, mapVersion } = placed;
     const wanted = attemptOf(strength, placed);
     const needsOne = mostResponses(wanted.groups) === 1;
     const isBehind = needsOne && this.#deps.bypass.isBehind && replicas.includes(self);
@@ -137,7 +137,7 @@ export class ReadCoordinator {
    */
   #readHere(
     operation: ReadOperation,
-    { homes: replicas, mapVersion }: Placed,
+    { replicas, mapVersion }: Placed,
     { groups }: ReadAttempt,
   ): ReadResult | undefined {
     const { bucket, recordKey, strength, minContext } = operation;
@@ -169,7 +169,7 @@ export class ReadCoordinator {
     const { bucket, recordKey, strength, deadlineMs } = operation;
     const { lists, clientOf, env } = this.#deps;
     const placed = lists.place(bucket.name, recordKey);
-    const { homes: replicas, mapVersion } = placed;
+    const { replicas, mapVersion } = placed;
     const { groups } = attemptOf(strength, placed);
     // The lookup waits for every replica that it queries, so at a local level it must skip the other regions.
     const candidates = lists.up(

@@ -67,7 +67,7 @@ export interface RepairOutcome {
 type RepairedKey = Pick<WriteOperation, 'bucket' | 'recordKey' | 'deadlineMs' | 'strength'>;
 
 interface PlacedRepair extends Omit<ReadRunOptions, 'attempts' | 'restoreFrom'> {
-  readonly homes: readonly NodeId[];
+  readonly replicas: readonly NodeId[];
   /** The responses that form a quorum for this operation. See `quorumLevelOf`. */
   readonly quorum: readonly ResponseGroup[];
 }
@@ -139,7 +139,7 @@ export class ReadRepair {
     const { lists, metrics, self, discardCorrupt } = this.#deps;
     // The bucket was deleted while the repair was queued.
     if (!lists.hasBucket(bucket.name)) return nothingLearned;
-    const { homes: replicas, owners, regionOf } = lists.place(bucket.name, recordKey);
+    const { replicas, owners, regionOf } = lists.place(bucket.name, recordKey);
     const repair = this.#placed(key);
     const { quorum } = repair;
     const candidates = isLocal ? nodesWithin(quorum, repair.candidates) : repair.candidates;
@@ -280,12 +280,12 @@ export class ReadRepair {
   #placed({ bucket, recordKey, deadlineMs, strength }: RepairedKey): PlacedRepair {
     const { lists, env } = this.#deps;
     const placed = lists.place(bucket.name, recordKey);
-    const { homes: replicas, mapVersion } = placed;
+    const { replicas, mapVersion } = placed;
     return {
       recordKey,
       bucket,
       mapVersion,
-      homes: replicas,
+      replicas,
       quorum: requireLevel(quorumLevelOf(strength), placed, 'read').groups,
       candidates: lists.up(replicas),
       minContext: undefined,

@@ -131,7 +131,7 @@ function replicate(
   placed: Placed,
   bytes: Uint8Array,
 ): Promise<'stored' | 'misplaced'> {
-  const { homes: replicas, learners, mapVersion } = placed;
+  const { replicas, learners, mapVersion } = placed;
   const { groups } = requireLevel({ kind: 'level', level: bucket.writeLevel }, placed, 'write', 'bucket');
   const up = lists.up(replicas);
   const isUp = (node: NodeId): boolean => up.includes(node);
@@ -142,7 +142,7 @@ function replicate(
   if (leftMs <= 0) throw new OperationError({ kind: 'expired', outcome: 'not-applied' });
 
   const sync = bucket.durability !== 'buffered';
-  const core = new WriteCore({ homes: replicas, groups, syncedOnly: sync });
+  const core = new WriteCore({ replicas, groups, syncedOnly: sync });
   return new Promise((resolve, reject) => {
     const missed = (replica: NodeId): void => hints.missed(replica, { recordKey, bucket }, bytes, sync);
     const responded = (replica: NodeId, response: MergeResponse): void => {

@@ -127,9 +127,9 @@ export class RegionRelay {
     const [bucket, owners] = [layout.bucketOf(recordKey), layout.ownersOfKey(recordKey)];
     if (mapVersion === 0 || owners === undefined) return undefined;
     if (bucket === undefined || bucket.conflictPolicy === 'linearizable') return undefined;
-    if (!owners.homes.includes(id) && !owners.learners.includes(id)) return undefined;
+    if (!owners.replicas.includes(id) && !owners.learners.includes(id)) return undefined;
     const isNeighbor = (node: NodeId): boolean => node !== id && !this.#isRemote(node);
-    const [replicas, learners] = [owners.homes.filter(isNeighbor), owners.learners.filter(isNeighbor)];
+    const [replicas, learners] = [owners.replicas.filter(isNeighbor), owners.learners.filter(isNeighbor)];
     return { recordKey: copyBytes(recordKey), bucket, replicas, learners, mapVersion };
   }
 

@@ -229,7 +229,7 @@ const fullDiskPenaltyMs = 1_000;
 export interface Placed extends ReplicaSets {
   readonly partition: PartitionId;
   /** See `PartitionOwners` for this field and the next two. */
-  readonly homes: readonly NodeId[];
+  readonly replicas: readonly NodeId[];
   readonly coordinatingReplicas: readonly NodeId[];
   readonly learners: readonly NodeId[];
   /** The version of the cluster map that this placement is based on. */
@@ -266,10 +266,15 @@ export class PreferenceLists {
     const ownerClass = layout.ownerClassOf(bucket);
     if (ownerClass === undefined) throw new OperationError({ kind: 'bucket-unknown', bucket });
     const partition = partitionOf(tokenOf(hash64, recordKey), layout.partitions);
-    const { homes, groups: owners, coordinatingReplicas, learners } = layout.ownersOf(ownerClass, partition);
+    const {
+      replicas,
+      groups: owners,
+      coordinatingReplicas,
+      learners,
+    } = layout.ownersOf(ownerClass, partition);
     const { region, version: mapVersion } = layout;
     const regionOf = region === undefined ? undefined : layout.regionOf;
-    return { partition, homes, owners, coordinatingReplicas, learners, mapVersion, region, regionOf };
+    return { partition, replicas, owners, coordinatingReplicas, learners, mapVersion, region, regionOf };
   }
 
   hasBucket(name: string): boolean {
@@ -316,7 +321,7 @@ export class PreferenceLists {
    * result has up to two nodes per replica, from that replica's region, because some nodes may be unable to
    * store a hint.
    */
-  fallbacks({ partition, homes: replicas, regionOf }: Placed, ownerClass: OwnerClass): readonly NodeId[] {
+  fallbacks({ partition, replicas, regionOf }: Placed, ownerClass: OwnerClass): readonly NodeId[] {
     const { self, health, layout } = this.#deps;
     const nodes: NodeId[] = [];
     for (const node of layout.placementFor(ownerClass).preferenceList(partition)) {

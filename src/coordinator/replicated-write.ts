@@ -240,10 +240,10 @@ export class ReplicatedWrite {
     const { self, clientOf, lists, relays } = this.#deps;
     const { recordKey, durability, deadlineMs, span } = this.#operation;
     const { placed, groups, fallbacks } = this.#plan;
-    const { homes: replicas, learners, mapVersion, regionOf } = placed;
+    const { replicas, learners, mapVersion, regionOf } = placed;
     const syncedOnly = durability === 'sync-quorum' || (this.#isBypassing && this.#sync);
     const down = fallbacks.length === 0 ? fallbacks : lists.down(replicas);
-    const core = new WriteCore({ homes: replicas, groups, syncedOnly, fallbacks, down, regionOf });
+    const core = new WriteCore({ replicas, groups, syncedOnly, fallbacks, down, regionOf });
     const timeoutMs = Math.max(deliveryMsMin, this.#remainingMs());
     // If this node is no longer a replica, it will discard the record that it fsynced, so the current replicas must fsync instead.
     const sync = syncedOnly || (this.#sync && !replicas.includes(self));

@@ -64,8 +64,12 @@ test('the reads that an operation makes on its own keep the reach of its level',
 });
 
 test('an acknowledgment from another region does not count toward a local level', () => {
-  const homes = nodesOf('e1 e2 e3 u1 u2 u3');
-  const core = new WriteCore({ homes, groups: groupsOf(at('local-quorum', 'e'), homes), syncedOnly: false });
+  const replicas = nodesOf('e1 e2 e3 u1 u2 u3');
+  const core = new WriteCore({
+    replicas,
+    groups: groupsOf(at('local-quorum', 'e'), replicas),
+    syncedOnly: false,
+  });
   for (const node of nodesOf('e1 u1 u2 u3')) core.acknowledged(node, true);
   expect(core.step()).toEqual({ kind: 'wait' });
   expect(core.shortfall).toEqual({ required: 2, answered: 1, region: 'e' });
@@ -76,9 +80,9 @@ test('an acknowledgment from another region does not count toward a local level'
 test('a change between two disjoint sets of 15 replicas counts every replica', () => {
   const setOf = (from: number): NodeId[] =>
     Array.from({ length: 15 }, (_, index) => nodeId(`${'eua'[index % 3]}${from + index}`));
-  const homes = [...setOf(0), ...setOf(15)];
+  const replicas = [...setOf(0), ...setOf(15)];
   const groups = groupsOf(at('each-quorum', 'e'), setOf(0), setOf(15));
-  const core = new WriteCore({ homes, groups, syncedOnly: false });
+  const core = new WriteCore({ replicas, groups, syncedOnly: false });
   const needed = groups.flatMap(({ nodes }) => nodes.slice(2));
   for (const node of needed) {
     expect(core.step()).toEqual({ kind: 'wait' });
@@ -107,11 +111,11 @@ test('the levels that promise to overlap do, before, during and after a change',
         [one.level, other.level].includes('each-quorum') ||
         (one.level === other.level && (one.level === 'quorum' || one.region === other.region));
       fc.pre(mustOverlap);
-      const homes = [...new Set([...present, ...next])];
+      const replicas = [...new Set([...present, ...next])];
       for (const settled of [present, next]) {
         const groups = groupsOf(at(other.level, other.region), settled);
         for (const owners of [[settled], [present, next]]) {
-          const quorums = quorumsOf(groupsOf(at(one.level, one.region), ...owners), homes);
+          const quorums = quorumsOf(groupsOf(at(one.level, one.region), ...owners), replicas);
           const isMissed = (quorum: readonly NodeId[]): boolean =>
             lackingGroup(groups, (node) => !quorum.includes(node)) === undefined;
           expect(quorums.filter(isMissed)).toEqual([]);
@@ -123,16 +127,16 @@ test('the levels that promise to overlap do, before, during and after a change',
 
 test('a restore overlaps every quorum in which the corrupt replica was not alone', () => {
   fc.assert(
-    fc.property(replicaSets, quorumLevels, (homes, { level, region }) => {
-      const corrupt = homes[0] as NodeId;
-      const restore = restoreGroupsOf([homes], regionOf).filter(({ nodes }) => nodes.includes(corrupt));
+    fc.property(replicaSets, quorumLevels, (replicas, { level, region }) => {
+      const corrupt = replicas[0] as NodeId;
+      const restore = restoreGroupsOf([replicas], regionOf).filter(({ nodes }) => nodes.includes(corrupt));
       const isMissed = (quorum: readonly NodeId[]): boolean =>
         lackingGroup(restore, (node) => node !== corrupt && !quorum.includes(node)) === undefined;
-      const groups = groupsOf(at(level, region), homes);
+      const groups = groupsOf(at(level, region), replicas);
       fc.pre(groups.some(({ nodes }) => nodes.includes(corrupt)));
       const isAlone = (quorum: readonly NodeId[]): boolean =>
         quorum.includes(corrupt) && groups.some(({ nodes }) => nodes.length === 1 && nodes[0] === corrupt);
-      const quorums = quorumsOf(groups, homes).filter(
+      const quorums = quorumsOf(groups, replicas).filter(
         (quorum) => quorum.includes(corrupt) && !isAlone(quorum),
       );
       expect(quorums.filter(isMissed)).toEqual([]);

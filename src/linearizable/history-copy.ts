@@ -92,7 +92,7 @@ export class HistoryCopy {
     const skipped = [layout.self.id, ...(layout.map.change?.without ?? [])];
     const owners = layout
       .placementFor(place.ownerClass)
-      .homes(place.partition)
+      .replicas(place.partition)
       .filter((node) => !skipped.includes(node));
     for (const range of keyRanges(layout.buckets.keys(), (name) => buckets.has(name), new Uint8Array(0))) {
       for await (const blocks of store.records.blocksWithin([place.partition], range, keysPerBlock)) {

@@ -136,7 +136,7 @@ export class StoreRebuild implements BackgroundService {
     const ownersOf = (partition: PartitionId): readonly (readonly NodeId[])[] =>
       placements
         .filter((placement) => placement.isReplica(partition, self))
-        .map((placement) => placement.homes(partition).filter((node) => !isAwaitingVote(layout.map, node)))
+        .map((placement) => placement.replicas(partition).filter((node) => !isAwaitingVote(layout.map, node)))
         .filter((owners) => owners.length > 0);
     const wanted = this.#missing ?? placements.flatMap((placement) => placement.ownedPartitions(self));
     const missing = new Set([...wanted].filter((partition) => ownersOf(partition).length > 0));

@@ -31,7 +31,7 @@ export function unreadyReason({ store, layout, isUp }: ReadinessDependencies): s
   let lacking = 0;
   for (let partition = 0; partition < placement.layout.partitions; partition++) {
     let up = copies;
-    for (const node of placement.homes(partition as PartitionId)) if (down.has(node)) up--;
+    for (const node of placement.replicas(partition as PartitionId)) if (down.has(node)) up--;
     if (up < quorum) lacking++;
   }
   if (lacking === 0) return undefined;

@@ -16,7 +16,7 @@ function samplerOf(
 ): BucketSampler {
   const placement = {
     ownedPartitions: () => [...Array(64).keys()],
-    homes: (partition: number) => (partition < 32 ? ['n1', 'n2'] : ['n2', 'n1']),
+    replicas: (partition: number) => (partition < 32 ? ['n1', 'n2'] : ['n2', 'n1']),
   };
   const classes = new Map(buckets.map((bucket) => [bucket, 2]));
   const layout = { self: { id: 'n1' }, partitions: 64, classes, placementFor: () => placement };

@@ -80,7 +80,7 @@ export class BucketSampler implements BackgroundService {
         const placement = layout.placementFor(ownerClass);
         const partitions = placement
           .ownedPartitions(layout.self.id)
-          .filter((partition) => placement.homes(partition)[0] === layout.self.id)
+          .filter((partition) => placement.replicas(partition)[0] === layout.self.id)
           .slice(0, Math.ceil(seeksMax / layout.classes.size));
         samples.push(await this.#sample(bucket, partitions));
         await throttle.take(partitions.length, 0);

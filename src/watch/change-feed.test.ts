@@ -22,7 +22,7 @@ const layout: WatchedLayout = {
   ownerClassOf: () => stableOwnerClass(0),
   deletedBy: () => 0,
   placementFor: () => ({
-    homes: () => [nodeId('n1'), other, nodeId('n3')],
+    replicas: () => [nodeId('n1'), other, nodeId('n3')],
     ownedPartitions: () => [partition],
   }),
 };

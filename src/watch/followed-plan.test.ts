@@ -7,7 +7,7 @@ import { FollowedPlans } from './followed-plan.ts';
 import { FollowedShares } from './followed-share.ts';
 
 const replicas = [['n2', 'n3'], ['n1', 'n4'], ['n5']];
-const dependencies = scriptedReplicas(new FakeEnv(), { homes: replicas, response: () => undefined });
+const dependencies = scriptedReplicas(new FakeEnv(), { replicas, response: () => undefined });
 
 test('a watch of a key group follows one replica', () => {
   const range = recordRangeOf('b', { ...allKeys, group: Buffer.from('g') });
@@ -44,8 +44,8 @@ test('a watch from before its bucket was deleted and recreated has a gap', () =>
 });
 
 /** Plans a watch from region `eu`. The first letter of a node's name stands for its region. */
-function regionalPlans(homes: string[][]): FollowedPlans {
-  const { layout } = scriptedReplicas(new FakeEnv(), { homes, response: () => undefined });
+function regionalPlans(owners: string[][]): FollowedPlans {
+  const { layout } = scriptedReplicas(new FakeEnv(), { replicas: owners, response: () => undefined });
   const regional = { ...layout, regionOf: (node: string) => node[0] };
   return new FollowedPlans(
     { self: nodeId('e9'), layout: regional },

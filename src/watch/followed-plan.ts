@@ -133,6 +133,6 @@ export class FollowedPlans {
   readonly #replicasOf = (partition: PartitionId): readonly NodeId[] => {
     const { layout } = this.#deps;
     const ownerClass = layout.ownerClassOf(this.bucket);
-    return ownerClass === undefined ? [] : layout.placementFor(ownerClass).homes(partition);
+    return ownerClass === undefined ? [] : layout.placementFor(ownerClass).replicas(partition);
   };
 }

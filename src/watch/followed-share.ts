@@ -23,7 +23,7 @@ export interface WatchedLayout {
   /** Returns the version of the last map that deleted a bucket with this name, or 0 if none did. */
   readonly deletedBy: (bucket: string) => number;
   readonly placementFor: (ownerClass: OwnerClass) => {
-    homes(partition: PartitionId): readonly NodeId[];
+    replicas(partition: PartitionId): readonly NodeId[];
     ownedPartitions(node: NodeId): readonly PartitionId[];
   };
 }
@@ -97,11 +97,11 @@ export class FollowedShares {
     const placement = this.#layout.placementFor(ownerClass);
     const others = new Set<NodeId>();
     const partitions = among.filter((partition) => {
-      const replicas: readonly string[] = placement.homes(partition);
+      const replicas: readonly string[] = placement.replicas(partition);
       return list.find((node) => replicas.includes(node)) === this.#self;
     });
     for (const partition of partitions)
-      for (const node of placement.homes(partition)) if (node !== this.#self) others.add(node);
+      for (const node of placement.replicas(partition)) if (node !== this.#self) others.add(node);
     if (partitions.length <= 1) {
       const [only] = partitions;
       return { ownerClass, partitions, has: (partition) => partition === only, others };

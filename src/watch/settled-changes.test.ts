@@ -11,7 +11,7 @@ import { SettledChanges } from './settled-changes.ts';
 
 const [self, other] = [nodeId('n1'), nodeId('n2')];
 const partitions = [partitionId(0), partitionId(1)];
-const placement = { homes: () => [self, other, nodeId('n3')], ownedPartitions: () => partitions };
+const placement = { replicas: () => [self, other, nodeId('n3')], ownedPartitions: () => partitions };
 const layout = {
   version: 1,
   partitions: 2,
@@ -124,11 +124,11 @@ test('a watch has to retry its sync if the replicas of its bucket change', async
 function regionalSync(stalled: string) {
   const env = new FakeEnv();
   const nothing = async (): Promise<void> => undefined;
-  const homes = ['u1', 'u2', 'u3', 'e1', 'e2', 'e3'].map(nodeId);
+  const replicas = ['u1', 'u2', 'u3', 'e1', 'e2', 'e3'].map(nodeId);
   const regional = {
     ...layout,
     regionOf: (node: string) => node[0],
-    placementFor: () => ({ ...placement, homes: () => homes }),
+    placementFor: () => ({ ...placement, replicas: () => replicas }),
   };
   const feed = new ChangeFeed(
     {
@@ -159,7 +159,7 @@ function regionalSync(stalled: string) {
     },
     log: silentLogger(),
   });
-  const others = new Set(homes.filter((node) => node !== 'e1'));
+  const others = new Set(replicas.filter((node) => node !== 'e1'));
   const settle = (level: ConsistencyLevel, region: string, watched: WatchedKeys = keys): Promise<boolean> =>
     settled.settle(
       { keys: watched, share: { ...share, others }, log: 0, position: 0, ...feed.mark() },

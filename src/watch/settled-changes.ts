@@ -106,7 +106,7 @@ export class SettledChanges {
   #groupsOf({ ownerClass, partitions }: FollowedShare, strength: Strength): readonly ResponseGroup[] {
     const { layout } = this.#deps;
     const placement = layout.placementFor(ownerClass);
-    const owners = [...new Set(partitions.map((partition) => placement.homes(partition)))];
+    const owners = [...new Set(partitions.map((partition) => placement.replicas(partition)))];
     const { region } = strength;
     const regionOf = region === undefined ? undefined : layout.regionOf;
     return requireLevel(strength, { owners, regionOf, region }, 'read').groups.map(holdersNeeded);

@@ -44,7 +44,7 @@ function watching(
 function losingReplica() {
   let isLost = false;
   const script: ReplicasScript = {
-    homes: [['n1'], ['n2', 'n3']],
+    replicas: [['n1'], ['n2', 'n3']],
     response: (node, { step, position }) => {
       if (node === 'n2' && isLost) return { lost: true };
       if (step !== Step.STEP_READ || node === 'n3') return undefined;
@@ -97,7 +97,10 @@ test('a resumed watch fails over without a gap if a followed replica has lost it
 
 test('skips replicas whose stores started empty, and waits if there are no others', async () => {
   const syncing = new Set(['n1', 'n2']);
-  const { env, told, leave } = watching({ homes: [['n1', 'n2']], response: () => undefined, syncing }, false);
+  const { env, told, leave } = watching(
+    { replicas: [['n1', 'n2']], response: () => undefined, syncing },
+    false,
+  );
   await passUntil(env, () => env.clock.monotonicMs() > 3_000);
   expect(told).toEqual([]);
   syncing.delete('n2');
@@ -110,7 +113,7 @@ test('skips replicas whose stores started empty, and waits if there are no other
 test('leaves nothing running if the client disconnects on the first message', async () => {
   const left = Promise.withResolvers<void>();
   const { env, run, leave } = watching(
-    { homes: [['n1', 'n2']], response: () => undefined },
+    { replicas: [['n1', 'n2']], response: () => undefined },
     false,
     async () => {
       void leave().then(left.resolve);
@@ -149,7 +152,7 @@ test('keeps sending changes during a listing that outlasts the log', async () =>
     leave,
   } = watching(
     {
-      homes: [['n1']],
+      replicas: [['n1']],
       response: (_, { step, position, partition }) => {
         // There are 400 changes between two requests, and the log has room for 1,000.
         end += 400;

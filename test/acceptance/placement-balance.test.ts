@@ -21,8 +21,8 @@ function build(nodes: number, partitions: number): Placement {
 function moves(before: Placement, after: Placement): NodeId[] {
   const receivers: NodeId[] = [];
   for (let i = 0; i < before.layout.partitions; i++) {
-    const old = before.homes(partitionId(i));
-    for (const node of after.homes(partitionId(i))) if (!old.includes(node)) receivers.push(node);
+    const old = before.replicas(partitionId(i));
+    for (const node of after.replicas(partitionId(i))) if (!old.includes(node)) receivers.push(node);
   }
   return receivers;
 }
@@ -68,6 +68,6 @@ test('a table for 1,000 nodes and 16,384 partitions is built in less than a seco
   const { user, system } = process.cpuUsage(before);
   const buildMs = (user + system) / 1_000;
   console.log(`1,000 nodes, Q = 16,384: ${buildMs.toFixed(0)} ms`);
-  expect(placement.homes(partitionId(16_383))).toHaveLength(replication);
+  expect(placement.replicas(partitionId(16_383))).toHaveLength(replication);
   expect(buildMs).toBeLessThan(1_000);
 });

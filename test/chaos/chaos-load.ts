@@ -278,7 +278,7 @@ export class ChaosLoad {
           conflictPolicy,
           // The storage format for linearizable buckets includes CRDT support, so a deletion may have to read a quorum first.
           mayBeCounter: this.#options.linearizable === true,
-          homes: primaries,
+          currentReplicas: primaries,
           formerReplicas,
           attempts,
           witnessed: [],

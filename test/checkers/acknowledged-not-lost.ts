@@ -55,7 +55,7 @@ export function acknowledgedNotLost(key: KeyHistory, run: RunHistory): readonly 
   checkContexts(key, known, violations);
   if (known.doneWrites.length === 0) return violations;
 
-  const replicas = key.homes.length;
+  const replicas = key.currentReplicas.length;
   const left = (write: DoneWrite): number => copiesOrHintsKept(key, run, write, run.endedMs);
   const promised = known.doneWrites.filter((write) => write.outcome.dot !== undefined && left(write) > 0);
 
@@ -98,7 +98,10 @@ export function acknowledgedNotLost(key: KeyHistory, run: RunHistory): readonly 
 
 /** Returns how many copies of an acknowledged write, or hints for it, must remain at `untilMs`. */
 export function copiesOrHintsKept(
-  key: Pick<KeyHistory, 'bucket' | 'key' | 'homes' | 'formerReplicas' | 'replicasLeast' | 'placements'>,
+  key: Pick<
+    KeyHistory,
+    'bucket' | 'key' | 'currentReplicas' | 'formerReplicas' | 'replicasLeast' | 'placements'
+  >,
   run: Pick<RunHistory, 'memoryLosses'>,
   write: DoneWrite,
   untilMs: number,

@@ -54,11 +54,11 @@ export function levelOfAnyNumber(level: HistoryLevel): HistoryLevel {
  */
 export function copiesOf(
   {
-    homes: replicas,
+    currentReplicas: replicas,
     formerReplicas = [],
     replicasLeast,
     placements,
-  }: Pick<KeyHistory, 'homes' | 'formerReplicas' | 'replicasLeast' | 'placements'>,
+  }: Pick<KeyHistory, 'currentReplicas' | 'formerReplicas' | 'replicasLeast' | 'placements'>,
   {
     level,
     outcome: { acked, synced, hinted },
@@ -72,7 +72,7 @@ export function copiesOf(
 
 /** Returns the data losses on this key's replicas, in time order. */
 export function lossesOfReplicas(
-  key: Pick<KeyHistory, 'bucket' | 'key' | 'homes' | 'formerReplicas'>,
+  key: Pick<KeyHistory, 'bucket' | 'key' | 'currentReplicas' | 'formerReplicas'>,
   run: Pick<RunHistory, 'memoryLosses'>,
 ): readonly MemoryLoss[] {
   if (run.memoryLosses.length === 0) return run.memoryLosses;
@@ -83,7 +83,7 @@ export function lossesOfReplicas(
 }
 
 function isReplica(
-  { homes: replicas, formerReplicas }: Pick<KeyHistory, 'homes' | 'formerReplicas'>,
+  { currentReplicas: replicas, formerReplicas }: Pick<KeyHistory, 'currentReplicas' | 'formerReplicas'>,
   node: string,
 ): boolean {
   return replicas.includes(node) || formerReplicas?.includes(node) === true;

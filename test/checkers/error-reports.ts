@@ -241,10 +241,10 @@ function readReportProblem(key: KeyHistory, read: DoneRead): string | undefined 
 
 function neededBy(key: KeyHistory, attempt: Attempt): number {
   if (key.placements !== undefined) return responsesNeeded(key, attempt);
-  return responsesOf(attempt.level, key.replicasLeast ?? key.homes.length);
+  return responsesOf(attempt.level, key.replicasLeast ?? key.currentReplicas.length);
 }
 
 /** During a membership change, requests go to both the old and the new replicas. */
-function ownersMax({ homes: replicas, formerReplicas = [] }: KeyHistory): number {
+function ownersMax({ currentReplicas: replicas, formerReplicas = [] }: KeyHistory): number {
   return replicas.length + formerReplicas.length;
 }

@@ -68,7 +68,7 @@ export function version(text: VersionText): SeenVersion {
 }
 
 type Settings = Partial<
-  Pick<KeyHistory, 'homes' | 'conflictPolicy' | 'bucket' | 'key' | 'placements' | 'formerReplicas'>
+  Pick<KeyHistory, 'currentReplicas' | 'conflictPolicy' | 'bucket' | 'key' | 'placements' | 'formerReplicas'>
 >;
 type WriteSettings = Partial<Omit<WriteAttempt, 'kind' | 'id'>>;
 type ReadSettings = Partial<Omit<ReadAttempt, 'kind' | 'id'>>;
@@ -156,7 +156,7 @@ export class HandMadeHistory {
       versions: versions.map(version),
       clock: clock(clockText),
     };
-    for (const replica of node === undefined ? this.homes : [node])
+    for (const replica of node === undefined ? this.currentReplicas : [node])
       this.#replicas.push({ node: replica, ...state });
     return this;
   }
@@ -171,8 +171,8 @@ export class HandMadeHistory {
     return this;
   }
 
-  get homes(): readonly string[] {
-    return this.#settings.homes ?? ['n1', 'n2', 'n3'];
+  get currentReplicas(): readonly string[] {
+    return this.#settings.currentReplicas ?? ['n1', 'n2', 'n3'];
   }
 
   get bucket(): string {
@@ -188,7 +188,7 @@ export class HandMadeHistory {
       bucket: this.bucket,
       key: this.key,
       conflictPolicy: this.#settings.conflictPolicy ?? 'siblings',
-      homes: this.homes,
+      currentReplicas: this.currentReplicas,
       formerReplicas: this.#settings.formerReplicas,
       placements: this.#settings.placements,
       attempts: this.#attempts,
@@ -263,7 +263,7 @@ export function inRegions(
   replicas: KeyPlacement['replicas'] = { eu: ['e1', 'e2', 'e3'], us: ['u1', 'u2', 'u3'] },
 ): HandMadeHistory {
   const placements = [{ replicas, fromMs: 0, untilMs: Number.POSITIVE_INFINITY }];
-  return new HandMadeHistory({ homes: Object.values(replicas).flat(), placements });
+  return new HandMadeHistory({ currentReplicas: Object.values(replicas).flat(), placements });
 }
 
 /** Returns the settings of a write of `a1` through the region that `acked` replicas acknowledged. */

@@ -209,7 +209,7 @@ export interface KeyHistory {
   readonly key: string;
   readonly conflictPolicy: 'siblings' | 'last-write-wins';
   /** The key's replicas, in preference order. */
-  readonly homes: readonly string[];
+  readonly currentReplicas: readonly string[];
   /** Other nodes that were, or were about to become, replicas during membership changes. */
   readonly formerReplicas?: readonly string[] | undefined;
   /** The lowest replication factor during the run. Absent if it never changed. */

@@ -42,7 +42,9 @@ test('TWO is a quorum of three', () => {
   );
   const replicas = ['n1', 'n2', 'n3', 'n4', 'n5'];
   expect(
-    violations(new HandMadeHistory({ homes: replicas }).read(0, 5, 'a1', [v1], two).read(6, 7, '', [], two)),
+    violations(
+      new HandMadeHistory({ currentReplicas: replicas }).read(0, 5, 'a1', [v1], two).read(6, 7, '', [], two),
+    ),
   ).toEqual([]);
 });
 

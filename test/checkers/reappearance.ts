@@ -82,7 +82,7 @@ export function reappearances(
 /** Returns other attempts of the version's request that have the same clock and that a replica still remembers. */
 function rememberedDuplicates(
   { dot, clock }: SeenVersion,
-  { witnessed, conflictPolicy, homes: replicas }: KeyHistory,
+  { witnessed, conflictPolicy, currentReplicas: replicas }: KeyHistory,
   { startedMs }: RunHistory,
 ): readonly DotName[] {
   const requestId = witnessed.find((version) => version.dot === dot)?.requestId;

@@ -79,7 +79,7 @@ test('while a region is added, levels overlap only if they do in both placements
     { replicas: { eu, us }, fromMs: 40, untilMs: Number.POSITIVE_INFINITY },
   ];
   const written = (region: string): HandMadeHistory =>
-    new HandMadeHistory({ homes: [...eu, ...us], placements }).put(
+    new HandMadeHistory({ currentReplicas: [...eu, ...us], placements }).put(
       'v1',
       45,
       50,

@@ -28,7 +28,7 @@ export interface Stored {
   readonly copies: Copies;
 }
 
-type PlacedKey = Pick<KeyHistory, 'homes' | 'formerReplicas' | 'placements'>;
+type PlacedKey = Pick<KeyHistory, 'currentReplicas' | 'formerReplicas' | 'placements'>;
 type Replicas = KeyPlacement['replicas'];
 
 export function byRegion(nodes: readonly string[], regionOf: (node: string) => string): Replicas {
@@ -52,7 +52,7 @@ export function isLocal(level: HistoryLevel): boolean {
 
 /** Returns the placements that a request may have used between the two times. */
 export function placementsDuring(key: PlacedKey, fromMs: number, untilMs: number): readonly Replicas[] {
-  if (key.placements === undefined) return [{ '': key.homes }];
+  if (key.placements === undefined) return [{ '': key.currentReplicas }];
   return key.placements
     .filter((placement) => placement.fromMs <= untilMs && placement.untilMs >= fromMs)
     .map(({ replicas }) => replicas);
@@ -81,7 +81,7 @@ export function mustSee(
 ): boolean {
   const { invokedMs } = stored.attempt;
   if (key.placements === undefined) {
-    const n = key.homes.length;
+    const n = key.currentReplicas.length;
     return copiesLeft(losses, n, stored.copies, invokedMs, read.returnedMs) + responsesOf(read.level, n) > n;
   }
   return placementsDuring(key, invokedMs, read.returnedMs).every((replicas) => {
@@ -102,7 +102,7 @@ export function copiesKept(
 ): number {
   const { invokedMs } = stored.attempt;
   if (key.placements === undefined)
-    return copiesLeft(losses, key.homes.length, stored.copies, invokedMs, untilMs);
+    return copiesLeft(losses, key.currentReplicas.length, stored.copies, invokedMs, untilMs);
   const kept = placementsDuring(key, invokedMs, untilMs).map((replicas) =>
     Math.max(...groupsLeft(key, replicas, losses, stored, untilMs).map(({ responses }) => responses)),
   );

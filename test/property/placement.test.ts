@@ -39,7 +39,7 @@ const layouts: fc.Arbitrary<Layout> = fc
   );
 
 const table = (placement: Placement): (readonly string[])[] =>
-  Array.from({ length: placement.layout.partitions }, (_, i) => placement.homes(partitionId(i)));
+  Array.from({ length: placement.layout.partitions }, (_, i) => placement.replicas(partitionId(i)));
 
 const boundOf = ({ members, partitions, replication }: Layout): Map<string, number | undefined> => {
   const bounds = loadBounds(members, partitions, replication);
@@ -73,7 +73,7 @@ test('every partition has N distinct replicas, in as many zones as possible', ()
       const zonesMost = Math.min(layout.replication, new Set(zoneOf.values()).size);
       for (const replicas of table(new Placement(layout, layout.replication, hash))) {
         if (new Set(replicas).size !== layout.replication || replicas.length !== layout.replication)
-          expect.fail('homes');
+          expect.fail('replicas');
         if (new Set(replicas.map((id) => zoneOf.get(id))).size !== zonesMost) expect.fail('zones');
         if (!replicas.every((id) => zoneOf.has(id))) expect.fail('a replica is not a member');
       }

@@ -30,11 +30,11 @@ test('a write succeeds whenever direct calls could meet its level, and needs non
       const requirement = requirementOf({ kind: 'level', level, region }, owners, 'write', regionOf);
       if (requirement.kind === 'invalid') throw new Error(requirement.problem);
       const { groups } = requirement;
-      const homes = [...new Set(owners.flat())];
+      const replicas = [...new Set(owners.flat())];
       const works = (node: NodeId): boolean => faults === 'none' || !broken.includes(node);
-      const core = new WriteCore({ homes, groups, syncedOnly: true });
+      const core = new WriteCore({ replicas, groups, syncedOnly: true });
       const routes = planRoutes(
-        { partition: seed, homes, learners: [], region: 'e' },
+        { partition: seed, replicas, learners: [], region: 'e' },
         groups,
         regionOf,
         () => true,
@@ -45,7 +45,7 @@ test('a write succeeds whenever direct calls could meet its level, and needs non
         if (works(node)) events.push(() => core.acknowledged(node, true));
         else if (faults === 'failures') events.push(() => core.failed(node, 'lost'));
       };
-      for (const node of homes) if (regionOf(node) === 'e') call(node);
+      for (const node of replicas) if (regionOf(node) === 'e') call(node);
       for (const route of routes) {
         if (faults === 'stalls' && random.percent(30)) continue;
         const reached = route.replicas.filter(

@@ -57,7 +57,7 @@ function play({ seed, groups: drawn, fallbacks: fallbackCount, downPercent, fail
   const replicas = [...new Set(groups.flatMap(({ nodes }) => nodes))];
   const fallbacks = Array.from({ length: fallbackCount }, (_, at) => nodeId(`f${at}`));
   const down = fallbackCount === 0 ? [] : replicas.filter(() => random.percent(downPercent));
-  const core = new WriteCore({ homes: replicas, groups, syncedOnly: false, fallbacks, down });
+  const core = new WriteCore({ replicas, groups, syncedOnly: false, fallbacks, down });
   const copies = new Copies();
   const silent = new Set(replicas);
   const asked: FallbackNode[] = [];
@@ -142,7 +142,7 @@ test('a replica in both groups counts for both, so its hint is requested first',
     NodeId,
   ];
   const core = new WriteCore({
-    homes: [A, B, C, D],
+    replicas: [A, B, C, D],
     groups: [
       { nodes: [A, B, C], responses: 2 },
       { nodes: [A, C, D], responses: 2 },

@@ -37,7 +37,7 @@ test.each<{
   const owners = sets.split('/').map(nodesOf);
   const requirement = requirementOf({ kind: 'level', level, region: 'e' }, owners, 'write', regionOf);
   if (requirement.kind === 'invalid') throw new Error(requirement.problem);
-  const key = { partition, homes: [...new Set(owners.flat())], learners: nodesOf(learners), region: 'e' };
+  const key = { partition, replicas: [...new Set(owners.flat())], learners: nodesOf(learners), region: 'e' };
   const routes = planRoutes(key, requirement.groups, regionOf, (node) => !down.includes(node));
   expect(routes.map(({ relay, wanted }) => `${relay}:${wanted}`).join(' ')).toBe(row.routes);
 });

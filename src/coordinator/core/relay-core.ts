@@ -27,7 +27,7 @@ export interface RegionRoute {
 
 export interface RoutedKey {
   readonly partition: number;
-  readonly homes: readonly NodeId[];
+  readonly replicas: readonly NodeId[];
   readonly learners: readonly NodeId[];
   /** The coordinator's region. */
   readonly region: string | undefined;
@@ -35,22 +35,22 @@ export interface RoutedKey {
 
 /** Returns one route for each other region that has replicas or learners of the key. */
 export function planRoutes(
-  { partition, homes, learners, region: own }: RoutedKey,
+  { partition, replicas, learners, region: own }: RoutedKey,
   groups: readonly ResponseGroup[],
   regionOf: RegionOf,
   isUp: (node: NodeId) => boolean,
 ): readonly RegionRoute[] {
   const routes: RegionRoute[] = [];
   const isNear = (node: NodeId): boolean => regionOf(node) === own && isUp(node);
-  for (const node of learners.length === 0 ? homes : [...homes, ...learners]) {
+  for (const node of learners.length === 0 ? replicas : [...replicas, ...learners]) {
     const region = regionOf(node);
     if (region === undefined || region === own || routes.some((route) => route.region === region)) continue;
     const isThere = (each: NodeId): boolean => regionOf(each) === region;
     // All coordinators choose the same relay for a partition, so their hints for a key go to one node.
-    const inOrder = rotated(homes.filter(isThere), partition);
+    const inOrder = rotated(replicas.filter(isThere), partition);
     const up = inOrder.filter(isUp);
-    const replicas = [...up, ...inOrder.filter((each) => !up.includes(each))];
-    const relay = up[0] ?? rotated(learners.filter(isThere), partition).find(isUp) ?? replicas[0] ?? node;
+    const ordered = [...up, ...inOrder.filter((each) => !up.includes(each))];
+    const relay = up[0] ?? rotated(learners.filter(isThere), partition).find(isUp) ?? ordered[0] ?? node;
     let wanted = 0;
     for (const group of groups) {
       const inGroup = up.filter((each) => group.nodes.includes(each)).length;
@@ -58,7 +58,7 @@ export function planRoutes(
       // In the joint phase, the first acknowledgments may come from replicas outside this group.
       if (needed > 0) wanted = Math.max(wanted, needed + up.length - inGroup);
     }
-    routes.push({ region, relay, replicas, wanted });
+    routes.push({ region, relay, replicas: ordered, wanted });
   }
   return routes;
 }

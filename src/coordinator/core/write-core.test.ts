@@ -10,7 +10,7 @@ function coreOf({
   ...options
 }: { readonly required: number } & Partial<WriteCoreOptions>): WriteCore {
   return new WriteCore({
-    homes: replicas,
+    replicas,
     groups: [{ nodes: replicas, responses: required }],
     syncedOnly: false,
     ...options,

@@ -28,7 +28,7 @@ export type WriteStep =
 
 export interface WriteCoreOptions {
   /** All nodes of all groups, without duplicates. The record is sent to each of them. */
-  readonly homes: readonly NodeId[];
+  readonly replicas: readonly NodeId[];
   /** See `Requirement`. */
   readonly groups: readonly ResponseGroup[];
   /** True if only fsynced acknowledgments count. */
@@ -61,7 +61,7 @@ const none: readonly never[] = [];
  */
 export class WriteCore {
   readonly #options: WriteCoreOptions;
-  /** One bitmask per group (see `bitsOfGroups`). In every bitmask of this class, bit i represents `homes[i]`. */
+  /** One bitmask per group (see `bitsOfGroups`). In every bitmask of this class, bit i represents `replicas[i]`. */
   readonly #groupBits: readonly number[] | undefined;
   /** The replicas that have not responded yet. Only a replica's first response counts. */
   #silentBits: number;
@@ -82,7 +82,7 @@ export class WriteCore {
 
   constructor(options: WriteCoreOptions) {
     this.#options = options;
-    const { homes: replicas, groups, down = none, fallbacks = none } = options;
+    const { replicas, groups, down = none, fallbacks = none } = options;
     this.#unasked = fallbacks;
     assert(replicas.length <= replicasMax, 'a key can have at most 30 replicas');
     this.#silentBits = 2 ** replicas.length - 1;
@@ -157,7 +157,7 @@ export class WriteCore {
 
   /** Marks all outstanding requests that count toward the level as timed out. */
   expire(): void {
-    const { homes: replicas, groups } = this.#options;
+    const { replicas, groups } = this.#options;
     for (const node of replicas)
       if (groups.some(({ nodes }) => nodes.includes(node))) this.failed(node, 'timed-out');
     for (const fallback of [...(this.#fallbackNodes?.keys() ?? none)])
@@ -271,7 +271,7 @@ export class WriteCore {
 
   /** Returns 0 if the node is not a replica. */
   #bitOf(node: NodeId): number {
-    const at = this.#options.homes.indexOf(node);
+    const at = this.#options.replicas.indexOf(node);
     return at < 0 ? 0 : 1 << at;
   }
 

@@ -39,13 +39,13 @@ test('new replicas receive writes in the copy phase and count toward quorums in 
   const present = nodes('n1 n2 n3');
   const next = nodes('n2 n3 n4');
   expect(partitionOwners(present, 'copy', next)).toEqual({
-    homes: present,
+    replicas: present,
     groups: [present],
     coordinatingReplicas: present,
     learners: nodes('n4'),
   });
   expect(partitionOwners(present, 'both', next)).toEqual({
-    homes: nodes('n1 n2 n3 n4'),
+    replicas: nodes('n1 n2 n3 n4'),
     groups: [present, next],
     coordinatingReplicas: present,
     learners: [],

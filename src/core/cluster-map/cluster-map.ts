@@ -128,7 +128,7 @@ export function membersOf({ present, change }: Pick<ClusterMap, 'present' | 'cha
 /** The nodes that serve a partition, grouped by role. */
 export interface PartitionOwners {
   /** The nodes that count toward quorums: the union of all groups. */
-  readonly homes: readonly NodeId[];
+  readonly replicas: readonly NodeId[];
   /** The replica sets that must each meet the consistency level. There are two in the joint phase, and one otherwise. */
   readonly groups: readonly (readonly NodeId[])[];
   /** The nodes that may create new versions. */
@@ -153,13 +153,13 @@ export function partitionOwners(
   step: ChangeStep | undefined,
   other: readonly NodeId[] | undefined,
 ): PartitionOwners {
-  const settled = { homes: present, groups: [present], coordinatingReplicas: present, learners: nobody };
+  const settled = { replicas: present, groups: [present], coordinatingReplicas: present, learners: nobody };
   if (step === undefined || step === 'tidy' || other === undefined) return settled;
   const added = other.filter((node) => !present.includes(node));
   if (added.length === 0 && other.length === present.length) return settled;
   if (step === 'copy') return { ...settled, learners: added };
   return {
-    homes: [...present, ...added],
+    replicas: [...present, ...added],
     groups: [present, other],
     coordinatingReplicas: present,
     learners: nobody,

@@ -57,7 +57,7 @@ export function assignReplicas(
   const bits = 31 - Math.clz32(partitions);
   for (let turn = 0; turn < partitions; turn++) assignment.place(reverseBits(turn, bits));
   assignment.passSurplusOn();
-  return assignment.homes;
+  return assignment.replicas;
 }
 
 /** Returns the high 32 bits of the partition's first token. The low bits are 0. */
@@ -66,7 +66,7 @@ export function partitionStart(partition: number, partitionCount: number): numbe
 }
 
 class Assignment {
-  readonly homes: Uint16Array;
+  readonly replicas: Uint16Array;
   readonly #ring: Ring;
   /** Skip pointers: for each ring position, a later position such that all nodes in between are full. */
   readonly #next: Uint32Array;
@@ -80,7 +80,7 @@ class Assignment {
   readonly #zonesNeeded: number;
 
   constructor(members: readonly LayoutMember[], ring: Ring, partitions: number, copies: number) {
-    this.homes = new Uint16Array(partitions * copies);
+    this.replicas = new Uint16Array(partitions * copies);
     this.#ring = ring;
     this.#next = Uint32Array.from({ length: ring.size }, (_, position) => (position + 1) % ring.size);
     this.#copies = copies;
@@ -108,7 +108,7 @@ class Assignment {
     ]) {
       const fits = (node: number): boolean => {
         for (let slot = first; slot < first + chosen; slot++) {
-          const replica = this.homes[slot] as number;
+          const replica = this.replicas[slot] as number;
           if (replica === node || (newZone && this.#zoneOf[replica] === this.#zoneOf[node])) return false;
         }
         return true;
@@ -153,12 +153,12 @@ class Assignment {
   /** Brings every node's load within its bound. */
   passSurplusOn(): void {
     // Most excess partitions can move directly to a node with room, so try that before searching for multistep moves.
-    for (let slot = 0; slot < this.homes.length; slot++) {
-      const source = this.homes[slot] as number;
+    for (let slot = 0; slot < this.replicas.length; slot++) {
+      const source = this.replicas[slot] as number;
       if (!this.#hasSurplus(source)) continue;
       for (let node = 0; node < this.#loads.length; node++) {
         if (!this.#hasRoom(node) || !this.#mayReplace(slot, node)) continue;
-        this.homes[slot] = node;
+        this.replicas[slot] = node;
         this.#moveOne(source, node);
         break;
       }
@@ -177,8 +177,8 @@ class Assignment {
     let frontier = new Set([source]);
     while (frontier.size > 0 && unseen.size > 0) {
       const next = new Set<number>();
-      for (let slot = 0; slot < this.homes.length && unseen.size > 0; slot++) {
-        if (!frontier.has(this.homes[slot] as number)) continue;
+      for (let slot = 0; slot < this.replicas.length && unseen.size > 0; slot++) {
+        if (!frontier.has(this.replicas[slot] as number)) continue;
         for (const node of unseen) {
           if (!this.#mayReplace(slot, node)) continue;
           slotOf[node] = slot;
@@ -199,8 +199,8 @@ class Assignment {
     let node = target;
     while (node !== source) {
       const slot = slotOf[node] as number;
-      const giver = this.homes[slot] as number;
-      this.homes[slot] = node;
+      const giver = this.replicas[slot] as number;
+      this.replicas[slot] = node;
       node = giver;
     }
     this.#moveOne(source, target);
@@ -218,12 +218,12 @@ class Assignment {
     const zone = this.#zoneOf[node];
     let zones = 1;
     for (let other = first; other < end; other++) {
-      if (this.homes[other] === node) return false;
+      if (this.replicas[other] === node) return false;
       if (other === slot) continue;
-      const otherZone = this.#zoneOf[this.homes[other] as number];
+      const otherZone = this.#zoneOf[this.replicas[other] as number];
       let isNew = otherZone !== zone;
       for (let earlier = first; isNew && earlier < other; earlier++) {
-        if (earlier !== slot) isNew = otherZone !== this.#zoneOf[this.homes[earlier] as number];
+        if (earlier !== slot) isNew = otherZone !== this.#zoneOf[this.replicas[earlier] as number];
       }
       if (isNew) zones++;
     }
@@ -258,7 +258,7 @@ class Assignment {
   }
 
   #take(slot: number, node: number): void {
-    this.homes[slot] = node;
+    this.replicas[slot] = node;
     this.#loads[node] = (this.#loads[node] as number) + 1;
   }
 }

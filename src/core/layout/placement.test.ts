@@ -48,8 +48,8 @@ test('replica lists are frozen and reused, and preference lists add all other no
   const placement = new Placement(layout(10, 64), 3, hash);
   for (let i = 0; i < 64; i++) {
     const partition = partitionId(i);
-    const replicas = placement.homes(partition);
-    expect(placement.homes(partition)).toBe(replicas);
+    const replicas = placement.replicas(partition);
+    expect(placement.replicas(partition)).toBe(replicas);
     expect(Object.isFrozen(replicas)).toBe(true);
     const list = placement.preferenceList(partition);
     expect(list.slice(0, 3)).toEqual(replicas);
@@ -68,13 +68,13 @@ test('the flattened table matches the per-partition lookups', () => {
   expect(placement.replicaIndexes).toHaveLength(48);
   for (let i = 0; i < 16; i++) {
     const indexes = [...placement.replicaIndexes.subarray(i * 3, i * 3 + 3)];
-    expect(indexes.map((index) => placement.memberIds[index])).toEqual(placement.homes(partitionId(i)));
+    expect(indexes.map((index) => placement.memberIds[index])).toEqual(placement.replicas(partitionId(i)));
   }
 });
 
 test('asserts on invalid arguments', () => {
   const placement = new Placement(layout(3, 64), 3, hash);
-  expect(() => placement.homes(partitionId(64))).toThrow('64');
+  expect(() => placement.replicas(partitionId(64))).toThrow('64');
   expect(() => new Placement(layout(2, 64), 3, hash)).toThrow('its own node');
 });
 
@@ -89,7 +89,7 @@ test('the placement of a small cluster never changes', () => {
   const placement = new Placement(layout(5, 16), 3, hash);
   const table = Array.from({ length: 16 }, (_, i) =>
     placement
-      .homes(partitionId(i))
+      .replicas(partitionId(i))
       .map((id) => id.slice('node-'.length))
       .join(' '),
   );

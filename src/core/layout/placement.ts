@@ -72,7 +72,7 @@ export class Placement {
   }
 
   /** Returns the partition's N replicas in preference order. Don't modify the result. */
-  homes(partition: PartitionId): readonly NodeId[] {
+  replicas(partition: PartitionId): readonly NodeId[] {
     const replicas = this.#replicas[partition];
     assert(
       replicas !== undefined,
@@ -100,7 +100,7 @@ export class Placement {
   }
 
   isReplica(partition: PartitionId, node: NodeId): boolean {
-    return this.homes(partition).includes(node);
+    return this.replicas(partition).includes(node);
   }
 
   /** Returns the node's partitions in ascending order, or none if it isn't a member. Don't modify the result. */
@@ -115,7 +115,7 @@ export class Placement {
 
   #walkAll(partition: PartitionId): NodeId[] {
     const { owner, size } = this.#ring;
-    const list = [...this.homes(partition)];
+    const list = [...this.replicas(partition)];
     const listed = new Set(list);
     let position = firstAtOrAfter(this.#ring, partitionStart(partition, this.layout.partitions));
     for (let step = 0; step < size && list.length < this.#members.length; step++) {

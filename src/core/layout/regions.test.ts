@@ -19,7 +19,7 @@ function membersIn(region: string, count: number) {
 
 function table(members: ReturnType<typeof membersIn>, wanted: ConstructorParameters<typeof Placement>[1]) {
   const placement = new Placement({ version: 1, members, replication: 3, partitions }, wanted, hash);
-  return Array.from({ length: partitions }, (_, partition) => placement.homes(partitionId(partition)));
+  return Array.from({ length: partitions }, (_, partition) => placement.replicas(partitionId(partition)));
 }
 
 describe('placement', () => {

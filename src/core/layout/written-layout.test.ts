@@ -103,7 +103,7 @@ test('serves a layout if and only if every partition keeps its replicas', () => 
           hash,
         );
         return Array.from({ length: partitions }, (_, partition) =>
-          [...placement.homes(partition as never)].sort().join(),
+          [...placement.replicas(partition as never)].sort().join(),
         );
       };
       const same = owners(before).join(' ') === owners(after).join(' ');

@@ -103,7 +103,7 @@ function ownersOf({ members, partitions }: Ownership, copies: Copies, hash: Hash
   const wanted = typeof copies === 'number' ? { replication: copies } : replicationOf(copies);
   const placement = new Placement({ version: 1, members, ...wanted, partitions }, wanted, hash);
   return Array.from({ length: partitions }, (_, partition) =>
-    [...placement.homes(partition as Parameters<Placement['homes']>[0])].sort().join(' '),
+    [...placement.replicas(partition as Parameters<Placement['replicas']>[0])].sort().join(' '),
   );
 }
 

@@ -34,7 +34,7 @@ export function copiesLeft(
       const placement = new Placement({ version: 1, members, replication, partitions }, bucket, hash);
       let [one, none] = [0, 0];
       for (let id = 0; id < partitions; id++) {
-        const left = placement.homes(id as PartitionId).filter((node) => !lost.includes(node)).length;
+        const left = placement.replicas(id as PartitionId).filter((node) => !lost.includes(node)).length;
         if (left === 1) one++;
         if (left === 0) none++;
       }

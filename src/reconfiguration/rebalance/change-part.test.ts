@@ -36,7 +36,7 @@ function partOf(self: string, replication = 3, [oldNodes, nextNodes] = ['abc', '
       return [...replicasOf.keys()];
     },
     isComing: () => true,
-    placementFor: (each: number) => ({ homes: () => nodes(replicasOf.get(each) ?? '') }),
+    placementFor: (each: number) => ({ replicas: () => nodes(replicasOf.get(each) ?? '') }),
     changedPartitions: (each: number) => {
       const [old, next] = [nodes(replicasOf.get(each) ?? ''), nodes(nextNodes)];
       const isDecided = layout.step === 'tidy';

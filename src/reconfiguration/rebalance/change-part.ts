@@ -246,7 +246,7 @@ export class ChangePart implements BackgroundService {
     const ownersOf = (partition: PartitionId): readonly (readonly NodeId[])[] =>
       layout.classNumbers
         .filter((ownerClass) => layout.isComing(ownerClass, partition, self))
-        .map((ownerClass) => layout.placementFor(ownerClass).homes(partition))
+        .map((ownerClass) => layout.placementFor(ownerClass).replicas(partition))
         .map((replicas) => replicas.filter((node) => !this.#lost.includes(node)))
         .filter((replicas) => replicas.length > 0);
     const isUrgent = !layout.map.present.members.some(({ id }) => id === self);

@@ -47,12 +47,12 @@ export function lostTargets(map: ChangingMap, self: NodeId): readonly NodeId[] {
  * so that an acknowledged write doesn't lose one of its copies.
  */
 export function hintReceivers(
-  { homes, learners }: PartitionOwners,
+  { replicas, learners }: PartitionOwners,
   lost: readonly NodeId[],
 ): readonly NodeId[] {
-  if (lost.length === 0) return homes;
-  const surviving = [...homes, ...learners].filter((replica) => !lost.includes(replica));
-  return surviving.length === 0 ? homes : surviving;
+  if (lost.length === 0) return replicas;
+  const surviving = [...replicas, ...learners].filter((replica) => !lost.includes(replica));
+  return surviving.length === 0 ? replicas : surviving;
 }
 
 /** A hint that a membership change waits for, and that was sent to the key's other replicas because a disk is full. */
@@ -77,12 +77,12 @@ export function afterBypass({
   confirmed,
   mayStay,
 }: BypassedHint): 'remove' | 'keep' | 'wait' {
-  const { homes, learners } = owners;
+  const { replicas, learners } = owners;
   const next = owners.groups[1] ?? learners;
   if (!mayStay) {
-    if (confirmed.length < quorumOf(homes.length)) return 'wait';
+    if (confirmed.length < quorumOf(replicas.length)) return 'wait';
     // A departing node keeps offering the hint to a replica until the node exits.
-    return homes.includes(target) ? 'keep' : 'remove';
+    return replicas.includes(target) ? 'keep' : 'remove';
   }
   // After the change, only a target that is still a replica is sure to accept the hint.
   return [target, ...confirmed].some((node) => next.includes(node)) ? 'keep' : 'wait';
@@ -114,7 +114,7 @@ export function isResident(
   if (layout.region === undefined) return true;
   const owners = layout.ownersOfKey(recordKey);
   const isNear = (node: NodeId): boolean => layout.regionOf(node) === layout.region;
-  return owners !== undefined && (owners.homes.some(isNear) || owners.learners.some(isNear));
+  return owners !== undefined && (owners.replicas.some(isNear) || owners.learners.some(isNear));
 }
 
 /**

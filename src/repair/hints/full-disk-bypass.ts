@@ -47,7 +47,7 @@ export class FullDiskBypass {
     const [hint, owners] = [hints.get(target, recordKey), layout.ownersOfKey(recordKey)];
     if (hint === undefined || owners === undefined) return true;
     const skipped = [target, ...lostTargets(layout.map, layout.self.id)];
-    const sentTo = [...owners.homes, ...owners.learners].filter((node) => !skipped.includes(node));
+    const sentTo = [...owners.replicas, ...owners.learners].filter((node) => !skipped.includes(node));
     const deliveries = await deliver(target, { ...hint, recordKey }, sentTo);
     const confirmed = sentTo.filter((_, index) => deliveries[index] === 'confirmed');
     const next = afterBypass({ target, owners, confirmed, mayStay });

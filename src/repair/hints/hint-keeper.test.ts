@@ -75,7 +75,7 @@ test('hints for other regions may use half of the bytes that wait for the disk, 
   const store = await openStore();
   const { bytes } = written(await store.write('other', 'v'));
   const { log, metrics, dropped } = new HintReports();
-  const layout = hintLayout({ remote: [b], ownersOf: () => ({ homes: [a, b] }) });
+  const layout = hintLayout({ remote: [b], ownersOf: () => ({ replicas: [a, b] }) });
   const keep = vi.spyOn(store.hints, 'keep');
   const keeper = new HintKeeper(
     { hints: store.hints, log, metrics, layout, peers: { storedMarkOf: () => 5 } },

@@ -268,7 +268,7 @@ test('a write that only this node knows is sent with the watermark from its firs
   const targets = { a: new Target(), b: new Target() };
   targets.a.response = 'unreachable';
   targets.b.up = false;
-  const { look: poll } = startReplay(store.hints, targets, { inFlightMax: 1, homes: [a, b] });
+  const { look: poll } = startReplay(store.hints, targets, { inFlightMax: 1, replicas: [a, b] });
   await poll();
   expect(targets.a.marks).toEqual([42]);
   // From here on, the other target's hint could predate a deletion, so it records the current watermark.
@@ -367,7 +367,7 @@ test('sends a misplaced hint to the current replicas, and removes it once all ha
   const targets = { a: new Target(), b: new Target(), c: new Target() };
   targets.a.up = false;
   targets.c.response = 'unreachable';
-  const { look: poll } = startReplay(store.hints, targets, { homes: [b, c] });
+  const { look: poll } = startReplay(store.hints, targets, { replicas: [b, c] });
   await poll();
   expect([targets.a.deliveries, targets.b.values('k'), store.hints.targets().get(a)?.count]).toEqual([
     0,
@@ -395,7 +395,7 @@ test('retries a misplaced hint at an unreachable replica while its target stays 
   targets.a.up = false;
   targets.b.up = false;
   targets.c.up = false;
-  const { look: poll } = startReplay(store.hints, targets, { homes: [c] });
+  const { look: poll } = startReplay(store.hints, targets, { replicas: [c] });
   await poll();
   // No replica is up, so the hint stays unsent.
   expect([targets.c.deliveries, store.hints.get(a, keyOf('k'))?.unsent]).toEqual([0, true]);
@@ -410,7 +410,7 @@ test('a hint that one replica accepted is not lost when another rejects it as ou
   await store.write('k', 'v');
   const targets = { b: new Target(), c: new Target() };
   targets.c.response = 'outdated';
-  const { look: poll, dropped } = startReplay(store.hints, targets, { homes: [b, nodeId('c')] });
+  const { look: poll, dropped } = startReplay(store.hints, targets, { replicas: [b, nodeId('c')] });
   await poll();
   expect([targets.b.values('k'), store.hints.targets().get(a), dropped]).toEqual([['v'], undefined, []]);
 });
@@ -419,7 +419,7 @@ test('sends the hints for a former member to the current replicas', async () => 
   const store = await openStore();
   await store.write('k', 'v');
   const targets = { b: new Target() };
-  const { look: poll } = startReplay(store.hints, targets, { homes: [b] });
+  const { look: poll } = startReplay(store.hints, targets, { replicas: [b] });
   await poll();
   expect([targets.b.values('k'), store.hints.bytes]).toEqual([['v'], 0]);
 });
@@ -428,7 +428,7 @@ test('drops and counts the hints of a deleted bucket', async () => {
   const store = await openStore();
   await store.write('k', 'v');
   const targets = { a: new Target(), b: new Target() };
-  const { look: poll, dropped } = startReplay(store.hints, targets, { homes: undefined });
+  const { look: poll, dropped } = startReplay(store.hints, targets, { replicas: undefined });
   await poll();
   expect([dropped.sort(), store.hints.bytes, targets.a.deliveries]).toEqual([
     ['a no-bucket', 'b no-bucket'],

@@ -323,7 +323,7 @@ export class HintReplay implements BackgroundService {
       return replicas.map(() => 'unreachable');
     // The watermark in a previously sent hint describes the original target's store, so it doesn't apply to these replicas.
     const marked = replicas?.map((replica) => ({
-      home: replica,
+      replica,
       receiverMark: isUnsent ? peers.storedMarkOf(replica) : 0,
     }));
     if (isUnsent) await this.#aboutToSend(target, hint);
@@ -332,9 +332,7 @@ export class HintReplay implements BackgroundService {
       return [await this.#merge(target, { ...hint, receiverMark }, mapVersion)];
     }
     return await Promise.all(
-      marked.map(({ home: replica, receiverMark }) =>
-        this.#merge(replica, { ...hint, receiverMark }, mapVersion),
-      ),
+      marked.map(({ replica, receiverMark }) => this.#merge(replica, { ...hint, receiverMark }, mapVersion)),
     );
   }
 

@@ -10,7 +10,7 @@ test('rescans the hints of an unavailable target after a placement change', asyn
   const targets = { a: new Target(), b: new Target() };
   targets.a.up = false;
   const replicas = [a, b];
-  const { look: poll, layout } = startReplay(store.hints, targets, { homes: replicas });
+  const { look: poll, layout } = startReplay(store.hints, targets, { replicas });
   await poll();
   replicas.shift();
   await poll(60_000);
@@ -25,7 +25,7 @@ test('finds a hint that a write from before a placement change stored for an una
   const targets = { a: new Target(), b: new Target() };
   targets.a.up = false;
   const { record } = written(await store.write('other', 'v'));
-  const { look: poll, layout } = startReplay(store.hints, targets, { homes: [b] });
+  const { look: poll, layout } = startReplay(store.hints, targets, { replicas: [b] });
   layout.adopt();
   await poll();
   await keep(store, 'k', record, { counted: true });
@@ -37,7 +37,7 @@ test('sends new hints for a lost member to the other replicas within seconds', a
   const store = await openStore();
   const targets = { a: new Target(), b: new Target() };
   targets.a.up = false;
-  const { look: poll } = startReplay(store.hints, targets, { homes: [b], lost: [a] });
+  const { look: poll } = startReplay(store.hints, targets, { replicas: [b], lost: [a] });
   for (const name of ['k1', 'k2', 'k3']) {
     await store.write(name, 'v');
     await poll(2_000);
@@ -50,7 +50,7 @@ test('also delivers a write that is merged into an in-flight misplaced hint', as
   const targets = { a: new Target(), b: new Target() };
   targets.a.up = false;
   await store.write('k', 'first');
-  const { look: poll } = startReplay(store.hints, targets, { homes: [b] });
+  const { look: poll } = startReplay(store.hints, targets, { replicas: [b] });
   targets.b.before = async () => {
     targets.b.before = () => Promise.resolve();
     const other = written(await store.write('other', 'second'));
@@ -69,7 +69,7 @@ test.each(['outdated', 'confirmed'] as const)(
     const { record } = written(await (await openStore()).write('k', 'v'));
     await keep(store, 'k', record, { counted: true });
     const { look: poll, layout, dropped, replay } = startReplay(store.hints, targets);
-    const owners = { homes: [a, b], groups: [[a, b]], learners: ['c'] };
+    const owners = { replicas: [a, b], groups: [[a, b]], learners: ['c'] };
     Object.assign(layout, { ownersOfKey: () => owners });
     Object.assign(targets.a, { response: 'disk-full' });
     targets.b.response = 'outdated';

@@ -9,18 +9,18 @@ test.each([
   { remote: [a], roundTripsMs: [80, 80, 200], flights: [2, 4, 8, 2, 2] },
   { remote: [a], roundTripsMs: [2_000], flights: [2, 1, 1, 1, 1] },
   // The keys have moved from a to b, so these round trips don't measure the link to a. Half of each flight is b's own hints.
-  { remote: [a], homes: [b], roundTripsMs: [80], flights: [4, 4, 4, 4, 4] },
+  { remote: [a], replicas: [b], roundTripsMs: [80], flights: [4, 4, 4, 4, 4] },
 ])('replays $flights hints in round trips of $roundTripsMs ms (remote: $remote)', async (row) => {
   const store = await openStore();
   for (let at = 0; at < 40; at++) await store.write(`k${at}`, 'v');
   const targets = { a: new Target(), b: new Target() };
-  const [receiver, absent] = row.homes ? [targets.b, targets.a] : [targets.a, targets.b];
+  const [receiver, absent] = row.replicas ? [targets.b, targets.a] : [targets.a, targets.b];
   absent.up = false;
   const waiting: (() => void)[] = [];
   receiver.before = () => new Promise((resolve) => waiting.push(resolve));
   const env = new FakeEnv();
-  const { remote, homes = [a, b] } = row;
-  startReplay(store.hints, targets, { env, remote, homes, inFlightMax: 2, remoteInFlightMax: 10 });
+  const { remote, replicas = [a, b] } = row;
+  startReplay(store.hints, targets, { env, remote, replicas, inFlightMax: 2, remoteInFlightMax: 10 });
   env.advance(500);
   const flights: number[] = [];
   while (flights.length < row.flights.length) {

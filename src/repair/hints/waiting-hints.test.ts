@@ -13,7 +13,7 @@ test('sends a queued hint to the new replica if its key moves', async () => {
   targets.b.up = false;
   const replicas = [a];
   const { look: poll } = startReplay(store.hints, targets, {
-    homes: replicas,
+    replicas,
     take: async () => {
       replicas.splice(0, 1, c);
     },

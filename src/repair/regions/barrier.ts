@@ -103,7 +103,7 @@ export function barrierProblem(
     if (ownerClass === undefined) continue;
     const placement = layout.placementFor(ownerClass);
     const lists = without.flatMap((id) =>
-      placement.ownedPartitions(id as NodeId).map((each) => placement.homes(each)),
+      placement.ownedPartitions(id as NodeId).map((each) => placement.replicas(each)),
     );
     for (const replicas of new Set(lists)) {
       const skipped = skippedMajority(replicas, without, layout.regionOf);

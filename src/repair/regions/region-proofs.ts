@@ -110,7 +110,9 @@ export class RegionProofs {
     if (known !== undefined) return known;
     const { self, placementFor, regionOf } = this.#layout;
     const placement = placementFor(ownerClass);
-    const lists = new Set(placement.ownedPartitions(self.id).map((partition) => placement.homes(partition)));
+    const lists = new Set(
+      placement.ownedPartitions(self.id).map((partition) => placement.replicas(partition)),
+    );
     const distinct = new Map([...lists].map((nodes) => [nodes.toSorted().join(), nodes]));
     const sets = [...distinct.values()].map((nodes) => Map.groupBy(nodes, (node) => regionOf(node) ?? ''));
     this.#replicaSets.set(ownerClass, sets);

@@ -24,7 +24,7 @@ function policyWith(dependencies: object, layout: object = {}): TombstonePolicy 
     buckets: new Map(),
     partitions: 1,
     hash64: () => ({ high: 0, low: 0 }),
-    placementFor: () => ({ homes: () => [nodeId('a'), nodeId('b')] }),
+    placementFor: () => ({ replicas: () => [nodeId('a'), nodeId('b')] }),
   };
   const all = {
     layout: Object.setPrototypeOf(layout, defaults),

@@ -358,7 +358,7 @@ export class TombstonePolicy {
 
   #otherReplicasOf({ partition, bucket }: CheckedPlace): readonly NodeId[] {
     const { placementFor, self } = this.#deps.layout;
-    const replicas = placementFor(stableClassOf(bucket)).homes(partition);
+    const replicas = placementFor(stableClassOf(bucket)).replicas(partition);
     // `replicas` works as a cache key, because it's the same array until the map changes.
     let others = this.#otherReplicas.get(replicas);
     if (others === undefined) {

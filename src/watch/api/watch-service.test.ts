@@ -64,7 +64,7 @@ function watching(execute: KeyOperations['execute']) {
       tokens: contextTokens('test'),
       watchTokens: new StreamTokens(watchTokenForm, Buffer.from('test'), digest64, crc32),
       watch: scriptedReplicas(env, {
-        homes: [['n1']],
+        replicas: [['n1']],
         response: (_, { step, position }) =>
           step === Step.STEP_READ && position === 0 ? { position: 12, end: 12, entries } : undefined,
       }),

@@ -99,7 +99,7 @@ export function reroute(world: World, request: ClientRequest): void {
   request.groups = groupsFor(world, kind, level, map, key);
   if (kind === 'write') {
     request.core = new WriteCore({
-      homes: [...nodesOf(request.groups)],
+      replicas: [...nodesOf(request.groups)],
       groups: request.groups,
       syncedOnly: false,
     });

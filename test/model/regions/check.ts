@@ -100,7 +100,7 @@ export class Guarantees {
   residency({ id, region, store }: Node): void {
     const { phase, present, owners } = this.#world.newestMap;
     if (phase !== 'stable') return;
-    if (store.record.seen !== 0 && !owners.homes.includes(id))
+    if (store.record.seen !== 0 && !owners.replicas.includes(id))
       this.#fail('a record is outside its replicas', id);
     if (store.hints.length > 0 && !present.some((replica) => replica.region === region))
       this.#fail('a hint is outside its regions', id);

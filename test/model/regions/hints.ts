@@ -9,8 +9,8 @@ const key = new Uint8Array();
 
 /** Returns the key's other replicas and learners in the node's region. */
 export function neighborsOf(world: World, self: Node): readonly Node[] {
-  const { homes, learners } = self.map.owners;
-  return [...homes, ...learners]
+  const { replicas, learners } = self.map.owners;
+  return [...replicas, ...learners]
     .map(world.node)
     .filter((node) => node !== self && node.region === self.region);
 }
@@ -25,7 +25,7 @@ export function replicate(
   done?: () => void,
 ): void {
   const fail = (): void => {
-    if (map.owners.homes.includes(to.id)) keepHint(world, from, to, record, 'uncounted');
+    if (map.owners.replicas.includes(to.id)) keepHint(world, from, to, record, 'uncounted');
   };
   const arrive = (): void => {
     if (!world.serves(to, map) || to.store.isCorrupt) {
@@ -74,7 +74,7 @@ export function keepHint(
 /** Sends a hint to its target or, if the key has moved, to all surviving replicas. */
 export function replay(world: World, keeper: Node, hint: Hint): void {
   const { map, store } = keeper;
-  const replicas = map.owners.homes.map(world.node).filter(({ isLost }) => !isLost);
+  const replicas = map.owners.replicas.map(world.node).filter(({ isLost }) => !isLost);
   const waiting = new Set(replicas.includes(hint.target) ? [hint.target] : replicas);
   // The only copy of a write gets its watermark when it is sent.
   const receiverMark = hint.kind === 'only-copy' ? world.now : hint.mark;

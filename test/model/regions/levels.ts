@@ -39,12 +39,12 @@ export function groupsOf(
 /** Counts the responses with bitmasks, as the real coordinators do. */
 export function isMet(
   { bug }: World,
-  { owners: { homes } }: ClusterMap,
+  { owners: { replicas } }: ClusterMap,
   groups: readonly ResponseGroup[],
   has: (node: NodeId) => boolean,
 ): boolean {
   const masks =
-    bug === 'one-group-counts-all' && groups.length === 1 ? undefined : bitsOfGroups(groups, homes);
-  const bits = homes.reduce((sum, node, at) => (has(node) ? sum | (1 << at) : sum), 0);
+    bug === 'one-group-counts-all' && groups.length === 1 ? undefined : bitsOfGroups(groups, replicas);
+  const bits = replicas.reduce((sum, node, at) => (has(node) ? sum | (1 << at) : sum), 0);
   return groups.every(({ responses }, at) => countBits(bits & (masks?.[at] ?? allBits)) >= responses);
 }

@@ -46,9 +46,9 @@ export function read(world: World, entry: Node, level: Level): void {
       });
     }
   };
-  const counting = nodesWithin(groups, map.owners.homes);
+  const counting = nodesWithin(groups, map.owners.replicas);
   // Replicas outside the groups sometimes respond too, as they do for `min_context`.
-  for (const node of map.owners.homes
+  for (const node of map.owners.replicas
     .filter((id) => counting.includes(id) || world.random.percent(30))
     .map(world.node))
     world.send(entry, node, () => {
@@ -62,10 +62,10 @@ export function isReadable({ bug }: World, { store }: Node): boolean {
 
 /** Replaces a corrupt record if enough of the other replicas respond. */
 export function restore(world: World, node: Node): void {
-  const { groups: sets, homes } = node.map.owners;
+  const { groups: sets, replicas } = node.map.owners;
   const regionOf = world.bug === 'restore-from-remote-only' ? undefined : world.regionOf;
   const groups = restoreGroupsOf(sets, regionOf).filter(({ nodes }) => nodes.includes(node.id));
-  const sources = homes
+  const sources = replicas
     .map(world.node)
     .filter(
       (peer) =>

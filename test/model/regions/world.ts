@@ -139,7 +139,7 @@ function mapOf(
   const [ids, otherIds] = [idsOf(present), idsOf(other)];
   const added = otherIds.filter((id) => !ids.includes(id));
   const owners = {
-    homes: phase === 'joint' ? [...ids, ...added] : ids,
+    replicas: phase === 'joint' ? [...ids, ...added] : ids,
     groups: phase === 'joint' ? [ids, otherIds] : [ids],
     coordinatingReplicas: ids,
     learners: phase === 'copy' ? added : [],

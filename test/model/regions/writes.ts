@@ -44,7 +44,7 @@ export function writeHintsOnly(world: World, entry: Node, bit: number): void {
   const isAnywhere = world.bug === 'hint-outside-residency';
   const groups = groupsOf(world, map, 'local-one', region);
   if (!isAnywhere && groupBeyond(groups, region, world.regionOf) !== undefined) return;
-  const targets = map.owners.homes.map(world.node).filter((node) => isAnywhere || node.region === region);
+  const targets = map.owners.replicas.map(world.node).filter((node) => isAnywhere || node.region === region);
   if (targets.includes(entry)) return;
   world.trace?.(`${entry.id} keeps ${writesOf(bit)} only in hints`);
   const request = world.check.start('local-one', entry, 'durable');
@@ -101,13 +101,13 @@ class ReplicatedWrite {
 
   #sendDirectly(node: Node): void {
     replicate(this.#world, this.#self, node, this.#map, this.#record, () => this.#count([node.id]));
-    if (this.#intent.isSloppy && this.#map.owners.homes.includes(node.id)) this.#sendToFallback(node);
+    if (this.#intent.isSloppy && this.#map.owners.replicas.includes(node.id)) this.#sendToFallback(node);
   }
 
   #sendToFallback(target: Node): void {
     const [world, self, map] = [this.#world, this.#self, this.#map];
     const fallback = world.nodes.find(
-      ({ id, region }) => region === target.region && !map.owners.homes.includes(id),
+      ({ id, region }) => region === target.region && !map.owners.replicas.includes(id),
     );
     if (fallback === undefined) return;
     world.send(self, fallback, () => {

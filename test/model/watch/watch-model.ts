@@ -17,7 +17,7 @@ export interface WatchModelRun {
 
 export function runWatchModel(seed: number, bug?: WatchBug, trace?: Trace): WatchModelRun {
   const world = new World(seed, bug, trace);
-  const { random, homes: replicas } = world;
+  const { random, replicas } = world;
   const exchanges = new Exchanges(world);
   const watchers = [1, 2].map((at) => new Watcher(world, exchanges, `w${at}`, at === 1));
   const stopsPerMille = random.pick([0, 2, 10]);
@@ -46,7 +46,7 @@ export function runWatchModel(seed: number, bug?: WatchBug, trace?: Trace): Watc
 
 /** Delivers everything in flight and syncs all replicas. Every watcher must then be up to date. */
 function quiesce(world: World, exchanges: Exchanges, watchers: readonly Watcher[]): void {
-  const { homes: replicas, random } = world;
+  const { replicas, random } = world;
   world.isCalm = true;
   for (const replica of replicas) if (!replica.isUp) world.start(replica);
   world.deliverAll();

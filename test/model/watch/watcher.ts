@@ -28,7 +28,7 @@ interface Followed extends FollowedPlace {
 
 interface Round {
   plan: FollowedPlan;
-  readonly homes: readonly Followed[];
+  readonly replicas: readonly Followed[];
   others: readonly LogPlace[];
   ahead: readonly LogPlace[];
   /** True once the client has received the first message. */
@@ -63,7 +63,7 @@ export class Watcher {
     this.#exchanges = exchanges;
     this.name = name;
     this.#isCurrentWanted = isCurrentWanted;
-    const { layout, random, homes: replicas } = world;
+    const { layout, random, replicas } = world;
     const self = random.pick(replicas).id;
     this.#plans = new FollowedPlans({ self, layout }, allKeys);
   }
@@ -73,7 +73,7 @@ export class Watcher {
     if (this.#mustRead) this.#read();
     if (this.#round === undefined) this.#connect();
     else if (!isCalm && random.percent(2)) this.#breakOff();
-    else this.#follow(this.#round, random.pick(this.#round.homes));
+    else this.#follow(this.#round, random.pick(this.#round.replicas));
   }
 
   /** Checks that the client has received every acknowledged write. */
@@ -111,17 +111,17 @@ export class Watcher {
     const before = this.#point;
     const isWhole = before?.isSynced === true || !this.#isCurrentWanted;
     const canResume = (place: LogPlace): boolean =>
-      world.home(place.node).isUp && this.#logOf(place) !== undefined;
+      world.replica(place.node).isUp && this.#logOf(place) !== undefined;
     const moved = before && isWhole ? this.#plans.goOn(before, canResume) : undefined;
     if (before !== undefined && moved === undefined) this.#isGap = true;
-    const plan = moved?.plan ?? this.#plans.choose((node) => world.home(node).isUp);
+    const plan = moved?.plan ?? this.#plans.choose((node) => world.replica(node).isUp);
     if (plan === undefined) return;
     const point = moved?.point;
     if (point?.places.some(({ node }) => before?.places.every((place) => place.node !== node))) world.moves++;
     this.#point = point;
     const isSettled = point?.isSynced === true;
     const replicas = plan.list.map((node, at): Followed => {
-      const place = point?.places[at] ?? { node, ...world.mark(world.home(node)) };
+      const place = point?.places[at] ?? { node, ...world.mark(world.replica(node)) };
       return {
         readTo: place.position,
         ...place,
@@ -135,7 +135,7 @@ export class Watcher {
     const ahead = world.bug === 'nothing-ahead' ? [] : (point?.ahead ?? []);
     this.#round = {
       plan,
-      homes: replicas,
+      replicas,
       others: point?.others ?? [],
       ahead,
       isBegun: false,
@@ -148,14 +148,14 @@ export class Watcher {
   }
 
   #logOf({ node, log: name, position }: LogPlace): ChangeLog | undefined {
-    const { log, isUp } = this.#world.home(node);
+    const { log, isUp } = this.#world.replica(node);
     if (!isUp || log.name !== name) return undefined;
     if (this.#world.bug === 'reach-unchecked') return log;
     return log.reachesBackTo(position) ? log : undefined;
   }
 
   #follow(round: Round, followed: Followed): void {
-    const replica = this.#world.home(followed.node);
+    const replica = this.#world.replica(followed.node);
     const log = this.#logOf(followed);
     if (log === undefined) {
       if (round.isBegun) this.#point = this.#pointOf(round);
@@ -193,7 +193,7 @@ export class Watcher {
     const world = this.#world;
     followed.settlesAt ??= followed.position;
     if (!this.#isHeldElsewhere(replica, share, followed.settlesAt)) {
-      const others = [...share.others].map((node) => world.home(node)).filter(({ isUp }) => isUp);
+      const others = [...share.others].map((node) => world.replica(node)).filter(({ isUp }) => isUp);
       if (others.length > 0) this.#exchanges.begin(replica, world.random.pick(others), true);
       return;
     }
@@ -219,7 +219,7 @@ export class Watcher {
   #isHeldElsewhere({ compared }: Replica, { partitions }: FollowedShare, position: number): boolean {
     if (this.#world.bug === 'begins-unsettled') return true;
     return partitions.every((partition) => {
-      const replicas = this.#world.layout.placementFor(stableOwnerClass(0)).homes(partition);
+      const replicas = this.#world.layout.placementFor(stableOwnerClass(0)).replicas(partition);
       const holding = replicas.filter((node) => compared.holds(node, position)).length;
       return holding >= othersNeeded(replicas.length, quorumOf(replicas.length));
     });
@@ -254,7 +254,7 @@ export class Watcher {
   }
 
   #pointOf(round: Round): ResumePoint {
-    const { homes: replicas, plan } = round;
+    const { replicas, plan } = round;
     const { bug } = this.#world;
     const said = [...plan.sharing].map(([node, places]): [NodeId, readonly number[]] => [
       node,
@@ -284,7 +284,7 @@ export class Watcher {
       (this.#known[key] as number) |= state;
     }
     if (point.isSynced && !this.#mustRead)
-      this.#checkUntil(Math.min(...round.homes.map(({ knownUntil }) => knownUntil)));
+      this.#checkUntil(Math.min(...round.replicas.map(({ knownUntil }) => knownUntil)));
   }
 
   /** Checks `complete_until`. */

@@ -56,7 +56,7 @@ export const lacks = (state: number, wanted: number): boolean => (wanted & ~stat
 export class World {
   readonly bug: WatchBug | undefined;
   readonly random: SeededRandom;
-  readonly homes: readonly Replica[];
+  readonly replicas: readonly Replica[];
   readonly layout: WatchedLayout;
   readonly recordKeys: readonly Uint8Array[];
   /** Indexed by key. */
@@ -83,7 +83,7 @@ export class World {
     this.recordKeys = Array.from({ length: keyCount }, (_, key) =>
       recordKeyOf(bucket, new Uint8Array(keyBytes).fill(key)),
     );
-    this.homes = Array.from({ length: nodeCount }, (_, at) => ({
+    this.replicas = Array.from({ length: nodeCount }, (_, at) => ({
       id: nodeId(`n${at + 1}`),
       isUp: true,
       log: this.#newLog(),
@@ -96,7 +96,7 @@ export class World {
     }));
     const owners = Array.from({ length: partitionCount }, () => this.#someReplicas());
     const replicasOf = (partition: PartitionId): readonly NodeId[] => owners[partition] as readonly NodeId[];
-    this.#replicasOf = owners.map((ids) => ids.map((id) => this.home(id)));
+    this.#replicasOf = owners.map((ids) => ids.map((id) => this.replica(id)));
     const all = owners.map((_, at) => partitionId(at));
     this.layout = {
       version: 1,
@@ -105,7 +105,7 @@ export class World {
       ownerClassOf: () => stableOwnerClass(0),
       deletedBy: () => 0,
       placementFor: () => ({
-        homes: replicasOf,
+        replicas: replicasOf,
         ownedPartitions: (node) => all.filter((partition) => replicasOf(partition).includes(node)),
       }),
     };
@@ -120,8 +120,8 @@ export class World {
     this.violation ??= kind;
   }
 
-  home(id: NodeId): Replica {
-    return this.homes[Number(id.slice(1)) - 1] as Replica;
+  replica(id: NodeId): Replica {
+    return this.replicas[Number(id.slice(1)) - 1] as Replica;
   }
 
   replicasOfKey(key: number): readonly Replica[] {

@@ -19,7 +19,7 @@ export const brokenReconfiguration: readonly BrokenVersion[] = [
         file: map,
         was: "if (step === 'copy') return { ...settled, learners: added };",
         becomes:
-          "if (step === 'copy') return { homes: other, groups: [other], coordinatingReplicas: other, learners: nobody };",
+          "if (step === 'copy') return { replicas: other, groups: [other], coordinatingReplicas: other, learners: nobody };",
       },
     ],
   },
@@ -132,7 +132,7 @@ export const brokenReconfiguration: readonly BrokenVersion[] = [
     patches: [
       {
         file: 'src/repair/core/hint.ts',
-        was: "if (confirmed.length < quorumOf(homes.length)) return 'wait';",
+        was: "if (confirmed.length < quorumOf(replicas.length)) return 'wait';",
         becomes: '',
       },
     ],

@@ -41,7 +41,7 @@ test('new replicas fill through anti-entropy under a shared map, and inherit the
   const keys = Array.from({ length: 50 }, (_, i) => recordKeyOf('default', Buffer.from(`key ${i}`)));
   for (const key of keys) {
     const { partition } = first.records.place(key);
-    const replicas = first.layout.ownersOf(stableOwnerClass(3), partition).homes;
+    const replicas = first.layout.ownersOf(stableOwnerClass(3), partition).replicas;
     const made = nodes.find(({ layout }) => layout.self.id === replicas[0]) as NodeParts;
     const intent = {
       value: Value.encode(Value.fromPartial({ data: Buffer.from('value') })).finish(),

@@ -164,7 +164,7 @@ export const failedResult: SeedResult = {
         bucket: 'default',
         key: 'k<1>',
         conflictPolicy: 'siblings',
-        homes: ['n1', 'n2', 'n3'],
+        currentReplicas: ['n1', 'n2', 'n3'],
         attempts: [put, read],
         witnessed: [
           {

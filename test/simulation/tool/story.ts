@@ -192,7 +192,7 @@ function timeline({ plan, times, entries, key, violations, names }: Told): reado
   const head =
     key === undefined
       ? 'timeline of faults'
-      : `${key.bucket}/${key.key} on ${key.homes.join(', ')} (> marks the evidence)`;
+      : `${key.bucket}/${key.key} on ${key.currentReplicas.join(', ')} (> marks the evidence)`;
   const separator = broken === undefined ? [] : [`${time(broken.atMs)}  --- violation ---`];
   const rest = lines.length - before.length;
   if (rest > 0) separator.push(`             ... ${rest} more`);

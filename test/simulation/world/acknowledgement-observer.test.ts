@@ -28,7 +28,7 @@ class Disks {
         },
       ]),
     ),
-    placeOf: () => ({ homes: replicas, engineKey, recordKey }),
+    placeOf: () => ({ currentReplicas: replicas, engineKey, recordKey }),
     groupsOf: (_key, mapVersion) => (mapVersion === 7 ? [replicas, ['n2', 'n3', 'n4']] : undefined),
     memoryLosses: this.losses,
     mayBeCollected: () => false,
@@ -206,7 +206,7 @@ test('ignores a touch that found no value', () => {
   const outcome = done(undefined, seen(''), { acked: 3, synced: 3 });
   const observer = new AcknowledgementObserver({
     disks: new Map(),
-    placeOf: () => ({ homes: replicas, engineKey, recordKey }),
+    placeOf: () => ({ currentReplicas: replicas, engineKey, recordKey }),
     groupsOf: (_key, mapVersion) => (mapVersion === 7 ? [replicas, ['n2', 'n3', 'n4']] : undefined),
     memoryLosses: [],
     mayBeCollected: () => false,

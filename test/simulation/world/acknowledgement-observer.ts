@@ -44,7 +44,7 @@ export interface ObservedDisk {
 
 /** The location of a key's records. */
 export interface KeyPlace {
-  readonly homes: readonly string[];
+  readonly currentReplicas: readonly string[];
   /** See `KeyHistory.formerReplicas`. Records that they transferred are on a current replica. */
   readonly formerReplicas?: readonly string[] | undefined;
   readonly replicasLeast?: number | undefined;
@@ -254,16 +254,16 @@ export class AcknowledgementObserver {
 
   #lossesOf(
     { bucket, key }: Pick<DoneWrite, 'bucket' | 'key'>,
-    { homes: replicas, formerReplicas }: KeyPlace,
+    { currentReplicas: replicas, formerReplicas }: KeyPlace,
   ): readonly MemoryLoss[] {
     return lossesOfReplicas(
-      { bucket, key, homes: replicas, formerReplicas },
+      { bucket, key, currentReplicas: replicas, formerReplicas },
       { memoryLosses: this.#deps.memoryLosses },
     );
   }
 
   /** Counts the fallback nodes that lost their hints. */
-  #fallbacksLost({ homes: replicas }: KeyPlace, sinceMs: number): number {
+  #fallbacksLost({ currentReplicas: replicas }: KeyPlace, sinceMs: number): number {
     const lost = this.#deps.memoryLosses.filter(
       (loss) => !replicas.includes(loss.node) && loss.lost !== 'unsynced' && loss.atMs >= sinceMs,
     );
@@ -313,7 +313,7 @@ export class AcknowledgementObserver {
   }
 }
 
-function ownersOf({ homes: replicas, formerReplicas = [] }: KeyPlace): readonly string[] {
+function ownersOf({ currentReplicas: replicas, formerReplicas = [] }: KeyPlace): readonly string[] {
   return formerReplicas.length === 0 ? replicas : [...replicas, ...formerReplicas];
 }
 

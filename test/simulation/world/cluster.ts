@@ -236,7 +236,7 @@ export class Cluster {
       this.#graceMs === undefined
         ? new HintObserver({
             disks,
-            isReplica: (node, bucket, key) => this.#placeOf(bucket, key).homes.includes(node),
+            isReplica: (node, bucket, key) => this.#placeOf(bucket, key).currentReplicas.includes(node),
             engineKeyOf: (bucket, key) => this.#placeOf(bucket, key).engineKey,
             ...known,
           })
@@ -244,7 +244,7 @@ export class Cluster {
     this.collections = new CollectionObserver(
       {
         disks,
-        replicasOf: (bucket, key) => this.#placeOf(bucket, key).homes,
+        replicasOf: (bucket, key) => this.#placeOf(bucket, key).currentReplicas,
         ...known,
         clockErrorMsMax: () => this.#fastestClockErrorMs,
         wallMicrosMax: (sinceMs) => this.#wallMicrosMax(sinceMs),
@@ -349,7 +349,7 @@ export class Cluster {
     for (const node of this.maps.members) {
       for (const { key: engineKey } of this.#process(node).disk.entriesNow(keyPrefix.record)) {
         const recordKey = engineKey.subarray(3);
-        if (this.maps.ownersOf(recordKey).homes.includes(node)) continue;
+        if (this.maps.ownersOf(recordKey).replicas.includes(node)) continue;
         const name = splitRecordKey(recordKey);
         return `${node} holds ${name.bucket}/${textOfKey(name)}, but is not one of its replicas`;
       }
@@ -402,7 +402,7 @@ export class Cluster {
     return this.observer.linearizableKeys().every(({ engineKey, recordKey }) => {
       const recordOn = (id: string): string =>
         Buffer.from(this.#process(id).disk.entryNow(engineKey) ?? []).toString('latin1');
-      return new Set(this.maps.ownersOf(recordKey).homes.map(recordOn)).size === 1;
+      return new Set(this.maps.ownersOf(recordKey).replicas.map(recordOn)).size === 1;
     });
   }
 
@@ -495,7 +495,7 @@ export class Cluster {
     { select, view }: Inspection = allReplicas,
   ): Omit<KeyHistory, 'bucket' | 'key' | 'attempts'> {
     const {
-      homes: replicas,
+      currentReplicas: replicas,
       formerReplicas,
       replicasLeast,
       placements,
@@ -504,7 +504,7 @@ export class Cluster {
     const mortal = this.#mortalRecords(bucket, key);
     return {
       conflictPolicy: conflictPolicyOf(bucket),
-      homes: replicas,
+      currentReplicas: replicas,
       formerReplicas,
       replicasLeast,
       placements,
@@ -564,10 +564,10 @@ export class Cluster {
   #placeOf(bucket: string, key: string): KeyPlace {
     const recordKey = recordKeyOfText(bucket, key);
     const partition = partitionOf(tokenOf(hash64, recordKey), this.#partitions);
-    const { homes: replicas, former: formerReplicas, replicasLeast } = this.maps.ownersOf(recordKey);
+    const { replicas, former: formerReplicas, replicasLeast } = this.maps.ownersOf(recordKey);
     const engineKey = Buffer.concat([Uint8Array.of(1, partition >> 8, partition & 0xff), recordKey]);
     const placements = this.maps.placementsOf(recordKey);
-    return { homes: replicas, formerReplicas, replicasLeast, placements, engineKey, recordKey };
+    return { currentReplicas: replicas, formerReplicas, replicasLeast, placements, engineKey, recordKey };
   }
 
   #notify(text: string): void {

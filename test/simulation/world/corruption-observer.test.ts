@@ -24,7 +24,7 @@ function messagesOf(
   const rot = { node: 'n1', atMs: 100, lost: 'records', keys: new Set(['b/k']) } as const;
   const observer = new CorruptionObserver({
     disks: new Map([['n1', { onStored: (listener) => stored.push(listener), onReplaced: () => {} }]]),
-    placeOf: () => ({ homes: ['n1', 'n2', 'n3'], engineKey, recordKey }),
+    placeOf: () => ({ currentReplicas: ['n1', 'n2', 'n3'], engineKey, recordKey }),
     memoryLosses: rots ? [rot, ...losses] : losses,
     mayBeCollected: () => false,
     nowMs: () => nowMs,

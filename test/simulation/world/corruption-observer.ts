@@ -98,7 +98,7 @@ export class CorruptionObserver {
 
 /** Returns true if the write is on a majority of all replicas, or of the several replicas in the node's region. */
 function isRestored(place: KeyPlace, write: DoneWrite, node: string, nowMs: number): boolean {
-  if (place.placements === undefined) return write.outcome.acked >= quorumOf(place.homes.length);
+  if (place.placements === undefined) return write.outcome.acked >= quorumOf(place.currentReplicas.length);
   const stored = { attempt: write, copies: write.outcome };
   return (
     isOnMajority(place, [], stored, nowMs, (replicas) => Object.values(replicas).flat()) ||

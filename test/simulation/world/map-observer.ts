@@ -47,7 +47,7 @@ export interface MapObserverDependencies {
 /** The replicas of a key. */
 export interface Owners {
   /** The replicas in the newest map. */
-  readonly homes: readonly string[];
+  readonly replicas: readonly string[];
   /** Other replicas in earlier or planned placements. */
   readonly former: readonly string[];
   /** See `KeyHistory`. */
@@ -120,13 +120,13 @@ export class MapObserver {
   ownersOf(recordKey: Uint8Array): Owners {
     const replicasIn = (owned: Owned): readonly string[] => this.#replicasIn(owned, recordKey);
     const replicas = replicasIn(this.#present);
-    if (this.#arrangements.size === 1) return { homes: replicas, former: [] };
+    if (this.#arrangements.size === 1) return { replicas, former: [] };
     const sets = [...this.#arrangements.values()].map(replicasIn);
     const all = new Set<string>(sets.flat());
     const least = Math.min(...sets.map(({ length }) => length));
     const former = [...all].filter((node) => !replicas.includes(node));
     const isSame = sets.every(({ length }) => length === least);
-    return { homes: replicas, former, ...(!isSame && { replicasLeast: least }) };
+    return { replicas, former, ...(!isSame && { replicasLeast: least }) };
   }
 
   /** Returns the replicas that the key will have when the current change has finished. */
@@ -259,7 +259,7 @@ export class MapObserver {
     this.#placements.set(owned, ofBuckets);
     const placement = ofBuckets.get(bucket) ?? placementOf(owned, bucket, this.#deps.partitions);
     ofBuckets.set(bucket, placement);
-    return placement.homes(partition);
+    return placement.replicas(partition);
   }
 
   #violate(checker: string, message: string): void {

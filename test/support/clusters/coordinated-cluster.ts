@@ -82,7 +82,7 @@ export class CoordinatedCluster {
   /** The hints stored for replicas, in order. */
   readonly missed: { readonly node: NodeId; readonly record: Uint8Array; readonly sync: boolean }[] = [];
 
-  /** Each letter of `homes` names a replica. */
+  /** Each letter of `replicas` names a replica. */
   constructor(
     replicas: string,
     options: {

@@ -11,7 +11,7 @@ import type { WatchDependencies } from '../../../src/watch/watcher.ts';
 import type { FakeEnv } from './fake-env.ts';
 
 export interface ReplicasScript {
-  readonly homes: readonly (readonly string[])[];
+  readonly replicas: readonly (readonly string[])[];
   /** Returns `undefined` if the replica has nothing to report yet. Logs start and sync automatically. */
   readonly response: (node: string, query: FollowChanges) => Partial<FollowedChanges> | undefined;
   /** The replicas whose stores started empty. */
@@ -34,10 +34,10 @@ const reported: FollowedChanges = {
 /** The client watches through `n1`. */
 export function scriptedReplicas(
   env: FakeEnv,
-  { homes: replicas, response, syncing }: ReplicasScript,
+  { replicas, response, syncing }: ReplicasScript,
 ): WatchDependencies {
   const placement = {
-    homes: (partition: number): readonly NodeId[] => (replicas[partition] ?? []).map(nodeId),
+    replicas: (partition: number): readonly NodeId[] => (replicas[partition] ?? []).map(nodeId),
     ownedPartitions: (node: NodeId) =>
       replicas.flatMap((owners, partition) => (owners.includes(node) ? [partitionId(partition)] : [])),
   };

@@ -39,7 +39,7 @@ export function hintLayout(state: HintLayoutState = {}): ClusterLayout & { adopt
     bucketOf: (key: Uint8Array) => (bucketNameOf(key) === state.bucket?.name ? state.bucket : undefined),
     ownersOfKey: (key: Uint8Array) => {
       const owners = state.ownersOf?.(key);
-      return owners && { homes: [], groups: [], learners: [], ...owners };
+      return owners && { replicas: [], groups: [], learners: [], ...owners };
     },
     onChange: (listener: () => void) => listeners.push(listener),
     adopt: () => {

@@ -60,7 +60,7 @@ export function startReplay(
   options: Partial<HintReplayOptions> & {
     readonly env?: FakeEnv;
     readonly wallMicros?: () => number;
-    readonly homes?: readonly NodeId[] | undefined;
+    readonly replicas?: readonly NodeId[] | undefined;
     readonly mapVersion?: () => number;
     readonly markOf?: () => number;
     readonly take?: () => Promise<void>;
@@ -72,7 +72,7 @@ export function startReplay(
   const { env = new FakeEnv(), wallMicros, markOf = () => 42, take, ...bounds } = options;
   const { timers, random, rarePath } = env;
   const clock = wallMicros === undefined ? env.clock : { ...env.clock, wallMicros };
-  const replicas = 'homes' in options ? options.homes : [a, b];
+  const replicas = 'replicas' in options ? options.replicas : [a, b];
   const granted: number[] = [];
   const rejected: string[] = [];
   const mapVersions: number[] = [];
@@ -81,7 +81,7 @@ export function startReplay(
     ...options,
     bucket,
     members: Object.keys(targets),
-    ownersOf: () => replicas && { homes: replicas },
+    ownersOf: () => replicas && { replicas },
   });
   let running = 0;
   const replay = new HintReplay(

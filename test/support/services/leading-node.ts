@@ -75,7 +75,7 @@ export function leadingNode(options: LeadingNodeOptions): LeadingNode {
     storeOf: (node) => (isUp(node) ? replicas.indexOf(node) + 1 : undefined),
     recoveryAdvice: () => undefined,
   };
-  const placed = { homes: replicas, groups: [replicas], coordinatingReplicas: replicas, learners: [] };
+  const placed = { replicas, groups: [replicas], coordinatingReplicas: replicas, learners: [] };
   const voters = replicas.map((node, index) => ({ node, store: index + 1 }));
   const layout = options.layout ?? { version: 1, serving: 1, reached: () => Promise.resolve() };
   const named = options.hasVoters === false ? {} : { voters };
