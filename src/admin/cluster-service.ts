@@ -86,7 +86,7 @@ export function clusterService({ administration, sizeLimits, layout }: ClusterDe
         const changed = newSettings(layout.map, present, settings, sizeLimits);
         const { map } = await accepted(administration.updateBucket(present.name, changed));
         const isCopied = changedCopies(map).some((bucket) => bucket.name === present.name);
-        return { mapNumber: map.number, isCopied: isCopied && map.change?.step !== 'tidy' };
+        return { mapNumber: map.number, isCopied: isCopied && map.change?.step !== 'cleanup' };
       },
       async deleteBucket({ name }) {
         // Unlike elsewhere, an empty name does not mean "default" here.
@@ -210,8 +210,8 @@ function nodeMessage(
 
 const steps: Readonly<Record<ChangeStep, WireStep>> = {
   copy: WireStep.CHANGE_STEP_COPY,
-  both: WireStep.CHANGE_STEP_BOTH,
-  tidy: WireStep.CHANGE_STEP_TIDY,
+  joint: WireStep.CHANGE_STEP_BOTH,
+  cleanup: WireStep.CHANGE_STEP_TIDY,
 };
 
 const changeStates: Readonly<Record<ObservedChange['state'], ClusterChange_State>> = {
@@ -223,7 +223,9 @@ const changeStates: Readonly<Record<ObservedChange['state'], ClusterChange_State
 /** Returns the buckets whose copies are changing. */
 function changedCopies({ present, change }: ClusterMap): readonly BucketCopies[] {
   if (change === undefined) return [];
-  return change.step === 'tidy' ? bucketCopies(change.other, present) : bucketCopies(present, change.other);
+  return change.step === 'cleanup'
+    ? bucketCopies(change.other, present)
+    : bucketCopies(present, change.other);
 }
 
 function changeMessage(map: ClusterMap, change: ObservedChange | undefined): ClusterChange | undefined {

@@ -24,7 +24,7 @@ function withFourth(layout: ClusterLayout, step: ChangeStep | undefined): Cluste
   const { present } = layout.map;
   const fourth = { ...(present.members[0] as MapMember), id: n4, zone: 'n4' };
   const joined = { ...present, members: [...present.members, fourth] };
-  const isDecided = step === 'tidy' || step === undefined;
+  const isDecided = step === 'cleanup' || step === undefined;
   return {
     ...layout.map,
     number: layout.version + 1,
@@ -105,7 +105,7 @@ test('a bucket whose replication factor is changing uses both placements, and ot
     ],
   });
   const next = withCopies(1);
-  layout.adopt({ ...layout.map, number: 2, present: withCopies(3), change: { step: 'both', other: next } });
+  layout.adopt({ ...layout.map, number: 2, present: withCopies(3), change: { step: 'joint', other: next } });
   const { groups, coordinatingReplicas } = layout.ownersOfKey(
     recordKeyOf('default', Buffer.from('k')),
   ) as PartitionOwners;
@@ -119,7 +119,7 @@ test('a bucket whose replication factor is changing uses both placements, and ot
 
 test('the default replication factor may exceed the number of members before a change', () => {
   const layout = new ClusterLayout(config, hash64);
-  const joined = withFourth(layout, 'tidy');
+  const joined = withFourth(layout, 'cleanup');
   layout.adopt({ ...joined, replication: 4 });
   expect(layout.placementFor(stableOwnerClass(layout.replication)).ownedFraction(n4)).toBe(1);
 });

@@ -73,7 +73,7 @@ test('an inspection is not retried after a hung replica has used up its time', a
 
 test('in the joint phase a write must meet its level in both the old and the new replicas', async () => {
   const cluster = new CoordinatedCluster('abc', { fallbacks: 'de' });
-  cluster.adopt('abc', 'both', 'ade');
+  cluster.adopt('abc', 'joint', 'ade');
   for (const name of 'de') cluster.of(name).merging = 'silent';
   expect(await cluster.end(cluster.write('quorum'))).toMatchObject({
     kind: 'quorum-timeout',

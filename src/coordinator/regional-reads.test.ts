@@ -110,7 +110,7 @@ test('a region without copies reads a majority of all replicas', async () => {
 
 test('a region that is gaining copies repairs its future replicas before it responds', async () => {
   const cluster = regional('xyzabc');
-  cluster.adopt('xyz', 'both', 'abcxyz');
+  cluster.adopt('xyz', 'joint', 'abcxyz');
   store(cluster, 'xyz');
   expect(await read(cluster, 'local-quorum')).toMatchObject({ record });
   expect(holders(cluster)).toBe('xyzab');

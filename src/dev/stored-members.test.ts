@@ -28,7 +28,7 @@ test('a cluster that never changed starts its founders, but not a node that only
 
 test('the newest map decides, even if only the removed node has it', () => {
   const maps = {
-    n1: mapOf(4, 'n1 n2 n10', change('tidy', 'n1 n2 n3')),
+    n1: mapOf(4, 'n1 n2 n10', change('cleanup', 'n1 n2 n3')),
     n3: mapOf(5, 'n1 n2 n10'),
     n10: undefined,
   };

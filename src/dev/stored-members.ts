@@ -71,7 +71,7 @@ export function planStart(
     .sort((a, b) => b.number - a.number);
   if (map === undefined) return { start: founders, lost: [], external: [] };
   const { present, change } = map;
-  const target = change === undefined || change.step === 'tidy' ? present : change.other;
+  const target = change === undefined || change.step === 'cleanup' ? present : change.other;
   const groupOf = (id: NodeId): keyof StartPlan => {
     if (!isDevNode(id)) return 'external';
     const stored = directories.get(id);

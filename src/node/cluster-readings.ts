@@ -11,7 +11,7 @@ export function readCluster(metrics: ClusterMetrics, parts: NodeParts): void {
   readChange(metrics, parts);
 }
 
-const stepNumber = { copy: 1, both: 2, tidy: 3 } as const;
+const stepNumber = { copy: 1, joint: 2, cleanup: 3 } as const;
 
 function readChange(metrics: ClusterMetrics, { layout, changePart }: NodeParts): void {
   metrics.mapVersion.readWith(() => layout.version);

@@ -28,7 +28,7 @@ test('a waiting node joins in four maps, and every store then locks out earlier 
   await cluster.pass(10_000);
   for (const { layout, steps, identity } of cluster.members.values()) {
     expect(layout.map.present.members.map(({ id }) => id)).toEqual(['n1', 'n2', 'n3', 'n4']);
-    expect(steps).toEqual(['copy', 'both', 'tidy', 'settled']);
+    expect(steps).toEqual(['copy', 'joint', 'cleanup', 'settled']);
     expect(layout.map.deciders).toHaveLength(3);
     expect([identity.format, JSON.parse(identity.clusterMap ?? '').number]).toEqual([2, 5]);
   }
@@ -118,15 +118,15 @@ test('status shows what a change is waiting for, and an unreachable member rever
   while (cluster.member('n3').steps.length < 2) await cluster.pass(250);
   cluster.member('n3').isDone = false;
   await cluster.pass(2_000);
-  expect(cluster.member('n1').steps).toEqual(['copy', 'both']);
+  expect(cluster.member('n1').steps).toEqual(['copy', 'joint']);
   cluster.member('n3').isUp = false;
   await cluster.pass(8_000);
-  expect(cluster.member('n1').steps).toEqual(['copy', 'both']);
+  expect(cluster.member('n1').steps).toEqual(['copy', 'joint']);
   await cluster.pass(5_000);
-  expect(cluster.member('n1').steps).toEqual(['copy', 'both', 'copy']);
+  expect(cluster.member('n1').steps).toEqual(['copy', 'joint', 'copy']);
   Object.assign(cluster.member('n3'), { isUp: true, isDone: true });
   await cluster.pass(10_000);
-  expect(cluster.member('n3').steps.slice(-3)).toEqual(['both', 'tidy', 'settled']);
+  expect(cluster.member('n3').steps.slice(-3)).toEqual(['joint', 'cleanup', 'settled']);
 });
 
 test('an abort keeps the original members', async () => {
@@ -188,7 +188,7 @@ test('a departing node receives the map that removes it, even if it was the only
   await change(cluster, { replace: [[n1, n4]] }, 'n2');
   await cluster.pass(30_000);
   for (const { steps, layout } of cluster.members.values()) {
-    expect(steps).toEqual(['copy', 'both', 'tidy', 'settled']);
+    expect(steps).toEqual(['copy', 'joint', 'cleanup', 'settled']);
     expect(layout.map.present.members.map(({ id }) => id)).toEqual(['n2', 'n4']);
   }
 });
@@ -203,7 +203,7 @@ test('a change finishes if its voter crashes after sending the last map only to 
     cluster.member('n1').isUp = false;
   });
   await cluster.pass(30_000);
-  expect(leaving.steps).toEqual(['copy', 'both', 'tidy', 'settled']);
+  expect(leaving.steps).toEqual(['copy', 'joint', 'cleanup', 'settled']);
   for (const id of ['n2', 'n3']) expect(cluster.member(id).steps).toEqual(leaving.steps);
 });
 
@@ -293,7 +293,7 @@ test('replaces the only node even if the new one appears to be down when it take
   await change(cluster, { replace: [[n1, n2]] });
   const { layout, steps } = cluster.member('n2');
   layout.onChange((map) => {
-    if (map.change?.step === 'both') cluster.member('n2').isUp = false;
+    if (map.change?.step === 'joint') cluster.member('n2').isUp = false;
   });
   await cluster.pass(3_000);
   cluster.member('n2').isUp = true;

@@ -1,7 +1,7 @@
 /** Wires together the components that adopt cluster maps, vote on them and drive membership changes. */
 
 import type { ClusterLayout } from '../config/cluster-layout.ts';
-import type { ClusterMap } from '../core/cluster-map/cluster-map.ts';
+import { type ClusterMap, storedSteps } from '../core/cluster-map/cluster-map.ts';
 import type { NodeId } from '../core/identity.ts';
 import { yieldToEventLoop } from '../env/async.ts';
 import type { BackgroundService } from '../env/background-service.ts';
@@ -81,15 +81,15 @@ export class Reconfiguration implements BackgroundService {
 
 const stepTexts = {
   copy: 'copy phase; the new replicas are copying their partitions, and quorums use only the old replicas',
-  both: 'joint phase; quorums need both the old and the new replicas',
-  tidy: 'cleanup phase; the former replicas are transferring their remaining data',
+  joint: 'joint phase; quorums need both the old and the new replicas',
+  cleanup: 'cleanup phase; the former replicas are transferring their remaining data',
 } as const;
 
 function logMap(log: Logger, { number, change, present }: ClusterMap, before: ClusterMap): void {
   const members = present.members.map(({ id }) => id);
   const text = change === undefined ? 'no change is in progress' : stepTexts[change.step];
   log.info(
-    { map: number, before: before.number, step: change?.step, members },
+    { map: number, before: before.number, step: change && storedSteps[change.step], members },
     `cluster map ${number}: ${text}`,
   );
 }

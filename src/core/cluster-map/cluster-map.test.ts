@@ -44,7 +44,7 @@ test('new replicas receive writes in the copy phase and count toward quorums in 
     coordinatingReplicas: present,
     learners: nodes('n4'),
   });
-  expect(partitionOwners(present, 'both', next)).toEqual({
+  expect(partitionOwners(present, 'joint', next)).toEqual({
     replicas: nodes('n1 n2 n3 n4'),
     groups: [present, next],
     coordinatingReplicas: present,
@@ -54,13 +54,13 @@ test('new replicas receive writes in the copy phase and count toward quorums in 
 
 test('a partition that keeps its replicas is unaffected, regardless of their order', () => {
   const present = nodes('n1 n2');
-  for (const step of ['copy', 'both', 'tidy', undefined] as const) {
+  for (const step of ['copy', 'joint', 'cleanup', undefined] as const) {
     expect(partitionOwners(present, step, nodes('n2 n1')).groups).toEqual([present]);
   }
 });
 
 test('lowering the replication factor also requires a quorum of the remaining replicas', () => {
-  expect(partitionOwners(nodes('n1 n2 n3'), 'both', nodes('n1')).groups).toEqual([
+  expect(partitionOwners(nodes('n1 n2 n3'), 'joint', nodes('n1')).groups).toEqual([
     nodes('n1 n2 n3'),
     nodes('n1'),
   ]);
@@ -70,4 +70,23 @@ test('round-trips a map and rejects invalid text', () => {
   expect(decodeMap(encodeMap(map))).toEqual(map);
   for (const text of ['', 'null', '{}', '{"number":2}', encodeMap({ ...map, number: 0 })])
     expect(decodeMap(text)).toBeUndefined();
+});
+
+test.each([
+  ['copy', 'copy'],
+  ['joint', 'both'],
+  ['cleanup', 'tidy'],
+] as const)('the %s phase is encoded as in earlier releases', (step, stored) => {
+  const other = map.present;
+  const released = JSON.stringify({ ...map, change: { step: stored, other, without: [] } });
+  const changing = { ...map, change: { step, other, without: [] } };
+  expect(encodeMap(changing)).toBe(released);
+  expect(decodeMap(released)).toEqual(changing);
+  expect(encodeMap(decodeMap(released) as ClusterMap)).toBe(released);
+});
+
+test('a map with an unknown phase is invalid', () => {
+  expect(
+    decodeMap(JSON.stringify({ ...map, change: { step: 'other', other: map.present } })),
+  ).toBeUndefined();
 });

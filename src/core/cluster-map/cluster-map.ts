@@ -4,8 +4,8 @@
  *
  * A membership change has three phases:
  * - `copy`: the new replicas copy the data, and only the old replicas count toward quorums.
- * - `both` (joint): every request must meet its consistency level among both the old and the new replicas.
- * - `tidy` (cleanup): only the new replicas count. The former replicas transfer their remaining data and drop it.
+ * - `joint`: every request must meet its consistency level among both the old and the new replicas.
+ * - `cleanup`: only the new replicas count. The former replicas transfer their remaining data and drop it.
  */
 
 import type { NodeId, PartitionId } from '../identity.ts';
@@ -27,7 +27,10 @@ export interface Arrangement {
   readonly buckets: readonly Bucket[];
 }
 
-export type ChangeStep = 'copy' | 'both' | 'tidy';
+export type ChangeStep = 'copy' | 'joint' | 'cleanup';
+
+/** The released name of each phase, which encoded maps and the log use. */
+export const storedSteps = { copy: 'copy', joint: 'both', cleanup: 'tidy' } as const;
 
 export interface LayoutChange {
   readonly step: ChangeStep;
@@ -114,7 +117,7 @@ export function hasRegions({ present }: Pick<ClusterMap, 'present'>): boolean {
 
 /** Returns the arrangement that the cluster is moving to, or the present one if no change is in progress. */
 export function targetOf({ present, change }: Pick<ClusterMap, 'present' | 'change'>): Arrangement {
-  return change === undefined || change.step === 'tidy' ? present : change.other;
+  return change === undefined || change.step === 'cleanup' ? present : change.other;
 }
 
 /** Returns all members, including joining and leaving ones, sorted by ID. */
@@ -154,7 +157,7 @@ export function partitionOwners(
   other: readonly NodeId[] | undefined,
 ): PartitionOwners {
   const settled = { replicas: present, groups: [present], coordinatingReplicas: present, learners: nobody };
-  if (step === undefined || step === 'tidy' || other === undefined) return settled;
+  if (step === undefined || step === 'cleanup' || other === undefined) return settled;
   const added = other.filter((node) => !present.includes(node));
   if (added.length === 0 && other.length === present.length) return settled;
   if (step === 'copy') return { ...settled, learners: added };
@@ -168,7 +171,10 @@ export function partitionOwners(
 
 /** Serializes a map for the disk and the network. The property names are part of the format and must not change. */
 export function encodeMap(map: ClusterMap): string {
-  return JSON.stringify(map);
+  const { change } = map;
+  if (change === undefined) return JSON.stringify(map);
+  // Nodes compare and hash the text, so the properties must keep their order.
+  return JSON.stringify({ ...map, change: { ...change, step: storedSteps[change.step] } });
 }
 
 /** Returns `undefined` if the text is not a valid map. */
@@ -188,7 +194,14 @@ export function decodeMap(text: string): ClusterMap | undefined {
     Array.isArray(map.lost) &&
     (map.deleted === undefined || Array.isArray(map.deleted)) &&
     (map.access === undefined || isPolicy(map.access));
-  return isWhole ? map : undefined;
+  if (!isWhole) return undefined;
+  if (map.change === undefined) return map;
+  const step = stepOfStored(map.change.step);
+  return step && { ...map, change: { ...map.change, step } };
+}
+
+function stepOfStored(name: string): ChangeStep | undefined {
+  return (Object.keys(storedSteps) as ChangeStep[]).find((step) => storedSteps[step] === name);
 }
 
 function isPolicy({ mode, roles, identities, tokens }: AccessPolicy): boolean {

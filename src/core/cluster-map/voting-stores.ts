@@ -59,7 +59,7 @@ export function votersOf(
   if (before === undefined && !hasLinearizableBuckets(draft)) return undefined;
   const members = membersOf(draft);
   const owners = new Set(
-    [present, ...(change?.step === 'both' ? [change.other] : [])].flatMap((arrangement) =>
+    [present, ...(change?.step === 'joint' ? [change.other] : [])].flatMap((arrangement) =>
       arrangement.members.map(({ id }) => id),
     ),
   );

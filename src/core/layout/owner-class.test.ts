@@ -10,10 +10,10 @@ test('each pair of replication factors has a distinct one-byte class, and the cl
     for (let other = 1; other <= copiesMax; other++) {
       const pair = { present, other };
       expect(copiesOf(ownerClass(pair, 'copy'), 'copy')).toEqual(pair);
-      expect(copiesOf(ownerClass(pair, 'tidy'), 'tidy')).toEqual(pair);
+      expect(copiesOf(ownerClass(pair, 'cleanup'), 'cleanup')).toEqual(pair);
       classes.add(ownerClass(pair, 'copy'));
       // The arrangements swap in the cleanup phase, but the class stays the same.
-      expect(ownerClass({ present: other, other: present }, 'tidy')).toBe(ownerClass(pair, 'both'));
+      expect(ownerClass({ present: other, other: present }, 'cleanup')).toBe(ownerClass(pair, 'joint'));
     }
     expect(ownerClass({ present, other: present }, undefined)).toBe(present);
   }

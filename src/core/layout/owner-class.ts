@@ -48,14 +48,14 @@ export interface ClassCopies {
 export function ownerClass({ present, other }: ClassCopies, step: ChangeStep | undefined): OwnerClass {
   assert(Math.max(present, other) <= copiesMax, `a key has at most ${copiesMax} copies`);
   if (present === other) return stableOwnerClass(present);
-  const [before, after] = step === 'tidy' ? [other, present] : [present, other];
+  const [before, after] = step === 'cleanup' ? [other, present] : [present, other];
   return (before + (copiesMax + 1) * after) as OwnerClass;
 }
 
 export function copiesOf(ownerClass: OwnerClass, step: ChangeStep | undefined): ClassCopies {
   const before = ownerClass % (copiesMax + 1);
   const after = Math.floor(ownerClass / (copiesMax + 1)) || before;
-  return step === 'tidy' ? { present: after, other: before } : { present: before, other: after };
+  return step === 'cleanup' ? { present: after, other: before } : { present: before, other: after };
 }
 
 export function ownerClasses({

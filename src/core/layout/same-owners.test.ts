@@ -45,7 +45,7 @@ test('replicas differ if members, weights, zones or N differ, or during a change
     withMembers(memberOf('a'), memberOf('b', { weight: 2 })),
     withMembers(memberOf('a'), memberOf('b', { zone: 'a' })),
     withBuckets(bucketOf('x', 3), bucketOf('y', 1)),
-    { ...map, change: { step: 'tidy', other: map.present } } as const,
+    { ...map, change: { step: 'cleanup', other: map.present } } as const,
   ];
   for (const other of others) {
     expect([hasSameOwners(map, other), hasSameOwners(other, map)]).toEqual([false, false]);

@@ -63,12 +63,12 @@ test('a change waits for the hints of keys that move, and a leaving node waits f
   await keep(store, moves, record, { counted: true, target });
   adopt(all, { step: 'copy', other: without('n4') });
   expect(await waitsFor()).toBe(target);
-  adopt(all, { step: 'both', other: without('n4') });
+  adopt(all, { step: 'joint', other: without('n4') });
   expect(await waitsFor()).toBe(target);
-  adopt(without('n4'), { step: 'tidy', other: all });
+  adopt(without('n4'), { step: 'cleanup', other: all });
   expect(await waitsFor()).toBeUndefined();
   // This node itself leaves.
-  adopt(without('n1'), { step: 'tidy', other: all });
+  adopt(without('n1'), { step: 'cleanup', other: all });
   expect(await waitsFor()).toBe(target);
 });
 
@@ -110,7 +110,7 @@ test('hints for a lost member go to the other replicas', async () => {
   await poll();
   expect(given.filter((call) => call.endsWith(lost))).toEqual([]);
   given.length = 0;
-  const change = { step: 'tidy', other: present, without: [lost] } as const;
+  const change = { step: 'cleanup', other: present, without: [lost] } as const;
   layout.adopt({ ...layout.map, number: 2, change });
   await poll();
   // It stays a replica until the next change replaces it.

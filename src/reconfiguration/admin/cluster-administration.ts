@@ -158,7 +158,7 @@ export class ClusterAdministration implements Administration {
     const { map } = this.#deps.layout;
     const { change } = map;
     if (change === undefined) return rejected('state', 'no change is in progress');
-    if (change.step === 'tidy' && lost.length === 0) {
+    if (change.step === 'cleanup' && lost.length === 0) {
       const reason =
         'the change is already in its cleanup phase or is being aborted; wait for it to finish, then plan any remaining changes';
       return rejected('state', reason);
@@ -183,7 +183,7 @@ export class ClusterAdministration implements Administration {
     const responses = await this.#reports.ask(map);
     const present = new Set(map.present.members.map(({ id }) => id));
     const other = new Set((map.change?.other ?? map.present).members.map(({ id }) => id));
-    const isFormer = map.change?.step === 'tidy';
+    const isFormer = map.change?.step === 'cleanup';
     const roleOf = (id: NodeId): MemberStatus['role'] => {
       if (present.has(id) && other.has(id)) return 'member';
       return present.has(id) === isFormer ? 'coming' : 'leaving';

@@ -26,7 +26,7 @@ export class ChangeObserver {
 
   #follow(map: ClusterMap, { present, change }: ClusterMap): void {
     if (map.change !== undefined) {
-      const before = change?.step === 'tidy' ? change.other : present;
+      const before = change?.step === 'cleanup' ? change.other : present;
       this.#running ??= { begunMs: this.#clock.monotonicMs(), before };
     } else if (this.#running !== undefined) {
       const wasAborted = hasSameOwners({ present: this.#running.before, change: undefined }, map);

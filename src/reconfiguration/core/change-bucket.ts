@@ -193,7 +193,7 @@ function withBuckets(
   changed: (buckets: readonly Bucket[]) => readonly Bucket[],
 ): BucketChange {
   const { present, change } = map;
-  if (change?.step === 'both') {
+  if (change?.step === 'joint') {
     return rejected('state', 'a membership change is in its joint phase; try again in a few seconds');
   }
   const withNew = (arrangement: Arrangement): Arrangement => ({

@@ -43,8 +43,8 @@ test('the epoch floor rises once per change, and only if there is something to c
 test.each([
   ['copy', stableOwnerClass(3), 'd'],
   ['copy', ownerClass({ present: 3, other: 2 }, 'copy'), 'abd'],
-  ['both', stableOwnerClass(3), 'abd'],
-  ['tidy', ownerClass({ present: 3, other: 2 }, 'tidy'), 'd'],
+  ['joint', stableOwnerClass(3), 'abd'],
+  ['cleanup', ownerClass({ present: 3, other: 2 }, 'cleanup'), 'd'],
 ] as const)('in phase %s with class %d, nodes %s run anti-entropy', (step, ofClass, expected) => {
   expect(nodes('abcd').filter((node) => mustCompare(node, step, ofClass, moving(5)))).toEqual(
     nodes(expected),
@@ -56,7 +56,7 @@ test('a member that skips a map drops unowned records first, except in the clean
     number,
     change: step && { step, other: { members: [], buckets: [] } },
   });
-  const maps = [mapOf(5), mapOf(6), mapOf(6, 'copy'), mapOf(6, 'tidy')];
+  const maps = [mapOf(5), mapOf(6), mapOf(6, 'copy'), mapOf(6, 'cleanup')];
   expect(maps.map((map) => mustDropBeforeAdopting(map, 4))).toEqual([false, true, true, false]);
 });
 

@@ -56,7 +56,7 @@ export function mustCompare(
   // with regions, a class's number doesn't show whether the class was just split, so every class is treated
   // as having new trees.
   const hasNewTrees = step === 'copy' && (hasRegions || ownerClass > copiesMax);
-  return step === 'both' || hasNewTrees ? changed.other.includes(self) : isOnlyInOther(self, changed);
+  return step === 'joint' || hasNewTrees ? changed.other.includes(self) : isOnlyInOther(self, changed);
 }
 
 /**
@@ -69,7 +69,7 @@ export function mustDropBeforeAdopting(
   next: Pick<ClusterMap, 'number' | 'change'>,
   current: number,
 ): boolean {
-  return next.number !== current + 1 && next.change?.step !== 'tidy';
+  return next.number !== current + 1 && next.change?.step !== 'cleanup';
 }
 
 /**

@@ -112,8 +112,11 @@ test('a plan builds on a change in the copy phase, and is rejected in later phas
     ]),
   );
   const step = nextStepOf(copying, { reports, awayMs: () => 0 });
-  const both = step.kind === 'due' ? { ...step.map, deciders: [] } : copying;
-  expect(planChange(both, { add: [member('n5')] }, hash)).toMatchObject({ kind: 'rejected', cause: 'state' });
+  const joint = step.kind === 'due' ? { ...step.map, deciders: [] } : copying;
+  expect(planChange(joint, { add: [member('n5')] }, hash)).toMatchObject({
+    kind: 'rejected',
+    cause: 'state',
+  });
 });
 
 test('a departing member can be declared lost after the change has started', () => {

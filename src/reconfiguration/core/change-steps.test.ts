@@ -57,16 +57,16 @@ function after(map: ClusterMap, changes = {}, awayMs = 0): ClusterMap | readonly
   return step.kind === 'due' ? decided(step.map) : step.for;
 }
 
-const both = after(copy) as ClusterMap;
-const cleanUp = after(both) as ClusterMap;
+const joint = after(copy) as ClusterMap;
+const cleanUp = after(joint) as ClusterMap;
 
 test('a change goes through the copy, joint and cleanup phases, and bans the store of a departed node', () => {
-  expect([copy, both, cleanUp].map(({ number, change }) => [number, change?.step])).toEqual([
+  expect([copy, joint, cleanUp].map(({ number, change }) => [number, change?.step])).toEqual([
     [2, 'copy'],
-    [3, 'both'],
-    [4, 'tidy'],
+    [3, 'joint'],
+    [4, 'cleanup'],
   ]);
-  expect(both.present).toEqual(settled.present);
+  expect(joint.present).toEqual(settled.present);
   expect([cleanUp.present, cleanUp.change?.other]).toEqual([arrangement('n2 n3'), settled.present]);
   expect(after(cleanUp)).toMatchObject({ number: 5, present: cleanUp.present, change: undefined, lost: [1] });
 });
@@ -81,26 +81,26 @@ test('the final map records the settled epochs of the remaining stores and keeps
   expect(done.settled).toEqual(noted);
   const again = decided(beginChange(done, arrangement('n2 n3 n4'), none));
   expect(again.settled).toEqual(noted);
-  expect([after(copy, said), after(both, said)]).toMatchObject([{ number: 3 }, { number: 4 }]);
-  expect((after(both, said) as ClusterMap).settled).toBeUndefined();
+  expect([after(copy, said), after(joint, said)]).toMatchObject([{ number: 3 }, { number: 4 }]);
+  expect((after(joint, said) as ClusterMap).settled).toBeUndefined();
 });
 
 test('each phase waits for every member that has work in it', () => {
   const busy = { done: false, waitsFor: 'copies partition 7' };
   expect(after(copy, { n3: busy })).toEqual(['n3: copies partition 7']);
   // A departing replica has no work in the copy phase.
-  expect(after(copy, { n1: busy })).toEqual(both);
+  expect(after(copy, { n1: busy })).toEqual(joint);
   expect(after(copy, { n1: undefined, n2: { number: 1 } })).toEqual([
     'n1 cannot be reached',
     'n2 has not adopted map 2 yet',
   ]);
-  expect(after(both, { n1: busy })).toEqual(['n1: copies partition 7']);
+  expect(after(joint, { n1: busy })).toEqual(['n1: copies partition 7']);
   expect(after(cleanUp, { n1: busy })).toEqual(['n1: copies partition 7']);
 });
 
 test('the joint phase falls back to the copy phase if a member cannot be reached for ten seconds', () => {
-  expect(after(both, { n1: undefined }, 9_999)).toEqual(['n1 cannot be reached']);
-  expect(after(both, { n1: undefined }, 10_000)).toMatchObject({ number: 4, change: { step: 'copy' } });
+  expect(after(joint, { n1: undefined }, 9_999)).toEqual(['n1 cannot be reached']);
+  expect(after(joint, { n1: undefined }, 10_000)).toMatchObject({ number: 4, change: { step: 'copy' } });
   expect(after(cleanUp, { n1: undefined }, 99_999)).toEqual(['n1 cannot be reached']);
 });
 
@@ -112,11 +112,11 @@ test('no phase waits for a lost member', () => {
 });
 
 test('an abort keeps the current replicas and makes the new ones drop their copies', () => {
-  for (const map of [copy, both]) {
+  for (const map of [copy, joint]) {
     const back = decided(abortChange(map, none));
     expect(back).toMatchObject({
       present: settled.present,
-      change: { step: 'tidy', other: arrangement('n2 n3') },
+      change: { step: 'cleanup', other: arrangement('n2 n3') },
     });
     expect(after(back)).toMatchObject({ present: settled.present, change: undefined, lost: [3] });
   }
@@ -132,7 +132,7 @@ test('adds a bucket to both arrangements, except in the joint phase', () => {
       change: { other: { buckets: [bucket, sessions] } },
     },
   });
-  expect(addBucket(both, sessions)).toMatchObject({ cause: 'state' });
+  expect(addBucket(joint, sessions)).toMatchObject({ cause: 'state' });
   expect(addBucket(settled, bucket)).toMatchObject({ reason: 'bucket default already exists' });
   expect(addBucket(settled, { ...sessions, replication: 3 })).toMatchObject({
     reason: 'a replication factor of 3 requires at least 3 members, but the cluster has 2; add members first',

@@ -1,6 +1,6 @@
 /**
  * The sequence of maps in a membership change:
- *   no change -> `copy` -> `both` (joint) -> `tidy` (cleanup) -> no change
+ *   no change -> `copy` -> `joint` -> `cleanup` -> no change
  *
  * The joint phase needs both replica sets for every request, so it falls back to the copy phase if a member
  * is down. An abort is a cleanup phase that keeps the current replicas. An abort from the copy phase also
@@ -76,7 +76,7 @@ export function abortChange(
   const unneeded = withoutField([...(change.without ?? []), ...lost.nodes]);
   return followedBy(map, {
     present,
-    change: { ...change, step: 'tidy', ...unneeded },
+    change: { ...change, step: 'cleanup', ...unneeded },
     lost: lostWith(map, lost.stores),
   });
 }
@@ -111,19 +111,19 @@ export function nextStepOf(map: ClusterMap, { reports, awayMs }: ChangeReports):
     else if (report.number < map.number) waits.push(`${node} has not adopted map ${map.number} yet`);
     else if (!report.done && busy.has(node)) waits.push(`${node}: ${report.waitsFor || 'has not finished'}`);
   }
-  if (step === 'both' && needed.some((node) => !reports.has(node) && awayMs(node) >= awayMsMax)) {
+  if (step === 'joint' && needed.some((node) => !reports.has(node) && awayMs(node) >= awayMsMax)) {
     return { kind: 'due', map: followedBy(map, { present, change: { ...change, step: 'copy' } }) };
   }
   if (waits.length > 0) return { kind: 'wait', for: waits };
   switch (step) {
     case 'copy':
-      return { kind: 'due', map: followedBy(map, { present, change: { ...change, step: 'both' } }) };
-    case 'both': {
-      const cleanUp: LayoutChange = { ...change, step: 'tidy', other: present };
+      return { kind: 'due', map: followedBy(map, { present, change: { ...change, step: 'joint' } }) };
+    case 'joint': {
+      const cleanUp: LayoutChange = { ...change, step: 'cleanup', other: present };
       const replication = usualCopies(map, other);
       return { kind: 'due', map: followedBy(map, { present: other, change: cleanUp, replication }) };
     }
-    case 'tidy': {
+    case 'cleanup': {
       const staying = new Set(present.members.map(({ id }) => id));
       const leaving = other.members.filter(({ id }) => !staying.has(id));
       // Departing members receive no more writes, so their stores will become stale. Mark those stores as lost.

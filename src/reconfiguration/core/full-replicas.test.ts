@@ -8,21 +8,21 @@ const nodes = (letters: string): NodeId[] => [...letters].map(nodeId);
 const regionOf = (node: string): string => (node < 'a' ? 'us' : 'eu');
 
 test.each([
-  ['abc', 'abd', 'both', 'c', ''],
-  ['ab', 'abc', 'both', 'b', ''],
-  ['abc', 'bc', 'both', 'b', ''],
-  ['bc', 'abc', 'both', 'b', undefined],
-  ['abc', 'ab', 'both', 'b', ''],
-  ['abc', 'ab', 'both', 'c', '1 of b'],
-  ['abc', 'a', 'both', 'c', '1 of '],
-  ['abcde', 'abc', 'both', 'e', '2 of bc'],
-  ['abcDE', 'abDE', 'both', 'c', '2 of bDE, 1 of b'],
-  ['abcDE', 'abc', 'both', 'D', '2 of bc'],
-  ['bcd', 'abc', 'tidy', 'd', '1 of bc'],
+  ['abc', 'abd', 'joint', 'c', ''],
+  ['ab', 'abc', 'joint', 'b', ''],
+  ['abc', 'bc', 'joint', 'b', ''],
+  ['bc', 'abc', 'joint', 'b', undefined],
+  ['abc', 'ab', 'joint', 'b', ''],
+  ['abc', 'ab', 'joint', 'c', '1 of b'],
+  ['abc', 'a', 'joint', 'c', '1 of '],
+  ['abcde', 'abc', 'joint', 'e', '2 of bc'],
+  ['abcDE', 'abDE', 'joint', 'c', '2 of bDE, 1 of b'],
+  ['abcDE', 'abc', 'joint', 'D', '2 of bc'],
+  ['bcd', 'abc', 'cleanup', 'd', '1 of bc'],
 ] as const)(
   'in a move from %s to %s, phase %s, "a" may lack a record of %s given "%s"',
   (from, to, step, holder, expected) => {
-    const [present, other] = step === 'tidy' ? [nodes(to), nodes(from)] : [nodes(from), nodes(to)];
+    const [present, other] = step === 'cleanup' ? [nodes(to), nodes(from)] : [nodes(from), nodes(to)];
     const missing = { full: nodeId('a'), holder: nodeId(holder), step, present, other, lost: [] };
     const texts = copiesToStayBehind(missing, regionOf)?.map(
       (each) => `${each.count} of ${each.nodes.join('')}`,
@@ -49,7 +49,7 @@ test('if the joint phase may end, the write survives, and the read quorums that 
         replicas.filter((node) => holders.includes(node)).length;
       const mayLack = (node: NodeId, holder: NodeId): boolean =>
         copiesToStayBehind(
-          { full: node, holder, step: 'both', present: before, other: after, lost },
+          { full: node, holder, step: 'joint', present: before, other: after, lost },
           regionOf,
         )?.every((each) => holding(each.nodes) >= each.count) === true;
       if (!after.every((node) => holders.includes(node) || sources.every((source) => mayLack(node, source))))

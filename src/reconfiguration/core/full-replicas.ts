@@ -34,14 +34,14 @@ export function copiesToStayBehind(
   { full, holder, step, present, other, lost }: MissingRecord,
   regionOf: (node: NodeId) => string | undefined,
 ): readonly RequiredCopies[] | undefined {
-  const [before, after] = step === 'tidy' ? [other, present] : [present, other];
+  const [before, after] = step === 'cleanup' ? [other, present] : [present, other];
   if (!after.includes(full)) return [];
   const among = (nodes: readonly NodeId[], count: number): RequiredCopies => ({
     nodes: nodes.filter((node) => node !== full && node !== holder && !lost.includes(node)),
     count: nodes.includes(holder) ? count - 1 : count,
   });
   // The replicas that remain already meet the level of every acknowledged write. Only the last copy of a record must be saved.
-  if (step === 'tidy') return [among(after, 1)];
+  if (step === 'cleanup') return [among(after, 1)];
   // A read at ONE must still see a write at ALL.
   if (!before.includes(full)) return undefined;
 
@@ -86,7 +86,7 @@ export function lowDiskNotes({ members }: PlannedMoves, disks: Pick<DiskLevels, 
 
 /** Says how to unblock a change that is waiting for disk space. The cleanup phase can't be aborted. */
 export function diskSpaceAdvice(step: ChangeStep): string {
-  return step === 'tidy'
+  return step === 'cleanup'
     ? makeRoom
     : `${makeRoom}, or run "kindred cluster abort" and replace that node with one that has a larger disk`;
 }

@@ -27,7 +27,7 @@ test('a recovery declares stores lost and lets a change in progress continue wit
   const next = recoveredMap(settled, lost);
   expect(next).toMatchObject({ number: 8_000_000, present, lost: [1, 2, 9] });
   expect([next.change, 'deciders' in next]).toEqual([undefined, false]);
-  const change = { step: 'both', other: present, without: [nodeId('n3')] } as const;
+  const change = { step: 'joint', other: present, without: [nodeId('n3')] } as const;
   expect(recoveredMap({ ...settled, change }, lost).change).toEqual({
     ...change,
     without: ['n1', 'n2', 'n3'],

@@ -39,7 +39,7 @@ function partOf(self: string, replication = 3, [oldNodes, nextNodes] = ['abc', '
     placementFor: (each: number) => ({ replicas: () => nodes(replicasOf.get(each) ?? '') }),
     changedPartitions: (each: number) => {
       const [old, next] = [nodes(replicasOf.get(each) ?? ''), nodes(nextNodes)];
-      const isDecided = layout.step === 'tidy';
+      const isDecided = layout.step === 'cleanup';
       const [present, other] = isDecided ? [next, old] : [old, next];
       if (layout.step === undefined) return [];
       return partitions.map((id) => ({ partition: partitionId(id), present, other }));
@@ -118,9 +118,9 @@ test('a joining node copies, syncs with the current replicas, and syncs again in
     'flush',
   ]);
   expect(node.part.progress).toMatchObject({ number: 2, done: true, partitions: 1, partitionsDone: 1 });
-  expect(await node.adopt('both')).toEqual(['compare a', 'compare b', 'compare c', 'flush']);
+  expect(await node.adopt('joint')).toEqual(['compare a', 'compare b', 'compare c', 'flush']);
   expect(node.part.progress.settledEpoch).toBe(0);
-  expect(await node.adopt('tidy')).toEqual(['flush', 'drop', 'flush']);
+  expect(await node.adopt('cleanup')).toEqual(['flush', 'drop', 'flush']);
   expect(node.part.progress).toMatchObject({ done: true, settledEpoch: 77 });
   expect(await node.adopt(undefined)).toEqual([]);
 });
@@ -135,10 +135,10 @@ test('if the replication factor changes, a remaining replica also syncs in the c
 test('a remaining replica syncs in the joint phase, and a departing one in the cleanup phase', async () => {
   const staying = partOf('a');
   expect(await staying.adopt('copy')).toEqual(['flush']);
-  expect(await staying.adopt('both')).toEqual(['compare b', 'compare c', 'flush']);
+  expect(await staying.adopt('joint')).toEqual(['compare b', 'compare c', 'flush']);
   const leaving = partOf('c');
-  expect(await leaving.adopt('both')).toEqual(['flush']);
-  expect(await leaving.adopt('tidy')).toEqual([
+  expect(await leaving.adopt('joint')).toEqual(['flush']);
+  expect(await leaving.adopt('cleanup')).toEqual([
     'compare a',
     'compare b',
     'compare d',
@@ -151,7 +151,7 @@ test('a remaining replica syncs in the joint phase, and a departing one in the c
 test('retries only the failed exchange and reports which peer it is waiting for', async () => {
   const node = partOf('d');
   node.ends.set('b', { kind: 'failed', message: 'peer is down' });
-  await node.adopt('both');
+  await node.adopt('joint');
   expect(node.part.progress).toMatchObject({
     done: false,
     waitsFor: 'anti-entropy with b did not complete: peer is down',
@@ -207,20 +207,20 @@ test.each([
 test('skips exchanges with a member that was declared lost', async () => {
   const node = partOf('d');
   node.lost.push(nodeId('b'));
-  expect(await node.adopt('both')).toEqual(['compare a', 'compare c', 'flush']);
+  expect(await node.adopt('joint')).toEqual(['compare a', 'compare c', 'flush']);
 });
 
 test('work done under one map does not count under the next', async () => {
   const node = partOf('d');
-  await node.adopt('both');
+  await node.adopt('joint');
   expect(node.part.progress.done).toBe(true);
   node.ends.set('a', { kind: 'failed', message: 'peer is down' });
-  await node.adopt('both');
+  await node.adopt('joint');
   expect(node.part.progress.done).toBe(false);
 });
 
 test('no phase finishes while affected hints remain, and the progress names their target', async () => {
-  for (const step of ['copy', 'both', 'tidy'] as const) {
+  for (const step of ['copy', 'joint', 'cleanup'] as const) {
     const node = partOf('c');
     node.hints.for = nodeId('b');
     // The node keeps the key until it has transferred everything.
@@ -235,14 +235,14 @@ test('no phase finishes while affected hints remain, and the progress names thei
 
 test('when a region is removed, the remaining replicas sync with its replicas, which may have unshipped writes', async () => {
   const node = partOf('a', 3, ['abuv', 'ab'], 'eu');
-  for (const step of ['copy', 'both'] as const)
+  for (const step of ['copy', 'joint'] as const)
     expect(await node.adopt(step)).toEqual(['compare b', 'compare u', 'compare v', 'flush']);
 });
 
 test('backs off while the request histories cannot be copied', async () => {
   const node = partOf('d');
   node.copyHistories.mockResolvedValue(false);
-  await node.adopt('both');
+  await node.adopt('joint');
   for (let round = 0; round < 5; round++) await node.settle();
   expect(node.copyHistories.mock.calls.length).toBeLessThan(7);
   node.copyHistories.mockResolvedValue(true);

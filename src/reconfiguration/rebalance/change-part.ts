@@ -163,7 +163,7 @@ export class ChangePart implements BackgroundService {
       waitsFor: done ? '' : this.#waitsFor,
       partitions: this.#plan?.incoming.size ?? 0,
       diskFree: diskFree(),
-      settledEpoch: done && layout.step === 'tidy' ? this.#settledEpoch : 0,
+      settledEpoch: done && layout.step === 'cleanup' ? this.#settledEpoch : 0,
       droppedUpTo: droppedBuckets.upTo,
       ...(isLevel() && { isLevel: true }),
     };
@@ -201,7 +201,7 @@ export class ChangePart implements BackgroundService {
       this.#waitsFor = `replaying hints for ${target}${cause}`;
       return false;
     }
-    if (step === 'both') {
+    if (step === 'joint') {
       this.#waitsFor = 'copying the request IDs of linearizable keys';
       if (!(await this.#deps.copyHistories('incoming', signal))) {
         if (!signal.aborted) this.#retryMs = Math.min(retryMsMax, this.#retryMs * 2);
@@ -210,7 +210,7 @@ export class ChangePart implements BackgroundService {
     }
     await this.#flush();
     if (signal.aborted) return false;
-    if (step !== 'tidy') return true;
+    if (step !== 'cleanup') return true;
     this.#waitsFor = 'dropping the data that it has transferred';
     // Erasing a bucket's large values from a region needs room for the other values in their files.
     if (layout.region !== undefined && disks.of(layout.self.id) !== 'ok')
@@ -257,7 +257,7 @@ export class ChangePart implements BackgroundService {
   async #compareAll(step: ChangeStep, signal: AbortSignal): Promise<boolean> {
     const { layout, antiEntropy, lateWrites } = this.#deps;
     const self = layout.self.id;
-    const isTransfer = step === 'tidy';
+    const isTransfer = step === 'cleanup';
     const options = { scope: 'held', throttle: unthrottled, isTransfer, signal } as const;
     let problem: string | undefined;
     for (const ownerClass of layout.classNumbers) {

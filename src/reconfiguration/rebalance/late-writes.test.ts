@@ -27,8 +27,8 @@ const none = { nodes: [], stores: [] };
 const copy = decided(beginChange(settled, next, none));
 const stepAfter = (map: ClusterMap, step: ChangeStep, present: Arrangement, other: Arrangement): ClusterMap =>
   decided(followedBy(map, { present, change: { step, other } }));
-const both = stepAfter(copy, 'both', old, next);
-const cleanUp = stepAfter(both, 'tidy', next, old);
+const joint = stepAfter(copy, 'joint', old, next);
+const cleanUp = stepAfter(joint, 'cleanup', next, old);
 
 const n2 = nodeId('n2');
 const dependencies = {
@@ -49,30 +49,30 @@ function knownAfter(...maps: readonly ClusterMap[]): readonly string[] | undefin
 }
 
 test('in the cleanup phase, returns the keys written since the joint phase started', () => {
-  expect(knownAfter(settled, copy, both, cleanUp)).toContain('written by map 3');
-  expect(knownAfter(settled, copy, both, cleanUp)).not.toContain('written by map 2');
-  expect(knownAfter(settled, copy, both, cleanUp, { ...settled, number: 5 })).toBeUndefined();
+  expect(knownAfter(settled, copy, joint, cleanUp)).toContain('written by map 3');
+  expect(knownAfter(settled, copy, joint, cleanUp)).not.toContain('written by map 2');
+  expect(knownAfter(settled, copy, joint, cleanUp, { ...settled, number: 5 })).toBeUndefined();
 });
 
 test('tracks only the keys written since the latest joint map', () => {
-  const copyAgain = stepAfter(both, 'copy', old, next);
-  const bothAgain = stepAfter(copyAgain, 'both', old, next);
-  const known = knownAfter(copy, both, copyAgain, bothAgain, stepAfter(bothAgain, 'tidy', next, old));
+  const copyAgain = stepAfter(joint, 'copy', old, next);
+  const jointAgain = stepAfter(copyAgain, 'joint', old, next);
+  const known = knownAfter(copy, joint, copyAgain, jointAgain, stepAfter(jointAgain, 'cleanup', next, old));
   expect(known).toEqual(['written by map 5', 'written by map 6']);
 });
 
 test('requires a full exchange after an abort, a missed map or a restart', () => {
-  expect(knownAfter(copy, both, decided(abortChange(both, none)))).toBeUndefined();
-  expect(knownAfter(copy, both, { ...cleanUp, number: cleanUp.number + 4 })).toBeUndefined();
+  expect(knownAfter(copy, joint, decided(abortChange(joint, none)))).toBeUndefined();
+  expect(knownAfter(copy, joint, { ...cleanUp, number: cleanUp.number + 4 })).toBeUndefined();
   expect(knownAfter(cleanUp)).toBeUndefined();
 });
 
 test('requires a full exchange with a member that has a new disk', () => {
   let store: number | undefined = 7;
   const late = new LateWrites({ ...dependencies, exchanges: { lastStoreOf: () => store } });
-  late.layoutChanged(both, copy);
+  late.layoutChanged(joint, copy);
   late.changed({ partition: partitionId(1), recordKey: Uint8Array.of(0, 255, 128) });
-  late.layoutChanged(cleanUp, both);
+  late.layoutChanged(cleanUp, joint);
   expect(late.keysFor(n2)?.map((key) => [...key])).toEqual([[0, 255, 128]]);
   store = 8;
   expect(late.keysFor(n2)).toBeUndefined();

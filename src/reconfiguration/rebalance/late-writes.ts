@@ -38,7 +38,7 @@ export class LateWrites {
 
   /** Must be called for each new cluster map, before any request is served under it. */
   layoutChanged(map: Change, before: Change): void {
-    if (map.change?.step === 'both') {
+    if (map.change?.step === 'joint') {
       // Each new map in the joint phase restarts all exchanges, so tracking can start over.
       const { layout, exchanges } = this.#deps;
       const stores = new Map(membersOf(map).map(({ id }) => [id, exchanges.lastStoreOf(id)]));
@@ -78,7 +78,7 @@ export class LateWrites {
  */
 function haveNewOwnersTakenOver(map: Change, before: Change): boolean {
   const isNext = map.number === before.number + 1;
-  if (!isNext || map.change?.step !== 'tidy' || before.change?.step !== 'both') return false;
+  if (!isNext || map.change?.step !== 'cleanup' || before.change?.step !== 'joint') return false;
   const settled = ({ present }: Change): Omit<Change, 'number'> => ({ present, change: undefined });
   return !hasSameOwners(settled(map), settled(before));
 }

@@ -88,7 +88,7 @@ export class UnownedRecords {
     // Finish the deletion even during shutdown, because no later cleanup would find these records.
     await this.#drop(new Set([...held, ...splitOff.keys()]), keeps, splitOff);
     await store.flush();
-    const change = { step: 'tidy', other: layout.map.present } as const;
+    const change = { step: 'cleanup', other: layout.map.present } as const;
     const gone = layout.region === undefined ? [] : bucketsLeaving({ ...map, change }, layout.region);
     if (gone.length > 0) await this.#purgeWhatFits(gone);
     return true;

@@ -59,7 +59,7 @@ function transfer(
 }
 
 test('sends collection progress only to a future replica, and only for the partitions that it gains', () => {
-  for (const step of ['copy', 'both'] as const) {
+  for (const step of ['copy', 'joint'] as const) {
     const { made } = transfer(step);
     expect(made.historyFor(next, three, all)).toEqual({
       collected: [{ partition: one, diedAt: 200 }],
@@ -69,12 +69,12 @@ test('sends collection progress only to a future replica, and only for the parti
     expect(made.historyFor(owner, three, all)).toEqual(nothing);
     expect(made.historyFor(next, three, [zero])).toEqual(nothing);
   }
-  for (const step of ['tidy', undefined] as const)
+  for (const step of ['cleanup', undefined] as const)
     expect(transfer(step).made.historyFor(next, three, all)).toEqual(nothing);
 });
 
 test('the receiver starts rejecting earlier hints, unless it already knew the progress', async () => {
-  const { made, collected, takenFences } = transfer('both');
+  const { made, collected, takenFences } = transfer('joint');
   const reported = [
     { partition: zero, diedAt: 100 },
     { partition: one, diedAt: 201 },
@@ -88,7 +88,7 @@ test('the receiver starts rejecting earlier hints, unless it already knew the pr
     { mark: 50, diedMicros: 7 },
   ]);
   // A hint without a watermark carries 0, which precedes every watermark.
-  const fresh = transfer('both', 0);
+  const fresh = transfer('joint', 0);
   await fresh.made.take(three, { ...nothing, collected: [{ partition: two, diedAt: 7 }] });
   expect(fresh.collected.get(two)?.mark).toBe(1);
 });

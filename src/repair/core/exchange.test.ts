@@ -15,7 +15,7 @@ test('promises go to a store that waits for its vote, and to any node while part
     [a, b].filter((node) =>
       needsPromises({ voters: known, change: step && { step } } as unknown as ClusterMap, node),
     );
-  for (const step of ['copy', 'both'] as const) expect(recipients(step, voters)).toEqual([a, b]);
-  for (const step of ['tidy', undefined] as const) expect(recipients(step, voters)).toEqual([b]);
+  for (const step of ['copy', 'joint'] as const) expect(recipients(step, voters)).toEqual([a, b]);
+  for (const step of ['cleanup', undefined] as const) expect(recipients(step, voters)).toEqual([b]);
   expect(recipients('copy', undefined)).toEqual([]);
 });

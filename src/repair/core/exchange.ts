@@ -206,7 +206,7 @@ function sameHash(a: Uint8Array, b: Uint8Array, offset: number): boolean {
 
 /** Whether partitions are moving to new replicas. False in the cleanup phase, because the data has been transferred by then. */
 export function isTransferring({ change }: Pick<ClusterMap, 'change'>): boolean {
-  return change?.step === 'copy' || change?.step === 'both';
+  return change?.step === 'copy' || change?.step === 'joint';
 }
 
 /** Whether an exchange must send this node's Paxos promises to `node`, because `node` may become an acceptor for the same keys. */

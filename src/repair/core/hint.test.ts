@@ -14,16 +14,16 @@ function mapAt(step: ChangeStep | undefined): ClusterMap {
 }
 
 test('a node is leaving only if it is not a current member during cleanup', () => {
-  expect(isLeaving(mapAt('tidy'), c)).toBe(true);
-  expect(isLeaving(mapAt('tidy'), a)).toBe(false);
-  for (const step of ['copy', 'both', undefined] as const) expect(isLeaving(mapAt(step), c)).toBe(false);
+  expect(isLeaving(mapAt('cleanup'), c)).toBe(true);
+  expect(isLeaving(mapAt('cleanup'), a)).toBe(false);
+  for (const step of ['copy', 'joint', undefined] as const) expect(isLeaving(mapAt(step), c)).toBe(false);
 });
 
 test('during cleanup, only a leaving node redirects the hints for a lost member', () => {
   expect(lostTargets(mapAt('copy'), a)).toEqual([b]);
-  expect(lostTargets(mapAt('both'), a)).toEqual([b]);
-  expect(lostTargets(mapAt('tidy'), a)).toEqual([]);
-  expect(lostTargets(mapAt('tidy'), c)).toEqual([b]);
+  expect(lostTargets(mapAt('joint'), a)).toEqual([b]);
+  expect(lostTargets(mapAt('cleanup'), a)).toEqual([]);
+  expect(lostTargets(mapAt('cleanup'), c)).toEqual([b]);
   expect(lostTargets(mapAt(undefined), a)).toEqual([]);
 });
 
@@ -35,13 +35,13 @@ test('hints for a lost member go to the surviving and future replicas, or wait i
 });
 
 test('a change waits for hints of keys that move, and for all hints of a leaving node', () => {
-  for (const step of ['copy', 'both'] as const) {
+  for (const step of ['copy', 'joint'] as const) {
     expect(blocksChange(mapAt(step), a, partitionOwners([a, b], step, [a, d]))).toBe(true);
     expect(blocksChange(mapAt(step), a, partitionOwners([a, b], step, [a, b]))).toBe(false);
   }
-  const owners = partitionOwners([a, b], 'tidy', [a, b]);
-  expect(blocksChange(mapAt('tidy'), a, owners)).toBe(false);
-  expect(blocksChange(mapAt('tidy'), c, owners)).toBe(true);
+  const owners = partitionOwners([a, b], 'cleanup', [a, b]);
+  expect(blocksChange(mapAt('cleanup'), a, owners)).toBe(false);
+  expect(blocksChange(mapAt('cleanup'), c, owners)).toBe(true);
 });
 
 test.each([
@@ -62,22 +62,22 @@ test.each([
 
 // Each letter is a node. The hint's target, `a`, is full.
 test.each([
-  ['abc', 'both', 'bcd', 'bcd', 'keep'],
-  ['abc', 'both', 'bcd', 'bd', 'keep'],
+  ['abc', 'joint', 'bcd', 'bcd', 'keep'],
+  ['abc', 'joint', 'bcd', 'bd', 'keep'],
   ['abc', 'copy', 'bcd', 'd', 'keep'],
-  ['a', 'both', 'd', 'd', 'keep'],
-  ['abc', 'both', 'ab', '', 'keep'],
-  ['abc', 'both', 'bc', 'bc', 'keep'],
-  ['abc', 'both', 'cd', 'b', 'wait'],
-  ['abc', 'tidy', 'abc', 'bc', 'keep'],
-  ['bcd', 'tidy', 'abc', 'bc', 'remove'],
-  ['abc', 'tidy', 'abc', 'b', 'wait'],
+  ['a', 'joint', 'd', 'd', 'keep'],
+  ['abc', 'joint', 'ab', '', 'keep'],
+  ['abc', 'joint', 'bc', 'bc', 'keep'],
+  ['abc', 'joint', 'cd', 'b', 'wait'],
+  ['abc', 'cleanup', 'abc', 'bc', 'keep'],
+  ['bcd', 'cleanup', 'abc', 'bc', 'remove'],
+  ['abc', 'cleanup', 'abc', 'b', 'wait'],
 ] as const)(
   'a hint that bypasses %s in the %s phase of a move to %s, and reaches "%s": %s',
   (from, step, to, reached, expected) => {
     const nodes = (letters: string): NodeId[] => [...letters].map(nodeId);
     const owners = partitionOwners(nodes(from), step, nodes(to));
-    expect(afterBypass({ target: a, owners, confirmed: nodes(reached), mayStay: step !== 'tidy' })).toBe(
+    expect(afterBypass({ target: a, owners, confirmed: nodes(reached), mayStay: step !== 'cleanup' })).toBe(
       expected,
     );
   },

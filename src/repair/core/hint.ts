@@ -28,7 +28,7 @@ type ChangingMap = Pick<ClusterMap, 'present' | 'change'>;
  * Whether the current membership change removes `self` from the cluster. Hints that remain on such a node are lost when it exits.
  */
 export function isLeaving({ present, change }: ChangingMap, self: NodeId): boolean {
-  return change?.step === 'tidy' && !present.members.some(({ id }) => id === self);
+  return change?.step === 'cleanup' && !present.members.some(({ id }) => id === self);
 }
 
 /**
@@ -38,7 +38,7 @@ export function isLeaving({ present, change }: ChangingMap, self: NodeId): boole
  * need the hints.
  */
 export function lostTargets(map: ChangingMap, self: NodeId): readonly NodeId[] {
-  if (map.change?.step === 'tidy' && !isLeaving(map, self)) return [];
+  if (map.change?.step === 'cleanup' && !isLeaving(map, self)) return [];
   return map.change?.without ?? [];
 }
 
@@ -90,7 +90,7 @@ export function afterBypass({
 
 /** Whether the current membership change must wait for `self` to replay its hints for acknowledged writes to a key. */
 export function blocksChange(map: ChangingMap, self: NodeId, { groups, learners }: PartitionOwners): boolean {
-  if (map.change?.step === 'tidy') return isLeaving(map, self);
+  if (map.change?.step === 'cleanup') return isLeaving(map, self);
   return groups.length > 1 || learners.length > 0;
 }
 

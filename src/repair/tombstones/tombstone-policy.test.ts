@@ -171,7 +171,7 @@ test('nothing is aged or collectable during a membership change, and a new map r
     changing.stateOf(place, deletionBy(self)).kind,
   ];
   expect(says()).toEqual([true, true, 'deletable']);
-  layout.step = 'both';
+  layout.step = 'joint';
   expect(says()).toEqual([false, false, 'waiting']);
   layout.step = undefined;
   expect(says()).toEqual([true, true, 'deletable']);

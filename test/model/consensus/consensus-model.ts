@@ -63,7 +63,7 @@ function act(world: World, node: Node, clients: Clients): void {
   // Anti-entropy makes a peer send its record.
   if (world.chance(weather.rot) && corruptRecord(world, node)) repair(world, random.pick(world.nodes), node);
   const { number, step, groups } = newestLayout;
-  const mayBeFormer = step === 'tidy' && groups[0]?.includes(held.store) === false;
+  const mayBeFormer = step === 'cleanup' && groups[0]?.includes(held.store) === false;
   if (number > held.layout && world.chance(mayBeFormer ? 0.2 : weather.news))
     world.change(node, { layout: number });
   const mustDrop = mayBeFormer && held.layout === number && held.record !== undefined;

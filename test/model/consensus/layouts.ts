@@ -12,17 +12,17 @@ export function nextLayout(world: World): void {
     case 'settled':
       if (step === 'copy' && weather.theme === 'returns' && world.chance(0.95)) return;
       if (!next.every((store) => present.includes(store))) {
-        add(world, 'both', bug === 'one-group-decides' ? [next] : [present, next]);
-      } else if (step === 'copy') add(world, 'tidy', groups);
+        add(world, 'joint', bug === 'one-group-decides' ? [next] : [present, next]);
+      } else if (step === 'copy') add(world, 'cleanup', groups);
       return;
-    case 'both':
-      if (swept === number) add(world, 'tidy', [groups.at(-1) as readonly number[]]);
+    case 'joint':
+      if (swept === number) add(world, 'cleanup', [groups.at(-1) as readonly number[]]);
       else if (groups.length > 1 && world.chance(weather.theme === 'returns' ? 0.5 : 0.05)) {
         // An operator aborts the change.
         add(world, 'copy', [present]);
       }
       return;
-    case 'tidy': {
+    case 'cleanup': {
       // A node that has this layout rejects records that were sent under an earlier one.
       const isDropped = ({ record, layout }: OwnerState): boolean =>
         record === undefined && layout === number;

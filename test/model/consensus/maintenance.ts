@@ -33,7 +33,7 @@ export function collect(world: World, node: Node, clients: Clients): void {
 /** Ensures that both replica sets hold the key during the joint phase. */
 export function handOver(world: World, node: Node): void {
   const { number, step } = world.layoutOf(node);
-  if (step !== 'both') return;
+  if (step !== 'joint') return;
   if (world.bug === 'switch-without-a-sweep') {
     world.swept = number;
     return;

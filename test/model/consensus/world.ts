@@ -21,7 +21,7 @@ import { drawWeather, type Weather } from './weather.ts';
 /** The key's acceptors. All nodes agree on one numbered sequence of layouts. */
 export interface Layout {
   readonly number: number;
-  readonly step: 'settled' | 'copy' | 'both' | 'tidy';
+  readonly step: 'settled' | 'copy' | 'joint' | 'cleanup';
   readonly groups: OwnerGroups;
 }
 

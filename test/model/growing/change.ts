@@ -32,7 +32,7 @@ export function nextMap(world: World, map: ClusterMap): ClusterMap | undefined {
   if (map.step === 'copy') {
     // An operator occasionally aborts the change.
     if (random.percent(4)) return follow('settled', owners);
-    return random.percent(50) ? follow('both', owners, next) : undefined;
+    return random.percent(50) ? follow('joint', owners, next) : undefined;
   }
   if (haveFinished(world, map, next) && random.percent(50)) return follow('settled', next);
   return random.percent(4) ? follow('copy', owners, next) : undefined;

@@ -14,14 +14,14 @@ export interface VoterEntry {
 export interface ClusterMap {
   readonly number: number;
   /**
-   * In `copy`, the new replicas copy data and only the current ones count. In `both`, a request must meet its level in both sets.
+   * In `copy`, the new replicas copy data and only the current ones count. In `joint`, a request must meet its level in both sets.
    * In `settled`, only the current replicas count. Former replicas transfer their remaining data, so the model needs no cleanup
    * phase.
    */
-  readonly step: 'settled' | 'copy' | 'both';
+  readonly step: 'settled' | 'copy' | 'joint';
   /** Indexed by key. */
   readonly owners: readonly Owners[];
-  /** Indexed by key. Set only in `copy` and `both`. */
+  /** Indexed by key. Set only in `copy` and `joint`. */
   readonly next: readonly Owners[] | undefined;
   readonly deciders: readonly VoterEntry[];
   /** For each node, the number up to which its hints had been delivered when the last change finished. */
@@ -31,7 +31,7 @@ export interface ClusterMap {
 /** Returns the replica sets in which a request must meet its level. */
 export function ownerSets(map: ClusterMap, key: number): readonly Owners[] {
   const owners = map.owners[key] as Owners;
-  return map.step === 'both' ? [owners, nextOwners(map, key)] : [owners];
+  return map.step === 'joint' ? [owners, nextOwners(map, key)] : [owners];
 }
 
 /** Returns an empty list if no change is in progress. */

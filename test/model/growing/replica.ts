@@ -112,7 +112,7 @@ function endExchange(world: World, node: Node, { from, map, key, record }: Messa
   const isEarlyEnough = world.bug === 'early-comparison';
   if (comparing?.map !== map || (map !== node.map && !isEarlyEnough)) return;
   comparing.reached.add(from.id);
-  if (map.next === undefined || (map.step !== 'both' && !isEarlyEnough)) return;
+  if (map.next === undefined || (map.step !== 'joint' && !isEarlyEnough)) return;
   finishIfCompared(world, node, key, comparing);
 }
 
@@ -132,7 +132,7 @@ export function workOnRecords(world: World, node: Node): void {
       continue;
     }
     const isReplaced =
-      map.step === 'both' &&
+      map.step === 'joint' &&
       nextOwners(map, key).every((next) => (world.node(next).finished[key] as number) >= map.number);
     if (world.bug === 'early-drop' && isReplaced) drop(world, node, key);
     if (isOwner(map, key, id)) repairAnother(world, node, key);

@@ -58,7 +58,7 @@ export const brokenReconfiguration: readonly BrokenVersion[] = [
       {
         file: steps,
         was: "if (waits.length > 0) return { kind: 'wait', for: waits };",
-        becomes: "if (waits.length > 0 && step === 'tidy') return { kind: 'wait', for: waits };",
+        becomes: "if (waits.length > 0 && step === 'cleanup') return { kind: 'wait', for: waits };",
       },
     ],
   },

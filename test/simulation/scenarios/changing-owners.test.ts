@@ -17,9 +17,9 @@ let cluster: SimulatedCluster;
 /** Adopts the next map of the change that removes `leaving`. An undefined step completes the change. */
 function adopt({ layout }: NodeParts, step: ChangeStep | undefined): void {
   const { map } = layout;
-  const before = map.change?.step === 'tidy' ? map.change.other : map.present;
+  const before = map.change?.step === 'cleanup' ? map.change.other : map.present;
   const after = { ...before, members: before.members.filter(({ id }) => id !== leaving) };
-  const isDecided = step === 'tidy' || step === undefined;
+  const isDecided = step === 'cleanup' || step === undefined;
   const change = step && { step, other: isDecided ? before : after };
   layout.adopt({ ...map, number: map.number + 1, present: isDecided ? after : before, change });
 }
@@ -72,14 +72,14 @@ test('new replicas fill through anti-entropy under a shared map, and inherit the
   // The other nodes fetch the new map after the first request that refers to it.
   await cluster.until(async () => (await compareAll(first)).every(({ kind }) => kind === 'equal'));
   expect(nodes.map(({ layout }) => layout.version)).toEqual([2, 2, 2, 2]);
-  for (const node of nodes) adopt(node, 'both');
+  for (const node of nodes) adopt(node, 'joint');
   await cluster.until(() => nodes.every(({ trees }) => trees.ready(3)));
   const equal = expect.objectContaining({ kind: 'equal', mapVersion: 3 });
   expect(await compareAll(first)).toEqual([equal, equal, equal]);
   await cluster.until(() => holds(first) === keys.length);
   await cluster.until(() => first.store.tombstones.collected(gained)?.diedMicros === 1_000);
 
-  for (const step of ['tidy', undefined] as const) for (const node of nodes) adopt(node, step);
+  for (const step of ['cleanup', undefined] as const) for (const node of nodes) adopt(node, step);
   expect(first.trees.progress).toMatchObject({ partitions, unbuilt: 0 });
   expect(last.trees.progress.partitions).toBe(0);
   expect(first.antiEntropy.rounds().map(({ peer }) => peer)).toEqual(['n2', 'n3']);

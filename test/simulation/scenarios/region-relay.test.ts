@@ -277,7 +277,7 @@ test('a region that gains copies gets one copy as learners, and its forwarded wr
   await cluster.until(() => cluster.holders('k').length === 6);
   expect(takeWanWrites()).toEqual(['relay on background']);
 
-  adoptMap(cluster.ids, present, { step: 'both', other });
+  adoptMap(cluster.ids, present, { step: 'joint', other });
   expect((await put('us1', 'k'))?.coordinator).toMatch(/^eu/);
   expect(takeWanWrites()).toEqual(['forwarded on data', 'relay on data']);
   for (const { disk } of cluster.select('us2', 'us3')) disk.hold();
@@ -327,7 +327,7 @@ test('hints that count stay in the region of their target, and must be delivered
   const transfer = new HintTransfer({ ...spare, hints });
   const waitsFor = () => cluster.wait(transfer.waitsFor(new AbortController().signal));
   const { present } = spare.layout.map;
-  adoptMap([usSpare], withCopies(present, { eu: 1 }), { step: 'tidy', other: present });
+  adoptMap([usSpare], withCopies(present, { eu: 1 }), { step: 'cleanup', other: present });
   expect(await waitsFor()).toBe(us);
   await cluster.wait(hints.remove(nodeId(us), recordKey('k'), record));
   expect(await waitsFor()).toBeUndefined();

@@ -189,8 +189,8 @@ export class Cluster {
       nowMs: () => this.#nowMs,
       onNewer: ({ number, change }) => {
         this.faults.mapChanged();
-        if (change?.step === 'both') this.#togetherMs = this.#nowMs;
-        if (change?.step === 'tidy')
+        if (change?.step === 'joint') this.#togetherMs = this.#nowMs;
+        if (change?.step === 'cleanup')
           this.acknowledgements.ownersReplaced(
             this.#togetherMs,
             (key) => this.maps.newOwnersOf(key),

@@ -132,7 +132,7 @@ export class MapObserver {
   /** Returns the replicas that the key will have when the current change has finished. */
   plannedOwnersOf(recordKey: Uint8Array): readonly string[] {
     const change = this.#newest?.change;
-    const isPlanned = change !== undefined && change.step !== 'tidy';
+    const isPlanned = change !== undefined && change.step !== 'cleanup';
     return this.#replicasIn(isPlanned ? this.#know(change.other) : this.#present, recordKey);
   }
 
@@ -214,7 +214,7 @@ export class MapObserver {
     this.#before = this.#present;
     this.#present = this.#know(map.present);
     const other = map.change && this.#know(map.change.other);
-    this.#next = map.change?.step === 'both' ? other : undefined;
+    this.#next = map.change?.step === 'joint' ? other : undefined;
     this.#use(this.#next === undefined ? [this.#present] : [this.#present, this.#next], this.#deps.nowMs());
     this.#deps.onNewer(map);
   }

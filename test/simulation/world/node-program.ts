@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { parseConfig } from '../../../src/config/parse-config.ts';
 import { knobs } from '../../../src/config/schema.ts';
+import { encodeMap } from '../../../src/core/cluster-map/cluster-map.ts';
 import { Node } from '../../../src/node/node.ts';
 import { checkoutOfRelease } from '../../../tools/releases.ts';
 import { clientPortOpener } from './client-port.ts';
@@ -58,11 +59,17 @@ async function load(commit: string): Promise<NodeProgram> {
   const released = node['Node'] as unknown as typeof Node;
   return {
     name: `the release at ${commit.slice(0, 8)}`,
-    startNode: (given, overrides) => released.start(given, overrides),
+    startNode: (given, overrides) => released.start(given, withEncodedMap(overrides)),
     clientPortOpener: port['clientPortOpener'] as unknown as typeof clientPortOpener,
     parseConfig: config['parseConfig'] as unknown as typeof parseConfig,
     knobs: new Set((schema['knobs'] as unknown as typeof knobs)().map(({ path }) => path)),
   };
+}
+
+/** A release expects the phase of a change under the name that encoded maps use. */
+function withEncodedMap(overrides: Parameters<typeof Node.start>[1]): typeof overrides {
+  if (overrides?.joined === undefined) return overrides;
+  return { ...overrides, joined: JSON.parse(encodeMap(overrides.joined)) };
 }
 
 type ErrorClass = abstract new (...args: never) => Error;

@@ -29,7 +29,7 @@ export function hintLayout(state: HintLayoutState = {}): ClusterLayout & { adopt
     region: state.remote && 'here',
     regionOf: (node: string) => state.remote && (state.remote.includes(node) ? 'there' : 'here'),
     get map() {
-      const change = { step: state.isLeaving?.() ? 'tidy' : 'copy', without: state.lost };
+      const change = { step: state.isLeaving?.() ? 'cleanup' : 'copy', without: state.lost };
       return { present: { members: [] }, change, settled: state.settled };
     },
     get version() {
