@@ -3,7 +3,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { Client } from '../../clients/typescript/src/index.ts';
 import { Wan } from '../../src/dev/wan.ts';
-import { openLsmEngine } from '../../src/storage/engines/leveldb/leveldb.ts';
+import { openLevelDbEngine } from '../../src/storage/engines/leveldb/leveldb.ts';
 import { RealCluster, type RealNode } from '../../test/support/clusters/real-cluster.ts';
 import { checkoutOfRelease } from '../../tools/releases.ts';
 import { compareWithEarlier, hashOf } from '../commands/earlier.ts';
@@ -72,7 +72,7 @@ async function rollBack({ session }: Setup, checkout: string): Promise<Result[]>
   const { nodes } = cluster;
   for (const node of nodes) {
     // Like an upgraded node, this one keeps using LevelDB. Earlier releases can't open RocksDB's files.
-    if (session.engine === 'lsm') await (await openLsmEngine({ path: node.data })).close();
+    if (session.engine === 'lsm') await (await openLevelDbEngine({ path: node.data })).close();
     node.start();
   }
   await cluster.ready();

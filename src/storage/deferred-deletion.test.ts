@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { DeferredDeletion } from './deferred-deletion.ts';
-import { openLsmEngine } from './engines/leveldb/leveldb.ts';
+import { openLevelDbEngine } from './engines/leveldb/leveldb.ts';
 
 let folder: string;
 let ticks: (() => void)[];
@@ -91,7 +91,7 @@ test.skipIf(process.platform !== 'linux')('does not treat an unreadable director
 
 // Otherwise, reads stall for up to 260 ms when a compaction replaces tables of 10 KiB values.
 test.skipIf(process.platform !== 'linux')('the LSM engine keeps its files open', async () => {
-  const engine = await openLsmEngine({ path: folder, timers });
+  const engine = await openLevelDbEngine({ path: folder, timers });
   await engine.write([{ kind: 'put', key: Buffer.from('a'), value: Buffer.from('b') }], { sync: true });
   const logs = (): number => openFiles().filter((name) => /^lsm\/\d+\.log$/.test(name)).length;
   expect(logs()).toBe(1);

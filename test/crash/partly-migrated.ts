@@ -1,4 +1,4 @@
-import { openLsmEngine } from '../../src/storage/engines/leveldb/leveldb.ts';
+import { openLevelDbEngine } from '../../src/storage/engines/leveldb/leveldb.ts';
 import { RealCluster, type RealClusterOptions } from '../support/clusters/real-cluster.ts';
 
 /** Starts a cluster whose last node still uses LevelDB, as during a migration. A cluster with another engine starts as usual. */
@@ -14,6 +14,6 @@ export async function startPartlyMigrated(options: RealClusterOptions): Promise<
 }
 
 export async function createLevelDbDirectory(path: string): Promise<void> {
-  const engine = await openLsmEngine({ path });
+  const engine = await openLevelDbEngine({ path });
   await engine.close();
 }

@@ -3,7 +3,7 @@
 import { randomBytes } from 'node:crypto';
 import { expect, test } from 'vitest';
 import { measureSpace } from '../../src/storage/data-directory/disk-space.ts';
-import { openLsmEngine } from '../../src/storage/engines/leveldb/leveldb.ts';
+import { openLevelDbEngine } from '../../src/storage/engines/leveldb/leveldb.ts';
 import { migrateToRocksDb } from '../../src/storage/migration/migration.ts';
 import { RunDirectory } from '../campaign/run-directory.ts';
 import { smallDisk } from '../chaos/disks.ts';
@@ -54,7 +54,7 @@ test('a migration that runs out of space frees its copy', { tags: 'slow' }, asyn
   if (missing.has('mount')) return context.skip('mounting a tmpfs is not permitted');
   await using directory = new RunDirectory();
   const { data: path, fill } = await smallDisk(directory, 'n1');
-  const original = await openLsmEngine({ path });
+  const original = await openLevelDbEngine({ path });
   const keys = Array.from({ length: 16_000 }, (_, at) => Buffer.from(`k${at}`));
   await original.write(
     keys.map((key) => ({ kind: 'put', key, value: randomBytes(1_000) })),

@@ -7,7 +7,7 @@ import { recordKeyOf } from '../../src/core/layout/record-key.ts';
 import { systemEnv } from '../../src/env/system-env.ts';
 import { silentLogger } from '../../src/observe/log.ts';
 import { openDataStore } from '../../src/storage/data-store.ts';
-import { openLsmEngine } from '../../src/storage/engines/leveldb/leveldb.ts';
+import { openLevelDbEngine } from '../../src/storage/engines/leveldb/leveldb.ts';
 import { openEngine } from '../../src/storage/engines/open-engine.ts';
 import { SpaceReclaimer } from '../../src/storage/space-reclaimer.ts';
 import { RunDirectory } from '../campaign/run-directory.ts';
@@ -18,8 +18,8 @@ const partitionBytes = 6_000_000;
 test.each([
   ['RocksDB', 1_000, openEngine],
   ['RocksDB', 50_000, openEngine],
-  ['LevelDB', 1_000, openLsmEngine],
-  ['LevelDB', 50_000, openLsmEngine],
+  ['LevelDB', 1_000, openLevelDbEngine],
+  ['LevelDB', 50_000, openLevelDbEngine],
 ])('%s frees the space of %i-byte values', { tags: 'slow' }, async (_, bytes, open) => {
   await using directory = new RunDirectory();
   const identity = { clusterId: 'test', nodeId: nodeId('n1'), partitionCount: partitions.length };

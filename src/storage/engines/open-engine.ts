@@ -9,7 +9,7 @@ import {
 } from '../engine.ts';
 import { createRocksDirectory, finishSwitch, usesRocksDb } from '../migration/library-switch.ts';
 import { openBtreeEngine } from './btree/btree.ts';
-import { openLsmEngine } from './leveldb/leveldb.ts';
+import { openLevelDbEngine } from './leveldb/leveldb.ts';
 import { loadRocksDb } from './load-rocksdb.ts';
 import { openMemoryEngine } from './memory.ts';
 
@@ -39,7 +39,7 @@ async function openEitherLibrary(options: EngineOptions): Promise<StorageEngine>
     if (library.kind === 'unavailable') throw library.error;
     return await library.open(options);
   }
-  const engine = await openLsmEngine(options);
+  const engine = await openLevelDbEngine(options);
   if (!usesRocksDb(path)) return engine;
   // Another process committed a migration just before this one took the lock.
   await engine.close();

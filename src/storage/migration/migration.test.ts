@@ -20,7 +20,7 @@ import { join, relative } from 'node:path';
 import { beforeEach, expect, onTestFinished, test, vi } from 'vitest';
 import { checkoutOfRelease, levelDbReleases, releaseCommits } from '../../../tools/releases.ts';
 import type { OpenEngine } from '../engine.ts';
-import { openLsmEngine } from '../engines/leveldb/leveldb.ts';
+import { openLevelDbEngine } from '../engines/leveldb/leveldb.ts';
 import { openEngine } from '../engines/open-engine.ts';
 import { usesRocksDb } from './library-switch.ts';
 import { type MigrationOptions, type MigrationOutcome, migrateToRocksDb } from './migration.ts';
@@ -34,7 +34,7 @@ let path: string;
 beforeEach(async () => {
   folder = mkdtempSync(join(tmpdir(), 'kindred-migration-'));
   path = join(folder, 'data');
-  const engine = await openLsmEngine({ path });
+  const engine = await openLevelDbEngine({ path });
   engine.enableValueFiles?.();
   for (const [key, value] of Object.entries({ ...stored, deleted: 'x' }))
     await engine.write([{ kind: 'put', key: Buffer.from(key), value: Buffer.from(value) }], { sync: false });

@@ -10,7 +10,7 @@ import { defaultReserveBytes } from '../../core/disk-reserve.ts';
 import { directorySizeBytes, syncTree } from '../data-directory/directories.ts';
 import type { MeasureSpace } from '../data-directory/disk-space.ts';
 import type { EngineMemory, EngineOperation, KeyRange, StorageEngine } from '../engine.ts';
-import { openLsmEngine } from '../engines/leveldb/leveldb.ts';
+import { openLevelDbEngine } from '../engines/leveldb/leveldb.ts';
 import { loadRocksDb } from '../engines/load-rocksdb.ts';
 import { isLargeValue } from '../engines/rocksdb/large-values.ts';
 import { commitStagedCopy, finishSwitch, stagingPathOf, usesRocksDb } from './library-switch.ts';
@@ -62,7 +62,7 @@ const tableGrowth = 1.25;
 export async function migrateToRocksDb(options: MigrationOptions): Promise<MigrationOutcome> {
   const { path, memory } = options;
   // LevelDB doesn't verify what it reads, and the copy would give a corrupt key a valid checksum.
-  const original = await openLsmEngine({ path, memory, integrityCheck: 'full' });
+  const original = await openLevelDbEngine({ path, memory, integrityCheck: 'full' });
   try {
     const entries = await stageCopy(original, options);
     await commitStagedCopy(path);

@@ -8,7 +8,7 @@ import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } fro
 import { SeededRandom } from '../../../test/support/fakes/seeded-random.ts';
 import type { Timer } from '../../env/env.ts';
 import type { EngineOperation, KeyRange, StorageEngine } from '../engine.ts';
-import { openLsmEngine } from '../engines/leveldb/leveldb.ts';
+import { openLevelDbEngine } from '../engines/leveldb/leveldb.ts';
 import { openMemoryEngine } from '../engines/memory.ts';
 import { type LargeValueOptions, withLargeValues } from './large-value-engine.ts';
 import { ValueFiles } from './value-files.ts';
@@ -29,7 +29,7 @@ afterEach(async () => {
 });
 
 async function open(options: Partial<LargeValueOptions> = {}): Promise<void> {
-  engine = await openLsmEngine({ path }, { valueBytesMin: 1_000, fileBytesMax: 20_000, ...options });
+  engine = await openLevelDbEngine({ path }, { valueBytesMin: 1_000, fileBytesMax: 20_000, ...options });
   engine.enableValueFiles?.();
 }
 

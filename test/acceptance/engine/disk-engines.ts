@@ -2,7 +2,7 @@
 
 import { assert } from '../../../src/core/assert.ts';
 import type { EngineKind, EngineOptions, OpenEngine, StorageEngine } from '../../../src/storage/engine.ts';
-import { openLsmEngine } from '../../../src/storage/engines/leveldb/leveldb.ts';
+import { openLevelDbEngine } from '../../../src/storage/engines/leveldb/leveldb.ts';
 import { openEngine } from '../../../src/storage/engines/open-engine.ts';
 
 export interface TestedEngine {
@@ -33,7 +33,7 @@ const lsm: DiskEngine = {
 const leveldb: DiskEngine = {
   ...lsm,
   name: 'LevelDB',
-  open: (options) => (options.kind === 'lsm' ? openLsmEngine(options) : openEngine(options)),
+  open: (options) => (options.kind === 'lsm' ? openLevelDbEngine(options) : openEngine(options)),
   detectsZeroedBlock: false,
   tags: ['slow'],
 };
@@ -71,7 +71,7 @@ export function openDiskEngine(name: string, path: string): Promise<StorageEngin
 async function openWithValueFiles(options: EngineOptions): Promise<StorageEngine> {
   if (options.kind !== 'lsm') return openEngine(options);
   const fileBytesMax = options.memory?.writeBufferBytes ?? 1_000;
-  const engine = await openLsmEngine(options, { valueBytesMin: 0, fileBytesMax });
+  const engine = await openLevelDbEngine(options, { valueBytesMin: 0, fileBytesMax });
   engine.enableValueFiles?.();
   return engine;
 }

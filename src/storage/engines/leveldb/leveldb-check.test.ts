@@ -3,11 +3,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { ClassicLevel } from 'classic-level';
 import { afterEach, beforeEach, expect, test } from 'vitest';
-import { openLsmEngine } from './leveldb.ts';
+import { openLevelDbEngine } from './leveldb.ts';
 
 let path: string;
 beforeEach(() => {
-  path = mkdtempSync(join(tmpdir(), 'kindred-lsm-'));
+  path = mkdtempSync(join(tmpdir(), 'kindred-leveldb-'));
 });
 afterEach(() => rmSync(path, { recursive: true, force: true }));
 
@@ -19,14 +19,14 @@ function fileNamed(name: string): string {
 }
 
 async function store(...values: readonly string[]): Promise<void> {
-  const engine = await openLsmEngine({ path });
+  const engine = await openLevelDbEngine({ path });
   for (const value of values)
     await engine.write([{ kind: 'put', key, value: Buffer.from(value) }], { sync: true });
   await engine.close();
 }
 
 async function load(): Promise<string> {
-  const engine = await openLsmEngine({ path });
+  const engine = await openLevelDbEngine({ path });
   const value = engine.get(key);
   await engine.close();
   return new TextDecoder().decode(value);

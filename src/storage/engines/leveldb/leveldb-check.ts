@@ -13,7 +13,7 @@ import type { LoggedBatches } from './leveldb-recovery.ts';
 import { tableCorruption } from './leveldb-table.ts';
 
 /** The files that LevelDB will read when it opens the database. */
-export interface LsmFiles {
+export interface LevelDbFiles {
   readonly tables: readonly LiveTable[];
   /** True if LevelDB must create the store. */
   readonly isNew: boolean;
@@ -24,10 +24,10 @@ export interface LsmFiles {
 }
 
 /** Throws EngineError `damaged` if a file is missing or unreadable. With `tables`, also verifies every table block's checksum. */
-export async function checkLsmFiles(
+export async function checkLevelDbFiles(
   folder: string,
   options: { readonly tables: boolean },
-): Promise<LsmFiles> {
+): Promise<LevelDbFiles> {
   const names = new Set(pathExists(folder) ? await readdir(folder) : []);
   if (await isNeverOpened(folder, names)) {
     await rm(join(folder, 'CURRENT'), { force: true });

@@ -28,7 +28,7 @@ const uncheckedBytesMax = 4 * pageBytes;
  */
 export const sentinelKey: Uint8Array = Uint8Array.of(0xff, 0xff, 0xff, 0xff);
 
-export class LsmIterator {
+export class LevelDbIterator {
   readonly #iterator: Iterator<unknown, Uint8Array, Uint8Array>;
   readonly #outsideRange: Uint8Array;
   /** The key at which reading continues. `isRead` is true if its entry has already been returned. */

@@ -12,7 +12,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { ClassicLevel } from 'classic-level';
 import { afterEach, expect, test, vi } from 'vitest';
-import { openLsmEngine } from './leveldb.ts';
+import { openLevelDbEngine } from './leveldb.ts';
 
 const folders: string[] = [];
 afterEach(() => {
@@ -29,9 +29,9 @@ test.each([
   ['log', 1],
   ['ldb', 2],
 ])('a flush rejects even though the compaction fails silently: %s', async (kind, ahead) => {
-  const path = mkdtempSync(join(tmpdir(), 'kindred-lsm-'));
+  const path = mkdtempSync(join(tmpdir(), 'kindred-leveldb-'));
   folders.push(path);
-  const engine = await openLsmEngine({ path, integrityCheck: 'full' });
+  const engine = await openLevelDbEngine({ path, integrityCheck: 'full' });
   const put = { kind: 'put', key: Buffer.from('a key'), value: Buffer.from('buffered') } as const;
   await engine.write([put], { sync: false });
   const numbers = readdirSync(join(path, 'lsm')).map((name) => Number(/\d+/.exec(name)?.[0] ?? 0));
@@ -44,19 +44,19 @@ test.each([
 });
 
 test('a flush does not rewrite tables', async () => {
-  const path = mkdtempSync(join(tmpdir(), 'kindred-lsm-'));
+  const path = mkdtempSync(join(tmpdir(), 'kindred-leveldb-'));
   folders.push(path);
   const put = (name: number) =>
     ({ kind: 'put', key: Uint8Array.of(1, name), value: new Uint8Array(10_000) }) as const;
   const tables = (): readonly string[] =>
     readdirSync(join(path, 'lsm')).filter((name) => name.endsWith('.ldb'));
-  const first = await openLsmEngine({ path, integrityCheck: 'quick' });
+  const first = await openLevelDbEngine({ path, integrityCheck: 'quick' });
   await first.write(
     Array.from({ length: 200 }, (_, name) => put(name)),
     { sync: false },
   );
   await first.close();
-  const engine = await openLsmEngine({ path, integrityCheck: 'quick' });
+  const engine = await openLevelDbEngine({ path, integrityCheck: 'quick' });
   const before = tables();
   expect(before).not.toEqual([]);
   for (const name of [0, 199]) {
@@ -74,9 +74,9 @@ test('a flush does not rewrite tables', async () => {
 });
 
 test('a flush succeeds while other writes are in flight', async () => {
-  const path = mkdtempSync(join(tmpdir(), 'kindred-lsm-'));
+  const path = mkdtempSync(join(tmpdir(), 'kindred-leveldb-'));
   folders.push(path);
-  const engine = await openLsmEngine({ path, integrityCheck: 'quick' });
+  const engine = await openLevelDbEngine({ path, integrityCheck: 'quick' });
   let isOver = false;
   const write = async (name: number): Promise<void> => {
     const value = new Uint8Array(100_000);
@@ -95,11 +95,11 @@ test('a flush succeeds while other writes are in flight', async () => {
 });
 
 test('discards everything after a hole that a power failure left in the unsynced log', async () => {
-  const path = mkdtempSync(join(tmpdir(), 'kindred-lsm-'));
+  const path = mkdtempSync(join(tmpdir(), 'kindred-leveldb-'));
   folders.push(path);
   const put = (name: number) =>
     ({ kind: 'put', key: Uint8Array.of(1, name), value: Buffer.alloc(4_000, 7) }) as const;
-  const engine = await openLsmEngine({ path });
+  const engine = await openLevelDbEngine({ path });
   await engine.write([put(0)], { sync: true });
   for (let name = 1; name < 50; name++) await engine.write([put(name)], { sync: false });
   await engine.close();
@@ -107,19 +107,19 @@ test('discards everything after a hole that a power failure left in the unsynced
   const file = openSync(join(path, 'lsm', log), 'r+');
   writeSync(file, Buffer.alloc(4_096), 0, 4_096, 8 * 4_096);
   closeSync(file);
-  const again = await openLsmEngine({ path });
+  const again = await openLevelDbEngine({ path });
   expect(again.tailDropped).toBe(true);
   expect([0, 6, 49].map((name) => again.get(put(name).key)?.length)).toEqual([4_000, 4_000, undefined]);
   await again.close();
-  const whole = await openLsmEngine({ path });
+  const whole = await openLevelDbEngine({ path });
   expect(whole.tailDropped).toBe(false);
   await whole.close();
 });
 
 test('removes at most two ranges at a time, leaving threads for writes', async () => {
-  const path = mkdtempSync(join(tmpdir(), 'kindred-lsm-'));
+  const path = mkdtempSync(join(tmpdir(), 'kindred-leveldb-'));
   folders.push(path);
-  const engine = await openLsmEngine({ path, integrityCheck: 'quick' });
+  const engine = await openLevelDbEngine({ path, integrityCheck: 'quick' });
   const put = (name: number) => ({ kind: 'put', key: Uint8Array.of(name), value: Uint8Array.of(1) }) as const;
   const names = Array.from({ length: 16 }, (_, name) => name);
   await engine.write([...names.map(put), put(names.length)], { sync: false });

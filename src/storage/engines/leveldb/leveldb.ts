@@ -26,8 +26,8 @@ import type {
 import { type LargeValueOptions, withLargeValues } from '../../value-files/large-value-engine.ts';
 import { engineError, FailStop } from '../engine-failure.ts';
 import { withBriefSnapshot } from './brief-snapshot.ts';
-import { checkLsmFiles } from './leveldb-check.ts';
-import { LsmIterator, sentinelKey } from './leveldb-iterator.ts';
+import { checkLevelDbFiles } from './leveldb-check.ts';
+import { LevelDbIterator, sentinelKey } from './leveldb-iterator.ts';
 import { completeRecovery } from './leveldb-recovery.ts';
 import { applyRepair, planRepair } from './stale-read-repair.ts';
 
@@ -58,28 +58,28 @@ const beyondTables = Uint8Array.of(...sentinelKey, 0xff);
 
 const binary = { keyEncoding: 'view', valueEncoding: 'view' } as const;
 
-type LsmOptions = Pick<EngineOptions, 'path' | 'integrityCheck' | 'memory' | 'random' | 'timers'>;
+type LevelDbOptions = Pick<EngineOptions, 'path' | 'integrityCheck' | 'memory' | 'random' | 'timers'>;
 
 /**
  * Verifies and opens the LevelDB database in `path`/lsm, along with its value files. Throws EngineError. A directory that an
  * earlier release created never gets value files, so that a downgrade remains possible.
  */
-export async function openLsmEngine(
-  options: LsmOptions,
+export async function openLevelDbEngine(
+  options: LevelDbOptions,
   large?: Omit<LargeValueOptions, 'folder'>,
 ): Promise<StorageEngine> {
   const folder = join(options.path, 'values');
-  const lsm = await openLevel(options, folder);
+  const engine = await openLevel(options, folder);
   try {
-    if (!pathExists(folder)) return lsm;
-    return await withLargeValues(lsm, { folder, timers: options.timers, ...large });
+    if (!pathExists(folder)) return engine;
+    return await withLargeValues(engine, { folder, timers: options.timers, ...large });
   } catch (error) {
-    await lsm.close().catch(() => undefined);
+    await engine.close().catch(() => undefined);
     throw error;
   }
 }
 
-async function openLevel(options: LsmOptions, valueFolder: string): Promise<LsmEngine> {
+async function openLevel(options: LevelDbOptions, valueFolder: string): Promise<LevelDbEngine> {
   const { path, memory = defaultMemory, random, timers } = options;
   const chance = random?.fraction() ?? 0.5;
   const lock = await lockDirectory(path);
@@ -89,7 +89,7 @@ async function openLevel(options: LsmOptions, valueFolder: string): Promise<LsmE
     // Create the value directory first. Otherwise, an interrupted first start would look like an earlier
     // release's data directory.
     if (!pathExists(folder)) makeDirectory(valueFolder);
-    const files = await checkLsmFiles(folder, { tables: options.integrityCheck !== 'quick' });
+    const files = await checkLevelDbFiles(folder, { tables: options.integrityCheck !== 'quick' });
     const rewrites = await planRepair(folder, files);
     // Remove LevelDB's old diagnostic log, which is rotated only at startup and can grow without limit.
     await rm(join(folder, 'LOG.old'), { force: true });
@@ -113,7 +113,7 @@ async function openLevel(options: LsmOptions, valueFolder: string): Promise<LsmE
     const repair = await applyRepair(level, rewrites);
     await level.put(sentinelKey, noValue);
     const deletion = timers === undefined ? undefined : new DeferredDeletion(folder, timers);
-    return new LsmEngine(level, lock, path, { mark, tailDropped: files.tailDropped, repair, deletion });
+    return new LevelDbEngine(level, lock, path, { mark, tailDropped: files.tailDropped, repair, deletion });
   } catch (cause) {
     // Report the original error, not a follow-on error from closing or unlocking.
     await level?.close().catch(() => undefined);
@@ -122,7 +122,7 @@ async function openLevel(options: LsmOptions, valueFolder: string): Promise<LsmE
   }
 }
 
-class LsmEngine implements StorageEngine {
+class LevelDbEngine implements StorageEngine {
   readonly kind = 'lsm';
   readonly library = 'leveldb';
   readonly mark: DirectoryMark;
@@ -213,7 +213,7 @@ class LsmEngine implements StorageEngine {
   async *entries(range: KeyRange): AsyncIterable<Entry> {
     this.#state.check();
     const { limit = Number.POSITIVE_INFINITY, keysOnly = false } = range;
-    const iterator = new LsmIterator(this.#level, range);
+    const iterator = new LevelDbIterator(this.#level, range);
     try {
       for await (const page of iterator.checked(readPages(iterator, limit), entriesPerPage)) {
         for (const entry of page) {
@@ -232,7 +232,7 @@ class LsmEngine implements StorageEngine {
     this.#state.check();
     const [first, last] = [ranges[0], ranges.at(-1)];
     if (first === undefined || last === undefined) return;
-    const iterator = new LsmIterator(this.#level, { from: first.from, to: last.to });
+    const iterator = new LevelDbIterator(this.#level, { from: first.from, to: last.to });
     try {
       for await (const blocks of iterator.checked(readBlocks(iterator, ranges, expected), expected)) {
         this.#state.check();
@@ -297,7 +297,7 @@ class LsmEngine implements StorageEngine {
 
 type Entry = readonly [Uint8Array, Uint8Array];
 
-async function* readPages(iterator: LsmIterator, limit: number): AsyncIterable<readonly Entry[]> {
+async function* readPages(iterator: LevelDbIterator, limit: number): AsyncIterable<readonly Entry[]> {
   for (let left = limit; left > 0; ) {
     const page = await iterator.nextPage(Math.min(entriesPerPage, left));
     if (page.length === 0) return;
@@ -308,7 +308,7 @@ async function* readPages(iterator: LsmIterator, limit: number): AsyncIterable<r
 
 /** Uses one iterator for all ranges. It either reads through the gap between two ranges or seeks past it, whichever is cheaper. */
 async function* readBlocks(
-  iterator: LsmIterator,
+  iterator: LevelDbIterator,
   ranges: readonly KeyRange[],
   expected: number,
 ): AsyncIterable<readonly EntryBlock[]> {

@@ -12,7 +12,7 @@ import { mapKeyOf } from '../../../core/bytes.ts';
 import { pathExists } from '../../data-directory/directories.ts';
 import type { EngineOperation, StaleReadRepair } from '../../engine.ts';
 import { engineError } from '../engine-failure.ts';
-import type { LsmFiles } from './leveldb-check.ts';
+import type { LevelDbFiles } from './leveldb-check.ts';
 import { operationsIn } from './leveldb-recovery.ts';
 import { findMisorderedKeys } from './misordered-keys.ts';
 
@@ -24,7 +24,7 @@ const markerName = 'REPAIRED';
  */
 export async function planRepair(
   folder: string,
-  { tables, logs }: LsmFiles,
+  { tables, logs }: LevelDbFiles,
 ): Promise<readonly EngineOperation[] | undefined> {
   const textOf = async (name: string): Promise<string | undefined> =>
     pathExists(join(folder, name)) ? await readFile(join(folder, name), 'latin1') : undefined;

@@ -11,7 +11,7 @@ import { systemEnv } from '../../../env/system-env.ts';
 import { PartitionTree } from '../../../repair/core/merkle-tree.ts';
 import { openDataStore } from '../../data-store.ts';
 import type { StorageEngine } from '../../engine.ts';
-import { openLsmEngine } from './leveldb.ts';
+import { openLevelDbEngine } from './leveldb.ts';
 
 type Level = ClassicLevel<Uint8Array, Uint8Array>;
 
@@ -26,7 +26,7 @@ const text = (value: Uint8Array | undefined) => value && Buffer.from(value).toSt
 
 let path: string;
 beforeEach(() => {
-  path = mkdtempSync(join(tmpdir(), 'kindred-lsm-'));
+  path = mkdtempSync(join(tmpdir(), 'kindred-leveldb-'));
   return () => rmSync(path, { recursive: true, force: true });
 });
 
@@ -67,7 +67,7 @@ async function misorder(level: Level, value: string | undefined): Promise<void> 
 }
 
 async function openAndRead() {
-  const engine = await openLsmEngine({ path });
+  const engine = await openLevelDbEngine({ path });
   const found = { repaired: engine.staleReadRepair?.keys, value: text(engine.get(key)) };
   await engine.close();
   return found;
@@ -82,7 +82,7 @@ describe.each([
     ['blocks', (engine: StorageEngine) => engine.blocks?.([everything], 1)],
   ])('does not return after compactions during an iteration over %s', async (_, iterate) => {
     using opened = vi.spyOn(ClassicLevel.prototype, 'open');
-    const engine = await openLsmEngine({ path });
+    const engine = await openLevelDbEngine({ path });
     const level = (opened.mock.contexts as Level[]).find(
       ({ location }) => location === join(path, 'lsm'),
     ) as Level;
@@ -127,7 +127,7 @@ test('a store discards its trees and leaves its epochs once after each run of an
   let usedEpoch = 0;
   const run = async () => {
     const store = await openDataStore(
-      { env: systemEnv(), openEngine: openLsmEngine, onCommit: () => {} },
+      { env: systemEnv(), openEngine: openLevelDbEngine, onCommit: () => {} },
       {
         kind: 'lsm',
         path,
