@@ -5,7 +5,7 @@
 
 import { UsageError } from '../cli/output/terminal.ts';
 import { escapeControls } from '../core/control-characters.ts';
-import type { DevCluster } from '../supervisor/dev-cluster.ts';
+import type { Supervisor } from '../supervisor/supervisor.ts';
 import type { DevRegions } from './dev-regions.ts';
 import type { MemberChanges } from './member-changes.ts';
 import type { NetworkCuts } from './network-cuts.ts';
@@ -19,7 +19,7 @@ export const STOP_MS = 10_000;
 const SLOW_SYNC_MS = 500;
 
 export interface DevActionParts {
-  readonly cluster: DevCluster;
+  readonly cluster: Supervisor;
   readonly cuts: NetworkCuts;
   readonly regions: DevRegions;
   readonly memberChanges: MemberChanges;

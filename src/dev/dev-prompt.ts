@@ -5,7 +5,7 @@ import { expandAlias } from '../cli/aliases.ts';
 import { plainTable } from '../cli/output/table.ts';
 import { type Terminal, UsageError } from '../cli/output/terminal.ts';
 import { escapeControls } from '../core/control-characters.ts';
-import type { DevCluster } from '../supervisor/dev-cluster.ts';
+import type { Supervisor } from '../supervisor/supervisor.ts';
 import type { DevActions } from './dev-actions.ts';
 import type { DevRegions } from './dev-regions.ts';
 import type { NetworkCuts } from './network-cuts.ts';
@@ -30,7 +30,7 @@ export function regionHelp([first, second]: readonly string[]): string[] {
 
 export interface PromptParts {
   readonly stdin: Terminal['stdin'];
-  readonly cluster: DevCluster;
+  readonly cluster: Supervisor;
   readonly cuts: NetworkCuts;
   readonly regions: DevRegions;
   readonly actions: DevActions;

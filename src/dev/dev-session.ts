@@ -15,7 +15,6 @@ import type { Config } from '../config/config.ts';
 import { membersOf } from '../core/cluster-map/cluster-map.ts';
 import { systemEnv } from '../env/system-env.ts';
 import type { LogOutput } from '../observe/log-output.ts';
-import { DevCluster, type DevNode } from '../supervisor/dev-cluster.ts';
 import {
   busyPorts,
   foundersOf,
@@ -25,6 +24,7 @@ import {
   planPorts,
   portsOf,
 } from '../supervisor/port-plan.ts';
+import { type SupervisedNode, Supervisor } from '../supervisor/supervisor.ts';
 import type { DataFolder } from './data-folder.ts';
 import { STOP_MS } from './dev-actions.ts';
 import { DevCertificates } from './dev-certificates.ts';
@@ -94,7 +94,7 @@ class DevSession {
   private readonly folder: DataFolder;
   private readonly certificates: DevCertificates | undefined;
   private readonly colors: Colors;
-  private readonly cluster: DevCluster;
+  private readonly cluster: Supervisor;
   private readonly formatters = new Map<string, LineFormatter>();
   private readonly regions: DevRegions;
   private readonly cuts: NetworkCuts;
@@ -117,7 +117,7 @@ class DevSession {
     this.folder = folder;
     this.certificates = certificates;
     this.colors = colorsOf(terminal);
-    this.cluster = new DevCluster(
+    this.cluster = new Supervisor(
       {
         events: {
           onLine: (id, line) => this.line(id, line),
@@ -249,7 +249,7 @@ class DevSession {
     this.cuts.tell(id);
   }
 
-  private nodeOf(id: string, seeds: readonly string[]): DevNode {
+  private nodeOf(id: string, seeds: readonly string[]): SupervisedNode {
     const ports = portsOf(id, this.flags.portBase);
     const flags = serverFlagsOf(
       this.flags,

@@ -10,13 +10,13 @@ import {
   MemberState,
   PlanChangeRequest,
 } from '../gen/kindred/v1/cluster.ts';
-import type { DevCluster } from '../supervisor/dev-cluster.ts';
+import type { Supervisor } from '../supervisor/supervisor.ts';
 import type { DataFolder } from './data-folder.ts';
 import type { Timeline } from './playground/timeline.ts';
 import type { PromptClient } from './prompt-client.ts';
 
 export interface MemberChangeParts {
-  readonly cluster: DevCluster;
+  readonly cluster: Supervisor;
   readonly folder: DataFolder;
   readonly client: PromptClient;
   /** Registers a node with `cluster` and starts it. */

@@ -1,7 +1,7 @@
 /** Tracks which pairs of nodes can't reach each other, and tells the nodes. `cuttable-network.ts` is the nodes' side. */
 
-import type { DevCluster } from '../supervisor/dev-cluster.ts';
 import { NODES_MAX, planPorts } from '../supervisor/port-plan.ts';
+import type { Supervisor } from '../supervisor/supervisor.ts';
 import type { LinksMessage } from './cuttable-network.ts';
 import type { DevRegions } from './dev-regions.ts';
 
@@ -18,13 +18,13 @@ export interface Cut {
 export class NetworkCuts {
   /** When the latest cut was healed, on the clock of `performance.now`. */
   healedMs: number | undefined;
-  readonly #cluster: DevCluster;
+  readonly #cluster: Supervisor;
   readonly #portBase: number;
   readonly #regions: DevRegions;
   #cuts: Cut[] = [];
   #sequence = 0;
 
-  constructor(cluster: DevCluster, regions: DevRegions, portBase: number) {
+  constructor(cluster: Supervisor, regions: DevRegions, portBase: number) {
     this.#regions = regions;
     this.#cluster = cluster;
     this.#portBase = portBase;

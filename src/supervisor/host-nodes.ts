@@ -18,7 +18,7 @@ import { ConfigError } from '../config/config-error.ts';
 import type { Timer } from '../env/env.ts';
 import { systemEnv } from '../env/system-env.ts';
 import type { LogOutput } from '../observe/log-output.ts';
-import { DevCluster } from './dev-cluster.ts';
+import { Supervisor } from './supervisor.ts';
 
 /** The delay before restarting a node that exited. It doubles with each restart. */
 const RESTART_MS_MIN = 1_000;
@@ -94,7 +94,7 @@ export class HostNodes {
   readonly #output: LogOutput;
   /** The number of log lines that could not be written, by node. */
   readonly #linesLost = new Map<string, number>();
-  readonly #cluster: DevCluster;
+  readonly #supervisor: Supervisor;
   readonly #ended = Promise.withResolvers<number>();
   /** Each node's next restart delay and last start time. */
   readonly #restarts = new Map<string, { pauseMs: number; startedMs: number }>();
@@ -112,7 +112,7 @@ export class HostNodes {
         this.#say('error', 'log output has recovered, but some lines were lost', { linesLost }),
     });
     const [first] = nodes as [HostNode];
-    this.#cluster = new DevCluster(
+    this.#supervisor = new Supervisor(
       {
         events: {
           onLine: (id, line) => this.#writeLine(id, line),
@@ -138,7 +138,7 @@ export class HostNodes {
   }
 
   async run(): Promise<number> {
-    process.once('exit', () => this.#cluster.killAllNow());
+    process.once('exit', () => this.#supervisor.killAllNow());
     surviveBrokenConnections({
       onBrokenConnection: ({ message }) => this.#say('warn', `connection error: ${message}`),
       onBug: (error) =>
@@ -153,13 +153,13 @@ export class HostNodes {
     this.#stopping = true;
     for (const timer of this.#restartTimers) clearTimeout(timer);
     const drainMs = Math.max(...this.#nodes.map(({ config }) => config.timeouts.drainMs));
-    this.#cluster
+    this.#supervisor
       .stopAll(drainMs + STOP_GRACE_MS)
       .then((nodes) => this.#ended.resolve(this.#codeOfStopped(nodes)))
       .catch(this.#ended.reject);
   }
 
-  #codeOfStopped(nodes: Awaited<ReturnType<DevCluster['stopAll']>>): number {
+  #codeOfStopped(nodes: Awaited<ReturnType<Supervisor['stopAll']>>): number {
     const failed = nodes.filter(({ how }) => how !== `exit code ${SERVER_EXIT.ok}`);
     for (const { id, how } of failed) {
       const reason =
@@ -172,7 +172,7 @@ export class HostNodes {
   #start(id: string): void {
     const before = this.#restarts.get(id);
     this.#restarts.set(id, { pauseMs: before?.pauseMs ?? RESTART_MS_MIN, startedMs: performance.now() });
-    this.#cluster.start(id);
+    this.#supervisor.start(id);
   }
 
   #died(id: string, how: string, exitCode: number | undefined): void {
@@ -204,7 +204,7 @@ export class HostNodes {
     this.#tellingLinesLost ??= this.#timers.after(LINES_LOST_MS, () => {
       this.#tellingLinesLost = undefined;
       for (const [node, logLinesLost] of this.#linesLost)
-        this.#cluster.notify(node, { logLinesLost } satisfies LinesLostMessage);
+        this.#supervisor.notify(node, { logLinesLost } satisfies LinesLostMessage);
     });
   }
 

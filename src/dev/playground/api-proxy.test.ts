@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { createServer, type RequestListener, type Server } from 'node:http';
 import { expect, onTestFinished, test } from 'vitest';
 import { freePortBase } from '../../../tools/free-ports.ts';
-import type { DevState } from '../../supervisor/dev-cluster.ts';
+import type { ProcessState } from '../../supervisor/supervisor.ts';
 import { proxyRequest } from './api-proxy.ts';
 
 interface Proxied {
@@ -16,7 +16,7 @@ interface Proxied {
 async function proxyTo(first?: RequestListener): Promise<Proxied> {
   const portBase = await freePortBase(2);
   const second: string[] = [];
-  let firstState: DevState = 'ready';
+  let firstState: ProcessState = 'ready';
   const listen = async (port: number, listener: RequestListener): Promise<void> => {
     const server: Server = createServer(listener).listen(port, '127.0.0.1');
     onTestFinished(() => server.close().closeAllConnections());
@@ -27,7 +27,7 @@ async function proxyTo(first?: RequestListener): Promise<Proxied> {
     second.push(request.method ?? '');
     request.pipe(response);
   });
-  const cluster = { state: (id: string): DevState => (id === 'n1' ? firstState : 'ready') };
+  const cluster = { state: (id: string): ProcessState => (id === 'n1' ? firstState : 'ready') };
   const parts = { cluster, cuts: { servingSides: [['n1', 'n2']] }, portBase, tls: undefined };
   await listen(portBase, (request, response) => void proxyRequest(parts, request, response));
   const pauseFirst = (): void => {

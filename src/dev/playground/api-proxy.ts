@@ -14,8 +14,8 @@ import { connect, type Socket } from 'node:net';
 import { buffer } from 'node:stream/consumers';
 import { connect as connectTls } from 'node:tls';
 import type { ClientTls } from '../../cli/client/secure-socket.ts';
-import type { DevCluster } from '../../supervisor/dev-cluster.ts';
 import { portsOf } from '../../supervisor/port-plan.ts';
+import type { Supervisor } from '../../supervisor/supervisor.ts';
 import type { NetworkCuts } from '../network-cuts.ts';
 import { HOST } from '../node-flags.ts';
 import { sessionHeader } from './browser-sessions.ts';
@@ -42,7 +42,7 @@ const unforwarded = [
 ];
 
 export interface ProxyParts {
-  readonly cluster: Pick<DevCluster, 'state'>;
+  readonly cluster: Pick<Supervisor, 'state'>;
   readonly cuts: Pick<NetworkCuts, 'servingSides'>;
   readonly portBase: number;
   /** Undefined if the nodes use plaintext. */

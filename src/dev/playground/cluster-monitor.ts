@@ -6,7 +6,7 @@
 import { CallFailure } from '../../cli/client/failure.ts';
 import { DiagnosticServiceDefinition, type MemberHealth } from '../../gen/kindred/v1/diagnostic.ts';
 import { NodeState } from '../../gen/kindred/v1/topology.ts';
-import type { DevCluster } from '../../supervisor/dev-cluster.ts';
+import type { Supervisor } from '../../supervisor/supervisor.ts';
 import type { DevRegions } from '../dev-regions.ts';
 import type { NetworkCuts } from '../network-cuts.ts';
 import type { Conflicts } from './conflicts.ts';
@@ -18,7 +18,7 @@ import type { Timeline } from './timeline.ts';
 const pollMsMin = 400;
 
 export interface MonitorParts {
-  readonly cluster: DevCluster;
+  readonly cluster: Supervisor;
   readonly cuts: NetworkCuts;
   readonly regions: DevRegions;
   readonly lags: RegionLags;

@@ -1,6 +1,6 @@
 /**
- * Runs the nodes of a development cluster as separate processes, so that `kill -9` is a real crash. The nodes never outlive this
- * process, because they stop when their IPC channel closes.
+ * Runs nodes as child processes, for `kindred dev` and `kindred server --nodes`. The nodes never outlive this process, because
+ * they stop when their IPC channel closes.
  */
 
 import { type ChildProcess, spawn } from 'node:child_process';
@@ -11,12 +11,12 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { NodePorts } from './port-plan.ts';
 import type { DiskMessage } from './slow-disk.ts';
 
-export interface DevNode extends NodePorts {
+export interface SupervisedNode extends NodePorts {
   /** Arguments after `main.ts`. */
   readonly arguments: readonly string[];
 }
 
-export interface DevEvents {
+export interface SupervisorEvents {
   /** A line of a node's standard output or standard error. */
   onLine(id: string, line: string): void;
   /** A node exited unexpectedly. `exitCode` is undefined if a signal killed the node or it failed to start. */
@@ -24,7 +24,7 @@ export interface DevEvents {
 }
 
 /** A node is `starting` until its process is ready to serve requests. */
-export type DevState = 'starting' | 'ready' | 'paused' | 'stopping' | 'stopped';
+export type ProcessState = 'starting' | 'ready' | 'paused' | 'stopping' | 'stopped';
 
 interface Running {
   readonly process: ChildProcess;
@@ -40,18 +40,18 @@ const READY_POLL_MS = 50;
 const PROBE_MS_MAX = 1000;
 
 /** Starts, monitors and stops the nodes. It never restarts a node automatically. */
-export class DevCluster {
-  private readonly nodes: Map<string, DevNode>;
+export class Supervisor {
+  private readonly nodes: Map<string, SupervisedNode>;
   private readonly running = new Map<string, Running>();
-  private readonly events: DevEvents;
+  private readonly events: SupervisorEvents;
   private readonly mainPath: string;
   private readonly host: string;
   private readonly environment: typeof childEnvironment;
 
   constructor(
-    dependencies: { readonly events: DevEvents },
+    dependencies: { readonly events: SupervisorEvents },
     options: {
-      readonly nodes: readonly DevNode[];
+      readonly nodes: readonly SupervisedNode[];
       readonly mainPath: string;
       readonly host: string;
       /** Builds the nodes' environment. Defaults to `childEnvironment`. */
@@ -70,7 +70,7 @@ export class DevCluster {
   }
 
   /** Registers a node without starting it. */
-  add(node: DevNode): void {
+  add(node: SupervisedNode): void {
     this.nodes.set(node.id, node);
   }
 
@@ -79,7 +79,7 @@ export class DevCluster {
     this.nodes.delete(id);
   }
 
-  state(id: string): DevState {
+  state(id: string): ProcessState {
     const found = this.running.get(id);
     if (found === undefined) return 'stopped';
     if (found.asked) return 'stopping';
@@ -240,7 +240,7 @@ export class DevCluster {
     }
   }
 
-  private node(id: string): DevNode {
+  private node(id: string): SupervisedNode {
     const node = this.nodes.get(id);
     if (node === undefined) throw new Error(`unknown node ${id}; the nodes are ${this.ids.join(', ')}`);
     return node;
