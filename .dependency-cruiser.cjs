@@ -3,12 +3,12 @@
  *
  *   main -> cli -> tools -> node -> RPC handlers -> services -> {storage, peer-link} -> env -> core
  *
- * Every `core` folder is pure, and any other folder may import it. Every shell folder may import `config` and `observe`. The ports
- * may also import `http2` and `tls`.
+ * Every `core` folder is pure, and any other folder may import it. Every shell folder may import `config` and `observe`.
+ * The ports may also import `http2` and `tls`.
  *
- * Each rule's comment explains how to fix a violation, and `test/fences` plants a violation of each rule. dependency-cruiser has
- * two pitfalls. Without @swc/core it can't parse TypeScript 7 and silently passes, so `tools/check.ts` counts the modules. It also
- * reports Node's built-ins without `node:`, so rules match them by dependency type.
+ * Each rule's comment explains how to fix a violation, and `test/fences` plants a violation of each rule. dependency-cruiser
+ * has two pitfalls. Without @swc/core it can't parse TypeScript 7 and silently passes, so `tools/check.ts` counts the
+ * modules. It also reports Node's built-ins without `node:`, so rules match them by dependency type.
  */
 
 /** The features that run in the background or between nodes. Each may import the ones before it. */
@@ -27,7 +27,7 @@ const services = [
 /** The programs that commands run. They may use the CLI's client and output, but not its commands. */
 const tools = 'dev|supervisor|backup|importer|lock';
 
-const core = '^src/([^/]+/)?core/';
+const core = '^src/(core|[^/]+/core)/';
 /** The features that consist of RPC handlers, and the `api` folders of the others. */
 const handlers = '^src/(key-value|admin|transfer|[^/]+/api)/';
 const tests = '[.]test[.]ts$';
