@@ -66,7 +66,7 @@ export class MemoryNetwork implements Network {
       if (this.#silenced.has(port)) return; // Like a firewall that drops packets.
       const accept = this.#listeners.get(port);
       if (accept === undefined)
-        connection.fail('unreachable', `connection rejected by ${address.host}:${port}`);
+        connection.fail('unreachable', `connection refused by ${address.host}:${port}`);
       else connection.accept(() => accept(channel, connection.accepting));
     });
     return connection.dialling;

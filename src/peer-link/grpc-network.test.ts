@@ -174,7 +174,7 @@ test('reports a readable reason for a failed connection', async () => {
   stream.send(new Uint8Array([1]));
   expect(await closed).toMatchObject({
     code: 'unreachable',
-    message: `stream to ${host}:${port}: connection rejected`,
+    message: `stream to ${host}:${port}: connection refused`,
   });
 });
 

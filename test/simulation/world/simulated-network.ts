@@ -232,7 +232,7 @@ export class SimulatedNetwork {
       }
       const listener = this.#listeners.get(`${address.host}:${address.port}`);
       if (listener === undefined || listener.owner.state === 'halted') {
-        dialling.fail('unreachable', `connection rejected by ${address.host}:${address.port}`);
+        dialling.fail('unreachable', `connection refused by ${address.host}:${address.port}`);
       } else if (!dialling.finished || dialling.hasUnsent) {
         this.#connections.add(connection);
         connection.accept(listener.owner, () => listener.accept(connection.channel, accepting));
