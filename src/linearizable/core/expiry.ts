@@ -28,6 +28,9 @@ const toleranceMicros = 100_000;
 /** The rounding error of a record's measured age. */
 const ageErrorMicros = 3_000;
 
+/** Two readings of a wall clock that are closer than this may come from a clock that has stopped. */
+const sameReadingMicros = 1_000;
+
 type Expiring = LinearizableRecord & { readonly expiresAt: number };
 
 export function expires(record: LinearizableRecord): record is Expiring {
@@ -60,6 +63,15 @@ export function onCurrentClock(record: Expiring, nowMicros: number, remaining: n
 export function keepsAge(before: LinearizableRecord, after: LinearizableRecord): boolean {
   const isSameLifetime = before.writtenAt === after.writtenAt && before.expiresAt === after.expiresAt;
   return expires(after) && before.revision === after.revision && isSameLifetime;
+}
+
+/**
+ * Returns the write time of a touch, which keeps the revision. A stopped clock would repeat the record's timestamps, so replicas
+ * would mistake the touch for a rewrite and let the value expire early. An earlier write time can only lengthen the lifetime.
+ */
+export function touchTime({ writtenAt }: LinearizableRecord, nowMicros: number): number {
+  const isSameReading = writtenAt <= nowMicros && nowMicros - writtenAt < sameReadingMicros;
+  return isSameReading ? writtenAt - 1 : nowMicros;
 }
 
 /**

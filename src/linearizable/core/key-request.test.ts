@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
 import { noRequests, type RequestFingerprint, withRequest } from './applied-requests.ts';
+import { keepsAge } from './expiry.ts';
 import { type Condition, decideRequest, type KeyRequest, type RequestRules } from './key-request.ts';
 import { absentSince, type LinearizableRecord } from './linearizable-record.ts';
 
@@ -105,4 +106,20 @@ test('a retried touch returns the unchanged revision', () => {
   // After another write, the returned revision matches no state, so the next condition fails.
   const written = { ...record, stamp: 70, revision: 70 };
   expect(decideRequest(written, put({ mark, change }), rules)).toEqual({ kind: 'replayed', revision: 60 });
+});
+
+test('every touch restarts the age of a value while the wall clock is stopped', () => {
+  const change = ({ value }: LinearizableRecord) => ({ value, expiresAt: 7_000, keepsRevision: true });
+  const records = [{ ...present, writtenAt: 5_000, expiresAt: 7_000 } as LinearizableRecord];
+  for (let touches = 0; touches < 3; touches++) {
+    const touched = decideRequest(records[touches] ?? present, put({ change }), {
+      ...rules,
+      nowMicros: 5_000,
+    });
+    const { record } = touched.kind === 'write' ? touched : expect.fail('nothing was written');
+    // A replica may have missed any of the earlier touches.
+    expect(records.filter((earlier) => keepsAge(earlier, record))).toEqual([]);
+    expect(record.writtenAt).toBeLessThanOrEqual(5_000);
+    records.push(record);
+  }
 });

@@ -1,5 +1,6 @@
 import { findRequest, type RequestFingerprint, withRequest } from './applied-requests.ts';
 import type { ExpiryClock } from './expiry.ts';
+import { touchTime } from './expiry.ts';
 import type { Attempt, Lease, LinearizableRecord } from './linearizable-record.ts';
 import type { RecalledRequest } from './request-history.ts';
 import { isRevisionFloor } from './revision-floor.ts';
@@ -124,7 +125,7 @@ export function decideRequest(
   const record = {
     stamp,
     revision: keepsRevision === true ? state.revision : stamp,
-    writtenAt: nowMicros,
+    writtenAt: keepsRevision === true ? touchTime(state, nowMicros) : nowMicros,
     expiresAt,
     requests: kept?.requests ?? state.requests,
     forgotten: kept?.forgotten ?? state.forgotten,
