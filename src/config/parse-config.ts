@@ -264,7 +264,7 @@ function memoryWarnings(
   }
   if (config.storage.recordCacheBytes > budget.bytes / 2) {
     warnings.push(
-      `storage.record_cache_bytes is more than half of the memory budget of ${inMib(budget.bytes)}, so the node may exceed the budget: lower it, or raise memory.budget_bytes`,
+      `storage.record_cache_bytes is more than half of the memory budget of ${inMib(budget.bytes)}, so the node may exceed the budget: remove it to use a size that fits, or raise memory.budget_bytes`,
     );
   }
   return warnings;
