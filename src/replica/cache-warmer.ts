@@ -30,8 +30,8 @@ const pageLimits = { keys: 256, bytes: 256 * 1024 } as const;
 /** On a busy node, each page waits for several iterations of the event loop, so small pages would limit the rate. */
 const busyPageLimits = { ...pageLimits, keys: 768 } as const;
 /**
- * The engine may read each record of this size from its own place on disk, on the main thread. After such a record, the next page is
- * therefore tiny, and a serving node first rests for several times as long as the page took.
+ * Each record of this size may need a separate disk read on the main thread. After such a record, the warmer therefore reads a small
+ * page. If the node is serving requests, the warmer first pauses for several times as long as the last page took.
  */
 const largeRecords = { bytesMin: 2 * 1024, pageLimits: { ...pageLimits, keys: 4 }, restFactor: 4 } as const;
 /** The multiples of the background rates at which the warmer reads. */

@@ -148,7 +148,7 @@ export interface ChangedPartition {
   readonly other: readonly NodeId[];
 }
 
-const nobody: readonly NodeId[] = [];
+const noNodes: readonly NodeId[] = [];
 
 /** `other` holds the partition's replicas in the other arrangement, or is `undefined` if no change is in progress. */
 export function partitionOwners(
@@ -156,7 +156,7 @@ export function partitionOwners(
   step: ChangeStep | undefined,
   other: readonly NodeId[] | undefined,
 ): PartitionOwners {
-  const settled = { replicas: present, groups: [present], coordinatingReplicas: present, learners: nobody };
+  const settled = { replicas: present, groups: [present], coordinatingReplicas: present, learners: noNodes };
   if (step === undefined || step === 'cleanup' || other === undefined) return settled;
   const added = other.filter((node) => !present.includes(node));
   if (added.length === 0 && other.length === present.length) return settled;
@@ -165,7 +165,7 @@ export function partitionOwners(
     replicas: [...present, ...added],
     groups: [present, other],
     coordinatingReplicas: present,
-    learners: nobody,
+    learners: noNodes,
   };
 }
 

@@ -28,7 +28,7 @@ const toleranceMicros = 100_000;
 /** The rounding error of a record's measured age. */
 const ageErrorMicros = 3_000;
 
-/** Two readings of a wall clock that are closer than this may come from a clock that has stopped. */
+/** The wall clock may have stopped if two of its readings differ by less than this. */
 const sameReadingMicros = 1_000;
 
 type Expiring = LinearizableRecord & { readonly expiresAt: number };

@@ -12,7 +12,7 @@ const keptShare = 1 / 4;
 const keptBytesMax = 16 * mib;
 
 /**
- * The caches stop growing when less than the first share of memory is free, and resume at the second. The default budget leaves a
+ * The caches stop growing when less than a fifth of the memory is free, and resume at a quarter. The default budget leaves a
  * quarter of a container free, so a node that has a container to itself never stops.
  */
 const freeShares = { stop: 1 / 5, resume: 1 / 4 } as const;

@@ -19,7 +19,7 @@ export const brokenReconfiguration: readonly BrokenVersion[] = [
         file: map,
         was: "if (step === 'copy') return { ...settled, learners: added };",
         becomes:
-          "if (step === 'copy') return { replicas: other, groups: [other], coordinatingReplicas: other, learners: nobody };",
+          "if (step === 'copy') return { replicas: other, groups: [other], coordinatingReplicas: other, learners: noNodes };",
       },
     ],
   },
