@@ -4,8 +4,8 @@ import { type AddressInfo, connect, createServer as createSocketServer, type Soc
 import { createServer, ServerError, Status } from 'nice-grpc';
 import { afterEach, expect, test, vi } from 'vitest';
 import { ClusterClient } from '../cli/client/client.ts';
-import { ExportRequest, ExportServiceDefinition } from '../gen/kindred/v1/export.ts';
-import { ExportNode } from './export-stream.ts';
+import { ExportProof, ExportRequest, ExportServiceDefinition } from '../gen/kindred/v1/export.ts';
+import { ExportNode, proofOf } from './export-stream.ts';
 import { isTransientFailure } from './retry-budget.ts';
 
 const ends: (() => unknown)[] = [];
@@ -94,4 +94,18 @@ test('does not send a token to another machine in plaintext', async () => {
   vi.stubEnv('grpc_proxy', `http://${elsewhere}`);
   vi.stubEnv('no_grpc_proxy', 'none');
   await expect(first(address)).rejects.toMatchObject(rejected);
+});
+
+test.for([
+  ['a proven export', { proof: ExportProof.create({ proven: true }), hadTransactions: true }, true],
+  ['an unproven export without transactions', { proof: ExportProof.create(), hadTransactions: false }, true],
+  ['a bucket that is not linearizable', { proof: undefined }, false],
+] as const)('%s is whole', ([, last, isLinearizable]) => {
+  expect(proofOf(last, isLinearizable)).toEqual({ kind: 'whole' });
+});
+
+test('an unproven export has a reason, and an earlier release is not asked again', () => {
+  const proof = { proven: false, reason: 'it was resumed', retryable: true };
+  expect(proofOf({ proof }, true)).toEqual({ kind: 'unproven', reason: 'it was resumed', mayRetry: true });
+  expect(proofOf({ proof: undefined }, true)).toMatchObject({ kind: 'unproven', mayRetry: false });
 });

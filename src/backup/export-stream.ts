@@ -21,11 +21,18 @@ import { encodeMessage } from '../grpc-server/encode-message.ts';
 import { isOutdated, isTransientFailure } from './retry-budget.ts';
 
 /** Records stay encoded here, because only record-json.ts needs their content. */
-export interface ExportedPart extends Omit<ExportResponse, 'records'> {
+export interface ExportedPart extends Omit<ExportResponse, 'records' | 'corrections'> {
   readonly records: readonly Uint8Array[];
+  readonly corrections: readonly Uint8Array[];
 }
 
+/** Whether the export of a bucket holds only whole transactions. `mayRetry` is true if starting over is likely to help. */
+export type Proof =
+  | { readonly kind: 'whole' }
+  | { readonly kind: 'unproven'; readonly reason: string; readonly mayRetry: boolean };
+
 const recordsTag = 10;
+const correctionsTag = 50;
 const pieceTag = 18;
 const continuesTag = 24;
 const resultsTag = 10;
@@ -86,6 +93,16 @@ export async function* exportRange(
     yield part;
     if (part.done) return;
   }
+}
+
+/** Evaluates the last part of an export that was requested with `wholeTransactions` and `reportTransactions`. */
+export function proofOf(
+  { proof, hadTransactions }: Pick<ExportedPart, 'proof' | 'hadTransactions'>,
+  isLinearizable: boolean,
+): Proof {
+  if (!isLinearizable || hadTransactions === false || proof?.proven === true) return { kind: 'whole' };
+  const reason = proof?.reason ?? 'the node runs release 0.4.0 or earlier';
+  return { kind: 'unproven', reason, mayRetry: proof?.retryable === true };
 }
 
 /** A connection to one node for long streams. The streams throw CallFailure, and end without an error when `stop` is aborted. */
@@ -178,17 +195,19 @@ export function pieceMessages(record: Uint8Array, pieceBytes: number): readonly 
 function partOf(bytes: Uint8Array): ExportedPart {
   const reader = new BinaryReader(bytes);
   const records: Uint8Array[] = [];
+  const corrections: Uint8Array[] = [];
   const others: Uint8Array[] = [];
   while (reader.pos < reader.len) {
     const from = reader.pos;
     const tag = reader.uint32();
     if (tag === recordsTag) records.push(reader.bytes());
+    else if (tag === correctionsTag) corrections.push(reader.bytes());
     else {
       reader.skip(tag & wireType);
       others.push(bytes.subarray(from, reader.pos));
     }
   }
-  return { ...ExportResponse.decode(Buffer.concat(others)), records };
+  return { ...ExportResponse.decode(Buffer.concat(others)), records, corrections };
 }
 
 /** Decodes a PipelineResponse. Skips decoding the responses to successful puts, because an import doesn't need them. */

@@ -114,6 +114,8 @@ function exportOf(
       records,
       progress: progress.fraction,
       hadTransactions,
+      corrections: [],
+      proof: undefined,
     }),
   };
 }

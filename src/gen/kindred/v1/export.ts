@@ -44,7 +44,17 @@ export interface ExportRequest {
    * Whether to set `ExportResponse.had_transactions`. The server then checks every partition of a linearizable bucket
    * before it sends the last message. Default: false.
    */
-  reportTransactions?: boolean | undefined;
+  reportTransactions?:
+    | boolean
+    | undefined;
+  /**
+   * Whether to make sure that the export holds all of a transaction's writes or none. After the last record, the server
+   * sends `ExportResponse.corrections` for the keys that transactions changed during the export, and sets
+   * `ExportResponse.proof`. If transactions keep arriving, it delays new ones in the bucket, usually for a fraction of a
+   * second and for at most 2 seconds at a time. The proof requires a single call, so a resumed export is unproven. This
+   * field has no effect on a bucket that isn't linearizable. Default: false.
+   */
+  wholeTransactions?: boolean | undefined;
 }
 
 /**
@@ -67,11 +77,38 @@ export interface ExportResponse {
   /** Whether all records have been sent. */
   done: boolean;
   /**
-   * Whether the bucket has ever had a transaction. If it has, the export may contain only some of a transaction's
-   * writes. This field is set only in the last message, and only if the request had `report_transactions`. It is unset
-   * if this is unknown, because a node runs release 0.4.0 or earlier or a partition is unavailable.
+   * Whether the bucket has ever had a transaction. If it has, an export without a `proof` may contain only some of a
+   * transaction's writes. This field is set only in the last message, and only if the request had
+   * `report_transactions`. It is unset if this is unknown, because a node runs release 0.4.0 or earlier or a partition
+   * is unavailable.
    */
-  hadTransactions?: boolean | undefined;
+  hadTransactions?:
+    | boolean
+    | undefined;
+  /**
+   * Records that replace the earlier records and corrections of the same keys. A correction without versions means that
+   * the key has no value. Corrections come after all `records`, in no particular order, and only if the request had
+   * `whole_transactions`.
+   */
+  corrections: ExportedRecord[];
+  /**
+   * Whether the corrected export holds only whole transactions. This field is set only in the last message, and only if
+   * the request had `whole_transactions` and the bucket is linearizable. Release 0.4.0 and earlier never set it.
+   */
+  proof: ExportProof | undefined;
+}
+
+/** The result of `ExportRequest.whole_transactions`. */
+export interface ExportProof {
+  /**
+   * Whether the export is proven to hold all of each transaction's writes or none. If this is false, each record is
+   * still valid on its own.
+   */
+  proven: boolean;
+  /** Why the export is unproven, for display. */
+  reason: string;
+  /** Whether a new export from the beginning is likely to be proven. */
+  retryable: boolean;
 }
 
 /** Everything that is stored for one key. `kindred export` writes one record per line in the protobuf JSON format. */
@@ -148,7 +185,13 @@ export interface ImportFailure {
 }
 
 function createBaseExportRequest(): ExportRequest {
-  return { range: undefined, resumeToken: noBytes, local: undefined, reportTransactions: undefined };
+  return {
+    range: undefined,
+    resumeToken: noBytes,
+    local: undefined,
+    reportTransactions: undefined,
+    wholeTransactions: undefined,
+  };
 }
 
 export const ExportRequest: MessageFns<ExportRequest> = {
@@ -164,6 +207,9 @@ export const ExportRequest: MessageFns<ExportRequest> = {
     }
     if (message.reportTransactions !== undefined) {
       writer.uint32(32).bool(message.reportTransactions);
+    }
+    if (message.wholeTransactions !== undefined) {
+      writer.uint32(40).bool(message.wholeTransactions);
     }
     return writer;
   },
@@ -213,6 +259,14 @@ export const ExportRequest: MessageFns<ExportRequest> = {
             message.reportTransactions = reader.bool();
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.wholeTransactions = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -239,6 +293,11 @@ export const ExportRequest: MessageFns<ExportRequest> = {
         : isSet(object.report_transactions)
         ? globalThis.Boolean(object.report_transactions)
         : undefined,
+      wholeTransactions: isSet(object.wholeTransactions)
+        ? globalThis.Boolean(object.wholeTransactions)
+        : isSet(object.whole_transactions)
+        ? globalThis.Boolean(object.whole_transactions)
+        : undefined,
     };
   },
 
@@ -256,6 +315,9 @@ export const ExportRequest: MessageFns<ExportRequest> = {
     if (message.reportTransactions !== undefined) {
       obj.reportTransactions = message.reportTransactions;
     }
+    if (message.wholeTransactions !== undefined) {
+      obj.wholeTransactions = message.wholeTransactions;
+    }
     return obj;
   },
 
@@ -270,12 +332,21 @@ export const ExportRequest: MessageFns<ExportRequest> = {
     message.resumeToken = object.resumeToken ?? noBytes;
     message.local = object.local ?? undefined;
     message.reportTransactions = object.reportTransactions ?? undefined;
+    message.wholeTransactions = object.wholeTransactions ?? undefined;
     return message;
   },
 };
 
 function createBaseExportResponse(): ExportResponse {
-  return { records: [], resumeToken: noBytes, progress: 0, done: false, hadTransactions: undefined };
+  return {
+    records: [],
+    resumeToken: noBytes,
+    progress: 0,
+    done: false,
+    hadTransactions: undefined,
+    corrections: [],
+    proof: undefined,
+  };
 }
 
 export const ExportResponse: MessageFns<ExportResponse> = {
@@ -294,6 +365,12 @@ export const ExportResponse: MessageFns<ExportResponse> = {
     }
     if (message.hadTransactions !== undefined) {
       writer.uint32(40).bool(message.hadTransactions);
+    }
+    for (const v of message.corrections) {
+      ExportedRecord.encode(v!, writer.uint32(50).fork()).join();
+    }
+    if (message.proof !== undefined) {
+      ExportProof.encode(message.proof, writer.uint32(58).fork()).join();
     }
     return writer;
   },
@@ -351,6 +428,22 @@ export const ExportResponse: MessageFns<ExportResponse> = {
             message.hadTransactions = reader.bool();
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.corrections.push(ExportedRecord.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.proof = ExportProof.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -380,6 +473,10 @@ export const ExportResponse: MessageFns<ExportResponse> = {
         : isSet(object.had_transactions)
         ? globalThis.Boolean(object.had_transactions)
         : undefined,
+      corrections: globalThis.Array.isArray(object?.corrections)
+        ? object.corrections.map((e: any) => ExportedRecord.fromJSON(e))
+        : [],
+      proof: isSet(object.proof) ? ExportProof.fromJSON(object.proof) : undefined,
     };
   },
 
@@ -400,6 +497,12 @@ export const ExportResponse: MessageFns<ExportResponse> = {
     if (message.hadTransactions !== undefined) {
       obj.hadTransactions = message.hadTransactions;
     }
+    if (message.corrections?.length) {
+      obj.corrections = message.corrections.map((e) => ExportedRecord.toJSON(e));
+    }
+    if (message.proof !== undefined) {
+      obj.proof = ExportProof.toJSON(message.proof);
+    }
     return obj;
   },
 
@@ -413,6 +516,111 @@ export const ExportResponse: MessageFns<ExportResponse> = {
     message.progress = object.progress ?? 0;
     message.done = object.done ?? false;
     message.hadTransactions = object.hadTransactions ?? undefined;
+    message.corrections = object.corrections?.map((e) => ExportedRecord.fromPartial(e)) || [];
+    message.proof = (object.proof !== undefined && object.proof !== null)
+      ? ExportProof.fromPartial(object.proof)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseExportProof(): ExportProof {
+  return { proven: false, reason: "", retryable: false };
+}
+
+export const ExportProof: MessageFns<ExportProof> = {
+  encode(message: ExportProof, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.proven !== false) {
+      writer.uint32(8).bool(message.proven);
+    }
+    if (message.reason !== "") {
+      writer.uint32(18).string(message.reason);
+    }
+    if (message.retryable !== false) {
+      writer.uint32(24).bool(message.retryable);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ExportProof {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseExportProof();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.proven = reader.bool();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.reason = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.retryable = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): ExportProof {
+    return {
+      proven: isSet(object.proven) ? globalThis.Boolean(object.proven) : false,
+      reason: isSet(object.reason) ? globalThis.String(object.reason) : "",
+      retryable: isSet(object.retryable) ? globalThis.Boolean(object.retryable) : false,
+    };
+  },
+
+  toJSON(message: ExportProof): unknown {
+    const obj: any = {};
+    if (message.proven !== false) {
+      obj.proven = message.proven;
+    }
+    if (message.reason !== "") {
+      obj.reason = message.reason;
+    }
+    if (message.retryable !== false) {
+      obj.retryable = message.retryable;
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<ExportProof>): ExportProof {
+    return ExportProof.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ExportProof>): ExportProof {
+    const message = createBaseExportProof();
+    message.proven = object.proven ?? false;
+    message.reason = object.reason ?? "";
+    message.retryable = object.retryable ?? false;
     return message;
   },
 };
@@ -958,7 +1166,7 @@ export const ExportServiceDefinition = {
      *
      * You can interrupt an export at any time and resume it on any node. An export is not a snapshot: a key that is
      * written during the export may or may not be included. Writes at `ONE` or `ANY` may be missing if they have not yet
-     * reached a quorum.
+     * reached a quorum. To get all of a transaction's writes or none, set `whole_transactions`.
      */
     export: {
       name: "Export",
@@ -992,7 +1200,7 @@ export interface ExportServiceImplementation<CallContextExt = {}> {
    *
    * You can interrupt an export at any time and resume it on any node. An export is not a snapshot: a key that is
    * written during the export may or may not be included. Writes at `ONE` or `ANY` may be missing if they have not yet
-   * reached a quorum.
+   * reached a quorum. To get all of a transaction's writes or none, set `whole_transactions`.
    */
   export(
     request: ExportRequest,
@@ -1017,7 +1225,7 @@ export interface ExportServiceClient<CallOptionsExt = {}> {
    *
    * You can interrupt an export at any time and resume it on any node. An export is not a snapshot: a key that is
    * written during the export may or may not be included. Writes at `ONE` or `ANY` may be missing if they have not yet
-   * reached a quorum.
+   * reached a quorum. To get all of a transaction's writes or none, set `whole_transactions`.
    */
   export(request: DeepPartial<ExportRequest>, options?: CallOptions & CallOptionsExt): AsyncIterable<ExportResponse>;
   /**
