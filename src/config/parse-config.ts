@@ -17,6 +17,7 @@ import { regionWarnings } from './regions.ts';
 import { checkRelations } from './relations.ts';
 import { checkShape, knobs, type Setting } from './schema.ts';
 import type { RawConfig } from './settings.ts';
+import { sharedHostWarnings } from './shared-hosts.ts';
 
 /** Flags override the environment, which overrides the file. */
 export interface ConfigSources {
@@ -238,6 +239,7 @@ function warningsOf(config: Config, raw: RawConfig, file: ConfigFile | undefined
       `members are in ${zones} zone${zones === 1 ? '' : 's'} and cluster.replication is ${config.cluster.replication}: replicas of a key will share a zone`,
     );
   }
+  warnings.push(...sharedHostWarnings(config.members, config.cluster.replication));
   if (config.storage.engine === 'memory') {
     warnings.push('storage.engine is memory: this node loses all its data when it stops');
   }

@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from 'commander';
+import { sharedHostWarnings } from '../../config/shared-hosts.ts';
 import { escapeControls } from '../../core/control-characters.ts';
 import type { ClusterClient } from '../client/client.ts';
 import { CallFailure } from '../client/failure.ts';
@@ -165,6 +166,7 @@ function statusText(report: StatusReport, colors: Colors, columns: number): stri
     ...notes.map((note) => `${colors.red('!')} ${note}\n`),
     plainTextNote(nodes, colors),
     migrationNote(nodes, colors),
+    sharedHostNotes(nodes, colors),
   ].join('');
 }
 
@@ -193,6 +195,15 @@ function migrationNote(nodes: readonly NodeReport[], colors: Colors): string {
     `${colors.yellow('!')} not migrated from LevelDB to RocksDB: ${waiting.join(', ')}. When you no longer need to roll back, ` +
     'restart one node at a time with storage.migrate: true (docs/operating/upgrading.md)\n'
   );
+}
+
+/** This isn't an alarm, because an alarm would block the rolling upgrade of a cluster that has always run this way. */
+function sharedHostNotes(nodes: readonly NodeReport[], colors: Colors): string {
+  const members = nodes.map((node) => ({ ...node, host: node.address.replace(/^\[|\]?:\d+$/g, '') }));
+  const replication = Math.round(nodes.reduce((sum, { ownedFraction }) => sum + ownedFraction, 0));
+  return sharedHostWarnings(members, replication)
+    .map((warning) => `${colors.yellow('!')} ${warning}\n`)
+    .join('');
 }
 
 function hintsText({ gauges }: NodeReport): string {
