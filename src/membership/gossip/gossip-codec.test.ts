@@ -3,10 +3,16 @@ import { expect, test } from 'vitest';
 import { MalformedError } from '../../core/binary.ts';
 import { GossipRequest, GossipResponse, Hello, HelloReply } from '../../gen/kindred/peer/v1/peer.ts';
 import type { MemberDelta, MemberDigest } from '../core/gossip-message.ts';
-import { GossipCodec } from './gossip-codec.ts';
+import {
+  decodeDigests,
+  decodeRequest,
+  decodeResponse,
+  encodeDigests,
+  encodeRequest,
+  encodeResponse,
+} from './gossip-codec.ts';
 
 const members = ['n1', 'n2', 'n3', 'n10'];
-const codec = new GossipCodec(members);
 
 const number53 = fc.oneof(fc.nat(300), fc.integer({ min: 0, max: Number.MAX_SAFE_INTEGER }));
 // A grapheme can take many bytes, and node IDs and keys are limited to 64.
@@ -42,20 +48,20 @@ function deltasMessage(list: readonly MemberDelta[]) {
 
 const hello = Hello.fromPartial({ protocolVersion: 2, nodeId: 'n1', clusterId: 'test', generation: 17 });
 
-test('requests match the generated encoder and round-trip', () => {
+test('requests with raw digests have the wire format of GossipRequest, and round-trip', () => {
   fc.assert(
     fc.property(digests, deltas, fc.boolean(), (digests, deltas, sendsHandshake) => {
       const handshake = sendsHandshake ? hello : undefined;
-      const frame = codec.encodeRequest({ hello: handshake, digests: codec.encodeDigests(digests), deltas });
+      const frame = encodeRequest({ hello: handshake, digests: encodeDigests(digests), deltas });
       const generated = GossipRequest.encode({
         hello: handshake,
         digests: digestsMessage(digests),
         deltas: deltasMessage(deltas),
       }).finish();
       expect(Buffer.from(frame)).toEqual(Buffer.from(generated));
-      const read = codec.decodeRequest(generated);
+      const read = decodeRequest(generated);
       expect(read.hello).toEqual(handshake);
-      expect(codec.decodeDigests(read.digests as Uint8Array)).toEqual(digests);
+      expect(decodeDigests(read.digests as Uint8Array)).toEqual(digests);
       expect(read.deltas).toEqual(deltas);
     }),
   );
@@ -65,25 +71,25 @@ test('responses match the generated encoder and round-trip', () => {
   const handshake = HelloReply.fromPartial({ accepted: true, self: hello });
   fc.assert(
     fc.property(digests, deltas, (wanted, deltas) => {
-      const frame = codec.encodeResponse({ hello: handshake, digests: codec.encodeDigests(wanted), deltas });
+      const frame = encodeResponse({ hello: handshake, wanted, deltas });
       const generated = GossipResponse.encode({
         hello: handshake,
         wanted: digestsMessage(wanted),
         deltas: deltasMessage(deltas),
       }).finish();
       expect(Buffer.from(frame)).toEqual(Buffer.from(generated));
-      const read = codec.decodeResponse(generated);
+      const read = decodeResponse(generated);
       expect(read.hello).toEqual(handshake);
-      expect(codec.decodeDigests(read.digests as Uint8Array)).toEqual(wanted);
+      expect(read.wanted).toEqual(wanted);
       expect(read.deltas).toEqual(deltas);
     }),
   );
 });
 
 test('rejects arbitrary invalid bytes as malformed', () => {
-  const valid = codec.encodeRequest({
+  const valid = encodeRequest({
     hello,
-    digests: codec.encodeDigests([{ node: 'n2', generation: 1e15, version: 3 }]),
+    digests: encodeDigests([{ node: 'n2', generation: 1e15, version: 3 }]),
     deltas: [{ node: 'n3', generation: 5, entries: [{ key: 'zone', value: 'a', version: 1 }] }],
   });
   const change = fc.record({ at: fc.nat(valid.length - 1), byte: fc.nat(255), cut: fc.nat(valid.length) });
@@ -93,8 +99,8 @@ test('rejects arbitrary invalid bytes as malformed', () => {
       const bytes = Uint8Array.from(valid);
       bytes[at] = byte;
       try {
-        const { digests } = codec.decodeRequest(bytes.subarray(0, cut));
-        if (digests !== undefined) codec.decodeDigests(digests);
+        const { digests } = decodeRequest(bytes.subarray(0, cut));
+        if (digests !== undefined) decodeDigests(digests);
       } catch (error) {
         expect(error).toBeInstanceOf(MalformedError);
         rejected++;
@@ -112,12 +118,35 @@ test('rejects frames that exceed the limits', () => {
       digests: undefined,
       deltas: deltasMessage([{ node: 'n1', generation: 1, entries: [{ key, value, version }] }]),
     }).finish();
-  expect(codec.decodeRequest(ofEntry('k'.repeat(64), 'v'.repeat(4096))).deltas).toHaveLength(1);
-  expect(() => codec.decodeRequest(ofEntry('k'.repeat(65), ''))).toThrow('more than 64 bytes');
-  expect(() => codec.decodeRequest(ofEntry('k', 'v'.repeat(4097)))).toThrow('more than 4096 bytes');
-  expect(() => codec.decodeRequest(ofEntry('', 'v'))).toThrow('without a key');
-  expect(() => codec.decodeRequest(ofEntry('k', 'v', 0))).toThrow('without a key or a version');
+  expect(decodeRequest(ofEntry('k'.repeat(64), 'v'.repeat(4096))).deltas).toHaveLength(1);
+  expect(() => decodeRequest(ofEntry('k'.repeat(65), ''))).toThrow('more than 64 bytes');
+  expect(() => decodeRequest(ofEntry('k', 'v'.repeat(4097)))).toThrow('more than 4096 bytes');
+  expect(() => decodeRequest(ofEntry('', 'v'))).toThrow('without a key');
+  expect(() => decodeRequest(ofEntry('k', 'v', 0))).toThrow('without a key or a version');
   const many = Array.from({ length: 65 }, (_, i) => ({ key: `k${i}`, value: '', version: i + 1 }));
-  const frame = codec.encodeRequest({ deltas: [{ node: 'n1', generation: 1, entries: many }] });
-  expect(() => codec.decodeRequest(frame)).toThrow('too many entries');
+  const frame = encodeRequest({ deltas: [{ node: 'n1', generation: 1, entries: many }] });
+  expect(() => decodeRequest(frame)).toThrow('too many entries');
+});
+
+test('rejects frames with too many members or a long node ID', () => {
+  const member = { node: 'n1', generation: 1, version: 1, entries: [] };
+  const most = Array.from({ length: 16_384 }, () => member);
+  expect(decodeDigests(encodeDigests(most))).toHaveLength(most.length);
+  expect(decodeRequest(encodeRequest({ deltas: most })).deltas).toHaveLength(most.length);
+  for (const [list, message] of [
+    [[...most, member], 'too many members'],
+    [[{ ...member, node: 'é'.repeat(33) }], 'more than 64 bytes'],
+  ] as const) {
+    expect(() => decodeDigests(encodeDigests(list))).toThrow(message);
+    expect(() => decodeRequest(encodeRequest({ deltas: list }))).toThrow(message);
+    expect(() => decodeResponse(encodeResponse({ deltas: list }))).toThrow(message);
+    expect(() => decodeResponse(encodeResponse({ wanted: list }))).toThrow(message);
+  }
+});
+
+test.for(['N', 'K', 'V'])('rejects invalid UTF-8 in place of %s', (letter) => {
+  const entries = [{ key: 'K', value: 'V', version: 1 }];
+  const frame = encodeRequest({ deltas: [{ node: 'N', generation: 1, entries }] });
+  frame[frame.indexOf(letter.charCodeAt(0))] = 0xff;
+  expect(() => decodeRequest(frame)).toThrow('not valid UTF-8');
 });

@@ -1,9 +1,9 @@
 /** Compares digests and exchanges deltas. A node has one instance, which serves both incoming and outgoing streams. */
 
 import type { Env } from '../../env/env.ts';
-import type { MemberDelta } from '../core/gossip-message.ts';
+import type { MemberDelta, MemberDigest } from '../core/gossip-message.ts';
 import type { GossipState, GossipStateCounters, MemberNews } from '../core/gossip-state.ts';
-import type { GossipCodec } from './gossip-codec.ts';
+import { decodeDigests, encodeDigests, type ResponseFrame } from './gossip-codec.ts';
 
 /** Cumulative gossip statistics. */
 export interface GossipCounters extends Readonly<GossipStateCounters> {
@@ -27,7 +27,6 @@ type Writable<T> = { -readonly [K in keyof T]: T[K] };
 export interface GossipExchangeDependencies {
   readonly env: Env;
   readonly state: GossipState;
-  readonly codec: GossipCodec;
   /** Called after entries of other nodes have changed. */
   readonly onNews: (news: readonly MemberNews[]) => void;
 }
@@ -36,7 +35,6 @@ export interface GossipExchangeDependencies {
 const envelopeBytes = 2 * 1024;
 
 export class GossipExchange {
-  readonly codec: GossipCodec;
   readonly counted: Writable<Omit<GossipCounters, keyof GossipStateCounters>> = {
     rounds: 0,
     exchanges: 0,
@@ -53,7 +51,6 @@ export class GossipExchange {
 
   constructor(dependencies: GossipExchangeDependencies, options: { readonly messageBytesMax: number }) {
     this.#deps = dependencies;
-    this.codec = dependencies.codec;
     this.#bodyBytesMax = options.messageBytesMax - envelopeBytes;
   }
 
@@ -66,38 +63,33 @@ export class GossipExchange {
     const { state } = this.#deps;
     if (this.#digests?.revision === state.revision) return this.#digests.bytes;
     const digests = state.digests(this.#bodyBytesMax, this.#from());
-    const bytes = this.codec.encodeDigests(digests);
+    const bytes = encodeDigests(digests);
     // Don't cache a truncated list, because the next message should cover different members.
     this.#digests = digests.length === state.memberCount ? { revision: state.revision, bytes } : undefined;
     return bytes;
   }
 
   /** Builds the response to a peer's encoded digests. Throws MalformedError. */
-  response(theirs: Uint8Array): { readonly digests?: Uint8Array; readonly deltas?: readonly MemberDelta[] } {
+  response(theirs: Uint8Array): ResponseFrame {
     // In a quiet cluster the digests are identical, so there is no need to decode them.
     if (Buffer.compare(theirs, this.digests()) === 0) return {};
     const { state, env } = this.#deps;
     const { wanted, deltas } = state.response(
-      this.codec.decodeDigests(theirs),
+      decodeDigests(theirs),
       this.#bodyBytesMax,
       this.#from(),
       env.clock.wallMicros(),
     );
     return {
-      ...(wanted.length > 0 && { digests: this.codec.encodeDigests(wanted) }),
+      ...(wanted.length > 0 && { wanted }),
       ...(deltas.length > 0 && { deltas }),
     };
   }
 
-  /** Returns the deltas that a peer requested with its encoded digests. Throws MalformedError. */
-  give(wanted: Uint8Array): readonly MemberDelta[] {
+  /** Returns the deltas that a peer requested with its digests. */
+  give(wanted: readonly MemberDigest[]): readonly MemberDelta[] {
     const { state, env } = this.#deps;
-    return state.deltas(
-      this.codec.decodeDigests(wanted),
-      this.#bodyBytesMax,
-      this.#from(),
-      env.clock.wallMicros(),
-    );
+    return state.deltas(wanted, this.#bodyBytesMax, this.#from(), env.clock.wallMicros());
   }
 
   take(deltas: readonly MemberDelta[]): void {

@@ -2,9 +2,8 @@
 
 import { MalformedError } from '../../core/binary.ts';
 import type { FrameStream } from '../../env/network.ts';
-import type { HelloReply } from '../../gen/kindred/peer/v1/peer.ts';
 import { Acceptor, type AcceptorDependencies, type AcceptorOptions } from '../../peer-link/acceptor.ts';
-import type { GossipFrame } from './gossip-codec.ts';
+import { decodeRequest, encodeResponse, type ResponseFrame } from './gossip-codec.ts';
 import type { GossipExchange } from './gossip-exchange.ts';
 
 export class GossipServer {
@@ -33,7 +32,7 @@ export class GossipServer {
 
   #receive(stream: FrameStream, frame: Uint8Array): void {
     const exchange = this.#exchange;
-    const { hello, deltas, digests } = exchange.codec.decodeRequest(frame);
+    const { hello, deltas, digests } = decodeRequest(frame);
     const isFirst = this.acceptor.callerOn(stream) === undefined;
     const reply = isFirst ? this.acceptor.handshake(stream, hello) : undefined;
     if (reply?.accepted === false) {
@@ -48,8 +47,8 @@ export class GossipServer {
     if (!this.#send(stream, { hello: reply, ...exchange.response(digests) })) this.acceptor.close(stream);
   }
 
-  #send(stream: FrameStream, response: GossipFrame<HelloReply>): boolean {
-    const frame = this.#exchange.codec.encodeResponse(response);
+  #send(stream: FrameStream, response: ResponseFrame): boolean {
+    const frame = encodeResponse(response);
     this.#exchange.counted.bytesSent += frame.byteLength;
     return stream.send(frame);
   }

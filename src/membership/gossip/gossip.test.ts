@@ -6,7 +6,6 @@ import { Hello } from '../../gen/kindred/peer/v1/peer.ts';
 import type { AcceptorOptions } from '../../peer-link/acceptor.ts';
 import { GossipState } from '../core/gossip-state.ts';
 import { Gossip, type GossipOptions } from './gossip.ts';
-import { GossipCodec } from './gossip-codec.ts';
 import { GossipExchange } from './gossip-exchange.ts';
 import { GossipServer } from './gossip-server.ts';
 
@@ -59,7 +58,7 @@ function world(members: readonly string[]): World {
       const state = new GossipState({ self: node, members, generation });
       state.set('zone', `zone of ${node}`);
       const exchange = new GossipExchange(
-        { env, state, codec: new GossipCodec(members), onNews: () => {} },
+        { env, state, onNews: () => {} },
         { messageBytesMax: change.messageBytesMax ?? 64 * 1024 },
       );
       const isMember = (id: string): boolean => members.includes(id);

@@ -1,17 +1,15 @@
 /**
- * Runs gossip rounds (Scuttlebutt, see membership/core/gossip-state.ts). In each round, this node sends its digests to a peer. The
+ * Runs gossip rounds (Scuttlebutt, see core/membership/gossip-state.ts). In each round, this node sends its digests to a peer. The
  * response contains the entries that this node lacks, and requests those that the peer lacks. Streams stay open for a while,
  * because in a small cluster the same peers are chosen repeatedly.
  */
 
 import { assert } from '../../core/assert.ts';
-import { MalformedError } from '../../core/binary.ts';
 import type { Timer } from '../../env/env.ts';
-import type { Hello, HelloReply } from '../../gen/kindred/peer/v1/peer.ts';
 import { Dialer, type DialerDependencies, type Disconnect } from '../../peer-link/dialer.ts';
 import { firstOccurrences, handshakeTimeoutMs } from '../../peer-link/hello.ts';
 import { choosePartners } from '../core/gossip-partner.ts';
-import type { GossipFrame } from './gossip-codec.ts';
+import { decodeResponse, encodeRequest, type RequestFrame, type ResponseFrame } from './gossip-codec.ts';
 import type { GossipExchange } from './gossip-exchange.ts';
 
 export interface GossipPeer {
@@ -46,7 +44,7 @@ const exchangeMsMax = handshakeTimeoutMs;
 
 interface Conversation {
   readonly peer: GossipPeer;
-  readonly dialer: Dialer<GossipFrame<HelloReply>>;
+  readonly dialer: Dialer<ResponseFrame>;
   /** The send time of the pending request, or `undefined` if there is none. */
   askedMs: number | undefined;
   usedMs: number;
@@ -197,14 +195,14 @@ export class Gossip {
 
   #newConversation(peer: GossipPeer): Conversation {
     const { exchange } = this.#deps;
-    const dialer = new Dialer<GossipFrame<HelloReply>>(
+    const dialer = new Dialer<ResponseFrame>(
       this.#deps,
       { peer: peer.node, address: peer, channel: 'gossip' },
       {
         firstFrame: (hello) => this.#encode({ hello, digests: exchange.digests() }),
         decode: (frame) => {
           exchange.counted.bytesReceived += frame.byteLength;
-          return exchange.codec.decodeResponse(frame);
+          return decodeResponse(frame);
         },
         opened: (_peer, response) => this.#receive(conversation, response),
         received: (response) => this.#receive(conversation, response),
@@ -218,28 +216,25 @@ export class Gossip {
   /**
    * Encodes a request. Requests are sent regardless of backpressure, because a stream has only one exchange in flight at a time.
    */
-  #encode(request: GossipFrame<Hello>): Uint8Array {
-    const { codec, counted } = this.#deps.exchange;
-    const frame = codec.encodeRequest(request);
-    counted.bytesSent += frame.byteLength;
+  #encode(request: RequestFrame): Uint8Array {
+    const frame = encodeRequest(request);
+    this.#deps.exchange.counted.bytesSent += frame.byteLength;
     return frame;
   }
 
-  #receive(conversation: Conversation, { deltas, digests }: GossipFrame<HelloReply>): void {
+  #receive(conversation: Conversation, { deltas, wanted }: ResponseFrame): void {
     const { exchange } = this.#deps;
-    try {
-      if (conversation.askedMs === undefined) throw new MalformedError('a response without a request');
-      conversation.askedMs = undefined;
-      exchange.counted.exchanges++;
-      // Send the requested entries before merging the received ones, because the peer based its request on this node's state before
-      // the merge.
-      const given = digests === undefined ? [] : exchange.give(digests);
-      if (given.length > 0) conversation.dialer.send(this.#encode({ deltas: given }));
-      if (deltas !== undefined) exchange.take(deltas);
-    } catch (error) {
-      if (!(error instanceof MalformedError)) throw error;
-      conversation.dialer.malformed(error.message);
+    if (conversation.askedMs === undefined) {
+      conversation.dialer.malformed('a response without a request');
+      return;
     }
+    conversation.askedMs = undefined;
+    exchange.counted.exchanges++;
+    // Send the requested entries before merging the received ones, because the peer based its request on this node's state before
+    // the merge.
+    const given = wanted === undefined ? [] : exchange.give(wanted);
+    if (given.length > 0) conversation.dialer.send(this.#encode({ deltas: given }));
+    if (deltas !== undefined) exchange.take(deltas);
   }
 
   #disconnected(conversation: Conversation, { reason, message }: Disconnect): void {

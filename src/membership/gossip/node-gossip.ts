@@ -10,7 +10,6 @@ import type { Admit } from '../../peer-link/hello.ts';
 import { GossipState, type MemberNews } from '../core/gossip-state.ts';
 import type { LivenessChange, LivenessState } from '../liveness/liveness.ts';
 import { Gossip, type GossipPeer } from './gossip.ts';
-import { GossipCodec } from './gossip-codec.ts';
 import { type GossipCounters, GossipExchange } from './gossip-exchange.ts';
 import { GossipServer } from './gossip-server.ts';
 import { GossipedVerdicts } from './gossiped-verdicts.ts';
@@ -74,10 +73,7 @@ export class NodeGossip {
       this.verdicts.noticed(news);
       for (const listener of this.#listeners) listener(news);
     };
-    this.#exchange = new GossipExchange(
-      { env, state: this.state, codec: new GossipCodec(ids), onNews },
-      gossip,
-    );
+    this.#exchange = new GossipExchange({ env, state: this.state, onNews }, gossip);
     this.#server = new GossipServer({
       env,
       exchange: this.#exchange,
@@ -114,7 +110,6 @@ export class NodeGossip {
     this.#members = ids;
     this.state.setMembers(ids);
     this.state.set('layout', this.#deps.layoutDigest());
-    this.#exchange.codec.setMembers(ids);
     const { peers, seeds } = this.#partners();
     this.#gossip.setPeers(peers, seeds);
     this.#server.acceptor.closeNonMembers();

@@ -1560,6 +1560,23 @@ export interface GossipRequest {
   deltas: Deltas | undefined;
 }
 
+/**
+ * A GossipRequest whose digests stay encoded. The two messages have the same wire format. In a quiet cluster, all nodes
+ * have the same digests, so the receiver compares their bytes and doesn't have to decode them.
+ */
+export interface RawGossipRequest {
+  /** See GossipRequest.hello. */
+  hello:
+    | Hello
+    | undefined;
+  /** An encoded Digests message. */
+  digests?:
+    | Uint8Array
+    | undefined;
+  /** See GossipRequest.deltas. */
+  deltas: Deltas | undefined;
+}
+
 /** The response to GossipRequest.digests. */
 export interface GossipResponse {
   /** The response to GossipRequest.hello. Set only in the first frame of a stream. */
@@ -10361,6 +10378,109 @@ export const GossipRequest: MessageFns<GossipRequest> = {
     message.digests = (object.digests !== undefined && object.digests !== null)
       ? Digests.fromPartial(object.digests)
       : undefined;
+    message.deltas = (object.deltas !== undefined && object.deltas !== null)
+      ? Deltas.fromPartial(object.deltas)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseRawGossipRequest(): RawGossipRequest {
+  return { hello: undefined, digests: undefined, deltas: undefined };
+}
+
+export const RawGossipRequest: MessageFns<RawGossipRequest> = {
+  encode(message: RawGossipRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.hello !== undefined) {
+      Hello.encode(message.hello, writer.uint32(10).fork()).join();
+    }
+    if (message.digests !== undefined) {
+      writer.uint32(18).bytes(message.digests);
+    }
+    if (message.deltas !== undefined) {
+      Deltas.encode(message.deltas, writer.uint32(26).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RawGossipRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRawGossipRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.hello = Hello.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.digests = reader.bytes();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.deltas = Deltas.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): RawGossipRequest {
+    return {
+      hello: isSet(object.hello) ? Hello.fromJSON(object.hello) : undefined,
+      digests: isSet(object.digests) ? bytesFromBase64(object.digests) : undefined,
+      deltas: isSet(object.deltas) ? Deltas.fromJSON(object.deltas) : undefined,
+    };
+  },
+
+  toJSON(message: RawGossipRequest): unknown {
+    const obj: any = {};
+    if (message.hello !== undefined) {
+      obj.hello = Hello.toJSON(message.hello);
+    }
+    if (message.digests !== undefined) {
+      obj.digests = base64FromBytes(message.digests);
+    }
+    if (message.deltas !== undefined) {
+      obj.deltas = Deltas.toJSON(message.deltas);
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<RawGossipRequest>): RawGossipRequest {
+    return RawGossipRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RawGossipRequest>): RawGossipRequest {
+    const message = createBaseRawGossipRequest();
+    message.hello = (object.hello !== undefined && object.hello !== null) ? Hello.fromPartial(object.hello) : undefined;
+    message.digests = object.digests ?? undefined;
     message.deltas = (object.deltas !== undefined && object.deltas !== null)
       ? Deltas.fromPartial(object.deltas)
       : undefined;
