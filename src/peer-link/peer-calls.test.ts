@@ -4,7 +4,6 @@ import {
   ExchangeRequest,
   ExchangeResponse,
   type ReplicaCall,
-  ReplicaError_Kind,
   type ReplicaReply,
 } from '../gen/kindred/peer/v1/peer.ts';
 import { encodeCalls, encodeReplies } from './call-frames.ts';
@@ -88,11 +87,12 @@ const callBody: fc.Arbitrary<CallBody> = fc.oneof(
     .record({ operation: bytes, key: bytes, replaces: id, relay: flag, damagedStore: id, damage: id })
     .map((value) => ({ $case: 'leadKey' as const, value })),
 );
+const trace = fc.option(fc.record({ traceparent: text, tracestate: text }), { nil: undefined, freq: 2 });
 const call: fc.Arbitrary<ReplicaCall> = fc.record({
   id,
   timeoutMs: fc.nat({ max: 0xffff_ffff }),
   call: fc.option(callBody, { nil: undefined, freq: 20 }),
-  trace: fc.option(fc.record({ traceparent: text, tracestate: text }), { nil: undefined, freq: 2 }),
+  trace,
 });
 
 const dot = fc.record({ replica: id, epoch: fc.nat({ max: 0xffff_ffff }), counter: id });
@@ -224,49 +224,41 @@ test('throws on an out-of-range number instead of encoding a wrong value', () =>
   expect(() => encodeCalls(2 ** 53, [])).toThrow('assertion failed');
   expect(() => encodeCalls(1.5, [])).toThrow('assertion failed');
   expect(() => encodeCalls(-1, [])).toThrow('assertion failed');
+  expect(() => encodeCalls(1, [], 2 ** 53)).toThrow('assertion failed');
 });
 
 const greatest = Number.MAX_SAFE_INTEGER;
 const key = new Uint8Array(1_200);
+const record = new Uint8Array(3_000_000);
 
 test('the size of a call is never underestimated, and overestimated by at most 64 bytes', () => {
-  const calls: CallBody[] = [
-    { $case: 'read', value: { key, digestOnly: true } },
-    { $case: 'read', value: { key: new Uint8Array(0), digestOnly: false } },
+  fc.assert(
+    fc.property(callBody, trace, (call, trace) => {
+      const frame = encodeCalls(0, [{ id: greatest, timeoutMs: 0xffff_ffff, call, trace }]);
+      expect(callBytes(call, trace)).toBeGreaterThanOrEqual(frame.byteLength);
+      expect(callBytes(call, trace)).toBeLessThanOrEqual(frame.byteLength + 64);
+    }),
     {
-      $case: 'merge',
-      value: { key, record: new Uint8Array(3_000_000), origin: 3, sync: true, receiverMark: greatest },
+      numRuns: 1_000,
+      examples: [
+        [
+          { $case: 'merge', value: { key, record, origin: 3, sync: true, receiverMark: greatest } },
+          undefined,
+        ],
+      ],
     },
-    { $case: 'forwarded', value: { operation: new Uint8Array(20_000) } },
-    { $case: 'find', value: { key, requestId: new Uint8Array(16) } },
-  ];
-  for (const call of calls) {
-    const frame = ExchangeRequest.encode({
-      layoutVersion: 0,
-      calls: [{ id: greatest, timeoutMs: 0xffff_ffff, call }],
-      hello: undefined,
-    }).finish();
-    expect(callBytes(call)).toBeGreaterThanOrEqual(frame.byteLength);
-    expect(callBytes(call)).toBeLessThanOrEqual(frame.byteLength + 64);
-  }
+  );
 });
 
 test('the size of a reply is never underestimated', () => {
-  const replies: ReplyBody[] = [
-    { $case: 'stored', value: { record: new Uint8Array(3_000_000), digest: new Uint8Array(8), found: true } },
-    { $case: 'merged', value: { changed: true, synced: true, record: new Uint8Array(99) } },
-    { $case: 'operationResult', value: new Uint8Array(20_000) },
+  fc.assert(
+    fc.property(replyBody, (reply) => {
+      const frame = encodeReplies([{ id: greatest, reply }]);
+      expect(replyBytes(reply)).toBeGreaterThanOrEqual(frame.byteLength);
+    }),
     {
-      $case: 'error',
-      value: { kind: ReplicaError_Kind.KIND_INVALID, message: 'ü€😀'.repeat(50), layoutVersion: greatest },
+      numRuns: 1_000,
+      examples: [[{ $case: 'stored', value: { record, digest: new Uint8Array(8), found: true } }]],
     },
-    {
-      $case: 'found',
-      value: { found: true, dot: { replica: greatest, epoch: 0xffff_ffff, counter: greatest } },
-    },
-  ];
-  for (const reply of replies) {
-    const frame = ExchangeResponse.encode({ replies: [{ id: greatest, reply }], hello: undefined }).finish();
-    expect(replyBytes(reply)).toBeGreaterThanOrEqual(frame.byteLength);
-  }
+  );
 });

@@ -15,7 +15,7 @@ import {
   type Hello,
   type TraceContext,
 } from '../gen/kindred/peer/v1/peer.ts';
-import { encodeCalls, traceBytes } from './call-frames.ts';
+import { encodeCalls } from './call-frames.ts';
 import type { CallOutcome, LostReason, NotSentReason } from './call-outcome.ts';
 import { incompatibility, newestFormatOf } from './compatibility.ts';
 import { LatencyWindow } from './core/latency-window.ts';
@@ -192,7 +192,7 @@ export class PeerLink {
       this.#options.channel === 'background' || !peerCalls[body.$case].background,
       'background calls must use the background channel',
     );
-    const bytes = callBytes(body) + traceBytes(trace);
+    const bytes = callBytes(body, trace);
     const rejection = this.#rejectionOf(bytes);
     if (rejection !== undefined) {
       this.#fail(callback, { kind: 'not-sent', reason: rejection });

@@ -50,6 +50,6 @@ export function typedOutcome<Name extends CallName>(name: Name, outcome: CallOut
   if (outcome.kind !== 'reply') return outcome;
   const { reply } = outcome;
   if (reply.$case === 'error') return { kind: 'error', error: reply.value };
-  if (reply.$case !== peerCalls[name].reply.name) return { kind: 'lost', reason: 'malformed' };
+  if (reply.$case !== peerCalls[name].reply) return { kind: 'lost', reason: 'malformed' };
   return { kind: 'reply', value: reply.value as ReplyTo<Name> };
 }

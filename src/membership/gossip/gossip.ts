@@ -1,5 +1,5 @@
 /**
- * Runs gossip rounds (Scuttlebutt, see core/membership/gossip-state.ts). In each round, this node sends its digests to a peer. The
+ * Runs gossip rounds (Scuttlebutt, see membership/core/gossip-state.ts). In each round, this node sends its digests to a peer. The
  * response contains the entries that this node lacks, and requests those that the peer lacks. Streams stay open for a while,
  * because in a small cluster the same peers are chosen repeatedly.
  */

@@ -112,8 +112,8 @@ export const brokenCoordination: readonly BrokenVersion[] = [
     repeats: 'timeouts on a monotonic clock that stops while a virtual machine is paused',
     caughtBy: 'test/simulation/scenarios/late-writes.test.ts',
     patches: [
-      { file: 'src/peer-link/call-frames.ts', was: 'frame.fixed(4, fence);', becomes: '' },
-      { file: 'src/peer-link/call-frames.ts', was: 'frame.fixed(3, fence);', becomes: '' },
+      { file: 'src/peer-link/call-frames.ts', was: 'fence: unlessZero(fence) }', becomes: '}' },
+      { file: 'src/peer-link/call-frames.ts', was: 'fence: unlessZero(fence),', becomes: '' },
     ],
   },
   {

@@ -93,8 +93,8 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     patches: [
       {
         file: 'src/peer-link/peer-calls.ts',
-        was: 'relay: { field: 25,',
-        becomes: 'relay: { unplaced: true, field: 25,',
+        was: 'relay: { reply:',
+        becomes: 'relay: { unplaced: true, reply:',
       },
       {
         file: relay,
