@@ -127,7 +127,15 @@ export interface WaitRequest {
   /** The node's release, for display. */
   softwareVersion: string;
   /** The node's region, if it has one. */
-  region?: string | undefined;
+  region?:
+    | string
+    | undefined;
+  /** The machine that the node is a shard of. It is unset for a node that isn't a shard. */
+  machine?:
+    | string
+    | undefined;
+  /** The number of shards of that machine. */
+  shards?: number | undefined;
 }
 
 /** An update for a waiting node. */
@@ -1780,6 +1788,8 @@ function createBaseWaitRequest(): WaitRequest {
     diskFree: 0,
     softwareVersion: "",
     region: undefined,
+    machine: undefined,
+    shards: undefined,
   };
 }
 
@@ -1817,6 +1827,12 @@ export const WaitRequest: MessageFns<WaitRequest> = {
     }
     if (message.region !== undefined) {
       writer.uint32(90).string(message.region);
+    }
+    if (message.machine !== undefined) {
+      writer.uint32(98).string(message.machine);
+    }
+    if (message.shards !== undefined) {
+      writer.uint32(104).uint32(message.shards);
     }
     return writer;
   },
@@ -1922,6 +1938,22 @@ export const WaitRequest: MessageFns<WaitRequest> = {
             message.region = reader.string();
             continue;
           }
+          case 12: {
+            if (tag !== 98) {
+              break;
+            }
+
+            message.machine = reader.string();
+            continue;
+          }
+          case 13: {
+            if (tag !== 104) {
+              break;
+            }
+
+            message.shards = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1975,6 +2007,8 @@ export const WaitRequest: MessageFns<WaitRequest> = {
         ? globalThis.String(object.software_version)
         : "",
       region: isSet(object.region) ? globalThis.String(object.region) : undefined,
+      machine: isSet(object.machine) ? globalThis.String(object.machine) : undefined,
+      shards: isSet(object.shards) ? globalThis.Number(object.shards) : undefined,
     };
   },
 
@@ -2013,6 +2047,12 @@ export const WaitRequest: MessageFns<WaitRequest> = {
     if (message.region !== undefined) {
       obj.region = message.region;
     }
+    if (message.machine !== undefined) {
+      obj.machine = message.machine;
+    }
+    if (message.shards !== undefined) {
+      obj.shards = Math.round(message.shards);
+    }
     return obj;
   },
 
@@ -2032,6 +2072,8 @@ export const WaitRequest: MessageFns<WaitRequest> = {
     message.diskFree = object.diskFree ?? 0;
     message.softwareVersion = object.softwareVersion ?? "";
     message.region = object.region ?? undefined;
+    message.machine = object.machine ?? undefined;
+    message.shards = object.shards ?? undefined;
     return message;
   },
 };
