@@ -78,8 +78,8 @@ export class Node {
     const { env, metrics, layout, security, slots } = foundation;
     const endOfTick = (): Promise<void> => yieldToEventLoop(env.timers);
     let node: Node | undefined;
-    const readiness = (): Readiness => {
-      const reason = node === undefined ? 'the node is opening its store' : node.unreadyReason;
+    const readiness = (isStrict = true): Readiness => {
+      const reason = node === undefined ? 'the node is opening its store' : node.#unreadyReason(isStrict);
       return reason === undefined ? { kind: 'ready' } : { kind: 'unready', reason };
     };
     metrics.ready.readWith(() => (readiness().kind === 'ready' ? 1 : 0));
@@ -144,13 +144,17 @@ export class Node {
     return { client: this.#server?.port ?? 0, http: this.#http?.port ?? 0 };
   }
 
-  /** The reason that this node can't serve requests, or `undefined` if it's ready. */
+  /** The reason that this node can't serve all keys, or `undefined` if it passes the strict readiness check. */
   get unreadyReason(): string | undefined {
+    return this.#unreadyReason(true);
+  }
+
+  #unreadyReason(isStrict: boolean): string | undefined {
     if (this.#stopped !== undefined) return 'the node is shutting down';
     const { store, layout, peers, emptyStore } = this.#parts;
     if (this.#server === undefined) return 'the node is waiting for a response from its peers';
     return (
-      unreadyReason({ store, layout, isUp: (node) => peers.isUp(node) }) ??
+      unreadyReason({ store, layout, isUp: (node) => peers.isUp(node) }, isStrict) ??
       stuckMapReason(layout, store.load) ??
       emptyStore.unreadyReason
     );

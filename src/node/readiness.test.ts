@@ -20,7 +20,7 @@ function reason(failure: EngineError | undefined, ...down: readonly string[]): s
     defaultClass: stableOwnerClass(3),
     placementFor: () => placement,
   };
-  return unreadyReason({ store: { failure }, layout, isUp: (node) => !down.includes(node) });
+  return unreadyReason({ store: { failure }, layout, isUp: (node) => !down.includes(node) }, false);
 }
 
 test('readiness reports a rolled-back store instead of blaming the disk', () => {
@@ -37,6 +37,29 @@ test('a node is ready while every key has a quorum of its replicas', () => {
   expect(reason(undefined, 'n3', 'n2')).toBe(
     '16 of 16 partitions lack a quorum of replicas, because n2, n3 cannot be reached',
   );
+});
+
+test.each([
+  { stopped: 1, isReady: true, isStrictlyReady: true },
+  { stopped: 2, isReady: true, isStrictlyReady: false },
+  { stopped: 6, isReady: true, isStrictlyReady: false },
+  { stopped: 10, isReady: false, isStrictlyReady: false },
+  { stopped: 15, isReady: false, isStrictlyReady: false },
+])('only the strict check requires every partition: $stopped of 16 nodes are down', (expected) => {
+  const { stopped } = expected;
+  const nodes = Array.from({ length: 16 }, (_, at) => ({ id: nodeId(`n${at}`), zone: '', weight: 1 }));
+  const large = new Placement({ version: 1, members: nodes, replication: 3, partitions: 4096 }, 3, hash64);
+  const layout = {
+    region: undefined,
+    buckets: new Map(),
+    defaultClass: stableOwnerClass(3),
+    placementFor: () => large,
+  };
+  const isUp = (node: string): boolean => Number(node.slice(1)) >= stopped;
+  const [isReady, isStrictlyReady] = [false, true].map(
+    (isStrict) => unreadyReason({ store: { failure: undefined }, layout, isUp }, isStrict) === undefined,
+  );
+  expect({ stopped, isReady, isStrictlyReady }).toEqual(expected);
 });
 
 /** Returns the reason for a node in `region`. The first bucket is the default bucket. */
@@ -62,7 +85,10 @@ function regionalReason(region: string, copies: readonly RegionCopies[], down: s
         hash64,
       ),
   };
-  return unreadyReason({ store: { failure: undefined }, layout, isUp: (node) => !down.includes(node) });
+  return unreadyReason(
+    { store: { failure: undefined }, layout, isUp: (node) => !down.includes(node) },
+    false,
+  );
 }
 
 test('with regions, only the replicas in the region of the node count', () => {

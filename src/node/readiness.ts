@@ -16,11 +16,17 @@ export interface ReadinessDependencies {
 }
 
 /**
- * Returns the reason that the node isn't ready. A node is ready if its disk works and it can reach a quorum of every key's
- * replicas. In a cluster with regions, only the replicas in the node's own region count. Otherwise, a network partition between
- * regions would make the nodes on both sides unready.
+ * Returns the reason that the node isn't ready. A node is ready if its disk works and it can reach a quorum of the replicas of most
+ * partitions. Only the strict check requires all partitions, because a partition that lacks a quorum usually lacks it on every node,
+ * and a load balancer would then drop the whole cluster.
+ *
+ * In a cluster with regions, only the replicas in the node's own region count. Otherwise, a network partition between regions would
+ * make the nodes on both sides unready.
  */
-export function unreadyReason({ store, layout, isUp }: ReadinessDependencies): string | undefined {
+export function unreadyReason(
+  { store, layout, isUp }: ReadinessDependencies,
+  isStrict: boolean,
+): string | undefined {
   if (store.failure !== undefined) return `${stoppedBecause(store.failure)}: ${store.failure.message}`;
   const { placement, region, copies } = checkedReplicas(layout);
   const down = new Set<NodeId>();
@@ -34,7 +40,7 @@ export function unreadyReason({ store, layout, isUp }: ReadinessDependencies): s
     for (const node of placement.replicas(partition as PartitionId)) if (down.has(node)) up--;
     if (up < quorum) lacking++;
   }
-  if (lacking === 0) return undefined;
+  if (isStrict ? lacking === 0 : 2 * lacking < placement.layout.partitions) return undefined;
   const where = region === undefined ? '' : ` in region ${region}`;
   return `${lacking} of ${placement.layout.partitions} partitions lack a quorum of replicas${where}, because ${[...down].sort().join(', ')} cannot be reached`;
 }

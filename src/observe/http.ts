@@ -25,8 +25,8 @@ export type Readiness = { readonly kind: 'ready' } | { readonly kind: 'unready';
 
 export interface HttpDependencies {
   readonly metrics: { text(): Promise<string> };
-  /** Called for each `/readyz` request. A node is ready if its storage works and enough peers are up for a quorum. */
-  readonly readiness: () => Readiness;
+  /** Called for each `/readyz` request. `/readyz?strict` requires a quorum for every partition, instead of for most of them. */
+  readonly readiness: (isStrict: boolean) => Readiness;
   /** Authenticates connections. Without it, all endpoints are public and use plaintext. */
   readonly gate?: HttpGate | undefined;
   readonly api?: HttpApplication | undefined;
@@ -186,7 +186,7 @@ async function answer(
   request: IncomingMessage,
   response: ServerResponse,
   metricsText: () => Promise<string>,
-  readiness: () => Readiness,
+  readiness: HttpDependencies['readiness'],
   stranger: Stranger | undefined,
 ): Promise<void> {
   if (request.method !== 'GET' && request.method !== 'HEAD') {
@@ -196,7 +196,7 @@ async function answer(
     reply(response, 405, `only GET and HEAD are allowed${apiAdvice(request)}\n`);
     return;
   }
-  const path = request.url?.split('?', 1)[0];
+  const [path, query] = (request.url ?? '').split('?', 2);
   switch (path) {
     case '/metrics':
       if (stranger !== undefined) {
@@ -210,7 +210,7 @@ async function answer(
       reply(response, 200, 'alive\n');
       return;
     case '/readyz': {
-      const state = readiness();
+      const state = readiness(new URLSearchParams(query).has('strict'));
       if (state.kind === 'ready') reply(response, 200, 'ready\n');
       else reply(response, 503, `not ready: ${state.reason}\n`);
       return;

@@ -208,7 +208,7 @@ export class Metrics extends MetricSet {
   );
   readonly ready = this.gauge(
     'kindred_ready',
-    '1 if the node is ready to serve requests, otherwise 0. The value matches `/readyz`.',
+    '1 if the node is ready to serve all keys, otherwise 0. The value matches `/readyz?strict`.',
   );
   readonly diskFreeBytes = this.gauge(
     'kindred_disk_free_bytes',

@@ -13,7 +13,7 @@ afterEach(async () => {
 });
 
 async function http(
-  readiness: () => Readiness,
+  readiness: (isStrict: boolean) => Readiness,
   metrics = new Metrics({ processMetrics: false }),
 ): Promise<number> {
   const port = await startHttp({ metrics, readiness }, { host: '127.0.0.1', port: 0 });
@@ -115,6 +115,16 @@ test('a large scrape yields to the event loop', async () => {
   expect(Number(count)).toBeGreaterThan(1);
   expect(text).toContain(`kindred_request_seconds_bucket{${labels},le="+Inf"} ${count}\n`);
   expect(text).toContain(`kindred_request_seconds_sum{${labels}} ${count}\n`);
+});
+
+test.each([
+  ['/readyz', 200],
+  ['/readyz?verbose', 200],
+  ['/readyz?strict', 503],
+  ['/readyz?verbose&strict=1', 503],
+])('%s returns %i if only the strict check fails', async (path, status) => {
+  const port = await http((isStrict) => (isStrict ? { kind: 'unready', reason: 'no quorum' } : ready()));
+  expect((await fetch(`http://127.0.0.1:${port}${path}`)).status).toBe(status);
 });
 
 test('the HTTP port serves only metrics, liveness and readiness', async () => {

@@ -126,11 +126,13 @@ export class RealNode {
     this.#child?.kill(signal);
   }
 
-  /** Waits until /readyz succeeds. Throws with the log if the process exits or times out. */
+  /** Waits until /readyz?strict succeeds. Throws with the log if the process exits or times out. */
   async ready(withinMs: number = settledWithinMs): Promise<void> {
     await waitFor(`${this.id} is ready`, withinMs, async () => {
       if (!this.isRunning) return true;
-      const response = await fetch(`${this.httpOrigin}/readyz`, { signal: AbortSignal.timeout(askMs) });
+      const response = await fetch(`${this.httpOrigin}/readyz?strict`, {
+        signal: AbortSignal.timeout(askMs),
+      });
       if (!response.ok) throw new Error(await response.text());
       return true;
     }).catch((cause: unknown) => {
