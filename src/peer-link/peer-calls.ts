@@ -71,6 +71,7 @@ const table = {
   leadKey: { reply: 'keyLed', background: false, needsJoined: true },
   scanPartition: { reply: 'scannedPartition', background: true, needsJoined: false },
   followChanges: { reply: 'followedChanges', background: false, needsJoined: false },
+  askWitness: { reply: 'witnessReport', background: false, needsJoined: false, unplaced: true },
   barrierStep: { reply: 'barrierProgress', background: false, needsJoined: true },
   readHealth: { reply: 'memberHealth', background: false, needsJoined: false, unplaced: true },
 } as const satisfies Record<CallName, PeerCall>;

@@ -167,6 +167,8 @@ function verbOf(call: ReplicaCall['call']): string {
       return `barrier step ${call.value.step}`;
     case 'readHealth':
       return 'read health';
+    case 'askWitness':
+      return `witness step ${call.value.step}`;
     case 'readHistory':
       return 'read request history';
     case 'readRange':
@@ -238,6 +240,8 @@ function resultOf(reply: ReplicaReply['reply']): string {
       return 'health';
     case 'changeProgress':
       return reply.value.done ? 'change done' : `change waits: ${reply.value.waitsFor}`;
+    case 'witnessReport':
+      return reply.value.problem || `${reply.value.keys.length} locked keys`;
     case 'historyPage':
       return 'request history';
     case 'recordRange':

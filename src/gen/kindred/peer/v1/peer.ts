@@ -333,6 +333,9 @@ export interface ReplicaCall {
     | //
     /** Returns a page of a linearizable key's request history. Releases before 0.4.0 don't support it. */
     { $case: "readHistory"; value: ReadHistory }
+    | //
+    /** Runs one step of an export that must hold whole transactions. */
+    { $case: "askWitness"; value: AskWitness }
     | undefined;
   /** The span that made this call. It is set only if the request is sampled. */
   trace?: TraceContext | undefined;
@@ -724,6 +727,9 @@ export interface ReplicaReply {
     | //
     /** The reply to ReadHistory. */
     { $case: "historyPage"; value: HistoryPage }
+    | //
+    /** The reply to AskWitness. */
+    { $case: "witnessReport"; value: WitnessReport }
     | undefined;
 }
 
@@ -1773,6 +1779,113 @@ export interface ReadHealth {
     | undefined;
   /** See GetClusterHealthRequest. Release 0.3.0 ignores this field. */
   includeBucketUsage?: boolean | undefined;
+}
+
+/**
+ * One step of an export that must hold whole transactions. The receiver is a witness of the export: it logs the keys that
+ * it stores with a transaction's lock. Releases before 0.5.0 don't support it.
+ */
+export interface AskWitness {
+  /** The step. Required. */
+  step: AskWitness_Step;
+  /** The random ID of the export, below 2^53. */
+  exportId: number;
+  /** The linearizable bucket. */
+  bucket: string;
+  /** The first record key to log. */
+  from: Uint8Array;
+  /** The record key after the last one to log. */
+  to: Uint8Array;
+  /** A digest of the voting stores of all of the bucket's partitions. The log ends if they change. */
+  voters: Uint8Array;
+}
+
+/** What the witness must do. */
+export const AskWitness_Step = {
+  /** STEP_UNSPECIFIED - Never sent. */
+  STEP_UNSPECIFIED: 0,
+  /** STEP_MARK - Starts the log, and replies once all earlier locks are on disk. */
+  STEP_MARK: 1,
+  /** STEP_POLL - Removes some keys from the log, and returns them. */
+  STEP_POLL: 2,
+  /** STEP_RENEW - Keeps the log from expiring. */
+  STEP_RENEW: 3,
+  /** STEP_PAUSE - Delays the bucket's new transactions, for a limited time. */
+  STEP_PAUSE: 4,
+  /** STEP_CLOSE - Ends the pause, and deletes the log. */
+  STEP_CLOSE: 5,
+  UNRECOGNIZED: -1,
+} as const;
+
+export type AskWitness_Step = typeof AskWitness_Step[keyof typeof AskWitness_Step];
+
+export namespace AskWitness_Step {
+  export type STEP_UNSPECIFIED = typeof AskWitness_Step.STEP_UNSPECIFIED;
+  export type STEP_MARK = typeof AskWitness_Step.STEP_MARK;
+  export type STEP_POLL = typeof AskWitness_Step.STEP_POLL;
+  export type STEP_RENEW = typeof AskWitness_Step.STEP_RENEW;
+  export type STEP_PAUSE = typeof AskWitness_Step.STEP_PAUSE;
+  export type STEP_CLOSE = typeof AskWitness_Step.STEP_CLOSE;
+  export type UNRECOGNIZED = typeof AskWitness_Step.UNRECOGNIZED;
+}
+
+export function askWitness_StepFromJSON(object: any): AskWitness_Step {
+  switch (object) {
+    case 0:
+    case "STEP_UNSPECIFIED":
+      return AskWitness_Step.STEP_UNSPECIFIED;
+    case 1:
+    case "STEP_MARK":
+      return AskWitness_Step.STEP_MARK;
+    case 2:
+    case "STEP_POLL":
+      return AskWitness_Step.STEP_POLL;
+    case 3:
+    case "STEP_RENEW":
+      return AskWitness_Step.STEP_RENEW;
+    case 4:
+    case "STEP_PAUSE":
+      return AskWitness_Step.STEP_PAUSE;
+    case 5:
+    case "STEP_CLOSE":
+      return AskWitness_Step.STEP_CLOSE;
+    case -1:
+    case "UNRECOGNIZED":
+    default:
+      return AskWitness_Step.UNRECOGNIZED;
+  }
+}
+
+export function askWitness_StepToJSON(object: AskWitness_Step): string {
+  switch (object) {
+    case AskWitness_Step.STEP_UNSPECIFIED:
+      return "STEP_UNSPECIFIED";
+    case AskWitness_Step.STEP_MARK:
+      return "STEP_MARK";
+    case AskWitness_Step.STEP_POLL:
+      return "STEP_POLL";
+    case AskWitness_Step.STEP_RENEW:
+      return "STEP_RENEW";
+    case AskWitness_Step.STEP_PAUSE:
+      return "STEP_PAUSE";
+    case AskWitness_Step.STEP_CLOSE:
+      return "STEP_CLOSE";
+    case AskWitness_Step.UNRECOGNIZED:
+    default:
+      return "UNRECOGNIZED";
+  }
+}
+
+/** The reply to AskWitness. */
+export interface WitnessReport {
+  /** The replica ID of the witness's store. */
+  store: number;
+  /** The record keys that STEP_POLL removed from the log. */
+  keys: Uint8Array[];
+  /** True if the log has more keys. */
+  more: boolean;
+  /** Why the node has no complete log, as a phrase that follows its name. Empty if it has one. */
+  problem: string;
 }
 
 function createBaseWaitRequest(): WaitRequest {
@@ -2997,6 +3110,9 @@ export const ReplicaCall: MessageFns<ReplicaCall> = {
       case "readHistory":
         ReadHistory.encode(message.call.value, writer.uint32(218).fork()).join();
         break;
+      case "askWitness":
+        AskWitness.encode(message.call.value, writer.uint32(226).fork()).join();
+        break;
     }
     if (message.trace !== undefined) {
       TraceContext.encode(message.trace, writer.uint32(802).fork()).join();
@@ -3193,6 +3309,14 @@ export const ReplicaCall: MessageFns<ReplicaCall> = {
             message.call = { $case: "readHistory", value: ReadHistory.decode(reader, reader.uint32()) };
             continue;
           }
+          case 28: {
+            if (tag !== 226) {
+              break;
+            }
+
+            message.call = { $case: "askWitness", value: AskWitness.decode(reader, reader.uint32()) };
+            continue;
+          }
           case 100: {
             if (tag !== 802) {
               break;
@@ -3291,6 +3415,10 @@ export const ReplicaCall: MessageFns<ReplicaCall> = {
         ? { $case: "readHistory", value: ReadHistory.fromJSON(object.readHistory) }
         : isSet(object.read_history)
         ? { $case: "readHistory", value: ReadHistory.fromJSON(object.read_history) }
+        : isSet(object.askWitness)
+        ? { $case: "askWitness", value: AskWitness.fromJSON(object.askWitness) }
+        : isSet(object.ask_witness)
+        ? { $case: "askWitness", value: AskWitness.fromJSON(object.ask_witness) }
         : undefined,
       trace: isSet(object.trace) ? TraceContext.fromJSON(object.trace) : undefined,
     };
@@ -3344,6 +3472,8 @@ export const ReplicaCall: MessageFns<ReplicaCall> = {
       obj.barrierStep = BarrierStep.toJSON(message.call.value);
     } else if (message.call?.$case === "readHistory") {
       obj.readHistory = ReadHistory.toJSON(message.call.value);
+    } else if (message.call?.$case === "askWitness") {
+      obj.askWitness = AskWitness.toJSON(message.call.value);
     }
     if (message.trace !== undefined) {
       obj.trace = TraceContext.toJSON(message.trace);
@@ -3476,6 +3606,12 @@ export const ReplicaCall: MessageFns<ReplicaCall> = {
       case "readHistory": {
         if (object.call?.value !== undefined && object.call?.value !== null) {
           message.call = { $case: "readHistory", value: ReadHistory.fromPartial(object.call.value) };
+        }
+        break;
+      }
+      case "askWitness": {
+        if (object.call?.value !== undefined && object.call?.value !== null) {
+          message.call = { $case: "askWitness", value: AskWitness.fromPartial(object.call.value) };
         }
         break;
       }
@@ -5605,6 +5741,9 @@ export const ReplicaReply: MessageFns<ReplicaReply> = {
       case "historyPage":
         HistoryPage.encode(message.reply.value, writer.uint32(218).fork()).join();
         break;
+      case "witnessReport":
+        WitnessReport.encode(message.reply.value, writer.uint32(226).fork()).join();
+        break;
     }
     return writer;
   },
@@ -5798,6 +5937,14 @@ export const ReplicaReply: MessageFns<ReplicaReply> = {
             message.reply = { $case: "historyPage", value: HistoryPage.decode(reader, reader.uint32()) };
             continue;
           }
+          case 28: {
+            if (tag !== 226) {
+              break;
+            }
+
+            message.reply = { $case: "witnessReport", value: WitnessReport.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5887,6 +6034,10 @@ export const ReplicaReply: MessageFns<ReplicaReply> = {
         ? { $case: "historyPage", value: HistoryPage.fromJSON(object.historyPage) }
         : isSet(object.history_page)
         ? { $case: "historyPage", value: HistoryPage.fromJSON(object.history_page) }
+        : isSet(object.witnessReport)
+        ? { $case: "witnessReport", value: WitnessReport.fromJSON(object.witnessReport) }
+        : isSet(object.witness_report)
+        ? { $case: "witnessReport", value: WitnessReport.fromJSON(object.witness_report) }
         : undefined,
     };
   },
@@ -5938,6 +6089,8 @@ export const ReplicaReply: MessageFns<ReplicaReply> = {
       obj.barrierProgress = BarrierProgress.toJSON(message.reply.value);
     } else if (message.reply?.$case === "historyPage") {
       obj.historyPage = HistoryPage.toJSON(message.reply.value);
+    } else if (message.reply?.$case === "witnessReport") {
+      obj.witnessReport = WitnessReport.toJSON(message.reply.value);
     }
     return obj;
   },
@@ -6072,6 +6225,12 @@ export const ReplicaReply: MessageFns<ReplicaReply> = {
       case "historyPage": {
         if (object.reply?.value !== undefined && object.reply?.value !== null) {
           message.reply = { $case: "historyPage", value: HistoryPage.fromPartial(object.reply.value) };
+        }
+        break;
+      }
+      case "witnessReport": {
+        if (object.reply?.value !== undefined && object.reply?.value !== null) {
+          message.reply = { $case: "witnessReport", value: WitnessReport.fromPartial(object.reply.value) };
         }
         break;
       }
@@ -11723,6 +11882,283 @@ export const ReadHealth: MessageFns<ReadHealth> = {
     message.nodeIds = object.nodeIds?.map((e) => e) || [];
     message.includeHistory = object.includeHistory ?? undefined;
     message.includeBucketUsage = object.includeBucketUsage ?? undefined;
+    return message;
+  },
+};
+
+function createBaseAskWitness(): AskWitness {
+  return {
+    step: 0,
+    exportId: 0,
+    bucket: "",
+    from: noBytes,
+    to: noBytes,
+    voters: noBytes,
+  };
+}
+
+export const AskWitness: MessageFns<AskWitness> = {
+  encode(message: AskWitness, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.step !== 0) {
+      writer.uint32(8).int32(message.step);
+    }
+    if (message.exportId !== 0) {
+      write_fixed64(writer.uint32(17), message.exportId);
+    }
+    if (message.bucket !== "") {
+      writer.uint32(26).string(message.bucket);
+    }
+    if (message.from.length !== 0) {
+      writer.uint32(34).bytes(message.from);
+    }
+    if (message.to.length !== 0) {
+      writer.uint32(42).bytes(message.to);
+    }
+    if (message.voters.length !== 0) {
+      writer.uint32(50).bytes(message.voters);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AskWitness {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAskWitness();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.step = reader.int32() as any;
+            continue;
+          }
+          case 2: {
+            if (tag !== 17) {
+              break;
+            }
+
+            message.exportId = longToNumber(reader.fixed64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.bucket = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.from = reader.bytes();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.to = reader.bytes();
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.voters = reader.bytes();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): AskWitness {
+    return {
+      step: isSet(object.step) ? askWitness_StepFromJSON(object.step) : 0,
+      exportId: isSet(object.exportId)
+        ? globalThis.Number(object.exportId)
+        : isSet(object.export_id)
+        ? globalThis.Number(object.export_id)
+        : 0,
+      bucket: isSet(object.bucket) ? globalThis.String(object.bucket) : "",
+      from: isSet(object.from) ? bytesFromBase64(object.from) : noBytes,
+      to: isSet(object.to) ? bytesFromBase64(object.to) : noBytes,
+      voters: isSet(object.voters) ? bytesFromBase64(object.voters) : noBytes,
+    };
+  },
+
+  toJSON(message: AskWitness): unknown {
+    const obj: any = {};
+    if (message.step !== 0) {
+      obj.step = askWitness_StepToJSON(message.step);
+    }
+    if (message.exportId !== 0) {
+      obj.exportId = Math.round(message.exportId);
+    }
+    if (message.bucket !== "") {
+      obj.bucket = message.bucket;
+    }
+    if (message.from.length !== 0) {
+      obj.from = base64FromBytes(message.from);
+    }
+    if (message.to.length !== 0) {
+      obj.to = base64FromBytes(message.to);
+    }
+    if (message.voters.length !== 0) {
+      obj.voters = base64FromBytes(message.voters);
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<AskWitness>): AskWitness {
+    return AskWitness.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<AskWitness>): AskWitness {
+    const message = createBaseAskWitness();
+    message.step = object.step ?? 0;
+    message.exportId = object.exportId ?? 0;
+    message.bucket = object.bucket ?? "";
+    message.from = object.from ?? noBytes;
+    message.to = object.to ?? noBytes;
+    message.voters = object.voters ?? noBytes;
+    return message;
+  },
+};
+
+function createBaseWitnessReport(): WitnessReport {
+  return { store: 0, keys: [], more: false, problem: "" };
+}
+
+export const WitnessReport: MessageFns<WitnessReport> = {
+  encode(message: WitnessReport, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.store !== 0) {
+      write_fixed64(writer.uint32(9), message.store);
+    }
+    for (const v of message.keys) {
+      writer.uint32(18).bytes(v!);
+    }
+    if (message.more !== false) {
+      writer.uint32(24).bool(message.more);
+    }
+    if (message.problem !== "") {
+      writer.uint32(34).string(message.problem);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): WitnessReport {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseWitnessReport();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 9) {
+              break;
+            }
+
+            message.store = longToNumber(reader.fixed64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.keys.push(reader.bytes());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.more = reader.bool();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.problem = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): WitnessReport {
+    return {
+      store: isSet(object.store) ? globalThis.Number(object.store) : 0,
+      keys: globalThis.Array.isArray(object?.keys) ? object.keys.map((e: any) => bytesFromBase64(e)) : [],
+      more: isSet(object.more) ? globalThis.Boolean(object.more) : false,
+      problem: isSet(object.problem) ? globalThis.String(object.problem) : "",
+    };
+  },
+
+  toJSON(message: WitnessReport): unknown {
+    const obj: any = {};
+    if (message.store !== 0) {
+      obj.store = Math.round(message.store);
+    }
+    if (message.keys?.length) {
+      obj.keys = message.keys.map((e) => base64FromBytes(e));
+    }
+    if (message.more !== false) {
+      obj.more = message.more;
+    }
+    if (message.problem !== "") {
+      obj.problem = message.problem;
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<WitnessReport>): WitnessReport {
+    return WitnessReport.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<WitnessReport>): WitnessReport {
+    const message = createBaseWitnessReport();
+    message.store = object.store ?? 0;
+    message.keys = object.keys?.map((e) => e) || [];
+    message.more = object.more ?? false;
+    message.problem = object.problem ?? "";
     return message;
   },
 };

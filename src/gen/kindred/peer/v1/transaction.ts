@@ -47,7 +47,10 @@ export interface KeyStep {
     | undefined;
   /** Whether the result must include the key's value. */
   wantsValue: boolean;
-  /** For a read, whether the leader should delay the key's writers until the attempt is resolved. Release 0.4.0 ignores it. */
+  /**
+   * For a read, whether the leader should delay the key's writers until the attempt is resolved. Without an
+   * attempt, it only means that the leader must serve the read. Release 0.4.0 ignores it.
+   */
   holdsKey: boolean;
 }
 
