@@ -1,8 +1,7 @@
-import { invalid } from '../core/failure.ts';
 import { requireNoCondition } from '../linearizable/api/linearizable-options.ts';
 import { deleteLinearizable } from '../linearizable/api/linearizable-writes.ts';
 import type { ClientOperation } from './operation.ts';
-import { causalityOf, requestIdOf } from './request-options.ts';
+import { causalityOf, keepsLaterOf, requestIdOf } from './request-options.ts';
 import { writeResponse } from './write-response.ts';
 
 export const deletion: ClientOperation<'delete'> = {
@@ -15,22 +14,14 @@ export const deletion: ClientOperation<'delete'> = {
     const key = run.key(request.key);
     if (key.bucket.conflictPolicy === 'linearizable') return await deleteLinearizable(request, key, run);
     requireNoCondition(request);
-    const { keepsLater } = request;
-    if (
-      keepsLater === true &&
-      (request.causality?.$case !== 'context' || request.causality.value.length === 0)
-    )
-      throw invalid(
-        'keeps_later',
-        'requires a context; pass the context from an earlier response for this key',
-      );
+    const keepsLater = keepsLaterOf(request);
     const intent = {
       value: undefined,
       causality: causalityOf(request.causality, key.bucket, key.recordKey, node.tokens),
       expiry: { kind: 'never' },
       requestId: requestIdOf(options?.requestId, 'options.request_id'),
       startByMicros: options?.startByMicros,
-      ...(keepsLater === true && { keepsLater }),
+      ...(keepsLater && { keepsLater }),
     } as const;
     const result = await node.coordination.write(run.write(key, intent, options));
     if (result.kind === 'forwarded') return run.forwarded(result);

@@ -138,6 +138,8 @@ export interface OperationDependencies extends WriteStartDependencies {
   readonly mapVersion: () => number;
   /** Returns this node's region, or `undefined` if the cluster has no regions. */
   readonly region?: () => string | undefined;
+  /** See `MemberReleases`. */
+  readonly hasOlderMember: () => boolean;
   /** The maximum total number of members and fields in a CRDT value. */
   readonly membersMax: number;
   /** `open` enables CRDTs. It rejects with OperationError if any member of the cluster can't store them yet. */

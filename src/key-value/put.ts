@@ -2,7 +2,7 @@ import { invalid } from '../core/failure.ts';
 import { requireNoCondition } from '../linearizable/api/linearizable-options.ts';
 import { putLinearizable } from '../linearizable/api/linearizable-writes.ts';
 import type { ClientOperation } from './operation.ts';
-import { causalityOf, expiryOf, requestIdOf } from './request-options.ts';
+import { causalityOf, expiryOf, keepsLaterOf, requestIdOf, requireUpgrade } from './request-options.ts';
 import { checkValue, encodeValue } from './stored-value.ts';
 import { writeResponse } from './write-response.ts';
 
@@ -17,6 +17,7 @@ export const put: ClientOperation<'put'> = {
     const { bucket, recordKey } = key;
     if (value === undefined) throw invalid('value', 'is required; to store zero bytes, send an empty Value');
     checkValue(value, bucket.valueBytesMax, node.limits);
+    requireUpgrade(request, bucket, node);
     if (bucket.conflictPolicy === 'linearizable') return await putLinearizable(request, value, key, run);
     requireNoCondition(request);
     const intent = {
@@ -25,6 +26,7 @@ export const put: ClientOperation<'put'> = {
       expiry: expiryOf(request.expiry, bucket, node.env.clock.wallMicros()),
       requestId: requestIdOf(options?.requestId, 'options.request_id'),
       startByMicros: options?.startByMicros,
+      keepsLater: keepsLaterOf(request),
     };
     const result = await node.coordination.write(run.write(key, intent, options));
     if (result.kind === 'forwarded') return run.forwarded(result);

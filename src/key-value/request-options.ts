@@ -12,7 +12,7 @@ import {
   responsesNeeded,
   type Strength,
 } from '../core/consistency-level.ts';
-import { grouped, invalid, type OperationError } from '../core/failure.ts';
+import { grouped, invalid, OperationError } from '../core/failure.ts';
 import type { BlindWrite, Bucket, Durability, Handoff } from '../core/layout/bucket.ts';
 import type { Duration } from '../gen/google/protobuf/duration.ts';
 import type { Timestamp } from '../gen/google/protobuf/timestamp.ts';
@@ -187,6 +187,33 @@ export function causalityOf(
   return { kind: 'blind', mode: mode ?? bucket.blindWrite };
 }
 
+/** Validates the `keeps_later` option of a put or delete. */
+export function keepsLaterOf(request: {
+  readonly keepsLater?: boolean | undefined;
+  readonly causality: WireCausality;
+}): boolean {
+  const { keepsLater = false, causality } = request;
+  if (keepsLater && (causality?.$case !== 'context' || causality.value.length === 0))
+    throw invalid(
+      'keeps_later',
+      'requires a context; pass the context from an earlier response for this key',
+    );
+  return keepsLater;
+}
+
+/** Rejects a put whose result would depend on the node that executes it, because release 0.4.0 ignores `keeps_later` and `never`. */
+export function requireUpgrade(
+  { keepsLater, expiry }: { readonly keepsLater?: boolean | undefined; readonly expiry: WireExpiry },
+  { conflictPolicy, ttlMs }: Bucket,
+  node: { readonly hasOlderMember: () => boolean },
+): void {
+  const isBackdated = keepsLater === true && conflictPolicy === 'last-write-wins';
+  const overridesTtl = expiry?.$case === 'never' && ttlMs !== undefined;
+  if (!(isBackdated || overridesTtl) || !node.hasOlderMember()) return;
+  const problem = `a put with \`${isBackdated ? 'keeps_later' : 'never'}\` requires release 0.5.0 or later on every member; upgrade the other members, and start those that are down`;
+  throw new OperationError({ kind: 'not-ready', problem });
+}
+
 export const blindWrites: Readonly<Record<BlindWrite, WireBlindWrite>> = {
   overwrite: WireBlindWrite.BLIND_WRITE_OVERWRITE,
   'add-sibling': WireBlindWrite.BLIND_WRITE_ADD_SIBLING,
@@ -198,8 +225,7 @@ export const blindWrites: Readonly<Record<BlindWrite, WireBlindWrite>> = {
 /** The maximum TTL: 100 years of 365.25 days, in microseconds. */
 export const ttlMicrosMax: number = 100 * 365.25 * 86_400 * 1_000_000;
 
-const withoutExpiry =
-  'to store a value that does not expire, omit it from a put in a bucket without a default TTL';
+const withoutExpiry = 'to store a value that does not expire, set `never` in a put or a touch';
 
 export type WireExpiry =
   | { readonly $case: 'ttl'; readonly value: Duration }

@@ -217,7 +217,7 @@ export function decideWrite(
   assert(counter < 2 ** 53 - 1, 'the current epoch of a live store is never compacted');
   const dot: Dot = { replica: actor.replica, epoch: actor.epoch, counter };
   const isDatedBack = lastWriteWins && intent.keepsLater === true;
-  const writtenAt = isDatedBack ? seen.writtenAt + 1 : rules.tick(latestWrittenAt(seen, local));
+  const writtenAt = isDatedBack ? backdated(seen, intent, rules) : rules.tick(latestWrittenAt(seen, local));
   if (writtenAt > (intent.startByMicros ?? writtenAt)) return { kind: 'rejected', why: 'late' };
   const version: Version = {
     dot,
@@ -236,6 +236,17 @@ export function decideWrite(
     context: contextAfterWrite(reported, dot, writtenAt),
     isRemoval: value === undefined && state !== undefined,
   };
+}
+
+const emptyContextAgeMicros = 10 * 60 * 1_000_000;
+
+/**
+ * Returns the timestamp of a write with `keepsLater`. An empty context has no timestamp to follow. A value that was dated 1970 would
+ * lose to a tombstone that reads no longer report, and its TTL would look so long that it would never be collected.
+ */
+function backdated(seen: CausalContext, { value }: WriteIntent, { nowMicros }: WriteRules): number {
+  const isFirstValue = value !== undefined && seen.writtenAt === 0;
+  return isFirstValue ? Math.max(1, nowMicros - emptyContextAgeMicros) : seen.writtenAt + 1;
 }
 
 /**

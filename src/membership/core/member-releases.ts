@@ -11,6 +11,9 @@ export class MemberReleases {
   }
 
   /** Returns true if any member's last known release is 0.4.0 or earlier, or if its release is unknown. */
-  readonly hasOlderMember = (): boolean =>
-    this.#versions().some((version) => version === undefined || /^0\.[0-4]\./.test(version));
+  readonly hasOlderMember = (): boolean => this.#versions().some(isOlderRelease);
+}
+
+export function isOlderRelease(version: string | undefined): boolean {
+  return version === undefined || /^0\.[0-4]\./.test(version);
 }

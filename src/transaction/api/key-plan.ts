@@ -20,7 +20,7 @@ import { encodeMessage } from '../../grpc-server/encode-message.ts';
 import { itemStatusOf } from '../../grpc-server/status.ts';
 import { type NamedKey, namedKey } from '../../key-value/named-key.ts';
 import type { OperationDependencies } from '../../key-value/operation.ts';
-import { expiryOf } from '../../key-value/request-options.ts';
+import { expiryOf, requireUpgrade } from '../../key-value/request-options.ts';
 import { checkValue, encodeValue } from '../../key-value/stored-value.ts';
 import { changesOf, pathOf } from '../../key-value/update-changes.ts';
 import { putRejection, putValue, updatedValue } from '../../linearizable/api/key-changes.ts';
@@ -222,8 +222,8 @@ function changeOf(
   forbid('context', causality?.$case === 'context' && causality.value.length > 0, 'check the revision');
   forbid('blind', causality?.$case === 'blind' && causality.value !== 0, 'add a check');
   forbid('return_current', returnCurrent === true, 'call TransactGet');
-  if (op.$case === 'put') return putOf(op.value, bucket, lease, node);
   forbid('keeps_later', op.value.keepsLater === true, 'check the revision');
+  if (op.$case === 'put') return putOf(op.value, bucket, lease, node);
   return () => ({ value: undefined, expiresAt: undefined });
 }
 
@@ -238,6 +238,7 @@ function putOf(
   if (lease !== undefined && expiry !== undefined)
     throw invalid('expiry', 'cannot be combined with a lease, because the value expires with the lease');
   expiryOf(expiry, bucket, node.env.clock.wallMicros());
+  requireUpgrade({ expiry }, bucket, node);
   const content = encodeContent({ kind: 'plain', value: encodeValue(value) });
   return (state, _stamp, nowMicros) =>
     putRejection(state, content, bucket, node) ??

@@ -16,8 +16,6 @@ import type { TransactionCoordinator } from '../transaction-coordinator.ts';
 
 export interface TransactionDependencies extends OperationDependencies {
   readonly transactions: Pick<TransactionCoordinator, 'execute' | 'check' | 'read'>;
-  /** See `MemberReleases`. */
-  readonly hasOlderMember: () => boolean;
   /** `open` enables transactions. It rejects with OperationError if any member of the cluster can't store them yet. */
   readonly intents: { readonly isOpen: boolean; open(deadlineMs: number): Promise<void> };
 }

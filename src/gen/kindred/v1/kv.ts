@@ -189,6 +189,12 @@ export interface PutRequest {
      * never expires if there is no value to replace. If you set this field, it must be true.
      */
     { $case: "keepExpiry"; value: boolean }
+    | //
+    /**
+     * Stores a version that never expires, even if the bucket has a default TTL. If you set this field, it must be
+     * true. In a bucket with a default TTL, it requires release 0.5.0 or later: see `keeps_later`.
+     */
+    { $case: "never"; value: boolean }
     | undefined;
   /** The write options. Default: the bucket's settings. */
   options:
@@ -198,7 +204,18 @@ export interface PutRequest {
    * Whether to return the current value when the condition is false. Default: false, in which case the response
    * contains only the current revision and context.
    */
-  returnCurrent?: boolean | undefined;
+  returnCurrent?:
+    | boolean
+    | undefined;
+  /**
+   * Whether to backdate a put in a last-write-wins bucket to just after the versions that `context` covers, or by ten
+   * minutes if it covers none. A write that was made since then wins over the put. This option requires a context. In
+   * other buckets, a put with a context always preserves later writes. Default: false.
+   *
+   * Releases before 0.5.0 ignore this field, so check `Node.version` first. Later releases fail the call with
+   * `FAILED_PRECONDITION` (`NOT_READY`) until they know that no member runs such a release.
+   */
+  keepsLater?: boolean | undefined;
 }
 
 /**
@@ -432,7 +449,7 @@ export interface UpdateRequest {
    * The update can still be applied twice if only one replica received the first attempt. This happens if the retry
    * arrives when that replica is unreachable, is still writing the first attempt, or no longer remembers the request
    * ID. A replica stores the request IDs of a key's last 32 updates alongside the value, and keeps additional IDs in
-   * memory for ten minutes.
+   * memory for up to 10 minutes or 100,000 writes, whichever comes first.
    */
   options: WriteOptions | undefined;
 }
@@ -1292,6 +1309,7 @@ function createBasePutRequest(): PutRequest {
     expiry: undefined,
     options: undefined,
     returnCurrent: undefined,
+    keepsLater: undefined,
   };
 }
 
@@ -1324,12 +1342,18 @@ export const PutRequest: MessageFns<PutRequest> = {
       case "keepExpiry":
         writer.uint32(64).bool(message.expiry.value);
         break;
+      case "never":
+        writer.uint32(88).bool(message.expiry.value);
+        break;
     }
     if (message.options !== undefined) {
       WriteOptions.encode(message.options, writer.uint32(74).fork()).join();
     }
     if (message.returnCurrent !== undefined) {
       writer.uint32(80).bool(message.returnCurrent);
+    }
+    if (message.keepsLater !== undefined) {
+      writer.uint32(96).bool(message.keepsLater);
     }
     return writer;
   },
@@ -1411,6 +1435,14 @@ export const PutRequest: MessageFns<PutRequest> = {
             message.expiry = { $case: "keepExpiry", value: reader.bool() };
             continue;
           }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.expiry = { $case: "never", value: reader.bool() };
+            continue;
+          }
           case 9: {
             if (tag !== 74) {
               break;
@@ -1425,6 +1457,14 @@ export const PutRequest: MessageFns<PutRequest> = {
             }
 
             message.returnCurrent = reader.bool();
+            continue;
+          }
+          case 12: {
+            if (tag !== 96) {
+              break;
+            }
+
+            message.keepsLater = reader.bool();
             continue;
           }
         }
@@ -1459,12 +1499,19 @@ export const PutRequest: MessageFns<PutRequest> = {
         ? { $case: "keepExpiry", value: globalThis.Boolean(object.keepExpiry) }
         : isSet(object.keep_expiry)
         ? { $case: "keepExpiry", value: globalThis.Boolean(object.keep_expiry) }
+        : isSet(object.never)
+        ? { $case: "never", value: globalThis.Boolean(object.never) }
         : undefined,
       options: isSet(object.options) ? WriteOptions.fromJSON(object.options) : undefined,
       returnCurrent: isSet(object.returnCurrent)
         ? globalThis.Boolean(object.returnCurrent)
         : isSet(object.return_current)
         ? globalThis.Boolean(object.return_current)
+        : undefined,
+      keepsLater: isSet(object.keepsLater)
+        ? globalThis.Boolean(object.keepsLater)
+        : isSet(object.keeps_later)
+        ? globalThis.Boolean(object.keeps_later)
         : undefined,
     };
   },
@@ -1491,12 +1538,17 @@ export const PutRequest: MessageFns<PutRequest> = {
       obj.expireTime = fromTimestamp(message.expiry.value).toISOString();
     } else if (message.expiry?.$case === "keepExpiry") {
       obj.keepExpiry = message.expiry.value;
+    } else if (message.expiry?.$case === "never") {
+      obj.never = message.expiry.value;
     }
     if (message.options !== undefined) {
       obj.options = WriteOptions.toJSON(message.options);
     }
     if (message.returnCurrent !== undefined) {
       obj.returnCurrent = message.returnCurrent;
+    }
+    if (message.keepsLater !== undefined) {
+      obj.keepsLater = message.keepsLater;
     }
     return obj;
   },
@@ -1544,11 +1596,18 @@ export const PutRequest: MessageFns<PutRequest> = {
         }
         break;
       }
+      case "never": {
+        if (object.expiry?.value !== undefined && object.expiry?.value !== null) {
+          message.expiry = { $case: "never", value: object.expiry.value };
+        }
+        break;
+      }
     }
     message.options = (object.options !== undefined && object.options !== null)
       ? WriteOptions.fromPartial(object.options)
       : undefined;
     message.returnCurrent = object.returnCurrent ?? undefined;
+    message.keepsLater = object.keepsLater ?? undefined;
     return message;
   },
 };

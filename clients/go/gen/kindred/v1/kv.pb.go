@@ -368,12 +368,20 @@ type PutRequest struct {
 	//	*PutRequest_Ttl
 	//	*PutRequest_ExpireTime
 	//	*PutRequest_KeepExpiry
+	//	*PutRequest_Never
 	Expiry isPutRequest_Expiry `protobuf_oneof:"expiry"`
 	// The write options. Default: the bucket's settings.
 	Options *WriteOptions `protobuf:"bytes,9,opt,name=options,proto3" json:"options,omitempty"`
 	// Whether to return the current value when the condition is false. Default: false, in which case the response
 	// contains only the current revision and context.
 	ReturnCurrent *bool `protobuf:"varint,10,opt,name=return_current,json=returnCurrent,proto3,oneof" json:"return_current,omitempty"`
+	// Whether to backdate a put in a last-write-wins bucket to just after the versions that `context` covers, or by ten
+	// minutes if it covers none. A write that was made since then wins over the put. This option requires a context. In
+	// other buckets, a put with a context always preserves later writes. Default: false.
+	//
+	// Releases before 0.5.0 ignore this field, so check `Node.version` first. Later releases fail the call with
+	// `FAILED_PRECONDITION` (`NOT_READY`) until they know that no member runs such a release.
+	KeepsLater    *bool `protobuf:"varint,12,opt,name=keeps_later,json=keepsLater,proto3,oneof" json:"keeps_later,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -488,6 +496,15 @@ func (x *PutRequest) GetKeepExpiry() bool {
 	return false
 }
 
+func (x *PutRequest) GetNever() bool {
+	if x != nil {
+		if x, ok := x.Expiry.(*PutRequest_Never); ok {
+			return x.Never
+		}
+	}
+	return false
+}
+
 func (x *PutRequest) GetOptions() *WriteOptions {
 	if x != nil {
 		return x.Options
@@ -498,6 +515,13 @@ func (x *PutRequest) GetOptions() *WriteOptions {
 func (x *PutRequest) GetReturnCurrent() bool {
 	if x != nil && x.ReturnCurrent != nil {
 		return *x.ReturnCurrent
+	}
+	return false
+}
+
+func (x *PutRequest) GetKeepsLater() bool {
+	if x != nil && x.KeepsLater != nil {
+		return *x.KeepsLater
 	}
 	return false
 }
@@ -545,11 +569,19 @@ type PutRequest_KeepExpiry struct {
 	KeepExpiry bool `protobuf:"varint,8,opt,name=keep_expiry,json=keepExpiry,proto3,oneof"`
 }
 
+type PutRequest_Never struct {
+	// Stores a version that never expires, even if the bucket has a default TTL. If you set this field, it must be
+	// true. In a bucket with a default TTL, it requires release 0.5.0 or later: see `keeps_later`.
+	Never bool `protobuf:"varint,11,opt,name=never,proto3,oneof"`
+}
+
 func (*PutRequest_Ttl) isPutRequest_Expiry() {}
 
 func (*PutRequest_ExpireTime) isPutRequest_Expiry() {}
 
 func (*PutRequest_KeepExpiry) isPutRequest_Expiry() {}
+
+func (*PutRequest_Never) isPutRequest_Expiry() {}
 
 // A requirement that the key must meet for a write to be applied. Kindred checks the condition and writes the key
 // atomically. Conditions are available only in linearizable buckets.
@@ -1250,7 +1282,7 @@ type UpdateRequest struct {
 	// The update can still be applied twice if only one replica received the first attempt. This happens if the retry
 	// arrives when that replica is unreachable, is still writing the first attempt, or no longer remembers the request
 	// ID. A replica stores the request IDs of a key's last 32 updates alongside the value, and keeps additional IDs in
-	// memory for ten minutes.
+	// memory for up to 10 minutes or 100,000 writes, whichever comes first.
 	Options       *WriteOptions `protobuf:"bytes,5,opt,name=options,proto3" json:"options,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3514,7 +3546,7 @@ const file_kindred_v1_kv_proto_rawDesc = "" +
 	"\vSTATE_FOUND\x10\x01\x12\x12\n" +
 	"\x0eSTATE_CONFLICT\x10\x02\x12\x10\n" +
 	"\fSTATE_ABSENT\x10\x03B\v\n" +
-	"\t_revision\"\x87\x04\n" +
+	"\t_revision\"\xd5\x04\n" +
 	"\n" +
 	"PutRequest\x12!\n" +
 	"\x03key\x18\x01 \x01(\v2\x0f.kindred.v1.KeyR\x03key\x12'\n" +
@@ -3526,15 +3558,19 @@ const file_kindred_v1_kv_proto_rawDesc = "" +
 	"\vexpire_time\x18\a \x01(\v2\x1a.google.protobuf.TimestampH\x01R\n" +
 	"expireTime\x12!\n" +
 	"\vkeep_expiry\x18\b \x01(\bH\x01R\n" +
-	"keepExpiry\x122\n" +
+	"keepExpiry\x12\x16\n" +
+	"\x05never\x18\v \x01(\bH\x01R\x05never\x122\n" +
 	"\aoptions\x18\t \x01(\v2\x18.kindred.v1.WriteOptionsR\aoptions\x12*\n" +
 	"\x0ereturn_current\x18\n" +
-	" \x01(\bH\x03R\rreturnCurrent\x88\x01\x01B\v\n" +
+	" \x01(\bH\x03R\rreturnCurrent\x88\x01\x01\x12$\n" +
+	"\vkeeps_later\x18\f \x01(\bH\x04R\n" +
+	"keepsLater\x88\x01\x01B\v\n" +
 	"\tcausalityB\b\n" +
 	"\x06expiryB\f\n" +
 	"\n" +
 	"_conditionB\x11\n" +
-	"\x0f_return_current\"}\n" +
+	"\x0f_return_currentB\x0e\n" +
+	"\f_keeps_later\"}\n" +
 	"\tCondition\x12\x18\n" +
 	"\x06absent\x18\x01 \x01(\bH\x00R\x06absent\x12\x1a\n" +
 	"\apresent\x18\x02 \x01(\bH\x00R\apresent\x12\x1c\n" +
@@ -3964,6 +4000,7 @@ func file_kindred_v1_kv_proto_init() {
 		(*PutRequest_Ttl)(nil),
 		(*PutRequest_ExpireTime)(nil),
 		(*PutRequest_KeepExpiry)(nil),
+		(*PutRequest_Never)(nil),
 	}
 	file_kindred_v1_kv_proto_msgTypes[3].OneofWrappers = []any{
 		(*Condition_Absent)(nil),

@@ -156,8 +156,10 @@ class PutRequest(_message.Message):
     TTL_FIELD_NUMBER: _builtins.int
     EXPIRE_TIME_FIELD_NUMBER: _builtins.int
     KEEP_EXPIRY_FIELD_NUMBER: _builtins.int
+    NEVER_FIELD_NUMBER: _builtins.int
     OPTIONS_FIELD_NUMBER: _builtins.int
     RETURN_CURRENT_FIELD_NUMBER: _builtins.int
+    KEEPS_LATER_FIELD_NUMBER: _builtins.int
     context: _builtins.bytes
     """A context from an earlier response for this key, at most 64 KiB. The write replaces exactly the versions that the
     context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
@@ -170,9 +172,21 @@ class PutRequest(_message.Message):
     expiration time applies. If any of those values has no expiration time, the new version never expires. It also
     never expires if there is no value to replace. If you set this field, it must be true.
     """
+    never: _builtins.bool
+    """Stores a version that never expires, even if the bucket has a default TTL. If you set this field, it must be
+    true. In a bucket with a default TTL, it requires release 0.5.0 or later: see `keeps_later`.
+    """
     return_current: _builtins.bool
     """Whether to return the current value when the condition is false. Default: false, in which case the response
     contains only the current revision and context.
+    """
+    keeps_later: _builtins.bool
+    """Whether to backdate a put in a last-write-wins bucket to just after the versions that `context` covers, or by ten
+    minutes if it covers none. A write that was made since then wins over the put. This option requires a context. In
+    other buckets, a put with a context always preserves later writes. Default: false.
+
+    Releases before 0.5.0 ignore this field, so check `Node.version` first. Later releases fail the call with
+    `FAILED_PRECONDITION` (`NOT_READY`) until they know that no member runs such a release.
     """
     @_builtins.property
     def key(self) -> _types_pb2.Key:
@@ -215,23 +229,29 @@ class PutRequest(_message.Message):
         ttl: _duration_pb2.Duration | None = ...,
         expire_time: _timestamp_pb2.Timestamp | None = ...,
         keep_expiry: _builtins.bool = ...,
+        never: _builtins.bool = ...,
         options: _types_pb2.WriteOptions | None = ...,
         return_current: _builtins.bool | None = ...,
+        keeps_later: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_condition", b"_condition", "_return_current", b"_return_current", "blind", b"blind", "causality", b"causality", "condition", b"condition", "context", b"context", "expire_time", b"expire_time", "expiry", b"expiry", "keep_expiry", b"keep_expiry", "key", b"key", "options", b"options", "return_current", b"return_current", "ttl", b"ttl", "value", b"value"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_condition", b"_condition", "_keeps_later", b"_keeps_later", "_return_current", b"_return_current", "blind", b"blind", "causality", b"causality", "condition", b"condition", "context", b"context", "expire_time", b"expire_time", "expiry", b"expiry", "keep_expiry", b"keep_expiry", "keeps_later", b"keeps_later", "key", b"key", "never", b"never", "options", b"options", "return_current", b"return_current", "ttl", b"ttl", "value", b"value"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_condition", b"_condition", "_return_current", b"_return_current", "blind", b"blind", "causality", b"causality", "condition", b"condition", "context", b"context", "expire_time", b"expire_time", "expiry", b"expiry", "keep_expiry", b"keep_expiry", "key", b"key", "options", b"options", "return_current", b"return_current", "ttl", b"ttl", "value", b"value"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_condition", b"_condition", "_keeps_later", b"_keeps_later", "_return_current", b"_return_current", "blind", b"blind", "causality", b"causality", "condition", b"condition", "context", b"context", "expire_time", b"expire_time", "expiry", b"expiry", "keep_expiry", b"keep_expiry", "keeps_later", b"keeps_later", "key", b"key", "never", b"never", "options", b"options", "return_current", b"return_current", "ttl", b"ttl", "value", b"value"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__condition: _TypeAlias = _typing.Literal["condition"]  # noqa: Y015
     _WhichOneofArgType__condition: _TypeAlias = _typing.Literal["_condition", b"_condition"]  # noqa: Y015
+    _WhichOneofReturnType__keeps_later: _TypeAlias = _typing.Literal["keeps_later"]  # noqa: Y015
+    _WhichOneofArgType__keeps_later: _TypeAlias = _typing.Literal["_keeps_later", b"_keeps_later"]  # noqa: Y015
     _WhichOneofReturnType__return_current: _TypeAlias = _typing.Literal["return_current"]  # noqa: Y015
     _WhichOneofArgType__return_current: _TypeAlias = _typing.Literal["_return_current", b"_return_current"]  # noqa: Y015
     _WhichOneofReturnType_causality: _TypeAlias = _typing.Literal["context", "blind"]  # noqa: Y015
     _WhichOneofArgType_causality: _TypeAlias = _typing.Literal["causality", b"causality"]  # noqa: Y015
-    _WhichOneofReturnType_expiry: _TypeAlias = _typing.Literal["ttl", "expire_time", "keep_expiry"]  # noqa: Y015
+    _WhichOneofReturnType_expiry: _TypeAlias = _typing.Literal["ttl", "expire_time", "keep_expiry", "never"]  # noqa: Y015
     _WhichOneofArgType_expiry: _TypeAlias = _typing.Literal["expiry", b"expiry"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__condition) -> _WhichOneofReturnType__condition | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__keeps_later) -> _WhichOneofReturnType__keeps_later | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__return_current) -> _WhichOneofReturnType__return_current | None: ...
     @_typing.overload
@@ -648,7 +668,7 @@ class UpdateRequest(_message.Message):
         The update can still be applied twice if only one replica received the first attempt. This happens if the retry
         arrives when that replica is unreachable, is still writing the first attempt, or no longer remembers the request
         ID. A replica stores the request IDs of a key's last 32 updates alongside the value, and keeps additional IDs in
-        memory for ten minutes.
+        memory for up to 10 minutes or 100,000 writes, whichever comes first.
         """
 
     def __init__(

@@ -1754,11 +1754,19 @@ pub struct PutRequest {
     /// contains only the current revision and context.
     #[prost(bool, optional, tag="10")]
     pub return_current: ::core::option::Option<bool>,
+    /// Whether to backdate a put in a last-write-wins bucket to just after the versions that `context` covers, or by ten
+    /// minutes if it covers none. A write that was made since then wins over the put. This option requires a context. In
+    /// other buckets, a put with a context always preserves later writes. Default: false.
+    ///
+    /// Releases before 0.5.0 ignore this field, so check `Node.version` first. Later releases fail the call with
+    /// `FAILED_PRECONDITION` (`NOT_READY`) until they know that no member runs such a release.
+    #[prost(bool, optional, tag="12")]
+    pub keeps_later: ::core::option::Option<bool>,
     /// Which versions the write replaces. Default: a blind write in the bucket's default mode.
     #[prost(oneof="put_request::Causality", tags="3, 4")]
     pub causality: ::core::option::Option<put_request::Causality>,
     /// When the new version expires. Default: after `Bucket.default_ttl`, or never if the bucket has no default TTL.
-    #[prost(oneof="put_request::Expiry", tags="6, 7, 8")]
+    #[prost(oneof="put_request::Expiry", tags="6, 7, 8, 11")]
     pub expiry: ::core::option::Option<put_request::Expiry>,
 }
 /// Nested message and enum types in `PutRequest`.
@@ -1791,6 +1799,10 @@ pub mod put_request {
         /// never expires if there is no value to replace. If you set this field, it must be true.
         #[prost(bool, tag="8")]
         KeepExpiry(bool),
+        /// Stores a version that never expires, even if the bucket has a default TTL. If you set this field, it must be
+        /// true. In a bucket with a default TTL, it requires release 0.5.0 or later: see `keeps_later`.
+        #[prost(bool, tag="11")]
+        Never(bool),
     }
 }
 /// A requirement that the key must meet for a write to be applied. Kindred checks the condition and writes the key
@@ -2011,7 +2023,7 @@ pub struct UpdateRequest {
     /// The update can still be applied twice if only one replica received the first attempt. This happens if the retry
     /// arrives when that replica is unreachable, is still writing the first attempt, or no longer remembers the request
     /// ID. A replica stores the request IDs of a key's last 32 updates alongside the value, and keeps additional IDs in
-    /// memory for ten minutes.
+    /// memory for up to 10 minutes or 100,000 writes, whichever comes first.
     #[prost(message, optional, tag="5")]
     pub options: ::core::option::Option<WriteOptions>,
 }

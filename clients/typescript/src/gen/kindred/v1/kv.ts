@@ -62,7 +62,8 @@ export interface GetResponse {
     | undefined;
   /**
    * The revision of the key. This field is set only in linearizable buckets. The revision increases with every write,
-   * even if the key is deleted and re-created. It is 0 if the key was never written.
+   * even if the key is deleted and re-created. A key that was never written has the revision 0 at first, and a greater
+   * one after a restore or garbage collection.
    */
   revision?: number | undefined;
 }
@@ -181,6 +182,12 @@ export interface PutRequest {
      * never expires if there is no value to replace. If you set this field, it must be true.
      */
     { $case: "keepExpiry"; value: boolean }
+    | //
+    /**
+     * Stores a version that never expires, even if the bucket has a default TTL. If you set this field, it must be
+     * true. In a bucket with a default TTL, it requires release 0.5.0 or later: see `keeps_later`.
+     */
+    { $case: "never"; value: boolean }
     | undefined;
   /** The write options. Default: the bucket's settings. */
   options:
@@ -190,7 +197,18 @@ export interface PutRequest {
    * Whether to return the current value when the condition is false. Default: false, in which case the response
    * contains only the current revision and context.
    */
-  returnCurrent?: boolean | undefined;
+  returnCurrent?:
+    | boolean
+    | undefined;
+  /**
+   * Whether to backdate a put in a last-write-wins bucket to just after the versions that `context` covers, or by ten
+   * minutes if it covers none. A write that was made since then wins over the put. This option requires a context. In
+   * other buckets, a put with a context always preserves later writes. Default: false.
+   *
+   * Releases before 0.5.0 ignore this field, so check `Node.version` first. Later releases fail the call with
+   * `FAILED_PRECONDITION` (`NOT_READY`) until they know that no member runs such a release.
+   */
+  keepsLater?: boolean | undefined;
 }
 
 /**
@@ -208,9 +226,9 @@ export interface Condition {
     { $case: "present"; value: boolean }
     | //
     /**
-     * Requires that the key has not been written since this revision was returned. Use 0 to require that the key was
-     * never written. If the key was absent when you read it, use `absent` instead. Tombstone garbage collection can
-     * change the revision of an absent key even without a new write.
+     * Requires that the key's revision is exactly this one, so the key has not been written since a read or write of
+     * it returned the revision. Use 0 to require that the key was never written. Tombstone garbage collection can
+     * change the revision of an absent key even without a write, so prefer `absent` to create a key.
      */
     { $case: "revision"; value: number }
     | //
@@ -424,7 +442,7 @@ export interface UpdateRequest {
    * The update can still be applied twice if only one replica received the first attempt. This happens if the retry
    * arrives when that replica is unreachable, is still writing the first attempt, or no longer remembers the request
    * ID. A replica stores the request IDs of a key's last 32 updates alongside the value, and keeps additional IDs in
-   * memory for ten minutes.
+   * memory for up to 10 minutes or 100,000 writes, whichever comes first.
    */
   options: WriteOptions | undefined;
 }
@@ -636,7 +654,8 @@ export interface TransactRequest {
   /**
    * The write options. If you resend a transaction with the same `request_id` within 10 minutes, the server returns
    * the original outcome instead of running the transaction again. Default: the server generates a request ID, so
-   * the transaction is not safe to resend.
+   * the transaction is not safe to resend. Different identities can use the same ID for different transactions. A
+   * transaction without mutations is only a read, so resending it evaluates its checks again.
    */
   options:
     | WriteOptions
@@ -1283,6 +1302,7 @@ function createBasePutRequest(): PutRequest {
     expiry: undefined,
     options: undefined,
     returnCurrent: undefined,
+    keepsLater: undefined,
   };
 }
 
@@ -1315,12 +1335,18 @@ export const PutRequest: MessageFns<PutRequest> = {
       case "keepExpiry":
         writer.uint32(64).bool(message.expiry.value);
         break;
+      case "never":
+        writer.uint32(88).bool(message.expiry.value);
+        break;
     }
     if (message.options !== undefined) {
       WriteOptions.encode(message.options, writer.uint32(74).fork()).join();
     }
     if (message.returnCurrent !== undefined) {
       writer.uint32(80).bool(message.returnCurrent);
+    }
+    if (message.keepsLater !== undefined) {
+      writer.uint32(96).bool(message.keepsLater);
     }
     return writer;
   },
@@ -1402,6 +1428,14 @@ export const PutRequest: MessageFns<PutRequest> = {
             message.expiry = { $case: "keepExpiry", value: reader.bool() };
             continue;
           }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.expiry = { $case: "never", value: reader.bool() };
+            continue;
+          }
           case 9: {
             if (tag !== 74) {
               break;
@@ -1416,6 +1450,14 @@ export const PutRequest: MessageFns<PutRequest> = {
             }
 
             message.returnCurrent = reader.bool();
+            continue;
+          }
+          case 12: {
+            if (tag !== 96) {
+              break;
+            }
+
+            message.keepsLater = reader.bool();
             continue;
           }
         }
@@ -1450,12 +1492,19 @@ export const PutRequest: MessageFns<PutRequest> = {
         ? { $case: "keepExpiry", value: globalThis.Boolean(object.keepExpiry) }
         : isSet(object.keep_expiry)
         ? { $case: "keepExpiry", value: globalThis.Boolean(object.keep_expiry) }
+        : isSet(object.never)
+        ? { $case: "never", value: globalThis.Boolean(object.never) }
         : undefined,
       options: isSet(object.options) ? WriteOptions.fromJSON(object.options) : undefined,
       returnCurrent: isSet(object.returnCurrent)
         ? globalThis.Boolean(object.returnCurrent)
         : isSet(object.return_current)
         ? globalThis.Boolean(object.return_current)
+        : undefined,
+      keepsLater: isSet(object.keepsLater)
+        ? globalThis.Boolean(object.keepsLater)
+        : isSet(object.keeps_later)
+        ? globalThis.Boolean(object.keeps_later)
         : undefined,
     };
   },
@@ -1482,12 +1531,17 @@ export const PutRequest: MessageFns<PutRequest> = {
       obj.expireTime = fromTimestamp(message.expiry.value).toISOString();
     } else if (message.expiry?.$case === "keepExpiry") {
       obj.keepExpiry = message.expiry.value;
+    } else if (message.expiry?.$case === "never") {
+      obj.never = message.expiry.value;
     }
     if (message.options !== undefined) {
       obj.options = WriteOptions.toJSON(message.options);
     }
     if (message.returnCurrent !== undefined) {
       obj.returnCurrent = message.returnCurrent;
+    }
+    if (message.keepsLater !== undefined) {
+      obj.keepsLater = message.keepsLater;
     }
     return obj;
   },
@@ -1535,11 +1589,18 @@ export const PutRequest: MessageFns<PutRequest> = {
         }
         break;
       }
+      case "never": {
+        if (object.expiry?.value !== undefined && object.expiry?.value !== null) {
+          message.expiry = { $case: "never", value: object.expiry.value };
+        }
+        break;
+      }
     }
     message.options = (object.options !== undefined && object.options !== null)
       ? WriteOptions.fromPartial(object.options)
       : undefined;
     message.returnCurrent = object.returnCurrent ?? undefined;
+    message.keepsLater = object.keepsLater ?? undefined;
     return message;
   },
 };
@@ -5845,7 +5906,10 @@ export const KeyValueServiceDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Changes the expiration time of a key without changing its value. */
+    /**
+     * Changes the expiration time of a key without changing its value. A touch of a CRDT requires a quorum in every
+     * region that has copies of the bucket, even at a weaker consistency level.
+     */
     touch: {
       name: "Touch",
       requestType: TouchRequest as typeof TouchRequest,
@@ -5928,8 +5992,8 @@ export const KeyValueServiceDefinition = {
     /**
      * Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
      * are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and backups show
-     * only committed values, but they can show part of a transaction. A cluster's first transaction fails with
-     * `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
+     * only committed values, but they can show part of a transaction. A cluster's first transaction with a mutation
+     * fails with `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
      */
     transact: {
       name: "Transact",
@@ -5961,7 +6025,10 @@ export interface KeyValueServiceImplementation<CallContextExt = {}> {
    * deletion.
    */
   delete(request: DeleteRequest, context: CallContext & CallContextExt): Promise<DeepPartial<DeleteResponse>>;
-  /** Changes the expiration time of a key without changing its value. */
+  /**
+   * Changes the expiration time of a key without changing its value. A touch of a CRDT requires a quorum in every
+   * region that has copies of the bucket, even at a weaker consistency level.
+   */
   touch(request: TouchRequest, context: CallContext & CallContextExt): Promise<DeepPartial<TouchResponse>>;
   /**
    * Updates a CRDT, such as a counter or a set. You don't need to read the key first, and concurrent updates merge
@@ -6010,8 +6077,8 @@ export interface KeyValueServiceImplementation<CallContextExt = {}> {
   /**
    * Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
    * are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and backups show
-   * only committed values, but they can show part of a transaction. A cluster's first transaction fails with
-   * `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
+   * only committed values, but they can show part of a transaction. A cluster's first transaction with a mutation
+   * fails with `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
    */
   transact(request: TransactRequest, context: CallContext & CallContextExt): Promise<DeepPartial<TransactResponse>>;
   /** Reads several keys of one linearizable bucket as they were at a single instant. */
@@ -6031,7 +6098,10 @@ export interface KeyValueServiceClient<CallOptionsExt = {}> {
    * deletion.
    */
   delete(request: DeepPartial<DeleteRequest>, options?: CallOptions & CallOptionsExt): Promise<DeleteResponse>;
-  /** Changes the expiration time of a key without changing its value. */
+  /**
+   * Changes the expiration time of a key without changing its value. A touch of a CRDT requires a quorum in every
+   * region that has copies of the bucket, even at a weaker consistency level.
+   */
   touch(request: DeepPartial<TouchRequest>, options?: CallOptions & CallOptionsExt): Promise<TouchResponse>;
   /**
    * Updates a CRDT, such as a counter or a set. You don't need to read the key first, and concurrent updates merge
@@ -6077,8 +6147,8 @@ export interface KeyValueServiceClient<CallOptionsExt = {}> {
   /**
    * Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
    * are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and backups show
-   * only committed values, but they can show part of a transaction. A cluster's first transaction fails with
-   * `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
+   * only committed values, but they can show part of a transaction. A cluster's first transaction with a mutation
+   * fails with `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
    */
   transact(request: DeepPartial<TransactRequest>, options?: CallOptions & CallOptionsExt): Promise<TransactResponse>;
   /** Reads several keys of one linearizable bucket as they were at a single instant. */

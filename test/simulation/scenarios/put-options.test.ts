@@ -1,0 +1,94 @@
+/** The options `keeps_later` and `never` of a put, also beside a release that ignores them. */
+
+import { expect, test } from 'vitest';
+import { ErrorReason } from '../../../src/gen/kindred/v1/types.ts';
+import { releaseCommits } from '../../../tools/releases.ts';
+import { releasedProgram, thisRelease } from '../world/node-program.ts';
+import { keyOf, ttl } from './harness/requests.ts';
+import { SimulatedCluster } from './harness/simulated-cluster.ts';
+
+const buckets = [
+  { name: 'latest', conflict_policy: 'last-write-wins' },
+  { name: 'short', ttl_ms: 60_000 },
+  { name: 'leases', conflict_policy: 'linearizable', ttl_ms: 60_000 },
+];
+const never = { expiry: { $case: 'never', value: true } } as const;
+
+async function keepingLater(cluster: SimulatedCluster, name: string) {
+  const { context } = await cluster.node('n1').keyValue.get({ key: keyOf(name) });
+  return { causality: { $case: 'context', value: context }, keepsLater: true } as const;
+}
+
+test.for([
+  ['a value', ['read']],
+  ['an absent key', []],
+] as const)('a backdated put over %s wins only if nothing was written since', async ([, values]) => {
+  const cluster = await SimulatedCluster.start({ buckets });
+  for (const key of ['latest:raced', 'latest:calm']) {
+    for (const value of values) await cluster.put('n1', key, value);
+    const options = await keepingLater(cluster, key);
+    if (key === 'latest:raced') await cluster.put('n2', key, 'later');
+    await cluster.put('n3', key, 'backdated', options);
+  }
+  expect(await cluster.get('n1', 'latest:raced')).toEqual(['later']);
+  expect(await cluster.get('n1', 'latest:calm')).toEqual(['backdated']);
+});
+
+test('a backdated put of a new key is dated ten minutes ago, not 1970', async () => {
+  const cluster = await SimulatedCluster.start({ buckets });
+  await cluster.put('n1', 'latest:old', 'v', await keepingLater(cluster, 'latest:old'));
+  await cluster.put('n1', 'latest:new', 'v');
+  const seconds = async (name: string): Promise<number> =>
+    (await cluster.node('n1').keyValue.get({ key: keyOf(name) })).versions[0]?.writtenAt?.seconds ?? 0;
+  expect((await seconds('latest:new')) - (await seconds('latest:old'))).toBeCloseTo(600, -1);
+});
+
+test('keeps_later requires a context, and is not allowed in a transaction', async () => {
+  const cluster = await SimulatedCluster.start({ buckets });
+  await expect(cluster.put('n1', 'latest:k', 'v', { keepsLater: true })).rejects.toThrow(
+    'requires a context',
+  );
+  const put = { key: keyOf('leases:k'), value: {}, keepsLater: true };
+  const transaction = { mutations: [{ op: { $case: 'put', value: put } } as const] };
+  await expect(cluster.node('n1').keyValue.transact(transaction)).rejects.toThrow('keeps_later');
+});
+
+test.for(['short:k', 'leases:k'])(
+  'never overrides the default TTL and the earlier TTL of %s',
+  async (key) => {
+    const cluster = await SimulatedCluster.start({ buckets });
+    await cluster.put('n1', key, 'brief', ttl(30));
+    await cluster.put('n2', key, 'lasting', never);
+    const { versions } = await cluster.node('n3').keyValue.get({ key: keyOf(key) });
+    expect(versions.map(({ expireTime }) => expireTime)).toEqual([undefined]);
+  },
+);
+
+test('the options are rejected while a member would ignore them', { tags: 'slow' }, async () => {
+  const cluster = await SimulatedCluster.start({
+    buckets,
+    program: await releasedProgram(releaseCommits['0.4.0']),
+  });
+  cluster.program = thisRelease;
+  await cluster.restart('n1');
+  const transaction = {
+    mutations: [{ op: { $case: 'put', value: { key: keyOf('leases:t'), value: {}, ...never } } } as const],
+  };
+  const writes = [
+    async () => cluster.put('n1', 'latest:k', 'v', await keepingLater(cluster, 'latest:k')),
+    () => cluster.put('n1', 'short:k', 'v', never),
+    () => cluster.put('n1', 'leases:k', 'v', never),
+    () => cluster.node('n1').keyValue.transact(transaction),
+  ];
+  for (const write of writes)
+    await expect(write()).rejects.toMatchObject({
+      message: expect.stringContaining('requires release 0.5.0'),
+      detail: { reason: ErrorReason.ERROR_REASON_NOT_READY },
+    });
+  // In this bucket, it makes no difference whether a node ignores the options.
+  await cluster.put('n1', 'k', 'v', { ...never, ...(await keepingLater(cluster, 'k')) });
+
+  await cluster.restart('n2');
+  await cluster.restart('n3');
+  for (const write of writes) await cluster.eventually<unknown>(write);
+});
