@@ -1,7 +1,7 @@
 /**
  * Enforces the layering shown in `docs/internals/architecture.md`:
  *
- *   main -> cli -> tools -> node -> RPC handlers -> services -> {storage, peer-link} -> env -> core
+ *   main -> cli -> tools -> node -> RPC handlers -> services -> context -> {storage, peer-link} -> env -> core
  *
  * Every `core` folder is pure, and any other folder may import it. Every shell folder may import `config` and `observe`.
  * The ports may also import `http2` and `tls`.
@@ -30,6 +30,8 @@ const tools = 'dev|supervisor|backup|importer|lock';
 const core = '^src/(core|[^/]+/core)/';
 /** The features that consist of RPC handlers, and the `api` folders of the others. */
 const handlers = '^src/(key-value|admin|transfer|[^/]+/api)/';
+/** Each feature has one builder, which may also construct the feature's RPC handlers. */
+const builders = '^src/[^/]+/build-[^/]+[.]ts$';
 const tests = '[.]test[.]ts$';
 
 /** Matches the non-test sources under `path`. Tests may import anything that they need. */
@@ -111,7 +113,14 @@ module.exports = {
       severity: 'error',
       comment: 'access authenticates and authorizes callers, and cannot import ports or messages',
       from: { path: '^src/access/', pathNot: [handlers, tests] },
-      to: outside('access|config|observe|env|core'),
+      to: outside('access|context|config|observe|env|core'),
+    },
+    {
+      name: 'context-knows-no-feature',
+      severity: 'error',
+      comment: 'every feature imports the context, so it cannot hold a feature: pass that to the builder',
+      from: sources('^src/context/'),
+      to: outside('context|storage|grpc-server|config|observe|env|core'),
     },
     {
       name: 'http2-stands-on-env',
@@ -156,14 +165,14 @@ module.exports = {
       severity: 'error',
       comment:
         'RPC handlers convert client messages to internal types: pass those types on, not the messages',
-      from: { path: `^src/(${services.join('|')})/`, pathNot: [handlers, tests] },
+      from: { path: `^src/(${services.join('|')})/`, pathNot: [handlers, builders, tests] },
       to: { path: '^src/grpc-server/' },
     },
     {
       name: 'services-know-no-handlers',
       severity: 'error',
       comment: 'RPC handlers call the services, not the reverse: take a callback, and let node/ pass it in',
-      from: { path: `^src/(${services.join('|')})/`, pathNot: [handlers, tests] },
+      from: { path: `^src/(${services.join('|')})/`, pathNot: [handlers, builders, tests] },
       to: { path: handlers, pathNot: core },
     },
     {

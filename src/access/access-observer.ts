@@ -1,9 +1,7 @@
 /** Records callers' usage in the metrics. Also writes denials to the node's log and the audit log. */
 
-import type { Env } from '../env/env.ts';
-import type { Logger } from '../observe/log.ts';
+import type { NodeContext } from '../context/node-context.ts';
 import { LogThrottle } from '../observe/log-throttle.ts';
-import type { Metrics } from '../observe/metrics.ts';
 import type { AuditLog } from './audit-log.ts';
 
 export interface RejectedAccess {
@@ -18,10 +16,7 @@ export interface RejectedAccess {
   readonly isEnforced: boolean;
 }
 
-export interface AccessObserverDependencies {
-  readonly env: Pick<Env, 'clock'>;
-  readonly log: Logger;
-  readonly metrics: Pick<Metrics, 'accessRejected' | 'identityOperations' | 'identityBytes'>;
+export interface AccessObserverDependencies extends Pick<NodeContext, 'env' | 'log' | 'metrics'> {
   readonly audit: Pick<AuditLog, 'record'> | undefined;
 }
 

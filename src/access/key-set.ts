@@ -7,9 +7,9 @@ import { readFile } from 'node:fs/promises';
 import { createLocalJWKSet, errors, type JSONWebKeySet, type JWK, type JWTVerifyGetKey } from 'jose';
 import { isUrl } from '../config/host.ts';
 import { decodeTextFile } from '../config/text-file.ts';
+import type { NodeContext } from '../context/node-context.ts';
 import type { Alarm } from '../core/alarm.ts';
-import type { Env, Timer } from '../env/env.ts';
-import type { Logger } from '../observe/log.ts';
+import type { Timer } from '../env/env.ts';
 import { certificateProblem } from '../tls/core/certificate-problem.ts';
 
 /** The reload interval, which is roughly how long a revoked key is still accepted. */
@@ -24,10 +24,7 @@ const lengthMax = 1024 * 1024;
 const noSigningKey =
   'access.jwt.keys contains no public RSA, EC or OKP signing key, so this node rejects every JWT';
 
-export interface KeySetDependencies {
-  readonly env: Pick<Env, 'clock' | 'timers'>;
-  readonly log: Logger;
-}
+export type KeySetDependencies = Pick<NodeContext, 'env' | 'log'>;
 
 export class KeySet {
   readonly #deps: KeySetDependencies;

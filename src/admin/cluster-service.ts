@@ -1,7 +1,7 @@
 /** ClusterService: membership changes, cluster recovery and bucket administration. */
 
-import type { ClusterLayout } from '../config/cluster-layout.ts';
 import { asWritten, settingsOf } from '../config/config.ts';
+import type { NodeContext } from '../context/node-context.ts';
 import {
   type ChangeStep,
   type ClusterMap,
@@ -36,13 +36,9 @@ import { accepted } from './accepted-change.ts';
 import { type MessageSizeLimits, newBucket, newSettings } from './bucket-changes.ts';
 import { bucketCopies, changeSpecOf, planMessage } from './plan-messages.ts';
 
-export interface ClusterDependencies {
+export interface ClusterDependencies extends Pick<NodeContext, 'layout'> {
   readonly administration: Administration;
   readonly sizeLimits: MessageSizeLimits;
-  readonly layout: Pick<
-    ClusterLayout,
-    'map' | 'buckets' | 'partitions' | 'defaultClass' | 'placementFor' | 'heldPartitions'
-  >;
 }
 
 export function clusterService({ administration, sizeLimits, layout }: ClusterDependencies): Service {

@@ -1,6 +1,7 @@
 /** DiagnosticService: read-only views of a key's replicas, replica divergence and the health of the members. */
 
 import { status } from '@grpc/grpc-js';
+import type { NodeContext } from '../context/node-context.ts';
 import type { Coordination, ReplicaView } from '../coordinator/operation.ts';
 import type { Alarm } from '../core/alarm.ts';
 import { dotText, type VectorClock } from '../core/causality/clocks.ts';
@@ -12,7 +13,6 @@ import { splitRecordKey } from '../core/layout/record-key.ts';
 import { partitionOf, tokenOf } from '../core/layout/token.ts';
 import { keyTarget, onBucketOrAll, onCluster, onKey } from '../core/permission.ts';
 import type { HotName, HotSpots } from '../core/traffic/hot-spots.ts';
-import type { Env } from '../env/env.ts';
 import {
   DiagnosticServiceDefinition,
   type GetClusterHealthRequest,
@@ -44,9 +44,7 @@ export interface NodeSnapshot {
   readonly regionStatus?: RegionStatus | undefined;
 }
 
-export interface DiagnosticDependencies {
-  readonly self: NodeId;
-  readonly env: Env;
+export interface DiagnosticDependencies extends Pick<NodeContext, 'self' | 'env'> {
   readonly coordination: Coordination;
   readonly topology: TopologyDependencies;
   readonly snapshot: () => NodeSnapshot;

@@ -1,12 +1,12 @@
 /** OperationService: starts, monitors and cancels long-running repairs, range deletions and barriers. */
 
 import { status } from '@grpc/grpc-js';
+import type { NodeContext } from '../context/node-context.ts';
 import { invalid, OperationError } from '../core/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { onBucketOrAll, onCluster, type Permission, rangeTarget } from '../core/permission.ts';
 import { sleep } from '../env/async.ts';
-import type { Env } from '../env/env.ts';
 import {
   type LongRunning,
   LongRunning_State,
@@ -31,9 +31,7 @@ import { type BarrierDependencies, barrierProblem, runBarrier } from '../repair/
 import { type RepairDependencies, runRepair } from '../repair/repair-operation.ts';
 import { type DeleteRangeDependencies, deleteRange, deleteRangeOf } from '../scan/api/delete-range.ts';
 
-export interface OperationServiceDependencies {
-  readonly self: NodeId;
-  readonly env: Env;
+export interface OperationServiceDependencies extends Pick<NodeContext, 'self' | 'env'> {
   readonly operations: Operations;
   readonly repair: RepairDependencies;
   readonly barrier: BarrierDependencies;

@@ -1,12 +1,12 @@
 /** The coordinator's client for the local replica. It behaves like a peer, without the network. */
 
 import { MalformedError } from '../core/binary.ts';
-import type { Dot } from '../core/causality/clocks.ts';
 import type { VersionedRecord } from '../core/causality/record.ts';
 import type { NodeId } from '../core/identity.ts';
 import { WrongLayoutError } from '../core/layout/wrong-layout.ts';
 import type { DiskLoad } from '../core/slowness.ts';
 import type { Timers } from '../env/env.ts';
+import type { PlacedRecords } from '../replica/placed-records.ts';
 import { EngineError } from '../storage/engine.ts';
 import { absentDigest, type Digest } from './core/read-core.ts';
 import type {
@@ -32,30 +32,8 @@ export type LocalRead =
   | { readonly kind: 'absent' }
   | { readonly kind: 'corrupt' };
 
-/** All methods can throw EngineError, or MalformedError for an invalid record key. `merge` can reject with WrongLayoutError. */
-export interface LocalRecords {
-  read(recordKey: Uint8Array): LocalRead;
-  /**
-   * Returns whether a hint may predate a tombstone that this store has garbage-collected. `receiverMark` is the latest watermark
-   * that the sender had seen from this store when the hint was created.
-   */
-  isHintOutdated(recordKey: Uint8Array, record: Uint8Array, receiverMark: number): boolean;
-  merge(
-    recordKey: Uint8Array,
-    record: Uint8Array,
-    options: { readonly sync: boolean; readonly restoreCorrupt: boolean; readonly mapVersion: number },
-  ): Promise<Extract<MergeResponse, { readonly kind: 'merged' }> | { readonly kind: 'corrupt' }>;
-  findWrite(
-    recordKey: Uint8Array,
-    requestId: Uint8Array,
-  ):
-    | { readonly kind: 'found'; readonly dot: Dot; readonly stored?: Promise<void> | undefined }
-    | { readonly kind: 'unseen' }
-    | { readonly kind: 'corrupt' };
-}
-
 export interface LocalReplicaDependencies {
-  readonly records: LocalRecords;
+  readonly records: PlacedRecords;
   readonly layout: Pick<PlacingLayout, 'serving'>;
   readonly timers: Timers;
   readonly disk: Pick<DiskLoad, 'isBacklogged'>;

@@ -4,6 +4,7 @@ import type { ReplicaFailureReason } from '../core/failure.ts';
 import { type NodeId, nodeId, replicaId } from '../core/identity.ts';
 import { nameOfDigest } from '../env/xxhash.ts';
 import { Origin, type ReplicaError, ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
+import type { Peers } from '../membership/peers.ts';
 import type { Span } from '../observe/tracing/span.ts';
 import type { CallOutcome } from '../peer-link/call-outcome.ts';
 import type { CallOf } from '../peer-link/peer-calls.ts';
@@ -39,17 +40,12 @@ export type RelayResponse =
     }
   | FailedCall;
 
-export interface PeerLinks {
-  link(node: NodeId): Pick<PeerLink, 'call' | 'latencyMs'>;
-  background(node: NodeId): Pick<PeerLink, 'call'>;
-}
-
 /**
  * Returns a client for the replica on `node`. It uses the data channel if a request is waiting for the result
  * (`isAwaited`), and the background channel otherwise.
  */
 export function peerReplicaOn(
-  peers: PeerLinks,
+  peers: Pick<Peers, 'link' | 'background'>,
   node: NodeId,
   isAwaited: boolean,
   span: Span | undefined,

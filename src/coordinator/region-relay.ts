@@ -7,41 +7,30 @@
  * that this replica still holds, and an old version without that tombstone would resurrect the key there.
  */
 
-import type { ClusterLayout } from '../config/cluster-layout.ts';
+import type { NodeContext } from '../context/node-context.ts';
 import { MalformedError } from '../core/binary.ts';
 import { copyBytes } from '../core/byte-slab.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import type { Clock } from '../env/env.ts';
 import { Origin, type RelayedCopy, ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
+import type { Peers } from '../membership/peers.ts';
 import { type Span, traceDiskWrite } from '../observe/tracing/span.ts';
 import { type CallOf, type ReplyBody, replicaError } from '../peer-link/peer-calls.ts';
 import type { CallContext, PeerCallHandlers, PeerResponse } from '../peer-link/served-calls.ts';
 import type { Queued } from '../replica/core/write-outcome.ts';
-import { type PeerLinks, peerReplicaOn } from './peer-replica.ts';
+import type { PlacedRecords } from '../replica/placed-records.ts';
+import { peerReplicaOn } from './peer-replica.ts';
 import { hintable, type MergeResponse } from './replica-client.ts';
 import type { LeftHints } from './write-plan.ts';
 
 type RelayCalls = Required<Pick<PeerCallHandlers, 'merge' | 'relay'>>;
 type QueuedMerge = Queued<{ readonly kind: 'merged' | 'corrupt' }>;
 
-export interface RegionRelayDependencies {
+export interface RegionRelayDependencies extends Pick<NodeContext, 'layout'> {
   readonly clock: Pick<Clock, 'monotonicMs'>;
-  readonly layout: Pick<
-    ClusterLayout,
-    'self' | 'serving' | 'region' | 'regionOf' | 'ownersOfKey' | 'bucketOf'
-  >;
-  /** The local replica. Its methods throw EngineError or MalformedError. */
-  readonly records: {
-    queueMerge(
-      recordKey: Uint8Array,
-      record: Uint8Array,
-      options: { readonly sync: boolean; readonly restoreCorrupt: boolean; readonly mapVersion: number },
-    ): QueuedMerge | Promise<QueuedMerge>;
-    /** Returns the key's record, including pending changes, or `undefined` if it is absent or corrupt. */
-    newest(recordKey: Uint8Array): Uint8Array | undefined;
-  };
-  readonly peers: PeerLinks;
+  readonly records: PlacedRecords;
+  readonly peers: Peers;
   readonly hints: Pick<LeftHints, 'missed'>;
   readonly repairLater: (bucket: Bucket, recordKey: Uint8Array) => void;
 }

@@ -10,18 +10,19 @@
 import type { ResponseGroup } from '../core/consistency-level.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Env, Timer } from '../env/env.ts';
+import type { Peers } from '../membership/peers.ts';
 import type { Span } from '../observe/tracing/span.ts';
 import type { WanMetrics } from '../observe/wan-metrics.ts';
 import { LatencyWindow } from '../peer-link/core/latency-window.ts';
 import { planRoutes, type RegionRoute, RelayCore, relayHedgeMs } from './core/relay-core.ts';
 import { type RelayLimits, RelayWindow } from './core/relay-window.ts';
 import type { WriteCore } from './core/write-core.ts';
-import { type PeerLinks, peerReplicaOn, type RelayResponse } from './peer-replica.ts';
-import { hintable, type MergeResponse, type PeerHealth, type Placed } from './replica-client.ts';
+import { peerReplicaOn, type RelayResponse } from './peer-replica.ts';
+import { hintable, type MergeResponse, type Placed } from './replica-client.ts';
 
 export interface RelaySenderDependencies {
   readonly env: Pick<Env, 'clock' | 'timers'>;
-  readonly peers: PeerLinks & Pick<PeerHealth, 'isUp'>;
+  readonly peers: Peers;
   readonly metrics: Pick<WanMetrics, 'deliverySeconds'>;
 }
 

@@ -5,6 +5,7 @@
  */
 
 import type { ClusterLayout } from '../config/cluster-layout.ts';
+import type { NodeContext } from '../context/node-context.ts';
 import type { Dot } from '../core/causality/clocks.ts';
 import type { ClientIntent } from '../core/causality/coordinated-update.ts';
 import { siblingsOf, type VersionedRecord } from '../core/causality/record.ts';
@@ -21,8 +22,8 @@ import { type Hash64, partitionOf, tokenOf } from '../core/layout/token.ts';
 import type { Slowness } from '../core/slowness.ts';
 import { sleep } from '../env/async.ts';
 import { crc32 } from '../env/crc32.ts';
-import type { Env } from '../env/env.ts';
 import { digestName64 } from '../env/xxhash.ts';
+import type { Peers } from '../membership/peers.ts';
 import type { CounterSeries } from '../observe/instruments.ts';
 import type { SiblingAlarm } from '../observe/sibling-alarm.ts';
 import type { HintOutcome } from '../repair/core/hint.ts';
@@ -174,14 +175,6 @@ export function digestOfBytes(record: Uint8Array | undefined): Digest {
   return digestName64(record);
 }
 
-export interface PeerHealth {
-  isUp(node: NodeId): boolean;
-  /** Returns the smoothed round-trip time, or 0 for the local node. */
-  latencyMs(node: NodeId): number;
-  /** Returns the 95th percentile of the response time, or `undefined` if it is not known yet. */
-  usualMs(node: NodeId): number | undefined;
-}
-
 /** The parts of `ClusterLayout` that are needed to place keys. */
 export interface PlacingLayout
   extends Pick<
@@ -191,9 +184,7 @@ export interface PlacingLayout
   readonly placementFor: (ownerClass: OwnerClass) => Pick<Placement, 'preferenceList'>;
 }
 
-export interface CoordinatorParts {
-  readonly self: NodeId;
-  readonly env: Env;
+export interface CoordinatorParts extends Pick<NodeContext, 'self' | 'env'> {
   readonly clientOf: (node: NodeId) => ReplicaClient;
   readonly lists: PreferenceLists;
   readonly slow: Slowness;
@@ -213,12 +204,10 @@ export function checkSiblings(
     siblingAlarm.noticed(bucket.name, recordKey, siblings, bucket.siblingsMax);
 }
 
-export interface PreferenceListsDependencies {
-  readonly self: NodeId;
-  readonly env: Pick<Env, 'clock' | 'timers'>;
+export interface PreferenceListsDependencies extends Pick<NodeContext, 'self' | 'env'> {
   readonly hash64: Hash64;
   readonly layout: PlacingLayout;
-  readonly health: PeerHealth;
+  readonly health: Peers;
   readonly disks: DiskLevels;
   readonly slow: Slowness;
 }

@@ -1,22 +1,24 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
+import { partial } from '../../test/support/fakes/partial.ts';
 import { MalformedError } from '../core/binary.ts';
 import { nodeId, replicaId } from '../core/identity.ts';
 import { ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
 import type { CallOutcome } from '../peer-link/call-outcome.ts';
 import { replicaError } from '../peer-link/peer-calls.ts';
+import type { PlacedRecords } from '../replica/placed-records.ts';
 import { EngineError } from '../storage/engine.ts';
-import { type LocalRecords, LocalReplica } from './local-replica.ts';
+import { LocalReplica } from './local-replica.ts';
 import { PeerReplica } from './peer-replica.ts';
 import type { FindResponse, MergeResponse, ReplicaReadResponse } from './replica-client.ts';
 
 const key = Uint8Array.of(1);
 const repair = { origin: 'read-repair', sync: true } as const;
 
-function localOf(records: Partial<LocalRecords>, isSyncing = false) {
+function localOf(records: Partial<PlacedRecords>, isSyncing = false) {
   const env = new FakeEnv();
   const unexpected: unknown[] = [];
-  const all: LocalRecords = {
+  const all: Partial<PlacedRecords> = {
     read: () => ({ kind: 'absent' }),
     merge: () => Promise.resolve({ kind: 'merged', changed: true, synced: true }),
     findWrite: () => ({ kind: 'unseen' }),
@@ -24,7 +26,7 @@ function localOf(records: Partial<LocalRecords>, isSyncing = false) {
     ...records,
   };
   const replica = new LocalReplica(nodeId('a'), {
-    records: all,
+    records: partial(all),
     disk: { isBacklogged: false },
     layout: { serving: 1 },
     isSyncing: () => isSyncing,
@@ -34,7 +36,7 @@ function localOf(records: Partial<LocalRecords>, isSyncing = false) {
   return { env, replica, unexpected };
 }
 
-async function mergedBy(records: Partial<LocalRecords>) {
+async function mergedBy(records: Partial<PlacedRecords>) {
   const { env, replica, unexpected } = localOf(records);
   const responses: MergeResponse[] = [];
   replica.merge(key, key, repair, 100, (response) => responses.push(response), 1);

@@ -8,16 +8,15 @@ import type { AuditLog } from '../access/audit-log.ts';
 import type { CallerRights } from '../access/core/caller-rights.ts';
 import { movedBytes } from '../admin/moved-bytes.ts';
 import type { LimitConfig } from '../config/config.ts';
+import type { NodeContext } from '../context/node-context.ts';
 import type { Coordination, ReadOperation, WriteOperation, WriteResult } from '../coordinator/operation.ts';
 import type { ClientIntent } from '../core/causality/coordinated-update.ts';
 import { contextOf } from '../core/causality/record.ts';
-import type { ContextTokens } from '../core/causality/record-codec.ts';
 import { inRegion, type Strength } from '../core/consistency-level.ts';
 import { OperationError, prefixed } from '../core/failure.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { keyTarget, type Verb } from '../core/permission.ts';
 import type { HotSpots } from '../core/traffic/hot-spots.ts';
-import type { Env } from '../env/env.ts';
 import { nameOf } from '../env/key-name.ts';
 import { KeyValueServiceDefinition, Operation, OperationResult } from '../gen/kindred/v1/kv.ts';
 import {
@@ -29,17 +28,10 @@ import {
 } from '../gen/kindred/v1/types.ts';
 import { encodeMessage } from '../grpc-server/encode-message.ts';
 import type { Call } from '../grpc-server/service.ts';
-import {
-  type Attempt,
-  itemStatusOfError,
-  type ReportIncident,
-  reasonText,
-  StatusError,
-} from '../grpc-server/status.ts';
+import { type Attempt, itemStatusOfError, reasonText, StatusError } from '../grpc-server/status.ts';
 import { codeText } from '../grpc-server/status-code.ts';
 import type { KeyRequest } from '../linearizable/core/key-request.ts';
 import type { KeyOperation, KeyOperations, PassedOn } from '../linearizable/key-operation.ts';
-import type { Metrics } from '../observe/metrics.ts';
 import type { Span } from '../observe/tracing/span.ts';
 import { auditWrite } from './audit-write.ts';
 import { enablingGroups } from './format-switch.ts';
@@ -122,8 +114,9 @@ export function fromThisNode(deadlineMs: number): Circumstances {
   return { caller: client, deadlineMs, isRetry: false, fieldPrefix: '' };
 }
 
-export interface OperationDependencies extends WriteStartDependencies {
-  readonly env: Env;
+export interface OperationDependencies
+  extends WriteStartDependencies,
+    Pick<NodeContext, 'env' | 'metrics' | 'diskGuard' | 'tokens' | 'reportIncident'> {
   readonly coordination: Coordination;
   /** The counterpart of `coordination` for linearizable buckets. */
   readonly keyOperations: KeyOperations;
@@ -131,7 +124,6 @@ export interface OperationDependencies extends WriteStartDependencies {
   readonly limits: Pick<LimitConfig, 'keyBytesMax' | 'metadataBytesMax' | 'recordBytesMax'>;
   /** Set by `forTransfer`. */
   readonly isTransfer?: boolean;
-  readonly tokens: ContextTokens;
   /** Returns the reason that this node can't serve any key, if there is one. */
   readonly stuckReason?: () => string | undefined;
   /** Returns the current map version, for error details. */
@@ -148,20 +140,6 @@ export interface OperationDependencies extends WriteStartDependencies {
   readonly groups: { readonly isOpen: boolean; open(deadlineMs: number): Promise<void> };
   /** `isFull` returns whether a bucket has reached its storage quota. */
   readonly storedBytes: { isFull(bucket: string): boolean };
-  /** See `DiskGuard`. */
-  readonly diskGuard: { readonly isLow: boolean; readonly isFull: boolean; rejection(): OperationError };
-  readonly metrics: Pick<
-    Metrics,
-    | 'requestEnded'
-    | 'clientOperations'
-    | 'siblingsPerRead'
-    | 'valueBytes'
-    | 'replayedWrites'
-    | 'linearizable'
-    | 'lateWrites'
-    | 'writeOutcomeUnknown'
-  >;
-  readonly reportIncident: ReportIncident;
   /** Tracks the busiest keys and callers. */
   readonly hotSpots?: HotSpots | undefined;
   /** Records writes if write auditing is enabled. */

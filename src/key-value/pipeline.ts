@@ -8,12 +8,11 @@
  */
 
 import type { LimitConfig } from '../config/config.ts';
+import type { NodeContext } from '../context/node-context.ts';
 import { type Failure, invalid, OperationError, tooLarge } from '../core/failure.ts';
 import { RenewedSet } from '../core/renewed-map.ts';
-import type { Env } from '../env/env.ts';
 import type { Operation, OperationResult, PipelineRequest, PipelineResponse } from '../gen/kindred/v1/kv.ts';
 import type { ItemStatus } from '../gen/kindred/v1/types.ts';
-import type { Admission } from '../grpc-server/admission.ts';
 import { endCallSpan, startCallSpan, traceQueue } from '../grpc-server/call-span.ts';
 import { type DeadlineOptions, workMs } from '../grpc-server/deadline.ts';
 import { microsOfDuration } from '../grpc-server/protobuf-time.ts';
@@ -29,10 +28,8 @@ export interface PipelineOptions extends DeadlineOptions {
   readonly limits: Pick<LimitConfig, 'batchBytesMax'>;
 }
 
-export interface PipelineDependencies {
-  readonly env: Env;
+export interface PipelineDependencies extends Pick<NodeContext, 'env' | 'admission'> {
   readonly operations: ForwardedOperations;
-  readonly admission: Admission;
   readonly tracer?: Tracer | undefined;
 }
 

@@ -3,8 +3,8 @@
 import { allOwners, areSameGroups, isMajority, type OwnerGroups } from '../core/cluster-map/owner-groups.ts';
 import { firstCounterOf, roundMax } from '../core/cluster-map/stamp.ts';
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
-import type { Slowness } from '../core/slowness.ts';
 import type { Timers } from '../env/env.ts';
+import type { Peers } from '../membership/peers.ts';
 import { type KnownLeader, Leadership } from './core/leadership.ts';
 import type { Leader, PartitionPromise } from './core/partition-promise.ts';
 import type { OwnersQueryOptions, OwnersQueryParts, Shown } from './owners-query.ts';
@@ -15,7 +15,7 @@ export interface CandidacyParts
   readonly leader: Leader;
   readonly promises: { get(place: KeyPartition): PartitionPromise };
   readonly timers: Timers;
-  readonly peers: { readonly slow: Slowness };
+  readonly peers: Peers;
 }
 
 /** A request to all acceptors. `onRejected` is called after `Candidacy.heard` has recorded the rejection. */

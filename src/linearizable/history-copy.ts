@@ -6,27 +6,24 @@
  * copy is safe, because a gap shrinks only after its request IDs are stored. Expired gaps are skipped, which bounds the work.
  */
 
-import type { ClusterLayout } from '../config/cluster-layout.ts';
+import type { NodeContext } from '../context/node-context.ts';
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
 import type { NodeId } from '../core/identity.ts';
 import { keyRanges } from '../core/layout/bucket-ranges.ts';
 import { stableClassOf } from '../core/layout/owner-class.ts';
 import { forEachConcurrently } from '../env/async.ts';
 import type { ReadHistory } from '../gen/kindred/peer/v1/peer.ts';
-import type { PeerLink } from '../peer-link/peer-link.ts';
+import type { Peers } from '../membership/peers.ts';
 import { isUnsupported, request } from '../peer-link/peer-request.ts';
-import { copySources, type ReachableNodes } from '../reconfiguration/core/copy-sources.ts';
-import type { DataStore } from '../storage/data-store.ts';
+import { copySources } from '../reconfiguration/core/copy-sources.ts';
 import { copyBound } from './core/history-copy.ts';
 import type { LinearizableRecord } from './core/linearizable-record.ts';
 import type { AskedKey } from './core/owner-query.ts';
 import type { HistoryGap } from './core/request-history.ts';
 
-export interface HistoryCopyDependencies {
-  readonly layout: ClusterLayout;
-  readonly store: Pick<DataStore, 'records' | 'requests'>;
+export interface HistoryCopyDependencies extends Pick<NodeContext, 'layout' | 'store'> {
   readonly acceptor: { own(key: AskedKey, unread: boolean): LinearizableRecord | undefined };
-  readonly peers: ReachableNodes & { background(node: NodeId): Pick<PeerLink, 'call'> };
+  readonly peers: Peers;
 }
 
 /** A key's record and history gaps, as they were when the copy of its history started. */

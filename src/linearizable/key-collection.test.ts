@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest';
+import { partial } from '../../test/support/fakes/partial.ts';
 import { holdingOwners, leadingNode, putOperation } from '../../test/support/services/leading-node.ts';
 import { nodeId } from '../core/identity.ts';
 import { stableOwnerClass } from '../core/layout/owner-class.ts';
@@ -20,7 +21,7 @@ async function endsAfterLook(changed: ChangedValue): Promise<readonly string[]> 
       self: nodeId('n1'),
       owners,
       leaders,
-      layout: { step: undefined },
+      layout: partial({ step: undefined }),
       blocked: { serve: () => expect.unreachable() },
     },
     { graceMs: hourMs },

@@ -1,11 +1,9 @@
 /** Collects tombstones, and deletes expired values that no client has read. Runs on the current or preferred leader. */
 
-import type { ClusterLayout } from '../config/cluster-layout.ts';
+import type { NodeContext } from '../context/node-context.ts';
 import { OperationError } from '../core/failure.ts';
-import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { stableClassOf } from '../core/layout/owner-class.ts';
-import type { Env } from '../env/env.ts';
 import type { Asking } from './core/key-agreement.ts';
 import { collectDeletion, isCollectable } from './core/key-maintenance.ts';
 import { type KeyRequest, readRequest } from './core/key-request.ts';
@@ -17,13 +15,10 @@ import type { KeyLocks } from './key-locks.ts';
 import { drainTimeoutMs, type Leaders } from './leaders.ts';
 import type { VotingOwners } from './voting-owners.ts';
 
-export interface KeyCollectionDependencies {
-  readonly env: Pick<Env, 'clock'>;
-  readonly self: NodeId;
+export interface KeyCollectionDependencies extends Pick<NodeContext, 'self' | 'env' | 'layout'> {
   readonly owners: Pick<VotingOwners, 'replicasOf'>;
   readonly leaders: Leaders;
   readonly blocked: Pick<KeyLocks, 'serve'>;
-  readonly layout: Pick<ClusterLayout, 'step'>;
 }
 
 const collectMsMax = 5_000;

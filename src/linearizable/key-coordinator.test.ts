@@ -1,5 +1,6 @@
 import { crc32 } from 'node:zlib';
 import { expect, test, vi } from 'vitest';
+import { partial } from '../../test/support/fakes/partial.ts';
 import {
   done,
   holdingOwners,
@@ -206,7 +207,7 @@ test('requests that wait for the first voting stores leak nothing', async () => 
   const { coordinator, env } = leadingNode({
     others: () => done,
     hasVoters: false,
-    layout: { version: 1, serving: 1, reached },
+    layout: partial({ version: 1, serving: 1, reached }),
   });
   const begin = (): Promise<unknown> =>
     expect(coordinator.execute({ ...put, deadlineMs: env.clock.monotonicMs() + 100 })).rejects.toThrow();

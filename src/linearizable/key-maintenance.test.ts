@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
+import { partial } from '../../test/support/fakes/partial.ts';
 import { putOperation } from '../../test/support/services/leading-node.ts';
 import { stableOwnerClass } from '../core/layout/owner-class.ts';
 import { unthrottled } from '../core/rate-limit/throttle.ts';
@@ -23,7 +24,7 @@ test('does not loop on a record that cannot be repaired yet', async () => {
       repairHere: () => expect.unreachable(),
     },
     throttle: unthrottled,
-    layout: { bucketOf: () => putOperation.bucket, step: undefined },
+    layout: partial({ bucketOf: () => putOperation.bucket, step: undefined }),
     log: silentLogger(),
   });
   const settled = () => new Promise((resolve) => setImmediate(resolve));

@@ -4,13 +4,11 @@
  * anti-entropy exchange or read detects the problem again.
  */
 
-import type { ClusterLayout } from '../config/cluster-layout.ts';
+import type { NodeContext } from '../context/node-context.ts';
 import { type OwnerClass, stableClassOf } from '../core/layout/owner-class.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
-import type { Env } from '../env/env.ts';
 import { nameOf } from '../env/key-name.ts';
 import type { LeadKey } from '../gen/kindred/peer/v1/peer.ts';
-import type { Logger } from '../observe/log.ts';
 import { logFailure } from '../storage/log-failure.ts';
 import type { ReportedCorruption } from './core/key-agreement.ts';
 import { repairRecord, rewriteRecord } from './core/key-maintenance.ts';
@@ -18,12 +16,9 @@ import type { KnownLeader } from './core/leadership.ts';
 import type { AskedKey } from './core/owner-query.ts';
 import type { KeyCoordinator } from './key-coordinator.ts';
 
-export interface KeyMaintenanceDependencies {
-  readonly env: Pick<Env, 'clock'>;
+export interface KeyMaintenanceDependencies extends Pick<NodeContext, 'env' | 'log' | 'layout'> {
   readonly keyCoordinator: Pick<KeyCoordinator, 'tend' | 'repairHere'>;
   readonly throttle: Throttle;
-  readonly layout: Pick<ClusterLayout, 'bucketOf' | 'step'>;
-  readonly log: Logger;
 }
 
 interface Waiting {

@@ -4,16 +4,14 @@
  * asked to take over. In a cluster with regions, a replica in the leader region is preferred.
  */
 
+import type { NodeContext } from '../context/node-context.ts';
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
 import type { NodeId } from '../core/identity.ts';
 import { PartitionTable } from '../core/layout/partition-table.ts';
-import type { Env } from '../env/env.ts';
 import type { KnownLeader } from './core/leadership.ts';
 import type { PartitionRegions } from './partition-regions.ts';
 
-export interface LeaderRoutesDependencies {
-  readonly env: Pick<Env, 'clock' | 'random'>;
-  readonly self: NodeId;
+export interface LeaderRoutesDependencies extends Pick<NodeContext, 'self' | 'env'> {
   readonly replicasOf: (place: KeyPartition) => readonly NodeId[];
   readonly isUp: (node: NodeId) => boolean;
   /** Only consulted if the cluster has regions. */

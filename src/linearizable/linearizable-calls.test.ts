@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
+import { partial } from '../../test/support/fakes/partial.ts';
 import { putOperation } from '../../test/support/services/leading-node.ts';
 import { partitionId } from '../core/identity.ts';
 import { stableOwnerClass } from '../core/layout/owner-class.ts';
@@ -14,7 +15,11 @@ function handlers(records: OwnRecords, isCopying: boolean): LinearizableCalls {
     leaders: { of: () => expect.unreachable() },
     serveStep: never,
     env: new FakeEnv(),
-    layout: { partitions: 8, classNumbers: [stableOwnerClass(3)], bucketOf: () => putOperation.bucket },
+    layout: partial({
+      partitions: 8,
+      classNumbers: [stableOwnerClass(3)],
+      bucketOf: () => putOperation.bucket,
+    }),
     records,
     store: 2,
     storeRebuild: { isCopying },

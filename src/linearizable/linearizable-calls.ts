@@ -1,12 +1,12 @@
 /** Handles calls from other nodes about linearizable keys. This node serves them either as an acceptor or as the leader. */
 
 import type { ClusterLayout } from '../config/cluster-layout.ts';
+import type { NodeContext } from '../context/node-context.ts';
 import { MalformedError } from '../core/binary.ts';
 import type { PartitionId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { copiesMax, type OwnerClass, stableClassOf } from '../core/layout/owner-class.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
-import type { Env } from '../env/env.ts';
 import {
   type AskOwner,
   AskOwner_Step,
@@ -25,9 +25,7 @@ import type { KeyOperation, PassedOn } from './key-operation.ts';
 import type { Leaders } from './leaders.ts';
 import { leaderOf } from './peer-owner.ts';
 
-export interface LinearizableCallsDependencies {
-  readonly env: Pick<Env, 'clock'>;
-  readonly layout: Pick<ClusterLayout, 'partitions' | 'bucketOf' | 'classNumbers'>;
+export interface LinearizableCallsDependencies extends Pick<NodeContext, 'env' | 'layout'> {
   readonly records: OwnRecords;
   /** The replica ID of this node's store. */
   readonly store: number;

@@ -1,10 +1,10 @@
 /** Sends requests from a leader or a reader to an acceptor, which may be this node or a peer. */
 
-import type { ClusterLayout } from '../config/cluster-layout.ts';
+import type { NodeContext } from '../context/node-context.ts';
 import type { NodeId } from '../core/identity.ts';
 import { SharedWait } from '../core/shared-wait.ts';
+import type { Peers } from '../membership/peers.ts';
 import { type Span, traceDiskWrite } from '../observe/tracing/span.ts';
-import type { PeerLink } from '../peer-link/peer-link.ts';
 import { tracedLink } from '../peer-link/traced-calls.ts';
 import { keyRecoveryAdvice } from '../reconfiguration/core/recovery-advice.ts';
 import type { Queued } from '../replica/core/write-outcome.ts';
@@ -20,18 +20,8 @@ const lost: AskedResponse = { kind: 'unanswered', isSent: true };
 /** A node that has missed this many heartbeats is not treated as a leader. */
 const heartbeatsMissed = 2.5;
 
-/** Access to the other members. Implemented by `Peers` in production. */
-export interface OwnerPeers {
-  isUp(node: NodeId): boolean;
-  latencyMs(node: NodeId): number;
-  heartbeatAgoMs(node: NodeId): number | undefined;
-  link(node: NodeId): Pick<PeerLink, 'call' | 'peer'>;
-}
-
-export interface OwnerClientDependencies {
-  readonly self: NodeId;
-  readonly layout: Pick<ClusterLayout, 'serving' | 'map'>;
-  readonly peers: OwnerPeers;
+export interface OwnerClientDependencies extends Pick<NodeContext, 'self' | 'layout'> {
+  readonly peers: Peers;
   readonly records: OwnRecords;
   /** The replica ID of this node's store. */
   readonly store: number;

@@ -1,6 +1,6 @@
 /** Sends one request to all acceptors of a key, starting with the local store, and collects responses until there are enough. */
 
-import type { ClusterLayout } from '../config/cluster-layout.ts';
+import type { NodeContext } from '../context/node-context.ts';
 import { MalformedError } from '../core/binary.ts';
 import { allOwners, areSameGroups, isMajority, type OwnerGroups } from '../core/cluster-map/owner-groups.ts';
 import type { NodeId } from '../core/identity.ts';
@@ -21,13 +21,11 @@ import type { OwnerClient } from './owner-client.ts';
 import type { PartitionRegions } from './partition-regions.ts';
 import type { VotingOwners } from './voting-owners.ts';
 
-export interface OwnersQueryParts {
-  readonly self: NodeId;
+export interface OwnersQueryParts extends Pick<NodeContext, 'self' | 'layout'> {
   readonly clock: Clock;
   readonly owners: VotingOwners;
   readonly regions: PartitionRegions;
   readonly client: Pick<OwnerClient, 'ask' | 'isResponding' | 'storeOf' | 'recoveryAdvice'>;
-  readonly layout: Pick<ClusterLayout, 'version' | 'serving' | 'reached'>;
   readonly queries: Deadlines<OwnersQuery>;
 }
 

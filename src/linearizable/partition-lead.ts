@@ -10,14 +10,13 @@ import { crc32 } from '../env/crc32.ts';
 import { bytesOfName, nameOf } from '../env/key-name.ts';
 import type { LinearizableMetrics } from '../observe/linearizable-metrics.ts';
 import { type Span, sharesWork } from '../observe/tracing/span.ts';
+import type { LinearizableRecords } from '../replica/linearizable-records.ts';
 import { Candidacy, type CandidacyParts, type Query } from './candidacy.ts';
 import type { Asking, OwnersCall, ReportedCorruption } from './core/key-agreement.ts';
 import type { KnownLeader, Leadership, LedKey } from './core/leadership.ts';
-import type { LinearizableRecord } from './core/linearizable-record.ts';
 import { encodeLinearizableRecord } from './core/linearizable-record-codec.ts';
 import type { AskedKey, AskedOwner } from './core/owner-query.ts';
 import type { Leader, PartitionPromise } from './core/partition-promise.ts';
-import type { OwnHistory } from './core/recall.ts';
 import type { KeyWaits } from './key-waits.ts';
 import { OwnersQuery, type OwnersQueryParts, type Shown } from './owners-query.ts';
 import { quorumReadMs } from './quorum-read.ts';
@@ -39,13 +38,7 @@ export type LeadEnd =
   | 'own-disk';
 
 export interface PartitionLeadParts extends OwnersQueryParts, CandidacyParts {
-  readonly records: {
-    /** See `LinearizableRecords.own`. Throws EngineError. */
-    own(key: AskedKey): LinearizableRecord | undefined;
-    /** See `LinearizableRecords.ageMs`. Throws EngineError. */
-    ageMs(key: AskedKey, record: LinearizableRecord): number | undefined;
-    historyOf(key: AskedKey): OwnHistory;
-  };
+  readonly records: LinearizableRecords;
   readonly disk: { readonly queuedBytes: number; readonly load: Pick<DiskLoad, 'isBacklogged'> };
   readonly disks: DiskLevels;
   readonly storeRebuild: { readonly isCopying: boolean };

@@ -5,19 +5,18 @@
  */
 
 import { allOwners, isMajority } from '../core/cluster-map/owner-groups.ts';
-import type { Slowness } from '../core/slowness.ts';
 import type { Env, Timer } from '../env/env.ts';
+import type { Peers } from '../membership/peers.ts';
 import type { Span } from '../observe/tracing/span.ts';
 import { newestOf, type ShownState, stateOf } from './core/key-agreement.ts';
 import type { LinearizableRecord } from './core/linearizable-record.ts';
 import type { AskedKey, AskedResponse } from './core/owner-query.ts';
-import type { OwnerPeers } from './owner-client.ts';
 import { type OwnersQueryParts, shownState } from './owners-query.ts';
 
 export interface QuorumReadParts
   extends Pick<OwnersQueryParts, 'self' | 'owners' | 'regions' | 'client' | 'layout'> {
   readonly env: Pick<Env, 'timers'>;
-  readonly peers: Omit<OwnerPeers, 'heartbeatAgoMs'> & { readonly slow: Slowness };
+  readonly peers: Peers;
 }
 
 export interface QuorumRead {

@@ -8,21 +8,17 @@
  * The copy may be incomplete. Correctness depends only on the anti-entropy exchanges that follow.
  */
 
-import type { ClusterLayout } from '../config/cluster-layout.ts';
+import type { NodeContext } from '../context/node-context.ts';
 import { isAwaitingVote } from '../core/cluster-map/voting-stores.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
 import { stableClassOf } from '../core/layout/owner-class.ts';
 import { sleep } from '../env/async.ts';
 import { type BackgroundService, TaskGroup } from '../env/background-service.ts';
-import type { Env, Timer } from '../env/env.ts';
-import type { Logger } from '../observe/log.ts';
+import type { Timer } from '../env/env.ts';
 import type { CopyCounts, CopyRequest } from '../reconfiguration/core/copy-sources.ts';
 import { logFailure } from '../storage/log-failure.ts';
 
-export interface StoreRebuildDependencies {
-  readonly env: Pick<Env, 'timers'>;
-  readonly log: Logger;
-  readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'buckets' | 'placementFor' | 'onChange'>;
+export interface StoreRebuildDependencies extends Pick<NodeContext, 'env' | 'log' | 'layout'> {
   /** Returns true if all partitions were copied. A newer map ends the copy early. */
   readonly copyPartitions: (request: CopyRequest, signal: AbortSignal) => Promise<boolean>;
   /** See `HistoryCopy`. */

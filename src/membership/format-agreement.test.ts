@@ -1,4 +1,5 @@
 import { beforeEach, expect, test } from 'vitest';
+import { partial } from '../../test/support/fakes/partial.ts';
 import { type NodeId, nodeId } from '../core/identity.ts';
 import { Hello } from '../gen/kindred/peer/v1/peer.ts';
 import { silentLogger } from '../observe/log.ts';
@@ -52,11 +53,11 @@ beforeEach(() => {
     {
       log: silentLogger(),
       identity,
-      layout: {
+      layout: partial({
         get others() {
-          return others.map((id) => ({ id }));
+          return others.map((id) => ({ id: nodeId(id) }));
         },
-      },
+      }),
       peers: {
         joined: joined.promise,
         get hasJoined() {

@@ -1,8 +1,8 @@
 /** Runs this node's side of the storage format negotiation (membership/core/storage-format.ts). */
 
+import type { NodeContext } from '../context/node-context.ts';
 import { closedEpochsFormat, firstFormat } from '../core/format-numbers.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
-import type { Logger } from '../observe/log.ts';
 import { formatOf, newestFormatOf } from '../peer-link/compatibility.ts';
 import type { IdentityStore } from '../storage/stores/identity-store.ts';
 import type { GossipState, MemberNews } from './core/gossip-state.ts';
@@ -20,9 +20,7 @@ import type { FormatOnDemand } from './format-on-demand.ts';
 /** The key of the gossip entry. */
 const formatEntry = 'storage-format';
 
-export interface FormatAgreementDependencies {
-  readonly log: Logger;
-  readonly layout: { readonly others: readonly { readonly id: string }[] };
+export interface FormatAgreementDependencies extends Pick<NodeContext, 'log' | 'layout'> {
   /** Returns the format that the cluster may write without negotiating it. See `foundingFormatOf`. */
   readonly foundingFormat: (isLayoutAccepted: boolean) => number;
   readonly identity: Pick<

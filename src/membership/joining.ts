@@ -3,14 +3,12 @@
  * approval, the node must wait for that approval instead.
  */
 
+import type { NodeContext } from '../context/node-context.ts';
 import type { NodeId } from '../core/identity.ts';
-import type { Env, Timer } from '../env/env.ts';
-import type { Logger } from '../observe/log.ts';
+import type { Timer } from '../env/env.ts';
 import { type PeerRegions, regionRoundTripMsMax } from './core/peer-regions.ts';
 
-export interface JoiningDependencies {
-  readonly env: Env;
-  readonly log: Logger;
+export interface JoiningDependencies extends Pick<NodeContext, 'env' | 'log'> {
   /** The nodes that must approve this node's store before this node serves requests. Usually empty. Approval has no timeout. */
   readonly approvers: ReadonlySet<NodeId>;
   /** Describes the condition for approval. Completes the log message "this node will not serve requests until n1, n2 ...". */

@@ -7,8 +7,8 @@
  * process with the same node ID can't take over from the first.
  */
 
-import type { ClusterLayout } from '../config/cluster-layout.ts';
 import type { Config } from '../config/config.ts';
+import type { NodeContext } from '../context/node-context.ts';
 import type { Alarm } from '../core/alarm.ts';
 import { membersOf } from '../core/cluster-map/cluster-map.ts';
 import {
@@ -17,19 +17,14 @@ import {
   isSameAddress,
   type MemberAddress,
 } from '../core/cluster-map/member-address.ts';
-import type { Env } from '../env/env.ts';
 import type { Network } from '../env/network.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
-import type { Logger } from '../observe/log.ts';
 import { identify } from '../peer-link/identify.ts';
 import type { IdentityStore } from '../storage/stores/identity-store.ts';
 import { isSameProcess } from './core/store-process.ts';
 
-export interface PeerLocatorDependencies {
-  readonly env: Env;
+export interface PeerLocatorDependencies extends Pick<NodeContext, 'env' | 'log' | 'layout'> {
   readonly network: Network;
-  readonly log: Logger;
-  readonly layout: ClusterLayout;
   readonly hello: () => Hello;
   /** Called when a nonmember responds at a known address. That node may have a newer cluster map. */
   readonly onMismatch: (hello: Hello) => void;

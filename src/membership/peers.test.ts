@@ -6,7 +6,7 @@ import { parseConfig } from '../config/parse-config.ts';
 import { nodeId } from '../core/identity.ts';
 import { MemoryNetwork } from '../env/memory-network.ts';
 import type { FrameStream, Network, PeerChannel } from '../env/network.ts';
-import { type NodeParts, wireNode } from '../node/wiring/wiring.ts';
+import { type NodeParts, wireNode } from '../node/wiring.ts';
 import { silentLogger } from '../observe/log.ts';
 import { openMemoryEngine } from '../storage/engines/memory.ts';
 

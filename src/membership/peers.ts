@@ -27,7 +27,7 @@ import type { ProbeCounts } from './core/failure-detector.ts';
 import { addressEntry, NodeGossip } from './gossip/node-gossip.ts';
 import { Joining, joinWaitMs } from './joining.ts';
 import { Heartbeats, hasSameAddress } from './liveness/heartbeats.ts';
-import { AccrualLiveness, type Liveness } from './liveness/liveness.ts';
+import { AccrualLiveness } from './liveness/liveness.ts';
 import { LivenessLog } from './liveness/liveness-log.ts';
 import { memberLink } from './member-link.ts';
 import { PeerLocator } from './peer-locator.ts';
@@ -51,7 +51,7 @@ interface Links {
 }
 
 export class Peers {
-  readonly liveness: Liveness & Pick<AccrualLiveness, 'regions'>;
+  readonly liveness: Pick<AccrualLiveness, 'state' | 'isUp' | 'onChange' | 'view' | 'viewOf' | 'regions'>;
   readonly gossip: NodeGossip;
   readonly slow: SlowNodes;
   readonly #deps: PeersDependencies;

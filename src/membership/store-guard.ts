@@ -3,18 +3,15 @@
  * stores are invalid.
  */
 
-import type { ClusterLayout } from '../config/cluster-layout.ts';
+import type { NodeContext } from '../context/node-context.ts';
 import { type NodeId, nodeId } from '../core/identity.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
-import type { Logger } from '../observe/log.ts';
 import { EngineError } from '../storage/engine.ts';
 import type { IdentityStore } from '../storage/stores/identity-store.ts';
 import { exclusionBy, isLost, mustDiscard, type StoreIds } from './core/store-validity.ts';
 import type { HeartbeatsDependencies } from './liveness/heartbeats.ts';
 
-export interface StoreGuardDependencies {
-  readonly log: Logger;
-  readonly layout: ClusterLayout;
+export interface StoreGuardDependencies extends Pick<NodeContext, 'log' | 'layout'> {
   readonly identity: Pick<IdentityStore, 'replicaId' | 'former' | 'suspend' | 'outdate' | 'retire'>;
   /** Records a peer's store. Returns a rejection reason if the store missed deletions whose tombstones were garbage-collected. */
   readonly exchangeLog: { checkHandshake(node: NodeId, store: Hello): string | undefined };

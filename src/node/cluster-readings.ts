@@ -1,6 +1,6 @@
 import type { NodeId } from '../core/identity.ts';
 import type { ClusterMetrics } from '../observe/cluster-metrics.ts';
-import type { NodeParts } from './wiring/wiring.ts';
+import type { NodeParts } from './wiring.ts';
 
 /** Connects the cluster metrics to their sources. The values are computed only when the metrics are scraped. */
 export function readCluster(metrics: ClusterMetrics, parts: NodeParts): void {
@@ -62,8 +62,11 @@ function readMembership(metrics: ClusterMetrics, { peers }: NodeParts): void {
   });
 }
 
-function readRepair(metrics: ClusterMetrics, { store, trees, antiEntropy, regionLag, env }: NodeParts): void {
-  metrics.regionLagSeconds.readWith(() => regionLag.lags().map(({ from, lagMs }) => [from, lagMs / 1000]));
+function readRepair(metrics: ClusterMetrics, parts: NodeParts): void {
+  const { store, trees, antiEntropy, proofs, emptyStore, env } = parts;
+  metrics.regionLagSeconds.readWith(() =>
+    proofs.lags(emptyStore.isSyncing).map(({ from, lagMs }) => [from, lagMs / 1000]),
+  );
   metrics.hintsKept.readWith(() => store.hints.kept);
   metrics.hintsOldestSeconds.readWith(async () =>
     [...(await hintAgesMs({ store, env }))].map(([target, ms]) => [target, ms / 1000]),
@@ -109,8 +112,8 @@ export async function hintAgesMs({
 /** The number of index entries to examine when looking for the oldest hint. */
 const placesMax = 16;
 
-function readTombstones(metrics: ClusterMetrics, { tombstones }: NodeParts): void {
-  const { counters } = tombstones.collection;
+function readTombstones(metrics: ClusterMetrics, { collection }: NodeParts): void {
+  const { counters } = collection;
   metrics.tombstones.readWith(() => ({
     indexed: counters.indexed,
     collectable: counters.collectable,

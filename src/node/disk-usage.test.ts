@@ -1,4 +1,5 @@
 import { expect, test, vi } from 'vitest';
+import { partial } from '../../test/support/fakes/partial.ts';
 import { systemEnv } from '../env/system-env.ts';
 import { DiskUsage } from './disk-usage.ts';
 
@@ -7,7 +8,11 @@ function usageOf(sizeBytes: () => Promise<number>) {
   const time = { nowMs: 0 };
   const env = { timers, clock: { ...clock, monotonicMs: () => time.nowMs } };
   const log = { warn: vi.fn() };
-  return { usage: new DiskUsage({ env, log, store: { sizeBytes } }, undefined), time, log };
+  return {
+    usage: new DiskUsage({ env: partial(env), log: partial(log), store: partial({ sizeBytes }) }, undefined),
+    time,
+    log,
+  };
 }
 
 test('measures the data at most every ten seconds, and logs a failure', async () => {

@@ -1,16 +1,11 @@
 /** Measures a node's disk usage for health reports. A measurement lists every data file, so the result is cached. */
 
+import type { NodeContext } from '../context/node-context.ts';
 import { sleep } from '../env/async.ts';
-import type { Env } from '../env/env.ts';
 import type { MemberHealth } from '../gen/kindred/v1/diagnostic.ts';
 import { DiskSpace } from '../storage/data-directory/disk-space.ts';
-import type { DataStore } from '../storage/data-store.ts';
 
-interface DiskUsageDependencies {
-  readonly env: Pick<Env, 'clock' | 'timers'>;
-  readonly store: Pick<DataStore, 'sizeBytes'>;
-  readonly log: { warn(fields: object, message: string): void };
-}
+type DiskUsageDependencies = Pick<NodeContext, 'env' | 'log' | 'store'>;
 
 const measureEveryMs = 10_000;
 /** How long reports wait for the first measurement. They never wait for later ones, so a hung disk doesn't delay them. */

@@ -1,42 +1,31 @@
-/** The objects that every part of a node depends on. */
+/** Builds the parts of a node that exist before its store opens. */
 
+import { type Access, buildAccess } from '../access/build-access.ts';
 import { ClusterLayout } from '../config/cluster-layout.ts';
 import type { Config } from '../config/config.ts';
-import type { Hash64 } from '../core/layout/token.ts';
-import type { Env } from '../env/env.ts';
+import { BackgroundWork } from '../context/background-work.ts';
+import type { NodeContext } from '../context/node-context.ts';
+import { ContextTokens } from '../core/causality/record-codec.ts';
+import { crc32 } from '../env/crc32.ts';
+import type { Network } from '../env/network.ts';
 import { systemEnv } from '../env/system-env.ts';
-import { loadHash64, rememberingLast } from '../env/xxhash.ts';
+import { digest64, loadHash64, rememberingLast } from '../env/xxhash.ts';
 import { Admission } from '../grpc-server/admission.ts';
-import { type Logger, silentLogger } from '../observe/log.ts';
+import { silentLogger } from '../observe/log.ts';
 import { Metrics } from '../observe/metrics.ts';
-import type { Tracer } from '../observe/tracing/span.ts';
-import { BackgroundWork } from '../repair/background-work.ts';
+import { GrpcNetwork } from '../peer-link/grpc-network.ts';
+import { linkLimits } from '../peer-link/link-limits.ts';
+import { routedSockets } from '../peer-link/peer-sockets.ts';
 import { type MeasureSpace, measureSpace } from '../storage/data-directory/disk-space.ts';
 import { DiskGuard } from '../storage/disk-guard.ts';
 import type { NodeOverrides } from './node-overrides.ts';
 import { type PortSlots, portSlots } from './port-slots.ts';
 import { type SecurePorts, securePorts } from './secure-ports.ts';
-import { type AccessParts, wireAccess } from './wiring/wire-access.ts';
 
-export interface Foundation {
-  readonly env: Env;
-  readonly log: Logger;
-  readonly metrics: Metrics;
-  /** `undefined` if tracing is off. */
-  readonly tracer: Tracer | undefined;
-  readonly layout: ClusterLayout;
-  /**
-   * Hashes record keys. It caches the last result, because the local replica hashes the same key right after the coordinator does.
-   */
-  readonly keyHash64: Hash64;
-  /** Counts the client requests in flight across all components that accept requests. */
-  readonly admission: Admission;
-  /** Throttles background work while the node is busy. */
-  readonly background: BackgroundWork;
-  readonly diskGuard: DiskGuard;
+export interface Foundation extends Omit<NodeContext, 'store'> {
   /** `undefined` if the node has no certificate, in which case all its ports use plaintext. */
   readonly security: SecurePorts | undefined;
-  readonly access: AccessParts;
+  readonly access: Access;
   readonly slots: PortSlots;
 }
 
@@ -51,27 +40,42 @@ export async function createFoundation(config: Config, overrides: NodeOverrides)
   const { engine, path, reserveBytes } = config.storage;
   const measure: MeasureSpace =
     overrides.measureSpace ?? (async () => (engine === 'memory' ? undefined : measureSpace(path)));
+  const base = { self: config.node, config, env, log, metrics, layout };
   return {
-    env,
-    log,
-    metrics,
+    ...base,
     tracer: overrides.tracer,
     security: securePorts(config, {
-      env,
-      log,
-      metrics,
+      ...base,
       nodeAt: (address) => address.node,
       hasPeers: () => layout.members.length > 1,
     }),
-    layout,
-    access: await wireAccess({ env, log, layout, metrics }, config),
-    slots: portSlots({ env, log, layout, metrics }, config, overrides.descriptorsMax),
+    access: await buildAccess(base),
+    slots: portSlots(base, config, overrides.descriptorsMax),
     keyHash64: rememberingLast(hash64),
+    tokens: new ContextTokens(new TextEncoder().encode(config.cluster.id), digest64, crc32),
     admission,
     diskGuard: new DiskGuard({ log, measure }, { node: config.node, reserveBytes }),
     background: new BackgroundWork(
       { env, requestsInFlight: () => admission.requests },
       { ...config.background, requestsInFlightMax: config.limits.requestsInFlightMax },
     ),
+    reportIncident(error) {
+      const incident = env.random.id53().toString(36);
+      log.error({ error, incident }, 'a request failed unexpectedly');
+      return incident;
+    },
   };
+}
+
+/** Returns the network between the nodes. Call it after the node has adopted its stored map, which limits the size of frames. */
+export function peerNetworkOf(
+  { config, env, layout, security, slots }: Foundation,
+  overrides: NodeOverrides,
+): Network {
+  const { frameBytesMax } = linkLimits(config, layout.map);
+  const sockets = routedSockets(config.peers.routes, security?.peers);
+  const network = overrides.network ?? new GrpcNetwork({ env, sockets, slots: slots.peer }, { frameBytesMax });
+  if (network instanceof GrpcNetwork)
+    layout.onChange((map) => network.allowFrames(linkLimits(config, map).frameBytesMax));
+  return overrides.wrapNetwork?.(network) ?? network;
 }

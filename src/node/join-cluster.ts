@@ -24,10 +24,10 @@ import {
 import type { OpenEngine } from '../storage/engine.ts';
 import { openEngine as openOnDisk } from '../storage/engines/open-engine.ts';
 import { hasServed, readClusterMap } from '../storage/stores/identity-format.ts';
+import { loadHttpApi } from './load-http-api.ts';
 import type { OpenHttpPort } from './node-overrides.ts';
 import { securePorts } from './secure-ports.ts';
 import { requireMember } from './stored-map.ts';
-import { wireHttpApi } from './wiring/wire-http-api.ts';
 
 /** How long a founding member waits for a seed that accepts the connection but doesn't respond. */
 const seedsResponseMs = 3_000;
@@ -92,7 +92,7 @@ export async function joinCluster(
     });
     const admission = new Admission({ env }, config.limits);
     const api = config.http.api
-      ? await wireHttpApi(config, { env, log, admission, security }, readiness)
+      ? await loadHttpApi(config, { env, log, admission, security }, readiness)
       : undefined;
     http = await openHttpPort?.(
       { metrics, gate: security?.http, readiness, api },

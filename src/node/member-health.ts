@@ -24,7 +24,7 @@ import type { PeerCallHandlers } from '../peer-link/served-calls.ts';
 import { BucketSampler } from '../scan/bucket-sampler.ts';
 import { DiskUsage } from './disk-usage.ts';
 import { viewOfNode } from './node-view.ts';
-import type { NodeParts } from './wiring/wiring.ts';
+import type { NodeParts } from './wiring.ts';
 
 export class MemberHealthSource implements HealthSource {
   readonly calls: Required<Pick<PeerCallHandlers, 'readHealth'>> = {

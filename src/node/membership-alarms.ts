@@ -3,7 +3,7 @@
 import type { Alarm } from '../core/alarm.ts';
 import { isAwaitingVote } from '../core/cluster-map/voting-stores.ts';
 import { clusterRecoveryAdvice } from '../reconfiguration/core/recovery-advice.ts';
-import type { NodeParts } from './wiring/wiring.ts';
+import type { NodeParts } from './wiring.ts';
 
 export function membershipAlarms(parts: NodeParts): readonly Alarm[] {
   const { layout, peers, store } = parts;

@@ -4,10 +4,10 @@ import type { NodeView } from '../admin/topology-service.ts';
 import type { Config } from '../config/config.ts';
 import { type Alarm, sentenceOf } from '../core/alarm.ts';
 import type { NodeId } from '../core/identity.ts';
+import { stuckMapReason } from '../key-value/stuck-map.ts';
 import { membershipAlarms } from './membership-alarms.ts';
 import { regionAlarms } from './region-status.ts';
-import { stuckMapReason } from './stuck-map.ts';
-import type { NodeParts } from './wiring/wiring.ts';
+import type { NodeParts } from './wiring.ts';
 
 /** An alarm is raised when hints use more than this fraction of their limit. */
 const hintShareAlarming = 0.8;
@@ -123,7 +123,7 @@ function slowDiskAlarms({ peers, store }: NodeParts, { node }: Config): readonly
   ];
 }
 
-function storeAlarms({ store, diskGuard, tombstones }: NodeParts, config: Config): readonly Alarm[] {
+function storeAlarms({ store, diskGuard, collection }: NodeParts, config: Config): readonly Alarm[] {
   const alarms: Alarm[] = [];
   if (diskGuard.isLow) {
     alarms.push({
@@ -151,7 +151,7 @@ function storeAlarms({ store, diskGuard, tombstones }: NodeParts, config: Config
       remedy: 'Bring back the nodes that the hints are for, or raise hints.bytes_max if the disk has room.',
     });
   }
-  const { overdue } = tombstones.collection.counters;
+  const { overdue } = collection.counters;
   if (overdue > 0) {
     alarms.push({
       summary: `${overdue} tombstones are waiting for a replica that has not completed anti-entropy in twice tombstones.grace_ms: bring that replica back`,

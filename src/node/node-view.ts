@@ -13,7 +13,7 @@ import { DiskSpace } from '../storage/data-directory/disk-space.ts';
 import { readCluster } from './cluster-readings.ts';
 import { alarmsOf } from './node-alarms.ts';
 import { regionStatusOf } from './region-status.ts';
-import type { NodeParts } from './wiring/wiring.ts';
+import type { NodeParts } from './wiring.ts';
 
 const stateNumber = { failed: 0, suspect: 1, up: 2 } as const;
 
@@ -120,7 +120,7 @@ export function snapshotOf(
       cluster_map: layout.version,
       partitions_led: parts.leaders.count,
       // Tombstones accumulate while another region is unreachable.
-      ...(layout.region !== undefined && { tombstones: parts.tombstones.collection.counters.indexed }),
+      ...(layout.region !== undefined && { tombstones: parts.collection.counters.indexed }),
     },
     alarms: alarmsOf(parts, config, unreadyReason, (node) => viewOfNode(parts, config, node)),
     regionStatus: regionStatusOf(parts, () => unreadyReason === undefined),

@@ -22,10 +22,10 @@ import type { NodeOverrides, OpenClientPort } from './node-overrides.ts';
 import { readDisk, readGauges, snapshotOf } from './node-view.ts';
 import { unreadyReason } from './readiness.ts';
 import { ServiceRunner, stopFoundation } from './service-runner.ts';
-import { stuckMapReason } from './stuck-map.ts';
-import { type NodeHttpApi, wireHttpApi } from './wiring/wire-http-api.ts';
-import { wireServices } from './wiring/wire-services.ts';
-import { type NodeParts, wireNode } from './wiring/wiring.ts';
+import { stuckMapReason } from '../key-value/stuck-map.ts';
+import { type NodeHttpApi, loadHttpApi } from './load-http-api.ts';
+import { clientServices } from './client-services.ts';
+import { type NodeParts, wireNode } from './wiring.ts';
 
 /** The caller canceled `Node.start` while the node was waiting for its peers. */
 export class StartAbortedError extends Error {
@@ -84,7 +84,7 @@ export class Node {
     };
     metrics.ready.readWith(() => (readiness().kind === 'ready' ? 1 : 0));
     const api = config.http.api
-      ? await wireHttpApi(config, foundation, readiness, slots.apiConnectionsMax)
+      ? await loadHttpApi(config, foundation, readiness, slots.apiConnectionsMax)
       : undefined;
     // Open this port first, because reading a large store and waiting for peers can be slow, and supervisors restart a node that
     // doesn't respond.
@@ -200,7 +200,7 @@ export class Node {
       {
         env,
         admission: this.#parts.admission,
-        services: wireServices(
+        services: clientServices(
           this.#parts,
           this.config,
           () => this.snapshot,

@@ -1,8 +1,6 @@
 import type { Config } from '../config/config.ts';
 import { planMemory } from '../config/memory-budget.ts';
-import type { Env } from '../env/env.ts';
 import type { Logger } from '../observe/log.ts';
-import type { Identity } from '../replica/replica.ts';
 import { type DataStore, openDataStore } from '../storage/data-store.ts';
 import { stoppedBecause } from '../storage/engines/engine-failure.ts';
 import { openEngine } from '../storage/engines/open-engine.ts';
@@ -119,27 +117,4 @@ function logRecovery(store: DataStore, log: Logger, path: string): void {
         'made are missing from it until anti-entropy or QUORUM reads repair them',
     );
   }
-}
-
-/** Wraps the store's identity in the `Identity` interface that the replica uses. */
-export function identityOf(store: DataStore, env: Env): Identity {
-  const { identity } = store;
-  const { epochs } = identity;
-  return {
-    get replica() {
-      return epochs.replica;
-    },
-    get epochFloor() {
-      return epochs.epochFloor;
-    },
-    get opensEpoch() {
-      return env.rarePath('epoch-not-continued');
-    },
-    nextEpoch: () => epochs.nextEpoch(),
-    get epochsLeft() {
-      return epochs.epochsLeft;
-    },
-    ensureEpochs: () => epochs.ensureEpochs(),
-    markBufferedDots: () => identity.markBufferedDots(),
-  };
 }

@@ -2,12 +2,10 @@
 
 import type { Config } from '../config/config.ts';
 import { type ConnectionPlan, planConnections, raiseDescriptorLimit } from '../config/descriptor-budget.ts';
+import type { NodeContext } from '../context/node-context.ts';
 import { grouped } from '../core/failure.ts';
 import { ConnectionSlots } from '../env/connection-slots.ts';
-import type { Env } from '../env/env.ts';
-import type { Logger } from '../observe/log.ts';
 import { LogThrottle } from '../observe/log-throttle.ts';
-import type { Metrics } from '../observe/metrics.ts';
 
 export interface PortSlots {
   readonly client: ConnectionSlots;
@@ -17,12 +15,7 @@ export interface PortSlots {
   readonly apiConnectionsMax: () => number;
 }
 
-export interface PortSlotsDependencies {
-  readonly env: Env;
-  readonly log: Logger;
-  readonly metrics: Metrics;
-  readonly layout: { readonly members: { readonly length: number } };
-}
+export type PortSlotsDependencies = Pick<NodeContext, 'env' | 'log' | 'metrics' | 'layout'>;
 
 const warningEveryMs = 60_000;
 

@@ -13,17 +13,19 @@ function notifiedBy(act: (events: RecordEvents) => void): string {
   const names: string[] = [];
   const note = (name: string) => (): void => void names.push(name);
   const tracker = (name: string) => ({ changed: note(name), layoutChanged: note(name) });
-  const events = new RecordEvents(() => ({
-    tombstones: tracker('tombstones'),
-    lostRecords: { replaced: note('lostRecords') },
-    trees: { ...tracker('trees'), foundCorrupt: note('rebuild'), isWalked: () => false },
-    lateWrites: tracker('lateWrites'),
-    storedBytes: tracker('storedBytes'),
-    reclaimer: tracker('reclaimer'),
-    recordCache: { evict: note('recordCache') },
-    closing: { resetHistory: note('closing'), shouldClose: (_, record) => record === long },
-    compactClock: note('compactClock'),
-  }));
+  const events = new RecordEvents(
+    {
+      tombstones: tracker('tombstones'),
+      lostRecords: { replaced: note('lostRecords') },
+      trees: { ...tracker('trees'), foundCorrupt: note('rebuild'), isWalked: () => false },
+      lateWrites: tracker('lateWrites'),
+      storedBytes: tracker('storedBytes'),
+      reclaimer: tracker('reclaimer'),
+      recordCache: { evict: note('recordCache') },
+      closing: { resetHistory: note('closing'), shouldClose: (_, record) => record === long },
+    },
+    note('compactClock'),
+  );
   events.watcher = note('watcher');
   act(events);
   return names.join(' ');

@@ -21,8 +21,6 @@ export interface RecordTrackers {
   readonly reclaimer: Pick<SpaceReclaimer, 'changed'>;
   readonly recordCache: Pick<RecordCache, 'evict'>;
   readonly closing: Pick<EpochClosing, 'resetHistory' | 'shouldClose'>;
-  /** Rewrites a record with a compacted vector clock, in the background. */
-  readonly compactClock: (recordKey: Uint8Array) => void;
 }
 
 export class RecordEvents implements RecordChanges {
@@ -30,11 +28,16 @@ export class RecordEvents implements RecordChanges {
   watcher:
     | ((place: RecordPlace, before: Uint8Array | 'corrupt' | undefined, after: Uint8Array) => void)
     | undefined;
-  readonly #trackers: () => RecordTrackers;
+  readonly #trackers: RecordTrackers;
+  readonly #compactClock: (recordKey: Uint8Array) => void;
 
-  /** `trackers` is a function because the trackers depend on the replica, which depends on this object. */
-  constructor(trackers: () => RecordTrackers) {
+  /**
+   * The trackers depend on the replica, which depends on this object, so `trackers` may be filled in later. `compactClock` rewrites
+   * a record with a compacted vector clock, in the background.
+   */
+  constructor(trackers: RecordTrackers, compactClock: (recordKey: Uint8Array) => void) {
     this.#trackers = trackers;
+    this.#compactClock = compactClock;
   }
 
   changed(
@@ -43,7 +46,7 @@ export class RecordEvents implements RecordChanges {
     after: Uint8Array | undefined,
     sync: boolean,
   ): void {
-    const { tombstones, lostRecords, trees, lateWrites, storedBytes, reclaimer } = this.#trackers();
+    const { tombstones, lostRecords, trees, lateWrites, storedBytes, reclaimer } = this.#trackers;
     tombstones.changed(place, before, after);
     if (before === 'corrupt') lostRecords.replaced(place);
     trees.changed(place, before, after, sync);
@@ -55,17 +58,16 @@ export class RecordEvents implements RecordChanges {
   }
 
   isWalked(partition: PartitionId): boolean {
-    return this.#trackers().trees.isWalked(partition);
+    return this.#trackers.trees.isWalked(partition);
   }
 
   /** Handles a record that a tree rebuild has read. This is the only chance to compact a key that is never written again. */
   reread(recordKey: Uint8Array, record: Uint8Array): void {
-    const { closing, compactClock } = this.#trackers();
-    if (closing.shouldClose(recordKey, record)) compactClock(recordKey);
+    if (this.#trackers.closing.shouldClose(recordKey, record)) this.#compactClock(recordKey);
   }
 
   foundCorrupt(recordKey: Uint8Array): void {
-    const { recordCache, trees, closing } = this.#trackers();
+    const { recordCache, trees, closing } = this.#trackers;
     // The Merkle tree treats a corrupt record as missing, so the cache must not serve it either.
     recordCache.evict(recordKey);
     trees.foundCorrupt(recordKey);
@@ -74,7 +76,7 @@ export class RecordEvents implements RecordChanges {
 
   /** Call this synchronously with each change of the cluster map. */
   layoutChanged(map: ClusterMap, before: ClusterMap): void {
-    const { tombstones, trees, lateWrites, closing, storedBytes } = this.#trackers();
+    const { tombstones, trees, lateWrites, closing, storedBytes } = this.#trackers;
     tombstones.layoutChanged(map, before);
     trees.layoutChanged();
     lateWrites.layoutChanged(map, before);

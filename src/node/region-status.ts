@@ -4,7 +4,7 @@ import type { Config } from '../config/config.ts';
 import type { Alarm } from '../core/alarm.ts';
 import type { RegionStatus } from '../gen/kindred/v1/topology.ts';
 import { durationOfMs } from '../grpc-server/protobuf-time.ts';
-import type { NodeParts } from './wiring/wiring.ts';
+import type { NodeParts } from './wiring.ts';
 
 /** The node raises an alarm when the lag exceeds this many anti-entropy intervals. The threshold is at least one minute. */
 const intervalsAlarming = 6;
@@ -12,12 +12,12 @@ const lagMsAlarming = 60_000;
 
 /** Returns `undefined` if the cluster has no regions. */
 export function regionStatusOf(
-  { layout, regionLag }: NodeParts,
+  { layout, proofs, emptyStore }: NodeParts,
   isReady: () => boolean,
 ): RegionStatus | undefined {
   const { region } = layout;
   if (region === undefined) return undefined;
-  const lags = regionLag.lags().map(({ from, lagMs }) => ({
+  const lags = proofs.lags(emptyStore.isSyncing).map(({ from, lagMs }) => ({
     fromRegion: from,
     lag: Number.isFinite(lagMs) ? durationOfMs(Math.ceil(lagMs)) : undefined,
   }));
@@ -27,12 +27,12 @@ export function regionStatusOf(
 export function regionAlarms(parts: NodeParts, config: Config): readonly Alarm[] {
   if (!config.antiEntropy.enabled) return [];
   const alarmingMs = Math.max(lagMsAlarming, intervalsAlarming * config.antiEntropy.intervalMs);
-  return parts.regionLag.lags().flatMap(({ from, lagMs }): Alarm[] => {
+  return parts.proofs.lags(parts.emptyStore.isSyncing).flatMap(({ from, lagMs }): Alarm[] => {
     // The node can't measure its lag right after a restart or a membership change, so a briefly unknown lag is normal.
     const forMs = Number.isFinite(lagMs) ? lagMs : parts.proofs.unprovenMs;
     if (forMs <= alarmingMs) return [];
     const lag = Number.isFinite(lagMs) ? `up to ${Math.ceil(lagMs / 1_000)} seconds` : 'unknown';
-    const { indexed } = parts.tombstones.collection.counters;
+    const { indexed } = parts.collection.counters;
     const paused = `vector clock compaction is paused, and tombstones in shared buckets accumulate (this node has ${indexed} in all)`;
     return [
       {

@@ -1,11 +1,9 @@
 /** A node's certificates, and the TLS requirements of each of its ports. */
 
 import type { Config } from '../config/config.ts';
-import type { Env } from '../env/env.ts';
+import type { NodeContext } from '../context/node-context.ts';
 import { peerChannels } from '../env/network.ts';
 import { type HttpGate, httpConnectionsMax } from '../observe/http.ts';
-import type { Logger } from '../observe/log.ts';
-import type { Metrics } from '../observe/metrics.ts';
 import type { PeerSockets } from '../peer-link/peer-sockets.ts';
 import { type SecureSocketsDependencies, secureSockets } from '../peer-link/secure-sockets.ts';
 import { Certificates } from '../tls/certificates.ts';
@@ -21,10 +19,9 @@ export interface SecurePorts {
   readonly peers: PeerSockets | undefined;
 }
 
-export interface SecurePortsDependencies extends Pick<SecureSocketsDependencies, 'nodeAt'> {
-  readonly env: Env;
-  readonly log: Logger;
-  readonly metrics: Metrics;
+export interface SecurePortsDependencies
+  extends Pick<SecureSocketsDependencies, 'nodeAt'>,
+    Pick<NodeContext, 'env' | 'log' | 'metrics'> {
   /** Whether the cluster currently has other members. By default, it's true if the configuration has other members or seeds. */
   readonly hasPeers?: () => boolean;
 }

@@ -1,7 +1,7 @@
 import type { BackgroundService } from '../env/background-service.ts';
 import { WatermarkWriter } from '../storage/watermark-writer.ts';
 import type { Foundation } from './foundation.ts';
-import type { NodeParts } from './wiring/wiring.ts';
+import type { NodeParts } from './wiring.ts';
 
 /** Starts a node's background services, and stops them in an order that keeps the node's data safe. */
 export class ServiceRunner {
@@ -21,7 +21,7 @@ export class ServiceRunner {
       parts.background,
       parts.replay,
       parts.antiEntropy,
-      parts.tombstones.collection,
+      parts.collection,
       parts.storedBytes,
       parts.cacheSizer,
       parts.cacheWarmer,

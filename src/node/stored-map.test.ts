@@ -11,7 +11,7 @@ import { systemEnv } from '../env/system-env.ts';
 import { silentLogger } from '../observe/log.ts';
 import { EngineError } from '../storage/engine.ts';
 import { joinCluster } from './join-cluster.ts';
-import { type NodeParts, wireNode } from './wiring/wiring.ts';
+import { type NodeParts, wireNode } from './wiring.ts';
 
 /** Like a disk, it keeps its contents after it's closed. */
 class LastingEngine extends ControlledEngine {

@@ -1,33 +1,28 @@
 /** Wires together the components that adopt cluster maps, vote on them and drive membership changes. */
 
-import type { ClusterLayout } from '../config/cluster-layout.ts';
+import type { NodeContext } from '../context/node-context.ts';
 import { type ClusterMap, storedSteps } from '../core/cluster-map/cluster-map.ts';
 import type { NodeId } from '../core/identity.ts';
 import { yieldToEventLoop } from '../env/async.ts';
 import type { BackgroundService } from '../env/background-service.ts';
-import type { Env } from '../env/env.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
+import type { Peers } from '../membership/peers.ts';
 import type { Logger } from '../observe/log.ts';
-import type { DataStore } from '../storage/data-store.ts';
 import { logFailure } from '../storage/log-failure.ts';
 import type { Administration } from './admin/administration.ts';
 import { type AdministrationDependencies, ClusterAdministration } from './admin/cluster-administration.ts';
-import { type PlanGossip, PlannedChanges } from './admin/planned-changes.ts';
+import { PlannedChanges } from './admin/planned-changes.ts';
 import { MapFetcher } from './cluster-map/map-fetcher.ts';
 import { MapKeeper } from './cluster-map/map-keeper.ts';
 import { NextMap } from './cluster-map/next-map.ts';
-import { type MapCallHandlers, type MemberLinks, memberRequests } from './member-calls.ts';
+import { type MapCallHandlers, memberRequests } from './member-calls.ts';
 import { ChangeDriver } from './rebalance/change-driver.ts';
 import type { ChangePart } from './rebalance/change-part.ts';
 
 export interface ReconfigurationDependencies
-  extends Pick<AdministrationDependencies, 'waitingNodes' | 'lastStoreOf' | 'disks'> {
-  readonly env: Pick<Env, 'clock' | 'timers' | 'random'>;
-  readonly log: Logger;
-  readonly layout: ClusterLayout;
-  readonly store: Pick<DataStore, 'identity'> & Pick<AdministrationDependencies, 'promises'>;
-  /** The peer connections. Call `recheck` to announce a new storage format in the handshakes. */
-  readonly peers: MemberLinks & { readonly gossip: { readonly state: PlanGossip }; recheck(): void };
+  extends Pick<AdministrationDependencies, 'waitingNodes' | 'lastStoreOf' | 'disks'>,
+    Pick<NodeContext, 'env' | 'log' | 'layout' | 'store'> {
+  readonly peers: Peers;
   readonly changePart: Pick<ChangePart, 'progress' | 'dropObsolete'>;
 }
 

@@ -3,17 +3,14 @@
  * in order until the cache is full. If the records don't all fit, it reads the store again to fill the digest table.
  */
 
+import type { NodeContext } from '../context/node-context.ts';
 import { sleep } from '../env/async.ts';
 import { type BackgroundService, TaskGroup } from '../env/background-service.ts';
-import type { Env } from '../env/env.ts';
-import type { Logger } from '../observe/log.ts';
 import { logFailure } from '../storage/log-failure.ts';
 import type { RecordStore, StoredEntry, StoredPage } from '../storage/stores/record-store.ts';
 import type { CacheFill, RecordCache } from './record-cache.ts';
 
-export interface CacheWarmerDependencies {
-  readonly env: Pick<Env, 'clock' | 'timers' | 'rarePath'>;
-  readonly log: Logger;
+export interface CacheWarmerDependencies extends Pick<NodeContext, 'env' | 'log'> {
   readonly records: Pick<RecordStore, 'page'>;
   readonly cache: Pick<RecordCache, 'fill' | 'counts' | 'sizes'>;
 }

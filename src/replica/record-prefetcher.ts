@@ -3,16 +3,13 @@
  * first waits until its record is in the engine's caches. That is only a delay: the replica still reads the record itself.
  */
 
-import type { ClusterLayout } from '../config/cluster-layout.ts';
+import type { NodeContext } from '../context/node-context.ts';
 import { type Hash64, partitionOf, tokenOf } from '../core/layout/token.ts';
-import type { Env } from '../env/env.ts';
 import { nameOf } from '../env/key-name.ts';
 import type { RecordStore } from '../storage/stores/record-store.ts';
 import type { RecordCache } from './record-cache.ts';
 
-export interface RecordPrefetcherDependencies {
-  readonly env: Pick<Env, 'clock' | 'timers'>;
-  readonly layout: Pick<ClusterLayout, 'partitions'>;
+export interface RecordPrefetcherDependencies extends Pick<NodeContext, 'env' | 'layout'> {
   readonly hash64: Hash64;
   readonly records: Pick<RecordStore, 'areReadsSlow' | 'prefetch'>;
   readonly cache: Pick<RecordCache, 'has' | 'peekDigest'>;

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
+import { partial } from '../../test/support/fakes/partial.ts';
 import type { ClusterLayout } from '../config/cluster-layout.ts';
 import { encodeRecord } from '../core/causality/record-codec.ts';
 import { type PartitionId, partitionId, replicaId } from '../core/identity.ts';
@@ -27,7 +28,10 @@ class World {
   nowMicros = 0;
   readonly errors: unknown[] = [];
   readonly counted = new StoredBytes({
-    env: { clock: { monotonicMs: () => 0, wallMicros: () => this.nowMicros }, timers: new FakeEnv().timers },
+    env: partial({
+      clock: { monotonicMs: () => 0, wallMicros: () => this.nowMicros },
+      timers: new FakeEnv().timers,
+    }),
     log: { error: (fields: unknown) => this.errors.push(fields) } as unknown as Logger,
     layout: this.#layout(),
     records: { bucketEntries: (partition, bucket) => this.#entries(partition, bucket) },

@@ -8,29 +8,25 @@
  * it counts until `transaction/quota-sweep.ts` finds out.
  */
 
-import type { ClusterLayout } from '../config/cluster-layout.ts';
+import type { NodeContext } from '../context/node-context.ts';
 import type { PartitionId } from '../core/identity.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
 import { type BackgroundService, TaskGroup } from '../env/background-service.ts';
-import type { Clock, Env } from '../env/env.ts';
+import type { Clock } from '../env/env.ts';
 import {
   decodeLinearizableRecord,
   isDependentRecord,
   isLinearizableRecord,
   mayGo,
 } from '../linearizable/core/linearizable-record-codec.ts';
-import type { Logger } from '../observe/log.ts';
 import { type Death, deathOfEncoded } from '../repair/core/tombstone.ts';
 import { logFailure } from '../storage/log-failure.ts';
 import type { RecordStore } from '../storage/stores/record-store.ts';
 import { isStatusKey } from '../transaction/core/status-key.ts';
 import type { RecordPlace } from './record-cache.ts';
 
-export interface StoredBytesDependencies {
-  readonly env: Pick<Env, 'clock' | 'timers'>;
-  readonly log: Logger;
-  readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'partitions' | 'ownerClassOf' | 'heldPartitions'>;
+export interface StoredBytesDependencies extends Pick<NodeContext, 'env' | 'log' | 'layout'> {
   readonly records: Pick<RecordStore, 'bucketEntries'>;
   readonly throttle: Throttle;
 }

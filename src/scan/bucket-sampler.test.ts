@@ -1,6 +1,7 @@
 import { setImmediate } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
+import { partial } from '../../test/support/fakes/partial.ts';
 import type { ClusterLayout } from '../config/cluster-layout.ts';
 import type { Logger } from '../observe/log.ts';
 import type { StoredEntry } from '../storage/stores/record-store.ts';
@@ -21,7 +22,7 @@ function samplerOf(
   const classes = new Map(buckets.map((bucket) => [bucket, 2]));
   const layout = { self: { id: 'n1' }, partitions: 64, classes, placementFor: () => placement };
   return new BucketSampler({
-    env: { clock: { monotonicMs, wallMicros: () => 0 }, timers: new FakeEnv().timers },
+    env: partial({ clock: { monotonicMs, wallMicros: () => 0 }, timers: new FakeEnv().timers }),
     log: console as unknown as Logger,
     layout: layout as unknown as ClusterLayout,
     records: {

@@ -3,25 +3,20 @@
  * partitions for which it is the first replica. The samples of all nodes therefore never overlap, and they cover a small bucket in full.
  */
 
-import type { ClusterLayout } from '../config/cluster-layout.ts';
+import type { NodeContext } from '../context/node-context.ts';
 import { MalformedError } from '../core/binary.ts';
 import type { PartitionId } from '../core/identity.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
 import { recordKeysOf } from '../core/layout/record-key.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
 import { type BackgroundService, TaskGroup } from '../env/background-service.ts';
-import type { Env } from '../env/env.ts';
 import type { BucketSample, BucketUsage } from '../gen/kindred/v1/diagnostic.ts';
-import type { Logger } from '../observe/log.ts';
 import { logFailure } from '../storage/log-failure.ts';
 import type { RecordStore, StoredEntry } from '../storage/stores/record-store.ts';
 import { isStatusKey } from '../transaction/core/status-key.ts';
 import { isLiveRecord } from './core/live-record.ts';
 
-interface BucketSamplerDependencies {
-  readonly env: Pick<Env, 'clock' | 'timers'>;
-  readonly log: Logger;
-  readonly layout: Pick<ClusterLayout, 'self' | 'partitions' | 'classes' | 'placementFor'>;
+interface BucketSamplerDependencies extends Pick<NodeContext, 'env' | 'log' | 'layout'> {
   readonly records: Pick<RecordStore, 'blocksWithin'>;
   readonly throttle: Throttle;
   /** Whether the store started empty and still lacks keys of the class. */

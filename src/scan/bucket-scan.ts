@@ -1,6 +1,6 @@
 /** Scans a bucket across the cluster by finding the replicas of each partition and reading pages from them. */
 
-import type { ClusterLayout } from '../config/cluster-layout.ts';
+import type { NodeContext } from '../context/node-context.ts';
 import { type OwnerGroups, scanQuorums } from '../core/cluster-map/owner-groups.ts';
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
 import type { Strength } from '../core/consistency-level.ts';
@@ -9,8 +9,7 @@ import type { NodeId, PartitionId } from '../core/identity.ts';
 import { stableClassOf } from '../core/layout/owner-class.ts';
 import { partitionOf, tokenOf } from '../core/layout/token.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
-import type { Slowness } from '../core/slowness.ts';
-import type { Env } from '../env/env.ts';
+import type { Peers } from '../membership/peers.ts';
 import type { PeerLink } from '../peer-link/peer-link.ts';
 import { isWithinKeyGroup } from './core/key-range.ts';
 import { GatheredPages } from './gathered-pages.ts';
@@ -19,15 +18,8 @@ import type { PageClient, PartitionPages } from './partition-pages.ts';
 import type { ScannedOwners } from './partition-scan.ts';
 import { type ScanBucket, scanRange } from './range-scan.ts';
 
-export interface BucketScanDependencies {
-  readonly env: Env;
-  readonly layout: ClusterLayout;
-  readonly peers: {
-    readonly slow: Pick<Slowness, 'penaltyMs'>;
-    isUp(node: NodeId): boolean;
-    latencyMs(node: NodeId): number;
-    background(node: NodeId): PeerLink;
-  };
+export interface BucketScanDependencies extends Pick<NodeContext, 'env' | 'layout'> {
+  readonly peers: Peers;
   /** The stores that vote on linearizable keys. `VotingOwners` in production. */
   readonly voters: { groupsOf(place: KeyPartition): OwnerGroups; nodeOf(store: number): NodeId | undefined };
   /** The replica ID of this node's store. */

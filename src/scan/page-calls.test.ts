@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
+import { partial } from '../../test/support/fakes/partial.ts';
 import { nodeId, partitionId } from '../core/identity.ts';
 import { stableOwnerClass } from '../core/layout/owner-class.ts';
 import { WrongLayoutError } from '../core/layout/wrong-layout.ts';
@@ -56,7 +57,7 @@ test('a scan that needs a replica on release 0.1.0 reports which node to upgrade
           peer.read({ ...request, partitions: [request.partition] }, mapVersion) as Promise<FailedPage>,
       }),
       nearest: (nodes) => nodes,
-      layout: { reached: async () => {} },
+      layout: partial({ reached: async () => {} }),
       throttle: unthrottled,
     },
     {

@@ -4,12 +4,12 @@ import { MalformedError } from '../core/binary.ts';
 import type { ReplicaFailureReason } from '../core/failure.ts';
 import type { PartitionId } from '../core/identity.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
-import type { Hash64 } from '../core/layout/token.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
 import { Semaphore } from '../env/async.ts';
 import type { Env } from '../env/env.ts';
 import { digestName64 } from '../env/xxhash.ts';
 import { isDependentRecord } from '../linearizable/core/linearizable-record-codec.ts';
+import type { ReplicaTrees } from '../repair/anti-entropy/replica-trees.ts';
 import type { StoredBlock, StoredEntry, StoredRead } from '../storage/stores/record-store.ts';
 import { isStatusKey } from '../transaction/core/status-key.ts';
 import type { ListedPage, ListedRecord } from './core/joined-pages.ts';
@@ -100,7 +100,7 @@ const readsMax = 4;
 /** Returns a partition's Merkle root, or `undefined` while the tree may not match the disk. */
 export function storedTreeHash(
   replica: { changesIn(partition: PartitionId): Iterable<unknown> },
-  trees: PartitionTrees,
+  trees: ReplicaTrees,
   ownerClass: OwnerClass,
   partition: PartitionId,
 ): string | undefined {
@@ -108,11 +108,6 @@ export function storedTreeHash(
   for (const _ of replica.changesIn(partition)) return undefined;
   const hash = trees.treesOf(partition)?.[trees.ownerClasses.indexOf(ownerClass)]?.hash;
   return hash && `${hash.high}.${hash.low}`;
-}
-
-interface PartitionTrees {
-  readonly ownerClasses: readonly number[];
-  treesOf(partition: PartitionId): readonly { readonly hash: ReturnType<Hash64> }[] | undefined;
 }
 
 /** The request's deadline passed while it was queued. */

@@ -1,6 +1,7 @@
 /** Scans of three replicas that hold many tombstones, or whose disks have faults. */
 
 import { expect, test } from 'vitest';
+import { partial } from '../../test/support/fakes/partial.ts';
 import { type NodeId, nodeId } from '../core/identity.ts';
 import { stableOwnerClass } from '../core/layout/owner-class.ts';
 import { unthrottled } from '../core/rate-limit/throttle.ts';
@@ -75,7 +76,7 @@ async function scan(scenario: Scenario): Promise<{ keys: number[]; batches: numb
       env,
       clientOf: (node) => clients[nodes.indexOf(node)] as GatheredPages,
       nearest: (all) => all,
-      layout: { reached: () => Promise.resolve() },
+      layout: partial({ reached: () => Promise.resolve() }),
       throttle: unthrottled,
     },
     {

@@ -5,7 +5,7 @@
  * Otherwise every replica lists its records with digests, and keys that differ are read like a normal Get.
  */
 
-import type { ClusterLayout } from '../config/cluster-layout.ts';
+import type { NodeContext } from '../context/node-context.ts';
 import {
   countIn,
   lackingGroup,
@@ -18,7 +18,6 @@ import type { NodeId, PartitionId } from '../core/identity.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
 import { sleep } from '../env/async.ts';
-import type { Env } from '../env/env.ts';
 import { digestName64 } from '../env/xxhash.ts';
 import { isStatusKey } from '../transaction/core/status-key.ts';
 import { joinPages } from './core/joined-pages.ts';
@@ -38,12 +37,10 @@ export interface ScannedOwners {
   readonly mapVersion: number;
 }
 
-export interface PartitionScanDependencies {
-  readonly env: Env;
+export interface PartitionScanDependencies extends Pick<NodeContext, 'env' | 'layout'> {
   readonly clientOf: (node: NodeId) => PageClient;
   /** Returns the nodes that are up, nearest first. */
   readonly nearest: (nodes: readonly NodeId[]) => readonly NodeId[];
-  readonly layout: Pick<ClusterLayout, 'reached'>;
   readonly throttle: Throttle;
 }
 

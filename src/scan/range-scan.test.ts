@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
+import { partial } from '../../test/support/fakes/partial.ts';
 import { nodeId } from '../core/identity.ts';
 import { stableOwnerClass } from '../core/layout/owner-class.ts';
 import { unthrottled } from '../core/rate-limit/throttle.ts';
@@ -26,7 +27,7 @@ function scanOf(bytesOf: (partition: number) => number): {
       },
     }),
     nearest: (nodes) => nodes,
-    layout: { reached: () => Promise.resolve() },
+    layout: partial({ reached: () => Promise.resolve() }),
     throttle: unthrottled,
   };
   const options = {

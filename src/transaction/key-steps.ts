@@ -1,11 +1,10 @@
 /** Sends the steps of transactions to the leaders of their keys, and executes the steps for keys that this node leads. */
 
+import type { NodeContext } from '../context/node-context.ts';
 import { MalformedError } from '../core/binary.ts';
 import type { DiskLevels } from '../core/disk-reserve.ts';
 import { OperationError } from '../core/failure.ts';
-import type { NodeId } from '../core/identity.ts';
 import { sleep } from '../env/async.ts';
-import type { Env } from '../env/env.ts';
 import { KeyStep, KeyStepResult, type LockKey } from '../gen/kindred/peer/v1/transaction.ts';
 import { type ExpiryClock, withRemainingLifetime } from '../linearizable/core/expiry.ts';
 import {
@@ -51,9 +50,7 @@ type StepTarget = StepScope & Pick<KeyOperation, 'recordKey' | 'passedOn'>;
 type SentStep = Omit<KeyStep, 'holdsKey'> & Partial<Pick<KeyStep, 'holdsKey'>>;
 type Step = NonNullable<KeyStep['step']>;
 
-export interface KeyStepsDependencies {
-  readonly env: Pick<Env, 'clock' | 'timers' | 'random'>;
-  readonly self: NodeId;
+export interface KeyStepsDependencies extends Pick<NodeContext, 'self' | 'env'> {
   readonly disks: DiskLevels;
   readonly keyOperations: KeyOperations;
   /** See revision-floors.ts. */

@@ -6,30 +6,25 @@
  * record can only cause a needless read.
  */
 
-import type { ClusterLayout } from '../config/cluster-layout.ts';
+import type { NodeContext } from '../context/node-context.ts';
 import { OperationError } from '../core/failure.ts';
 import type { PartitionId } from '../core/identity.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
 import { forEachConcurrently } from '../env/async.ts';
 import { AbortableTasks, type BackgroundService } from '../env/background-service.ts';
-import type { Env } from '../env/env.ts';
 import { nameOf } from '../env/key-name.ts';
 import type { Lease } from '../linearizable/core/linearizable-record.ts';
 import {
   decodeLinearizableRecord,
   isDependentRecord,
 } from '../linearizable/core/linearizable-record-codec.ts';
+import type { StoredBytes } from '../replica/stored-bytes.ts';
 import type { RecordStore } from '../storage/stores/record-store.ts';
 import { checkLease } from './core/lease.ts';
 import type { KeySteps, StepScope } from './key-steps.ts';
 
-export interface QuotaSweepDependencies {
-  readonly env: Pick<Env, 'clock'>;
-  readonly layout: Pick<ClusterLayout, 'buckets'>;
-  readonly storedBytes: {
-    view(): readonly { readonly bucket: string; readonly bytes: number; readonly bytesMax: number }[];
-    dependentPartitions(bucket: string): readonly PartitionId[];
-  };
+export interface QuotaSweepDependencies extends Pick<NodeContext, 'env' | 'layout'> {
+  readonly storedBytes: StoredBytes;
   readonly records: Pick<RecordStore, 'bucketEntries'>;
   readonly steps: Pick<KeySteps, 'readLease'>;
   /** Reads a key through its leader. It resolves even if the key is unavailable. */

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
+import { partial } from '../../test/support/fakes/partial.ts';
 import { nodeId } from '../core/identity.ts';
 import { stableOwnerClass } from '../core/layout/owner-class.ts';
 import { unthrottled } from '../core/rate-limit/throttle.ts';
@@ -34,7 +35,7 @@ test.each([
         env: new FakeEnv(),
         clientOf: (node) => clients[nodes.indexOf(node)] as GatheredPages,
         nearest: (up) => up,
-        layout: { reached: async () => {} },
+        layout: partial({ reached: async () => {} }),
         throttle: unthrottled,
       },
       { ...options, ownersOf: () => owners },

@@ -1,9 +1,9 @@
 /** Serves this replica's changes to local and remote watches. All steps of a watch use the same peer call, `followChanges`. */
 
+import type { NodeContext } from '../context/node-context.ts';
 import { MalformedError } from '../core/binary.ts';
 import type { ConsistencyLevel, Strength } from '../core/consistency-level.ts';
 import type { NodeId } from '../core/identity.ts';
-import type { Env } from '../env/env.ts';
 import {
   type FollowChanges,
   FollowChanges_Quorum,
@@ -12,7 +12,7 @@ import {
   type RangeEntry,
   ReplicaError_Kind,
 } from '../gen/kindred/peer/v1/peer.ts';
-import type { PeerLink } from '../peer-link/peer-link.ts';
+import type { Peers } from '../membership/peers.ts';
 import { request } from '../peer-link/peer-request.ts';
 import type { PeerCallHandlers } from '../peer-link/served-calls.ts';
 import { type RecordRange, rangeAfter } from '../scan/core/key-range.ts';
@@ -25,13 +25,11 @@ import type { FollowedShares } from './followed-share.ts';
 import type { SettledChanges } from './settled-changes.ts';
 import type { ReplicaResponse } from './watcher.ts';
 
-export interface FollowCallsDependencies {
-  readonly env: Pick<Env, 'clock'>;
+export interface FollowCallsDependencies extends Pick<NodeContext, 'self' | 'env'> {
   readonly feed: ChangeFeed;
   readonly shares: FollowedShares;
   readonly settled: SettledChanges;
-  readonly self: NodeId;
-  readonly peers: { link(node: NodeId): Pick<PeerLink, 'call'> };
+  readonly peers: Peers;
   readonly records: Pick<RecordStore, 'keysIn'>;
   readonly shown: ShowRecord;
   /** Returns true if this node started with an empty store and can't serve the key yet. */

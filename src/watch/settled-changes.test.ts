@@ -1,5 +1,6 @@
 import { expect, onTestFinished, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
+import { partial } from '../../test/support/fakes/partial.ts';
 import { passUntil } from '../../test/support/fakes/scripted-replicas.ts';
 import type { ConsistencyLevel } from '../core/consistency-level.ts';
 import { nodeId, partitionId } from '../core/identity.ts';
@@ -52,7 +53,7 @@ test('an unrepairable key delays a watch, and then only its partition is skipped
       place: { log: 7, position: 3 },
       left: new Set([partitionId(1)]),
     }),
-    log: { warn: (fields: unknown) => void leftOut.push(fields) },
+    log: partial({ warn: (fields: unknown) => void leftOut.push(fields) }),
   });
   const { log, position } = feed.mark() ?? { log: 0, position: 0 };
   let isDone: boolean | undefined;

@@ -10,21 +10,18 @@
  * earlier writes to that partition.
  */
 
+import type { NodeContext } from '../context/node-context.ts';
 import { countIn, lackingGroup, type ResponseGroup, type Strength } from '../core/consistency-level.ts';
 import { requireLevel } from '../core/failure.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
 import { sleep } from '../env/async.ts';
-import type { Env } from '../env/env.ts';
-import type { Logger } from '../observe/log.ts';
 import type { ChangeFeed, ChangesQuery } from './change-feed.ts';
 import type { ComparedReplica } from './core/compared-replicas.ts';
 import { holdersNeeded } from './core/followed-replicas.ts';
 import type { FollowedShare, WatchedLayout } from './followed-share.ts';
 
-export interface SettledChangesDependencies {
-  readonly env: Env;
-  readonly self: NodeId;
+export interface SettledChangesDependencies extends Pick<NodeContext, 'self' | 'env' | 'log'> {
   readonly feed: ChangeFeed;
   readonly layout: WatchedLayout;
   readonly isUp: (node: NodeId) => boolean;
@@ -38,7 +35,6 @@ export interface SettledChangesDependencies {
     ownerClass: OwnerClass,
     keys: readonly Uint8Array[] | undefined,
   ) => Promise<EqualReplicas | { readonly kind: 'looked' | 'not-ready' | 'stopped' | 'failed' }>;
-  readonly log: Pick<Logger, 'warn'>;
 }
 
 /** A successful anti-entropy exchange. */

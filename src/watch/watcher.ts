@@ -1,6 +1,6 @@
+import type { NodeContext } from '../context/node-context.ts';
 import type { Strength } from '../core/consistency-level.ts';
 import type { NodeId } from '../core/identity.ts';
-import type { Env } from '../env/env.ts';
 import type { FollowChanges, FollowedChanges, RangeEntry } from '../gen/kindred/peer/v1/peer.ts';
 import type { ResumePoint } from './core/resume-point.ts';
 import type { WatchedKeys } from './core/watched-keys.ts';
@@ -37,9 +37,7 @@ export type ReplicaResponse =
   /** The node runs an earlier release that doesn't support watches. */
   | { readonly kind: 'unable' };
 
-export interface WatchDependencies {
-  readonly env: Env;
-  readonly self: NodeId;
+export interface WatchDependencies extends Pick<NodeContext, 'self' | 'env'> {
   readonly layout: WatchedLayout;
   readonly isUp: (node: NodeId) => boolean;
   /** Returns true if a node, which may be this one, is up but has been frozen or unable to write for a while. */

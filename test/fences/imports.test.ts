@@ -46,6 +46,7 @@ const plantings: readonly Planting[] = [
   shell('storage-stands-on-env', 'src/storage/p11.ts', 'gen/kv.ts'),
   shell('tls-stands-on-config', 'src/tls/p33.ts', 'grpc-server/server.ts'),
   shell('access-stands-on-config', 'src/access/p35.ts', 'grpc-server/server.ts'),
+  shell('context-knows-no-feature', 'src/context/p60.ts', 'coordinator/reader.ts'),
   shell('http2-stands-on-env', 'src/http2/p34.ts', 'grpc-server/server.ts'),
   shell('grpc-server-stands-on-env', 'src/grpc-server/p12.ts', 'storage/engine.ts'),
   shell('grpc-server-stands-on-env', 'src/grpc-server/p13.ts', 'coordinator/reader.ts'),

@@ -8,7 +8,7 @@ import { type ClusterMap, encodeMap } from '../../src/core/cluster-map/cluster-m
 import { closedEpochsFormat } from '../../src/core/format-numbers.ts';
 import { MemoryNetwork } from '../../src/env/memory-network.ts';
 import { systemEnv } from '../../src/env/system-env.ts';
-import { type NodeParts, wireNode } from '../../src/node/wiring/wiring.ts';
+import { type NodeParts, wireNode } from '../../src/node/wiring.ts';
 import { formatOfMap } from '../../src/reconfiguration/core/map-format.ts';
 import { openMemoryEngine } from '../../src/storage/engines/memory.ts';
 import { keyOf } from '../support/services/comparable-replica.ts';

@@ -10,7 +10,7 @@ import { MemoryNetwork } from '../../src/env/memory-network.ts';
 import { systemEnv } from '../../src/env/system-env.ts';
 import { Operation } from '../../src/gen/kindred/v1/kv.ts';
 import { Node } from '../../src/node/node.ts';
-import { type NodeParts, wireNode } from '../../src/node/wiring/wiring.ts';
+import { type NodeParts, wireNode } from '../../src/node/wiring.ts';
 import { silentLogger } from '../../src/observe/log.ts';
 import { freePorts } from '../../tools/free-ports.ts';
 import { ControlledEngine } from '../support/fakes/controlled-engine.ts';

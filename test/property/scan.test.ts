@@ -15,6 +15,7 @@ import type { ScanPosition } from '../../src/scan/core/resume-token.ts';
 import type { PageRequest, PageResponse } from '../../src/scan/partition-pages.ts';
 import type { PartitionScanDependencies } from '../../src/scan/partition-scan.ts';
 import { type FoundKeys, scanRange, scanStart } from '../../src/scan/range-scan.ts';
+import { partial } from '../support/fakes/partial.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
 
 const partitions = 4;
@@ -71,7 +72,7 @@ test('a scan returns majority-held values once and in order despite interruption
             read: async (request) => pageOf(replicas.get(node) as Held, request, random),
           }),
           nearest: (nodes) => [...nodes].sort(() => random.between(0, 2) - 1),
-          layout: { reached: () => Promise.resolve() },
+          layout: partial({ reached: () => Promise.resolve() }),
           throttle: unthrottled,
         };
         const newest = (key: number, nodes: readonly NodeId[] = primaries): number =>

@@ -1,9 +1,9 @@
 /** Publishes this node's state through gossip and collects the state of its peers. Part of the composition root, like peers.ts. */
 
-import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import type { GossipConfig } from '../../config/config.ts';
+import type { NodeContext } from '../../context/node-context.ts';
 import { encodeAddress } from '../../core/cluster-map/member-address.ts';
-import type { Env, Timer } from '../../env/env.ts';
+import type { Timer } from '../../env/env.ts';
 import type { FrameStream, Network } from '../../env/network.ts';
 import type { Hello } from '../../gen/kindred/peer/v1/peer.ts';
 import type { Admit } from '../../peer-link/hello.ts';
@@ -14,10 +14,8 @@ import { type GossipCounters, GossipExchange } from './gossip-exchange.ts';
 import { GossipServer } from './gossip-server.ts';
 import { GossipedVerdicts } from './gossiped-verdicts.ts';
 
-export interface NodeGossipDependencies {
-  readonly env: Env;
+export interface NodeGossipDependencies extends Pick<NodeContext, 'env' | 'layout'> {
   readonly network: Network;
-  readonly layout: ClusterLayout;
   readonly hello: () => Hello;
   /** Returns the digest of the configuration. Gossip sends the digest in its handshakes and also publishes it as an entry. */
   readonly layoutDigest: () => string;

@@ -2,9 +2,9 @@
 
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import type { Config, MemberConfig } from '../../config/config.ts';
+import type { NodeContext } from '../../context/node-context.ts';
 import type { HybridClock } from '../../core/causality/clocks.ts';
 import type { NodeId } from '../../core/identity.ts';
-import type { Env } from '../../env/env.ts';
 import type { FrameStream, Network } from '../../env/network.ts';
 import type { Hello } from '../../gen/kindred/peer/v1/peer.ts';
 import type { Admit } from '../../peer-link/hello.ts';
@@ -14,12 +14,10 @@ import { Heartbeat, type HeartbeatDependencies, type HeartbeatState } from './he
 import { HeartbeatServer } from './heartbeat-server.ts';
 import type { AccrualLiveness } from './liveness.ts';
 
-export interface HeartbeatsDependencies {
-  readonly env: Env;
+export interface HeartbeatsDependencies extends Pick<NodeContext, 'env' | 'layout'> {
   readonly network: Network;
   readonly clock: HybridClock;
   readonly hello: () => Hello;
-  readonly layout: ClusterLayout;
   /** Selects the peers to monitor, and evaluates their responses. */
   readonly detector: AccrualLiveness;
   /** Returns the durable watermark of this node's store. */

@@ -40,19 +40,6 @@ export interface PeerLiveness {
   readonly incarnation: number;
 }
 
-/** Reports which nodes are up. Request routing depends on this interface, not on a specific detector. */
-export interface Liveness {
-  /** This node is always `up`, and a nonmember is always `failed`. */
-  state(node: string): LivenessState;
-  /** Returns true unless the node is `failed`. Callers that have a choice should prefer `up` to `suspect`. */
-  isUp(node: string): boolean;
-  onChange(listener: (change: LivenessChange) => void): void;
-  /** Returns all peers, excluding this node. */
-  view(): readonly PeerLiveness[];
-  /** Returns `undefined` for this node and for nonmembers. */
-  viewOf(node: string): PeerLiveness | undefined;
-}
-
 /** The measurements from one heartbeat response. */
 export interface HeartbeatSample {
   /** Measured with the monotonic clock. */
@@ -101,8 +88,8 @@ interface Measured {
   roundTripMs: number;
 }
 
-/** Implements `Liveness` with phi accrual, indirect probes and gossiped verdicts. */
-export class AccrualLiveness implements Liveness {
+/** Detects failures with phi accrual, indirect probes and gossiped verdicts. */
+export class AccrualLiveness {
   readonly regions: PeerRegions;
   readonly #dependencies: Required<Omit<AccrualLivenessDependencies, 'regionOf'>>;
   #peers: readonly string[];
@@ -178,10 +165,12 @@ export class AccrualLiveness implements Liveness {
     this.#timer?.cancel();
   }
 
+  /** This node is always `up`, and a nonmember is always `failed`. */
   state(node: string): LivenessState {
     return this.#detector.state(node);
   }
 
+  /** Returns true unless the node is `failed`. Callers that have a choice should prefer `up` to `suspect`. */
   isUp(node: string): boolean {
     return this.#detector.state(node) !== 'failed';
   }
@@ -190,10 +179,12 @@ export class AccrualLiveness implements Liveness {
     this.#listeners.push(listener);
   }
 
+  /** Returns all peers, excluding this node. */
   view(): readonly PeerLiveness[] {
     return this.#peers.map((node) => this.viewOf(node) as PeerLiveness);
   }
 
+  /** Returns `undefined` for this node and for nonmembers. */
   viewOf(node: string): PeerLiveness | undefined {
     const nowMs = this.#nowMs;
     const assessment = this.#detector.assessment(node, nowMs);

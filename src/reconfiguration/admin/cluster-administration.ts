@@ -1,6 +1,6 @@
 import type { AccessChange } from '../../access/core/change-access.ts';
 import { mapWithAccess } from '../../access/core/map-with-access.ts';
-import type { ClusterLayout } from '../../config/cluster-layout.ts';
+import type { NodeContext } from '../../context/node-context.ts';
 import type { AccessPolicy } from '../../core/cluster-map/access-policy.ts';
 import { type ClusterMap, type MapMember, membersOf } from '../../core/cluster-map/cluster-map.ts';
 import { quorumOf } from '../../core/consistency-level.ts';
@@ -8,7 +8,6 @@ import type { DiskLevels } from '../../core/disk-reserve.ts';
 import { clusterMapFormat, regionsFormat } from '../../core/format-numbers.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
-import type { Env } from '../../env/env.ts';
 import type { ChangeProgress } from '../../gen/kindred/peer/v1/peer.ts';
 import { revisionFloor } from '../../linearizable/core/revision-floor.ts';
 import { newestFormatOf } from '../../peer-link/compatibility.ts';
@@ -51,11 +50,11 @@ import {
 import { ChangeObserver } from './observed-change.ts';
 import type { PlannedChanges } from './planned-changes.ts';
 
-export interface AdministrationDependencies extends RecoveryDependencies {
-  readonly env: Pick<Env, 'clock'>;
+export interface AdministrationDependencies
+  extends RecoveryDependencies,
+    Pick<NodeContext, 'env' | 'layout'> {
   /** The storage format of this node's store, which all members share. */
   readonly identity: { readonly format: number };
-  readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'locatedMap' | 'hash64' | 'onChange'>;
   readonly promises: Pick<PromiseStore, 'highestRound'>;
   readonly ask: AskMember;
   readonly disks: Pick<DiskLevels, 'of'>;

@@ -22,7 +22,7 @@ import {
 } from './administration.ts';
 
 export interface RecoveryDependencies {
-  readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'hash64'>;
+  readonly layout: ClusterLayout;
   readonly next: Pick<NextMap, 'decide' | 'notify'>;
   /** Returns the handshake of another member's current process, or `undefined` if the member is down. */
   readonly handshakeOf: (node: NodeId) => Hello | undefined;

@@ -3,17 +3,14 @@
  * but nodes that join later and nodes that run release 0.2.0 get addresses only from the map.
  */
 
-import type { ClusterLayout } from '../../config/cluster-layout.ts';
+import type { NodeContext } from '../../context/node-context.ts';
 import { mapAt } from '../../core/cluster-map/member-address.ts';
 import type { NodeId } from '../../core/identity.ts';
-import type { Env } from '../../env/env.ts';
 import type { Hello } from '../../gen/kindred/peer/v1/peer.ts';
 import { followedBy } from '../core/change-steps.ts';
 import type { NextMap } from './next-map.ts';
 
-export interface AddressRecorderDependencies {
-  readonly env: Pick<Env, 'clock'>;
-  readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'others' | 'member' | 'isMember'>;
+export interface AddressRecorderDependencies extends Pick<NodeContext, 'env' | 'layout'> {
   readonly next: Pick<NextMap, 'decide'>;
   /** Returns the handshake of another member's current process, or `undefined` if the member is down. */
   readonly handshakeOf: (node: NodeId) => Hello | undefined;

@@ -1,11 +1,10 @@
 /** Fetches a newer cluster map from a node that has announced one. */
 
-import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { softwareVersion } from '../../config/software-version.ts';
+import type { NodeContext } from '../../context/node-context.ts';
 import { type ClusterMap, decodeMap } from '../../core/cluster-map/cluster-map.ts';
 import { encodeAddress, type MemberAddress } from '../../core/cluster-map/member-address.ts';
 import type { NodeId } from '../../core/identity.ts';
-import type { Env } from '../../env/env.ts';
 import type { FrameStream } from '../../env/network.ts';
 import { WaitRequest, WaitResponse } from '../../gen/kindred/peer/v1/peer.ts';
 import { request } from '../../peer-link/peer-request.ts';
@@ -15,9 +14,7 @@ import { mayAdoptMap } from '../core/stranger-map.ts';
 import type { MemberLinks } from '../member-calls.ts';
 import type { MapKeeper } from './map-keeper.ts';
 
-export interface MapFetcherDependencies {
-  readonly env: Pick<Env, 'timers'>;
-  readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'others' | 'isMember'>;
+export interface MapFetcherDependencies extends Pick<NodeContext, 'env' | 'layout'> {
   readonly identity: Pick<IdentityStore, 'replicaId' | 'openedAtMark'>;
   readonly peers: MemberLinks;
   readonly keeper: Pick<MapKeeper, 'take'>;

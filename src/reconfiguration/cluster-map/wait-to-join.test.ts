@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest';
+import { partial } from '../../../test/support/fakes/partial.ts';
 import type { ClusterMap, MapMember } from '../../core/cluster-map/cluster-map.ts';
 import { nodeId } from '../../core/identity.ts';
 import { systemEnv } from '../../env/system-env.ts';
@@ -24,9 +25,10 @@ async function startMember() {
   const listeners: (() => void)[] = [];
   const layout = {
     map: undefined as unknown as ClusterMap,
-    onChange: (listener: () => void) => void listeners.push(listener),
+    onChange: (listener: (map: ClusterMap, before: ClusterMap) => void) =>
+      void listeners.push(() => listener(layout.map, layout.map)),
   };
-  const waiting = new WaitingNodes({ layout });
+  const waiting = new WaitingNodes({ layout: partial(layout) });
   const listener = await network.listen({ host: '127.0.0.1', port: 0 }, (_channel, stream) =>
     waiting.accept(stream),
   );

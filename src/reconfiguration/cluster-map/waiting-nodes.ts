@@ -1,6 +1,7 @@
 /** Tracks the nodes that have sent this member a join request. Until they are added, they receive only the cluster map. */
 
-import { type ClusterMap, encodeMap, type MapMember } from '../../core/cluster-map/cluster-map.ts';
+import type { NodeContext } from '../../context/node-context.ts';
+import { encodeMap, type MapMember } from '../../core/cluster-map/cluster-map.ts';
 import { nodeId } from '../../core/identity.ts';
 import type { BackgroundService } from '../../env/background-service.ts';
 import type { FrameStream } from '../../env/network.ts';
@@ -12,13 +13,7 @@ export interface WaitingNode extends MapMember {
   readonly softwareVersion: string;
 }
 
-export interface WaitingNodesDependencies {
-  readonly layout: {
-    readonly map: ClusterMap;
-    readonly locatedMap?: ClusterMap;
-    onChange(listener: () => void): void;
-  };
-}
+export type WaitingNodesDependencies = Pick<NodeContext, 'layout'>;
 
 /** The maximum number of waiting nodes. This is far more than an operator would add at once. */
 const waitingMax = 256;

@@ -7,7 +7,6 @@ import { type ClusterMap, membersOf } from '../../core/cluster-map/cluster-map.t
 import { hasLinearizableBuckets } from '../../core/cluster-map/voting-stores.ts';
 import type { NodeId } from '../../core/identity.ts';
 import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
-import type { Env } from '../../env/env.ts';
 import { AddressRecorder, type AddressRecorderDependencies } from '../cluster-map/address-recorder.ts';
 import type { NextMap } from '../cluster-map/next-map.ts';
 import { followedBy, nextStepOf } from '../core/change-steps.ts';
@@ -16,7 +15,6 @@ import { electorateOf, mayVote } from '../core/paxos/voters.ts';
 import { type AskMember, type MemberLinks, MemberReports } from '../member-calls.ts';
 
 export interface ChangeDriverDependencies extends AddressRecorderDependencies {
-  readonly env: Pick<Env, 'clock' | 'timers' | 'random'>;
   readonly identity: { readonly replicaId: number };
   readonly peers: Pick<MemberLinks, 'isUp'>;
   readonly next: NextMap;

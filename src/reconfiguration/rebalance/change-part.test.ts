@@ -1,5 +1,6 @@
 import { expect, test, vi } from 'vitest';
 import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
+import { partial } from '../../../test/support/fakes/partial.ts';
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import type { ChangeStep, ClusterMap } from '../../core/cluster-map/cluster-map.ts';
 import { type NodeId, nodeId, partitionId } from '../../core/identity.ts';
@@ -54,7 +55,10 @@ function partOf(self: string, replication = 3, [oldNodes, nextNodes] = ['abc', '
     env,
     log: silentLogger(),
     layout: layout as unknown as ClusterLayout,
-    store: { identity: identity as unknown as IdentityStore, flush: async () => void did.push('flush') },
+    store: partial({
+      identity: identity as unknown as IdentityStore,
+      flush: async () => void did.push('flush'),
+    }),
     copyHistories,
     copyPartitions: async ({ missing, counts, ownersOf }) => {
       sources.push(...ownersOf(partitionId(5)));

@@ -8,7 +8,7 @@
  *   waits for this, because a leftover value could reappear if the node regains the key after its tombstone is collected.
  */
 
-import type { ClusterLayout } from '../../config/cluster-layout.ts';
+import type { NodeContext } from '../../context/node-context.ts';
 import type { ChangeStep, ClusterMap } from '../../core/cluster-map/cluster-map.ts';
 import type { DiskLevels } from '../../core/disk-reserve.ts';
 import type { NodeId, PartitionId } from '../../core/identity.ts';
@@ -18,10 +18,7 @@ import { partitionOf, tokenOf } from '../../core/layout/token.ts';
 import { type Throttle, unthrottled } from '../../core/rate-limit/throttle.ts';
 import { Semaphore } from '../../env/async.ts';
 import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
-import type { Env } from '../../env/env.ts';
 import type { ChangeProgress } from '../../gen/kindred/peer/v1/peer.ts';
-import type { Logger } from '../../observe/log.ts';
-import type { DataStore } from '../../storage/data-store.ts';
 import { logFailure } from '../../storage/log-failure.ts';
 import { type CopyPlan, mustCompare, mustRaiseEpochFloor, planCopy } from '../core/change-duties.ts';
 import type { CopyCounts } from '../core/copy-sources.ts';
@@ -57,11 +54,7 @@ export type ExchangeEnd =
   | { readonly kind: 'looked' | 'not-ready' | 'stopped' }
   | { readonly kind: 'failed'; readonly why?: string; readonly message: string };
 
-export interface ChangePartDependencies {
-  readonly env: Pick<Env, 'timers'>;
-  readonly log: Logger;
-  readonly layout: ClusterLayout;
-  readonly store: Pick<DataStore, 'identity' | 'flush'>;
+export interface ChangePartDependencies extends Pick<NodeContext, 'env' | 'log' | 'layout' | 'store'> {
   readonly lateWrites: Pick<LateWrites, 'keysFor' | 'forget'>;
   readonly unownedRecords: Pick<UnownedRecords, 'drop' | 'dropMissed'>;
   readonly droppedBuckets: Pick<DroppedBuckets, 'upTo' | 'prepare'>;

@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest';
+import { partial } from '../../../test/support/fakes/partial.ts';
 import { ComparableReplica } from '../../../test/support/services/comparable-replica.ts';
 import { twoMembers } from '../../../test/support/services/compared-pair.ts';
 import type { PartitionId } from '../../core/identity.ts';
@@ -20,16 +21,16 @@ async function opened() {
   /** The number of copied records that needed a merge. */
   let merged = 0;
   const dependencies: CopiedRecordsDependencies = {
-    layout: { partitions, ownerClassOf: () => next.trees.ownerClasses[0] as OwnerClass },
+    layout: partial({ partitions, ownerClassOf: () => next.trees.ownerClasses[0] as OwnerClass }),
     keyHash64: hash64,
     trees: next.trees,
-    records: {
+    records: partial({
       queueNew: (recordKey, record) => next.records.queueNew(recordKey, record),
       queueMerge: (recordKey, record, options) => {
         if (!options.isNew) merged++;
         return next.records.queueMerge(recordKey, record, options);
       },
-    },
+    }),
   };
   /** Copies everything. `meanwhile` is called after each record. */
   const copy = async (meanwhile = async (): Promise<void> => {}): Promise<void> => {

@@ -6,31 +6,18 @@
  * yet. The source sends each key once, in order, so if a leaf contains only copied records, the next key for that leaf must be new.
  */
 
-import type { ClusterLayout } from '../../config/cluster-layout.ts';
+import type { NodeContext } from '../../context/node-context.ts';
 import { allocateBytes } from '../../core/byte-slab.ts';
 import { compareBytes } from '../../core/bytes.ts';
 import type { PartitionId } from '../../core/identity.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
-import type { Hash64 } from '../../core/layout/token.ts';
+import type { ReplicaTrees } from '../../repair/anti-entropy/replica-trees.ts';
 import { leafOf, PartitionTree } from '../../repair/core/merkle-tree.ts';
-import type { Queued } from '../../replica/core/write-outcome.ts';
+import type { PlacedRecords } from '../../replica/placed-records.ts';
 
-export interface CopiedRecordsDependencies {
-  readonly layout: Pick<ClusterLayout, 'partitions' | 'ownerClassOf'>;
-  readonly keyHash64: Hash64;
-  readonly trees: {
-    readonly ownerClasses: readonly number[];
-    treesOf(partition: PartitionId): readonly PartitionTree[] | undefined;
-    rebuild(partition: PartitionId): Promise<void>;
-  };
-  readonly records: {
-    queueNew(recordKey: Uint8Array, record: Uint8Array): Promise<void> | undefined;
-    queueMerge(
-      recordKey: Uint8Array,
-      record: Uint8Array,
-      options: typeof mergeOptions & { readonly isNew: boolean },
-    ): Queued<unknown> | Promise<Queued<unknown>>;
-  };
+export interface CopiedRecordsDependencies extends Pick<NodeContext, 'layout' | 'keyHash64'> {
+  readonly trees: ReplicaTrees;
+  readonly records: PlacedRecords;
 }
 
 const mergeOptions = { sync: false, restoreCorrupt: true, unread: true } as const;

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
+import { partial } from '../../../test/support/fakes/partial.ts';
 import { CopyPace } from './copy-pace.ts';
 
 const recordsPerTurn = 128;
@@ -10,7 +11,7 @@ async function copiedBeside(callsPerSecond: readonly number[], isUrgent: boolean
   const env = new FakeEnv();
   const peers = { clientCallsServed: 0 };
   const stop = new AbortController();
-  const pace = new CopyPace({ env, peers, keysPerSecond: 10_000 }, { isUrgent }, stop.signal);
+  const pace = new CopyPace({ env, peers: partial(peers), keysPerSecond: 10_000 }, { isUrgent }, stop.signal);
   let records = 0;
   void (async () => {
     while (!stop.signal.aborted) {
@@ -50,7 +51,7 @@ test('an abort interrupts a long wait', async () => {
   const env = new FakeEnv();
   const stop = new AbortController();
   const pace = new CopyPace(
-    { env, peers: { clientCallsServed: 0 }, keysPerSecond: 1 },
+    { env, peers: partial({ clientCallsServed: 0 }), keysPerSecond: 1 },
     { isUrgent: false },
     stop.signal,
   );

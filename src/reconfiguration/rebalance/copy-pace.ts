@@ -6,11 +6,12 @@
 import { TokenBucket } from '../../core/rate-limit/token-bucket.ts';
 import { sleep, yieldToEventLoop } from '../../env/async.ts';
 import type { Env } from '../../env/env.ts';
+import type { Peers } from '../../membership/peers.ts';
 import type { CopyRequest } from '../core/copy-sources.ts';
 
 export interface CopyPaceDependencies {
   readonly env: Pick<Env, 'clock' | 'timers'>;
-  readonly peers: { readonly clientCallsServed: number };
+  readonly peers: Peers;
   /** See `background.keys_per_second`. */
   readonly keysPerSecond: number;
 }

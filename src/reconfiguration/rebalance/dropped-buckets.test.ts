@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
+import { partial } from '../../../test/support/fakes/partial.ts';
 import type { ClusterMap, DeletedBucket } from '../../core/cluster-map/cluster-map.ts';
 import { unthrottled } from '../../core/rate-limit/throttle.ts';
 import { silentLogger } from '../../observe/log.ts';
@@ -36,15 +37,15 @@ function nodeWith(held: number) {
     reclaimer: { freed: () => {}, keepUp: async () => {} },
     env,
     log: silentLogger(),
-    layout,
+    layout: partial(layout),
     store: store as unknown as DataStore,
-    replica: {
+    replica: partial({
       remove: () => {
         node.held--;
         return { kind: 'removed' };
       },
       removeCorrupt: () => false,
-    },
+    }),
     throttle: unthrottled,
     writesEndMs: 15_000,
   });

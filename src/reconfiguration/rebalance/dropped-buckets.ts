@@ -3,36 +3,25 @@
  * members report that they have dropped its data (reconfiguration/core/deleted-buckets.ts).
  */
 
-import type { ClusterLayout } from '../../config/cluster-layout.ts';
+import type { NodeContext } from '../../context/node-context.ts';
 import type { ClusterMap, DeletedBucket } from '../../core/cluster-map/cluster-map.ts';
-import { type PartitionId, partitionId } from '../../core/identity.ts';
+import { partitionId } from '../../core/identity.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
 import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
-import type { Env } from '../../env/env.ts';
-import type { Logger } from '../../observe/log.ts';
-import type { DataStore } from '../../storage/data-store.ts';
+import type { Replica } from '../../replica/replica.ts';
 import { logFailure } from '../../storage/log-failure.ts';
 import type { SpaceReclaimer } from '../../storage/space-reclaimer.ts';
 import type { HintOrder } from '../../storage/stores/hint-format.ts';
 import { bucketsToForget, hasNamesInUse } from '../core/deleted-buckets.ts';
 
-export interface DroppedBucketsDependencies {
-  readonly env: Pick<Env, 'clock' | 'timers'>;
-  readonly log: Logger;
-  readonly layout: Pick<ClusterLayout, 'map' | 'partitions' | 'onChange'>;
-  readonly store: Pick<DataStore, 'records' | 'hints' | 'requests' | 'flush'>;
-  readonly replica: {
-    remove(place: RecordPlace, mayRemove: () => boolean): { readonly kind: 'removed' | 'absent' | 'kept' };
-    removeCorrupt(place: RecordPlace): boolean;
-  };
+export interface DroppedBucketsDependencies extends Pick<NodeContext, 'env' | 'log' | 'layout' | 'store'> {
+  readonly replica: Replica;
   readonly reclaimer: Pick<SpaceReclaimer, 'freed' | 'keepUp'>;
   readonly throttle: Throttle;
   /** How long in-flight writes can keep creating hints for a bucket after it has been deleted. */
   readonly writesEndMs: number;
 }
-
-type RecordPlace = { readonly recordKey: Uint8Array; readonly partition: PartitionId };
 
 const retryMs = 500;
 const keysPerSlice = 256;

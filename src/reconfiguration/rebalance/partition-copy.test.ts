@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
+import { partial } from '../../../test/support/fakes/partial.ts';
 import { type NodeId, nodeId, type PartitionId } from '../../core/identity.ts';
 import { unthrottled } from '../../core/rate-limit/throttle.ts';
 import type { RangeEntry } from '../../gen/kindred/peer/v1/peer.ts';
@@ -44,19 +45,19 @@ class Copying {
       });
     const dependencies: PartitionCopyDependencies = {
       env: { clock, timers: { ...timers, endOfTick } },
-      layout: this.layout,
+      layout: partial(this.layout),
       keyHash64: () => ({ high: 0, low: 0 }),
-      trees: { ownerClasses: [], treesOf: () => undefined, rebuild: async () => {} },
-      records: {
+      trees: partial({ ownerClasses: [], treesOf: () => undefined, rebuild: async () => {} }),
+      records: partial({
         queueNew: () => undefined,
         queueMerge: (key) => {
           onStored();
           this.mergedInTurns.push((this.mergedInTurns.pop() ?? 0) + 1);
           this.stored.add(Buffer.from(key).toString());
-          return { outcome: undefined, stored: undefined };
+          return { stored: undefined };
         },
-      },
-      peers: {
+      }),
+      peers: partial({
         clientCallsServed: 0,
         isUp: () => true,
         latencyMs: () => 1,
@@ -71,9 +72,9 @@ class Copying {
             );
           },
         }),
-      },
+      }),
       throttle: unthrottled,
-      diskGuard: { isLow: false, isFull: false },
+      diskGuard: partial({ isLow: false, isFull: false }),
       keysPerSecond: 1e9,
     };
     const request = {

@@ -3,27 +3,23 @@
  * individually. It doesn't have to be complete, because anti-entropy runs afterward.
  */
 
-import type { ClusterLayout } from '../../config/cluster-layout.ts';
+import type { NodeContext } from '../../context/node-context.ts';
 import type { NodeId, PartitionId } from '../../core/identity.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
 import { forEachConcurrently } from '../../env/async.ts';
 import type { RangeEntry } from '../../gen/kindred/peer/v1/peer.ts';
-import type { PeerLink } from '../../peer-link/peer-link.ts';
+import type { Peers } from '../../membership/peers.ts';
 import { request } from '../../peer-link/peer-request.ts';
 import { type CopyRequest, copySources } from '../core/copy-sources.ts';
 import { CopiedRecords, type CopiedRecordsDependencies } from './copied-records.ts';
 import { CopyPace, type CopyPaceDependencies } from './copy-pace.ts';
 
-export interface PartitionCopyDependencies extends CopiedRecordsDependencies, CopyPaceDependencies {
-  readonly layout: Pick<ClusterLayout, 'partitions' | 'ownerClassOf' | 'version' | 'newest' | 'region'>;
-  readonly peers: {
-    readonly clientCallsServed: number;
-    background(node: NodeId): Pick<PeerLink, 'call'>;
-    isUp(node: NodeId): boolean;
-    latencyMs(node: NodeId): number;
-  };
+export interface PartitionCopyDependencies
+  extends CopiedRecordsDependencies,
+    CopyPaceDependencies,
+    Pick<NodeContext, 'layout' | 'diskGuard'> {
+  readonly peers: Peers;
   readonly throttle: Throttle;
-  readonly diskGuard: { readonly isLow: boolean; readonly isFull: boolean };
 }
 
 /** Returns true if all partitions were copied. A newer map or a lack of disk space ends the copy early. Rejects with EngineError. */

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
+import { partial } from '../../../test/support/fakes/partial.ts';
 import { ClusterLayout } from '../../config/cluster-layout.ts';
 import { parseConfig } from '../../config/parse-config.ts';
 import { partitionId } from '../../core/identity.ts';
@@ -39,13 +40,13 @@ function recordsOf(partitions: number, clear: (partition: number, bucket?: strin
     env: new FakeEnv(),
     layout: layout as unknown as ClusterLayout,
     store: store as unknown as DataStore,
-    trees: {
+    trees: partial({
       emptied: (partition, classes, remove) => {
         emptied.push(`${partition} ${classes.join()}`);
         return remove();
       },
-    },
-    recordCache: { whileRemoving: (_, remove) => remove() },
+    }),
+    recordCache: partial({ whileRemoving: (_, remove) => remove() }),
   });
   return { records, emptied, dropped };
 }
@@ -115,13 +116,13 @@ test.each([
       env: new FakeEnv(),
       layout,
       store: store as unknown as DataStore,
-      trees: {
+      trees: partial({
         emptied: (_, classes, remove, isPartial) => {
           did.emptied.add(`${classes.length} classes, partial: ${isPartial}`);
           return remove();
         },
-      },
-      recordCache: { whileRemoving: (_, remove) => remove() },
+      }),
+      recordCache: partial({ whileRemoving: (_, remove) => remove() }),
     });
     const buckets = shared.map((each) =>
       each.name === moved ? { ...each, ...replicationOf({ us: 1 }) } : each,

@@ -1,6 +1,6 @@
 /** Drops the records that this node no longer owns. */
 
-import type { ClusterLayout } from '../../config/cluster-layout.ts';
+import type { NodeContext } from '../../context/node-context.ts';
 import { type ClusterMap, hasRegions } from '../../core/cluster-map/cluster-map.ts';
 import { type PartitionId, partitionId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
@@ -9,34 +9,17 @@ import { bucketNameOf, recordKeysOf } from '../../core/layout/record-key.ts';
 import { replicationText } from '../../core/layout/regions.ts';
 import { partitionOf, tokenOf } from '../../core/layout/token.ts';
 import { forEachConcurrently } from '../../env/async.ts';
-import type { Env } from '../../env/env.ts';
-import type { Logger } from '../../observe/log.ts';
-import type { DataStore } from '../../storage/data-store.ts';
+import type { ReplicaTrees } from '../../repair/anti-entropy/replica-trees.ts';
+import type { RecordCache } from '../../replica/record-cache.ts';
 import { logFailure } from '../../storage/log-failure.ts';
 import type { SpaceReclaimer } from '../../storage/space-reclaimer.ts';
 import { mustDropBeforeAdopting } from '../core/change-duties.ts';
 import { bucketsLeaving } from '../core/region-copies.ts';
 
-export interface UnownedRecordsDependencies {
-  readonly env: Pick<Env, 'timers'>;
-  readonly log: Logger;
-  readonly layout: ClusterLayout;
-  readonly store: Pick<
-    DataStore,
-    'records' | 'tombstones' | 'promises' | 'requests' | 'flush' | 'purgeValues'
-  >;
+export interface UnownedRecordsDependencies extends Pick<NodeContext, 'env' | 'log' | 'layout' | 'store'> {
   readonly reclaimer: Pick<SpaceReclaimer, 'dropped' | 'keepUp' | 'isTight'>;
-  readonly trees: {
-    emptied(
-      partition: PartitionId,
-      classes: readonly OwnerClass[],
-      remove: () => Promise<void>,
-      isPartial: boolean,
-    ): Promise<void>;
-  };
-  readonly recordCache: {
-    whileRemoving(partition: PartitionId, remove: () => Promise<void>): Promise<void>;
-  };
+  readonly trees: ReplicaTrees;
+  readonly recordCache: RecordCache;
 }
 
 type Owns = (ownerClass: OwnerClass, partition: PartitionId) => boolean;

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
 import { until } from '../../../test/support/clusters/real-cluster.ts';
+import { partial } from '../../../test/support/fakes/partial.ts';
 import { bucketOf, ComparableReplica } from '../../../test/support/services/comparable-replica.ts';
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { type NodeId, nodeId } from '../../core/identity.ts';
@@ -56,7 +57,7 @@ async function cluster(env: Env = systemEnv()): Promise<Cluster> {
     ended,
     errors,
     setPeers: (...peers) => {
-      layout.others = peers.map((id) => ({ id }));
+      Object.assign(layout, { others: peers.map((id) => ({ id })) });
       for (const listener of listeners) listener();
     },
     make: (intervalMs, enabled = true) =>
@@ -64,9 +65,13 @@ async function cluster(env: Env = systemEnv()): Promise<Cluster> {
         {
           ...deps,
           log,
-          metrics: { cluster: { compared: (peer, outcome) => compared.push({ peer, outcome }) } },
+          metrics: partial({ cluster: { compared: (peer, outcome) => compared.push({ peer, outcome }) } }),
           layout: layout as unknown as ClusterLayout,
-          peers: { ...deps.peers, isUp: (peer) => !down.has(peer), liveness: { onChange: () => {} } },
+          peers: partial({
+            ...deps.peers,
+            isUp: (peer) => !down.has(peer),
+            liveness: { onChange: () => {} },
+          }),
           storeRebuild: { isCopying: false },
           tombstones: { ...deps.tombstones, exchangeStart: () => ++startMs },
           closing: { waitsFor: () => true, compared: () => {} },

@@ -7,15 +7,14 @@
  * comes back up. Each queue (exchange-queues.ts) runs one exchange at a time, most overdue peer first, so that no peer starves.
  */
 
-import type { ClusterLayout } from '../../config/cluster-layout.ts';
+import type { NodeContext } from '../../context/node-context.ts';
 import { type NodeId, nodeId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { hasSameOwners } from '../../core/layout/same-owners.ts';
 import { type Throttle, unthrottled } from '../../core/rate-limit/throttle.ts';
 import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
 import type { StoreProcess } from '../../membership/core/store-process.ts';
-import type { Logger } from '../../observe/log.ts';
-import type { Metrics } from '../../observe/metrics.ts';
+import type { Peers } from '../../membership/peers.ts';
 import { logFailure } from '../../storage/log-failure.ts';
 import type { ReportedStore } from '../core/complete-history.ts';
 import type { EpochClosing } from '../epoch-closing.ts';
@@ -56,15 +55,10 @@ export interface RegionExchanges {
   onProof(peer: NodeId, ownerClass: OwnerClass, startedMs: number, isPeerSyncing: boolean): void;
 }
 
-export interface AntiEntropyDependencies extends ExchangeRunDependencies {
-  readonly log: Logger;
-  readonly metrics: { readonly cluster: Pick<Metrics['cluster'], 'compared'> };
-  readonly layout: ExchangeRunDependencies['layout'] &
-    Pick<ClusterLayout, 'others' | 'classNumbers' | 'onChange'>;
-  readonly peers: ExchangeRunDependencies['peers'] & {
-    isUp(peer: NodeId): boolean;
-    readonly liveness: { onChange(listener: (change: { node: string; to: string }) => void): unknown };
-  };
+export interface AntiEntropyDependencies
+  extends ExchangeRunDependencies,
+    Pick<NodeContext, 'log' | 'metrics' | 'layout'> {
+  readonly peers: Peers;
   /** No exchanges are scheduled while this node's store is being rebuilt. */
   readonly storeRebuild: { readonly isCopying: boolean };
   readonly tombstones: Pick<TombstonePolicy, 'isAged' | 'exchangeStart'>;

@@ -1,9 +1,9 @@
+import type { NodeContext } from '../../context/node-context.ts';
 import { type NodeId, nodeId, type PartitionId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { type ListLeaf, ReplicaError_Kind } from '../../gen/kindred/peer/v1/peer.ts';
 import { type ReplyBody, replicaError } from '../../peer-link/peer-calls.ts';
 import type { PeerCallHandlers } from '../../peer-link/served-calls.ts';
-import type { IdentityStore } from '../../storage/stores/identity-store.ts';
 import { leavesPerPartition, type TreeLevel } from '../core/merkle-tree.ts';
 import type { EpochClosing } from '../epoch-closing.ts';
 import type { PeerPlace } from './exchange-peer.ts';
@@ -11,14 +11,10 @@ import type { ComparedScope } from './held-partitions.ts';
 import type { HistoryTransfer } from './history-transfer.ts';
 import type { ReplicaTrees } from './replica-trees.ts';
 
-export interface ExchangeCallsDependencies {
+export interface ExchangeCallsDependencies extends Pick<NodeContext, 'store'> {
   readonly trees: Pick<ReplicaTrees, 'ready' | 'sharedPartitions' | 'hashes' | 'leafEntries'>;
   /** A store that is being rebuilt doesn't take part in exchanges, because copying whole partitions is cheaper. */
   readonly storeRebuild: { readonly isCopying: boolean };
-  readonly store: {
-    readonly identity: Pick<IdentityStore, 'saveHighWater' | 'highWaterMicros' | 'storedMark'>;
-    flush(): Promise<void>;
-  };
   readonly history: Pick<HistoryTransfer, 'historyFor'>;
   readonly closing: Pick<EpochClosing, 'ownStore'>;
   /** Returns the last durable position in this node's change log, or `undefined` if the node has no change log. */

@@ -3,11 +3,11 @@
  * the next call, so the rate limit holds for any mix of calls.
  */
 
+import type { NodeContext } from '../../context/node-context.ts';
 import type { PartitionId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
 import { sleep } from '../../env/async.ts';
-import type { Env } from '../../env/env.ts';
 import {
   type ComparisonEnded,
   Origin,
@@ -62,9 +62,7 @@ export interface ExchangeTraffic {
   bytesExchanged: number;
 }
 
-interface ExchangePeerDependencies {
-  readonly env: Env;
-  readonly layout: { readonly version: number; readonly region?: string | undefined };
+interface ExchangePeerDependencies extends Pick<NodeContext, 'env' | 'layout'> {
   readonly link: ExchangeLink;
   readonly throttle: Throttle;
   readonly ownerClass: OwnerClass;

@@ -1,6 +1,6 @@
 /** Runs one exchange: descends both trees (repair/core/exchange.ts), repairs the differing keys, and makes the peer flush. */
 
-import type { ClusterLayout } from '../../config/cluster-layout.ts';
+import type { NodeContext } from '../../context/node-context.ts';
 import { MalformedError } from '../../core/binary.ts';
 import type { NodeId, PartitionId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
@@ -8,21 +8,15 @@ import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
 import { forEachConcurrently, sleep } from '../../env/async.ts';
-import type { Env } from '../../env/env.ts';
 import { isSameProcess, type StoreProcess } from '../../membership/core/store-process.ts';
+import type { Peers } from '../../membership/peers.ts';
 import type { RequiredCopies } from '../../reconfiguration/core/full-replicas.ts';
 import { NoSpaceError } from '../../storage/disk-guard.ts';
 import type { ReportedStore } from '../core/complete-history.ts';
 import { closestHashes, Exchange } from '../core/exchange.ts';
 import { ListingDifference, type ListingPage } from '../core/listing-difference.ts';
 import { leavesPerPartition, partitionsPerGroup, skippingUnbuilt } from '../core/merkle-tree.ts';
-import {
-  type ExchangeFailure,
-  type ExchangeLink,
-  ExchangePeer,
-  type ExchangeTraffic,
-  type PeerPlace,
-} from './exchange-peer.ts';
+import { type ExchangeFailure, ExchangePeer, type ExchangeTraffic, type PeerPlace } from './exchange-peer.ts';
 import type { ComparedScope } from './held-partitions.ts';
 import type { HistoryTransfer } from './history-transfer.ts';
 import {
@@ -36,11 +30,11 @@ import {
 import { KeyWindow } from './key-window.ts';
 import type { ReplicaTrees } from './replica-trees.ts';
 
-export interface ExchangeRunDependencies extends Omit<KeyRepairDependencies, 'peer' | 'onPulled'> {
-  readonly env: Env;
-  readonly layout: Pick<ClusterLayout, 'version' | 'region' | 'isMember' | 'bucketOf'>;
+export interface ExchangeRunDependencies
+  extends Omit<KeyRepairDependencies, 'peer' | 'onPulled'>,
+    Pick<NodeContext, 'env' | 'layout'> {
   readonly trees: Pick<ReplicaTrees, 'ready' | 'sharedPartitions' | 'hashes' | 'leafEntries'>;
-  readonly peers: { background(peer: NodeId): ExchangeLink };
+  readonly peers: Peers;
   readonly history: Pick<HistoryTransfer, 'take'>;
   /** Repairs a key from all its replicas, because one intact copy is not enough to restore a corrupt record. */
   readonly coordinator: { repairLater(bucket: Bucket, recordKey: Uint8Array): void };

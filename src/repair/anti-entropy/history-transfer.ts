@@ -8,19 +8,16 @@
  * - The sender's Paxos promises to the leaders of linearizable keys.
  */
 
-import type { ClusterLayout } from '../../config/cluster-layout.ts';
+import type { NodeContext } from '../../context/node-context.ts';
 import { MalformedError } from '../../core/binary.ts';
 import { type NodeId, nodeId, type PartitionId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import type { ComparisonEnded, ToldPromise } from '../../gen/kindred/peer/v1/peer.ts';
-import type { DataStore } from '../../storage/data-store.ts';
 import type { PromiseStore } from '../../storage/stores/promise-store.ts';
 import { isTransferring, needsPromises } from '../core/exchange.ts';
 import type { ExchangeLog } from './exchange-log.ts';
 
-export interface HistoryTransferDependencies {
-  readonly layout: Pick<ClusterLayout, 'map' | 'partitions' | 'placementFor'>;
-  readonly store: Pick<DataStore, 'tombstones' | 'promises' | 'identity'>;
+export interface HistoryTransferDependencies extends Pick<NodeContext, 'layout' | 'store'> {
   readonly exchanges: Pick<ExchangeLog, 'fences' | 'takeFences'>;
   /** This node's Paxos acceptor. `learn` adopts the promise of another acceptor. */
   readonly acceptor: { readonly learn: PromiseStore['put'] };

@@ -9,20 +9,10 @@ import { decodeRecord } from '../../core/causality/record-codec.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { digest64 } from '../../env/xxhash.ts';
 import { isLinearizableRecord, stampOfRecord } from '../../linearizable/core/linearizable-record-codec.ts';
+import type { PlacedRecords } from '../../replica/placed-records.ts';
 import type { StoredRead } from '../../storage/stores/record-store.ts';
 import type { TombstonePolicy } from '../tombstones/tombstone-policy.ts';
 import type { ExchangeFailure, ExchangePeer } from './exchange-peer.ts';
-
-/** The local replica. Its methods throw or reject with EngineError. */
-export interface RepairedRecords {
-  /** Reads a record from disk, bypassing the cache. Returns the record even if client reads report the key as absent. */
-  readStored(recordKey: Uint8Array): StoredRead;
-  merge(
-    recordKey: Uint8Array,
-    record: Uint8Array,
-    options: { readonly sync: boolean; readonly restoreCorrupt: boolean; readonly unread: boolean },
-  ): Promise<{ readonly kind: 'merged'; readonly changed: boolean } | { readonly kind: 'corrupt' }>;
-}
 
 /** The result of repairing a key that differed between the two nodes' listings. */
 export type KeyRepair =
@@ -37,7 +27,7 @@ export type KeyRepair =
   | ExchangeFailure;
 
 export interface KeyRepairDependencies {
-  readonly records: RepairedRecords;
+  readonly records: PlacedRecords;
   readonly peer: ExchangePeer;
   readonly tombstones: Pick<TombstonePolicy, 'isAged'>;
   /** Called when the peer's record has changed the local one. */

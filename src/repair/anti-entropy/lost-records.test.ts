@@ -1,10 +1,12 @@
 import { expect, test } from 'vitest';
+import { partial } from '../../../test/support/fakes/partial.ts';
 import { partitionId } from '../../core/identity.ts';
 import type { Logger } from '../../observe/log.ts';
+import type { PlacedKey } from '../../replica/replica.ts';
 import type { IdentityStore } from '../../storage/stores/identity-store.ts';
 import { LostRecords } from './lost-records.ts';
 
-const place = { recordKey: Buffer.from('default\0k'), partition: partitionId(3) };
+const place = partial<PlacedKey>({ recordKey: Buffer.from('default\0k'), partition: partitionId(3) });
 const graceMs = 1_000;
 
 function setUp() {

@@ -5,20 +5,14 @@
 
 import { mapKeyOf } from '../../core/bytes.ts';
 import type { HybridClock } from '../../core/causality/clocks.ts';
-import type { PartitionId } from '../../core/identity.ts';
 import type { Logger } from '../../observe/log.ts';
+import type { PlacedKey, Replica } from '../../replica/replica.ts';
 import type { IdentityStore } from '../../storage/stores/identity-store.ts';
 import type { Collected, TombstoneStore } from '../../storage/stores/tombstone-store.ts';
 
-export interface LostPlace {
-  readonly recordKey: Uint8Array;
-  readonly partition: PartitionId;
-}
-
-export interface LostRecordsDependencies<Place extends LostPlace> {
+export interface LostRecordsDependencies {
   readonly log: Logger;
-  /** The local replica. Both methods throw EngineError, and return false if a valid record is on disk or waiting to be written. */
-  readonly replica: { isCorrupt(place: Place): boolean; removeCorrupt(place: Place): boolean };
+  readonly replica: Pick<Replica, 'isCorrupt' | 'removeCorrupt'>;
   readonly index: Pick<TombstoneStore, 'raiseCollected'>;
   readonly identity: Pick<IdentityStore, 'storedMark' | 'running'>;
   readonly clock: Pick<HybridClock, 'now'>;
@@ -27,8 +21,8 @@ export interface LostRecordsDependencies<Place extends LostPlace> {
 /** The maximum number of keys tracked at once. Further keys wait until there is room. */
 const keysMax = 1_000;
 
-export class LostRecords<Place extends LostPlace> {
-  readonly #deps: LostRecordsDependencies<Place>;
+export class LostRecords {
+  readonly #deps: LostRecordsDependencies;
   readonly #graceMs: number;
   /**
    * Maps each lost key to the time at which it was first reported. `collected` is an upper bound on the
@@ -36,7 +30,7 @@ export class LostRecords<Place extends LostPlace> {
    */
   readonly #found = new Map<string, { readonly atMs: number; readonly collected: Collected }>();
 
-  constructor(dependencies: LostRecordsDependencies<Place>, graceMs: number) {
+  constructor(dependencies: LostRecordsDependencies, graceMs: number) {
     this.#deps = dependencies;
     this.#graceMs = graceMs;
   }
@@ -47,7 +41,7 @@ export class LostRecords<Place extends LostPlace> {
    * after collecting a tombstone. It still accepts newer hints, because they may be the only copy of a write at consistency level
    * ANY. Rejects with EngineError.
    */
-  async lost(place: Place): Promise<void> {
+  async lost(place: PlacedKey): Promise<void> {
     const { log, replica, index, identity, clock } = this.#deps;
     const name = mapKeyOf(place.recordKey);
     if (!replica.isCorrupt(place)) {
@@ -75,7 +69,7 @@ export class LostRecords<Place extends LostPlace> {
    * Stops tracking a key whose corrupt record was replaced or removed. If the key becomes corrupt again, the wait must start over,
    * because hints stored in the meantime may be needed.
    */
-  replaced({ recordKey }: Pick<LostPlace, 'recordKey'>): void {
+  replaced({ recordKey }: Pick<Pick<PlacedKey, 'recordKey'>, 'recordKey'>): void {
     if (this.#found.size > 0) this.#found.delete(mapKeyOf(recordKey));
   }
 }

@@ -4,13 +4,14 @@
  * held-partitions.ts tracks the partitions.
  */
 
+import type { NodeContext } from '../../context/node-context.ts';
 import { mapKeyOf } from '../../core/bytes.ts';
 import type { NodeId, PartitionId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
-import { type Hash64, partitionOf, tokenOf } from '../../core/layout/token.ts';
+import { partitionOf, tokenOf } from '../../core/layout/token.ts';
 import { yieldToEventLoop } from '../../env/async.ts';
 import type { BackgroundService } from '../../env/background-service.ts';
-import type { Env, Timer } from '../../env/env.ts';
+import type { Timer } from '../../env/env.ts';
 import { digest64 } from '../../env/xxhash.ts';
 import type { TreeStore } from '../../storage/stores/tree-store.ts';
 import type { ListedKey, ListingPage } from '../core/listing-difference.ts';
@@ -44,11 +45,9 @@ import {
 
 export interface ReplicaTreesDependencies
   extends HeldPartitionsDependencies,
-    Omit<TreeRebuildDependencies, 'treeOf'> {
-  readonly env: Env;
+    Omit<TreeRebuildDependencies, 'treeOf'>,
+    Pick<NodeContext, 'env' | 'keyHash64'> {
   readonly records: TreeRebuildDependencies['records'] & LeafSource;
-  /** Hashes record keys. It may cache its last result, because the write path has usually just hashed the same key. */
-  readonly keyHash64: Hash64;
   readonly store: TreeStore;
   /** Whether a record is an aged tombstone, which listings must omit. */
   readonly isAged: (recordKey: Uint8Array, record: Uint8Array) => boolean;

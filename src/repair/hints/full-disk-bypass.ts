@@ -1,17 +1,12 @@
 /** Sends a hint that a membership change waits for to the key's other old and new replicas, if a full disk blocks its replay. */
 
-import type { ClusterLayout } from '../../config/cluster-layout.ts';
+import type { NodeContext } from '../../context/node-context.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
-import type { Env } from '../../env/env.ts';
-import type { Metrics } from '../../observe/metrics.ts';
 import type { Hint, HintStore } from '../../storage/stores/hint-store.ts';
 import { afterBypass, type HintDelivery, hintReceivers, lostTargets } from '../core/hint.ts';
 
-export interface FullDiskBypassDependencies {
-  readonly env: Pick<Env, 'clock'>;
-  readonly metrics: Pick<Metrics, 'hintsReplayed'>;
-  readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'ownersOfKey'>;
+export interface FullDiskBypassDependencies extends Pick<NodeContext, 'env' | 'metrics' | 'layout'> {
   readonly hints: Pick<HintStore, 'get' | 'remove'>;
   readonly throttle: Throttle;
   /** Sends the hint to `replicas`, and returns the result for each. */

@@ -1,6 +1,7 @@
 import { crc32 } from 'node:zlib';
 import { expect, test, vi } from 'vitest';
 import { brokenDisk } from '../../../test/support/fakes/controlled-engine.ts';
+import { partial } from '../../../test/support/fakes/partial.ts';
 import { HintReports, hintLayout } from '../../../test/support/services/hint-layout.ts';
 import { a, b, bucket, keyOf, openStore, written } from '../../../test/support/services/hinting-node.ts';
 import { MalformedError } from '../../core/binary.ts';
@@ -15,7 +16,13 @@ test('stores missed writes in the background, and limits the bytes that wait for
   const { record } = written(await store.write('other', 'v'));
   const { log, metrics, dropped, errors: unexpected } = new HintReports();
   const keeper = new HintKeeper(
-    { hints: store.hints, log, metrics, layout: hintLayout(), peers: { storedMarkOf: () => 5 } },
+    {
+      hints: store.hints,
+      log,
+      metrics: partial(metrics),
+      layout: hintLayout(),
+      peers: partial({ storedMarkOf: () => 5 }),
+    },
     { bytesWaitingMax: 2 * encodeRecord(record, crc32).length },
   );
   store.engine.hold();
@@ -32,7 +39,13 @@ test('stores missed writes in the background, and limits the bytes that wait for
 
   const full = await openStore(store.engine, store.hints.bytes);
   const another = new HintKeeper(
-    { hints: full.hints, log, metrics, layout: hintLayout(), peers: { storedMarkOf: () => 0 } },
+    {
+      hints: full.hints,
+      log,
+      metrics: partial(metrics),
+      layout: hintLayout(),
+      peers: partial({ storedMarkOf: () => 0 }),
+    },
     { bytesWaitingMax: 100 },
   );
   another.missed(b, { recordKey: keyOf('k5'), bucket }, encodeRecord(record, crc32), true);
@@ -47,7 +60,7 @@ test('keepHint reports whether the hint was stored, and rejects invalid requests
   let isLeaving = false;
   const layout = hintLayout({ bucket, members: ['self', 'a', 'b'], isLeaving: () => isLeaving });
   const keeper = new HintKeeper(
-    { ...new HintReports(), hints: store.hints, layout, peers: { storedMarkOf: () => 0 } },
+    partial({ ...new HintReports(), hints: store.hints, layout, peers: { storedMarkOf: () => 0 } }),
     { bytesWaitingMax: 100 },
   );
   const ask = (call: Partial<KeepHint>): Promise<ReplyBody> =>
@@ -78,7 +91,7 @@ test('hints for other regions may use half of the bytes that wait for the disk, 
   const layout = hintLayout({ remote: [b], ownersOf: () => ({ replicas: [a, b] }) });
   const keep = vi.spyOn(store.hints, 'keep');
   const keeper = new HintKeeper(
-    { hints: store.hints, log, metrics, layout, peers: { storedMarkOf: () => 5 } },
+    { hints: store.hints, log, metrics: partial(metrics), layout, peers: partial({ storedMarkOf: () => 5 }) },
     { bytesWaitingMax: 4 * bytes.length },
   );
   for (const [at, target] of [b, b, b, a, a, a].entries())

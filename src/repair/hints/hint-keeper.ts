@@ -8,15 +8,14 @@
  * each limit.
  */
 
-import type { ClusterLayout } from '../../config/cluster-layout.ts';
+import type { NodeContext } from '../../context/node-context.ts';
 import { MalformedError } from '../../core/binary.ts';
 import { decodeRecord } from '../../core/causality/record-codec.ts';
 import { type NodeId, nodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { crc32 } from '../../env/crc32.ts';
 import type { KeepHint } from '../../gen/kindred/peer/v1/peer.ts';
-import type { Logger } from '../../observe/log.ts';
-import type { Metrics } from '../../observe/metrics.ts';
+import type { Peers } from '../../membership/peers.ts';
 import type { ReplyBody } from '../../peer-link/peer-calls.ts';
 import { logFailure } from '../../storage/log-failure.ts';
 import type { HintStore } from '../../storage/stores/hint-store.ts';
@@ -42,21 +41,9 @@ export interface HintedKey {
   readonly bucket: Pick<Bucket, 'conflictPolicy'>;
 }
 
-export interface HintTargets {
-  isUp(node: NodeId): boolean;
-  /** The newest known durable watermark of a node's store, or 0 if none is known. */
-  storedMarkOf(node: NodeId): number;
-}
-
-export interface HintKeeperDependencies {
-  readonly log: Logger;
-  readonly metrics: Pick<Metrics, 'hintsDropped'>;
-  readonly layout: Pick<
-    ClusterLayout,
-    'self' | 'map' | 'isMember' | 'bucketOf' | 'ownersOfKey' | 'region' | 'regionOf'
-  >;
+export interface HintKeeperDependencies extends Pick<NodeContext, 'log' | 'metrics' | 'layout'> {
   readonly hints: HintStore;
-  readonly peers: Pick<HintTargets, 'storedMarkOf'>;
+  readonly peers: Peers;
 }
 
 export interface HintKeeperOptions {

@@ -8,7 +8,8 @@
  * write never expires, because it may be the only copy of that write.
  */
 
-import type { ClusterLayout } from '../../config/cluster-layout.ts';
+import type { NodeContext } from '../../context/node-context.ts';
+import type { MergeResponse, ReplicaClient } from '../../coordinator/replica-client.ts';
 import { coordinatingReplicasOf } from '../../core/causality/record.ts';
 import { decodeRecord } from '../../core/causality/record-codec.ts';
 import { isSettled } from '../../core/cluster-map/settled-stores.ts';
@@ -19,9 +20,7 @@ import { TokenBucket } from '../../core/rate-limit/token-bucket.ts';
 import { sleep } from '../../env/async.ts';
 import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
 import { crc32 } from '../../env/crc32.ts';
-import type { Env } from '../../env/env.ts';
-import type { Logger } from '../../observe/log.ts';
-import type { Metrics } from '../../observe/metrics.ts';
+import type { Peers } from '../../membership/peers.ts';
 import { logFailure } from '../../storage/log-failure.ts';
 import type { HintOrder } from '../../storage/stores/hint-format.ts';
 import type { Hint, HintStore } from '../../storage/stores/hint-store.ts';
@@ -34,37 +33,14 @@ import {
 } from '../core/hint.ts';
 import { ReplayWindow } from '../core/replay-window.ts';
 import { FullDiskBypass } from './full-disk-bypass.ts';
-import type { DroppedHint, HintTargets } from './hint-keeper.ts';
+import type { DroppedHint } from './hint-keeper.ts';
 import { MisplacedHints } from './misplaced-hints.ts';
 import { RejectingTargets } from './rejecting-targets.ts';
 
-/** A local or remote replica that receives hints. It rejects a hint unless its own cluster map version equals `mapVersion`. */
-export interface HintReceiver {
-  merge(
-    recordKey: Uint8Array,
-    record: Uint8Array,
-    options: { readonly origin: 'hint'; readonly sync: true; readonly receiverMark: number },
-    timeoutMs: number,
-    done: (response: MergeResponse) => void,
-    mapVersion: number,
-  ): void;
-}
-
-type MergeResponse =
-  | { readonly kind: 'merged'; readonly synced: boolean }
-  | { readonly kind: 'failed'; readonly reason: string };
-
-export interface HintReplayDependencies {
-  readonly env: Env;
-  readonly log: Logger;
-  readonly metrics: Pick<Metrics, 'hintsReplayed' | 'hintsDropped'>;
-  readonly layout: Pick<
-    ClusterLayout,
-    'self' | 'map' | 'version' | 'isMember' | 'ownersOfKey' | 'bucketOf' | 'onChange' | 'region' | 'regionOf'
-  >;
+export interface HintReplayDependencies extends Pick<NodeContext, 'env' | 'log' | 'metrics' | 'layout'> {
   readonly hints: HintStore;
-  readonly peers: HintTargets;
-  readonly clientOf: (node: NodeId) => HintReceiver;
+  readonly peers: Peers;
+  readonly clientOf: (node: NodeId) => ReplicaClient;
   readonly throttle: Throttle;
   readonly coordinator: { repairLater(bucket: Bucket, recordKey: Uint8Array): void };
 }

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
+import { partial } from '../../../test/support/fakes/partial.ts';
 import { HintReports, hintLayout } from '../../../test/support/services/hint-layout.ts';
 import { startReplay, Target } from '../../../test/support/services/hint-replaying.ts';
 import { a, b, keep, openStore, written } from '../../../test/support/services/hinting-node.ts';
@@ -20,9 +21,9 @@ async function start(isLeaving = false, clock = systemEnv().clock) {
   const transfer = new HintTransfer({
     hints: store.hints,
     replay: replaying.replay,
-    env: { clock },
+    env: partial({ clock }),
     log,
-    metrics,
+    metrics: partial(metrics),
     layout,
   });
   return {

@@ -7,23 +7,16 @@
  * phase waits for the hints that counted toward a write, and drops the rest.
  */
 
-import type { ClusterLayout } from '../../config/cluster-layout.ts';
+import type { NodeContext } from '../../context/node-context.ts';
 import type { NodeId } from '../../core/identity.ts';
-import type { Env } from '../../env/env.ts';
-import type { Logger } from '../../observe/log.ts';
-import type { Metrics } from '../../observe/metrics.ts';
 import type { HintOrder } from '../../storage/stores/hint-format.ts';
 import type { Hint, HintStore } from '../../storage/stores/hint-store.ts';
 import { blocksChange, isLeaving, isResident } from '../core/hint.ts';
 import type { HintReplay } from './hint-replay.ts';
 
-export interface HintTransferDependencies {
+export interface HintTransferDependencies extends Pick<NodeContext, 'env' | 'log' | 'metrics' | 'layout'> {
   readonly hints: Pick<HintStore, 'targets' | 'oldest' | 'at' | 'remove' | 'onCounted'>;
   readonly replay: Pick<HintReplay, 'rejectedMs' | 'bypassFullDisks'>;
-  readonly env: Pick<Env, 'clock'>;
-  readonly log: Logger;
-  readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'ownersOfKey' | 'onChange' | 'region' | 'regionOf'>;
-  readonly metrics: Pick<Metrics, 'hintsDropped'>;
 }
 
 /**

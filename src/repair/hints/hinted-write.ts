@@ -8,7 +8,7 @@
  * node's writes. Otherwise it opens a new epoch, at the cost of a longer vector clock.
  */
 
-import type { ClusterLayout } from '../../config/cluster-layout.ts';
+import type { NodeContext } from '../../context/node-context.ts';
 import { equalBytes } from '../../core/bytes.ts';
 import type { HybridClock, OwnReplica } from '../../core/causality/clocks.ts';
 import { type ClientIntent, decide } from '../../core/causality/coordinated-update.ts';
@@ -18,20 +18,17 @@ import { decodeRecord, encodedLength, encodeRecord } from '../../core/causality/
 import type { NodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { crc32 } from '../../env/crc32.ts';
-import type { Env } from '../../env/env.ts';
+import type { Peers } from '../../membership/peers.ts';
 import type { HintedWrite } from '../../replica/core/write-outcome.ts';
 import { EngineError } from '../../storage/engine.ts';
 import type { HintStore } from '../../storage/stores/hint-store.ts';
 import { type HintOutcome, isLeaving, isResident } from '../core/hint.ts';
-import type { HintTargets } from './hint-keeper.ts';
 
-export interface HintedWriterDependencies {
+export interface HintedWriterDependencies extends Pick<NodeContext, 'env' | 'layout'> {
   readonly hints: HintStore;
   readonly identity: OwnReplica & { readonly epochsLeft: number; ensureEpochs(): Promise<void> };
   readonly clock: HybridClock;
-  readonly env: Pick<Env, 'clock'>;
-  readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'ownersOfKey' | 'region' | 'regionOf'>;
-  readonly peers: Pick<HintTargets, 'storedMarkOf'>;
+  readonly peers: Peers;
 }
 
 export interface HintedWriterOptions {

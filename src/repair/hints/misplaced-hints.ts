@@ -6,15 +6,11 @@
  * never stop, because the membership change also waits for new hints to be delivered.
  */
 
-import type { ClusterLayout } from '../../config/cluster-layout.ts';
+import type { NodeContext } from '../../context/node-context.ts';
 import type { NodeId } from '../../core/identity.ts';
-import type { Env } from '../../env/env.ts';
 import { lostTargets } from '../core/hint.ts';
 
-export interface MisplacedHintsDependencies {
-  readonly env: Pick<Env, 'clock'>;
-  readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'isMember' | 'onChange'>;
-}
+export type MisplacedHintsDependencies = Pick<NodeContext, 'env' | 'layout'>;
 
 /** The scan interval while more misplaced hints may exist. */
 const misplacedMs = 30_000;

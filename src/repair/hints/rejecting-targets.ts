@@ -6,13 +6,13 @@
 import type { NodeId } from '../../core/identity.ts';
 import { Backoff } from '../../env/backoff.ts';
 import type { Env } from '../../env/env.ts';
+import type { Peers } from '../../membership/peers.ts';
 import type { HintStore } from '../../storage/stores/hint-store.ts';
-import type { HintTargets } from './hint-keeper.ts';
 
 export interface RejectingTargetsDependencies {
   readonly hints: Pick<HintStore, 'targets'>;
   readonly env: Pick<Env, 'clock' | 'random'>;
-  readonly peers: Pick<HintTargets, 'isUp'>;
+  readonly peers: Peers;
 }
 
 /** The number of hints that were confirmed and rejected in one replay. */

@@ -3,26 +3,21 @@
  * the background while the barrier's coordinator polls it. Each poll waits briefly for the step to complete.
  */
 
-import type { ClusterLayout } from '../../config/cluster-layout.ts';
+import type { NodeContext } from '../../context/node-context.ts';
 import type { NodeId } from '../../core/identity.ts';
 import { sleep } from '../../env/async.ts';
 import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
-import type { Env, Timer } from '../../env/env.ts';
+import type { Timer } from '../../env/env.ts';
 import { type BarrierProgress, type BarrierStep, BarrierStep_Step } from '../../gen/kindred/peer/v1/peer.ts';
-import type { Logger } from '../../observe/log.ts';
+import type { Peers } from '../../membership/peers.ts';
 import type { PeerCallHandlers } from '../../peer-link/served-calls.ts';
-import type { DataStore } from '../../storage/data-store.ts';
 import { logFailure } from '../../storage/log-failure.ts';
 import type { AntiEntropy } from '../anti-entropy/anti-entropy.ts';
 import { type ExchangeOutcome, noCounts } from '../anti-entropy/exchange-run.ts';
 import { CountedHints } from './counted-hints.ts';
 
-export interface BarrierStepsDependencies {
-  readonly env: Env;
-  readonly log: Logger;
-  readonly layout: Pick<ClusterLayout, 'isMember' | 'regionOf' | 'onChange'>;
-  readonly peers: { isUp(peer: NodeId): boolean };
-  readonly store: Pick<DataStore, 'hints' | 'flush'>;
+export interface BarrierStepsDependencies extends Pick<NodeContext, 'env' | 'log' | 'layout' | 'store'> {
+  readonly peers: Peers;
   readonly antiEntropy: Pick<AntiEntropy, 'pairs' | 'compare'>;
   readonly emptyStore: { readonly unsynced: ReadonlySet<unknown> };
   readonly process: Pick<BarrierProgress, 'replicaId' | 'generation'>;

@@ -10,38 +10,24 @@
  * 4. If the map has changed or a member has restarted, the barrier starts over.
  */
 
-import type { ClusterLayout } from '../../config/cluster-layout.ts';
+import type { NodeContext } from '../../context/node-context.ts';
 import type { NodeId } from '../../core/identity.ts';
 import { regionsOf } from '../../core/layout/regions.ts';
 import { sleep } from '../../env/async.ts';
-import type { Env } from '../../env/env.ts';
 import {
   type BarrierProgress,
   type BarrierStep,
   BarrierStep_Step,
   ReplicaError_Kind,
 } from '../../gen/kindred/peer/v1/peer.ts';
-import type { PeerLink } from '../../peer-link/peer-link.ts';
+import type { Peers } from '../../membership/peers.ts';
 import { request } from '../../peer-link/peer-request.ts';
 import { skippedMajority } from '../core/barrier-scope.ts';
 import { OperationFailedError, type OperationRun } from '../operations.ts';
 import { type BarrierSteps, pollWaitMs } from './barrier-steps.ts';
 
-export interface BarrierDependencies {
-  readonly env: Env;
-  readonly layout: Pick<
-    ClusterLayout,
-    | 'self'
-    | 'version'
-    | 'step'
-    | 'members'
-    | 'buckets'
-    | 'ownerClassOf'
-    | 'placementFor'
-    | 'regionOf'
-    | 'isMember'
-  >;
-  readonly peers: { isUp(peer: NodeId): boolean; link(peer: NodeId): Pick<PeerLink, 'call'> };
+export interface BarrierDependencies extends Pick<NodeContext, 'env' | 'layout'> {
+  readonly peers: Peers;
   readonly steps: Pick<BarrierSteps, 'poll'>;
 }
 

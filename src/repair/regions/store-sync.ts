@@ -3,27 +3,19 @@
  * Peers in the store's own region come first, so that replacing one disk doesn't copy its data across the WAN.
  */
 
-import type { ClusterLayout } from '../../config/cluster-layout.ts';
+import type { NodeContext } from '../../context/node-context.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { sleep } from '../../env/async.ts';
 import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
-import type { Env } from '../../env/env.ts';
-import type { Logger } from '../../observe/log.ts';
-import type { PeerLink } from '../../peer-link/peer-link.ts';
+import type { Peers } from '../../membership/peers.ts';
 import { request } from '../../peer-link/peer-request.ts';
 import { logFailure } from '../../storage/log-failure.ts';
 import type { AntiEntropy } from '../anti-entropy/anti-entropy.ts';
 import type { EmptyStore } from './empty-store.ts';
 
-export interface StoreSyncDependencies {
-  readonly env: Env;
-  readonly log: Logger;
-  readonly layout: Pick<
-    ClusterLayout,
-    'version' | 'region' | 'regionOf' | 'others' | 'defaultClass' | 'onChange'
-  >;
-  readonly peers: { isUp(peer: NodeId): boolean; background(peer: NodeId): Pick<PeerLink, 'call'> };
+export interface StoreSyncDependencies extends Pick<NodeContext, 'env' | 'log' | 'layout'> {
+  readonly peers: Peers;
   readonly antiEntropy: Pick<AntiEntropy, 'compare' | 'compareSoon'>;
   readonly emptyStore: EmptyStore;
 }

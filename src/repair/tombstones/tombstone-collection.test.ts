@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest';
+import { partial } from '../../../test/support/fakes/partial.ts';
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { partitionId } from '../../core/identity.ts';
 import { systemEnv } from '../../env/system-env.ts';
 import type { IndexedTombstone } from '../../storage/stores/tombstone-store.ts';
 import { TombstoneCollection } from './tombstone-collection.ts';
-import type { CheckedPlace } from './tombstone-policy.ts';
 
 const graceMs = 1_000;
 const nowMs = 10_000;
@@ -18,7 +18,7 @@ test('a scan reads records that are due or overdue, and charges the throttle for
   const read: number[] = [];
   const taken: number[] = [];
   const replicas = { confirmedBeforeMs: nowMs, collectableBeforeMs: undefined, deletableBeforeMs: undefined };
-  const collection = new TombstoneCollection<CheckedPlace>(
+  const collection = new TombstoneCollection(
     {
       env: systemEnv(),
       index: {
@@ -35,17 +35,17 @@ test('a scan reads records that are due or overdue, and charges the throttle for
       },
       exchanges: { advance: async () => undefined },
       collectLinearizable: async () => {},
-      records: {
+      records: partial({
         place: (recordKey) => ({ recordKey, partition: partitionId(1), bucket: { replication: 3 } }),
-      },
-      replica: {
+      }),
+      replica: partial({
         readDisk: ({ recordKey }) => {
           read.push(...recordKey);
           return { kind: 'found', record: Uint8Array.of(0) };
         },
         isPending: () => false,
         remove: () => ({ kind: 'kept' }),
-      },
+      }),
       runningMs: () => nowMs,
       layout: { self: {}, placementFor: () => ({ isReplica: () => true }) } as unknown as ClusterLayout,
       throttle: { take: async (keys) => void taken.push(keys) },

@@ -4,54 +4,38 @@
  * skipped if the record has a pending write.
  */
 
-import type { ClusterLayout } from '../../config/cluster-layout.ts';
+import type { NodeContext } from '../../context/node-context.ts';
 import { MalformedError } from '../../core/binary.ts';
 import type { PartitionId } from '../../core/identity.ts';
 import { stableClassOf } from '../../core/layout/owner-class.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
 import { yieldToEventLoop } from '../../env/async.ts';
 import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
-import type { Env } from '../../env/env.ts';
 import { expires, remainingMicros } from '../../linearizable/core/expiry.ts';
 import {
   decodeLinearizableRecord,
   isLinearizableRecord,
   mayGo,
 } from '../../linearizable/core/linearizable-record-codec.ts';
-import type { StoredRead } from '../../storage/stores/record-store.ts';
+import type { PlacedRecords } from '../../replica/placed-records.ts';
+import type { PlacedKey, Replica } from '../../replica/replica.ts';
 import type { Collected, IndexedTombstone, TombstoneStore } from '../../storage/stores/tombstone-store.ts';
 import type { ExchangeLog } from '../anti-entropy/exchange-log.ts';
 import { CollectionSchedule } from '../core/collection-schedule.ts';
 import { deathOfEncoded } from '../core/tombstone.ts';
-import type { CheckedPlace, TombstonePolicy } from './tombstone-policy.ts';
+import type { TombstonePolicy } from './tombstone-policy.ts';
 
-/** This node's replica. Reads and removals throw EngineError. */
-interface CollectedReplica<Place> {
-  /** Returns the record on disk, even if reads already report the key as absent. */
-  readDisk(place: Place): StoredRead;
-  isPending(recordKey: Uint8Array): boolean;
-  /** Queues the removal, unless the record is being written. */
-  remove(place: Place, mayRemove: () => boolean): { readonly kind: string };
-}
-
-export interface CollectionServices<Place> {
-  readonly replica: CollectedReplica<Place>;
-  /** `place` throws MalformedError for a key of an unknown bucket. */
-  readonly records: { place(recordKey: Uint8Array): Place };
+export interface TombstoneCollectionDependencies extends Pick<NodeContext, 'env' | 'layout'> {
+  readonly replica: Replica;
+  readonly records: PlacedRecords;
   /**
    * Asks the leader of a linearizable key to clean up the key. The leader collects a tombstone if possible,
    * and deletes a value that has expired. Rejects with EngineError.
    */
-  readonly collectLinearizable: (place: Place, isForgettable: boolean) => Promise<void>;
-}
-
-export interface TombstoneCollectionDependencies<Place extends CheckedPlace>
-  extends CollectionServices<Place> {
-  readonly env: Env;
+  readonly collectLinearizable: (place: PlacedKey, isForgettable: boolean) => Promise<void>;
   readonly index: Pick<TombstoneStore, 'partitions' | 'takeChanges' | 'page' | 'remove' | 'raiseCollected'>;
   readonly policy: Pick<TombstonePolicy, 'stateOf' | 'comparedOf' | 'isForgettable'>;
   readonly exchanges: Pick<ExchangeLog, 'advance'>;
-  readonly layout: Pick<ClusterLayout, 'self' | 'version' | 'placementFor'>;
   readonly runningMs: () => number;
   readonly throttle: Throttle;
   readonly onError: (error: unknown) => void;
@@ -71,13 +55,13 @@ export interface CollectionCounters {
 }
 
 /** What the last scan of a partition left in the index. */
-interface Scan<Place> {
+interface Scan {
   readonly schedule: CollectionSchedule;
   firstArrivedAtMs: number;
   collectable: number;
   overdue: number;
   /** One of the overdue entries. Once it is confirmed, the partition is scanned again so that the alarm ends. */
-  blocked?: { readonly place: Place; readonly arrivedAtMs: number };
+  blocked?: { readonly place: PlacedKey; readonly arrivedAtMs: number };
 }
 
 const sliceEntries = 128;
@@ -87,7 +71,7 @@ const passMsMin = 250;
 const pollMs = 500;
 const passMsMax = 600_000;
 
-export class TombstoneCollection<Place extends CheckedPlace> implements BackgroundService {
+export class TombstoneCollection implements BackgroundService {
   readonly counters: CollectionCounters = {
     collected: 0,
     passes: 0,
@@ -96,18 +80,18 @@ export class TombstoneCollection<Place extends CheckedPlace> implements Backgrou
     oldestMs: 0,
     overdue: 0,
   };
-  readonly #deps: TombstoneCollectionDependencies<Place>;
+  readonly #deps: TombstoneCollectionDependencies;
   readonly #passMs: number;
   readonly #graceMs: number;
   readonly #tasks: TaskGroup;
   /** The partitions that have entries. The value is `undefined` until a partition's first scan. */
-  readonly #scans = new Map<PartitionId, Scan<Place> | undefined>();
+  readonly #scans = new Map<PartitionId, Scan | undefined>();
   /** The map version of the last pass, or `undefined` before the first pass. */
   #mapVersion: number | undefined;
   /** The number of records read since the last call to the throttle. */
   #keysRead = 0;
 
-  constructor(dependencies: TombstoneCollectionDependencies<Place>, graceMs: number) {
+  constructor(dependencies: TombstoneCollectionDependencies, graceMs: number) {
     this.#deps = dependencies;
     this.#tasks = new TaskGroup(dependencies.env.timers, dependencies.onError);
     this.#graceMs = graceMs;
@@ -148,7 +132,7 @@ export class TombstoneCollection<Place extends CheckedPlace> implements Backgrou
     this.#count();
   }
 
-  #isDue({ schedule, blocked }: Scan<Place>): boolean {
+  #isDue({ schedule, blocked }: Scan): boolean {
     const { runningMs, layout, policy } = this.#deps;
     if (schedule.isDue(runningMs())) return true;
     if (blocked === undefined) return false;
@@ -170,11 +154,11 @@ export class TombstoneCollection<Place extends CheckedPlace> implements Backgrou
     }
   }
 
-  async #scan(partition: PartitionId): Promise<Scan<Place>> {
+  async #scan(partition: PartitionId): Promise<Scan> {
     const { index, runningMs, env, throttle } = this.#deps;
     const nowMs = runningMs();
     const schedule = new CollectionSchedule(nowMs, this.#graceMs);
-    const scan: Scan<Place> = { schedule, firstArrivedAtMs: nowMs, collectable: 0, overdue: 0 };
+    const scan: Scan = { schedule, firstArrivedAtMs: nowMs, collectable: 0, overdue: 0 };
     let after: Uint8Array | undefined;
     do {
       const { entries, last } = await index.page(after, sliceEntries, partition);
@@ -196,7 +180,7 @@ export class TombstoneCollection<Place extends CheckedPlace> implements Backgrou
   }
 
   /** Collects the entry's record if possible. Otherwise, returns the earliest time to try again, which may be in the past. */
-  async #poll(entry: IndexedTombstone, scan: Scan<Place>): Promise<number | 'removed'> {
+  async #poll(entry: IndexedTombstone, scan: Scan): Promise<number | 'removed'> {
     const { replica, policy, throttle } = this.#deps;
     const { arrivedAtMs = 0 } = entry;
     const agedMs = arrivedAtMs + this.#graceMs;
@@ -228,7 +212,11 @@ export class TombstoneCollection<Place extends CheckedPlace> implements Backgrou
     }
   }
 
-  async #pollLinearizable(place: Place, bytes: Uint8Array, arrivedAtMs: number): Promise<number | 'removed'> {
+  async #pollLinearizable(
+    place: PlacedKey,
+    bytes: Uint8Array,
+    arrivedAtMs: number,
+  ): Promise<number | 'removed'> {
     const { env, policy, runningMs, collectLinearizable } = this.#deps;
     if (!mayGo(bytes)) return await this.#unindex(place);
     const record = decodeLinearizableRecord(bytes);
@@ -241,14 +229,14 @@ export class TombstoneCollection<Place extends CheckedPlace> implements Backgrou
   }
 
   /** Removes the entry of a record that was overwritten or removed. If a write is pending, the entry may belong to that write. */
-  async #unindex({ partition, recordKey }: Place): Promise<number | 'removed'> {
+  async #unindex({ partition, recordKey }: PlacedKey): Promise<number | 'removed'> {
     if (this.#deps.replica.isPending(recordKey)) return 0;
     await this.#deps.index.remove(partition, recordKey);
     return 'removed';
   }
 
   /** Removes a tombstone. There is no await between the final check and the removal, so the record can't change in between. */
-  async #delete(place: Place): Promise<boolean> {
+  async #delete(place: PlacedKey): Promise<boolean> {
     const { replica, index } = this.#deps;
     const collected = this.#collectedBy(place);
     if (collected === undefined || this.#tasks.signal.aborted) return false;
@@ -261,14 +249,14 @@ export class TombstoneCollection<Place extends CheckedPlace> implements Backgrou
     return true;
   }
 
-  #collectedBy(place: Place): Collected | undefined {
+  #collectedBy(place: PlacedKey): Collected | undefined {
     const read = this.#deps.replica.readDisk(place);
     if (read.kind !== 'found') return undefined;
     const state = this.#deps.policy.stateOf(place, read.record);
     return state.kind === 'deletable' ? state.collected : undefined;
   }
 
-  #mayBeDue({ arrivedAtMs }: IndexedTombstone, place: Place): boolean {
+  #mayBeDue({ arrivedAtMs }: IndexedTombstone, place: PlacedKey): boolean {
     if (arrivedAtMs === undefined) return true;
     const livedMs = this.#deps.runningMs() - arrivedAtMs;
     if (livedMs < this.#graceMs) return false;
@@ -279,7 +267,7 @@ export class TombstoneCollection<Place extends CheckedPlace> implements Backgrou
   }
 
   /** Returns `undefined` if this node isn't a replica of the key or the bucket was deleted. Such records must not be collected. */
-  #ownedPlace(recordKey: Uint8Array): Place | undefined {
+  #ownedPlace(recordKey: Uint8Array): PlacedKey | undefined {
     const { records, layout } = this.#deps;
     try {
       const place = records.place(recordKey);

@@ -3,7 +3,7 @@
  * tombstone's arrival time from the index with the exchange log and the key's replicas.
  */
 
-import type { ClusterLayout } from '../../config/cluster-layout.ts';
+import type { NodeContext } from '../../context/node-context.ts';
 import { equalBytes, mapKeyOf } from '../../core/bytes.ts';
 import type { Actor, HybridClock } from '../../core/causality/clocks.ts';
 import { decodeRecord, decodeRecordClock } from '../../core/causality/record-codec.ts';
@@ -39,11 +39,7 @@ import {
   type TombstoneTimes,
 } from '../core/tombstone.ts';
 
-export interface TombstonePolicyDependencies {
-  readonly layout: Pick<
-    ClusterLayout,
-    'self' | 'map' | 'step' | 'buckets' | 'hash64' | 'partitions' | 'placementFor'
-  >;
+export interface TombstonePolicyDependencies extends Pick<NodeContext, 'layout'> {
   readonly identity: Pick<IdentityStore, 'replicaId' | 'bornMark'>;
   readonly index: Pick<TombstoneStore, 'put' | 'remove' | 'arrivedAtMs' | 'collected'>;
   readonly exchanges: Pick<ExchangeLog, 'of' | 'mayBeElsewhere' | 'isElsewhere' | 'ownersChanged'>;

@@ -1,8 +1,9 @@
 /** WatchService: streams key changes to clients. src/watch chooses which replicas to follow and handles replica failures. */
 
 import { status } from '@grpc/grpc-js';
+import type { NodeContext } from '../../context/node-context.ts';
 import { compareBytes } from '../../core/bytes.ts';
-import { type ContextTokens, decodeRecord } from '../../core/causality/record-codec.ts';
+import { decodeRecord } from '../../core/causality/record-codec.ts';
 import { quorumLevelOf, responsesNeeded, type Strength } from '../../core/consistency-level.ts';
 import { invalid, OperationError } from '../../core/failure.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
@@ -10,7 +11,6 @@ import { splitRecordKey } from '../../core/layout/record-key.ts';
 import { keyTarget, rangeTarget, type Target } from '../../core/permission.ts';
 import { Semaphore, sleep } from '../../env/async.ts';
 import { crc32 } from '../../env/crc32.ts';
-import type { Env } from '../../env/env.ts';
 import type { RangeEntry } from '../../gen/kindred/peer/v1/peer.ts';
 import { type GetResponse, GetResponse_State } from '../../gen/kindred/v1/kv.ts';
 import { ErrorDetail, ErrorReason } from '../../gen/kindred/v1/types.ts';
@@ -37,11 +37,9 @@ import type { WatchDependencies, WatchMessage } from '../watcher.ts';
 import { ExpiryEvents } from './expiry-events.ts';
 import { isReadFailure, readFromLeader } from './watched-reads.ts';
 
-export interface WatchServiceDependencies {
-  readonly env: Env;
+export interface WatchServiceDependencies extends Pick<NodeContext, 'env' | 'tokens'> {
   readonly watch: WatchDependencies;
   readonly buckets: ReadonlyMap<string, Bucket>;
-  readonly tokens: ContextTokens;
   readonly watchTokens: WatchTokens;
   readonly keyOperations: KeyOperations;
   readonly coordination: Pick<OperationDependencies['coordination'], 'read'>;

@@ -150,14 +150,14 @@ export const brokenRepair: readonly BrokenVersion[] = [
     repeats: 'gc_grace_seconds in Cassandra after a clock change',
     patches: [
       {
-        file: 'src/node/wiring/wire-tombstones.ts',
+        file: 'src/repair/build-repair.ts',
         was: 'const runningMs = (): number => identity.running.now();',
         becomes: 'const runningMs = (): number => env.clock.wallMicros() / 1_000;',
       },
       {
-        file: 'src/node/wiring/wire-tombstones.ts',
-        was: 'const runningMs = (): number => store.identity.running.now();',
-        becomes: 'const runningMs = (): number => env.clock.wallMicros() / 1_000;',
+        file: 'src/repair/build-repair.ts',
+        was: 'runningMs: () => store.identity.running.now(),',
+        becomes: 'runningMs: () => env.clock.wallMicros() / 1_000,',
       },
     ],
   },
@@ -168,9 +168,9 @@ export const brokenRepair: readonly BrokenVersion[] = [
     profile: 'clock-steps',
     patches: [
       {
-        file: 'src/node/wiring/wire-tombstones.ts',
+        file: 'src/repair/build-repair.ts',
         was: 'const wallMicros = (): number => env.clock.wallMicros();',
-        becomes: 'const wallMicros = (): number => clock.now;',
+        becomes: 'const wallMicros = (): number => node.clock.now;',
       },
       { file: tombstone, was: 'if (death.expiresAtMicros > rules.steadyMicros) return false;', becomes: '' },
     ],

@@ -19,7 +19,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     repeats: 'offsets that outlive the log they point into',
     patches: [
       {
-        file: 'src/node/wiring/wire-watch.ts',
+        file: 'src/watch/build-watch.ts',
         was: 'nextName: () => clock.tick(0),',
         becomes: 'nextName: () => 1,',
       },

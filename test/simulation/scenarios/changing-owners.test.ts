@@ -6,7 +6,7 @@ import { nodeId } from '../../../src/core/identity.ts';
 import { stableOwnerClass } from '../../../src/core/layout/owner-class.ts';
 import { recordKeyOf } from '../../../src/core/layout/record-key.ts';
 import { Value } from '../../../src/gen/kindred/v1/types.ts';
-import type { NodeParts } from '../../../src/node/wiring/wiring.ts';
+import type { NodeParts } from '../../../src/node/wiring.ts';
 import { type ExchangeOutcome, noCounts } from '../../../src/repair/anti-entropy/exchange-run.ts';
 import { noAntiEntropy } from './harness/settings.ts';
 import { partitions, SimulatedCluster } from './harness/simulated-cluster.ts';

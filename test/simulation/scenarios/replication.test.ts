@@ -14,7 +14,7 @@ import { OperationError } from '../../../src/core/failure.ts';
 import type { Bucket } from '../../../src/core/layout/bucket.ts';
 import { recordKeyOf } from '../../../src/core/layout/record-key.ts';
 import { Value } from '../../../src/gen/kindred/v1/types.ts';
-import { type NodeParts, wireNode } from '../../../src/node/wiring/wiring.ts';
+import { type NodeParts, wireNode } from '../../../src/node/wiring.ts';
 import { thisRelease } from '../world/node-program.ts';
 import { noAntiEntropy } from './harness/settings.ts';
 import { SimulatedCluster } from './harness/simulated-cluster.ts';

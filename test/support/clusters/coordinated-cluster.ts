@@ -18,6 +18,7 @@ import type { CoordinatedWrite, Queued, WrittenVersion } from '../../../src/repl
 import { FakeEnv } from '../fakes/fake-env.ts';
 import { FakeReplica } from '../fakes/fake-replica.ts';
 import { idleDisk, noSlowNodes } from '../fakes/healthy-nodes.ts';
+import { partial } from '../fakes/partial.ts';
 
 export const bucket: Bucket = {
   name: 'default',
@@ -130,11 +131,11 @@ export class CoordinatedCluster {
         slow: noSlowNodes,
         disk: idleDisk,
         onBypass: () => {},
-        health: {
+        health: partial({
           isUp: (node) => !this.down.has(node),
           latencyMs: (node) => node.charCodeAt(0),
           usualMs: () => this.usualMs,
-        },
+        }),
         metrics: {
           readRepairs: { add: () => undefined },
           hedgedReads: { add: () => this.hedges++ },

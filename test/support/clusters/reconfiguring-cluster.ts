@@ -16,6 +16,7 @@ import { Reconfiguration } from '../../../src/reconfiguration/reconfiguration.ts
 import { openMemoryEngine } from '../../../src/storage/engines/memory.ts';
 import { type IdentityStore, openIdentityStore } from '../../../src/storage/stores/identity-store.ts';
 import { FakeEnv } from '../fakes/fake-env.ts';
+import { partial } from '../fakes/partial.ts';
 
 const hash64 = await loadHash64();
 const partitions = 64;
@@ -85,8 +86,8 @@ export class ReconfiguringCluster {
       env: this.env,
       log,
       layout,
-      store: { identity, promises: { highestRound: 0 } },
-      peers: {
+      store: partial({ identity, promises: { highestRound: 0 } }),
+      peers: partial({
         link: (node) => ({
           connected: true,
           peer: this.#handshakeOf(node),
@@ -100,7 +101,7 @@ export class ReconfiguringCluster {
         gossip: {
           state: { set: (_, plan) => this.#plans.set(id, plan), get: (node) => this.#plans.get(node) },
         },
-      },
+      }),
       disks: { of: () => 'ok' },
       changePart: {
         get progress() {

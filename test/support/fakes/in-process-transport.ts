@@ -40,6 +40,7 @@ import { requestLimits } from '../grpc/request-limits.ts';
 import { MemoryCoordination } from '../services/memory-coordination.ts';
 import { memoryScans } from '../services/memory-scans.ts';
 import { noKeyOperations, noTransactions } from './no-key-operations.ts';
+import { partial } from './partial.ts';
 import type { SeededRandom } from './seeded-random.ts';
 
 export interface InProcessStoreOptions {
@@ -79,7 +80,11 @@ export class InProcessStore {
         dataTypes: { isOpen: true, open: async () => {} },
         groups: { isOpen: true, open: async () => {} },
         storedBytes: { isFull: () => false },
-        diskGuard: { isLow: false, isFull: false, rejection: () => assert.fail('the disk is not low') },
+        diskGuard: partial({
+          isLow: false,
+          isFull: false,
+          rejection: () => assert.fail('the disk is not low'),
+        }),
         metrics: new Metrics({ processMetrics: false }),
         reportIncident: (error) => {
           this.incidents.push(error);

@@ -39,6 +39,7 @@ import type { Tracer } from '../../../src/observe/tracing/span.ts';
 import type { Gate } from '../../../src/tls/gate.ts';
 import { contextTokens } from '../context-tokens.ts';
 import { noKeyOperations, noTransactions } from '../fakes/no-key-operations.ts';
+import { partial } from '../fakes/partial.ts';
 import { MemoryCoordination } from '../services/memory-coordination.ts';
 import { memoryScans } from '../services/memory-scans.ts';
 import { requestLimits } from './request-limits.ts';
@@ -136,7 +137,11 @@ export async function startClientPort(options: ClientPortOptions = {}): Promise<
       dataTypes: { isOpen: true, open: async () => {} },
       groups: { isOpen: true, open: async () => {} },
       storedBytes: { isFull: () => false },
-      diskGuard: { isLow: false, isFull: false, rejection: () => assert.fail('the disk is not low') },
+      diskGuard: partial({
+        isLow: false,
+        isFull: false,
+        rejection: () => assert.fail('the disk is not low'),
+      }),
       metrics,
       reportIncident,
       admission,

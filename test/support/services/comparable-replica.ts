@@ -33,6 +33,7 @@ import { GroupCommit } from '../../../src/storage/engines/group-commit.ts';
 import { openMemoryEngine } from '../../../src/storage/engines/memory.ts';
 import { RecordStore } from '../../../src/storage/stores/record-store.ts';
 import { TreeStore } from '../../../src/storage/stores/tree-store.ts';
+import { partial } from '../fakes/partial.ts';
 import { recordCacheOf } from './record-cache.ts';
 import { replicaDefaults } from './replica-defaults.ts';
 
@@ -213,7 +214,7 @@ export class ComparableReplica {
       ...exchangeCalls({
         trees: this.trees,
         storeRebuild: { isCopying: false },
-        store: { identity, flush: () => commit.flush() },
+        store: partial({ identity, flush: () => commit.flush() }),
         history: { historyFor: () => this.history },
         closing: { ownStore: { replica: own, newestEpoch: 1, keepsHints: false } },
         logPlace: () => this.logPlace,
@@ -266,15 +267,15 @@ export class ComparableReplica {
       env: this.env,
       trees: this.trees,
       records: this.records,
-      layout: {
+      layout: partial({
         get version() {
           return mapVersion();
         },
         region: undefined,
         isMember: () => true,
         bucketOf: (recordKey) => this.#buckets.get(bucketNameOf(recordKey)),
-      },
-      peers: { background: (peer) => this.#linkTo(others.find(({ id }) => id === peer)!) },
+      }),
+      peers: partial({ background: (peer) => this.#linkTo(others.find(({ id }) => id === peer)!) }),
       tombstones: { isAged: this.#isAged },
       passOn: () => {},
       history: {

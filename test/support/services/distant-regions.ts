@@ -4,11 +4,13 @@
  */
 
 import { setImmediate } from 'node:timers/promises';
+import { BackgroundWork } from '../../../src/context/background-work.ts';
 import { stableOwnerClass } from '../../../src/core/layout/owner-class.ts';
+import type { Peers } from '../../../src/membership/peers.ts';
 import type { ExchangeLink } from '../../../src/repair/anti-entropy/exchange-peer.ts';
 import { noCounts, runExchange } from '../../../src/repair/anti-entropy/exchange-run.ts';
-import { BackgroundWork } from '../../../src/repair/background-work.ts';
 import { FakeEnv } from '../fakes/fake-env.ts';
+import { partial } from '../fakes/partial.ts';
 import { bucketOf, ComparableReplica } from './comparable-replica.ts';
 
 export const roundTripMs = 80;
@@ -110,7 +112,7 @@ export class DistantRegions {
       isRemote: this.#isTuned,
     };
     const passOn = (recordKey: Uint8Array): void => this.#passOn(from, recordKey);
-    const far = { ...near, passOn, peers: { background: () => link } };
+    const far = { ...near, passOn, peers: partial<Peers>({ background: () => link }) };
     const outcome = await runExchange(far, request, noCounts());
     if (outcome.kind !== 'equal') throw new Error(`the exchange failed: ${JSON.stringify(outcome)}`);
   }

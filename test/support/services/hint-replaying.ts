@@ -8,6 +8,7 @@ import type { HintDelivery } from '../../../src/repair/core/hint.ts';
 import { HintReplay, type HintReplayOptions } from '../../../src/repair/hints/hint-replay.ts';
 import type { HintStore } from '../../../src/storage/stores/hint-store.ts';
 import { FakeEnv } from '../fakes/fake-env.ts';
+import { partial } from '../fakes/partial.ts';
 import { type HintLayoutState, HintReports, hintLayout } from './hint-layout.ts';
 import { a, b, bucket, valuesOf } from './hinting-node.ts';
 
@@ -89,26 +90,31 @@ export function startReplay(
       hints,
       env: { clock, timers, random, rarePath },
       log,
-      metrics,
+      metrics: partial(metrics),
       layout,
-      peers: { isUp: (node) => targets[node]?.up ?? false, storedMarkOf: markOf },
+      peers: partial({ isUp: (node) => targets[node]?.up ?? false, storedMarkOf: markOf }),
       throttle: {
         take: async (_keys, bytes) => {
           granted.push(bytes);
           await take?.();
         },
       },
-      clientOf: (node) => ({
-        merge: async (recordKey, record, { receiverMark }, _timeoutMs, done, mapVersion) => {
-          const target = targets[node] as Target;
-          running++;
-          mapVersions.push(mapVersion);
-          target.marks.push(receiverMark);
-          const reason = await target.take(recordKey, record);
-          running--;
-          done(reason === 'confirmed' ? { kind: 'merged', synced: true } : { kind: 'failed', reason });
-        },
-      }),
+      clientOf: (node) =>
+        partial({
+          merge: async (recordKey, record, { receiverMark = 0 }, _timeoutMs, done, mapVersion) => {
+            const target = targets[node] as Target;
+            running++;
+            mapVersions.push(mapVersion);
+            target.marks.push(receiverMark);
+            const reason = await target.take(recordKey, record);
+            running--;
+            done(
+              reason === 'confirmed'
+                ? { kind: 'merged', changed: true, synced: true }
+                : { kind: 'failed', reason: reason === 'unreachable' ? 'not-sent' : reason },
+            );
+          },
+        }),
       coordinator: { repairLater: (_bucket, recordKey) => rejected.push(Buffer.from(recordKey).toString()) },
     },
     {

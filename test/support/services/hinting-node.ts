@@ -13,6 +13,7 @@ import type { HintedWrite } from '../../../src/replica/core/write-outcome.ts';
 import { type HintStore, openHintStore } from '../../../src/storage/stores/hint-store.ts';
 import { type IdentityStore, openIdentityStore } from '../../../src/storage/stores/identity-store.ts';
 import { ControlledEngine } from '../fakes/controlled-engine.ts';
+import { partial } from '../fakes/partial.ts';
 import { hintLayout } from './hint-layout.ts';
 
 /** Two replicas that the node keeps hints for. */
@@ -72,7 +73,7 @@ export async function openStore(
       identity,
       clock: new HybridClock(wallMicros, 0),
       env,
-      peers: { storedMarkOf: () => 7 },
+      peers: partial({ storedMarkOf: () => 7 }),
       layout: hintLayout({ isLeaving: () => store.isLeaving }),
     },
     { recordBytesMax: 64 * 1024, membersMax: 1_000 },

@@ -2,6 +2,7 @@
 
 import { crc32 } from 'node:zlib';
 import { expect } from 'vitest';
+import type { ClusterLayout } from '../../../src/config/cluster-layout.ts';
 import { type NodeId, nodeId } from '../../../src/core/identity.ts';
 import { Deadlines } from '../../../src/env/deadlines.ts';
 import { repairRecord } from '../../../src/linearizable/core/key-maintenance.ts';
@@ -16,9 +17,11 @@ import type { OwnersQuery, OwnersQueryParts } from '../../../src/linearizable/ow
 import { PartitionRegions } from '../../../src/linearizable/partition-regions.ts';
 import { VotingOwners } from '../../../src/linearizable/voting-owners.ts';
 import type { PeerLink } from '../../../src/peer-link/peer-link.ts';
+import type { LinearizableRecords } from '../../../src/replica/linearizable-records.ts';
 import { emptyHistory } from '../fakes/empty-history.ts';
 import { FakeEnv } from '../fakes/fake-env.ts';
 import { idleDisk, noSlowNodes } from '../fakes/healthy-nodes.ts';
+import { partial } from '../fakes/partial.ts';
 import { testBucket } from '../grpc/client-port.ts';
 
 /** Returns `undefined` if the acceptor doesn't respond. */
@@ -102,18 +105,18 @@ export function leadingNode(options: LeadingNodeOptions): LeadingNode {
       isResponding: isUp,
     }),
     client,
-    layout,
+    layout: partial<ClusterLayout>(layout),
     queries: new Deadlines<OwnersQuery>(env, (query) => query.end()),
   };
   const shared = {
     ...parts,
     env,
-    records: { own: () => held, ageMs: () => 0, historyOf: () => emptyHistory },
+    records: partial<LinearizableRecords>({ own: () => held, ageMs: () => 0, historyOf: () => emptyHistory }),
   };
   const leaders = new Leaders({
     disks: { isAnyLow: false, of: () => 'ok' },
     ...shared,
-    peers: { slow: noSlowNodes },
+    peers: partial({ slow: noSlowNodes }),
     disk: {
       load: idleDisk,
       get queuedBytes() {
@@ -132,12 +135,12 @@ export function leadingNode(options: LeadingNodeOptions): LeadingNode {
   });
   const coordinator: KeyCoordinator = new KeyCoordinator({
     ...shared,
-    peers: {
+    peers: partial({
       isUp,
       slow: noSlowNodes,
       latencyMs: () => 1,
       link: (node) => ({ ...linkOf(node), peer: undefined }),
-    },
+    }),
     hash64: () => ({ high: 0, low: 0 }),
     partitions: 8,
     blocked: {
@@ -147,7 +150,7 @@ export function leadingNode(options: LeadingNodeOptions): LeadingNode {
     },
     leaders,
   });
-  return { env, coordinator, leaders, parts, ends };
+  return { env, coordinator, leaders, parts: partial(parts), ends };
 }
 
 /** Returns acceptors that store whatever the leader sends them. */

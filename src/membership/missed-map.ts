@@ -2,12 +2,12 @@
  * Handles the case in which this node rejects a caller that has a newer cluster map. This happens after this node loses its disk.
  */
 
+import type { NodeContext } from '../context/node-context.ts';
 import { decodeAddress, type MemberAddress } from '../core/cluster-map/member-address.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
-import type { DataStore } from '../storage/data-store.ts';
 import { EngineError } from '../storage/engine.ts';
-import type { Foundation } from './foundation.ts';
+
 
 export type LearnFrom = (node: NodeId, address?: MemberAddress) => Promise<void> | undefined;
 
@@ -16,8 +16,7 @@ export type LearnFrom = (node: NodeId, address?: MemberAddress) => Promise<void>
  * to use `--join`.
  */
 export async function followMissedMap(
-  { log, layout }: Foundation,
-  { identity }: DataStore,
+  { log, layout, store: { identity } }: NodeContext,
   caller: Hello,
   learnFrom: LearnFrom,
 ): Promise<void> {

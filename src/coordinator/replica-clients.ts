@@ -1,8 +1,8 @@
 /** Clients for the replicas of all members, including this node. The coordinator and hint replay use them. */
 
 import type { ClusterLayout } from '../config/cluster-layout.ts';
-import { PeerReplica } from '../coordinator/peer-replica.ts';
-import type { ReplicaClient } from '../coordinator/replica-client.ts';
+import { PeerReplica } from './peer-replica.ts';
+import type { ReplicaClient } from './replica-client.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { PeerLink } from '../peer-link/peer-link.ts';
 

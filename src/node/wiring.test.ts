@@ -1,13 +1,11 @@
 import { crc32 } from 'node:zlib';
 import { expect, test } from 'vitest';
-import { ControlledEngine } from '../../../test/support/fakes/controlled-engine.ts';
-import { keyOf, openStore as openHints, written } from '../../../test/support/services/hinting-node.ts';
-import { parseConfig } from '../../config/parse-config.ts';
-import { encodeRecord } from '../../core/causality/record-codec.ts';
-import { WrongLayoutError } from '../../core/layout/wrong-layout.ts';
-import { createFoundation } from '../foundation.ts';
-import { openStore } from '../open-store.ts';
-import { wireReplica } from './wire-replica.ts';
+import { ControlledEngine } from '../../test/support/fakes/controlled-engine.ts';
+import { keyOf, openStore as openHints, written } from '../../test/support/services/hinting-node.ts';
+import { parseConfig } from '../config/parse-config.ts';
+import { encodeRecord } from '../core/causality/record-codec.ts';
+import { WrongLayoutError } from '../core/layout/wrong-layout.ts';
+import { wireNode } from './wiring.ts';
 
 const { config } = parseConfig({
   flags: [
@@ -20,24 +18,20 @@ const { config } = parseConfig({
 });
 
 test('rejects a record that was waiting while the cluster map changed', async () => {
-  const foundation = await createFoundation(config, {});
-  const store = await openStore(foundation, config, {});
-  const { records } = await wireReplica(foundation, store, config);
+  const { layout, store, records } = await wireNode(config, {});
   const { record } = written(await (await openHints()).write('k', 'v'));
   const { epochs } = store.identity;
   while (epochs.epochsLeft > 0) epochs.nextEpoch();
   const how = { sync: true, restoreCorrupt: false, mapVersion: 1 };
   const merged = records.merge(keyOf('k'), encodeRecord(record, crc32), how);
-  foundation.layout.holdCalls(2);
+  layout.holdCalls(2);
   await expect(merged).rejects.toThrow(WrongLayoutError);
   await store.close();
 });
 
 test('gives up a corrupt record only after that same record was found lost twice', async () => {
-  const foundation = await createFoundation(config, {});
   const engine = new ControlledEngine();
-  const store = await openStore(foundation, config, { openEngine: async () => engine });
-  const { records, gc } = await wireReplica(foundation, store, config);
+  const { store, records, lostRecords } = await wireNode(config, { openEngine: async () => engine });
   const { record } = written(await (await openHints()).write('k', 'v'));
   const place = records.place(keyOf('k'));
   const how = { sync: true, restoreCorrupt: true, mapVersion: 1 };
@@ -47,7 +41,7 @@ test('gives up a corrupt record only after that same record was found lost twice
   const { running } = store.identity;
   const findLostAfterGrace = async () => {
     running.atLeast(running.now() + config.tombstones.graceMs);
-    await gc.lostRecords.lost(place);
+    await lostRecords.lost(place);
     await store.flush();
     return records.readStored(place.recordKey).kind;
   };

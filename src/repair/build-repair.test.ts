@@ -1,17 +1,17 @@
 import { expect, test } from 'vitest';
-import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
-import { keep, keyOf, openStore, written } from '../../../test/support/services/hinting-node.ts';
-import { parseConfig } from '../../config/parse-config.ts';
-import type { Arrangement, ClusterMap } from '../../core/cluster-map/cluster-map.ts';
-import { type NodeId, nodeId } from '../../core/identity.ts';
-import { stableOwnerClass } from '../../core/layout/owner-class.ts';
-import { partitionOf, tokenOf } from '../../core/layout/token.ts';
-import type { CallOutcome } from '../../peer-link/call-outcome.ts';
-import type { CallBody } from '../../peer-link/peer-calls.ts';
-import type { HintReplay } from '../../repair/hints/hint-replay.ts';
-import { HintTransfer } from '../../repair/hints/hint-transfer.ts';
-import { createFoundation } from '../foundation.ts';
-import { replayHints } from './wire-hints.ts';
+import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
+import { keep, keyOf, openStore, written } from '../../test/support/services/hinting-node.ts';
+import { parseConfig } from '../config/parse-config.ts';
+import type { Arrangement, ClusterMap } from '../core/cluster-map/cluster-map.ts';
+import { type NodeId, nodeId } from '../core/identity.ts';
+import { stableOwnerClass } from '../core/layout/owner-class.ts';
+import { partitionOf, tokenOf } from '../core/layout/token.ts';
+import { createFoundation } from '../node/foundation.ts';
+import type { CallOutcome } from '../peer-link/call-outcome.ts';
+import type { CallBody } from '../peer-link/peer-calls.ts';
+import { buildHintReplay } from './build-repair.ts';
+import type { HintReplay } from './hints/hint-replay.ts';
+import { HintTransfer } from './hints/hint-transfer.ts';
 
 const { config } = parseConfig({
   flags: [
@@ -93,8 +93,8 @@ async function startWithLost() {
     },
   });
   const peers = { isUp: (node: NodeId) => node !== lost, storedMarkOf: () => 5, background };
-  const parts = { hints: store.hints, peers, local: {}, coordinator: {} };
-  const replay = replayHints(foundation, parts as unknown as Parameters<typeof replayHints>[1], config);
+  const parts = { ...foundation, store, peers, local: {}, coordinator: {} };
+  const replay = buildHintReplay(parts as unknown as Parameters<typeof buildHintReplay>[0]);
   replay.start();
   const poll = async (): Promise<void> => {
     env.advance(500);

@@ -1,24 +1,25 @@
-import { accessService } from '../../access/api/access-service.ts';
-import { audited } from '../../admin/audited-service.ts';
-import { bucketService } from '../../admin/bucket-service.ts';
-import type { HealthSource } from '../../admin/cluster-health.ts';
-import { clusterService } from '../../admin/cluster-service.ts';
-import { diagnosticService, type NodeSnapshot } from '../../admin/diagnostic-service.ts';
-import { operationService } from '../../admin/operation-service.ts';
-import { probeService } from '../../admin/probe-service.ts';
-import { topologyService } from '../../admin/topology-service.ts';
-import type { Config } from '../../config/config.ts';
-import type { NodeId } from '../../core/identity.ts';
-import type { Service } from '../../grpc-server/service.ts';
-import { RevisionAdvance } from '../../linearizable/api/revision-advance.ts';
-import { linkLimits } from '../../peer-link/link-limits.ts';
-import { exportService } from '../../transfer/export-service.ts';
-import { addressesOfNode, viewOfNode } from '../node-view.ts';
-import { regionStatusOf } from '../region-status.ts';
+import { accessService } from '../access/api/access-service.ts';
+import { audited } from '../admin/audited-service.ts';
+import { bucketService } from '../admin/bucket-service.ts';
+import type { HealthSource } from '../admin/cluster-health.ts';
+import { clusterService } from '../admin/cluster-service.ts';
+import { diagnosticService, type NodeSnapshot } from '../admin/diagnostic-service.ts';
+import { operationService } from '../admin/operation-service.ts';
+import { probeService } from '../admin/probe-service.ts';
+import { topologyService } from '../admin/topology-service.ts';
+import type { Config } from '../config/config.ts';
+import type { NodeId } from '../core/identity.ts';
+import type { Service } from '../grpc-server/service.ts';
+import { RevisionAdvance } from '../linearizable/api/revision-advance.ts';
+import { linkLimits } from '../peer-link/link-limits.ts';
+import { sampledRecords } from '../repair/anti-entropy/sampled-records.ts';
+import { exportService } from '../transfer/export-service.ts';
+import { addressesOfNode, viewOfNode } from './node-view.ts';
+import { regionStatusOf } from './region-status.ts';
 import type { NodeParts } from './wiring.ts';
 
 /** Builds the gRPC services of the client port. */
-export function wireServices(
+export function clientServices(
   parts: NodeParts,
   config: Config,
   snapshot: () => NodeSnapshot,
@@ -27,7 +28,7 @@ export function wireServices(
 ): readonly Service[] {
   const { env, coordinator, layout, keyValue } = parts;
   const { buckets, hash64, placementFor } = layout;
-  const { operations, antiEntropy, sampledStore, background } = parts;
+  const { operations, antiEntropy, background } = parts;
   const { administration } = parts.reconfiguration;
   const revisions = new RevisionAdvance(administration, layout);
   const topology = {
@@ -54,7 +55,7 @@ export function wireServices(
         topology,
         snapshot,
         health,
-        sampledStore,
+        sampledStore: sampledRecords(layout, parts.store.records, parts.tombstones),
         hotSpots: parts.hotSpots,
         replicaIdOf: (node) =>
           node === config.node ? parts.store.identity.replicaId : parts.peers.link(node).peer?.replicaId,

@@ -1,0 +1,153 @@
+/**
+ * The composition root. It builds the features of a node in order, and each builder sees the parts that were built before it. A
+ * feature reaches a later one only through the callbacks that this file passes in.
+ */
+
+import type { Config } from '../config/config.ts';
+import type { NodeContext } from '../context/node-context.ts';
+import { buildCoordinator, type CoordinatorFeature } from '../coordinator/build-coordinator.ts';
+import type { Bucket } from '../core/layout/bucket.ts';
+import { stableClassOf } from '../core/layout/owner-class.ts';
+import { buildKeyValue, type KeyValueParts } from '../key-value/build-key-value.ts';
+import { forwardedCalls } from '../key-value/forwarded-calls.ts';
+import { buildLinearizable, type LinearizableParts } from '../linearizable/build-linearizable.ts';
+import { historyCalls } from '../linearizable/history-calls.ts';
+import { linearizableHandlers } from '../linearizable/linearizable-calls.ts';
+import { buildClusterState, buildMembership, type ClusterState, type Membership } from '../membership/build-membership.ts';
+import type { PeerCallHandlers } from '../peer-link/served-calls.ts';
+import { tracedHandlers } from '../peer-link/traced-calls.ts';
+import { buildReconfiguration, type ReconfigurationParts } from '../reconfiguration/build-reconfiguration.ts';
+import { rangeCalls } from '../reconfiguration/rebalance/range-calls.ts';
+import * as repair from '../repair/build-repair.ts';
+import type { HintReplay } from '../repair/hints/hint-replay.ts';
+import { withRegionCalls } from '../repair/regions/region-calls.ts';
+import { buildRecordAccess, buildReplica, type RecordAccess, type ReplicaParts } from '../replica/build-replica.ts';
+import { replicaCalls } from '../replica/placed-records.ts';
+import { buildScans, type ScanParts } from '../scan/build-scan.ts';
+import { logFailure } from '../storage/log-failure.ts';
+import { buildTransactions, type TransactionParts } from '../transaction/build-transaction.ts';
+import { readFromLeader, unlessFailed } from '../watch/api/watched-reads.ts';
+import { buildChangeFeed, buildWatches, type WatchParts } from '../watch/build-watch.ts';
+import type { ChangeFeed } from '../watch/change-feed.ts';
+import { createFoundation, type Foundation, peerNetworkOf } from './foundation.ts';
+import type { NodeOverrides } from './node-overrides.ts';
+import { openStore } from './open-store.ts';
+import { prefetchingCalls, prefetchingCoordination, prefetchingKeyOperations } from './prefetching.ts';
+import { RecordEvents } from './record-events.ts';
+import { adoptStoredMap } from './stored-map.ts';
+
+export interface NodeParts
+  extends Foundation,
+    NodeContext,
+    ClusterState,
+    Membership,
+    ReplicaParts,
+    RecordAccess,
+    CoordinatorFeature,
+    repair.Tracking,
+    repair.LocalRepair,
+    repair.Hints,
+    repair.AntiEntropyParts,
+    LinearizableParts,
+    TransactionParts,
+    ReconfigurationParts,
+    ScanParts,
+    WatchParts,
+    KeyValueParts {
+  readonly replay: HintReplay;
+  readonly changeFeed: ChangeFeed;
+  /** The handlers for calls from other nodes. */
+  readonly peerCalls: PeerCallHandlers;
+}
+
+/** Opens the store and builds the node's components, without listening on any port. Rejects with EngineError or IdentityError. */
+export async function wireNode(config: Config, overrides: NodeOverrides, created?: Foundation): Promise<NodeParts> {
+  const foundation = created ?? (await createFoundation(config, overrides));
+  const store = await openStore(foundation, config, overrides);
+  await adoptStoredMap(foundation, store.identity, config, overrides.joined);
+  const node = { ...foundation, store };
+  // Callbacks run only once the node is complete, so they may use any part.
+  const later = node as NodeParts;
+  const onCompactionError = logFailure(node.log, 'vector clock compaction');
+  const events = new RecordEvents(
+    later,
+    (recordKey) => void later.replica.closeEpochs(later.records.place(recordKey)).catch(onCompactionError),
+  );
+
+  add(node, buildClusterState(node));
+  add(node, buildReplica(node, { changes: events, closeEpochs: (record) => later.closing.close(record), freeMemoryShare: overrides.freeMemoryShare }));
+  add(node, await repair.buildTracking(node, (key, record) => events.reread(key, record), overrides.epochClosing));
+  node.layout.onChange((map, before) => events.layoutChanged(map, before));
+  store.records.onCorrupt((recordKey) => events.foundCorrupt(recordKey));
+  add(node, buildRecordAccess(node));
+  add(node, repair.buildLocalRepair(node, async (...key) => await later.keyCollection.collect(...key)));
+  add(node, buildMembership(node, {
+    network: peerNetworkOf(node, overrides),
+    forcedFormat: overrides.newestFormat,
+    onNewerMap: (peer, address) => later.reconfiguration.fetcher.learnFrom(peer, address),
+    onJoining: (stream) => later.waitingNodes.accept(stream),
+  }));
+  add(node, repair.buildHints(node));
+  const onLostError = logFailure(node.log, 'tombstone collection');
+  add(node, buildCoordinator(node, {
+    hints: node.hintedWrites,
+    isSyncing: node.emptyStore.rejectsKey,
+    discardCorrupt: (key) => void node.lostRecords.lost(node.records.place(key)).catch(onLostError),
+  }));
+  add(node, { replay: repair.buildHintReplay(node) });
+  const opened = { replicaId: store.identity.replicaId, isEmpty: await store.records.isEmpty() };
+  node.emptyStore.open(opened);
+  add(node, buildLinearizable(node, later, opened));
+  const keyOperations = prefetchingKeyOperations(node.prefetcher, (call) => node.keyCoordinator.execute(call));
+  const reader = { keyOperations: node.keyCoordinator, tokens: node.tokens };
+  add(node, buildTransactions({ ...node, keyOperations }, ({ bucket, deadlineMs }, recordKey) =>
+    unlessFailed(readFromLeader(reader, { bucket, recordKey }, true, deadlineMs))));
+  add(node, { changeFeed: buildChangeFeed(node, events) });
+  add(node, repair.buildAntiEntropy(node, {
+    storeRebuild: node.storeRebuild,
+    storeCatchUp: node.storeCatchUp,
+    coordinator: { repairLater: (bucket, recordKey) => repairLater(later, bucket, recordKey) },
+    onEqual: (ended, begunAgoMs) => node.changeFeed.comparedWith(ended, begunAgoMs),
+    logPlace: () => node.changeFeed.writtenPlace,
+  }));
+  add(node, buildReconfiguration(node));
+  add(node, buildScans(node));
+  const coordination = prefetchingCoordination(node.prefetcher, node.coordinator);
+  add(node, buildKeyValue(node, { coordination, keyOperations, audit: node.access.audit }));
+  add(node, buildWatches(node, node.changeFeed));
+  return Object.assign(node, { peerCalls: peerCallsOf(node) });
+}
+
+/** Adds parts to the node, and to its type. The compiler therefore rejects a builder that needs a part that doesn't exist yet. */
+function add<Built extends object, Parts extends object>(node: Built, parts: Parts): asserts node is Built & Parts {
+  Object.assign(node, parts);
+}
+
+function repairLater({ keyMaintenance, coordinator }: NodeParts, bucket: Bucket, recordKey: Uint8Array): void {
+  if (bucket.conflictPolicy === 'linearizable') keyMaintenance.later(recordKey, stableClassOf(bucket));
+  else coordinator.repairLater(bucket, recordKey);
+}
+
+function peerCallsOf(node: Omit<NodeParts, 'peerCalls'>): PeerCallHandlers {
+  const { env, layout, store, keyValue } = node;
+  const calls: Parameters<typeof withRegionCalls>[0] = {
+    ...node.watchCalls,
+    ...node.relay.calls(replicaCalls(node.records)),
+    keepHint: (call) => node.hintKeeper.keepHint(call),
+    ...node.exchangeCalls,
+    ...node.reconfiguration.calls,
+    ...rangeCalls({ layout, records: store.records }),
+    ...linearizableHandlers({
+      ...node,
+      records: node.acceptor,
+      store: store.identity.replicaId,
+      executeOperation: keyValue.executeOperation,
+      serveStep: (target, step) => node.steps.serve(target, step, keyValue.planOf),
+    }),
+    ...historyCalls(node),
+    ...node.scanCalls,
+    ...forwardedCalls(env.clock, keyValue),
+  };
+  const prefetching = prefetchingCalls(node.prefetcher, layout, withRegionCalls(calls, node));
+  return tracedHandlers(prefetching, env.clock, node.tracer);
+}

@@ -1,0 +1,64 @@
+/** Builds the services that track the cluster map and move data during a membership change. */
+
+import type { NodeContext } from '../context/node-context.ts';
+import type { LinearizableParts } from '../linearizable/build-linearizable.ts';
+import type { Membership } from '../membership/build-membership.ts';
+import { type AntiEntropyParts, hintLateMs, type Tracking } from '../repair/build-repair.ts';
+import type { HintReplay } from '../repair/hints/hint-replay.ts';
+import { HintTransfer } from '../repair/hints/hint-transfer.ts';
+import { findSettledEpoch } from '../repair/hints/settled-epoch.ts';
+import type { RecordAccess, ReplicaParts } from '../replica/build-replica.ts';
+import { DiskSpace } from '../storage/data-directory/disk-space.ts';
+import { WaitingNodes } from './cluster-map/waiting-nodes.ts';
+import { ChangePart } from './rebalance/change-part.ts';
+import { DroppedBuckets } from './rebalance/dropped-buckets.ts';
+import { LateWrites } from './rebalance/late-writes.ts';
+import { type CopyPartitions, PartitionCopy } from './rebalance/partition-copy.ts';
+import { UnownedRecords } from './rebalance/unowned-records.ts';
+import { Reconfiguration } from './reconfiguration.ts';
+
+export interface ReconfigurationParts {
+  readonly reconfiguration: Reconfiguration;
+  readonly changePart: ChangePart;
+  readonly waitingNodes: WaitingNodes;
+  readonly droppedBuckets: DroppedBuckets;
+  readonly lateWrites: LateWrites;
+  readonly copyPartitions: CopyPartitions;
+}
+
+type Repaired = Tracking & AntiEntropyParts & { readonly replay: HintReplay };
+
+export function buildReconfiguration(
+  node: NodeContext & ReplicaParts & RecordAccess & Membership & Repaired & LinearizableParts,
+): ReconfigurationParts {
+  const { storage, timeouts, background } = node.config;
+  const { store, exchanges } = node;
+  const { identity, hints } = store;
+  const throttle = node.background.throttle('rebuild');
+  const copying = { ...node, throttle, keysPerSecond: background.keysPerSecond };
+  const copyPartitions: CopyPartitions = (request, signal) => new PartitionCopy(copying, request, signal).run();
+  const lateWrites = new LateWrites(node);
+  const space = storage.engine === 'memory' ? undefined : new DiskSpace(storage.path);
+  const droppedBuckets = new DroppedBuckets({ ...node, throttle, writesEndMs: timeouts.requestMsMax + hintLateMs });
+  const changePart = new ChangePart({
+    ...node,
+    copyPartitions,
+    lateWrites,
+    droppedBuckets,
+    unownedRecords: new UnownedRecords(node),
+    hints: new HintTransfer({ ...node, hints }),
+    diskFree: () => space?.last?.free ?? 0,
+    isLevel: () => node.storeCatchUp.isLevel,
+    settledEpoch: () =>
+      findSettledEpoch({
+        hints,
+        replicaId: identity.replicaId,
+        newest: () => identity.epochs.newest,
+        flush: () => store.flush(),
+      }),
+  });
+  const waitingNodes = new WaitingNodes(node);
+  const lastStoreOf = exchanges.lastStoreOf.bind(exchanges);
+  const reconfiguration = new Reconfiguration({ ...node, changePart, waitingNodes, lastStoreOf });
+  return { reconfiguration, changePart, waitingNodes, droppedBuckets, lateWrites, copyPartitions };
+}

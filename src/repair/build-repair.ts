@@ -1,0 +1,209 @@
+/** Builds hinted handoff, anti-entropy, tombstone collection and the repairs between regions. */
+
+import { planMemory } from '../config/memory-budget.ts';
+import type { NodeContext } from '../context/node-context.ts';
+import type { CoordinatorFeature } from '../coordinator/build-coordinator.ts';
+import type { HintedWrites } from '../coordinator/hinted-write.ts';
+import { replicaClients } from '../coordinator/replica-clients.ts';
+import type { ClusterState, Membership } from '../membership/build-membership.ts';
+import type { RecordAccess, ReplicaParts } from '../replica/build-replica.ts';
+import { logFailure } from '../storage/log-failure.ts';
+import { AntiEntropy, type AntiEntropyDependencies } from './anti-entropy/anti-entropy.ts';
+import { type ExchangeCallsDependencies, exchangeCalls } from './anti-entropy/exchange-calls.ts';
+import { type ExchangeLog, openExchangeLog } from './anti-entropy/exchange-log.ts';
+import { HistoryTransfer } from './anti-entropy/history-transfer.ts';
+import { LostRecords } from './anti-entropy/lost-records.ts';
+import { ReplicaTrees, type ReplicaTreesDependencies } from './anti-entropy/replica-trees.ts';
+import { EpochClosing, type EpochClosingOptions, longClock } from './epoch-closing.ts';
+import { HintKeeper } from './hints/hint-keeper.ts';
+import { HintReplay } from './hints/hint-replay.ts';
+import { HintedWriter } from './hints/hinted-write.ts';
+import { Operations } from './operations.ts';
+import { BarrierSteps } from './regions/barrier-steps.ts';
+import { EmptyStore } from './regions/empty-store.ts';
+import { HintBacklog } from './regions/hint-backlog.ts';
+import { RegionProofs } from './regions/region-proofs.ts';
+import { StoreSync } from './regions/store-sync.ts';
+import { TombstoneCollection, type TombstoneCollectionDependencies } from './tombstones/tombstone-collection.ts';
+import { TombstonePolicy } from './tombstones/tombstone-policy.ts';
+
+/** The state that follows the replica's records. The replica can't serve requests without it. */
+export interface Tracking {
+  readonly closing: EpochClosing;
+  readonly exchanges: ExchangeLog;
+  readonly tombstones: TombstonePolicy;
+  readonly lostRecords: LostRecords;
+  readonly trees: ReplicaTrees;
+}
+
+export interface LocalRepair {
+  readonly proofs: RegionProofs;
+  readonly emptyStore: EmptyStore;
+  readonly collection: TombstoneCollection;
+}
+
+export interface Hints {
+  readonly hintKeeper: HintKeeper;
+  readonly hintedWrites: HintedWrites;
+}
+
+export interface AntiEntropyParts {
+  readonly antiEntropy: AntiEntropy;
+  readonly exchangeCalls: ReturnType<typeof exchangeCalls>;
+  readonly operations: Operations;
+  readonly backlog: HintBacklog;
+  readonly storeSync: StoreSync;
+  readonly barrierSteps: BarrierSteps;
+}
+
+type Replicated = NodeContext & ClusterState & ReplicaParts;
+
+/** How long past its deadline a write may still store a hint, for example after waiting for replica responses or for the disk. */
+export const hintLateMs = 5_000;
+
+const replayLimits = {
+  intervalMs: 500,
+  inFlightMax: 32,
+  remoteInFlightMax: 1_024,
+  bytesInFlightMax: 8 * 1024 * 1024,
+};
+
+/** Loads the log of anti-entropy exchanges and the Merkle trees, which must precede the first write. Rejects with EngineError. */
+export async function buildTracking(
+  node: Replicated,
+  onRead: ReplicaTreesDependencies['onRead'],
+  closingOptions: EpochClosingOptions | undefined,
+): Promise<Tracking> {
+  const { config, env, log, layout, store, replica } = node;
+  const { graceMs } = config.tombstones;
+  const { identity, tombstones: index } = store;
+  const closing = new EpochClosing(
+    { layout, identity, hints: store.hints },
+    closingOptions ?? { graceMs, longClock },
+  );
+  const runningMs = (): number => identity.running.now();
+  const deps = { ...node, identity, index, runningMs, onError: logFailure(log, 'tombstone tracking') };
+  const exchanges = await openExchangeLog({ ...deps, store: store.comparisons }, graceMs);
+  identity.running.atLeast(exchanges.latestMs);
+  const wallMicros = (): number => env.clock.wallMicros();
+  const tombstones = new TombstonePolicy({ ...deps, exchanges, wallMicros }, graceMs);
+  const trees = new ReplicaTrees(
+    {
+      ...node,
+      hash64: layout.hash64,
+      buckets: layout.classes,
+      heldPartitions: layout.heldPartitions,
+      ownedPartitions: (ownerClass, owner) => layout.placementFor(ownerClass).ownedPartitions(owner),
+      records: store.records,
+      store: store.trees,
+      changesIn: (partition) => replica.changesIn(partition),
+      throttle: node.background.throttle('rebuild'),
+      isAged: (recordKey, record) => tombstones.isAged(recordKey, record),
+      onRead,
+      onRepaired: (partition) =>
+        log.warn({ partition }, 'Merkle tree did not match the data on disk; rebuilt the tree'),
+      // Log at debug level, because shutdown can also cause these errors and the store reports its own failures.
+      onError: (error) => log.debug({ error }, 'failed to read or save the Merkle trees'),
+    },
+    { partitions: layout.partitions, rebuildEveryMs: config.antiEntropy.rebuildIntervalMs },
+  );
+  await trees.open();
+  return { closing, exchanges, tombstones, lostRecords: new LostRecords(deps, graceMs), trees };
+}
+
+export function buildLocalRepair(
+  node: Replicated & RecordAccess & Tracking,
+  collectLinearizable: TombstoneCollectionDependencies['collectLinearizable'],
+): LocalRepair {
+  const { config, env, log, layout, store } = node;
+  const proofs = new RegionProofs(layout, env.clock);
+  const emptyStore = new EmptyStore(
+    { layout, proofs, states: store.comparisons, onError: logFailure(log, 'syncing an empty store') },
+    config.antiEntropy.syncEmptyStore,
+  );
+  const collection = new TombstoneCollection(
+    {
+      ...node,
+      collectLinearizable,
+      index: store.tombstones,
+      policy: node.tombstones,
+      runningMs: () => store.identity.running.now(),
+      throttle: node.background.throttle('comparison'),
+      onError: logFailure(log, 'tombstone collection'),
+    },
+    config.tombstones.graceMs,
+  );
+  return { proofs, emptyStore, collection };
+}
+
+export function buildHints(node: Replicated & Membership): Hints {
+  const { limits, dataTypes, memory } = node.config;
+  const { peers } = node;
+  const deps = { ...node, hints: node.store.hints };
+  const writer = new HintedWriter(deps, { ...limits, ...dataTypes });
+  const keeper = new HintKeeper(deps, { bytesWaitingMax: planMemory(memory.budgetBytes).hintQueueBytes });
+  return {
+    hintKeeper: keeper,
+    hintedWrites: {
+      write: (...call) => writer.write(...call),
+      missed: (...call) => keeper.missed(...call),
+      markOf: (peer) => peers.storedMarkOf(peer),
+    },
+  };
+}
+
+export function buildHintReplay(node: NodeContext & Membership & CoordinatorFeature): HintReplay {
+  const { replayBytesPerSecond: bytesPerSecond, ageMsMax } = node.config.hints;
+  const writesEndMs = node.config.timeouts.requestMsMax + hintLateMs;
+  const clientOf = replicaClients(node.layout, node.local, (peer) => node.peers.background(peer));
+  return new HintReplay(
+    { ...node, hints: node.store.hints, clientOf, throttle: node.background.throttle('urgent') },
+    { ...replayLimits, bytesPerSecond, ageMsMax, writesEndMs },
+  );
+}
+
+/** `hooks` come from the features that anti-entropy serves: linearizable keys and watches. */
+export function buildAntiEntropy(
+  node: Replicated & RecordAccess & Tracking & LocalRepair & Membership & CoordinatorFeature,
+  hooks: Pick<AntiEntropyDependencies, 'storeRebuild' | 'storeCatchUp' | 'coordinator' | 'onEqual'> &
+    Pick<ExchangeCallsDependencies, 'logPlace'>,
+): AntiEntropyParts {
+  const { self, env, layout, store, peers, proofs, emptyStore } = node;
+  const backlog = new HintBacklog({
+    self,
+    clock: env.clock,
+    hints: store.hints,
+    regionOf: layout.regionOf,
+    isUp: (peer) => peers.isUp(peer),
+  });
+  peers.liveness.onChange((change) => {
+    if (change.to === 'up') backlog.cameUp(change.node);
+  });
+  const deps = { ...node, ...hooks, history: new HistoryTransfer(node) };
+  const antiEntropy = new AntiEntropy(
+    {
+      ...deps,
+      passOn: node.relay.passOn,
+      running: store.identity.running,
+      throttle: node.background.throttle('comparison'),
+      regions: {
+        backlog,
+        flush: () => store.flush(),
+        onProof: (...proof) => {
+          proofs.add(...proof);
+          emptyStore.update();
+        },
+      },
+    },
+    node.config.antiEntropy,
+  );
+  const process = { replicaId: store.identity.replicaId, generation: node.startedAtMicros };
+  return {
+    antiEntropy,
+    exchangeCalls: exchangeCalls(deps),
+    operations: new Operations(env, logFailure(node.log, 'a long-running operation')),
+    backlog,
+    storeSync: new StoreSync({ ...node, antiEntropy }),
+    barrierSteps: new BarrierSteps({ ...node, antiEntropy, process }),
+  };
+}

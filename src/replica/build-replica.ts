@@ -1,0 +1,147 @@
+/** Builds this node's copy of the records, and its caches. */
+
+import { cacheSizes, unplannedBytes } from '../config/memory-budget.ts';
+import type { NodeContext } from '../context/node-context.ts';
+import { RequestMemory } from '../core/causality/request-memory.ts';
+import { partitionOf, tokenOf } from '../core/layout/token.ts';
+import { crc32 } from '../env/crc32.ts';
+import { nameOf } from '../env/key-name.ts';
+import type { ClusterState } from '../membership/build-membership.ts';
+import { SpaceReclaimer } from '../storage/space-reclaimer.ts';
+import { CacheSizer } from './cache-sizer.ts';
+import { CacheWarmer } from './cache-warmer.ts';
+import { LinearizableRecords, type LinearizableRecordsDependencies } from './linearizable-records.ts';
+import { PlacedRecords, type PlacedRecordsDependencies } from './placed-records.ts';
+import { RecordCache } from './record-cache.ts';
+import { RecordPrefetcher } from './record-prefetcher.ts';
+import { type Identity, Replica, type ReplicaDependencies } from './replica.ts';
+import { StoredBytes } from './stored-bytes.ts';
+
+export interface ReplicaParts {
+  readonly identity: Identity;
+  readonly replica: Replica;
+  readonly recordCache: RecordCache;
+  readonly prefetcher: RecordPrefetcher;
+  readonly cacheSizer: CacheSizer;
+  readonly cacheWarmer: CacheWarmer;
+  readonly storedBytes: StoredBytes;
+  readonly reclaimer: SpaceReclaimer;
+}
+
+export interface RecordAccess {
+  /** The replica's linearizable keys. */
+  readonly acceptor: LinearizableRecords;
+  /** Provides access to the replica for callers that have only a record key. */
+  readonly records: PlacedRecords;
+}
+
+interface ReplicaOptions extends Pick<ReplicaDependencies, 'changes' | 'closeEpochs'> {
+  /** See `NodeOverrides.freeMemoryShare`. */
+  readonly freeMemoryShare: (() => number) | undefined;
+}
+
+type TombstoneRules = Pick<PlacedRecordsDependencies, 'isCollectable' | 'isHintOutdated'> &
+  Pick<LinearizableRecordsDependencies, 'ageMs'>;
+
+export function buildReplica(
+  node: NodeContext & ClusterState,
+  { changes, closeEpochs, freeMemoryShare }: ReplicaOptions,
+): ReplicaParts {
+  const { config, env, layout, store, keyHash64, background, clusterTime, dataTypes } = node;
+  const { records } = store;
+  const sizes = cacheSizes(config.memory.budgetBytes, config.storage.recordCacheBytes);
+  const indexBytes = unplannedBytes(config.memory.budgetBytes, config.storage.recordCacheBytes);
+  const cache = new RecordCache(
+    {
+      partitionOf: (recordKey) => partitionOf(tokenOf(keyHash64, recordKey), layout.partitions),
+      seed: env.random.id53(),
+      misses: () => env.rarePath('record-cache-misses'),
+    },
+    sizes,
+  );
+  const identity = identityOf(node);
+  const storedBytes = new StoredBytes({ ...node, records, throttle: background.throttle('rebuild') });
+  const replica = new Replica(
+    {
+      records,
+      changes,
+      cache,
+      identity,
+      clock: node.clock,
+      requests: new RequestMemory(
+        { monotonicMs: () => env.clock.monotonicMs(), crc32, nameOf },
+        { entriesMax: 100_000, windowMs: 600_000 },
+      ),
+      closeEpochs,
+      hasStates: () => dataTypes.isOpen,
+      hasOlderMember: node.releases.hasOlderMember,
+      diskGuard: node.diskGuard,
+      isFull: (bucket) => storedBytes.isFull(bucket),
+      wallMicros: () => env.clock.wallMicros(),
+      clusterMicros: () => clusterTime.micros,
+      serving: () => layout.serving,
+    },
+    { recordBytesMax: config.limits.recordBytesMax, membersMax: config.dataTypes.membersMax },
+  );
+  const reclaimer = new SpaceReclaimer(node, layout.partitions);
+  background.onMeasurement((nowMs) => void reclaimer.poll(nowMs));
+  store.requests.onCleanupError((error) => node.log.warn({ error }, 'failed to delete old request IDs'));
+  const caching = { ...node, timers: env.timers, records, cache, freeMemoryShare };
+  return {
+    identity,
+    replica,
+    recordCache: cache,
+    prefetcher: new RecordPrefetcher({ env, layout, hash64: keyHash64, records, cache }),
+    cacheSizer: new CacheSizer(caching, { indexBytes, planned: sizes }),
+    cacheWarmer: new CacheWarmer(caching, config.background),
+    storedBytes,
+    reclaimer,
+  };
+}
+
+export function buildRecordAccess(
+  node: NodeContext & ReplicaParts & { readonly tombstones: TombstoneRules },
+): RecordAccess {
+  const { layout, store, replica, tombstones } = node;
+  const acceptor = new LinearizableRecords({
+    pending: replica.pending,
+    diskGuard: node.diskGuard,
+    promises: store.promises,
+    requests: store.requests,
+    crc32,
+    roundsFrom: () => layout.map.roundsFrom ?? 0,
+    ageMs: (key, record) => tombstones.ageMs(key, record),
+    startedAtMicros: node.env.clock.wallMicros(),
+  });
+  const records = new PlacedRecords({
+    replica,
+    acceptor,
+    buckets: layout.buckets,
+    hash64: node.keyHash64,
+    partitions: layout.partitions,
+    isCollectable: (place, record) => tombstones.isCollectable(place, record),
+    isHintOutdated: (...hint) => tombstones.isHintOutdated(...hint),
+  });
+  return { acceptor, records };
+}
+
+function identityOf({ env, store: { identity } }: NodeContext): Identity {
+  const { epochs } = identity;
+  return {
+    get replica() {
+      return epochs.replica;
+    },
+    get epochFloor() {
+      return epochs.epochFloor;
+    },
+    get opensEpoch() {
+      return env.rarePath('epoch-not-continued');
+    },
+    nextEpoch: () => epochs.nextEpoch(),
+    get epochsLeft() {
+      return epochs.epochsLeft;
+    },
+    ensureEpochs: () => epochs.ensureEpochs(),
+    markBufferedDots: () => identity.markBufferedDots(),
+  };
+}

@@ -1,0 +1,39 @@
+/** Builds both sides of a scan: the replica that lists its records, and the coordinator. */
+
+import type { NodeContext } from '../context/node-context.ts';
+import { crc32 } from '../env/crc32.ts';
+import { digest64 } from '../env/xxhash.ts';
+import type { LinearizableParts } from '../linearizable/build-linearizable.ts';
+import type { Membership } from '../membership/build-membership.ts';
+import type { LocalRepair, Tracking } from '../repair/build-repair.ts';
+import type { ReplicaParts } from '../replica/build-replica.ts';
+import type { ScanDependencies } from './api/scan-stream.ts';
+import { bucketScan } from './bucket-scan.ts';
+import { scanTokenForm } from './core/resume-token.ts';
+import { StreamTokens } from './core/stream-tokens.ts';
+import { type PageCalls, pageCalls } from './page-calls.ts';
+import { PartitionPages, storedTreeHash } from './partition-pages.ts';
+
+export interface ScanParts {
+  readonly scans: ScanDependencies;
+  readonly scanCalls: PageCalls;
+}
+
+export function buildScans(
+  node: NodeContext & ReplicaParts & Tracking & LocalRepair & Membership & LinearizableParts,
+): ScanParts {
+  const { env, layout, store } = node;
+  const { partitions } = layout;
+  const throttle = node.background.throttle('scan');
+  const pages = new PartitionPages({
+    env,
+    blocks: (listed, range, expected) => store.records.blocksWithin(listed, range, expected),
+    hashOf: (ownerClass, partition) => storedTreeHash(node.replica, node.trees, ownerClass, partition),
+    throttle,
+    isSyncing: (ownerClass) => node.emptyStore.rejects(ownerClass),
+  });
+  const scanBucket = bucketScan({ ...node, voters: node.owners, store: store.identity.replicaId, pages, throttle });
+  const clusterId = new TextEncoder().encode(node.config.cluster.id);
+  const resumeTokens = new StreamTokens(scanTokenForm(partitions), clusterId, digest64, crc32);
+  return { scans: { scanBucket, resumeTokens, partitions }, scanCalls: pageCalls(pages, layout) };
+}

@@ -1,0 +1,48 @@
+/** Builds the coordinator of transactions, and the services that resolve their locks and clean up after leases. */
+
+import type { NodeContext } from '../context/node-context.ts';
+import { stableClassOf } from '../core/layout/owner-class.ts';
+import type { LinearizableParts } from '../linearizable/build-linearizable.ts';
+import type { KeyOperations } from '../linearizable/key-operation.ts';
+import { hasFloor } from '../linearizable/revision-floors.ts';
+import type { Membership } from '../membership/build-membership.ts';
+import type { ReplicaParts } from '../replica/build-replica.ts';
+import { logFailure } from '../storage/log-failure.ts';
+import { BlockedRequests } from './blocked-requests.ts';
+import { KeySteps } from './key-steps.ts';
+import { QuotaSweep, type QuotaSweepDependencies } from './quota-sweep.ts';
+import { TransactionCoordinator } from './transaction-coordinator.ts';
+
+export interface TransactionParts {
+  readonly steps: KeySteps;
+  readonly blocked: BlockedRequests;
+  readonly transactions: TransactionCoordinator;
+  readonly quotaSweep: QuotaSweep;
+}
+
+export function buildTransactions(
+  node: NodeContext & ReplicaParts & Membership & LinearizableParts & { readonly keyOperations: KeyOperations },
+  read: QuotaSweepDependencies['read'],
+): TransactionParts {
+  const { log, background, keyCoordinator, partitionRegions: regions } = node;
+  const voters = { ...node, regions, client: node.ownerClient };
+  const steps: KeySteps = new KeySteps({
+    ...node,
+    hasFloor: ({ bucket, recordKey }, revision) =>
+      hasFloor(voters, keyCoordinator.keyOf(recordKey, stableClassOf(bucket)), revision),
+    onUnlocked: (recordKey) => blocked.unlocked(recordKey),
+  });
+  const onError = logFailure(log, 'cleanup of a transaction');
+  const resolving = { ...node, steps, regions, metrics: node.metrics.linearizable, onError };
+  const blocked = new BlockedRequests(resolving);
+  const quotaSweep = new QuotaSweep({
+    ...node,
+    steps,
+    read,
+    records: node.store.records,
+    throttle: background.throttle('scan'),
+    onError: logFailure(log, 'cleanup of ended leases'),
+  });
+  background.onMeasurement(() => quotaSweep.poll());
+  return { steps, blocked, transactions: new TransactionCoordinator(resolving), quotaSweep };
+}

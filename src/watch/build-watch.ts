@@ -1,0 +1,102 @@
+/** Builds the change feed that other nodes follow, and the watch service for clients. */
+
+import type { NodeContext } from '../context/node-context.ts';
+import type { CoordinatorFeature } from '../coordinator/build-coordinator.ts';
+import type { NodeId } from '../core/identity.ts';
+import { crc32 } from '../env/crc32.ts';
+import { digest64 } from '../env/xxhash.ts';
+import type { Service } from '../grpc-server/service.ts';
+import type { LinearizableParts } from '../linearizable/build-linearizable.ts';
+import type { ClusterState, Membership } from '../membership/build-membership.ts';
+import { noCounts } from '../repair/anti-entropy/exchange-run.ts';
+import type { AntiEntropyParts, LocalRepair } from '../repair/build-repair.ts';
+import type { RecordAccess, ReplicaParts } from '../replica/build-replica.ts';
+import { StreamTokens } from '../scan/core/stream-tokens.ts';
+import { watchService } from './api/watch-service.ts';
+import { readFromLeader, unlessFailed } from './api/watched-reads.ts';
+import { ChangeFeed, showRecords } from './change-feed.ts';
+import { ChangeFilter } from './change-filter.ts';
+import { watchTokenForm } from './core/resume-point.ts';
+import { askReplica, type FollowCalls, followCalls } from './follow-calls.ts';
+import { FollowedShares, watchedLayout } from './followed-share.ts';
+import { SettledChanges } from './settled-changes.ts';
+import type { WatchDependencies } from './watcher.ts';
+
+export interface WatchParts {
+  readonly watches: Service;
+  readonly watchCalls: FollowCalls;
+}
+
+type Watched = NodeContext & ClusterState & ReplicaParts & RecordAccess & LinearizableParts;
+
+/** The feed sets `events.watcher` only while it keeps a log. */
+export function buildChangeFeed(node: Watched, events: { watcher: ChangeFilter['changed'] | undefined }): ChangeFeed {
+  const { config, env, layout, clock } = node;
+  const reader = { keyOperations: node.keyCoordinator, tokens: node.tokens };
+  const filter = new ChangeFilter({
+    timers: env.timers,
+    log: (place) => feed.changed(place),
+    async read(recordKey) {
+      const bucket = layout.bucketOf(recordKey);
+      if (bucket?.conflictPolicy !== 'linearizable') return true;
+      const deadlineMs = env.clock.monotonicMs() + config.timeouts.requestMs;
+      return (await unlessFailed(readFromLeader(reader, { bucket, recordKey }, true, deadlineMs))) !== undefined;
+    },
+    onError: node.reportIncident,
+  });
+  const feed: ChangeFeed = new ChangeFeed(
+    {
+      env,
+      layout: watchedLayout(layout),
+      shown: showRecords(layout, node.records),
+      storing: (recordKey) => node.replica.pending.storing(recordKey),
+      written: () => node.store.written(),
+      nextName: () => clock.tick(0),
+      onKept: (isKept) => {
+        events.watcher = isKept ? filter.changed : undefined;
+        filter.clear();
+      },
+    },
+    config.watch,
+  );
+  layout.onChange(() => feed.layoutChanged());
+  return feed;
+}
+
+export function buildWatches(
+  node: Watched & LocalRepair & Membership & CoordinatorFeature & AntiEntropyParts,
+  feed: ChangeFeed,
+): WatchParts {
+  const { self, config, env, layout, store, peers, antiEntropy } = node;
+  const isUp = (peer: NodeId): boolean => peers.isUp(peer);
+  const shared = { env, self, layout: watchedLayout(layout), feed, isUp };
+  const exchange = { bucket: undefined, dryRun: false, throttle: undefined, mayLeaveKeys: true };
+  const settled = new SettledChanges({
+    ...shared,
+    log: node.log,
+    penaltyMs: (peer) => peers.slow.penaltyMs(peer),
+    flush: () => store.flush(),
+    compare: (peer, replication, keys) =>
+      keys === undefined
+        ? antiEntropy.compare({ ...exchange, peer, replication }, noCounts())
+        : antiEntropy.compareKeys(peer, replication, keys),
+  });
+  const shares = new FollowedShares(self, shared.layout);
+  const shown = showRecords(layout, node.records);
+  const isSyncing = node.emptyStore.rejectsKey;
+  const follow = { ...shared, peers, settled, shares, shown, isSyncing, records: store.records };
+  const watch: WatchDependencies = {
+    ...shared,
+    ask: (peer, query) => askReplica(follow, peer, query),
+    isHung: (peer) => peers.slow.isHung(peer),
+    onGap: () => node.metrics.watchGaps.add(),
+  };
+  const clusterId = new TextEncoder().encode(config.cluster.id);
+  const watchTokens = new StreamTokens(watchTokenForm, clusterId, digest64, crc32);
+  const readers = { keyOperations: node.keyCoordinator, coordination: node.coordinator };
+  const watches = watchService(
+    { ...node, ...readers, watch, watchTokens, buckets: layout.buckets },
+    { ...config.limits, ...config.timeouts },
+  );
+  return { watches, watchCalls: followCalls(follow) };
+}
