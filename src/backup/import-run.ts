@@ -27,9 +27,13 @@ export interface ImportTotals {
   done: number;
 }
 
-interface EncodedRecord extends Pick<RecordLine, 'place'> {
+export interface EncodedRecord extends Pick<RecordLine, 'place'> {
+  /** An encoded `ExportedRecord`. */
   readonly bytes: Uint8Array;
 }
+
+/** The lines of an export, or batches of records that are already encoded. */
+export type ImportInput = AsyncIterable<RecordLine | readonly EncodedRecord[]>;
 
 /** A batch of records, or a single large record. */
 interface Chunk {
@@ -61,7 +65,7 @@ const outstandingMax = 2;
 const failuresShownMax = 10;
 
 export interface ImportRunOptions {
-  /** Overrides the records' bucket. */
+  /** Overrides the bucket of each line. Encoded records are sent as they are. */
   readonly bucket: string | undefined;
   readonly signal: AbortSignal;
   readonly onProgress: (totals: ImportTotals) => void;
@@ -70,7 +74,9 @@ export interface ImportRunOptions {
 export class ImportRun {
   readonly totals: ImportTotals = { merged: 0, contained: 0, kept: 0, failed: 0, failures: [], done: 0 };
   readonly #client: ClusterClient;
-  readonly #lines: AsyncIterator<RecordLine>;
+  readonly #input: AsyncIterator<RecordLine | readonly EncodedRecord[]>;
+  /** The input that has been read but is not in a chunk yet, in reverse order. */
+  #unchunked: (RecordLine | EncodedRecord)[] = [];
   readonly #options: ImportRunOptions;
   readonly #waiting: Chunk[] = [];
   /** The line counts of chunks that finished out of order, by chunk number. */
@@ -88,9 +94,9 @@ export class ImportRun {
   /** The number of the first unfinished chunk. */
   #firstOpen = 0;
 
-  constructor(client: ClusterClient, lines: AsyncIterable<RecordLine>, options: ImportRunOptions) {
+  constructor(client: ClusterClient, input: ImportInput, options: ImportRunOptions) {
     this.#client = client;
-    this.#lines = lines[Symbol.asyncIterator]();
+    this.#input = input[Symbol.asyncIterator]();
     this.#options = options;
     this.#over = AbortSignal.any([options.signal, this.#end.signal]);
   }
@@ -149,7 +155,7 @@ export class ImportRun {
     try {
       await node.connect(this.#over);
       // Streams to other nodes may have taken all the remaining chunks while this stream was connecting.
-      if (this.#waiting.length === 0 || this.#over.aborted) return undefined;
+      if (!(await this.#isAnyLeft()) || this.#over.aborted) return undefined;
       for await (const response of node.import(this.#messages(sending), signal)) {
         const sent = unanswered.shift() as SentMessage;
         const passing = sent.continues ? undefined : this.#take(sent.chunk, response, node.endpoint);
@@ -240,12 +246,16 @@ export class ImportRun {
 
   /** Returns the next chunk, or `undefined` if the only remaining chunks are in flight on other streams. */
   async #next(): Promise<Chunk | undefined> {
-    await this.#isAnyLeft();
-    return this.#waiting.shift();
+    while (await this.#isAnyLeft()) {
+      // Another stream that waited for the same read may have taken the chunk.
+      const chunk = this.#waiting.shift();
+      if (chunk !== undefined) return chunk;
+    }
+    return undefined;
   }
 
   async #isAnyLeft(): Promise<boolean> {
-    if (this.#waiting.length === 0) {
+    while (this.#waiting.length === 0 && !this.#isRead && !this.#over.aborted) {
       // Serialize reads, so that each chunk has consecutive lines.
       this.#reading = this.#reading.then(() => (this.#waiting.length === 0 ? this.#read() : undefined));
       await this.#reading;
@@ -263,9 +273,12 @@ export class ImportRun {
       else this.#finished(chunk);
     };
     while (!this.#isRead && !this.#options.signal.aborted && lines < chunkRecordsMax && bytes < chunkBytes) {
-      const value = await this.#nextLine();
-      if (value === undefined) break;
-      const record = this.#encoded(value);
+      const value = this.#unchunked.pop();
+      if (value === undefined) {
+        await this.#readInput();
+        continue;
+      }
+      const record = 'bytes' in value ? value : this.#encoded(value);
       if (record !== undefined && record.bytes.length > chunkBytes && lines > 0) {
         end();
         records = [];
@@ -279,15 +292,14 @@ export class ImportRun {
     if (lines > 0) end();
   }
 
-  async #nextLine(): Promise<RecordLine | undefined> {
+  async #readInput(): Promise<void> {
     try {
-      const { done, value } = await this.#lines.next();
-      this.#isRead = done === true;
-      return done === true ? undefined : value;
+      const { done, value } = await this.#input.next();
+      if (done === true) this.#isRead = true;
+      else this.#unchunked = 'text' in value ? [value] : value.toReversed();
     } catch (error) {
       this.#unread = error;
       this.#isRead = true;
-      return undefined;
     }
   }
 

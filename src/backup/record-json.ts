@@ -15,9 +15,13 @@ import {
 import { FileDescriptorSetSchema } from '@bufbuild/protobuf/wkt';
 import { UsageError } from '../cli/output/terminal.ts';
 import { descriptors } from '../gen/descriptors.ts';
+import { compactJsonEncoder } from './compact-json.ts';
 
 const registry = createFileRegistry(fromBinary(FileDescriptorSetSchema, descriptors));
 const schema = registry.getMessage('kindred.v1.ExportedRecord') as DescMessage;
+const encodeCompact = compactJsonEncoder(schema);
+/** Matches the start of a line, up to the end of the bucket's name. */
+const bucketPattern = /^\{"key":\{"bucket":"[\w.-]*"/;
 
 type JsonRecord = Message & {
   key?: { bucket: string };
@@ -63,7 +67,15 @@ function takeData({ value }: Body): string | undefined {
 
 /** Converts a line of an export to an encoded record. `bucket`, if set, overrides the record's bucket. Throws on invalid input. */
 export function recordBytes(line: string, bucket: string | undefined): Uint8Array {
+  const compact = bucketPattern.test(line) ? encodeCompact(inBucket(line, bucket)) : undefined;
+  if (compact !== undefined) return compact;
   const record = fromJsonString(schema, line) as JsonRecord;
   if (bucket !== undefined && record.key !== undefined) record.key.bucket = bucket;
   return toBinary(schema, record);
+}
+
+function inBucket(line: string, bucket: string | undefined): string {
+  if (bucket === undefined) return line;
+  const start = `{"key":{"bucket":${JSON.stringify(bucket)}`;
+  return line.startsWith(start) ? line : line.replace(bucketPattern, () => start);
 }
