@@ -8,7 +8,6 @@ import {
   type StorageEngine,
 } from '../engine.ts';
 import { createRocksDirectory, finishSwitch, usesRocksDb } from '../migration/library-switch.ts';
-import { openBtreeEngine } from './btree/btree.ts';
 import { openLevelDbEngine } from './leveldb/leveldb.ts';
 import { loadRocksDb } from './load-rocksdb.ts';
 import { openMemoryEngine } from './memory.ts';
@@ -26,7 +25,9 @@ export const openEngine: OpenEngine = async (options): Promise<StorageEngine> =>
         `Configure ${other}, or start the node with an empty data directory to rejoin as a new replica`,
     );
   }
-  return kind === 'lsm' ? openEitherLibrary(options) : openBtreeEngine(options);
+  if (kind === 'lsm') return openEitherLibrary(options);
+  // LMDB's library takes memory from the budget, so only a node that uses it loads it.
+  return (await import('./btree/btree.ts')).openBtreeEngine(options);
 };
 
 /** A directory keeps its library. A new one gets RocksDB, unless this machine can't load it. */
