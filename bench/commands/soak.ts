@@ -26,6 +26,8 @@ export interface SoakOptions {
   readonly client: Language;
 }
 
+/** The allocator settings that docs/operating/memory.md prescribes, and that the Docker image and the systemd unit use. */
+const environment = { MALLOC_ARENA_MAX: '2', MALLOC_MMAP_THRESHOLD_: '262144' };
 const sliceSecondsMax = 10;
 /** The nodes with the default budget run one slice of half the length after this many slices of the limited nodes. */
 const slicesPerBaseline = 9;
@@ -43,7 +45,12 @@ export async function runSoak(session: Session, options: SoakOptions): Promise<n
     throw new Error(`${installation.advice}, or choose another client with --client`);
   const start = (name: string, settings: readonly string[]): Promise<Cluster> =>
     session.own(name, () =>
-      startKindred({ directory: join(session.directory, name), engine: session.engine, settings }),
+      startKindred({
+        directory: join(session.directory, name),
+        engine: session.engine,
+        settings,
+        environment,
+      }),
     );
   const limited = await start('limited', [`memory.budget_bytes=${budgetMiB * 2 ** 20}`]);
   // Both clusters get the same record cache. Otherwise, the comparison would only show that the default budget caches more keys.
