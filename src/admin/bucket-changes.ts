@@ -11,8 +11,10 @@ import {
   membersOf,
   targetOf,
 } from '../core/cluster-map/cluster-map.ts';
+import { machineEntries } from '../core/cluster-map/shards.ts';
 import { invalid, OperationError } from '../core/failure.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
+import { machineCount } from '../core/layout/machines.ts';
 import { parseRegionCopies } from '../core/layout/regions.ts';
 import { checkBucketName } from '../key-value/named-key.ts';
 import { type BucketSettings, copiesProblem } from '../reconfiguration/core/change-bucket.ts';
@@ -157,7 +159,7 @@ function checkedBucket(map: ClusterMap, written: Written, sizeLimits: MessageSiz
   const { members } = targetOf(map);
   const others = map.present.buckets.filter(({ name }) => name !== written['name']);
   const copies = Number(written['replication'] ?? map.replication);
-  const problem = Number.isInteger(copies) ? copiesProblem(copies, members.length) : undefined;
+  const problem = Number.isInteger(copies) ? copiesProblem(copies, machineCount(members)) : undefined;
   if (problem !== undefined) throw new OperationError({ kind: 'change-rejected', cause: 'state', problem });
   // The config parser requires `cluster.replication` to be at least as high as every bucket's replication factor.
   const greatest = Math.max(map.replication, ...others.map(({ replication }) => replication), copies || 1);
@@ -181,7 +183,10 @@ function parsedBucket(
   { frameBytesMax, recordBytesMax }: MessageSizeLimits,
 ): Bucket {
   const flags = [
-    { path: 'members', value: asWritten(members.map(({ ringName: _, ...member }) => member)) },
+    {
+      path: 'members',
+      value: asWritten(machineEntries(members).map(({ ringName: _, ...member }) => member)),
+    },
     { path: 'node', value: members[0]?.id },
     { path: 'cluster.replication', value: replication },
     { path: 'limits.record_bytes_max', value: recordBytesMax },

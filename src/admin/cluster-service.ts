@@ -8,6 +8,7 @@ import {
   hasRegions,
   type MapMember,
 } from '../core/cluster-map/cluster-map.ts';
+import { machineEntries } from '../core/cluster-map/shards.ts';
 import { invalid } from '../core/failure.ts';
 import { nodeId } from '../core/identity.ts';
 import { onBucket, onCluster } from '../core/permission.ts';
@@ -186,7 +187,7 @@ function ownedFraction(
 
 /** Builds the `ClusterMember` message for a node that has no partitions. */
 function nodeMessage(
-  { id, host, clientPort, peerPort, region, zone, weight }: MapMember,
+  { id, host, clientPort, peerPort, region, machine, zone, weight }: MapMember,
   state: MemberState,
 ): ClusterMember {
   const name = host.includes(':') ? `[${host}]` : host;
@@ -196,6 +197,7 @@ function nodeMessage(
     address: `${name}:${clientPort}`,
     peerAddress: `${name}:${peerPort}`,
     ...(region !== undefined && { region }),
+    ...(machine !== undefined && { machine }),
     zone,
     weight,
     ownedFraction: 0,
@@ -251,6 +253,6 @@ function configurationText({ clusterId, replication, partitions, present }: Clus
   // bucket sets its own copies.
   const cluster = { id: clusterId, ...(!hasRegions({ present }) && { replication: most }), partitions };
   // The configuration file has no setting for `ringName`, so omit it. A replacement node gets its ring name from the cluster map.
-  const members = present.members.map(({ ringName: _, ...member }) => member);
+  const members = machineEntries(present.members).map(({ ringName: _, ...member }) => member);
   return JSON.stringify(asWritten({ cluster, members, buckets: present.buckets.map(settingsOf) }));
 }

@@ -3,6 +3,7 @@
 import type { Arrangement } from '../core/cluster-map/cluster-map.ts';
 import { invalid } from '../core/failure.ts';
 import { nodeId } from '../core/identity.ts';
+import { byMachine, machineOf } from '../core/layout/machines.ts';
 import { replicationText } from '../core/layout/regions.ts';
 import type { BucketCopies, PlanChangeRequest, ChangePlan as WirePlan } from '../gen/kindred/v1/cluster.ts';
 import { ConsistencyLevel } from '../gen/kindred/v1/types.ts';
@@ -46,16 +47,22 @@ export function planMessage({
   notes,
   regionLosses,
 }: ChangePlan): WirePlan {
+  const machines = new Map([...present.members, ...next.members].map(({ id, machine }) => [id, machine]));
+  const shardMoves = moves.members.map((move) => ({
+    ...move,
+    id: move.node,
+    machine: machines.get(move.node),
+  }));
   return {
     id,
     mapNumber: mapVersion,
     copiesMoved: moves.copies,
     copies: moves.of,
-    members: moves.members.map(({ node, before, after, gains }) => ({
-      id: node,
-      copiesBefore: before,
-      copiesAfter: after,
-      copiesReceived: gains,
+    members: byMachine(shardMoves).map((shards) => ({
+      id: machineOf(shards[0]),
+      copiesBefore: shards.reduce((sum, { before }) => sum + before, 0),
+      copiesAfter: shards.reduce((sum, { after }) => sum + after, 0),
+      copiesReceived: shards.reduce((sum, { gains }) => sum + gains, 0),
     })),
     notes: [...notes],
     regionLosses: [...regionLosses],

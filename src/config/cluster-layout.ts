@@ -428,7 +428,9 @@ export class ClusterLayout implements Layout {
 /** Returns the member properties that determine placement. */
 function textOf(members: readonly MapMember[]): string {
   return members
-    .map((member) => [member.id, ringNameOf(member), member.region, member.zone, member.weight].join())
+    .map((member) =>
+      [member.id, member.machine, ringNameOf(member), member.region, member.zone, member.weight].join(),
+    )
     .join(' ');
 }
 

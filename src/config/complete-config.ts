@@ -1,7 +1,10 @@
 /** Turns validated settings into a `Config`: fills in the defaults that depend on other settings, and resolves file paths. */
 
+import { basename, join } from 'node:path';
+import { shardsOf } from '../core/cluster-map/shards.ts';
 import { nodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
+import { machineCount, machineOf } from '../core/layout/machines.ts';
 import type { AccessConfig, Config, MemberConfig, TlsConfig } from './config.ts';
 import { isUrl } from './host.ts';
 import { planMemory } from './memory-budget.ts';
@@ -31,34 +34,50 @@ export function completeConfig(
     });
     return undefined;
   }
-  const node = nodeId(raw.node ?? raw.members[0]?.id ?? 'n1');
+  const name = nodeId(raw.node ?? raw.members[0]?.id ?? 'n1');
   const settings = camelCased({
     ...raw,
-    members: raw.members.length > 0 ? raw.members : [defaultMember(node, '127.0.0.1')],
+    members: raw.members.length > 0 ? raw.members : [defaultMember(name, '127.0.0.1')],
     buckets: raw.buckets.some(({ name }) => name === 'default')
       ? raw.buckets
       : [defaultBucket(), ...raw.buckets],
   });
   const members = settings.members
-    .map((member): MemberConfig => ({ ...member, id: nodeId(member.id), zone: member.zone ?? member.id }))
+    .flatMap((member) =>
+      shardsOf<MemberConfig>({
+        ...member,
+        id: nodeId(member.id),
+        zone: member.zone ?? member.id,
+        shards: member.shards === 1 ? undefined : member.shards,
+      }),
+    )
     .sort((a, b) => (a.id < b.id ? -1 : 1));
-  const own = members.find((member) => member.id === node);
+  // The name of a machine stands for its first shard.
+  const named = (wanted: string): MemberConfig | undefined =>
+    members.find(({ id, machine }) => id === wanted || machine === wanted);
+  const own = named(name);
   if (own === undefined) {
     problems.push({
       paths: [['node'], ['members']],
-      message: `is ${node}, but members has ${members.map((member) => member.id).join(', ')}: choose one of these. If this node joined a running cluster, start it with its --join and --member flags`,
+      message: `is ${name}, but members has ${[...new Set(members.map(machineOf))].join(', ')}: choose one of these. If this node joined a running cluster, start it with its --join and --member flags`,
     });
     return undefined;
   }
-  const { cluster, listen, storage, limits, peers, watch, log } = settings;
+  const node = own.id;
+  const { cluster, gossip, listen, storage, limits, peers, watch, log } = settings;
   const plan = planMemory(budgetBytes);
   const firstRegion = settings.members[0]?.region;
   const replication =
-    cluster.replication ?? Math.min(3, members.filter(({ region }) => region === firstRegion).length);
+    cluster.replication ?? Math.min(3, machineCount(members.filter(({ region }) => region === firstRegion)));
   const buckets = settings.buckets
     .map((bucket) => completeBucket(bucket, replication))
     .sort((a, b) => (a.name < b.name ? -1 : 1));
-  const resolveWithId: ResolvePath = (field, text) => resolvePath(field, text.replaceAll('{id}', node));
+  const resolveWith =
+    (id: string): ResolvePath =>
+    (field, text) =>
+      resolvePath(field, text.replaceAll('{id}', id));
+  const path =
+    storage.path === undefined ? `./data/${machineOf(own)}` : resolvePath(['storage', 'path'], storage.path);
   return {
     ...settings,
     cluster: { ...cluster, replication },
@@ -66,12 +85,14 @@ export function completeConfig(
     members,
     buckets: bucketsInRegions(buckets, firstRegion),
     listen: { ...listen, host: listen.host ?? own.host },
-    tls: completeTls(settings.tls, resolveWithId),
-    access: completeAccess(settings.access, resolveWithId),
+    gossip: { ...gossip, seeds: gossip.seeds.map((seed) => named(seed)?.id ?? seed) },
+    // The shards of a machine share its certificate.
+    tls: completeTls(settings.tls, resolveWith(machineOf(own))),
+    access: completeAccess(settings.access, resolveWith(node)),
     memory: { budgetBytes },
     storage: {
       ...storage,
-      path: storage.path === undefined ? `./data/${node}` : resolvePath(['storage', 'path'], storage.path),
+      path: own.machine === undefined || basename(path) === node ? path : join(path, node),
       recordCacheBytes: storage.recordCacheBytes ?? plan.recordCacheBytes,
     },
     // The largest message and the largest frame must fit, no matter how small the budget is.

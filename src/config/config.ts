@@ -3,6 +3,9 @@
  * snake_case, so `timeouts.requestMs` is written as `timeouts.request_ms`.
  */
 
+import { dirname } from 'node:path';
+import type { MapMember } from '../core/cluster-map/cluster-map.ts';
+import { machineEntries } from '../core/cluster-map/shards.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import type { Settings } from './schema.ts';
@@ -13,7 +16,7 @@ export type Config = Override<
   {
     cluster: WithDefaults<Settings['cluster'], 'replication'>;
     node: NodeId;
-    /** Sorted by ID. */
+    /** Sorted by ID. A machine with shards appears as those shards. */
     members: readonly MemberConfig[];
     /** Sorted by name. */
     buckets: readonly Bucket[];
@@ -34,10 +37,7 @@ export type Config = Override<
   }
 >;
 
-export type MemberConfig = Override<
-  Settings['members'][number],
-  { id: NodeId; zone: string; region?: string | undefined }
->;
+export type MemberConfig = MapMember;
 export type ListenConfig = WithDefaults<Settings['listen'], 'host'>;
 export type TlsConfig = WithDefaults<Settings['tls'], 'clients' | 'metrics' | 'peers'>;
 /** `jwt` is `undefined` if the node accepts no JSON Web Tokens. */
@@ -64,7 +64,22 @@ export function ownMember(config: Config): MemberConfig {
 /** Returns the settings that all nodes must agree on, as canonical JSON. Peers compare it when they connect. */
 export function canonicalConfiguration(config: Pick<Config, 'buckets' | 'cluster' | 'members'>): string {
   const { buckets, cluster, members } = config;
-  return canonicalJson(asWritten({ buckets: buckets.map(settingsOf), cluster, members }));
+  return canonicalJson(
+    asWritten({ buckets: buckets.map(settingsOf), cluster, members: machineEntries(members) }),
+  );
+}
+
+/** Returns the configuration in the form of a file. `machine` is set if the file should run all shards of that machine. */
+export function configurationFile({ founding: _, ...config }: Config, machine: string | undefined): unknown {
+  const { shards = 1 } = ownMember(config);
+  const { storage } = config;
+  return asWritten({
+    ...config,
+    node: machine ?? config.node,
+    members: machineEntries(config.members),
+    memory: { budgetBytes: shards * config.memory.budgetBytes },
+    storage: { ...storage, path: machine === undefined ? storage.path : dirname(storage.path) },
+  });
 }
 
 /** Omits the owner class, which a configuration file can't contain. */

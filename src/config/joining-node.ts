@@ -1,6 +1,7 @@
 import type { Problem } from './problem.ts';
 import { defaultMember } from './schema.ts';
 import type { RawConfig } from './settings.ts';
+import { ownEntry } from './shards.ts';
 
 const wildcards: ReadonlySet<string> = new Set(['0.0.0.0', '::']);
 
@@ -20,7 +21,7 @@ export function joiningNode(raw: RawConfig, problems: Problem[]): RawConfig | un
   }
   const { host } = raw.listen;
   const listening = host === undefined || wildcards.has(host) ? undefined : defaultMember(id, host);
-  const own = raw.members.find((member) => member.id === id) ?? listening;
+  const own = ownEntry(raw) ?? listening;
   if (own === undefined) {
     problems.push({
       paths: [['members'], ['join']],

@@ -4,19 +4,21 @@
  */
 
 import { parse } from 'yaml';
+import { machineEntries } from '../core/cluster-map/shards.ts';
 import { completeConfig } from './complete-config.ts';
-import type { Config } from './config.ts';
+import { type Config, ownMember } from './config.ts';
 import { ConfigError } from './config-error.ts';
 import { type ConfigFile, readConfigFile } from './config-file.ts';
 import { type Environment, readEnvironment } from './environment.ts';
 import { joiningNode } from './joining-node.ts';
-import { type AvailableMemory, chooseBudget, type MemoryBudget } from './memory-budget.ts';
+import { type AvailableMemory, budgetBytesMin, chooseBudget, type MemoryBudget } from './memory-budget.ts';
 import { nearest } from './nearest-name.ts';
 import { type Path, type Problem, pathText } from './problem.ts';
 import { regionWarnings } from './regions.ts';
 import { checkRelations } from './relations.ts';
 import { checkShape, knobs, type Setting } from './schema.ts';
 import type { RawConfig } from './settings.ts';
+import { ownEntry } from './shards.ts';
 import { sharedHostWarnings } from './shared-hosts.ts';
 
 /** Flags override the environment, which overrides the file. */
@@ -52,6 +54,8 @@ export interface ConfigFlag {
 /** A valid configuration, with warnings about any settings that look like mistakes. */
 export interface ParsedConfig {
   readonly config: Config;
+  /** Set if `node` names a machine with shards. `config` and `budget` then describe its first shard. */
+  readonly machine?: string;
   readonly budget: MemoryBudget;
   /** True if neither `memory.budget_bytes` nor `storage.record_cache_bytes` is set. */
   readonly hasDefaultCacheSizes: boolean;
@@ -76,22 +80,34 @@ export function parseConfig(sources: ConfigSources): ParsedConfig {
     throw new ConfigError(problems.map((problem) => withOrigin(problem, gathered.origin)));
   }
   const founding = raw === shape.raw ? undefined : foundingPart(shape.raw, config.node, sources);
-  const budget = chooseBudget(raw.memory.budget_bytes, sources.memory);
+  const budget = budgetOf(raw, sources);
+  const { machine, shards = 1 } = ownMember(config);
   return {
+    ...(machine !== undefined && raw.node !== config.node && { machine }),
     budget,
     hasDefaultCacheSizes: budget.source !== 'setting' && raw.storage.record_cache_bytes === undefined,
     config: founding === undefined ? config : { ...config, founding },
     warnings: [
       ...gathered.warnings,
       ...warningsOf(config, raw, sources.file),
-      ...memoryWarnings(config, budget, sources.memory),
+      ...memoryWarnings(config, budget, shards, sources.memory),
     ],
   };
 }
 
+/** The shards of a machine divide its memory equally. */
+function budgetOf(raw: RawConfig, { memory }: ConfigSources): MemoryBudget {
+  const shards = ownEntry(raw)?.shards ?? 1;
+  const setting = raw.memory.budget_bytes;
+  return chooseBudget(
+    setting && Math.floor(setting / shards),
+    memory && { ...memory, nodes: memory.nodes * shards },
+  );
+}
+
 /** Returns `Config.founding`, or undefined if the file doesn't list the node or would be invalid without `join`. */
 function foundingPart(raw: RawConfig, node: string, sources: ConfigSources): Config['founding'] {
-  if (!raw.members.some(({ id }) => id === node)) return undefined;
+  if (ownEntry({ node, members: raw.members }) === undefined) return undefined;
   const problems: Problem[] = [];
   const config = checkedConfig(raw, sources, problems);
   if (config === undefined || problems.length > 0) return undefined;
@@ -99,16 +115,16 @@ function foundingPart(raw: RawConfig, node: string, sources: ConfigSources): Con
   return { cluster, members, buckets, gossip };
 }
 
-/** Parses `[region/]id@host[:client[:peer[:http]]][/zone[*weight]]`, as in `eu/n1@10.0.0.1:7400:7500:7600/rack-a*2`. */
+/** Parses `[region/]id@host[:client[:peer[:http]]][/zone][*weight][#shards]`, as in `eu/n1@10.0.0.1:7400:7500:7600/rack-a*2#8`. */
 export function parseMemberFlag(text: string): Record<string, unknown> {
   const match =
-    /^(?:(?<region>[^@/]+)\/)?(?<id>[^@]+)@(?<host>\[[^\]]+\]|[^:/*[\]]+)(?::(?<client>\d+)(?::(?<peer>\d+)(?::(?<http>\d+))?)?)?(?:\/(?<zone>[^*]+))?(?:\*(?<weight>[\d.]+))?$/.exec(
+    /^(?:(?<region>[^@/]+)\/)?(?<id>[^@]+)@(?<host>\[[^\]]+\]|[^:/*#[\]]+)(?::(?<client>\d+)(?::(?<peer>\d+)(?::(?<http>\d+))?)?)?(?:\/(?<zone>[^*#]+))?(?:\*(?<weight>[\d.]+))?(?:#(?<shards>\d+))?$/.exec(
       text,
     );
   const parts = match?.groups;
   if (parts === undefined) {
     throw new ConfigError([
-      `--member ${text}: must be [region/]id@host[:client_port[:peer_port[:http_port]]][/zone][*weight], such as n1@10.0.0.1:7400:7500:7600/rack-a`,
+      `--member ${text}: must be [region/]id@host[:client_port[:peer_port[:http_port]]][/zone][*weight][#shards], such as n1@10.0.0.1:7400:7500:7600/rack-a`,
     ]);
   }
   return {
@@ -120,6 +136,7 @@ export function parseMemberFlag(text: string): Record<string, unknown> {
     ...(parts['region'] !== undefined && { region: parts['region'] }),
     ...(parts['zone'] !== undefined && { zone: parts['zone'] }),
     ...(parts['weight'] !== undefined && { weight: Number(parts['weight']) }),
+    ...(parts['shards'] !== undefined && { shards: Number(parts['shards']) }),
   };
 }
 
@@ -215,7 +232,12 @@ function checkedConfig(raw: RawConfig, sources: ConfigSources, problems: Problem
     problems.push({ paths: [field], message: resolved.message });
     return text;
   };
-  const budgetBytes = chooseBudget(raw.memory.budget_bytes, sources.memory).bytes;
+  const budgetBytes = budgetOf(raw, sources).bytes;
+  if (budgetBytes < budgetBytesMin) {
+    const message = `is for the whole machine, but each of its shards needs at least ${budgetBytesMin / 2 ** 20} MiB: raise it, or remove it`;
+    problems.push({ paths: [['memory', 'budget_bytes']], message });
+    return undefined;
+  }
   const config = completeConfig(
     raw,
     { resolvePath, isTerminal: sources.terminal === true, budgetBytes },
@@ -239,7 +261,7 @@ function warningsOf(config: Config, raw: RawConfig, file: ConfigFile | undefined
       `members are in ${zones} zone${zones === 1 ? '' : 's'} and cluster.replication is ${config.cluster.replication}: replicas of a key will share a zone`,
     );
   }
-  warnings.push(...sharedHostWarnings(config.members, config.cluster.replication));
+  warnings.push(...sharedHostWarnings(machineEntries(config.members), config.cluster.replication));
   if (config.storage.engine === 'memory') {
     warnings.push('storage.engine is memory: this node loses all its data when it stops');
   }
@@ -249,6 +271,7 @@ function warningsOf(config: Config, raw: RawConfig, file: ConfigFile | undefined
 function memoryWarnings(
   config: Config,
   budget: MemoryBudget,
+  shards: number,
   available: AvailableMemory | undefined,
 ): string[] {
   const warnings: string[] = [];
@@ -259,9 +282,9 @@ function memoryWarnings(
     );
   }
   const limitBytes = Math.min(available?.containerBytes || Infinity, available?.machineBytes ?? Infinity);
-  if (budget.source === 'setting' && budget.bytes > limitBytes) {
+  if (budget.source === 'setting' && shards * budget.bytes > limitBytes) {
     warnings.push(
-      `memory.budget_bytes is ${inMib(budget.bytes)}, but only ${inMib(limitBytes)} is available: lower it, or remove it`,
+      `memory.budget_bytes is ${inMib(shards * budget.bytes)}, but only ${inMib(limitBytes)} is available: lower it, or remove it`,
     );
   }
   if (config.storage.recordCacheBytes > budget.bytes / 2) {

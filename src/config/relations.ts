@@ -1,5 +1,6 @@
 /** Constraints between configuration fields. `settings.ts` validates individual fields. */
 
+import { machineCount } from '../core/layout/machines.ts';
 import { replicationOf } from '../core/layout/regions.ts';
 import { asWritten, type Config } from './config.ts';
 import { isUrl } from './host.ts';
@@ -7,14 +8,15 @@ import type { Path, Problem } from './problem.ts';
 import { checkRegions } from './regions.ts';
 import type { RawBucket } from './schema.ts';
 import type { RawConfig } from './settings.ts';
+import { checkShards, portsOf } from './shards.ts';
 import { tlsProblems } from './tls-config.ts';
 
 export function checkRelations(config: Config, raw: RawConfig, problems: Problem[]): void {
-  const members = config.members.length;
+  const members = machineCount(config.members);
   if (config.cluster.replication > members) {
     problems.push({
       paths: [['cluster', 'replication'], ['members']],
-      message: `is ${config.cluster.replication}, but members has only ${members}: add members or lower it`,
+      message: `is ${config.cluster.replication}, but members has only ${members}: ${members < config.members.length ? 'the shards of a machine store only one replica, so ' : ''}add members or lower it`,
     });
   }
   duplicates(raw.members.map((member) => member.id)).forEach((index) => {
@@ -24,6 +26,7 @@ export function checkRelations(config: Config, raw: RawConfig, problems: Problem
     });
   });
   checkAddresses(raw, problems);
+  checkShards(config, raw, problems);
   checkSeeds(config, problems);
   duplicates(raw.buckets.map((bucket) => bucket.name)).forEach((index) => {
     problems.push({
@@ -260,14 +263,16 @@ function checkAddresses(raw: RawConfig, problems: Problem[]): void {
   const taken = new Map<string, string>();
   raw.members.forEach((member, index) => {
     for (const field of ['client_port', 'peer_port', 'http_port'] as const) {
-      const address = `${member.host}:${member[field]}`;
-      const holder = taken.get(address);
-      const here = `members[${index}].${field} (${member.id})`;
-      if (holder === undefined) taken.set(address, here);
-      else {
+      const ports = portsOf(member, field);
+      const addresses = ports.map((port) => `${member.host}:${port}`);
+      const range = ports.length > 1 ? `, whose shards need the ports up to ${ports.at(-1)}` : '';
+      const address = addresses.find((each) => taken.has(each));
+      if (address === undefined) {
+        for (const each of addresses) taken.set(each, `members[${index}].${field} (${member.id}${range})`);
+      } else {
         problems.push({
           paths: [['members', index, field]],
-          message: `${address} is already used by ${holder}: choose another port`,
+          message: `${address} is already used by ${taken.get(address)}: choose another port`,
         });
       }
     }

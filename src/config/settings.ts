@@ -8,6 +8,7 @@
  */
 
 import * as z from 'zod';
+import { shardsMax } from '../core/layout/machines.ts';
 import { regionNamePattern, regionNameRule } from '../core/layout/regions.ts';
 import { hostProblem } from './host.ts';
 import { budgetBytesMin } from './memory-budget.ts';
@@ -87,7 +88,7 @@ export const settings = z.strictObject({
     /**
      * The replication factor (N). With more replicas, the cluster tolerates [more failures](docs/concepts/consistency.md) but uses
      * proportionally more disk space. `QUORUM` requests can tolerate up to floor((N - 1) / 2) unavailable replicas.
-     * @default 3, or the number of members if there are fewer
+     * @default 3, or the number of entries in `members` if there are fewer
      */
     replication: integer(1, 15).optional(),
     /**
@@ -100,15 +101,15 @@ export const settings = z.strictObject({
   }),
 
   /**
-   * This node's member ID.
+   * This node's member ID. If the member has shards, its ID runs all of them, and the ID of a shard runs only that shard.
    * @default the only member, if there is just one
    */
   node: id().optional(),
 
   /**
-   * All members of the cluster, including this node. A cluster has 1 to 1,000 members.
+   * All members of the cluster, including this node. A cluster has 1 to 1,000 members, counting each shard as one.
    * @default one member, `n1` on 127.0.0.1
-   * @remarks Each entry describes one node. On the command line, pass `--member id@host[:client[:peer[:http]]][/zone][*weight]` once for
+   * @remarks Each entry describes one node. On the command line, pass `--member id@host[:client[:peer[:http]]][/zone][*weight][#shards]` once for
    * each node.
    */
   members: list(1000, {
@@ -138,6 +139,13 @@ export const settings = z.strictObject({
       .optional(),
     /** The node's share of the keys relative to other members, from 0.1 to 10. The node gets 160 ring positions per unit of weight. */
     weight: z.number().min(0.1).max(10).default(1),
+    /**
+     * The number of [shards](docs/operating/running.md#machines-with-many-cores) that this machine runs, usually one per core. Each shard
+     * is a process with its own store. The shards also use the `shards` ports that follow each of the three ports. To change the
+     * number, replace the machine.
+     * @default 1
+     */
+    shards: integer(1, shardsMax).optional(),
   }),
 
   /**

@@ -32,6 +32,8 @@ export const regionsFormat = 10;
 export const transactionsFormat = 11;
 /** Local. The directory uses RocksDB. Only the placeholder for earlier releases stores this number (migration/library-switch.ts). */
 export const rocksDbFormat = 12;
+/** With a map. Adds shards. Earlier releases would treat each shard as a machine, and would place keys on other replicas. */
+export const shardsFormat = 13;
 
 /** The newest format that this release accepts in a store's identity, and offers to its peers. */
-export const newestFormat = 11;
+export const newestFormat = 13;

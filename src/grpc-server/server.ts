@@ -4,7 +4,7 @@
  * plain unary calls go straight to their handlers (`unary-call.ts`). All other calls go through grpc-js.
  */
 
-import { createServer, type Server as NetServer, type Socket } from 'node:net';
+import { type AddressInfo, createServer, type Server as NetServer, type Socket } from 'node:net';
 import { Server, ServerCredentials } from '@grpc/grpc-js';
 import type { LimitConfig, ListenConfig, TimeoutConfig } from '../config/config.ts';
 import { ConnectionSlots } from '../env/connection-slots.ts';
@@ -62,6 +62,8 @@ export interface ClientServer {
   readonly connections: number;
   /** The entry point for the HTTP API. The simulator's client port has none. */
   readonly inProcess?: InProcessTransport;
+  /** Serves a connection that another process accepted. */
+  adopt?(socket: Socket): void;
   /**
    * Stops accepting work: health reports NOT_SERVING, and calls fail with UNAVAILABLE and NODE_DRAINING. Resolves to true when all
    * accepted calls have finished, or to false after `boundMs`. The port stays open, so that clients can see why they are rejected.
@@ -162,11 +164,10 @@ export async function startServer(
     }
   });
   await listen(listener, options);
-  const address = listener.address();
-  const port = typeof address === 'object' && address !== null ? address.port : options.port;
 
   return {
-    port,
+    port: (listener.address() as AddressInfo).port,
+    adopt: (socket) => void listener.emit('connection', socket),
     inProcess: new InProcessTransport({ ...dependencies, parts, authenticator }, byPath, options),
     get requestsInFlight() {
       return admission.requests;
@@ -193,7 +194,7 @@ export async function startServer(
       health.close();
       // Resolves when the last connection has closed. tryShutdown doesn't work for this: in this version of Node, a session counts
       // as closed as soon as it starts closing, while responses are still in flight.
-      const closed = new Promise<void>((resolve) => listener.close(() => resolve()));
+      const closed = closeListener(listener, sockets);
       carrier.shutdown();
       own.shutdown();
       await new Promise<void>((resolve) => {
@@ -262,6 +263,14 @@ function nodeCarrier(
     accept: (socket) => injector.injectConnection(socket),
     shutdown: () => grpc.tryShutdown(() => {}),
   };
+}
+
+/** Resolves when the port and its connections have closed. The listener doesn't count the connections that were adopted. */
+function closeListener(listener: NetServer, sockets: ReadonlySet<Socket>): Promise<unknown> {
+  return Promise.all([
+    new Promise((resolve) => listener.close(resolve)),
+    ...[...sockets].map((socket) => new Promise((resolve) => socket.once('close', resolve))),
+  ]);
 }
 
 function listen(listener: NetServer, options: ServerOptions): Promise<void> {

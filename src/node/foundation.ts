@@ -6,6 +6,7 @@ import type { Config } from '../config/config.ts';
 import { BackgroundWork } from '../context/background-work.ts';
 import type { NodeContext } from '../context/node-context.ts';
 import { ContextTokens } from '../core/causality/record-codec.ts';
+import { machineOf } from '../core/layout/machines.ts';
 import { crc32 } from '../env/crc32.ts';
 import type { Network } from '../env/network.ts';
 import { systemEnv } from '../env/system-env.ts';
@@ -47,6 +48,7 @@ export async function createFoundation(config: Config, overrides: NodeOverrides)
     security: securePorts(config, {
       ...base,
       nodeAt: (address) => address.node,
+      machineOf: (node) => (layout.isMember(node) ? machineOf(layout.member(node)) : undefined),
       hasPeers: () => layout.members.length > 1,
     }),
     access: await buildAccess(base),
@@ -74,7 +76,8 @@ export function peerNetworkOf(
 ): Network {
   const { frameBytesMax } = linkLimits(config, layout.map);
   const sockets = routedSockets(config.peers.routes, security?.peers);
-  const network = overrides.network ?? new GrpcNetwork({ env, sockets, slots: slots.peer }, { frameBytesMax });
+  const network =
+    overrides.network ?? new GrpcNetwork({ env, sockets, slots: slots.peer }, { frameBytesMax });
   if (network instanceof GrpcNetwork)
     layout.onChange((map) => network.allowFrames(linkLimits(config, map).frameBytesMax));
   return overrides.wrapNetwork?.(network) ?? network;

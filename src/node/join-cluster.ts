@@ -6,6 +6,7 @@ import { parseConfig } from '../config/parse-config.ts';
 import { softwareVersion } from '../config/software-version.ts';
 import { type ClusterMap, decodeMap, type MapMember, membersOf } from '../core/cluster-map/cluster-map.ts';
 import { membersAt } from '../core/cluster-map/member-address.ts';
+import { machineOf } from '../core/layout/machines.ts';
 import { crc32 } from '../env/crc32.ts';
 import type { Env } from '../env/env.ts';
 import type { Network } from '../env/network.ts';
@@ -27,7 +28,7 @@ import { hasServed, readClusterMap } from '../storage/stores/identity-format.ts'
 import { loadHttpApi } from './load-http-api.ts';
 import type { OpenHttpPort } from './node-overrides.ts';
 import { securePorts } from './secure-ports.ts';
-import { requireMember } from './stored-map.ts';
+import { requireMember, requireShards } from './stored-map.ts';
 
 /** How long a founding member waits for a seed that accepts the connection but doesn't respond. */
 const seedsResponseMs = 3_000;
@@ -64,7 +65,10 @@ export async function joinCluster(
   const self = ownMember(config);
   // A member that restarts doesn't need a seed.
   const stored = await readStored(config, openEngine);
-  if (stored.map !== undefined) requireMember(stored.map, self.id, config.storage.path);
+  if (stored.map !== undefined) {
+    requireMember(stored.map, self.id, config.storage.path);
+    requireShards(stored.map, self);
+  }
   const known = knownCluster(config, stored);
   // Skip the seeds only if the stored map lists another member, because that member can send this node any newer map.
   if (known?.joined !== undefined && membersOf(known.joined).length > 1) return known;
@@ -108,7 +112,7 @@ export async function joinCluster(
           : undefined,
         onWaiting: ({ clusterId: found }) =>
           log.info(
-            `${self.id} is waiting to be added to ${found}. To add it, run: kindred cluster plan --add ${self.id}`,
+            `${machineOf(self)} is waiting to be added to ${found}. To add it, run: kindred cluster plan --add ${machineOf(self)}`,
           ),
         onUnreachable: ({ host, port }, reason) =>
           log.warn(`cannot join through ${host}:${port}; retrying: ${reason}`),

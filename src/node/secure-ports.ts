@@ -20,7 +20,7 @@ export interface SecurePorts {
 }
 
 export interface SecurePortsDependencies
-  extends Pick<SecureSocketsDependencies, 'nodeAt'>,
+  extends Pick<SecureSocketsDependencies, 'nodeAt' | 'machineOf'>,
     Pick<NodeContext, 'env' | 'log' | 'metrics'> {
   /** Whether the cluster currently has other members. By default, it's true if the configuration has other members or seeds. */
   readonly hasPeers?: () => boolean;
@@ -44,14 +44,16 @@ export function securePorts(
     log,
     metrics,
     nodeAt,
+    machineOf,
     hasPeers = () => members.length > 1 || join.length > 0,
   }: SecurePortsDependencies,
 ): SecurePorts | undefined {
   const { certificate, key, ca, reloadMs } = tls;
   if (certificate === undefined || key === undefined) return undefined;
   const names: NodeNameOptions = { template: tls.nodeName, cluster: cluster.id };
+  const ownName = members.find(({ id }) => id === node)?.machine ?? node;
   const problemOf = (bearer: Caller): string | undefined =>
-    tls.peers === 'off' ? undefined : nodeNameProblem(bearer, node, names);
+    tls.peers === 'off' ? undefined : nodeNameProblem(bearer, ownName, names);
   const certificates = new Certificates(
     { env, log },
     {
@@ -90,6 +92,7 @@ export function securePorts(
             {
               certificates,
               nodeAt,
+              machineOf,
               gate: gate('peer', {
                 tls: peers === 'required' ? 'required' : 'optional',
                 certificates: 'required',

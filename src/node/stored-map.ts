@@ -8,13 +8,14 @@ import {
   type ClusterMap,
   decodeMap,
   encodeMap,
-  hasRegions,
   type MapMember,
   membersOf,
 } from '../core/cluster-map/cluster-map.ts';
 import { membersAt } from '../core/cluster-map/member-address.ts';
-import { regionsFormat } from '../core/format-numbers.ts';
+import { shardsProblem } from '../core/cluster-map/shards.ts';
+import { firstFormat } from '../core/format-numbers.ts';
 import type { NodeId } from '../core/identity.ts';
+import { foundingFormatOf } from '../membership/core/storage-format.ts';
 import { isLost } from '../membership/core/store-validity.ts';
 import { mayStartWithJoinedMap } from '../reconfiguration/core/change-duties.ts';
 import { formatOfMap } from '../reconfiguration/core/map-format.ts';
@@ -45,12 +46,12 @@ export async function adoptStoredMap(
     map = joined;
   }
   if (map === undefined || map.number === 1) {
-    // Saving a map with regions locks out earlier releases. Map 1 is never saved, so lock them out here. The configuration may have
-    // regions by mistake, so the node reports this format only after a peer has accepted the configuration. If the layout has
+    // Saving a map with regions or shards locks out earlier releases. Map 1 is never saved, so lock them out here. The configuration may have
+    // them by mistake, so the node reports this format only after a peer has accepted the configuration. If the layout has
     // changed, the node stores no data until its witnesses accept the change. It adopts the format at that point instead
     // (membership/format-agreement.ts).
-    if (hasRegions(layout.map) && identity.layoutWitnesses.length === 0)
-      identity.adoptLocalFormat(regionsFormat);
+    const format = foundingFormatOf(layout.map, identity.layoutWitnesses.length === 0);
+    if (format > firstFormat) identity.adoptLocalFormat(format);
     return;
   }
   requireMember(map, layout.self.id, config.storage.path);
@@ -58,6 +59,7 @@ export async function adoptStoredMap(
   if (isLost(map, { replicaId, formerReplicaId: former?.replicaId ?? 0 }))
     throw removedNode(map, layout.self.id, config.storage.path);
   requireRegion(map, layout.self, config.storage.path);
+  requireShards(map, layout.self);
   layout.adopt(map);
   // A node that has just joined took its members and buckets from the map, so there is nothing to compare.
   if (joined !== undefined) return;
@@ -94,6 +96,12 @@ function requireRegion(map: ClusterMap, { id, region }: MapMember, path: string)
     `the data in ${path} belongs to ${id} in the region ${mapped}, but the configuration says ${region}. A member's region never changes: ` +
       `set it back to ${mapped}, or add a new node in ${region}`,
   );
+}
+
+/** Throws IdentityError if the configuration and the map disagree on the shards of the node's machine. */
+export function requireShards(map: ClusterMap, self: MapMember): void {
+  const problem = shardsProblem(self, membersOf(map).find(({ id }) => id === self.id) ?? self);
+  if (problem !== undefined) throw new IdentityError('other-layout', problem);
 }
 
 function removedNode({ clusterId }: ClusterMap, node: NodeId, path: string): IdentityError {

@@ -32,6 +32,13 @@ export interface HttpDependencies {
   readonly api?: HttpApplication | undefined;
   /** Limits the connections. By default, the limit is `httpConnectionsMax`. */
   readonly slots?: ConnectionSlots;
+  /** A shard also serves connections to its machine's port. There, `/metrics` and `/readyz` describe all of the machine's shards. */
+  readonly machine?: Monitoring & { readonly port: number };
+}
+
+interface Monitoring {
+  metricsText(): Promise<string>;
+  readiness(isStrict: boolean): Readiness | Promise<Readiness>;
 }
 
 /** Serves the paths that aren't monitoring endpoints. */
@@ -67,6 +74,8 @@ export interface Stranger {
 export interface HttpPort {
   /** The bound port, which the system chooses if 0 was requested. */
   readonly port: number;
+  /** Serves a connection that another process accepted. */
+  adopt?(socket: Socket): void;
   /** Closes the port and every connection. */
   close(): Promise<void>;
 }
@@ -90,7 +99,7 @@ export async function startHttp(
     return scrape;
   };
   const strangers = new WeakMap<Socket, Stranger>();
-  const { gate, api } = dependencies;
+  const { gate, api, machine, readiness } = dependencies;
   const server = createServer(
     {
       maxHeaderSize: headerBytesMax,
@@ -111,7 +120,9 @@ export async function startHttp(
         api.serve(request, response, stranger);
         return;
       }
-      answer(request, response, metricsText, dependencies.readiness, stranger).catch((error: Error) => {
+      const monitoring =
+        machine !== undefined && socket.localPort === machine.port ? machine : { metricsText, readiness };
+      answer(request, response, monitoring, stranger).catch((error: Error) => {
         if (response.headersSent) response.destroy();
         else reply(response, 500, `${error.message}\n`);
       });
@@ -130,6 +141,11 @@ export async function startHttp(
   if (listener !== server) server.emit('listening');
   return {
     port: (listener.address() as AddressInfo).port,
+    adopt: (socket) => {
+      // Match the connections that the listener accepts itself.
+      socket.allowHalfOpen = listener === server;
+      listener.emit('connection', socket);
+    },
     close: () =>
       new Promise((resolve, reject) => {
         listener.close((error) => (error === undefined ? resolve() : reject(error)));
@@ -185,8 +201,7 @@ function listen(server: NetServer, { host, port }: { host: string; port: number 
 async function answer(
   request: IncomingMessage,
   response: ServerResponse,
-  metricsText: () => Promise<string>,
-  readiness: HttpDependencies['readiness'],
+  { metricsText, readiness }: Monitoring,
   stranger: Stranger | undefined,
 ): Promise<void> {
   if (request.method !== 'GET' && request.method !== 'HEAD') {
@@ -210,7 +225,7 @@ async function answer(
       reply(response, 200, 'alive\n');
       return;
     case '/readyz': {
-      const state = readiness(new URLSearchParams(query).has('strict'));
+      const state = await readiness(new URLSearchParams(query).has('strict'));
       if (state.kind === 'ready') reply(response, 200, 'ready\n');
       else reply(response, 503, `not ready: ${state.reason}\n`);
       return;

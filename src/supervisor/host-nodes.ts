@@ -1,10 +1,9 @@
 /**
  * Runs several nodes on one host, each in its own process. This makes use of multiple cores, because each node has only one
- * JavaScript thread. The nodes share a zone, so that no key has two replicas on this host.
+ * JavaScript thread. The nodes are the shards of a machine, or share a zone, so that no key has two replicas on this host.
  */
 
-import { existsSync } from 'node:fs';
-import { basename, join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { inspect } from 'node:util';
 import { SERVER_EXIT } from '../cli/exit-code.ts';
 import { mainPath } from '../cli/main-path.ts';
@@ -15,9 +14,14 @@ import { openServingOutput } from '../cli/server/serving-output.ts';
 import { surviveBrokenConnections } from '../cli/server/uncaught-errors.ts';
 import { type Config, ownMember } from '../config/config.ts';
 import { ConfigError } from '../config/config-error.ts';
+import { machineEntryOf } from '../core/cluster-map/shards.ts';
+import { shardId } from '../core/layout/machines.ts';
 import type { Timer } from '../env/env.ts';
 import { systemEnv } from '../env/system-env.ts';
 import type { LogOutput } from '../observe/log-output.ts';
+import { MachinePorts } from './machine-ports.ts';
+import type { ShardMessage } from './shard-channel.ts';
+import { hasStore, storeShards } from './shard-count.ts';
 import { Supervisor } from './supervisor.ts';
 
 /** The delay before restarting a node that exited. It doubles with each restart. */
@@ -58,6 +62,9 @@ export function planHostNodes(
   const nodes = ids.map((id) => {
     const own = { ...flags, node: id, nodesOnHost: String(ids.length) };
     const { config } = loadConfig(own, terminal);
+    const { machine } = ownMember(config);
+    if (machine !== undefined)
+      throw new ConfigError([`--nodes: ${machine} has shards, so start it with --node ${machine}`]);
     const data = dataOf(config.storage.path, id);
     return { id, config, flags: { ...own, data, logFormat: flags.logFormat ?? 'json' } };
   });
@@ -73,13 +80,30 @@ export function planHostNodes(
   return nodes;
 }
 
-/** The subdirectories that indicate an existing store. */
-const STORE_FOLDERS = ['lsm', 'btree'];
+/** Configures the shards of a machine, given the configuration of one of them. Throws ConfigError. */
+export function planShards(
+  config: Config,
+  flags: ServerFlags,
+  terminal: Pick<Terminal, 'environment' | 'outIsTerminal'>,
+): readonly HostNode[] {
+  const { id: machine, shards = 1 } = machineEntryOf(ownMember(config));
+  storeShards(config);
+  return Array.from({ length: shards }, (_, index) => {
+    const id = shardId(machine, index);
+    const own = {
+      ...flags,
+      node: id,
+      data: join(dirname(config.storage.path), id),
+      logFormat: flags.logFormat ?? 'json',
+    };
+    return { id, config: loadConfig(own, terminal).config, flags: own };
+  });
+}
 
 /** Returns a node's data directory. Appends the node's ID to `path` unless it already ends with the ID, as the default does. */
 function dataOf(path: string, id: string): string {
   if (basename(path) === id) return path;
-  if (STORE_FOLDERS.some((folder) => existsSync(join(path, folder)))) {
+  if (hasStore(path)) {
     throw new ConfigError([
       `--nodes: ${path} holds the data of a node that was started with --node, but with --nodes each node uses its own subdirectory ` +
         `and would start empty. Stop that node, move its data to ${join(path, 'ID')} (where ID is the node's ID), and try again`,
@@ -88,7 +112,7 @@ function dataOf(path: string, id: string): string {
   return join(path, id);
 }
 
-/** Supervises the nodes until `stop` is called or all of them have failed permanently. */
+/** Supervises the nodes until `stop` is called or all of them have been removed or have failed permanently. */
 export class HostNodes {
   readonly #nodes: readonly HostNode[];
   readonly #output: LogOutput;
@@ -98,7 +122,11 @@ export class HostNodes {
   readonly #ended = Promise.withResolvers<number>();
   /** Each node's next restart delay and last start time. */
   readonly #restarts = new Map<string, { pauseMs: number; startedMs: number }>();
-  readonly #givenUp = new Set<string>();
+  /** The exit codes of the nodes that won't be restarted. */
+  readonly #givenUp = new Map<string, number>();
+  readonly #removed = new Set<string>();
+  /** Set if the nodes are the shards of a machine. */
+  readonly #ports: MachinePorts | undefined;
   readonly #restartTimers = new Set<NodeJS.Timeout>();
   readonly #timers = systemEnv().timers;
   #tellingLinesLost: Timer | undefined;
@@ -112,10 +140,17 @@ export class HostNodes {
         this.#say('error', 'log output has recovered, but some lines were lost', { linesLost }),
     });
     const [first] = nodes as [HostNode];
+    if (ownMember(first.config).machine !== undefined) {
+      const ids = nodes.map(({ id }) => id);
+      this.#ports = new MachinePorts(ids, (id, message, socket) =>
+        this.#supervisor.notify(id, message, socket),
+      );
+    }
     this.#supervisor = new Supervisor(
       {
         events: {
           onLine: (id, line) => this.#writeLine(id, line),
+          onMessage: (id, message) => this.#receive(id, message as ShardMessage),
           onDeath: (id, how, exitCode) => this.#died(id, how, exitCode),
         },
       },
@@ -144,8 +179,35 @@ export class HostNodes {
       onBug: (error) =>
         this.#say('fatal', `stopping all nodes on this host after an internal error: ${inspect(error)}`),
     });
-    for (const { id } of this.#nodes) this.#start(id);
-    return await this.#ended.promise;
+    try {
+      if (this.#ports !== undefined && !(await this.#listen(this.#ports))) return SERVER_EXIT.portInUse;
+      if (!this.#stopping) for (const { id } of this.#nodes) this.#start(id);
+      return await this.#ended.promise;
+    } finally {
+      this.#ports?.close();
+    }
+  }
+
+  /** Opens the machine's ports. Returns false if that fails. */
+  async #listen(ports: MachinePorts): Promise<boolean> {
+    const [{ config }] = this.#nodes as [HostNode];
+    const { id, shards, clientPort, httpPort } = machineEntryOf(ownMember(config));
+    const { host } = config.listen;
+    try {
+      await ports.listen('client', host, clientPort);
+      await ports.listen('http', host, httpPort);
+    } catch (error) {
+      const advice = `stop the process that uses the port, or change listen.host (--listen) or the ports of members.${id}`;
+      this.#say('fatal', `machine ${id} could not start: ${(error as Error).message}; ${advice}`);
+      return false;
+    }
+    this.#say('info', `machine ${id} runs ${shards} shards, and serves clients on ${host}:${clientPort}`);
+    return true;
+  }
+
+  #receive(id: string, message: ShardMessage): void {
+    if (message.kind === 'removed') this.#removed.add(id);
+    else this.#ports?.receive(id, message);
   }
 
   stop(): void {
@@ -176,13 +238,17 @@ export class HostNodes {
   }
 
   #died(id: string, how: string, exitCode: number | undefined): void {
+    this.#ports?.exited(id);
     if (this.#stopping) return;
+    if (this.#removed.has(id)) {
+      this.#giveUp(id, exitCode ?? SERVER_EXIT.failed);
+      return;
+    }
     if (exitCode !== undefined && NOT_RESTARTED.has(exitCode)) {
       this.#say('error', `${id} exited (${how}) and will not be restarted: see its last log lines`, {
         node: id,
       });
-      this.#givenUp.add(id);
-      if (this.#givenUp.size === this.#nodes.length) this.#ended.resolve(exitCode);
+      this.#giveUp(id, exitCode);
       return;
     }
     const restart = this.#restarts.get(id) ?? { pauseMs: RESTART_MS_MIN, startedMs: 0 };
@@ -197,6 +263,14 @@ export class HostNodes {
     this.#restartTimers.add(timer);
   }
 
+  #giveUp(id: string, exitCode: number): void {
+    this.#givenUp.set(id, exitCode);
+    if (this.#givenUp.size < this.#nodes.length) return;
+    this.#ended.resolve(
+      [...this.#givenUp.values()].findLast((code) => code !== SERVER_EXIT.ok) ?? SERVER_EXIT.ok,
+    );
+  }
+
   #writeLine(id: string, line: string): void {
     if (this.#output.write(`${line}\n`)) return;
     this.#linesLost.set(id, (this.#linesLost.get(id) ?? 0) + 1);
@@ -209,7 +283,7 @@ export class HostNodes {
   }
 
   /** Logs a message from the supervisor itself. */
-  #say(level: 'warn' | 'error' | 'fatal', msg: string, fields: object = {}): void {
+  #say(level: 'info' | 'warn' | 'error' | 'fatal', msg: string, fields: object = {}): void {
     const time = new Date().toISOString();
     this.#output.write(`${JSON.stringify({ level, time, ...fields, msg })}\n`);
   }

@@ -1,11 +1,11 @@
 /**
- * Runs nodes as child processes, for `kindred dev` and `kindred server --nodes`. The nodes never outlive this process, because
- * they stop when their IPC channel closes.
+ * Runs nodes as child processes, for `kindred dev`, `kindred server --nodes` and the shards of a machine. The nodes never outlive this
+ * process, because they stop when their IPC channel closes.
  */
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { connect } from 'node:net';
+import { connect, type Socket } from 'node:net';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { NodePorts } from './port-plan.ts';
@@ -19,6 +19,7 @@ export interface SupervisedNode extends NodePorts {
 export interface SupervisorEvents {
   /** A line of a node's standard output or standard error. */
   onLine(id: string, line: string): void;
+  onMessage?(id: string, message: unknown): void;
   /** A node exited unexpectedly. `exitCode` is undefined if a signal killed the node or it failed to start. */
   onDeath(id: string, how: string, exitCode: number | undefined): void;
 }
@@ -91,10 +92,11 @@ export class Supervisor {
     return this.running.get(id)?.process.pid;
   }
 
-  /** Sends an IPC message to a node. The message is dropped if the node isn't running. */
-  notify(id: string, message: object): void {
+  /** Sends an IPC message to a node, which takes over `socket`. Both are dropped if the node isn't running. */
+  notify(id: string, message: object, socket?: Socket): void {
     const run = this.running.get(id);
-    if (run?.process.connected === true) run.process.send(message, () => {});
+    if (run?.process.connected === true) run.process.send(message, socket, () => {});
+    else socket?.destroy();
   }
 
   /** Resolves when the node sends a matching IPC message, when it exits, or after `withinMs`. */
@@ -138,6 +140,7 @@ export class Supervisor {
       ended.resolve(how);
       if (!run.asked) this.events.onDeath(id, how, exitCode);
     };
+    child.on('message', (message) => this.events.onMessage?.(id, message));
     child.on('error', (error) => {
       // This event also fires when a signal or a message can't be sent to a running process.
       if (child.pid === undefined) end(`could not be started: ${error.message}`);
@@ -277,7 +280,7 @@ function isListening(host: string, port: number): Promise<boolean> {
 async function isReady(host: string, port: number): Promise<boolean> {
   if (!(await isListening(host, port))) return false;
   try {
-    const response = await fetch(`http://${host}:${port}/readyz`, {
+    const response = await fetch(`http://${host}:${port}/readyz?strict`, {
       signal: AbortSignal.timeout(PROBE_MS_MAX),
     });
     await response.text();

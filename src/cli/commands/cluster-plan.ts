@@ -44,7 +44,10 @@ export function addPlanCommand(cluster: Command, context: CommandContext): void 
     cluster
       .command('plan')
       .description('preview a membership change without applying it')
-      .addHelpText('after', '\nYou can combine and repeat the options that describe the change.')
+      .addHelpText(
+        'after',
+        '\nYou can combine and repeat the options that describe the change. The ID of a machine stands for all its shards.',
+      )
       .addOption(listOption('--add <id>', 'add a node that was started with "kindred server --join"'))
       .addOption(listOption('--remove <id>', 'remove a member'))
       .addOption(pairOption('--replace <old=new>', 'replace a member with a node that is waiting to join'))

@@ -1,6 +1,8 @@
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from 'commander';
-import { ClusterServiceDefinition } from '../../gen/kindred/v1/cluster.ts';
+import { type ApplyChangeResponse, ClusterServiceDefinition } from '../../gen/kindred/v1/cluster.ts';
 import { livenessOfMembers } from '../client/cluster-nodes.ts';
+import { CallFailure } from '../client/failure.ts';
 import { addConnectionOptions, type ConnectionFlags } from '../client/request-options.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
 import { tellMap, watchToEnd } from '../output/change-progress.ts';
@@ -20,6 +22,9 @@ interface RecoverFlags extends ConnectionFlags {
   readonly lostRegion: readonly string[];
   readonly confirm: string;
 }
+
+const applyAttemptsMax = 20;
+const applyRetryMs = 500;
 
 export function addClusterCommand(program: Command, context: CommandContext): void {
   const cluster = program
@@ -49,9 +54,7 @@ function addApplyCommand(cluster: Command, context: CommandContext): void {
 
 async function applyChange(run: CommandRun<WatchFlags>, planId: string): Promise<number> {
   run.whenUnknown = unknownAdvice(run);
-  const { mapNumber, isComplete } = await run.client.mutate(ClusterServiceDefinition, 'applyChange', {
-    planId,
-  });
+  const { mapNumber, isComplete } = await applyPlan(run, planId);
   if (isComplete) {
     run.print({ mapNumber }, `map version ${mapNumber}: the change is done\n`);
     return CLIENT_EXIT.ok;
@@ -59,6 +62,27 @@ async function applyChange(run: CommandRun<WatchFlags>, planId: string): Promise
   if (run.flags.watch === true) return await watchToEnd(run, mapNumber);
   tellMap(run, mapNumber, 'started the change');
   return CLIENT_EXIT.ok;
+}
+
+/** Each connection to a machine can reach a different shard, so wait for gossip to bring a new plan to this one. */
+async function applyPlan({ client }: CommandRun, planId: string): Promise<ApplyChangeResponse> {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return await client.mutate(ClusterServiceDefinition, 'applyChange', { planId });
+    } catch (error) {
+      const isUnknownPlan =
+        error instanceof CallFailure &&
+        error.outcome === 'not-applied' &&
+        error.message.includes('does not know plan');
+      if (!isUnknownPlan || attempt === applyAttemptsMax) throw error;
+      if (
+        attempt === 1 &&
+        !(await askClusterStatus(client)).members.some(({ machine }) => machine !== undefined)
+      )
+        throw error;
+    }
+    await sleep(applyRetryMs);
+  }
 }
 
 function addStatusCommand(cluster: Command, context: CommandContext): void {

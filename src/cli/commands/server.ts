@@ -1,17 +1,20 @@
 import { type Command, Option } from 'commander';
-import { asWritten, type Config, canonicalConfiguration } from '../../config/config.ts';
+import { type Config, canonicalConfiguration, configurationFile, ownMember } from '../../config/config.ts';
 import { ConfigError } from '../../config/config-error.ts';
 import { planMemory } from '../../config/memory-budget.ts';
 import type { ParsedConfig } from '../../config/parse-config.ts';
 import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
+import { machineEntryOf } from '../../core/cluster-map/shards.ts';
 import { descriptorLimit } from '../../env/descriptor-limit.ts';
 import { systemEnv } from '../../env/system-env.ts';
 import type { Node as NodeType } from '../../node/node.ts';
 import type { NodeOverrides } from '../../node/node-overrides.ts';
 import type { Logger } from '../../observe/log.ts';
-import { HostNodes, planHostNodes } from '../../supervisor/host-nodes.ts';
+import { type HostNode, HostNodes, planHostNodes, planShards } from '../../supervisor/host-nodes.ts';
+import type { ShardMessage } from '../../supervisor/shard-channel.ts';
+import { requireStoredShards } from '../../supervisor/shard-count.ts';
+import type { ShardPorts } from '../../supervisor/shard-ports.ts';
 import { causesOf, exitCodeOf, SERVER_EXIT } from '../exit-code.ts';
-import type { Terminal } from '../output/terminal.ts';
 import type { CommandContext } from '../run-command.ts';
 import { freeMemoryReader } from '../server/available-memory.ts';
 import { compileQuicklyAtFirst } from '../server/compiler-tiers.ts';
@@ -19,6 +22,7 @@ import { tuneGarbageCollection } from '../server/garbage-collection.ts';
 import { limitHeap } from '../server/heap-limits.ts';
 import type { NodeLog } from '../server/node-log.ts';
 import { addServerOptions, loadConfig, type ServerFlags } from '../server/server-settings.ts';
+import { withShards } from '../server/shard-flags.ts';
 import { onStopSignal } from '../server/stop-signals.ts';
 
 /** The time allowed for closing the stores after the drain deadline, before the process exits anyway. */
@@ -41,6 +45,7 @@ export function addServerCommand(program: Command, context: CommandContext): voi
       '--nodes <ids>',
       'run several members on this host, such as n1,n2, instead of one --node; they must share a zone, and each runs in its own process, which is restarted if it exits',
     )
+    .option('--shards <count>', 'number of shards of a joining machine, or auto for one per core')
     .option('--print-config', 'print the effective configuration as JSON and exit')
     .option('--print-agreement', 'print the settings that all nodes must share as canonical JSON and exit')
     .addOption(new Option('--exit-with-parent', 'stop when the IPC channel to the parent closes').hideHelp())
@@ -48,23 +53,36 @@ export function addServerCommand(program: Command, context: CommandContext): voi
       new Option('--dev-links', 'let the parent, kindred dev, cut links and slow the disk').hideHelp(),
     );
   command.action(
-    async (
-      flags: ServerFlags & {
-        nodes?: string;
-        printConfig?: boolean;
-        printAgreement?: boolean;
-        exitWithParent?: boolean;
-        devLinks?: boolean;
-      },
-    ) => {
+    async ({
+      nodes,
+      shards,
+      ...given
+    }: ServerFlags & {
+      nodes?: string;
+      shards?: string;
+      printConfig?: boolean;
+      printAgreement?: boolean;
+      exitWithParent?: boolean;
+      devLinks?: boolean;
+    }) => {
       const { terminal } = context;
-      if (flags.nodes !== undefined) {
-        context.exit(await runHost(flags.nodes, flags, terminal));
-        return;
-      }
+      const isPrinting = given.printConfig === true || given.printAgreement === true;
+      let flags = given;
       let loaded: ParsedConfig;
       try {
+        if (nodes !== undefined) {
+          if (shards !== undefined) throw new ConfigError(['--shards and --nodes cannot be used together']);
+          const ids = nodes.split(',').map((id) => id.trim());
+          context.exit(await runHost(planHostNodes(ids, flags, terminal)));
+          return;
+        }
+        if (shards !== undefined) flags = withShards(flags, shards, terminal);
         loaded = loadConfig(flags, terminal);
+        if (!isPrinting) requireStoredShards(loaded.config);
+        if (!isPrinting && loaded.machine !== undefined) {
+          context.exit(await runHost(planShards(loaded.config, flags, terminal)));
+          return;
+        }
         if (flags.devLinks === true && (process.send === undefined || loaded.config.cluster.id !== 'dev'))
           throw new ConfigError(['--dev-links works only in the nodes that "kindred dev" starts']);
       } catch (error) {
@@ -73,12 +91,11 @@ export function addServerCommand(program: Command, context: CommandContext): voi
         context.exit(SERVER_EXIT.usage);
         return;
       }
-      if (flags.printConfig === true || flags.printAgreement === true) {
-        // Omit `founding`, which isn't a setting, so that the output can be used as a configuration file.
-        const { founding: _, ...config } = loaded.config;
+      if (isPrinting) {
+        const { config, machine } = loaded;
         const text =
           flags.printConfig === true
-            ? JSON.stringify(asWritten(config), null, 2)
+            ? JSON.stringify(configurationFile(config, machine), null, 2)
             : canonicalConfiguration(config);
         terminal.out(`${text}\n`);
         for (const warning of loaded.warnings) terminal.err(`warning: ${warning}\n`);
@@ -104,20 +121,8 @@ export function addServerCommand(program: Command, context: CommandContext): voi
 }
 
 /** Starts the nodes of this host, and waits until all have stopped. Returns the exit code. */
-async function runHost(ids: string, { nodes: _, ...flags }: HostFlags, terminal: Terminal): Promise<number> {
-  let host: HostNodes;
-  try {
-    const planned = planHostNodes(
-      ids.split(',').map((id) => id.trim()),
-      flags,
-      terminal,
-    );
-    host = new HostNodes(planned);
-  } catch (error) {
-    if (!(error instanceof ConfigError)) throw error;
-    terminal.err(`${error.message}\n`);
-    return SERVER_EXIT.usage;
-  }
+async function runHost(nodes: readonly HostNode[]): Promise<number> {
+  const host = new HostNodes(nodes);
   let signals = 0;
   onStopSignal(() => {
     signals++;
@@ -128,7 +133,6 @@ async function runHost(ids: string, { nodes: _, ...flags }: HostFlags, terminal:
 }
 
 type LinkOverrides = Pick<NodeOverrides, 'wrapNetwork'>;
-type HostFlags = ServerFlags & { readonly nodes?: string };
 
 /** Runs the node until it stops for any reason, and returns the exit code. */
 async function runNode(
@@ -146,14 +150,17 @@ async function runNode(
   void ending.then(() => migration.abort(new StartAbortedError()));
   const { startTracing } = await import('../server/node-tracing.ts');
   const tracing = await startTracing(config, log);
+  const shard = exitWithParent ? await shardPortsOf(config, log) : undefined;
+  const ports = shard && { openClientPort: shard.openClientPort, openHttpPort: shard.openHttpPort };
   let node: NodeType;
   try {
-    const { config: joined, ...overrides } = await memberOf(config, { ...links, log }, ending);
+    const { config: joined, ...overrides } = await memberOf(config, { ...links, ...ports, log }, ending);
     node = await Node.start(
       joined,
       {
         ...overrides,
         ...links,
+        ...ports,
         ...(links.wrapNetwork && {
           openEngine: (await import('../../supervisor/slow-disk.ts')).openSlowableEngine,
         }),
@@ -181,22 +188,34 @@ async function runNode(
     node.failed.then((error): Ending => ({ kind: 'failed', error })),
     node.removed.then((): Ending => ({ kind: 'removed' })),
   ]);
+  shard?.close('client');
+  // A parent that has exited won't restart this node either, so a failure to send doesn't matter.
+  if (end.kind === 'removed' && exitWithParent)
+    process.send?.({ kind: 'removed' } satisfies ShardMessage, () => {});
   const code = logEnding(log, end);
   const exitCode = await stopNode(node, code, nodeLog, config.timeouts.drainMs);
   await tracing?.close();
   return exitCode;
 }
 
+/** Returns `undefined` unless the node is a shard. */
+async function shardPortsOf(config: Config, log: Logger): Promise<ShardPorts | undefined> {
+  const own = ownMember(config);
+  if (own.machine === undefined) return undefined;
+  const { ShardPorts } = await import('../../supervisor/shard-ports.ts');
+  return new ShardPorts(log, machineEntryOf(own).httpPort);
+}
+
 /** Returns the member's configuration. With `--join`, first waits until the node has been added to the cluster. */
 async function memberOf(
   config: Config,
-  options: LinkOverrides & { readonly log: Logger },
+  options: Pick<NodeOverrides, 'wrapNetwork' | 'openHttpPort'> & { readonly log: Logger },
   givenUp: Promise<unknown>,
 ): Promise<{ readonly config: Config; readonly joined?: ClusterMap }> {
   if (config.join.length === 0) return { config };
   const { joinCluster } = await import('../../node/join-cluster.ts');
   const { startHttp } = await import('../../observe/http.ts');
-  return await joinCluster(config, { ...options, openHttpPort: startHttp }, givenUp);
+  return await joinCluster(config, { openHttpPort: startHttp, ...options }, givenUp);
 }
 
 /** The reason for stopping a running node. */
@@ -214,7 +233,7 @@ function nextEnding({ log, forceExit }: NodeLog, exitWithParent: boolean): Promi
   let signals = 0;
   onStopSignal((signal) => {
     signals++;
-    // Under systemd, a node started with --nodes gets two signals: one from systemd and one from its parent process. Such a node
+    // Under systemd, a shard or a node started with --nodes gets two signals: one from systemd and one from its parent process. Such a node
     // ignores the second signal. To force it to stop, the parent uses SIGKILL.
     if (signals > 1 && !exitWithParent) {
       log.warn(

@@ -2,6 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from 'commander';
 import { sharedHostWarnings } from '../../config/shared-hosts.ts';
 import { escapeControls } from '../../core/control-characters.ts';
+import { byMachine, machineOf, shortNames } from '../../core/layout/machines.ts';
 import type { ClusterClient } from '../client/client.ts';
 import { CallFailure } from '../client/failure.ts';
 import { addConnectionOptions, type ConnectionFlags } from '../client/request-options.ts';
@@ -16,6 +17,7 @@ import {
 import { type Colors, colorsOf } from '../output/colors.ts';
 import { formatDurationMs, parseDurationMs } from '../output/duration-text.ts';
 import { failureJson, failureText } from '../output/failure-text.ts';
+import { machineReports } from '../output/machine-rows.ts';
 import { plainTable } from '../output/table.ts';
 import { lineColumns, redrawLine, type Terminal, UsageError, unescaped } from '../output/terminal.ts';
 import { regionTable } from '../region/region-table.ts';
@@ -120,14 +122,18 @@ function escapedReport(report: StatusReport): StatusReport {
 
 function statusText(report: StatusReport, colors: Colors, columns: number): string {
   const regions = [...new Set(report.nodes.flatMap(({ region }) => region ?? []))].sort();
-  const nodes = report.nodes.toSorted(
+  const members = report.nodes.toSorted(
     (a, b) => regions.indexOf(a.region ?? '') - regions.indexOf(b.region ?? ''),
   );
+  const nodes = machineReports(members);
+  const hasShards = nodes.length < members.length;
+  const unit = hasShards ? 'machine' : 'node';
   const up = nodes.filter((node) => node.state === 'up').length;
   const hasCertificates = nodes.some(({ gauges }) => 'certificate_days_left' in gauges);
   const hasLeaders = nodes.some(({ gauges }) => (gauges['partitions_led'] ?? 0) > 0);
   const rows = nodes.map((node) => [
     node.id,
+    ...(hasShards ? [`${node.shardsUp}/${node.shards}`] : []),
     ...(regions.length > 0 ? [node.region ?? '-'] : []),
     node.address,
     node.zone,
@@ -142,18 +148,16 @@ function statusText(report: StatusReport, colors: Colors, columns: number): stri
     ...(hasCertificates ? [certificateText(node)] : []),
   ]);
   const notes = [
-    ...peerProblems(nodes),
-    ...nodes.flatMap((node) => [
-      ...(node.error === null ? [] : [`${node.id}: request failed: ${node.error}`]),
-      ...otherAlarms(node).map((alarm) => `${node.id}: ${alarm}`),
-    ]),
+    ...peerProblems(members),
+    ...byMachine(members).flatMap((shards) => machineProblems(shards)),
   ];
   return [
-    `cluster ${report.clusterId}, map version ${report.layoutVersion}: ${up} of ${nodes.length} nodes up, as seen by ${report.seenFrom}\n`,
-    regionTable(regions, nodes, columns),
+    `cluster ${report.clusterId}, map version ${report.layoutVersion}: ${up} of ${nodes.length} ${unit}s up, as seen by ${report.seenFrom}\n`,
+    regionTable(regions, members, columns),
     plainTable(
       [
-        'node',
+        unit,
+        ...(hasShards ? ['shards'] : []),
         ...(regions.length > 0 ? ['region'] : []),
         ...columnNames,
         ...(hasLeaders ? ['leads'] : []),
@@ -162,7 +166,7 @@ function statusText(report: StatusReport, colors: Colors, columns: number): stri
       rows,
       columns,
     ),
-    peerMatrix(nodes, colors, columns),
+    hasShards ? '' : peerMatrix(nodes, colors, columns),
     ...notes.map((note) => `${colors.red('!')} ${note}\n`),
     plainTextNote(nodes, colors),
     migrationNote(nodes, colors),
@@ -226,7 +230,13 @@ function comparedText({ gauges }: NodeReport): string {
  * first of them gave.
  */
 function peerProblems(nodes: readonly NodeReport[]): readonly string[] {
-  return nodes.flatMap(({ id }) => {
+  // A machine that is down as a whole gets one line, which describes its first shard.
+  const subjects = byMachine(nodes).flatMap((shards) =>
+    shards.every(({ state }) => state === 'failed')
+      ? { id: shards[0].id, name: machineOf(shards[0]) }
+      : shards.map(({ id }) => ({ id, name: id })),
+  );
+  return subjects.flatMap(({ id, name }) => {
     const states = new Map<string, { readonly reason: string; readonly seenBy: string[] }>();
     for (const observer of nodes) {
       for (const { id: peer, state, reason } of observer.sees) {
@@ -238,10 +248,26 @@ function peerProblems(nodes: readonly NodeReport[]): readonly string[] {
     }
     const problems = [...states].map(
       ([state, { reason, seenBy }]) =>
-        `${state}${reason === '' ? '' : `: ${reason}`} (seen by ${seenBy.join(', ')})`,
+        `${state}${reason === '' ? '' : `: ${reason}`} (seen by ${shortNames(nodes, seenBy).join(', ')})`,
     );
-    return problems.length === 0 ? [] : [`${id} is ${problems.join('; and ')}`];
+    return problems.length === 0 ? [] : [`${name} is ${problems.join('; and ')}`];
   });
+}
+
+/** Returns the failed requests and the alarms of a machine. A problem that all its shards have is listed once. */
+function machineProblems(shards: readonly [NodeReport, ...NodeReport[]]): readonly string[] {
+  const machine = machineOf(shards[0]);
+  if (shards.every(({ error }) => error !== null)) return [`${machine}: request failed: ${shards[0].error}`];
+  const common = otherAlarms(shards[0]).filter((alarm) =>
+    shards.every(({ alarms }) => alarms.includes(alarm)),
+  );
+  return [
+    ...common.map((alarm) => `${machine}: ${alarm}`),
+    ...shards.flatMap((shard) => [
+      ...(shard.error === null ? [] : [`${shard.id}: request failed: ${shard.error}`]),
+      ...otherAlarms(shard).flatMap((alarm) => (common.includes(alarm) ? [] : `${shard.id}: ${alarm}`)),
+    ]),
+  ];
 }
 
 /** Returns the node's alarms, except those that `peerProblems` already shows. */

@@ -1,6 +1,7 @@
 /** Gathers the report for `kindred status`: each node's view of itself and its peers. */
 
 import { Semaphore } from '../../env/async.ts';
+import { ClusterServiceDefinition } from '../../gen/kindred/v1/cluster.ts';
 import { DiagnosticServiceDefinition } from '../../gen/kindred/v1/diagnostic.ts';
 import { type Node, TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';
 import type { ClusterClient } from '../client/client.ts';
@@ -21,6 +22,8 @@ export interface StatusReport {
 
 export interface NodeReport {
   readonly id: string;
+  /** Present only if the node is a shard. */
+  readonly machine?: string | undefined;
   readonly address: string;
   /** This field and `lags` are present only in a cluster with regions. */
   readonly region?: string;
@@ -99,7 +102,11 @@ async function gatherStatus(client: ClusterClient, waitingFor: Set<string>): Pro
     waitingFor.add(node.id);
     return nodeReport(node, all, client).finally(() => waitingFor.delete(node.id));
   };
-  const nodes = await Promise.all(members.map((node) => semaphore.run(() => ask(node))));
+  const [reports, machines] = await Promise.all([
+    Promise.all(members.map((node) => semaphore.run(() => ask(node)))),
+    machinesOf(members, client),
+  ]);
+  const nodes = reports.map((node) => ({ ...node, machine: machines.get(node.id) }));
   return {
     clusterId: topology?.clusterId ?? '',
     layoutVersion: topology?.epoch ?? 0,
@@ -107,6 +114,27 @@ async function gatherStatus(client: ClusterClient, waitingFor: Set<string>): Pro
     healthy: nodes.every((node) => node.state === 'up' && node.alarms.length === 0 && node.error === null),
     nodes,
   };
+}
+
+/** Maps shards to their machines. Asks the cluster only if a node could be the first shard of a machine. */
+async function machinesOf(
+  members: readonly Node[],
+  client: ClusterClient,
+): Promise<ReadonlyMap<string, string | undefined>> {
+  const hostOf = ({ address }: Node): string => address.replace(/\d+$/, '');
+  const mayHaveShards = members.some(
+    (node) =>
+      node.id.endsWith('-0') && members.some((other) => other !== node && hostOf(other) === hostOf(node)),
+  );
+  if (!mayHaveShards) return new Map();
+  try {
+    const { status } = await client.query(ClusterServiceDefinition, 'getClusterStatus', {});
+    return new Map(status?.members.map(({ id, machine }) => [id, machine]));
+  } catch (error) {
+    // The report is still correct without the machines. It then has one row for each shard.
+    if (error instanceof CallFailure) return new Map();
+    throw error;
+  }
 }
 
 async function nodeReport(node: Node, all: boolean, asking: ClusterClient): Promise<NodeReport> {

@@ -18,6 +18,7 @@ import {
 } from '../../gen/kindred/v1/cluster.ts';
 import { roundBytesText } from './bytes-text.ts';
 import { formatDurationMs } from './duration-text.ts';
+import { machineLiveness, machineMembers } from './machine-rows.ts';
 import { regionLossText } from './region-loss-text.ts';
 import { clusterCommand, type RepeatedFlags } from './suggested-command.ts';
 import { plainTable } from './table.ts';
@@ -122,11 +123,14 @@ export function clusterStatusJson(status: ClusterStatus, liveness?: ReadonlyMap<
 }
 
 export function clusterStatusText(
-  status: ClusterStatus,
-  liveness: ReadonlyMap<string, string>,
+  ofShards: ClusterStatus,
+  shardLiveness: ReadonlyMap<string, string>,
   flags: RepeatedFlags,
   columns: number,
 ): string {
+  const status = { ...ofShards, members: machineMembers(ofShards.members) };
+  const liveness = machineLiveness(ofShards.members, shardLiveness);
+  const unit = status.members.length < ofShards.members.length ? 'machine' : 'node';
   const isSilent = ({ id }: ClusterMember): boolean => (liveness.get(id) ?? 'up') !== 'up';
   const hasRegions = status.members.some(({ region }) => region !== undefined);
   const rows = status.members.map((member) => [
@@ -148,7 +152,7 @@ export function clusterStatusText(
         `bucket ${name} was deleted: you can reuse the name after all members have removed its keys\n`,
     ),
     plainTable(
-      ['node', 'state', 'address', ...(hasRegions ? ['region'] : []), 'zone', 'weight', 'owns', 'moved'],
+      [unit, 'state', 'address', ...(hasRegions ? ['region'] : []), 'zone', 'weight', 'owns', 'moved'],
       rows,
       columns,
     ),
@@ -157,7 +161,9 @@ export function clusterStatusText(
       ({ id }) =>
         `${id} is waiting to join. To add it: ${clusterCommand(flags, 'cluster', 'plan', '--add', id)}\n`,
     ),
-    ...status.members.filter(isSilent).map((member) => silentText(member, status, flags)),
+    ...status.members
+      .filter((member) => isSilent(member) && liveness.get(member.id) !== 'degraded')
+      .map((member) => silentText(member, status, flags)),
   ].join('');
 }
 

@@ -37,13 +37,13 @@ export interface ServerFlags {
 export function addServerOptions(command: Command): Command {
   return command
     .option('-c, --config <file>', 'YAML configuration file (default: $KINDRED_CONFIG)')
-    .option('-n, --node <id>', 'ID of the member to run')
+    .option('-n, --node <id>', 'ID of the member to run, with all its shards')
     .option('--cluster-id <id>', 'name of the cluster, which must be the same on all nodes')
     .option('--replication <count>', 'replication factor (N)')
     .addOption(
       new Option(
         '-m, --member <member>',
-        'a member, as [region/]id@host[:client[:peer[:http]]][/zone][*weight]; repeat for each member, including this node',
+        'a member, as [region/]id@host[:client[:peer[:http]]][/zone][*weight][#shards]; repeat for each member, including this node',
       )
         .argParser(collect)
         .default([], 'this node alone'),

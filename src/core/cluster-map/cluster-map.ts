@@ -19,6 +19,8 @@ export interface MapMember extends LayoutMember {
   readonly clientPort: number;
   readonly peerPort: number;
   readonly httpPort: number;
+  /** The number of shards of the member's machine (`shards.ts`). Absent if the machine has none. */
+  readonly shards?: number | undefined;
 }
 
 /** The members and buckets, which together determine placement. */

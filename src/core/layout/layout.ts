@@ -4,15 +4,18 @@
  */
 
 import type { NodeId } from '../identity.ts';
+import { machineCount } from './machines.ts';
 import { isPartitionCount, partitionCountMax } from './token.ts';
 
 export interface LayoutMember {
   readonly id: NodeId;
   /**
-   * The name that determines the node's ring positions. Defaults to the ID. A replacement node inherits the ring name, so it gets
+   * The name that determines the node's ring positions. Defaults to the machine's ID. A replacement node inherits the ring name, so it gets
    * the same partitions.
    */
   readonly ringName?: string;
+  /** Set if the member is a shard (`machines.ts`). All shards of a machine have its ring name, region, zone and weight. */
+  readonly machine?: string | undefined;
   /** The region, which never changes. Absent if the cluster has no regions. See `regions.ts`. */
   readonly region?: string | undefined;
   /** The failure domain, such as a host, rack or data center room. Replicas are spread across zones. */
@@ -72,6 +75,8 @@ export function layoutProblems(layout: Layout): readonly LayoutProblem[] {
       `replication is ${layout.replication}, but members has only ${count} ` +
         `${count === 1 ? 'entry' : 'entries'}: each replica needs its own node.`,
     );
+  } else if (layout.replication > machineCount(layout.members)) {
+    report('replication', `replication is ${layout.replication}, but each replica needs its own machine.`);
   }
 
   const firstWithId = new Map<string, number>();
@@ -101,8 +106,12 @@ export function layoutProblems(layout: Layout): readonly LayoutProblem[] {
   return problems;
 }
 
-export function ringNameOf({ id, ringName }: Pick<LayoutMember, 'id' | 'ringName'>): string {
-  return ringName ?? id;
+export function ringNameOf({
+  id,
+  machine,
+  ringName,
+}: Pick<LayoutMember, 'id' | 'machine' | 'ringName'>): string {
+  return ringName ?? machine ?? id;
 }
 
 /** Compares by code unit instead of locale, so that the order is the same on every machine. */

@@ -11,6 +11,7 @@
 import { assert } from '../assert.ts';
 import type { Arrangement, ChangeStep, ClusterMap } from '../cluster-map/cluster-map.ts';
 import type { Bucket } from './bucket.ts';
+import { machineCount } from './machines.ts';
 import type { Replication } from './regions.ts';
 
 /** Identifies the buckets whose keys have the same replicas. It's not a replication factor: use `copiesOf` to get one. */
@@ -80,9 +81,9 @@ export function replicationOfClass(
   const other = change?.other ?? present;
   if (present.members[0]?.region === undefined) {
     const copies = copiesOf(ownerClass, change?.step);
-    // Cap the replication factor at the number of members in the other arrangement. A cluster may have fewer members than the
+    // Cap the replication factor at the number of machines in the other arrangement. A cluster may have fewer members than the
     // default replication factor, as long as no bucket uses the default.
-    const capped = Math.min(copies.other, other.members.length);
+    const capped = Math.min(copies.other, machineCount(other.members));
     return { present: { replication: copies.present }, other: { replication: capped } };
   }
   const bucketIn = ({ buckets }: Arrangement): Bucket => {

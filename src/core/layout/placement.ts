@@ -2,7 +2,7 @@
  * The table that maps partitions to nodes. See bounded-loads.ts for the algorithm.
  *
  * - The table is a pure function of the members, N and Q, and doesn't depend on the order of the members.
- * - Each partition has N distinct replicas in distinct zones. With fewer than N zones, each zone has at least one.
+ * - Each partition has N replicas on distinct machines, in distinct zones. With fewer than N zones, each zone has at least one.
  * - With regions, each region is placed separately, so a single region has the same table as a cluster without regions.
  * - A lookup is one array read and always returns the same array.
  */
@@ -11,6 +11,7 @@ import { assert } from '../assert.ts';
 import { type NodeId, type PartitionId, partitionId } from '../identity.ts';
 import { assignReplicas, partitionStart } from './bounded-loads.ts';
 import { byRingName, type Layout, type LayoutMember } from './layout.ts';
+import { assignShards, byMachine } from './machines.ts';
 import { leaderRegionOf, type Replication } from './regions.ts';
 import { buildRing, firstAtOrAfter, type Ring } from './ring.ts';
 import { type Hash64, isPartitionCount } from './token.ts';
@@ -27,6 +28,8 @@ export class Placement {
   /** The sorted member IDs that `replicaIndexes` refers to. */
   readonly memberIds: readonly NodeId[];
   readonly #members: readonly LayoutMember[];
+  /** The shards of each machine, in the order that the ring refers to. */
+  readonly #machines: readonly (readonly LayoutMember[])[];
   readonly #ring: Ring;
   readonly #replicas: readonly (readonly NodeId[])[];
   readonly #replicaIndexes: Uint16Array;
@@ -38,15 +41,24 @@ export class Placement {
     const settings: Replication = typeof wanted === 'number' ? { replication: wanted } : wanted;
     const { replication, copies } = settings;
     assert(isPartitionCount(layout.partitions), 'the number of partitions is a power of two');
-    assert(replication >= 1 && replication <= layout.members.length, 'each replica has its own node');
+    const machines = byMachine(layout.members.toSorted(byRingName));
+    assert(replication >= 1 && replication <= machines.length, 'each replica has its own node');
     this.layout = layout;
     this.replication = replication;
-    this.#members = [...layout.members].sort(byRingName);
-    this.#ring = buildRing(this.#members, hash);
-    const replicas =
+    this.#machines = machines;
+    this.#members = machines.flat();
+    // The first shard stands for its machine.
+    const firsts = machines.map(([first]) => first);
+    this.#ring = buildRing(firsts, hash);
+    const onMachines =
       copies === undefined
-        ? assignReplicas(this.#members, this.#ring, layout.partitions, replication)
-        : assignByRegion(this.#members, layout.partitions, settings, hash);
+        ? assignReplicas(firsts, this.#ring, layout.partitions, replication)
+        : assignByRegion(firsts, layout.partitions, settings, hash);
+    const shardCounts = machines.map(({ length }) => length);
+    const replicas =
+      machines.length === this.#members.length
+        ? onMachines
+        : assignShards(onMachines, replication, shardCounts);
 
     const table: (readonly NodeId[])[] = [];
     // Reuse equal lists, because there are few distinct ones and freezing a list is the most expensive step per partition.
@@ -115,18 +127,23 @@ export class Placement {
 
   #walkAll(partition: PartitionId): NodeId[] {
     const { owner, size } = this.#ring;
-    const list = [...this.replicas(partition)];
-    const listed = new Set(list);
+    const replicas = this.replicas(partition);
+    const walked = new Set<readonly LayoutMember[]>();
     let position = firstAtOrAfter(this.#ring, partitionStart(partition, this.layout.partitions));
-    for (let step = 0; step < size && list.length < this.#members.length; step++) {
-      const { id } = this.#members[owner[position] as number] as LayoutMember;
-      if (!listed.has(id)) {
-        listed.add(id);
-        list.push(id);
-      }
+    for (let step = 0; step < size && walked.size < this.#machines.length; step++) {
+      walked.add(this.#machines[owner[position] as number] as LayoutMember[]);
       position = position + 1 === size ? 0 : position + 1;
     }
-    return list;
+    const hasReplica = (shards: readonly LayoutMember[]): number =>
+      Number(shards.some(({ id }) => replicas.includes(id)));
+    const machines = [...walked].sort((a, b) => hasReplica(a) - hasReplica(b));
+    // Take one shard of each machine per round, so that fallback nodes share a machine only if they must.
+    const listed = new Set(replicas);
+    for (let round = 0; listed.size < this.#members.length; round++) {
+      for (const shards of machines)
+        listed.add((shards[(partition + round) % shards.length] as LayoutMember).id);
+    }
+    return [...listed];
   }
 }
 

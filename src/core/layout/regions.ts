@@ -6,6 +6,7 @@
 
 import type { Bucket } from './bucket.ts';
 import type { LayoutMember } from './layout.ts';
+import { machineCount } from './machines.ts';
 
 /** The number of replicas in each region, sorted by region. A region without replicas has no entry. */
 export type RegionCopies = Readonly<Record<string, number>>;
@@ -48,16 +49,16 @@ export function regionsOf(members: readonly Pick<LayoutMember, 'region'>[]): rea
   return [...new Set(members.flatMap(({ region }) => region ?? []))].sort();
 }
 
-/** Returns the first region that has fewer members than copies, or `undefined` if the members can hold all copies. */
+/** Returns the first region that has fewer machines than copies, or `undefined` if the members can hold all copies. */
 export function undersizedRegion(
   copies: RegionCopies,
-  members: readonly Pick<LayoutMember, 'region'>[],
+  members: readonly Pick<LayoutMember, 'id' | 'machine' | 'region'>[],
 ): { readonly region: string; readonly copies: number; readonly members: number } | undefined {
   return Object.entries(copies)
     .map(([region, count]) => ({
       region,
       copies: count,
-      members: members.filter((member) => member.region === region).length,
+      members: machineCount(members.filter((member) => member.region === region)),
     }))
     .find((each) => each.members < each.copies);
 }

@@ -25,7 +25,9 @@ export function hasSameOwners(
 /** Serializes the member fields that affect placement. */
 function placesOf(members: readonly LayoutMember[]): string {
   return members
-    .map(({ id, ringName, region, zone, weight }) => JSON.stringify([id, ringName, region, zone, weight]))
+    .map(({ id, machine, ringName, region, zone, weight }) =>
+      JSON.stringify([id, machine, ringName, region, zone, weight]),
+    )
     .sort()
     .join();
 }

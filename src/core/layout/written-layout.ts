@@ -9,6 +9,7 @@ import { assert } from '../assert.ts';
 import type { NodeId } from '../identity.ts';
 import type { Bucket } from './bucket.ts';
 import type { Layout, LayoutMember } from './layout.ts';
+import { machineCount } from './machines.ts';
 import { Placement } from './placement.ts';
 import { type RegionCopies, regionCopiesText, replicationOf, undersizedRegion } from './regions.ts';
 import type { Hash64 } from './token.ts';
@@ -90,7 +91,7 @@ function partitionsMoved(before: Ownership, after: Ownership, hash: Hash64): num
 
 function canHold({ members }: Ownership, copies: Copies): boolean {
   return typeof copies === 'number'
-    ? copies <= members.length
+    ? copies <= machineCount(members)
     : undersizedRegion(copies, members) === undefined;
 }
 
@@ -112,7 +113,7 @@ function changesBetween(before: Ownership, after: Ownership): readonly string[] 
   const membersAfter = new Map(after.members.map((member) => [member.id, member]));
   const idsBefore = new Set(before.members.map(({ id }) => id));
   const hasNewMember = after.members.some(({ id }) => !idsBefore.has(id));
-  for (const { id, region, zone, weight } of before.members) {
+  for (const { id, machine, region, zone, weight } of before.members) {
     const now = membersAfter.get(id);
     if (now === undefined) {
       const hint = hasNewMember ? ` (its replacement must also have the ID ${id})` : '';
@@ -124,6 +125,7 @@ function changesBetween(before: Ownership, after: Ownership): readonly string[] 
         changes.push(
           `members.${id}.region was ${region ?? 'not set'} and is ${now.region ?? 'not set'}${hint}`,
         );
+      if (now.machine !== machine) changes.push(`${id} ${machine === undefined ? 'was not' : 'was'} a shard`);
       if (now.zone !== zone) changes.push(`members.${id}.zone was ${zone} and is ${now.zone}`);
       if (now.weight !== weight) changes.push(`members.${id}.weight was ${weight} and is ${now.weight}`);
     }
@@ -144,7 +146,7 @@ function textOf({ members, copies }: Ownership): string {
   return JSON.stringify({
     members: [...members]
       .sort((a, b) => (a.id < b.id ? -1 : 1))
-      .map(({ id, zone, weight, region }) => ({ id, zone, weight, region })),
+      .map(({ id, zone, weight, region, machine }) => ({ id, zone, weight, region, machine })),
     copies: Object.fromEntries([...copies].sort(([a], [b]) => (a < b ? -1 : 1))),
   });
 }

@@ -7,11 +7,12 @@
  * format. Once every store has the new format, any node may write records in it. A store that is created later adopts the format of
  * the first peer that it connects to.
  *
- * A cluster that is founded with regions skips both steps, because no older release can start with its configuration.
+ * A cluster that is founded with regions or shards skips both steps, because no older release can start with its configuration.
  */
 
 import { type ClusterMap, hasRegions } from '../../core/cluster-map/cluster-map.ts';
-import { firstFormat, regionsFormat } from '../../core/format-numbers.ts';
+import { hasShards } from '../../core/cluster-map/shards.ts';
+import { firstFormat, regionsFormat, shardsFormat } from '../../core/format-numbers.ts';
 
 export interface StorageFormats {
   /** The newest format that the member's release can read. */
@@ -25,7 +26,9 @@ export interface StorageFormats {
  * accept this node's changed layout. Until they do, the layout may be a configuration error.
  */
 export function foundingFormatOf(map: ClusterMap, isLayoutAccepted: boolean): number {
-  return map.number === 1 && hasRegions(map) && isLayoutAccepted ? regionsFormat : firstFormat;
+  if (map.number > 1 || !isLayoutAccepted) return firstFormat;
+  if (hasShards(map)) return shardsFormat;
+  return hasRegions(map) ? regionsFormat : firstFormat;
 }
 
 /**

@@ -3,11 +3,13 @@ import { mapWithAccess } from '../../access/core/map-with-access.ts';
 import type { NodeContext } from '../../context/node-context.ts';
 import type { AccessPolicy } from '../../core/cluster-map/access-policy.ts';
 import { type ClusterMap, type MapMember, membersOf } from '../../core/cluster-map/cluster-map.ts';
+import { hasShards, machineEntryOf } from '../../core/cluster-map/shards.ts';
 import { quorumOf } from '../../core/consistency-level.ts';
 import type { DiskLevels } from '../../core/disk-reserve.ts';
-import { clusterMapFormat, regionsFormat } from '../../core/format-numbers.ts';
+import { clusterMapFormat, regionsFormat, shardsFormat } from '../../core/format-numbers.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
+import { byMachine, shortNames } from '../../core/layout/machines.ts';
 import type { ChangeProgress } from '../../gen/kindred/peer/v1/peer.ts';
 import { revisionFloor } from '../../linearizable/core/revision-floor.ts';
 import { newestFormatOf } from '../../peer-link/compatibility.ts';
@@ -70,6 +72,7 @@ const attemptsMax = 5;
 const featureNames: ReadonlyMap<number, string> = new Map([
   [clusterMapFormat, 'cluster maps'],
   [regionsFormat, 'regions'],
+  [shardsFormat, 'shards'],
 ]);
 
 export class ClusterAdministration implements Administration {
@@ -92,13 +95,18 @@ export class ClusterAdministration implements Administration {
     const planned = planChange(layout.locatedMap, request, layout.hash64);
     if (planned.kind === 'rejected') return planned;
     const { present, next, moves } = planned;
+    const lost = request.lost ?? [];
+    // Any member can apply a plan, so don't create one that a member with an older release would misread.
+    const needsSupport =
+      wish.nameRegion !== undefined || (!hasShards(map) && hasShards({ present: next, change: undefined }));
     const obstacle =
-      wish.nameRegion === undefined
-        ? lostRegionsProblem(this.#deps, wish, request.lost ?? [])
-        : this.#membersProblem(startPlan(map, request, planned, { nodes: [], stores: [] }));
+      lostRegionsProblem(this.#deps, wish, lost) ??
+      (needsSupport
+        ? this.#membersProblem(startPlan(map, request, planned, { nodes: lost, stores: [] }))
+        : undefined);
     if (obstacle !== undefined) return obstacle;
     const { id } = plans.add(map, request);
-    const notes = [...planned.notes, ...this.#awayNotes(wish), ...lowDiskNotes(moves, disks)];
+    const notes = [...planned.notes, ...this.#awayNotes({ ...wish, lost }), ...lowDiskNotes(moves, disks)];
     const regionLosses = plannedLosses(map, next);
     return { kind: 'planned', id, mapVersion: map.number, present, next, moves, notes, regionLosses };
   }
@@ -114,12 +122,13 @@ export class ClusterAdministration implements Administration {
     const { layout, handshakeOf } = this.#deps;
     const named = [...remove, ...replace.map(([node]) => node)];
     const leaving = withMembersOf(layout.map, regionsLost === true ? [] : removeRegions, named);
-    return leaving
-      .filter((node) => node !== layout.self.id && !lost.includes(node) && handshakeOf(node) === undefined)
-      .map(
-        (node) =>
-          `${node} is not responding, and the change will wait for it; if it is permanently down, add --lost ${node}`,
-      );
+    const away = leaving.filter(
+      (node) => node !== layout.self.id && !lost.includes(node) && handshakeOf(node) === undefined,
+    );
+    return shortNames(membersOf(layout.map), away).map(
+      (node) =>
+        `${node} is not responding, and the change will wait for it; if it is permanently down, add --lost ${node}`,
+    );
   }
 
   async apply(planId: string): Promise<DecidedMap | Rejection> {
@@ -153,8 +162,9 @@ export class ClusterAdministration implements Administration {
     return this.#decide(startPlan(map, plan.request, planned, { nodes: lost, stores }));
   }
 
-  async abort({ lost = [] }: { readonly lost?: readonly NodeId[] } = {}): Promise<DecidedMap | Rejection> {
+  async abort(wish: { readonly lost?: readonly NodeId[] } = {}): Promise<DecidedMap | Rejection> {
     const { map } = this.#deps.layout;
+    const lost = withMembersOf(map, [], wish.lost ?? []);
     const { change } = map;
     if (change === undefined) return rejected('state', 'no change is in progress');
     if (change.step === 'cleanup' && lost.length === 0) {
@@ -346,12 +356,23 @@ export class ClusterAdministration implements Administration {
     confirm: _,
     ...rest
   }: ChangeSpec): ChangeRequest | Rejection {
-    const waiting = new Map(this.#deps.waitingNodes.list.map((node) => [node.id, memberOf(node)]));
-    const missing = [...add, ...replace.map(([, by]) => by)].find((node) => !waiting.has(node));
+    const waiting = new Map<NodeId, MapMember>();
+    const named = [...add, ...replace.map(([, by]) => by)];
+    for (const shards of byMachine(this.#deps.waitingNodes.list)) {
+      const machine = memberOf(machineEntryOf(shards[0]));
+      if (named.includes(machine.id) && shards.length < (machine.shards ?? 1)) {
+        const reason = `only ${shards.length} of the ${machine.shards} shards of ${machine.id} are waiting to be added; try again in a few seconds, or read its log`;
+        return rejected('state', reason);
+      }
+      waiting.set(machine.id, machine);
+    }
+    const missing = named.find((node) => !waiting.has(node));
     if (missing !== undefined) {
       const members = membersOf(this.#deps.layout.map);
-      const isMember = members.some(({ id }) => id === missing);
-      const done = replace.find(([old, by]) => by === missing && !members.some(({ id }) => id === old));
+      const has = (name: NodeId): boolean =>
+        members.some(({ id, machine }) => id === name || machine === name);
+      const isMember = has(missing);
+      const done = replace.find(([old, by]) => by === missing && !has(old));
       if (isMember && done !== undefined)
         return rejected('request', `${missing} has already replaced ${done[0]}; there is nothing to do`);
       const reason = isMember
@@ -385,8 +406,28 @@ export class ClusterAdministration implements Administration {
 }
 
 /** Keeps only the fields that belong in the map. Others, such as free disk space, would change the plan's ID. */
-function memberOf({ id, host, clientPort, peerPort, httpPort, zone, weight, region }: MapMember): MapMember {
-  return { id, host, clientPort, peerPort, httpPort, zone, weight, ...(region !== undefined && { region }) };
+function memberOf({
+  id,
+  host,
+  clientPort,
+  peerPort,
+  httpPort,
+  zone,
+  weight,
+  region,
+  shards,
+}: MapMember): MapMember {
+  return {
+    id,
+    host,
+    clientPort,
+    peerPort,
+    httpPort,
+    zone,
+    weight,
+    ...(region !== undefined && { region }),
+    ...(shards !== undefined && { shards }),
+  };
 }
 
 function waitingNodesText(nodes: readonly NodeId[]): string {

@@ -2,8 +2,10 @@
 
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { type ClusterMap, hasRegions, membersOf } from '../../core/cluster-map/cluster-map.ts';
+import { shardsNamed } from '../../core/cluster-map/shards.ts';
 import { closedEpochsFormat } from '../../core/format-numbers.ts';
 import type { NodeId } from '../../core/identity.ts';
+import { shortNames } from '../../core/layout/machines.ts';
 import { regionsOf } from '../../core/layout/regions.ts';
 import type { Hello } from '../../gen/kindred/peer/v1/peer.ts';
 import { newestFormatOf } from '../../peer-link/compatibility.ts';
@@ -94,12 +96,13 @@ export function lostRegionsProblem(
   return rejected('request', reason);
 }
 
-/** Adds the members of the regions to `nodes`. */
+/** Replaces the machines in `names` with their shards, and adds the members of the regions. */
 export function withMembersOf(
   map: ClusterMap,
   regions: readonly string[],
-  nodes: readonly NodeId[],
+  names: readonly NodeId[],
 ): readonly NodeId[] {
+  const nodes = shardsNamed(membersOf(map), names);
   const members = membersOf(map).filter(
     ({ id, region }) => regions.some((each) => each === region) && !nodes.includes(id),
   );
@@ -222,7 +225,9 @@ function votersWithNewStores(
     .map(({ node }) => node);
 }
 
-function adviceFor({ clusterId }: ClusterMap, lost: readonly NodeId[], regions: readonly string[]): string {
+function adviceFor(map: ClusterMap, nodes: readonly NodeId[], regions: readonly string[]): string {
+  const { clusterId } = map;
+  const lost = shortNames(membersOf(map), nodes);
   const why = 'enough members are up to agree on changes, so there is nothing to recover';
   if (lost.length === 0) return why;
   if (regions.length > 0)

@@ -4,6 +4,7 @@
  */
 
 import { type ClusterMap, decodeMap, type MapMember, membersOf } from '../../core/cluster-map/cluster-map.ts';
+import { shardsProblem } from '../../core/cluster-map/shards.ts';
 import type { Env } from '../../env/env.ts';
 import type { FrameStream, Network } from '../../env/network.ts';
 import { WaitRequest, WaitResponse } from '../../gen/kindred/peer/v1/peer.ts';
@@ -118,7 +119,9 @@ class WaitToJoin {
     const { self, unfit, onWaiting } = this.#options;
     const members = membersOf(map);
     const member = members.find(({ id }) => id === self.id);
-    if (member === undefined) {
+    const mismatch = member && shardsProblem(self, member);
+    if (mismatch !== undefined) this.#found.reject(new JoinError(mismatch));
+    else if (member === undefined) {
       if (unfit !== undefined) {
         this.#found.reject(new JoinError(unfit));
         return;

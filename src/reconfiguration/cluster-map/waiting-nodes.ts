@@ -3,6 +3,7 @@
 import type { NodeContext } from '../../context/node-context.ts';
 import { encodeMap, type MapMember } from '../../core/cluster-map/cluster-map.ts';
 import { nodeId } from '../../core/identity.ts';
+import { shardId, shardsMax } from '../../core/layout/machines.ts';
 import type { BackgroundService } from '../../env/background-service.ts';
 import type { FrameStream } from '../../env/network.ts';
 import { WaitRequest, WaitResponse } from '../../gen/kindred/peer/v1/peer.ts';
@@ -71,10 +72,16 @@ export class WaitingNodes implements BackgroundService {
     for (const stream of [...this.#waiting.keys()]) stream.close();
   }
 
-  #rejectionOf({ clusterId, nodeId: id, host }: WaitRequest): string | undefined {
+  #rejectionOf({ clusterId, nodeId: id, host, machine, shards = 0 }: WaitRequest): string | undefined {
     const { map } = this.#layout;
     if (clusterId !== '' && clusterId !== map.clusterId)
       return `the cluster is called ${JSON.stringify(map.clusterId)}, not ${JSON.stringify(clusterId)}`;
+    const isShard = (name: string): boolean =>
+      shards >= 2 &&
+      shards <= shardsMax &&
+      Array.from({ length: shards }, (_, index) => shardId(name, index)).includes(nodeId(id));
+    if (machine === undefined ? shards > 0 : !isShard(machine))
+      return `${JSON.stringify(id)} is not one of the shards of its machine`;
     return id === '' || host === '' ? 'a joining node must provide its name and host' : undefined;
   }
 

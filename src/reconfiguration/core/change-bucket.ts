@@ -12,6 +12,7 @@ import {
 } from '../../core/cluster-map/cluster-map.ts';
 import { grouped } from '../../core/failure.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
+import { machineCount } from '../../core/layout/machines.ts';
 import { classForNewBucket, lastClassOf } from '../../core/layout/region-classes.ts';
 import { regionCopiesText, replicationText } from '../../core/layout/regions.ts';
 import { hasSameOwners } from '../../core/layout/same-owners.ts';
@@ -70,7 +71,10 @@ function newBucketProblem(map: ClusterMap, bucket: Bucket): string | undefined {
   if (hasRegions(map) !== (bucket.copies !== undefined))
     return "the bucket's settings do not match the cluster's regions, which may have just been named; try again";
   if (bucket.copies === undefined)
-    return copiesProblem(bucket.replication, Math.min(...arrangements.map(({ members }) => members.length)));
+    return copiesProblem(
+      bucket.replication,
+      Math.min(...arrangements.map(({ members }) => machineCount(members))),
+    );
   const problem = regionCopiesProblem(bucket, targetOf(map).members);
   if (problem !== undefined || arrangements.every(({ members }) => !regionCopiesProblem(bucket, members)))
     return problem;
@@ -105,7 +109,7 @@ export function changeBucket(map: ClusterMap, name: string, wanted: BucketSettin
   }
   const problem = hasRegions(map)
     ? regionCopiesProblem({ ...placed, ...settings }, next.members)
-    : copiesProblem(placed.replication, next.members.length);
+    : copiesProblem(placed.replication, machineCount(next.members));
   if (problem !== undefined) return rejected('state', problem);
   const other = {
     ...next,

@@ -10,8 +10,10 @@ import {
   type MapMember,
   membersOf,
 } from '../../core/cluster-map/cluster-map.ts';
+import { hasShards, machineEntries, shardsOf } from '../../core/cluster-map/shards.ts';
 import type { NodeId } from '../../core/identity.ts';
 import { layoutProblems, ringNameOf, weightMax, weightMin, zoneLengthMax } from '../../core/layout/layout.ts';
+import { machineCount, machineOf, shortNames } from '../../core/layout/machines.ts';
 import { hasSameOwners } from '../../core/layout/same-owners.ts';
 import type { Hash64 } from '../../core/layout/token.ts';
 import { beginChange, followedBy, type MapDraft } from './change-steps.ts';
@@ -27,6 +29,7 @@ import {
   type RegionRequest,
 } from './region-plan.ts';
 
+/** A request names machines, not their shards, except in `lost`. That keeps a plan small enough to gossip. */
 export interface ChangeRequest extends RegionRequest {
   readonly add?: readonly MapMember[];
   readonly remove?: readonly NodeId[];
@@ -114,7 +117,7 @@ function planned(map: ClusterMap, request: ChangeRequest, hash: Hash64): Plan {
   if (isSame(members, present.members) && hasSameCopies(next, present)) {
     throw new PlanRejected('this would undo the change in progress; abort that change instead', 'state');
   }
-  const losses = lossNotes(map, request, hash);
+  const losses = [...lossNotes(map, request, hash), ...shardNotes(map, members, request)];
   if (regional !== undefined) {
     const moves = movesTo(map, members, replicationPairs(present, next), hash);
     const notes = [...regional.notes, ...losses, ...(moves.copies === 0 ? ['no data will move'] : [])];
@@ -123,7 +126,7 @@ function planned(map: ClusterMap, request: ChangeRequest, hash: Hash64): Plan {
   const movesOf = (replication: number): PlannedMoves =>
     movesTo(map, members, [[{ replication }, { replication }]], hash);
   const moves = movesOf(map.replication);
-  const isThin = map.replication < 3 && members.length > map.replication;
+  const isThin = map.replication < 3 && machineCount(members) > map.replication;
   const notes = [
     ...(isThin
       ? [`each key will still have ${copiesText(map.replication)}, regardless of the number of members`]
@@ -148,9 +151,13 @@ function membersAfter(
     removeRegions = [],
   }: ChangeRequest,
 ): readonly MapMember[] {
-  const members = new Map<string, MapMember>(before.map((member) => [member.id, member]));
+  const members = new Map<string, MapMember>(machineEntries(before).map((member) => [member.id, member]));
+  const machines = new Map<string, string>(membersOf(map).map((member) => [member.id, machineOf(member)]));
   const take = (id: string): MapMember => {
     const member = members.get(id);
+    const machine = machines.get(id) ?? id;
+    if (machine !== id)
+      throw new PlanRejected(`${id} is a shard, and a plan can only change its whole machine, ${machine}`);
     if (member === undefined)
       throw new PlanRejected(`${id} is not a member; the members are ${[...members.keys()].join(', ')}`);
     return member;
@@ -162,14 +169,16 @@ function membersAfter(
     leaving.add(id);
     return member;
   };
-  const known = new Set<string>(membersOf(map).map(({ id }) => id));
+  const known = new Set<string>([...machines].flat());
   const isRemoved = ({ region }: MapMember): boolean => removeRegions.some((each) => each === region);
   const join = (member: MapMember, replaced?: MapMember): void => {
-    if (known.has(member.id)) throw new PlanRejected(whyTaken(map, member.id));
+    const ids = [member.id, ...shardsOf(member).map(({ id }) => id)];
+    const taken = ids.find((id) => known.has(id));
+    if (taken !== undefined) throw new PlanRejected(whyTaken(map, taken));
     checkRegionOf(map, member, replaced);
     if (isRemoved(member))
       throw new PlanRejected(`${member.id} is in ${member.region}, which the plan removes`);
-    known.add(member.id);
+    for (const id of ids) known.add(id);
     members.set(member.id, member);
   };
   for (const id of remove) leave(id);
@@ -194,20 +203,20 @@ function membersAfter(
     }
     members.set(id, { ...take(id), zone });
   }
-  for (const id of lost) {
+  for (const id of lost.map((node) => machines.get(node) ?? node)) {
     if (leaving.has(id) || (known.has(id) && !members.has(id))) continue;
     take(id);
     throw new PlanRejected(
       `${id} cannot be declared lost while it remains a member; remove or replace it in the same plan`,
     );
   }
-  return [...members.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
+  return [...members.values()].flatMap(shardsOf).sort((a, b) => (a.id < b.id ? -1 : 1));
 }
 
 /** Explains why a new node can't use this ID. */
 function whyTaken({ present, change }: ClusterMap, id: NodeId): string {
   const isIn = (arrangement: Arrangement | undefined): boolean =>
-    arrangement?.members.some((member) => member.id === id) ?? false;
+    arrangement?.members.some((member) => member.id === id || member.machine === id) ?? false;
   if (!isIn(present)) return `${id} is already being added`;
   if (change !== undefined && !isIn(change.other))
     return `${id} is being removed; abort that change to keep it`;
@@ -228,11 +237,12 @@ function checkMembers(map: ClusterMap, { members, buckets }: Arrangement): void 
   // With regions, every bucket has its own copies, so the default replication factor has no effect.
   const replication = hasRegions(map) ? 1 : map.replication;
   const copies = Math.max(replication, ...buckets.map(({ replication }) => replication));
-  if (members.length < copies) {
+  const count = machineCount(members);
+  if (count < copies) {
     const bucket = buckets.find(({ replication }) => replication === copies)?.name;
     const of = bucket === undefined ? '' : ` of bucket ${bucket}`;
     throw new PlanRejected(
-      `${members.length} ${members.length === 1 ? 'member' : 'members'} cannot hold the ${copies} copies${of}; add other nodes in the same plan, or lower the replication factor first`,
+      `${count} ${count < members.length ? 'machine' : 'member'}${count === 1 ? '' : 's'} cannot hold the ${copies} copies${of}; add other nodes in the same plan, or lower the replication factor first`,
     );
   }
   const { partitions } = map;
@@ -265,13 +275,30 @@ function isSame(some: readonly MapMember[], others: readonly MapMember[]): boole
   return textOf(some) === textOf(others);
 }
 
+function shardNotes(
+  map: ClusterMap,
+  members: readonly MapMember[],
+  { replace = [] }: ChangeRequest,
+): string[] {
+  const notes = replace.flatMap(([old, by]) => {
+    const host = membersOf(map).find((member) => machineOf(member) === old)?.host;
+    if (by.shards === undefined || host !== by.host) return [];
+    return `${by.id} copies the data of ${old} on the same host, which needs disk space for both copies`;
+  });
+  if (!hasShards(map) && members.some(({ machine }) => machine !== undefined))
+    notes.push('once the cluster has had shards, you cannot downgrade it to a release without them');
+  return notes;
+}
+
 function lossNotes(map: ClusterMap, { lost = [] }: ChangeRequest, hash: Hash64): readonly string[] {
   if (lost.length === 0) return [];
   const which =
     regionsGivenUp(map, lost).length === 0
       ? 'those at ONE or ANY, and buffered writes'
       : 'those that had not reached another region yet';
-  const notes = [`writes stored only on ${lost.join(' and ')} will be lost: ${which}`];
+  const notes = [
+    `writes stored only on ${shortNames(membersOf(map), lost).join(' and ')} will be lost: ${which}`,
+  ];
   const left = copiesLeft(map, lost, hash);
   if (left.none > 0) {
     const of = `${left.none} of ${map.partitions} partitions`;

@@ -1,4 +1,5 @@
 import { type ClusterMap, hasRegions } from '../../core/cluster-map/cluster-map.ts';
+import { hasShards } from '../../core/cluster-map/shards.ts';
 import { hasLinearizableBuckets } from '../../core/cluster-map/voting-stores.ts';
 import {
   accessFormat,
@@ -6,6 +7,7 @@ import {
   clusterMapFormat,
   linearizableFormat,
   regionsFormat,
+  shardsFormat,
 } from '../../core/format-numbers.ts';
 import { copiesMax, ownerClasses } from '../../core/layout/owner-class.ts';
 
@@ -16,6 +18,7 @@ import { copiesMax, ownerClasses } from '../../core/layout/owner-class.ts';
 export function formatOfMap(
   map: Pick<ClusterMap, 'present' | 'change' | 'deleted' | 'voters' | 'access'>,
 ): number {
+  if (hasShards(map)) return shardsFormat;
   if (hasRegions(map)) return regionsFormat;
   if (map.access !== undefined) return accessFormat;
   // A map has `voters` if it ever had a linearizable bucket. The store may still hold that bucket's promises.

@@ -301,7 +301,7 @@ export interface ChangePlan {
 
 /** The effect of a plan on one node. */
 export interface PlannedMember {
-  /** The ID of the node. */
+  /** The ID of the node. A machine with shards has one entry, which counts the copies of all its shards. */
   id: string;
   /** The number of partition copies that the node stores now. */
   copiesBefore: number;
@@ -431,7 +431,14 @@ export interface ClusterMember {
     | MemberProgress
     | undefined;
   /** The region of the node. It is unset if the node has none. */
-  region?: string | undefined;
+  region?:
+    | string
+    | undefined;
+  /**
+   * The machine that the node is a shard of. It is unset if the node isn't a shard. Use the machine's ID in
+   * `PlanChangeRequest`.
+   */
+  machine?: string | undefined;
 }
 
 /** The progress of one node in a change. */
@@ -3035,6 +3042,7 @@ function createBaseClusterMember(): ClusterMember {
     decides: false,
     progress: undefined,
     region: undefined,
+    machine: undefined,
   };
 }
 
@@ -3069,6 +3077,9 @@ export const ClusterMember: MessageFns<ClusterMember> = {
     }
     if (message.region !== undefined) {
       writer.uint32(82).string(message.region);
+    }
+    if (message.machine !== undefined) {
+      writer.uint32(90).string(message.machine);
     }
     return writer;
   },
@@ -3166,6 +3177,14 @@ export const ClusterMember: MessageFns<ClusterMember> = {
             message.region = reader.string();
             continue;
           }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.machine = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3198,6 +3217,7 @@ export const ClusterMember: MessageFns<ClusterMember> = {
       decides: isSet(object.decides) ? globalThis.Boolean(object.decides) : false,
       progress: isSet(object.progress) ? MemberProgress.fromJSON(object.progress) : undefined,
       region: isSet(object.region) ? globalThis.String(object.region) : undefined,
+      machine: isSet(object.machine) ? globalThis.String(object.machine) : undefined,
     };
   },
 
@@ -3233,6 +3253,9 @@ export const ClusterMember: MessageFns<ClusterMember> = {
     if (message.region !== undefined) {
       obj.region = message.region;
     }
+    if (message.machine !== undefined) {
+      obj.machine = message.machine;
+    }
     return obj;
   },
 
@@ -3253,6 +3276,7 @@ export const ClusterMember: MessageFns<ClusterMember> = {
       ? MemberProgress.fromPartial(object.progress)
       : undefined;
     message.region = object.region ?? undefined;
+    message.machine = object.machine ?? undefined;
     return message;
   },
 };

@@ -15,6 +15,7 @@ import {
 } from '../../../core/cluster-map/cluster-map.ts';
 import { quorumOf } from '../../../core/consistency-level.ts';
 import type { NodeId } from '../../../core/identity.ts';
+import { byMachine } from '../../../core/layout/machines.ts';
 import { regionsOf } from '../../../core/layout/regions.ts';
 
 export interface Voter {
@@ -79,20 +80,28 @@ export interface VoterChoice {
   readonly lost: readonly number[];
 }
 
-/** Chooses the voters for a new map, sorted by node. It spreads them across regions, then zones, and prefers the previous voters. */
+/**
+ * Chooses the voters for a new map, sorted by node. It spreads them across regions, then zones, and prefers the previous voters. A
+ * machine has at most one voter, so that its failure costs only one vote.
+ */
 export function chooseVoters({ members, before, storeOf, lost }: VoterChoice): readonly VoterEntry[] {
   const candidates: Candidate[] = [];
-  for (const { id, region, zone } of members) {
-    const former = before.find(({ node }) => node === id);
-    const store = storeOf(id) ?? former?.store;
-    if (store === undefined || lost.includes(store)) continue;
-    candidates.push({ region, zone, wasVoter: former?.store === store, voter: { node: id, store } });
+  const machines = byMachine(members);
+  for (const shards of machines) {
+    const eligible = shards.flatMap(({ id, region, zone }) => {
+      const former = before.find(({ node }) => node === id);
+      const store = storeOf(id) ?? former?.store;
+      if (store === undefined || lost.includes(store)) return [];
+      return { region, zone, wasVoter: former?.store === store, voter: { node: id, store } };
+    });
+    const candidate = eligible.find(({ wasVoter }) => wasVoter) ?? eligible[0];
+    if (candidate !== undefined) candidates.push(candidate);
   }
   candidates.sort(
     (a, b) => Number(b.wasVoter) - Number(a.wasVoter) || (a.voter.node < b.voter.node ? -1 : 1),
   );
   const chosen: Candidate[] = [];
-  const wanted = voterCount(members.length);
+  const wanted = voterCount(machines.length);
   const former = members.filter(({ id }) => before.some(({ node }) => node === id));
   const formerIn = (region: string | undefined): number => countIn(former, region);
   while (chosen.length < wanted && chosen.length < candidates.length) {

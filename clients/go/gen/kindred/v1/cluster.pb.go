@@ -719,7 +719,7 @@ func (x *ChangePlan) GetBuckets() []*BucketCopies {
 // The effect of a plan on one node.
 type PlannedMember struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The ID of the node.
+	// The ID of the node. A machine with shards has one entry, which counts the copies of all its shards.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// The number of partition copies that the node stores now.
 	CopiesBefore uint32 `protobuf:"varint,2,opt,name=copies_before,json=copiesBefore,proto3" json:"copies_before,omitempty"`
@@ -1347,7 +1347,10 @@ type ClusterMember struct {
 	// The node's progress in the current change. It is unset if no change is in progress or the node didn't respond.
 	Progress *MemberProgress `protobuf:"bytes,9,opt,name=progress,proto3" json:"progress,omitempty"`
 	// The region of the node. It is unset if the node has none.
-	Region        *string `protobuf:"bytes,10,opt,name=region,proto3,oneof" json:"region,omitempty"`
+	Region *string `protobuf:"bytes,10,opt,name=region,proto3,oneof" json:"region,omitempty"`
+	// The machine that the node is a shard of. It is unset if the node isn't a shard. Use the machine's ID in
+	// `PlanChangeRequest`.
+	Machine       *string `protobuf:"bytes,11,opt,name=machine,proto3,oneof" json:"machine,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1448,6 +1451,13 @@ func (x *ClusterMember) GetProgress() *MemberProgress {
 func (x *ClusterMember) GetRegion() string {
 	if x != nil && x.Region != nil {
 		return *x.Region
+	}
+	return ""
+}
+
+func (x *ClusterMember) GetMachine() string {
+	if x != nil && x.Machine != nil {
+		return *x.Machine
 	}
 	return ""
 }
@@ -2312,7 +2322,7 @@ const file_kindred_v1_cluster_proto_rawDesc = "" +
 	"\x06change\x18\x04 \x01(\v2\x19.kindred.v1.ClusterChangeR\x06change\x12\x1b\n" +
 	"\twaits_for\x18\x05 \x03(\tR\bwaitsFor\x12'\n" +
 	"\x0fdropped_buckets\x18\x06 \x03(\tR\x0edroppedBuckets\x12;\n" +
-	"\rregion_losses\x18\a \x03(\v2\x16.kindred.v1.RegionLossR\fregionLosses\"\xd8\x02\n" +
+	"\rregion_losses\x18\a \x03(\v2\x16.kindred.v1.RegionLossR\fregionLosses\"\x83\x03\n" +
 	"\rClusterMember\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12-\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x17.kindred.v1.MemberStateR\x05state\x12\x18\n" +
@@ -2324,8 +2334,11 @@ const file_kindred_v1_cluster_proto_rawDesc = "" +
 	"\adecides\x18\b \x01(\bR\adecides\x126\n" +
 	"\bprogress\x18\t \x01(\v2\x1a.kindred.v1.MemberProgressR\bprogress\x12\x1b\n" +
 	"\x06region\x18\n" +
-	" \x01(\tH\x00R\x06region\x88\x01\x01B\t\n" +
-	"\a_region\"\x9d\x01\n" +
+	" \x01(\tH\x00R\x06region\x88\x01\x01\x12\x1d\n" +
+	"\amachine\x18\v \x01(\tH\x01R\amachine\x88\x01\x01B\t\n" +
+	"\a_regionB\n" +
+	"\n" +
+	"\b_machine\"\x9d\x01\n" +
 	"\x0eMemberProgress\x12\x12\n" +
 	"\x04done\x18\x01 \x01(\bR\x04done\x12\x1e\n" +
 	"\n" +

@@ -478,7 +478,7 @@ class PlannedMember(_message.Message):
     COPIES_AFTER_FIELD_NUMBER: _builtins.int
     COPIES_RECEIVED_FIELD_NUMBER: _builtins.int
     id: _builtins.str
-    """The ID of the node."""
+    """The ID of the node. A machine with shards has one entry, which counts the copies of all its shards."""
     copies_before: _builtins.int
     """The number of partition copies that the node stores now."""
     copies_after: _builtins.int
@@ -796,6 +796,7 @@ class ClusterMember(_message.Message):
     DECIDES_FIELD_NUMBER: _builtins.int
     PROGRESS_FIELD_NUMBER: _builtins.int
     REGION_FIELD_NUMBER: _builtins.int
+    MACHINE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """The ID of the node."""
     state: Global___MemberState.ValueType
@@ -816,6 +817,10 @@ class ClusterMember(_message.Message):
     """Whether the node is a voter."""
     region: _builtins.str
     """The region of the node. It is unset if the node has none."""
+    machine: _builtins.str
+    """The machine that the node is a shard of. It is unset if the node isn't a shard. Use the machine's ID in
+    `PlanChangeRequest`.
+    """
     @_builtins.property
     def progress(self) -> Global___MemberProgress:
         """The node's progress in the current change. It is unset if no change is in progress or the node didn't respond."""
@@ -833,13 +838,19 @@ class ClusterMember(_message.Message):
         decides: _builtins.bool = ...,
         progress: Global___MemberProgress | None = ...,
         region: _builtins.str | None = ...,
+        machine: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_region", b"_region", "progress", b"progress", "region", b"region"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_machine", b"_machine", "_region", b"_region", "machine", b"machine", "progress", b"progress", "region", b"region"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_region", b"_region", "address", b"address", "decides", b"decides", "id", b"id", "owned_fraction", b"owned_fraction", "peer_address", b"peer_address", "progress", b"progress", "region", b"region", "state", b"state", "weight", b"weight", "zone", b"zone"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_machine", b"_machine", "_region", b"_region", "address", b"address", "decides", b"decides", "id", b"id", "machine", b"machine", "owned_fraction", b"owned_fraction", "peer_address", b"peer_address", "progress", b"progress", "region", b"region", "state", b"state", "weight", b"weight", "zone", b"zone"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__machine: _TypeAlias = _typing.Literal["machine"]  # noqa: Y015
+    _WhichOneofArgType__machine: _TypeAlias = _typing.Literal["_machine", b"_machine"]  # noqa: Y015
     _WhichOneofReturnType__region: _TypeAlias = _typing.Literal["region"]  # noqa: Y015
     _WhichOneofArgType__region: _TypeAlias = _typing.Literal["_region", b"_region"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__machine) -> _WhichOneofReturnType__machine | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__region) -> _WhichOneofReturnType__region | None: ...
 
 Global___ClusterMember: _TypeAlias = ClusterMember  # noqa: Y015

@@ -1,0 +1,73 @@
+import { once } from 'node:events';
+import { connect } from 'node:net';
+import { expect, onTestFinished, test } from 'vitest';
+import type { Readiness } from '../observe/http.ts';
+import { MachinePorts } from './machine-ports.ts';
+import { ShardChannel } from './shard-channel.ts';
+
+/** A machine with three scripted shards. A shard in `stalled` acknowledges no connections. */
+function machine() {
+  const ids = ['a-0', 'a-1', 'a-2'];
+  const [stalled, unready] = [new Set<string>(), new Set<string>()];
+  const stateOf = async (id: string): Promise<Readiness> =>
+    unready.has(id) ? { kind: 'unready', reason: 'it is starting' } : { kind: 'ready' };
+  const ports: MachinePorts = new MachinePorts(ids, (id, message, socket) => {
+    if (socket === undefined) return shards.get(id)?.receive(message);
+    socket.end(id);
+    if (!stalled.has(id)) ports.receive(id, { kind: 'adopted' });
+  });
+  const shards = new Map(
+    ids.map((id) => [
+      id,
+      new ShardChannel(
+        (message) => ports.receive(id, message),
+        () => stateOf(id),
+      ),
+    ]),
+  );
+  for (const id of ids)
+    for (const port of ['client', 'http'] as const) ports.receive(id, { kind: 'port', port, isOpen: true });
+  onTestFinished(() => {
+    for (const id of ids) ports.exited(id);
+    ports.close();
+  });
+  return { ports, stalled, unready, first: shards.get('a-0') as ShardChannel };
+}
+
+async function shardsReached(port: number, connections: number): Promise<string> {
+  const reached: string[] = [];
+  while (reached.length < connections) reached.push(String(await once(connect(port, '127.0.0.1'), 'data')));
+  return reached.join(' ');
+}
+
+test('passes connections to the shards in turn, and skips those that have stalled, are draining or have exited', async () => {
+  const { ports, stalled } = machine();
+  const port = await ports.listen('client', '127.0.0.1', 0);
+  expect(await shardsReached(port, 3)).toBe('a-0 a-1 a-2');
+  stalled.add('a-0');
+  expect(await shardsReached(port, 5)).toBe('a-0 a-1 a-2 a-1 a-2');
+  ports.receive('a-1', { kind: 'port', port: 'client', isOpen: false });
+  expect(await shardsReached(port, 2)).toBe('a-2 a-2');
+  ports.exited('a-0');
+  ports.exited('a-2');
+  await expect(shardsReached(port, 1)).rejects.toThrow('ECONNRESET');
+});
+
+test('a machine becomes ready with all its shards, and stays ready with one unless the check is strict', async () => {
+  const { ports, unready, first } = machine();
+  unready.add('a-1');
+  expect(await first.request('readiness', 60_000)).toEqual({
+    kind: 'unready',
+    reason: 'a-1: it is starting',
+  });
+  unready.clear();
+  expect(await first.request('readiness', 60_000)).toEqual({ kind: 'ready' });
+  ports.exited('a-2');
+  expect(await first.request('readiness', 60_000)).toEqual({ kind: 'ready' });
+  expect(await first.request('strict-readiness', 60_000)).toEqual({
+    kind: 'unready',
+    reason: 'a-2: the shard is not running',
+  });
+  unready.add('a-0').add('a-1');
+  expect(await first.request('readiness', 60_000)).toMatchObject({ kind: 'unready' });
+});

@@ -1,0 +1,94 @@
+/** A shard's side of its machine's ports (machine-ports.ts). The shard serves those connections like the ones on its own ports. */
+
+import type { Socket } from 'node:net';
+import { startServer } from '../grpc-server/server.ts';
+import { type HttpDependencies, type Readiness, startHttp } from '../observe/http.ts';
+import type { Logger } from '../observe/log.ts';
+import { type PortName, ShardChannel, type ShardMessage, type Topic } from './shard-channel.ts';
+
+/** This is longer than the supervisor waits for the other shards. */
+const supervisorMsMax = 5_000;
+const noSupervisor = "the machine's supervisor is not responding";
+
+export class ShardPorts {
+  readonly #log: Logger;
+  readonly #machineHttpPort: number;
+  readonly #channel = new ShardChannel(send, (topic) => this.#report(topic));
+  readonly #ports = new Map<PortName, { adopt?(socket: Socket): void }>();
+  #own: HttpDependencies | undefined;
+
+  constructor(log: Logger, machineHttpPort: number) {
+    this.#log = log;
+    this.#machineHttpPort = machineHttpPort;
+    process.on('message', (received, socket) => {
+      const message = received as ShardMessage;
+      if (message.kind === 'connection') this.#adopt(message.port, socket as Socket | undefined);
+      else this.#channel.receive(message);
+    });
+  }
+
+  readonly openClientPort: typeof startServer = async (dependencies, options) => {
+    const server = await startServer(dependencies, options);
+    this.#open('client', server);
+    return server;
+  };
+
+  readonly openHttpPort: typeof startHttp = async (dependencies, options) => {
+    const machine = {
+      port: this.#machineHttpPort,
+      metricsText: async (): Promise<string> => {
+        const text = await this.#channel.request('metrics', supervisorMsMax);
+        if (text === undefined) throw new Error(noSupervisor);
+        return text;
+      },
+      readiness: async (isStrict: boolean): Promise<Readiness> =>
+        (await this.#channel.request(isStrict ? 'strict-readiness' : 'readiness', supervisorMsMax)) ?? {
+          kind: 'unready',
+          reason: noSupervisor,
+        },
+    };
+    const http = await startHttp({ ...dependencies, machine }, options);
+    this.#own = dependencies;
+    this.#open('http', http);
+    return {
+      ...http,
+      close: () => {
+        this.close('http');
+        return http.close();
+      },
+    };
+  };
+
+  /** Makes the supervisor pass the port's new connections to the other shards. */
+  close(port: PortName): void {
+    this.#ports.delete(port);
+    send({ kind: 'port', port, isOpen: false });
+  }
+
+  #open(port: PortName, server: { adopt?(socket: Socket): void }): void {
+    this.#ports.set(port, server);
+    send({ kind: 'port', port, isOpen: true });
+  }
+
+  /** `socket` is missing if this process has run out of file descriptors. */
+  #adopt(port: PortName, socket: Socket | undefined): void {
+    send({ kind: 'adopted' });
+    if (socket === undefined) return;
+    const server = this.#ports.get(port);
+    if (server === undefined) socket.destroy();
+    else server.adopt?.(socket.setNoDelay());
+  }
+
+  async #report(topic: Topic): Promise<string | Readiness | undefined> {
+    if (topic !== 'metrics') return this.#own?.readiness(topic === 'strict-readiness');
+    return await this.#own?.metrics.text().catch((error: unknown) => {
+      this.#log.error({ error }, 'failed to collect the metrics');
+      return undefined;
+    });
+  }
+}
+
+/** Sending fails only if the supervisor has exited, and the shard then stops. */
+function send(message: ShardMessage): void {
+  process.send?.(message, () => {});
+}

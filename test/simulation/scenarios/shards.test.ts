@@ -1,0 +1,167 @@
+/** Machines with shards. Each shard is a simulated node, and a name such as `a-` selects all shards of the machine `a`. */
+
+import { expect, test } from 'vitest';
+import { shardsFormat, transactionsFormat } from '../../../src/core/format-numbers.ts';
+import type { Network } from '../../../src/env/network.ts';
+import { clusterId, defaultPorts } from '../world/node-config.ts';
+import { type NodeProgram, thisRelease } from '../world/node-program.ts';
+import { type ClusterOptions, SimulatedCluster } from './harness/simulated-cluster.ts';
+
+type Change = Parameters<SimulatedCluster['change']>[1];
+
+/** A simulated process listens on a host of its own, so this routes each peer port of a machine to that shard's host. */
+function routed(network: Network): Network {
+  return {
+    listen: (address, accept) => network.listen(address, accept),
+    dial: (address, channel) => {
+      const shard = `${address.host}-${address.port - defaultPorts.peerPort}`;
+      return network.dial(/\d$/.test(address.host) ? address : { ...address, host: shard }, channel);
+    },
+  };
+}
+
+function routedCluster(options: ClusterOptions): SimulatedCluster {
+  const cluster = new SimulatedCluster(options);
+  const intercept = cluster.traffic.intercept.bind(cluster.traffic);
+  cluster.traffic.intercept = (id, network) => intercept(id, routed(network));
+  return cluster;
+}
+
+async function startNodes(program: NodeProgram): Promise<SimulatedCluster> {
+  const cluster = routedCluster({ program, settings });
+  await cluster.start(...cluster.ids);
+  return cluster;
+}
+
+const releaseWithoutShards: NodeProgram = {
+  ...thisRelease,
+  startNode: (config, parts) => thisRelease.startNode(config, { ...parts, newestFormat: transactionsFormat }),
+};
+const settings = { cluster: { id: clusterId, partitions: 32 } };
+const keys = Array.from({ length: 24 }, (_, index) => `key-${index}`);
+const machinesOf = (ids: readonly string[]): string[] => ids.map((id) => id.replace(/-\d+$/, ''));
+const formats = (cluster: SimulatedCluster): Set<number> =>
+  new Set(cluster.running.map(({ server }) => server.parts.store.identity.format));
+
+async function foundMachines(shards: number): Promise<SimulatedCluster> {
+  const members = ['a', 'b', 'c'].map((id) => ({ id, host: id, shards }));
+  const cluster = routedCluster({ nodes: 0, settings: { ...settings, members } });
+  for (const { id } of members)
+    for (let index = 0; index < shards; index++) cluster.addMachine(`${id}-${index}`);
+  await cluster.start(...cluster.ids);
+  return cluster;
+}
+
+/** Starts the first `started` shards of a joining machine, and waits until `via` sees them. */
+async function startJoining(
+  cluster: SimulatedCluster,
+  via: string,
+  id: string,
+  shards: number,
+  started = shards,
+): Promise<void> {
+  const file = { join: [{ host: via.replace(/-0$/, '') }], members: [{ id, host: id, shards }] };
+  for (let index = 0; index < started; index++) cluster.addMachine(`${id}-${index}`, file).start();
+  await cluster.until(async () => {
+    const { status } = await cluster.node(via).admin.getClusterStatus({});
+    return status?.members.filter(({ machine }) => machine === id).length === started;
+  });
+}
+
+/** Applies a change while a client overwrites `keys`. Then checks that each key has its last acknowledged value. */
+async function changeUnderLoad(cluster: SimulatedCluster, via: string, change: Change): Promise<void> {
+  const { admin } = cluster.node(via);
+  const written = new Map<string, string[]>();
+  for (const key of keys) written.set(key, await cluster.get(via, key));
+  const { plan } = await admin.planChange(change);
+  await admin.applyChange({ planId: plan?.id ?? '' });
+  let count = 0;
+  await cluster.during(cluster.changeFinished(), 200, async () => {
+    const [key, value] = [keys[count++ % 8] as string, `${cluster.nowMs}`];
+    await cluster.put(via, key, value);
+    written.set(key, [value]);
+  });
+  for (const [key, values] of written) expect(await cluster.get(via, key), key).toEqual(values);
+  await cluster.inSync(...keys);
+}
+
+test('reads, writes and map changes continue while any one machine has no power', async () => {
+  const cluster = await foundMachines(2);
+  expect(formats(cluster)).toEqual(new Set([shardsFormat]));
+  await cluster.node('a-0').admin.createBucket({ name: 'first' });
+  for (const key of keys) await cluster.put('a-1', key, 'before a-');
+  for (const [down, via, next] of [
+    ['a-', 'b-1', 'b-'],
+    ['b-', 'c-0', 'c-'],
+    ['c-', 'a-0', 'end'],
+  ] as const) {
+    await cluster.powerOff(down);
+    for (const key of keys) {
+      expect(await cluster.get(via, key)).toEqual([`before ${down}`]);
+      await cluster.put(via, key, `before ${next}`);
+    }
+    await cluster.node(via).admin.createBucket({ name: `without-${down}` });
+    await cluster.start(down);
+    await cluster.inSync(...keys);
+  }
+  for (const key of keys) expect(machinesOf(cluster.holders(key))).toEqual(['a', 'b', 'c']);
+});
+
+test('a machine is added, a lost one is replaced, and one is removed, all by their names', async () => {
+  const cluster = await foundMachines(2);
+  for (const key of keys) await cluster.put('a-0', key, 'first');
+  await startJoining(cluster, 'a-0', 'd', 3);
+  await changeUnderLoad(cluster, 'a-0', { add: ['d'] });
+  await cluster.powerOff('b-');
+  await startJoining(cluster, 'a-0', 'e', 2);
+  await changeUnderLoad(cluster, 'a-0', { replace: [{ oldId: 'b', newId: 'e' }], lost: ['b'] });
+  await changeUnderLoad(cluster, 'a-0', { remove: ['c'] });
+  for (const key of keys) expect(machinesOf(await cluster.replicas(key))).toEqual(['a', 'd', 'e']);
+  const { configuration } = await cluster.node('d-2').admin.exportConfiguration({});
+  expect(JSON.parse(configuration).members).toMatchObject([
+    { id: 'a', shards: 2, client_port: 7400, peer_port: 7500, http_port: 7600 },
+    { id: 'd', shards: 3 },
+    { id: 'e', shards: 2 },
+  ]);
+});
+
+test('a cluster moves to shards one node at a time, and only then uses their storage format', async () => {
+  const cluster = await startNodes(thisRelease);
+  for (const key of keys) await cluster.put('n1', key, 'first');
+  await cluster.node('n1').admin.createBucket({ name: 'other' });
+  expect(formats(cluster)).toEqual(new Set([2]));
+  for (const [oldId, newId, via] of [
+    ['n1', 'a', 'n3'],
+    ['n2', 'b', 'n3'],
+    ['n3', 'c', 'a-0'],
+  ] as const) {
+    await startJoining(cluster, via, newId, 2);
+    await changeUnderLoad(cluster, via, { replace: [{ oldId, newId }] });
+    expect(formats(cluster)).toEqual(new Set([shardsFormat]));
+  }
+  await cluster.restart('b-');
+  for (const key of keys) expect(machinesOf(await cluster.replicas(key))).toEqual(['a', 'b', 'c']);
+});
+
+test('no plan with shards is made while a member runs a release without them', async () => {
+  const cluster = await startNodes(releaseWithoutShards);
+  cluster.program = thisRelease;
+  await cluster.restart('n1', 'n2');
+  await startJoining(cluster, 'n1', 'a', 2);
+  await expect(cluster.node('n1').admin.planChange({ add: ['a'] })).rejects.toThrow(
+    /n3 runs .* does not support shards/,
+  );
+});
+
+test('rejects changes that would split a machine or give it two replicas', async () => {
+  const cluster = await foundMachines(2);
+  const { admin } = cluster.node('a-0');
+  await startJoining(cluster, 'a-0', 'd', 3, 2);
+  await expect(admin.planChange({ add: ['d'] })).rejects.toThrow('only 2 of the 3 shards of d');
+  await expect(admin.planChange({ remove: ['b-1'] })).rejects.toThrow('its whole machine, b');
+  await expect(admin.planChange({ weights: { 'b-1': 2 } })).rejects.toThrow('its whole machine, b');
+  await expect(admin.planChange({ remove: ['b'] })).rejects.toThrow('2 machines cannot hold the 3 copies');
+  await expect(admin.createBucket({ name: 'wide', settings: { replication: '4' } })).rejects.toThrow(
+    'the cluster has 3',
+  );
+});
