@@ -34,6 +34,7 @@ import { openIdentityStore } from '../../src/storage/stores/identity-store.ts';
 import { RecordStore } from '../../src/storage/stores/record-store.ts';
 import { TreeStore } from '../../src/storage/stores/tree-store.ts';
 import { sealValue } from '../../src/storage/value-envelope.ts';
+import { partial } from '../../test/support/fakes/partial.ts';
 import { recordCacheOf } from '../../test/support/services/record-cache.ts';
 import { median } from '../report/median.ts';
 
@@ -89,9 +90,12 @@ async function openStore(kind: EngineKind, path: string): Promise<Store> {
       self: nodeId('n1'),
       hash64,
       keyHash64: hash64,
-      buckets: new Map([[bucket.name, stableOwnerClass(bucket.replication)]]),
-      heldPartitions: (_, node) => placement.ownedPartitions(node),
-      ownedPartitions: (_, node) => placement.ownedPartitions(node),
+      layout: partial({
+        hash64,
+        classes: new Map([[bucket.name, stableOwnerClass(bucket.replication)]]),
+        heldPartitions: (_, node) => placement.ownedPartitions(node),
+        placementFor: () => placement,
+      }),
       records,
       store: new TreeStore(shared),
       changesIn: (partition) => replicas.flatMap((replica) => [...replica.changesIn(partition)]),

@@ -3,6 +3,7 @@
 import { createChannel, createClientFactory, type Metadata } from 'nice-grpc';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { until } from '../../test/support/clusters/real-cluster.ts';
+import { partial } from '../../test/support/fakes/partial.ts';
 import {
   type ClientPort,
   clientsOf,
@@ -56,8 +57,10 @@ beforeAll(async () => {
     env,
     operations,
     repair: { env, antiEntropy, throttle: unthrottled },
-    buckets: new Map([['carts', { ...testBucket, name: 'carts' }]]),
-    ownerClassOf: () => 3,
+    layout: partial({
+      buckets: new Map([['carts', { ...testBucket, name: 'carts' }]]),
+      ownerClassOf: () => stableOwnerClass(3),
+    }),
     // The cluster has no regions, so every barrier is rejected before it starts.
     barrier: { layout: { members: [] } } as unknown as BarrierDependencies,
     deletions: {

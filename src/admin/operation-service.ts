@@ -4,7 +4,6 @@ import { status } from '@grpc/grpc-js';
 import type { NodeContext } from '../context/node-context.ts';
 import { invalid, OperationError } from '../core/failure.ts';
 import type { NodeId } from '../core/identity.ts';
-import type { Bucket } from '../core/layout/bucket.ts';
 import { onBucketOrAll, onCluster, type Permission, rangeTarget } from '../core/permission.ts';
 import { sleep } from '../env/async.ts';
 import {
@@ -31,13 +30,10 @@ import { type BarrierDependencies, barrierProblem, runBarrier } from '../repair/
 import { type RepairDependencies, runRepair } from '../repair/repair-operation.ts';
 import { type DeleteRangeDependencies, deleteRange, deleteRangeOf } from '../scan/api/delete-range.ts';
 
-export interface OperationServiceDependencies extends Pick<NodeContext, 'self' | 'env'> {
+export interface OperationServiceDependencies extends Pick<NodeContext, 'self' | 'env' | 'layout'> {
   readonly operations: Operations;
   readonly repair: RepairDependencies;
   readonly barrier: BarrierDependencies;
-  readonly buckets: ReadonlyMap<string, Bucket>;
-  /** Returns the owner class that anti-entropy uses for the bucket. See core/layout/owner-class.ts. */
-  readonly ownerClassOf: (bucket: string) => number | undefined;
   readonly deletions: DeleteRangeDependencies;
 }
 
@@ -118,14 +114,14 @@ export function operationService(dependencies: OperationServiceDependencies): Se
 }
 
 function startRepair(
-  { env, operations, repair, buckets, ownerClassOf }: OperationServiceDependencies,
+  { env, operations, repair, layout }: OperationServiceDependencies,
   { bucket: name, dryRun, bytesPerSecondMax }: StartRepairRequest,
 ): OperationView {
-  const bucket = name === '' ? undefined : namedBucket(name, buckets, 'bucket');
+  const bucket = name === '' ? undefined : namedBucket(name, layout.buckets, 'bucket');
   if (operations.isStopped) throw new OperationError({ kind: 'draining' });
   const request = {
     bucket: bucket?.name,
-    ownerClass: bucket && ownerClassOf(bucket.name),
+    ownerClass: bucket && layout.ownerClassOf(bucket.name),
     dryRun,
     bytesPerSecondMax: bytesPerSecondMax === 0 ? undefined : bytesPerSecondMax,
   };

@@ -3,6 +3,7 @@
  * both keys and bytes. Event-loop delay is measured by how late a timer fires.
  */
 
+import type { Config } from '../config/config.ts';
 import { ArrivalTime } from '../core/arrival-time.ts';
 import { type BackgroundClass, backgroundClasses, type Throttle } from '../core/rate-limit/throttle.ts';
 import { TokenBucket } from '../core/rate-limit/token-bucket.ts';
@@ -15,16 +16,7 @@ export interface BackgroundWorkDependencies {
   readonly requestsInFlight: () => number;
 }
 
-export interface BackgroundWorkOptions {
-  /** See `limits.requests_in_flight_max`. */
-  readonly requestsInFlightMax: number;
-  /** See `background.bytes_per_second`. */
-  readonly bytesPerSecond: number;
-  /** See `background.keys_per_second`. */
-  readonly keysPerSecond: number;
-  /** See `background.share_min`. */
-  readonly shareMin: number;
-}
+export type BackgroundWorkOptions = Config['background'] & Pick<Config['limits'], 'requestsInFlightMax'>;
 
 /** The status of one class of background work. */
 export interface BackgroundClassView {

@@ -1,5 +1,6 @@
 /** The coordinator's read path: reads at a consistency level and repairs stale replicas. */
 
+import type { Config } from '../config/config.ts';
 import { MalformedError } from '../core/binary.ts';
 import type { VersionedRecord } from '../core/causality/record.ts';
 import {
@@ -35,13 +36,7 @@ export interface ReadCoordinatorDependencies extends CoordinatorParts {
   readonly bypass: Pick<DiskBypass, 'isBehind'>;
 }
 
-export interface ReadCoordinatorOptions {
-  /** A read is hedged to one more replica if it takes longer than this multiple of the usual latency. 0 disables hedging. */
-  readonly hedgeFactor: number;
-  readonly hedgeMsMin: number;
-  /** The probability, from 0 to 1, that a read below QUORUM is checked against all replicas afterward. */
-  readonly repairChance: number;
-}
+export type ReadCoordinatorOptions = Config['reads'];
 
 /** The timeout for the local replica, which responds synchronously. */
 const localMs = 1;

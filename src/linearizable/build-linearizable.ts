@@ -45,17 +45,7 @@ export function buildLinearizable(
   const store = opened.replicaId;
   const copyHistories: LinearizableParts['copyHistories'] = (scope, signal) =>
     new HistoryCopy(node, signal).run(scope);
-  const storeCatchUp = new StoreCatchUp({
-    self,
-    store,
-    map: () => layout.map,
-    pairs: () => later.antiEntropy.pairs(),
-    ownersOf: (ownerClass) =>
-      layout
-        .heldPartitions(ownerClass, self)
-        .map((partition) => layout.ownersOf(ownerClass, partition).coordinatingReplicas),
-    storeOf: (peer) => peers.link(peer).peer?.replicaId,
-  });
+  const storeCatchUp = new StoreCatchUp({ ...node, pairs: () => later.antiEntropy.pairs() });
   const storeRebuild = new StoreRebuild(
     {
       ...node,
@@ -91,7 +81,11 @@ export function buildLinearizable(
     isHeld: (key, request) => later.blocked.isHeld(key, request),
   };
   const leading = { ...shared, leaders, blocked };
-  const keyCoordinator = new KeyCoordinator({ ...leading, partitions: layout.partitions, hash64: node.keyHash64 });
+  const keyCoordinator = new KeyCoordinator({
+    ...leading,
+    partitions: layout.partitions,
+    hash64: node.keyHash64,
+  });
   const throttle = node.background.throttle('urgent');
   const keyMaintenance: KeyMaintenance = new KeyMaintenance({ ...shared, log, keyCoordinator, throttle });
   layout.onChange((map, before) => leaders.forgetBuckets(bucketsToForget(map, before)));

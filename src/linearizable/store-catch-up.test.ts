@@ -1,12 +1,19 @@
 import { expect, test } from 'vitest';
-import type { VotingStore } from '../core/cluster-map/cluster-map.ts';
-import { type NodeId, nodeId } from '../core/identity.ts';
+import { partial } from '../../test/support/fakes/partial.ts';
+import type { ClusterLayout } from '../config/cluster-layout.ts';
+import type { ClusterMap, VotingStore } from '../core/cluster-map/cluster-map.ts';
+import { type NodeId, nodeId, partitionId, replicaId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { stableOwnerClass } from '../core/layout/owner-class.ts';
 import { StoreCatchUp } from './store-catch-up.ts';
 
 const [self, other, third] = ['n1', 'n2', 'n3'].map((id) => nodeId(id)) as [NodeId, NodeId, NodeId];
 const buckets = [{ conflictPolicy: 'linearizable', replication: 3 } as Bucket];
+
+/** Returns a layout with one partition. */
+function layoutOf(map: Partial<ClusterMap>, coordinatingReplicas: readonly NodeId[]): ClusterLayout {
+  return partial({ map, heldPartitions: () => [partitionId(0)], ownersOf: () => ({ coordinatingReplicas }) });
+}
 
 /** On n1, store 11 has replaced store 1. `stores` are the current stores of the other two nodes. */
 function storeCatchUp(
@@ -17,11 +24,10 @@ function storeCatchUp(
   const map = { number: 5, present: { members: [], buckets }, voters, lost };
   return new StoreCatchUp({
     self,
-    store: 11,
-    map: () => map,
-    pairs: () => [other, third].map((peer) => ({ peer, replication: stableOwnerClass(3) })),
-    ownersOf: () => [[self, other, third]],
-    storeOf: (node) => stores[[other, third].indexOf(node)],
+    store: partial({ identity: { replicaId: replicaId(11) } }),
+    layout: layoutOf(map, [self, other, third]),
+    pairs: () => [other, third].map((peer) => ({ peer, replication: stableOwnerClass(3), partitions: 1 })),
+    peers: partial({ link: (node) => ({ peer: { replicaId: stores[[other, third].indexOf(node)] } }) }),
   });
 }
 
@@ -63,10 +69,12 @@ test('needs no anti-entropy if no key has another acceptor', () => {
     present: { members: [], buckets: [{ conflictPolicy: 'linearizable', replication: 1 } as Bucket] },
   };
   const level = new StoreCatchUp({
-    ...{ self, store: 11, map: () => map, storeOf: () => undefined },
+    self,
+    store: partial({ identity: { replicaId: replicaId(11) } }),
+    layout: layoutOf(map, [self]),
+    peers: partial({ link: () => ({}) }),
     // This peer shares only keys of other buckets, which don't matter here.
-    pairs: () => [{ peer: other, replication: stableOwnerClass(3) }],
-    ownersOf: () => [[self]],
+    pairs: () => [{ peer: other, replication: stableOwnerClass(3), partitions: 1 }],
   });
   expect(level.isLevel).toBe(true);
 });

@@ -4,23 +4,18 @@
  * the replacement (core/cluster-map/voting-stores.ts).
  */
 
-import type { ClusterMap, VotingStore } from '../core/cluster-map/cluster-map.ts';
+import type { NodeContext } from '../context/node-context.ts';
+import type { VotingStore } from '../core/cluster-map/cluster-map.ts';
 import { isAwaitingVote } from '../core/cluster-map/voting-stores.ts';
 import { quorumOf } from '../core/consistency-level.ts';
 import type { NodeId } from '../core/identity.ts';
 import { type OwnerClass, stableClassOf } from '../core/layout/owner-class.ts';
+import type { Peers } from '../membership/peers.ts';
+import type { AntiEntropy } from '../repair/anti-entropy/anti-entropy.ts';
 
-export interface StoreCatchUpDependencies {
-  readonly self: NodeId;
-  /** The replica ID of this node's store. */
-  readonly store: number;
-  readonly map: () => Pick<ClusterMap, 'number' | 'present' | 'voters' | 'lost'>;
-  /** The peers that share keys with this node, for each owner class. */
-  readonly pairs: () => readonly { readonly peer: NodeId; readonly replication: OwnerClass }[];
-  /** Returns the acceptors of each partition that this node stores. */
-  readonly ownersOf: (ownerClass: OwnerClass) => Iterable<readonly NodeId[]>;
-  /** Returns the replica ID of a node's current store. */
-  readonly storeOf: (node: NodeId) => number | undefined;
+export interface StoreCatchUpDependencies extends Pick<NodeContext, 'self' | 'layout' | 'store'> {
+  readonly peers: Peers;
+  readonly pairs: AntiEntropy['pairs'];
 }
 
 export class StoreCatchUp {
@@ -37,20 +32,21 @@ export class StoreCatchUp {
   compared(peer: NodeId, ownerClass: OwnerClass, mapVersion: number): void {
     if (mapVersion !== this.#mapVersion) this.#equal.clear();
     this.#mapVersion = mapVersion;
-    this.#equal.set(`${ownerClass} ${peer}`, this.#deps.storeOf(peer));
+    this.#equal.set(`${ownerClass} ${peer}`, this.#deps.peers.link(peer).peer?.replicaId);
   }
 
   get isLevel(): boolean {
-    const { self, store, map } = this.#deps;
-    if (!isAwaitingVote(map(), self, store) || this.uncompared.length > 0) return false;
+    const { self, store, layout } = this.#deps;
+    if (!isAwaitingVote(layout.map, self, store.identity.replicaId) || this.uncompared.length > 0)
+      return false;
     return [...this.#classes].every((ownerClass) => this.#knowsAll(ownerClass));
   }
 
   /** The other acceptors that this store has not yet synced with under the current map. */
   get uncompared(): readonly NodeId[] {
-    const { map, pairs } = this.#deps;
+    const { layout, pairs } = this.#deps;
     const classes = this.#classes;
-    const isPresent = map().number === this.#mapVersion;
+    const isPresent = layout.map.number === this.#mapVersion;
     const due = pairs().filter(
       ({ peer, replication: ownerClass }) =>
         classes.has(ownerClass) && !(isPresent && this.#equal.has(`${ownerClass} ${peer}`)),
@@ -60,7 +56,7 @@ export class StoreCatchUp {
 
   /** The owner classes of the linearizable buckets. */
   get #classes(): ReadonlySet<OwnerClass> {
-    const { buckets } = this.#deps.map().present;
+    const { buckets } = this.#deps.layout.map.present;
     const linearizable = buckets.filter(({ conflictPolicy }) => conflictPolicy === 'linearizable');
     return new Set(linearizable.map(stableClassOf));
   }
@@ -70,14 +66,15 @@ export class StoreCatchUp {
    * writes may be lost, and an operator has to accept that loss. With a replication factor of 1, there is no peer to sync with.
    */
   #knowsAll(ownerClass: OwnerClass): boolean {
-    const { self, map, ownersOf } = this.#deps;
-    const { voters = [], lost } = map();
+    const { self, layout } = this.#deps;
+    const { voters = [], lost } = layout.map;
     const byNode = new Map(voters.map((voter) => [voter.node, voter]));
     const isKnown = ({ node, store }: VotingStore): boolean =>
       this.#equal.get(`${ownerClass} ${node}`) === store;
     const isAccepted = ({ store, isGivenUp }: VotingStore): boolean =>
       isGivenUp === true || lost.includes(store);
-    for (const owners of ownersOf(ownerClass)) {
+    for (const partition of layout.heldPartitions(ownerClass, self)) {
+      const owners = layout.ownersOf(ownerClass, partition).coordinatingReplicas;
       if (owners.length === 1 || !owners.includes(self)) continue;
       const forgotten = owners.flatMap((node) => byNode.get(node) ?? []).filter((voter) => !isKnown(voter));
       if (forgotten.length >= quorumOf(owners.length) && !forgotten.every(isAccepted)) return false;

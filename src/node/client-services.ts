@@ -7,7 +7,6 @@ import { diagnosticService, type NodeSnapshot } from '../admin/diagnostic-servic
 import { operationService } from '../admin/operation-service.ts';
 import { probeService } from '../admin/probe-service.ts';
 import { topologyService } from '../admin/topology-service.ts';
-import type { Config } from '../config/config.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Service } from '../grpc-server/service.ts';
 import { RevisionAdvance } from '../linearizable/api/revision-advance.ts';
@@ -21,14 +20,13 @@ import type { NodeParts } from './wiring.ts';
 /** Builds the gRPC services of the client port. */
 export function clientServices(
   parts: NodeParts,
-  config: Config,
   snapshot: () => NodeSnapshot,
   health: HealthSource,
   isReady: () => boolean,
 ): readonly Service[] {
   const { env, coordinator, layout, keyValue } = parts;
   const { buckets, hash64, placementFor } = layout;
-  const { operations, antiEntropy, background } = parts;
+  const { config, antiEntropy, background } = parts;
   const { administration } = parts.reconfiguration;
   const revisions = new RevisionAdvance(administration, layout);
   const topology = {
@@ -38,7 +36,7 @@ export function clientServices(
     layout: () => layout,
     region: () => layout.region,
     placementFor,
-    viewOf: (node: NodeId) => viewOfNode(parts, config, node),
+    viewOf: (node: NodeId) => viewOfNode(parts, node),
     onViewChange: (listener: () => void) => parts.peers.onViewChange(listener),
     timers: env.timers,
     addressesOf: (node: NodeId) => addressesOfNode(layout, config, node),
@@ -49,14 +47,12 @@ export function clientServices(
     topologyService({ ...topology, regionStatus: () => regionStatusOf(parts, isReady) }, config.limits),
     diagnosticService(
       {
-        self: config.node,
-        env,
+        ...parts,
         coordination: coordinator,
         topology,
         snapshot,
         health,
         sampledStore: sampledRecords(layout, parts.store.records, parts.tombstones),
-        hotSpots: parts.hotSpots,
         replicaIdOf: (node) =>
           node === config.node ? parts.store.identity.replicaId : parts.peers.link(node).peer?.replicaId,
       },
@@ -67,13 +63,9 @@ export function clientServices(
     clusterService({ administration, sizeLimits: { ...config.limits, ...config.peers }, layout }),
     accessService({ clock: env.clock, administration, layout }),
     operationService({
-      self: config.node,
-      env,
-      operations,
+      ...parts,
       repair: { env, antiEntropy, throttle: background.throttle('comparison') },
-      barrier: { env, layout, peers: parts.peers, steps: parts.barrierSteps },
-      buckets,
-      ownerClassOf: layout.ownerClassOf,
+      barrier: { ...parts, steps: parts.barrierSteps },
       deletions: {
         node: keyValue.node,
         operations: keyValue.operations,

@@ -7,7 +7,6 @@ import { status } from '@grpc/grpc-js';
 import { type HealthSource, healthError } from '../admin/cluster-health.ts';
 import { hotSpotsResponse, type NodeSnapshot, wholeGauges } from '../admin/diagnostic-service.ts';
 import { nodeStateMessage } from '../admin/topology-service.ts';
-import type { Config } from '../config/config.ts';
 import type { NodeId } from '../core/identity.ts';
 import { ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
 import {
@@ -34,18 +33,17 @@ export class MemberHealthSource implements HealthSource {
     }),
   };
   readonly #parts: NodeParts;
-  readonly #config: Config;
   readonly #snapshot: () => NodeSnapshot;
   readonly #disk: DiskUsage;
   readonly #history: TrafficHistory;
   readonly #buckets: BucketSampler;
   readonly #startedMs: number;
 
-  constructor(parts: NodeParts, config: Config, snapshot: () => NodeSnapshot) {
+  constructor(parts: NodeParts, snapshot: () => NodeSnapshot) {
     this.#parts = parts;
-    this.#config = config;
+    const { storage } = parts.config;
     this.#snapshot = snapshot;
-    this.#disk = new DiskUsage(parts, config.storage.engine === 'memory' ? undefined : config.storage.path);
+    this.#disk = new DiskUsage(parts, storage.engine === 'memory' ? undefined : storage.path);
     this.#startedMs = parts.env.clock.monotonicMs();
     this.#history = new TrafficHistory(parts.metrics.clientOperations);
     parts.background.onMeasurement((nowMs) => this.#history.observe(Math.floor(nowMs - this.#startedMs)));
@@ -67,10 +65,10 @@ export class MemberHealthSource implements HealthSource {
   }
 
   async of(member: NodeId, asked: GetClusterHealthRequest, timeoutMs: number): Promise<MemberHealth> {
-    if (member === this.#config.node) return await this.#own(asked);
+    if (member === this.#parts.self) return await this.#own(asked);
     const { peers } = this.#parts;
     if (!peers.isUp(member)) {
-      const { reason } = viewOfNode(this.#parts, this.#config, member);
+      const { reason } = viewOfNode(this.#parts, member);
       return healthError(member, status.UNAVAILABLE, `${member} is down or unreachable: ${reason}`);
     }
     const outcome = await request(peers.link(member), 'readHealth', asked, { timeoutMs });
@@ -85,7 +83,7 @@ export class MemberHealthSource implements HealthSource {
     const { gauges, alarms, regionStatus } = this.#snapshot();
     const nowMs = env.clock.monotonicMs();
     return {
-      nodeId: this.#config.node,
+      nodeId: this.#parts.self,
       error: undefined,
       startTime: timestampOf(startedAtMicros),
       uptime: durationOfMs(Math.floor(nowMs - this.#startedMs)),
@@ -115,9 +113,9 @@ export class MemberHealthSource implements HealthSource {
   #peerViews(asked: readonly string[], nowMs: number): PeerView[] {
     const { layout, store, replay, antiEntropy } = this.#parts;
     const syncedAtMs = new Map(antiEntropy.rounds().map(({ peer, equalAtMs }) => [peer, equalAtMs]));
-    const others = asked.filter((id) => id !== this.#config.node && layout.isMember(id)) as NodeId[];
+    const others = asked.filter((id) => id !== this.#parts.self && layout.isMember(id)) as NodeId[];
     return others.map((nodeId) => {
-      const { state, phi } = viewOfNode(this.#parts, this.#config, nodeId);
+      const { state, phi } = viewOfNode(this.#parts, nodeId);
       const atMs = syncedAtMs.get(nodeId);
       return {
         nodeId,

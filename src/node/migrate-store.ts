@@ -1,6 +1,5 @@
 /** Runs the migration that `storage.migrate` asks for, and reports it in the log. */
 
-import type { Config } from '../config/config.ts';
 import { planMemory } from '../config/memory-budget.ts';
 import { measureSpace } from '../storage/data-directory/disk-space.ts';
 import { type MigrationProgress, migrateToRocksDb } from '../storage/migration/migration.ts';
@@ -10,10 +9,10 @@ const progressEveryMs = 5_000;
 
 /** A failed copy is only logged, so that the node can serve from LevelDB. Rejects with EngineError, or with the signal's reason. */
 export async function migrateStore(
-  { env, log }: Pick<Foundation, 'env' | 'log'>,
-  { storage: { path, reserveBytes }, memory }: Config,
+  { config, env, log }: Foundation,
   signal: AbortSignal | undefined,
 ): Promise<void> {
+  const { path, reserveBytes } = config.storage;
   let loggedMs = 0;
   const onProgress = (progress: MigrationProgress): void => {
     const { step, entries, entriesTotal } = progress;
@@ -25,7 +24,7 @@ export async function migrateStore(
   log.info({ path }, "migrating to RocksDB: checking LevelDB's files");
   const outcome = await migrateToRocksDb({
     path,
-    memory: planMemory(memory.budgetBytes),
+    memory: planMemory(config.memory.budgetBytes),
     measureSpace: () => measureSpace(path),
     reserveBytes,
     onProgress,

@@ -1,11 +1,11 @@
 /** Collects the problems that a node reports in `kindred status` and in the console. */
 
 import type { NodeView } from '../admin/topology-service.ts';
-import type { Config } from '../config/config.ts';
 import { type Alarm, sentenceOf } from '../core/alarm.ts';
+import { isAwaitingVote } from '../core/cluster-map/voting-stores.ts';
 import type { NodeId } from '../core/identity.ts';
 import { stuckMapReason } from '../key-value/stuck-map.ts';
-import { membershipAlarms } from './membership-alarms.ts';
+import { clusterRecoveryAdvice } from '../reconfiguration/core/recovery-advice.ts';
 import { regionAlarms } from './region-status.ts';
 import type { NodeParts } from './wiring.ts';
 
@@ -20,19 +20,18 @@ const exchangeMsAlarming = 60_000;
 
 export function alarmsOf(
   parts: NodeParts,
-  config: Config,
   unreadyReason: string | undefined,
   viewOf: (node: NodeId) => NodeView,
 ): readonly Alarm[] {
   return [
     ...(unreadyReason === undefined ? [] : [unreadyAlarm(parts, unreadyReason)]),
-    ...peerAlarms(parts, config, viewOf),
-    ...storeAlarms(parts, config),
-    ...slowDiskAlarms(parts, config),
+    ...peerAlarms(parts, viewOf),
+    ...storeAlarms(parts),
+    ...slowDiskAlarms(parts),
     ...(parts.security?.certificates.alarms ?? []),
     ...(parts.access.jwt?.keys.alarms ?? []),
-    ...exchangeAlarms(parts, config),
-    ...regionAlarms(parts, config),
+    ...exchangeAlarms(parts),
+    ...regionAlarms(parts),
     ...membershipAlarms(parts),
   ];
 }
@@ -69,11 +68,7 @@ function unreadyAlarm({ store, layout, emptyStore }: NodeParts, summary: string)
   };
 }
 
-function peerAlarms(
-  { peers }: NodeParts,
-  config: Config,
-  viewOf: (node: NodeId) => NodeView,
-): readonly Alarm[] {
+function peerAlarms({ config, peers }: NodeParts, viewOf: (node: NodeId) => NodeView): readonly Alarm[] {
   const alarms: Alarm[] = [];
   for (const { node: peer, clockOffsetMicros } of peers.liveness.view()) {
     const { state, reason, slowCause } = viewOf(peer as NodeId);
@@ -111,7 +106,7 @@ function peerAlarms(
   return alarms;
 }
 
-function slowDiskAlarms({ peers, store }: NodeParts, { node }: Config): readonly Alarm[] {
+function slowDiskAlarms({ self: node, peers, store }: NodeParts): readonly Alarm[] {
   if (peers.slow.causeOf(node) !== 'disk') return [];
   const delayMs = Math.round(store.load.delayMs);
   return [
@@ -123,7 +118,7 @@ function slowDiskAlarms({ peers, store }: NodeParts, { node }: Config): readonly
   ];
 }
 
-function storeAlarms({ store, diskGuard, collection }: NodeParts, config: Config): readonly Alarm[] {
+function storeAlarms({ store, diskGuard, collection, config }: NodeParts): readonly Alarm[] {
   const alarms: Alarm[] = [];
   if (diskGuard.isLow) {
     alarms.push({
@@ -162,7 +157,7 @@ function storeAlarms({ store, diskGuard, collection }: NodeParts, config: Config
   return alarms;
 }
 
-function exchangeAlarms({ antiEntropy, peers, env }: NodeParts, config: Config): readonly Alarm[] {
+function exchangeAlarms({ antiEntropy, peers, env, config }: NodeParts): readonly Alarm[] {
   if (!config.antiEntropy.enabled) return [];
   const alarmingMs = Math.max(exchangeMsAlarming, intervalsAlarming * config.antiEntropy.intervalMs);
   const nowMs = env.clock.monotonicMs();
@@ -187,4 +182,59 @@ function exchangeAlarms({ antiEntropy, peers, env }: NodeParts, config: Config):
 
 function counted(count: number, noun: string): string {
   return `${count} ${noun}${count === 1 ? '' : 's'}`;
+}
+
+function membershipAlarms(parts: NodeParts): readonly Alarm[] {
+  const { layout, peers, store } = parts;
+  const alarms = [...peers.alarms];
+  if (isAwaitingVote(layout.map, layout.self.id)) {
+    const { reason, remedy } = voteAlarmCause(parts);
+    alarms.push({
+      summary: `this node's new store cannot vote on linearizable keys yet: ${reason}`,
+      problem: "This node has a new or copied data directory, so it can't vote on linearizable keys yet.",
+      remedy,
+    });
+  }
+  const advice = clusterRecoveryAdvice(layout.map, (node) =>
+    node === layout.self.id ? store.identity.replicaId : peers.link(node).peer?.replicaId,
+  );
+  if (advice !== undefined) {
+    alarms.push({
+      summary: advice,
+      problem:
+        "Too many voters have a new or copied data directory, so the cluster can't change its members or buckets.",
+      remedy: `To continue with the data that the nodes have now, run "kindred cluster recover --confirm ${layout.map.clusterId}". Writes that existed only in the old directories are lost.`,
+    });
+  }
+  return alarms;
+}
+
+function voteAlarmCause({ storeRebuild, storeCatchUp, layout }: NodeParts): {
+  reason: string;
+  remedy: string;
+} {
+  if (storeRebuild.isCopying) {
+    return {
+      reason: 'it is still copying them',
+      remedy: "Wait for the node to finish copying the keys, and don't stop other nodes until then.",
+    };
+  }
+  const { uncompared, isLevel: isInSync } = storeCatchUp;
+  if (uncompared.length > 0) {
+    const nodes = uncompared.join(', ');
+    return {
+      reason: `it must first complete anti-entropy with ${nodes}`,
+      remedy: `Keep ${nodes} running until this node has caught up through anti-entropy.`,
+    };
+  }
+  if (isInSync) {
+    return {
+      reason: 'it is waiting for the next cluster map',
+      remedy: 'Make sure that a majority of the voters is up, so that they can update the cluster map.',
+    };
+  }
+  return {
+    reason: `most replicas of some keys have a new or copied data directory. To continue with the data that they have, run kindred cluster recover --confirm ${layout.map.clusterId}`,
+    remedy: `Most replicas of some keys are in the same state. To continue with the data that they have, run "kindred cluster recover --confirm ${layout.map.clusterId}".`,
+  };
 }

@@ -17,9 +17,9 @@ import type { NodeParts } from './wiring.ts';
 
 const stateNumber = { failed: 0, suspect: 1, up: 2 } as const;
 
-export function viewOfNode(parts: NodeParts, config: Config, node: NodeId): NodeView {
+export function viewOfNode(parts: NodeParts, node: NodeId): NodeView {
   const { peers, env, startedAtMicros } = parts;
-  if (node === config.node) {
+  if (node === parts.self) {
     return {
       state: 'up',
       reason: '',
@@ -78,7 +78,6 @@ function oldestExchangeMs({ antiEntropy, env }: NodeParts): number | undefined {
 
 export function snapshotOf(
   parts: NodeParts,
-  config: Config,
   server: Pick<ClientServer, 'requestsInFlight' | 'bytesInFlight' | 'connections'> | undefined,
   unreadyReason: string | undefined,
 ): NodeSnapshot {
@@ -108,11 +107,11 @@ export function snapshotOf(
       keys_repaired: antiEntropy.counters.keysRepaired,
       trees_repaired: trees.progress.repaired,
       // 0 means that anti-entropy is disabled.
-      comparison_interval_ms: config.antiEntropy.enabled ? config.antiEntropy.intervalMs : 0,
+      comparison_interval_ms: parts.config.antiEntropy.enabled ? parts.config.antiEntropy.intervalMs : 0,
       ...(comparedMs !== undefined && { comparison_oldest_ms: comparedMs }),
       ...(parts.store.usesLevelDb && { uses_leveldb: 1 }),
       // The number of ports that accept plaintext from other machines.
-      plain_ports: plainPorts(config).length,
+      plain_ports: plainPorts(parts.config).length,
       ...(chainDaysLeft !== undefined && { certificate_days_left: Math.min(...chainDaysLeft) }),
       tree_partitions_unbuilt: trees.progress.unbuilt,
       event_loop_delay_ms: parts.background.eventLoopDelayMs,
@@ -122,7 +121,7 @@ export function snapshotOf(
       // Tombstones accumulate while another region is unreachable.
       ...(layout.region !== undefined && { tombstones: parts.collection.counters.indexed }),
     },
-    alarms: alarmsOf(parts, config, unreadyReason, (node) => viewOfNode(parts, config, node)),
+    alarms: alarmsOf(parts, unreadyReason, (node) => viewOfNode(parts, node)),
     regionStatus: regionStatusOf(parts, () => unreadyReason === undefined),
   };
 }

@@ -13,18 +13,18 @@ import { descriptors } from '../gen/descriptors.ts';
 import { type ClientServer, startServer } from '../grpc-server/server.ts';
 import { reasonText } from '../grpc-server/status.ts';
 import { codeText } from '../grpc-server/status-code.ts';
+import { stuckMapReason } from '../key-value/stuck-map.ts';
 import { type HttpPort, type Readiness, startHttp } from '../observe/http.ts';
 import type { Metrics } from '../observe/metrics.ts';
 import type { EngineError } from '../storage/engine.ts';
+import { clientServices } from './client-services.ts';
 import { createFoundation } from './foundation.ts';
+import { loadHttpApi, type NodeHttpApi } from './load-http-api.ts';
 import { MemberHealthSource } from './member-health.ts';
 import type { NodeOverrides, OpenClientPort } from './node-overrides.ts';
 import { readDisk, readGauges, snapshotOf } from './node-view.ts';
 import { unreadyReason } from './readiness.ts';
 import { ServiceRunner, stopFoundation } from './service-runner.ts';
-import { stuckMapReason } from '../key-value/stuck-map.ts';
-import { type NodeHttpApi, loadHttpApi } from './load-http-api.ts';
-import { clientServices } from './client-services.ts';
 import { type NodeParts, wireNode } from './wiring.ts';
 
 /** The caller canceled `Node.start` while the node was waiting for its peers. */
@@ -51,7 +51,7 @@ export class Node {
     this.config = config;
     this.#parts = parts;
     this.#services = new ServiceRunner(parts);
-    this.#health = new MemberHealthSource(parts, config, () => this.snapshot);
+    this.#health = new MemberHealthSource(parts, () => this.snapshot);
     this.coordinator = parts.coordinator;
     this.metrics = parts.metrics;
     parts.store.onFailure((error) => this.#failed.resolve(error));
@@ -162,7 +162,7 @@ export class Node {
 
   /** The gauges and alarms that the diagnostic service shows. */
   get snapshot(): NodeSnapshot {
-    return snapshotOf(this.#parts, this.config, this.#server, this.unreadyReason);
+    return snapshotOf(this.#parts, this.#server, this.unreadyReason);
   }
 
   /** Rejects new requests, waits up to `deadlineMs` for those in flight, and then closes the peer links and the store. */
@@ -202,7 +202,6 @@ export class Node {
         admission: this.#parts.admission,
         services: clientServices(
           this.#parts,
-          this.config,
           () => this.snapshot,
           this.#health,
           () => this.unreadyReason === undefined,

@@ -1,4 +1,3 @@
-import type { Config } from '../config/config.ts';
 import { planMemory } from '../config/memory-budget.ts';
 import type { Logger } from '../observe/log.ts';
 import { type DataStore, openDataStore } from '../storage/data-store.ts';
@@ -10,26 +9,21 @@ import { migrateStore } from './migrate-store.ts';
 import type { NodeOverrides } from './node-overrides.ts';
 
 /** Opens the data directory, logs any recovery, and migrates it if configured to. Rejects with EngineError or IdentityError. */
-export async function openStore(
-  foundation: Foundation,
-  config: Config,
-  overrides: NodeOverrides,
-): Promise<DataStore> {
-  const store = await openAsItIs(foundation, config, overrides);
+export async function openStore(foundation: Foundation, overrides: NodeOverrides): Promise<DataStore> {
+  const store = await openAsItIs(foundation, overrides);
   if (!store.usesLevelDb) return store;
-  if (!config.storage.migrate) {
+  if (!foundation.config.storage.migrate) {
     foundation.log.info('the data directory uses LevelDB; see storage.migrate for how to switch to RocksDB');
     return store;
   }
   // Opening the store has checked that it belongs to this node, and has stored the results of any recovery.
   await store.close();
-  await migrateStore(foundation, config, overrides.migrationSignal);
-  return await openAsItIs(foundation, config, overrides);
+  await migrateStore(foundation, overrides.migrationSignal);
+  return await openAsItIs(foundation, overrides);
 }
 
 async function openAsItIs(
-  { env, log, metrics, layout, diskGuard, background }: Foundation,
-  config: Config,
+  { config, env, log, metrics, layout, diskGuard, background }: Foundation,
   overrides: NodeOverrides,
 ): Promise<DataStore> {
   const store = await openDataStore(

@@ -1,6 +1,5 @@
 /** Reports a node's replication lag, and the alarms that go with it. */
 
-import type { Config } from '../config/config.ts';
 import type { Alarm } from '../core/alarm.ts';
 import type { RegionStatus } from '../gen/kindred/v1/topology.ts';
 import { durationOfMs } from '../grpc-server/protobuf-time.ts';
@@ -24,9 +23,10 @@ export function regionStatusOf(
   return { region, lags, ready: isReady() };
 }
 
-export function regionAlarms(parts: NodeParts, config: Config): readonly Alarm[] {
-  if (!config.antiEntropy.enabled) return [];
-  const alarmingMs = Math.max(lagMsAlarming, intervalsAlarming * config.antiEntropy.intervalMs);
+export function regionAlarms(parts: NodeParts): readonly Alarm[] {
+  const { enabled, intervalMs } = parts.config.antiEntropy;
+  if (!enabled) return [];
+  const alarmingMs = Math.max(lagMsAlarming, intervalsAlarming * intervalMs);
   return parts.proofs.lags(parts.emptyStore.isSyncing).flatMap(({ from, lagMs }): Alarm[] => {
     // The node can't measure its lag right after a restart or a membership change, so a briefly unknown lag is normal.
     const forMs = Number.isFinite(lagMs) ? lagMs : parts.proofs.unprovenMs;

@@ -13,7 +13,12 @@ import { forwardedCalls } from '../key-value/forwarded-calls.ts';
 import { buildLinearizable, type LinearizableParts } from '../linearizable/build-linearizable.ts';
 import { historyCalls } from '../linearizable/history-calls.ts';
 import { linearizableHandlers } from '../linearizable/linearizable-calls.ts';
-import { buildClusterState, buildMembership, type ClusterState, type Membership } from '../membership/build-membership.ts';
+import {
+  buildClusterState,
+  buildMembership,
+  type ClusterState,
+  type Membership,
+} from '../membership/build-membership.ts';
 import type { PeerCallHandlers } from '../peer-link/served-calls.ts';
 import { tracedHandlers } from '../peer-link/traced-calls.ts';
 import { buildReconfiguration, type ReconfigurationParts } from '../reconfiguration/build-reconfiguration.ts';
@@ -21,7 +26,12 @@ import { rangeCalls } from '../reconfiguration/rebalance/range-calls.ts';
 import * as repair from '../repair/build-repair.ts';
 import type { HintReplay } from '../repair/hints/hint-replay.ts';
 import { withRegionCalls } from '../repair/regions/region-calls.ts';
-import { buildRecordAccess, buildReplica, type RecordAccess, type ReplicaParts } from '../replica/build-replica.ts';
+import {
+  buildRecordAccess,
+  buildReplica,
+  type RecordAccess,
+  type ReplicaParts,
+} from '../replica/build-replica.ts';
 import { replicaCalls } from '../replica/placed-records.ts';
 import { buildScans, type ScanParts } from '../scan/build-scan.ts';
 import { logFailure } from '../storage/log-failure.ts';
@@ -61,9 +71,13 @@ export interface NodeParts
 }
 
 /** Opens the store and builds the node's components, without listening on any port. Rejects with EngineError or IdentityError. */
-export async function wireNode(config: Config, overrides: NodeOverrides, created?: Foundation): Promise<NodeParts> {
+export async function wireNode(
+  config: Config,
+  overrides: NodeOverrides,
+  created?: Foundation,
+): Promise<NodeParts> {
   const foundation = created ?? (await createFoundation(config, overrides));
-  const store = await openStore(foundation, config, overrides);
+  const store = await openStore(foundation, overrides);
   await adoptStoredMap(foundation, store.identity, config, overrides.joined);
   const node = { ...foundation, store };
   // Callbacks run only once the node is complete, so they may use any part.
@@ -75,41 +89,69 @@ export async function wireNode(config: Config, overrides: NodeOverrides, created
   );
 
   add(node, buildClusterState(node));
-  add(node, buildReplica(node, { changes: events, closeEpochs: (record) => later.closing.close(record), freeMemoryShare: overrides.freeMemoryShare }));
-  add(node, await repair.buildTracking(node, (key, record) => events.reread(key, record), overrides.epochClosing));
+  add(
+    node,
+    buildReplica(node, {
+      changes: events,
+      closeEpochs: (record) => later.closing.close(record),
+      freeMemoryShare: overrides.freeMemoryShare,
+    }),
+  );
+  add(
+    node,
+    await repair.buildTracking(node, (key, record) => events.reread(key, record), overrides.epochClosing),
+  );
   node.layout.onChange((map, before) => events.layoutChanged(map, before));
   store.records.onCorrupt((recordKey) => events.foundCorrupt(recordKey));
   add(node, buildRecordAccess(node));
-  add(node, repair.buildLocalRepair(node, async (...key) => await later.keyCollection.collect(...key)));
-  add(node, buildMembership(node, {
-    network: peerNetworkOf(node, overrides),
-    forcedFormat: overrides.newestFormat,
-    onNewerMap: (peer, address) => later.reconfiguration.fetcher.learnFrom(peer, address),
-    onJoining: (stream) => later.waitingNodes.accept(stream),
-  }));
+  add(
+    node,
+    repair.buildLocalRepair(node, async (...key) => await later.keyCollection.collect(...key)),
+  );
+  add(
+    node,
+    buildMembership(node, {
+      network: peerNetworkOf(node, overrides),
+      forcedFormat: overrides.newestFormat,
+      onNewerMap: (peer, address) => later.reconfiguration.fetcher.learnFrom(peer, address),
+      onJoining: (stream) => later.waitingNodes.accept(stream),
+    }),
+  );
   add(node, repair.buildHints(node));
   const onLostError = logFailure(node.log, 'tombstone collection');
-  add(node, buildCoordinator(node, {
-    hints: node.hintedWrites,
-    isSyncing: node.emptyStore.rejectsKey,
-    discardCorrupt: (key) => void node.lostRecords.lost(node.records.place(key)).catch(onLostError),
-  }));
+  add(
+    node,
+    buildCoordinator(node, {
+      hints: node.hintedWrites,
+      isSyncing: node.emptyStore.rejectsKey,
+      discardCorrupt: (key) => void node.lostRecords.lost(node.records.place(key)).catch(onLostError),
+    }),
+  );
   add(node, { replay: repair.buildHintReplay(node) });
   const opened = { replicaId: store.identity.replicaId, isEmpty: await store.records.isEmpty() };
   node.emptyStore.open(opened);
   add(node, buildLinearizable(node, later, opened));
-  const keyOperations = prefetchingKeyOperations(node.prefetcher, (call) => node.keyCoordinator.execute(call));
+  const keyOperations = prefetchingKeyOperations(node.prefetcher, (call) =>
+    node.keyCoordinator.execute(call),
+  );
   const reader = { keyOperations: node.keyCoordinator, tokens: node.tokens };
-  add(node, buildTransactions({ ...node, keyOperations }, ({ bucket, deadlineMs }, recordKey) =>
-    unlessFailed(readFromLeader(reader, { bucket, recordKey }, true, deadlineMs))));
+  add(
+    node,
+    buildTransactions({ ...node, keyOperations }, ({ bucket, deadlineMs }, recordKey) =>
+      unlessFailed(readFromLeader(reader, { bucket, recordKey }, true, deadlineMs)),
+    ),
+  );
   add(node, { changeFeed: buildChangeFeed(node, events) });
-  add(node, repair.buildAntiEntropy(node, {
-    storeRebuild: node.storeRebuild,
-    storeCatchUp: node.storeCatchUp,
-    coordinator: { repairLater: (bucket, recordKey) => repairLater(later, bucket, recordKey) },
-    onEqual: (ended, begunAgoMs) => node.changeFeed.comparedWith(ended, begunAgoMs),
-    logPlace: () => node.changeFeed.writtenPlace,
-  }));
+  add(
+    node,
+    repair.buildAntiEntropy(node, {
+      storeRebuild: node.storeRebuild,
+      storeCatchUp: node.storeCatchUp,
+      coordinator: { repairLater: (bucket, recordKey) => repairLater(later, bucket, recordKey) },
+      onEqual: (ended, begunAgoMs) => node.changeFeed.comparedWith(ended, begunAgoMs),
+      logPlace: () => node.changeFeed.writtenPlace,
+    }),
+  );
   add(node, buildReconfiguration(node));
   add(node, buildScans(node));
   const coordination = prefetchingCoordination(node.prefetcher, node.coordinator);
@@ -119,11 +161,18 @@ export async function wireNode(config: Config, overrides: NodeOverrides, created
 }
 
 /** Adds parts to the node, and to its type. The compiler therefore rejects a builder that needs a part that doesn't exist yet. */
-function add<Built extends object, Parts extends object>(node: Built, parts: Parts): asserts node is Built & Parts {
+function add<Built extends object, Parts extends object>(
+  node: Built,
+  parts: Parts,
+): asserts node is Built & Parts {
   Object.assign(node, parts);
 }
 
-function repairLater({ keyMaintenance, coordinator }: NodeParts, bucket: Bucket, recordKey: Uint8Array): void {
+function repairLater(
+  { keyMaintenance, coordinator }: NodeParts,
+  bucket: Bucket,
+  recordKey: Uint8Array,
+): void {
   if (bucket.conflictPolicy === 'linearizable') keyMaintenance.later(recordKey, stableClassOf(bucket));
   else coordinator.repairLater(bucket, recordKey);
 }

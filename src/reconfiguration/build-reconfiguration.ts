@@ -33,29 +33,27 @@ export function buildReconfiguration(
 ): ReconfigurationParts {
   const { storage, timeouts, background } = node.config;
   const { store, exchanges } = node;
-  const { identity, hints } = store;
   const throttle = node.background.throttle('rebuild');
   const copying = { ...node, throttle, keysPerSecond: background.keysPerSecond };
-  const copyPartitions: CopyPartitions = (request, signal) => new PartitionCopy(copying, request, signal).run();
+  const copyPartitions: CopyPartitions = (request, signal) =>
+    new PartitionCopy(copying, request, signal).run();
   const lateWrites = new LateWrites(node);
   const space = storage.engine === 'memory' ? undefined : new DiskSpace(storage.path);
-  const droppedBuckets = new DroppedBuckets({ ...node, throttle, writesEndMs: timeouts.requestMsMax + hintLateMs });
+  const droppedBuckets = new DroppedBuckets({
+    ...node,
+    throttle,
+    writesEndMs: timeouts.requestMsMax + hintLateMs,
+  });
   const changePart = new ChangePart({
     ...node,
     copyPartitions,
     lateWrites,
     droppedBuckets,
     unownedRecords: new UnownedRecords(node),
-    hints: new HintTransfer({ ...node, hints }),
+    hints: new HintTransfer({ ...node, hints: store.hints }),
     diskFree: () => space?.last?.free ?? 0,
     isLevel: () => node.storeCatchUp.isLevel,
-    settledEpoch: () =>
-      findSettledEpoch({
-        hints,
-        replicaId: identity.replicaId,
-        newest: () => identity.epochs.newest,
-        flush: () => store.flush(),
-      }),
+    settledEpoch: () => findSettledEpoch(store),
   });
   const waitingNodes = new WaitingNodes(node);
   const lastStoreOf = exchanges.lastStoreOf.bind(exchanges);

@@ -24,7 +24,10 @@ import { EmptyStore } from './regions/empty-store.ts';
 import { HintBacklog } from './regions/hint-backlog.ts';
 import { RegionProofs } from './regions/region-proofs.ts';
 import { StoreSync } from './regions/store-sync.ts';
-import { TombstoneCollection, type TombstoneCollectionDependencies } from './tombstones/tombstone-collection.ts';
+import {
+  TombstoneCollection,
+  type TombstoneCollectionDependencies,
+} from './tombstones/tombstone-collection.ts';
 import { TombstonePolicy } from './tombstones/tombstone-policy.ts';
 
 /** The state that follows the replica's records. The replica can't serve requests without it. */
@@ -91,9 +94,6 @@ export async function buildTracking(
     {
       ...node,
       hash64: layout.hash64,
-      buckets: layout.classes,
-      heldPartitions: layout.heldPartitions,
-      ownedPartitions: (ownerClass, owner) => layout.placementFor(ownerClass).ownedPartitions(owner),
       records: store.records,
       store: store.trees,
       changesIn: (partition) => replica.changesIn(partition),
@@ -168,14 +168,8 @@ export function buildAntiEntropy(
   hooks: Pick<AntiEntropyDependencies, 'storeRebuild' | 'storeCatchUp' | 'coordinator' | 'onEqual'> &
     Pick<ExchangeCallsDependencies, 'logPlace'>,
 ): AntiEntropyParts {
-  const { self, env, layout, store, peers, proofs, emptyStore } = node;
-  const backlog = new HintBacklog({
-    self,
-    clock: env.clock,
-    hints: store.hints,
-    regionOf: layout.regionOf,
-    isUp: (peer) => peers.isUp(peer),
-  });
+  const { env, store, peers, proofs, emptyStore } = node;
+  const backlog = new HintBacklog(node);
   peers.liveness.onChange((change) => {
     if (change.to === 'up') backlog.cameUp(change.node);
   });

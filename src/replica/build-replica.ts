@@ -116,9 +116,8 @@ export function buildRecordAccess(
   const records = new PlacedRecords({
     replica,
     acceptor,
-    buckets: layout.buckets,
-    hash64: node.keyHash64,
-    partitions: layout.partitions,
+    layout,
+    keyHash64: node.keyHash64,
     isCollectable: (place, record) => tombstones.isCollectable(place, record),
     isHintOutdated: (...hint) => tombstones.isHintOutdated(...hint),
   });

@@ -3,6 +3,7 @@
  * in order until the cache is full. If the records don't all fit, it reads the store again to fill the digest table.
  */
 
+import type { Config } from '../config/config.ts';
 import type { NodeContext } from '../context/node-context.ts';
 import { sleep } from '../env/async.ts';
 import { type BackgroundService, TaskGroup } from '../env/background-service.ts';
@@ -15,12 +16,7 @@ export interface CacheWarmerDependencies extends Pick<NodeContext, 'env' | 'log'
   readonly cache: Pick<RecordCache, 'fill' | 'counts' | 'sizes'>;
 }
 
-export interface CacheWarmerOptions {
-  /** See `background.keys_per_second`. */
-  readonly keysPerSecond: number;
-  /** See `background.bytes_per_second`. */
-  readonly bytesPerSecond: number;
-}
+export type CacheWarmerOptions = Pick<Config['background'], 'keysPerSecond' | 'bytesPerSecond'>;
 
 /** A page is small, because requests wait while the node adds it to the cache. */
 const pageLimits = { keys: 256, bytes: 256 * 1024 } as const;

@@ -1,10 +1,10 @@
 /** Gives the local coordinator and peers access to the replica by record key. Resolves each key's bucket and partition. */
 
+import type { NodeContext } from '../context/node-context.ts';
 import { MalformedError } from '../core/binary.ts';
-import type { Bucket } from '../core/layout/bucket.ts';
 import { stableClassOf } from '../core/layout/owner-class.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
-import { type Hash64, partitionOf, tokenOf } from '../core/layout/token.ts';
+import { partitionOf, tokenOf } from '../core/layout/token.ts';
 import { digest64, digestOfHash } from '../env/xxhash.ts';
 import { Origin, ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
 import { type CallOf, type ReplyBody, replicaError } from '../peer-link/peer-calls.ts';
@@ -14,13 +14,10 @@ import type { LinearizableRecords } from './linearizable-records.ts';
 import type { ReadRecord } from './pending-records.ts';
 import type { KnownWrite, MergedRecord, MergeOptions, PlacedKey, Replica } from './replica.ts';
 
-export interface PlacedRecordsDependencies {
+export interface PlacedRecordsDependencies extends Pick<NodeContext, 'layout' | 'keyHash64'> {
   readonly replica: Replica;
   /** The records of linearizable buckets. */
   readonly acceptor: Pick<LinearizableRecords, 'take'>;
-  readonly buckets: ReadonlyMap<string, Bucket>;
-  readonly hash64: Hash64;
-  readonly partitions: number;
   /** Returns true if the record is a tombstone that may be garbage-collected at any time. Reads must report it as absent. */
   readonly isCollectable: (place: PlacedKey, record: Uint8Array) => boolean;
   /**
@@ -43,13 +40,13 @@ export class PlacedRecords {
   place(recordKey: Uint8Array): PlacedKey {
     const last = this.#last;
     // The bucket may have been changed or deleted since the key was cached.
-    if (last?.recordKey === recordKey && this.#deps.buckets.get(last.bucket.name) === last.bucket)
+    if (last?.recordKey === recordKey && this.#deps.layout.buckets.get(last.bucket.name) === last.bucket)
       return last;
     const name = bucketNameOf(recordKey);
     if (name === '') throw new MalformedError('not a record key');
-    const bucket = this.#deps.buckets.get(name);
+    const bucket = this.#deps.layout.buckets.get(name);
     if (bucket === undefined) throw new MalformedError(`bucket ${JSON.stringify(name)} does not exist`);
-    const partition = partitionOf(tokenOf(this.#deps.hash64, recordKey), this.#deps.partitions);
+    const partition = partitionOf(tokenOf(this.#deps.keyHash64, recordKey), this.#deps.layout.partitions);
     this.#last = { recordKey, partition, bucket };
     return this.#last;
   }

@@ -16,6 +16,7 @@ import { hash64, seededHash64 } from '../env/xxhash.ts';
 import { deathOfEncoded } from '../repair/core/tombstone.ts';
 import { CacheShard } from './cache-shard.ts';
 import type { CachedRecord } from './cached-record.ts';
+import type { CacheLimits } from './core/cache-limits.ts';
 import { DigestTable } from './core/digest-table.ts';
 
 /** The average shard is between one and two times this size. Its index can then double in a few milliseconds. */
@@ -38,13 +39,6 @@ export interface PendingChange {
   /** `undefined` for a removal. */
   readonly bytes: Uint8Array | undefined;
   readonly stored: Promise<void>;
-}
-
-export interface CacheSizes {
-  /** 0 disables the caching of records. */
-  readonly recordBytes: number;
-  /** 0 disables the digest table. */
-  readonly digestBytes: number;
 }
 
 export interface RecordCacheDependencies {
@@ -83,7 +77,7 @@ export class RecordCache {
   readonly #firstGeneration: Generation;
   readonly #generations = new Map<PartitionId, Generation>();
   #generationCount = 0;
-  #sizes: CacheSizes;
+  #sizes: CacheLimits;
   /** False while all records fit, because digests would then only cost time and memory. */
   #keepsDigests = false;
   /** The names of the keys that have changed since the current fill began. */
@@ -93,7 +87,7 @@ export class RecordCache {
   #misses = 0;
   #bypasses = 0;
 
-  constructor(dependencies: RecordCacheDependencies, sizes: CacheSizes) {
+  constructor(dependencies: RecordCacheDependencies, sizes: CacheLimits) {
     this.#deps = dependencies;
     this.#sizes = sizes;
     const length = Math.max(1, Math.floor(sizes.recordBytes / shardBytesMin));
@@ -116,7 +110,7 @@ export class RecordCache {
   }
 
   /** The current limits. */
-  get sizes(): CacheSizes {
+  get sizes(): CacheLimits {
     return this.#sizes;
   }
 
@@ -177,7 +171,7 @@ export class RecordCache {
   }
 
   /** Changes the limits, and evicts what no longer fits. */
-  resize(sizes: CacheSizes): void {
+  resize(sizes: CacheLimits): void {
     this.#sizes = sizes;
     for (const [at, shard] of this.#shards.entries())
       shard.resize(sizes.recordBytes * shareOfShard(at, this.#shards.length));

@@ -4,6 +4,7 @@
  */
 
 import type { ClusterLayout } from '../config/cluster-layout.ts';
+import type { Config } from '../config/config.ts';
 import { type NodeId, type PartitionId, partitionId } from '../core/identity.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
 import { yieldToEventLoop } from '../env/async.ts';
@@ -63,12 +64,7 @@ export interface ChangeFeedDependencies {
   readonly onKept: (isKept: boolean) => void;
 }
 
-export interface ChangeFeedOptions {
-  /** See `watch.log_bytes`. */
-  readonly logBytes: number;
-  /** See `watch.keep_ms`. */
-  readonly keepMs: number;
-}
+export type ChangeFeedOptions = Config['watch'];
 
 export interface ChangesQuery {
   readonly keys: WatchedKeys;

@@ -3,6 +3,7 @@
  * its state changes to the components that route requests.
  */
 
+import type { Config } from '../../config/config.ts';
 import { assert } from '../../core/assert.ts';
 import type { Env, Timer } from '../../env/env.ts';
 import { type DetectorAction, FailureDetector, type ProbeCounts } from '../core/failure-detector.ts';
@@ -62,21 +63,13 @@ export interface AccrualLivenessDependencies {
   readonly regionOf?: RegionOfNode;
 }
 
-/** See the `failureDetector` section of the configuration, which documents these options and uses the same defaults. */
-export interface AccrualLivenessOptions {
+/** The defaults are those of the configuration. */
+export interface AccrualLivenessOptions extends Partial<Config['failureDetector']> {
   readonly self: string;
   /** All other members. `setPeers` updates the list. */
   readonly peers: readonly string[];
   /** The interval between heartbeats. */
   readonly intervalMs?: number;
-  readonly suspectPhi?: number;
-  readonly failedPhi?: number;
-  readonly acceptablePauseMs?: number;
-  readonly deviationMsMin?: number;
-  readonly samplesMax?: number;
-  readonly probeTimeoutMs?: number;
-  readonly suspicionMs?: number;
-  readonly watchedMax?: number;
   /** How often peers are checked for silence. Default 100 ms. */
   readonly lookMs?: number;
   /** If a check is late by more than this amount, the event loop is assumed to have stalled. Default 1 s. */

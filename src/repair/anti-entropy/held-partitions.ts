@@ -3,10 +3,10 @@
  * that remain on this node keep their trees, because rebuilding the trees would block anti-entropy.
  */
 
+import type { NodeContext } from '../../context/node-context.ts';
 import type { NodeId, PartitionId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { inBoth } from '../../core/layout/partition-lists.ts';
-import type { Hash64 } from '../../core/layout/token.ts';
 import { PartitionTree, type PartitionTrees, TreeTable } from '../core/merkle-tree.ts';
 import { BucketTrees } from './bucket-trees.ts';
 import type { TreeRebuild } from './tree-rebuild.ts';
@@ -55,16 +55,7 @@ export function cancelRebuild(held: HeldPartition): void {
   held.rebuild = undefined;
 }
 
-export interface HeldPartitionsDependencies {
-  readonly self: NodeId;
-  readonly hash64: Hash64;
-  /** The owner class of each bucket. */
-  readonly buckets: ReadonlyMap<string, OwnerClass>;
-  /** Returns the partitions that a node owns, is gaining or must still transfer, in ascending order. */
-  readonly heldPartitions: (ownerClass: OwnerClass, node: NodeId) => readonly PartitionId[];
-  /** Returns the partitions that a node owns, in ascending order. */
-  readonly ownedPartitions: (ownerClass: OwnerClass, node: NodeId) => readonly PartitionId[];
-}
+export type HeldPartitionsDependencies = Pick<NodeContext, 'self' | 'layout'>;
 
 /** The effect of a new map on the stored trees. */
 export interface HeldChange {
@@ -91,7 +82,7 @@ export class HeldPartitions {
 
   constructor(dependencies: HeldPartitionsDependencies) {
     this.#deps = dependencies;
-    this.#buckets = new BucketTrees(new Map(), dependencies.hash64);
+    this.#buckets = new BucketTrees(new Map(), dependencies.layout.hash64);
     this.follow();
   }
 
@@ -157,13 +148,17 @@ export class HeldPartitions {
   /** Returns the partitions shared with a peer, in ascending order. The array is cached until the map changes. */
   sharedWith(peer: NodeId, ownerClass: OwnerClass, scope: ComparedScope): readonly PartitionId[] {
     const tree = this.#buckets.ofClass(ownerClass);
-    const { self, heldPartitions, ownedPartitions } = this.#deps;
+    const { self, layout } = this.#deps;
+    const partitionsOf = (ownerClass: OwnerClass, node: NodeId, isHeld: boolean): readonly PartitionId[] =>
+      isHeld
+        ? layout.heldPartitions(ownerClass, node)
+        : layout.placementFor(ownerClass).ownedPartitions(node);
     if (tree === undefined || peer === self) return [];
     const name = `${ownerClass} ${scope} ${peer}`;
     let shared = this.#shared.get(name);
     if (shared === undefined) {
-      const own = (scope === 'held' ? heldPartitions : ownedPartitions)(ownerClass, self);
-      const theirs = (scope === 'held-by-peer' ? heldPartitions : ownedPartitions)(ownerClass, peer);
+      const own = partitionsOf(ownerClass, self, scope === 'held');
+      const theirs = partitionsOf(ownerClass, peer, scope === 'held-by-peer');
       shared = inBoth(own, theirs);
       // Cache only nonempty results. Only members hold partitions, so unknown peers can't grow the cache.
       if (theirs.length > 0) this.#shared.set(name, shared);
@@ -174,9 +169,9 @@ export class HeldPartitions {
   /** Applies the current cluster map. */
   follow(): HeldChange {
     const [buckets, byId, all, lists] = [this.#buckets, this.#byId, this.#all, this.#lists];
-    const { self, heldPartitions } = this.#deps;
-    this.#buckets = new BucketTrees(this.#deps.buckets, this.#deps.hash64);
-    this.#lists = this.#buckets.ownerClasses.map((ownerClass) => heldPartitions(ownerClass, self));
+    const { self, layout } = this.#deps;
+    this.#buckets = new BucketTrees(layout.classes, layout.hash64);
+    this.#lists = this.#buckets.ownerClasses.map((ownerClass) => layout.heldPartitions(ownerClass, self));
     this.#shared.clear();
     const doubted = this.#buckets.differingFrom(buckets);
     // Fast path: most new maps only advance the phase of a membership change, and client requests are blocked while this runs.

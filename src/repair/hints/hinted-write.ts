@@ -20,6 +20,7 @@ import type { Bucket } from '../../core/layout/bucket.ts';
 import { crc32 } from '../../env/crc32.ts';
 import type { Peers } from '../../membership/peers.ts';
 import type { HintedWrite } from '../../replica/core/write-outcome.ts';
+import type { ReplicaOptions } from '../../replica/replica.ts';
 import { EngineError } from '../../storage/engine.ts';
 import type { HintStore } from '../../storage/stores/hint-store.ts';
 import { type HintOutcome, isLeaving, isResident } from '../core/hint.ts';
@@ -31,13 +32,6 @@ export interface HintedWriterDependencies extends Pick<NodeContext, 'env' | 'lay
   readonly peers: Peers;
 }
 
-export interface HintedWriterOptions {
-  /** The record size limit, which is the same as on a replica. A hint that is too large to send would block later hints. */
-  readonly recordBytesMax: number;
-  /** The maximum number of members in a CRDT, which is the same as on a replica. */
-  readonly membersMax: number;
-}
-
 interface WrittenKey {
   readonly recordKey: Uint8Array;
   readonly bucket: Bucket;
@@ -45,11 +39,11 @@ interface WrittenKey {
 
 export class HintedWriter {
   readonly #deps: HintedWriterDependencies;
-  readonly #options: HintedWriterOptions;
+  readonly #options: ReplicaOptions;
   /** Serializes writes. That's acceptable because this path runs only while all replicas of a key are down. */
   #last: Promise<unknown> = Promise.resolve();
 
-  constructor(dependencies: HintedWriterDependencies, options: HintedWriterOptions) {
+  constructor(dependencies: HintedWriterDependencies, options: ReplicaOptions) {
     this.#deps = dependencies;
     this.#options = options;
   }

@@ -1,11 +1,12 @@
 import { expect, test } from 'vitest';
+import { partial } from '../../../test/support/fakes/partial.ts';
 import { a, b, keyOf, openStore, type Store, written } from '../../../test/support/services/hinting-node.ts';
 import { findSettledEpoch } from './settled-epoch.ts';
 
 function settledOf({ hints, identity }: Store): Promise<number> {
   const { replicaId, epochs } = identity;
   // The tests await their writes, so there is nothing to flush.
-  return findSettledEpoch({ hints, replicaId, newest: () => epochs.newest, flush: async () => {} });
+  return findSettledEpoch(partial({ hints, identity: { replicaId, epochs }, flush: async () => {} }));
 }
 
 test('settles only the epochs before the oldest hinted one, and all epochs once the hints are gone', async () => {

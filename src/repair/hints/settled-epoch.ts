@@ -3,30 +3,19 @@
  * or an earlier one. See core/cluster-map/settled-stores.ts.
  */
 
-import type { Actor } from '../../core/causality/clocks.ts';
 import { coordinatingReplicasOf } from '../../core/causality/record.ts';
 import { decodeRecord } from '../../core/causality/record-codec.ts';
 import { epochPlace, storeOf } from '../../core/identity.ts';
 import { crc32 } from '../../env/crc32.ts';
-import type { HintStore } from '../../storage/stores/hint-store.ts';
-
-export interface SettledEpochDependencies {
-  readonly hints: Pick<HintStore, 'stored'>;
-  /** The ID that the store was created with. */
-  readonly replicaId: number;
-  /** Returns the last epoch assigned to a write. */
-  readonly newest: () => Actor;
-  /** Resolves once all previously queued writes are on disk. */
-  readonly flush: () => Promise<void>;
-}
+import type { DataStore } from '../../storage/data-store.ts';
 
 /** Returns the value for `SettledStore.newest`. Rejects with EngineError. */
-export async function findSettledEpoch(dependencies: SettledEpochDependencies): Promise<number> {
-  const { hints, replicaId, newest, flush } = dependencies;
-  let settled = epochPlace(replicaId, newest());
+export async function findSettledEpoch(store: DataStore): Promise<number> {
+  const { replicaId, epochs } = store.identity;
+  let settled = epochPlace(replicaId, epochs.newest);
   // After the flush, the hints for all writes in the epochs issued so far are readable. Later writes get higher epochs.
-  await flush();
-  for await (const { record, counted } of hints.stored()) {
+  await store.flush();
+  for await (const { record, counted } of store.hints.stored()) {
     if (!counted) continue;
     for (const coordinatingReplica of coordinatingReplicasOf(decodeRecord(record, crc32)))
       if (storeOf(coordinatingReplica.replica) === storeOf(replicaId))

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
+import { partial } from '../../../test/support/fakes/partial.ts';
 import { nodeId } from '../../core/identity.ts';
 import { HintBacklog } from './hint-backlog.ts';
 
@@ -9,10 +10,10 @@ function waits(counts: readonly number[], self = 'e1'): readonly boolean[] {
   const totals = { count: 1_000, bytes: 0 };
   const backlog = new HintBacklog({
     self: nodeId(self),
-    clock: env.clock,
-    hints: { targets: () => new Map([[nodeId('u1'), totals]]) },
-    regionOf: (node) => node[0],
-    isUp: () => true,
+    env,
+    store: partial({ hints: { targets: () => new Map([[nodeId('u1'), totals]]) } }),
+    layout: partial({ regionOf: (node) => node[0] }),
+    peers: partial({ isUp: () => true }),
   });
   expect(backlog.isReplayingTo('u2')).toBe(false);
   backlog.cameUp('u1');

@@ -7,16 +7,12 @@
  * minimum.
  */
 
+import type { NodeContext } from '../../context/node-context.ts';
 import type { NodeId } from '../../core/identity.ts';
-import type { Clock } from '../../env/env.ts';
-import type { HintStore } from '../../storage/stores/hint-store.ts';
+import type { Peers } from '../../membership/peers.ts';
 
-export interface HintBacklogDependencies {
-  readonly self: NodeId;
-  readonly clock: Clock;
-  readonly hints: Pick<HintStore, 'targets'>;
-  readonly regionOf: (node: string) => string | undefined;
-  readonly isUp: (node: NodeId) => boolean;
+export interface HintBacklogDependencies extends Pick<NodeContext, 'self' | 'env' | 'layout' | 'store'> {
+  readonly peers: Peers;
 }
 
 /** Exchanges resume if the backlog hasn't shrunk for this long. */
@@ -36,29 +32,29 @@ export class HintBacklog {
 
   /** Starts the wait if the node is in another region. */
   cameUp(node: string): void {
-    const { self, clock, regionOf } = this.#deps;
-    const region = regionOf(node);
-    if (region !== undefined && region !== regionOf(self))
-      this.#lows.set(region, { count: this.#count(region, () => true), atMs: clock.monotonicMs() });
+    const { self, env, layout } = this.#deps;
+    const region = layout.regionOf(node);
+    if (region !== undefined && region !== layout.regionOf(self))
+      this.#lows.set(region, { count: this.#count(region, () => true), atMs: env.clock.monotonicMs() });
   }
 
   /** Whether this node is replaying a backlog to the peer's region. */
   isReplayingTo(peer: string): boolean {
-    const { clock, regionOf, isUp } = this.#deps;
-    const region = regionOf(peer);
+    const { env, layout, peers } = this.#deps;
+    const region = layout.regionOf(peer);
     const low = region === undefined ? undefined : this.#lows.get(region);
     if (region === undefined || low === undefined) return false;
-    const [count, atMs] = [this.#count(region, isUp), clock.monotonicMs()];
+    const [count, atMs] = [this.#count(region, (node) => peers.isUp(node)), env.clock.monotonicMs()];
     if (count > 0 && count < low.count) this.#lows.set(region, { count, atMs });
     else if (count === 0 || atMs - low.atMs >= stalledMs) this.#lows.delete(region);
     return this.#lows.has(region);
   }
 
   #count(region: string, isIncluded: (node: NodeId) => boolean): number {
-    const { hints, regionOf } = this.#deps;
+    const { store, layout } = this.#deps;
     let total = 0;
-    for (const [target, { count }] of hints.targets()) {
-      if (regionOf(target) === region && isIncluded(target)) total += count;
+    for (const [target, { count }] of store.hints.targets()) {
+      if (layout.regionOf(target) === region && isIncluded(target)) total += count;
     }
     return total;
   }

@@ -1,7 +1,9 @@
 /** Decides how far the record cache and the digest table may grow when table indexes or other processes need memory. */
 
 export interface CacheLimits {
+  /** 0 disables the caching of records. */
   readonly recordBytes: number;
+  /** 0 disables the digest table. */
   readonly digestBytes: number;
 }
 

@@ -132,11 +132,14 @@ export class ComparableReplica {
         self: this.id,
         hash64,
         keyHash64: hash64,
-        buckets: new Map(
-          options.buckets.map(({ name, replication }) => [name, stableOwnerClass(replication)]),
-        ),
-        heldPartitions: (replication, node) => placementFor(replication).ownedPartitions(node),
-        ownedPartitions: (replication, node) => placementFor(replication).ownedPartitions(node),
+        layout: partial({
+          hash64,
+          classes: new Map(
+            options.buckets.map(({ name, replication }) => [name, stableOwnerClass(replication)]),
+          ),
+          heldPartitions: (replication, node) => placementFor(replication).ownedPartitions(node),
+          placementFor,
+        }),
         records: this.store,
         store: new TreeStore({ engine, crc32, commit }),
         changesIn: (partition) => this.#replica.changesIn(partition),
@@ -198,9 +201,8 @@ export class ComparableReplica {
       acceptor: { take: () => ({ outcome: 'rejected', stored: undefined }) },
       isCollectable: () => false,
       isHintOutdated: () => false,
-      buckets,
-      hash64,
-      partitions: options.partitions,
+      layout: partial({ buckets, partitions: options.partitions }),
+      keyHash64: hash64,
     });
     const identity = {
       highWaterMicros: 0,

@@ -26,6 +26,7 @@ import type { StorageEngine } from '../../../src/storage/engine.ts';
 import { GroupCommit } from '../../../src/storage/engines/group-commit.ts';
 import { RecordStore } from '../../../src/storage/stores/record-store.ts';
 import { TreeStore } from '../../../src/storage/stores/tree-store.ts';
+import { partial } from '../fakes/partial.ts';
 import { recordCacheOf } from './record-cache.ts';
 
 const hash64 = await loadHash64();
@@ -112,9 +113,14 @@ export class TreeNode {
         self,
         hash64,
         keyHash64: hash64,
-        buckets: layout.buckets,
-        heldPartitions: (replication, node) => layout.heldPartitions(replication, node),
-        ownedPartitions: (replication, node) => layout.ownedPartitions(replication, node),
+        layout: partial({
+          hash64,
+          classes: layout.buckets,
+          heldPartitions: (replication, node) => layout.heldPartitions(replication, node),
+          placementFor: (replication) => ({
+            ownedPartitions: (node) => layout.ownedPartitions(replication, node),
+          }),
+        }),
         records: this.records,
         store: this.store,
         changesIn: (partition) => this.pending.changesIn(partition),
