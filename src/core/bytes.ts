@@ -14,6 +14,13 @@ export function equalBytes(a: Uint8Array, b: Uint8Array): boolean {
   return true;
 }
 
+/** Returns the key that immediately follows this one in sort order. */
+export function successorOf(key: Uint8Array): Uint8Array {
+  const next = new Uint8Array(key.length + 1);
+  next.set(key);
+  return next;
+}
+
 /** Returns a collision-free Map key with one Latin-1 character per byte. It's cheaper than hex, but not readable. */
 export function mapKeyOf(bytes: Uint8Array): string {
   let text = '';

@@ -10,18 +10,21 @@
 
 import type { NodeId } from './identity.ts';
 
-export type ConsistencyLevel =
-  | 'any'
-  | 'one'
-  | 'two'
-  | 'three'
-  | 'quorum'
-  | 'all'
-  | 'local-one'
-  | 'local-quorum'
-  | 'each-quorum'
-  /** Only for linearizable buckets, whose operations run in `src/linearizable`. */
-  | 'linearizable';
+/** The order is that of the API's enum. `linearizable` is only for linearizable buckets, whose operations run in `src/linearizable`. */
+export const consistencyLevels = [
+  'any',
+  'one',
+  'two',
+  'three',
+  'quorum',
+  'all',
+  'local-one',
+  'local-quorum',
+  'each-quorum',
+  'linearizable',
+] as const;
+
+export type ConsistencyLevel = (typeof consistencyLevels)[number];
 
 /** The consistency that a request asks for: either a named level or a number of replicas from 1 to N. */
 export type Strength = (

@@ -11,7 +11,6 @@ import type { DevRegions } from './dev-regions.ts';
 import type { NetworkCuts } from './network-cuts.ts';
 import { type Action, LOAD_RATE_MAX, NODE_ACTIONS } from './playground/playground-state.ts';
 import type { PromptClient } from './prompt-client.ts';
-import { CLIENT_COMMANDS, promptWords } from './prompt-line.ts';
 import { parseDelayMs } from './region-flags.ts';
 
 export const COMMAND_HELP =
@@ -19,6 +18,12 @@ export const COMMAND_HELP =
 export const EXPERIMENT_HELP =
   'pause n2, slow n2 (its disk), resume n2, cut n3, cut n1 n2, heal, load 20, load off, conflict';
 export const CLIENT_HELP = `put greeting "hello world", get greeting, delete greeting, scan --values, help`;
+
+/** The `kindred` commands that can be typed at the prompt. None of them needs interactive input. */
+const CLIENT_COMMANDS: readonly string[] = [
+  ...['get', 'put', 'delete', 'touch', 'update', 'resolve', 'scan', 'count', 'inspect', 'locate'],
+  ...['buckets', 'bucket', 'cluster', 'region', 'top', 'repair', 'divergence', 'access', 'token', 'version'],
+];
 
 /** Returns no lines unless the cluster has several regions. */
 export function regionHelp([first, second]: readonly string[]): string[] {
@@ -141,4 +146,25 @@ function statusText({ cluster, cuts, regions }: PromptParts): string {
     );
   const sides = cuts.sides().map((side) => side.join(', '));
   return sides.length > 1 ? `${table}\nthe network is cut: ${sides.join(' | ')}` : table;
+}
+
+const escapes: Readonly<Record<string, string>> = { n: '\n', r: '\r', t: '\t', '"': '"', '\\': '\\' };
+
+/**
+ * Splits a line into words. A quote is special only at the start of a word, so `{"a":1}` keeps its quotes. Double quotes support
+ * `\"`, `\\`, `\n`, `\r` and `\t`. A leading `kindred` or `npx kindred` is dropped. Throws UsageError.
+ */
+export function promptWords(line: string): string[] {
+  const command = line.replace(/^\s*(npx\s+)?kindred(\s|$)/, '');
+  const words = command.matchAll(/"((?:[^"\\]|\\.)*)"(?!\S)|'([^']*)'(?!\S)|\S+/g);
+  return [...words].map(([word, doubleQuoted, singleQuoted]) => {
+    if (doubleQuoted !== undefined)
+      return doubleQuoted.replace(/\\(.)/g, (pair, name) => escapes[name] ?? pair);
+    if (singleQuoted !== undefined) return singleQuoted;
+    if (/^["']/.test(word))
+      throw new UsageError(
+        `the word that starts with ${word} needs a closing ${word[0]} followed by a space or the end of the line. Put single quotes around JSON`,
+      );
+    return word;
+  });
 }

@@ -171,11 +171,5 @@ const readAttempt: Attempt = {
   mapVersion: 0,
   encodeContext: undefined,
 };
-const writeAttempt: Attempt = {
-  kind: 'write',
-  hasRequestId: false,
-  isRetry: false,
-  mapVersion: 0,
-  encodeContext: undefined,
-};
+const writeAttempt: Attempt = { ...readAttempt, kind: 'write' };
 const writeWithIdAttempt: Attempt = { ...writeAttempt, hasRequestId: true };

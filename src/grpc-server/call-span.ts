@@ -1,11 +1,11 @@
 /** The server span of a client's call. See https://opentelemetry.io/docs/specs/semconv/rpc/grpc/. */
 
 import { type StatusObject, status } from '@grpc/grpc-js';
-import { Status } from '../gen/google/rpc/status.ts';
-import { ErrorDetail, WriteOutcome } from '../gen/kindred/v1/types.ts';
+import { type ErrorDetail, WriteOutcome } from '../gen/kindred/v1/types.ts';
 import type { Attributes, Span, TraceCarrier, Tracer } from '../observe/tracing/span.ts';
+import { detailsTrailer, errorDetailOf } from './error-detail.ts';
 import type { IncomingCall } from './incoming-call.ts';
-import { detailsTrailer, reasonText } from './status.ts';
+import { reasonText } from './status.ts';
 import { codeText } from './status-code.ts';
 
 /** The codes that the semantic conventions treat as errors of the server. The other codes describe a problem with the request. */
@@ -49,9 +49,7 @@ export function endCallSpan(span: Span | undefined, code: number, detail?: Error
 /** Like `endCallSpan`, for a status that is already encoded. */
 export function failCallSpan(span: Span | undefined, { code, metadata }: StatusObject): void {
   if (span === undefined) return;
-  const [packed] = metadata.get(detailsTrailer) as Buffer[];
-  const detail = packed && Status.decode(packed).details[0];
-  endCallSpan(span, code, detail && ErrorDetail.decode(detail.value));
+  endCallSpan(span, code, errorDetailOf(metadata.get(detailsTrailer)[0] as Buffer | undefined));
 }
 
 /** Describes a failure without its message, which can quote a key or a value. */

@@ -16,7 +16,7 @@ import { getRequest, rawCall } from '../../test/support/grpc/raw-call.ts';
 import { callHeaders, endHeaders, frameTypes, grpcMessage } from '../../test/support/grpc/raw-http2.ts';
 import { RawHttp2Client } from '../../test/support/grpc/raw-http2-client.ts';
 import { PipelineRequest, PutRequest } from '../gen/kindred/v1/kv.ts';
-import { detailsTrailer, errorDetailOf } from './status.ts';
+import { detailsTrailer, errorDetailOf } from './error-detail.ts';
 
 let port: ClientPort;
 let clients: Clients;

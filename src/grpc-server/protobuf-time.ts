@@ -18,6 +18,16 @@ export function microsOfTimestamp(timestamp: Timestamp, field: string): number {
   return seconds * 1_000_000 + Math.floor(nanos / 1000);
 }
 
+/** Formats a timestamp with the store's microsecond precision: `2026-01-31T12:00:00.123456Z`. */
+export function timestampText({ seconds, nanos }: Timestamp): string {
+  const micros = String(Math.floor(nanos / 1000)).padStart(6, '0');
+  return `${new Date(seconds * 1000).toISOString().slice(0, 19)}.${micros}Z`;
+}
+
+export function durationMsOf({ seconds, nanos }: Duration): number {
+  return seconds * 1000 + nanos / 1e6;
+}
+
 export function durationOfMs(ms: number): Duration {
   const seconds = Math.trunc(ms / 1000);
   return { seconds, nanos: Math.round((ms - seconds * 1000) * 1_000_000) };

@@ -1,6 +1,6 @@
 import type { StatusObject, status } from '@grpc/grpc-js';
 import type { ErrorDetail } from '../gen/kindred/v1/types.ts';
-import { detailsTrailer, errorDetailOf } from './status.ts';
+import { detailsTrailer, errorDetailOf } from './error-detail.ts';
 
 /** The failure of an in-process call, with everything that a gRPC client would have received. */
 export class RpcError extends Error {

@@ -4,10 +4,9 @@ import { expect, test } from 'vitest';
 import { type Failure, OperationError } from '../core/failure.ts';
 import { nodeId } from '../core/identity.ts';
 import { ErrorReason, WriteOutcome } from '../gen/kindred/v1/types.ts';
+import { detailsTrailer, errorDetailOf } from './error-detail.ts';
 import {
   type Attempt,
-  detailsTrailer,
-  errorDetailOf,
   grpcStatusOf,
   itemStatusOf,
   itemStatusOfError,

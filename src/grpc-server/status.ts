@@ -16,8 +16,9 @@ import {
   WriteOutcome as WireOutcome,
 } from '../gen/kindred/v1/types.ts';
 import { boundedMessage } from './bounded-message.ts';
+import { detailsTrailer, errorDetailType } from './error-detail.ts';
 import { advice, type FailedOperation, failureStatusOf } from './failure-status.ts';
-import { durationOfMs } from './protobuf-time.ts';
+import { durationMsOf, durationOfMs } from './protobuf-time.ts';
 
 export interface Attempt extends FailedOperation {
   /** True if the client's gRPC library retried the operation automatically. The outcome of the earlier attempt is unknown. */
@@ -150,29 +151,17 @@ export function itemStatusOfError(
   return {
     code: status.INTERNAL,
     message: `internal error ${reportIncident(error)}: search the node's log for this ID to see the details`,
-    detail: {
-      reason: ErrorReason.ERROR_REASON_UNSPECIFIED,
+    detail: ErrorDetail.create({
       writeOutcome: unknown ? WireOutcome.WRITE_OUTCOME_UNKNOWN : WireOutcome.WRITE_OUTCOME_UNSPECIFIED,
       safeToRetry: !unknown || attempt.hasRequestId,
-      retryAfter: undefined,
-      required: 0,
-      alive: 0,
-      answered: 0,
-      failures: [],
       topologyEpoch: attempt.mapVersion,
-      context: noBytes,
-      field: '',
-    },
+    }),
   };
 }
 
-/** The trailer that carries the detail, as google.rpc.Status. */
-export const detailsTrailer = 'grpc-status-details-bin';
 /** The trailer that sets a gRPC library's retry delay in milliseconds. A negative value forbids the retry (gRFC A6). */
 export const pushbackTrailer = 'grpc-retry-pushback-ms';
 export const neverRetry = '-1';
-
-const errorDetailType = 'type.googleapis.com/kindred.v1.ErrorDetail';
 
 /**
  * Returns the grpc-js status of a failed call. `isRepeatable` is false for a write without a request ID, because the server would
@@ -202,8 +191,7 @@ function pushbackOf({ reason, writeOutcome, safeToRetry, retryAfter }: ErrorDeta
   // replica that has seen the request ID returns the original response.
   const inDoubt = writeOutcome === WireOutcome.WRITE_OUTCOME_UNKNOWN;
   if (keyReasons.has(reason) && !inDoubt) return neverRetry;
-  if (retryAfter === undefined) return undefined;
-  return String(Math.ceil(retryAfter.seconds * 1000 + retryAfter.nanos / 1_000_000));
+  return retryAfter && String(Math.ceil(durationMsOf(retryAfter)));
 }
 
 /** Retrying these codes is pointless until the caller's credentials or permissions change. */
@@ -227,20 +215,6 @@ const keyReasons: ReadonlySet<ErrorReason> = new Set([
   ErrorReason.ERROR_REASON_TYPE_MISMATCH,
   ErrorReason.ERROR_REASON_TOO_MANY_SIBLINGS,
 ]);
-
-/**
- * Decodes the ErrorDetail from the `grpc-status-details-bin` trailer, for clients. Returns undefined if there is none. In that case
- * the status came from gRPC itself or from a proxy, and the outcome of a write is unknown.
- */
-export function errorDetailOf(trailer: Uint8Array | undefined): ErrorDetail | undefined {
-  if (trailer === undefined) return undefined;
-  try {
-    const packed = Status.decode(trailer).details.find((any) => any.typeUrl === errorDetailType);
-    return packed === undefined ? undefined : ErrorDetail.decode(packed.value);
-  } catch {
-    return undefined; // The trailer didn't come from Kindred.
-  }
-}
 
 /** Returns the `reason` metric label, such as `QUORUM_TIMEOUT`, or an empty string if the reason is unspecified. */
 export function reasonText(reason: ErrorReason): string {

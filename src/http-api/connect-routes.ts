@@ -20,6 +20,7 @@ import { boundedJsonText } from './bounded-json.ts';
 import { endCall, type Protocol, protocolOf, registry, startEnvelopes } from './connect-protocols.ts';
 import { duplicateProblem, duplicatesIn, parseExactly } from './exact-json.ts';
 import type { Exchange } from './exchange.ts';
+import { bufferOf } from './keys/url-bytes.ts';
 import { Rejection, rpcErrorOf, sendProblem } from './problem.ts';
 import type { Target } from './request-span.ts';
 
@@ -183,8 +184,7 @@ function binaryOf({ input }: DescMethod, body: Buffer): Buffer {
     const json = parseExactly(text) as JsonValue;
     const [duplicate] = duplicatesIn(body);
     if (duplicate !== undefined) throw new Error(`the request ${duplicateProblem(duplicate)}`);
-    const bytes = toBinary(input, fromJson(input, json));
-    return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+    return bufferOf(toBinary(input, fromJson(input, json)));
   } catch (error) {
     throw new Rejection(400, (error as Error).message, 'body');
   }

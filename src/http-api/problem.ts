@@ -4,7 +4,7 @@ import { type ServerResponse, STATUS_CODES } from 'node:http';
 import { status } from '@grpc/grpc-js';
 import { ErrorReason, WriteOutcome } from '../gen/kindred/v1/types.ts';
 import { boundedMessage } from '../grpc-server/bounded-message.ts';
-import { durationOfMs } from '../grpc-server/protobuf-time.ts';
+import { durationMsOf, durationOfMs } from '../grpc-server/protobuf-time.ts';
 import { RpcError } from '../grpc-server/rpc-error.ts';
 import { type ReportIncident, reasonText } from '../grpc-server/status.ts';
 import { codeText } from '../grpc-server/status-code.ts';
@@ -122,7 +122,7 @@ export function problemOf(
   const reason = reasonText(detail?.reason ?? ErrorReason.ERROR_REASON_UNSPECIFIED) || undefined;
   const name = reason?.toLowerCase();
   const delay = detail?.retryAfter;
-  const retryAfterMs = delay && Math.ceil(delay.seconds * 1000 + delay.nanos / 1e6);
+  const retryAfterMs = delay && Math.ceil(durationMsOf(delay));
   const headers: Record<string, string> = { 'Content-Type': problemContentType, 'Cache-Control': 'no-store' };
   if (retryAfterMs !== undefined || httpStatus === 503) {
     headers['Retry-After'] = String(Math.max(1, Math.ceil((retryAfterMs ?? 0) / 1000)));

@@ -3,6 +3,7 @@
 import { encodeMessage } from '../grpc-server/encode-message.ts';
 import type { MethodDefinition, ServiceDefinition } from '../grpc-server/service.ts';
 import type { Exchange } from './exchange.ts';
+import { bufferOf } from './keys/url-bytes.ts';
 
 type RequestOf<M extends MethodDefinition> = ReturnType<M['requestType']['decode']>;
 type ResponseOf<M extends MethodDefinition> = ReturnType<M['responseType']['decode']>;
@@ -16,7 +17,9 @@ export function unaryRpc<D extends ServiceDefinition, Name extends keyof D['meth
   const path = `/${service.fullName}/${method.name}`;
   const decode = (bytes: Buffer): ResponseOf<D['methods'][Name]> => method.responseType.decode(bytes);
   return (exchange, request) =>
-    exchange.context.transport.unary(path, encode(method, request), exchange).then(decode);
+    exchange.context.transport
+      .unary(path, bufferOf(encodeMessage(method.requestType, request)), exchange)
+      .then(decode);
 }
 
 /**
@@ -33,13 +36,12 @@ export function streamRpc<D extends ServiceDefinition, Name extends keyof D['met
   const method = service.methods[name] as MethodDefinition;
   const path = `/${service.fullName}/${method.name}`;
   return async function* (exchange, request) {
-    for await (const bytes of exchange.context.transport.stream(path, encode(method, request), exchange)) {
+    for await (const bytes of exchange.context.transport.stream(
+      path,
+      bufferOf(encodeMessage(method.requestType, request)),
+      exchange,
+    )) {
       yield method.responseType.decode(bytes);
     }
   };
-}
-
-function encode({ requestType }: MethodDefinition, request: unknown): Buffer {
-  const bytes = encodeMessage(requestType, request);
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }

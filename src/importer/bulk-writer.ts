@@ -21,6 +21,7 @@ import {
   ReadOptions,
   WriteOptions,
 } from '../gen/kindred/v1/types.ts';
+import { durationOfMs } from '../grpc-server/protobuf-time.ts';
 import type { Entry } from './row-mapping.ts';
 import { WriteQueue } from './write-queue.ts';
 
@@ -267,8 +268,8 @@ export class BulkWriter {
       group === undefined ? { bucket, key: entry.key } : { bucket, key: noBytes, group, groupKey: entry.key };
     if (isReading) return { $case: 'get', value: { key, options: readAll } };
     let expiry: PutRequest['expiry'];
-    if (expiresMs !== undefined) expiry = { $case: 'expireTime', value: secondsOf(expiresMs) };
-    else if (ttlMs !== undefined) expiry = { $case: 'ttl', value: secondsOf(ttlMs) };
+    if (expiresMs !== undefined) expiry = { $case: 'expireTime', value: durationOfMs(expiresMs) };
+    else if (ttlMs !== undefined) expiry = { $case: 'ttl', value: durationOfMs(ttlMs) };
     const value: PutRequest = {
       key,
       value: { data, contentType, metadata },
@@ -333,10 +334,6 @@ const defaultOptions = WriteOptions.create();
 function concernsOneKey({ reason, detail }: CallFailure): boolean {
   if (reason === 'TOO_LARGE') return detail !== undefined && detail.field !== '';
   return ['INVALID_REQUEST', 'TYPE_MISMATCH', 'TOO_MANY_SIBLINGS', 'REQUEST_FORGOTTEN'].includes(reason);
-}
-
-function secondsOf(ms: number): { seconds: number; nanos: number } {
-  return { seconds: Math.floor(ms / 1000), nanos: Math.round((ms % 1000) * 1e6) };
 }
 
 let randomPool: Buffer = Buffer.alloc(0);

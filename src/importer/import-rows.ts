@@ -1,3 +1,4 @@
+import type { ClusterClient } from '../cli/client/client.ts';
 import { CallFailure } from '../cli/client/failure.ts';
 import { CLIENT_EXIT } from '../cli/exit-code.ts';
 import { previewValue } from '../cli/output/bytes-text.ts';
@@ -7,14 +8,16 @@ import { previewLength } from '../cli/output/terminal.ts';
 import type { CommandRun } from '../cli/run-command.ts';
 import { tuneGarbageCollection } from '../cli/server/garbage-collection.ts';
 import { grouped } from '../core/failure.ts';
+import { loadHash64 } from '../env/xxhash.ts';
+import { BucketServiceDefinition, ConflictPolicy } from '../gen/kindred/v1/bucket.ts';
+import { TopologyServiceDefinition } from '../gen/kindred/v1/topology.ts';
 import { BlindWrite } from '../gen/kindred/v1/types.ts';
-import { BulkWriter } from './bulk-writer.ts';
+import { BulkWriter, type WriteTarget } from './bulk-writer.ts';
 import { type Input, openFile } from './input-text.ts';
 import { RowImport, rowsText } from './row-import.ts';
 import { keyNamesOf, keyText } from './row-mapping.ts';
 import { type ImportFlags, rowArguments } from './row-options.ts';
 import { SEEN_KEYS_MAX } from './seen-keys.ts';
-import { writeTarget } from './write-target.ts';
 
 export interface RowSources {
   /** Empty for standard input. */
@@ -194,4 +197,45 @@ function resumeCommand({ files }: RowSources, flags: ImportFlags, done: number):
   const from = skip === 0 ? [] : ['--skip', String(skip)];
   const command = clusterCommand(flags, 'import', ...files, ...bucket, ...rowArguments(flags), ...from);
   return files.length === 0 ? `${command} (with the same input)` : command;
+}
+
+interface TargetOptions {
+  readonly bucket: string;
+  /** How to handle a key that already has a value. Defaults to the bucket's `blind_write` setting. */
+  readonly existing: 'overwrite' | 'keep' | undefined;
+  readonly ttlMs: number | undefined;
+}
+
+/** Looks up the target bucket, and decides how the import writes to it. Throws CallFailure. */
+async function writeTarget(
+  client: ClusterClient,
+  { bucket: name, existing, ttlMs }: TargetOptions,
+): Promise<WriteTarget & { readonly valueBytesMax: number }> {
+  const [{ bucket }, { topology }] = await client.read(
+    async (node) =>
+      [
+        await node.call(BucketServiceDefinition, 'getBucket', { name }),
+        await node.call(TopologyServiceDefinition, 'getTopology', { includeTokens: false }),
+      ] as const,
+  );
+  if (bucket === undefined || topology === undefined) throw new Error('the node sent an empty response');
+  const chosen = { overwrite: BlindWrite.BLIND_WRITE_OVERWRITE, keep: BlindWrite.BLIND_WRITE_REJECT };
+  const blind = existing === undefined ? bucket.defaultBlindWrite : chosen[existing];
+  // Request IDs increase the nodes' CPU time by about a sixth, so omit them when it is safe to. An overwrite needs no ID if the
+  // same replica coordinates every attempt. The writer reads the key before it retries, and on that replica the read is guaranteed
+  // to see the first attempt.
+  const hasOneCoordinator = client.endpoints.length === 1 && topology.nodes.length <= bucket.replication;
+  const hasRequestIds =
+    !hasOneCoordinator ||
+    blind !== BlindWrite.BLIND_WRITE_OVERWRITE ||
+    bucket.conflictPolicy === ConflictPolicy.CONFLICT_POLICY_LINEARIZABLE;
+  return {
+    bucket: name,
+    blind,
+    ttlMs,
+    hasRequestIds,
+    hash: await loadHash64(),
+    mapVersion: topology.epoch,
+    valueBytesMax: bucket.maxValueBytes,
+  };
 }

@@ -3,6 +3,7 @@
  * `test/acceptance/engine-suite.ts` defines the contract, which the LSM, B-tree and memory engines all satisfy.
  */
 
+import { compareBytes } from '../core/bytes.ts';
 import type { Random, Timers } from '../env/env.ts';
 
 export type EngineKind = 'lsm' | 'btree' | 'memory';
@@ -205,4 +206,18 @@ export class EngineError extends Error {
     super(message, options);
     this.code = code;
   }
+}
+
+/** A larger write buffer means fewer, larger tables but a longer log replay at startup (about 100 ms for 16 MiB in LevelDB). */
+export const defaultMemory: EngineMemory = { blockCacheBytes: 8 * 2 ** 20, writeBufferBytes: 16 * 2 ** 20 };
+
+/** Returns the index of the first of the sorted entries, at or after `from`, whose key is not less than `key`. */
+export function positionOf(entries: EntryBlock['entries'], key: Uint8Array, from = 0): number {
+  let [low, high] = [from, entries.length];
+  while (low < high) {
+    const middle = (low + high) >> 1;
+    if (compareBytes(entries[middle]?.[0] as Uint8Array, key) < 0) low = middle + 1;
+    else high = middle;
+  }
+  return low;
 }

@@ -19,7 +19,7 @@ import {
   type Version,
   WriteOutcome,
 } from '../../src/gen/kindred/v1/types.ts';
-import { detailsTrailer, errorDetailOf } from '../../src/grpc-server/status.ts';
+import { detailsTrailer, errorDetailOf } from '../../src/grpc-server/error-detail.ts';
 import type { RealNode } from './clusters/real-cluster.ts';
 import { Loops } from './loops.ts';
 

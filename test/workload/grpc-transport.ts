@@ -29,7 +29,7 @@ import {
   type UpdateRequest,
   type UpdateResponse,
 } from '../../src/gen/kindred/v1/kv.ts';
-import { detailsTrailer, errorDetailOf } from '../../src/grpc-server/status.ts';
+import { detailsTrailer, errorDetailOf } from '../../src/grpc-server/error-detail.ts';
 import type { CallOptions, CallResult, ClientTransport } from './client-transport.ts';
 
 export interface GrpcTransportOptions {

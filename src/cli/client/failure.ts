@@ -3,8 +3,8 @@
  * when that is certain.
  */
 
-import { Status } from '../../gen/google/rpc/status.ts';
 import { ErrorDetail, errorReasonToJSON, type ItemStatus, WriteOutcome } from '../../gen/kindred/v1/types.ts';
+import { errorDetailOf } from '../../grpc-server/error-detail.ts';
 import { codeText } from '../../grpc-server/status-code.ts';
 import { connectionText } from '../../peer-link/connection-text.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
@@ -98,14 +98,12 @@ export class CallFailure extends Error {
   }
 }
 
-const ERROR_DETAIL_TYPE = 'type.googleapis.com/kindred.v1.ErrorDetail';
-
 export function callFailure(
   error: CallError,
   call: { readonly endpoint: string; readonly writes: boolean },
 ): CallFailure {
   const { code, message, proxy } = error;
-  const detail = detailOf(error.status);
+  const detail = errorDetailOf(error.status);
   if (detail !== undefined) return detailed(message, code, detail, call.endpoint, error);
   // Detect a request that gRPC rejected as too large before the node saw it. An oversized response causes the same error, but in
   // that case the message mentions this client's own size limit.
@@ -149,17 +147,6 @@ function detailed(
   return new CallFailure({ message, code, reason: reasonName(detail), outcome, endpoint, detail }, { cause });
 }
 
-function reasonName(detail: ErrorDetail): string {
-  return errorReasonToJSON(detail.reason).replace(/^ERROR_REASON_/, '');
-}
-
-function detailOf(bytes: Uint8Array | undefined): ErrorDetail | undefined {
-  if (bytes === undefined) return undefined;
-  try {
-    const packed = Status.decode(bytes).details.find((detail) => detail.typeUrl === ERROR_DETAIL_TYPE);
-    return packed === undefined ? undefined : ErrorDetail.decode(packed.value);
-  } catch {
-    // Ignore a detail that can't be decoded. The outcome then depends only on the status code, which is the conservative choice.
-    return undefined;
-  }
+export function reasonName({ reason }: Pick<ErrorDetail, 'reason'>): string {
+  return errorReasonToJSON(reason).replace(/^ERROR_REASON_/, '');
 }

@@ -3,6 +3,7 @@
 import { randomBytes } from 'node:crypto';
 import { readFile, stat } from 'node:fs/promises';
 import { type Command, InvalidArgumentError, Option } from 'commander';
+import { consistencyLevels } from '../../core/consistency-level.ts';
 import { grouped } from '../../core/failure.ts';
 import type { Condition } from '../../gen/kindred/v1/kv.ts';
 import {
@@ -61,18 +62,7 @@ export interface WriteFlags extends KeyFlags, StrengthFlags {
   readonly requestId?: string;
 }
 
-export const LEVEL_NAMES: readonly string[] = [
-  'any',
-  'one',
-  'two',
-  'three',
-  'quorum',
-  'all',
-  'local-one',
-  'local-quorum',
-  'each-quorum',
-  'linearizable',
-];
+export const LEVEL_NAMES: readonly string[] = consistencyLevels;
 export const READ_LEVEL_NAMES: readonly string[] = LEVEL_NAMES.filter((name) => name !== 'any');
 const durabilities: Readonly<Record<string, Durability>> = {
   buffered: Durability.DURABILITY_BUFFERED,

@@ -1,7 +1,6 @@
 /** Formats a failed call as JSON, or as text with advice. */
 
-import { errorReasonToJSON } from '../../gen/kindred/v1/types.ts';
-import type { CallFailure } from '../client/failure.ts';
+import { type CallFailure, reasonName } from '../client/failure.ts';
 import { toBase64Url } from './bytes-text.ts';
 import { formatDurationMs } from './duration-text.ts';
 import { clusterCommand, keyCommand, type RepeatedFlags, shellWord } from './suggested-command.ts';
@@ -23,7 +22,7 @@ export function failureJson(failure: CallFailure): object {
         region: detail.region,
         failures: detail.failures.map((one) => ({
           node: one.nodeId,
-          reason: errorReasonToJSON(one.reason).replace(/^ERROR_REASON_/, ''),
+          reason: reasonName(one),
         })),
         field: detail.field,
         context: toBase64Url(detail.context),
@@ -60,7 +59,7 @@ export function failureText(failure: CallFailure, command: FailedCommand): strin
     );
   }
   for (const one of detail?.failures ?? []) {
-    lines.push(`  ${one.nodeId}: ${errorReasonToJSON(one.reason).replace(/^ERROR_REASON_/, '')}`);
+    lines.push(`  ${one.nodeId}: ${reasonName(one)}`);
   }
   const writesKey = command.whenUnknown === undefined;
   if (failure.outcome === 'not-applied') {

@@ -2,7 +2,6 @@
 
 import { dotText } from '../../core/causality/clocks.ts';
 import { replicaId } from '../../core/identity.ts';
-import type { Timestamp } from '../../gen/google/protobuf/timestamp.ts';
 import { type GetResponse, GetResponse_State } from '../../gen/kindred/v1/kv.ts';
 import {
   consistencyLevelToJSON,
@@ -12,8 +11,11 @@ import {
   type Version,
   type WriteReport,
 } from '../../gen/kindred/v1/types.ts';
+import { timestampText } from '../../grpc-server/protobuf-time.ts';
 import { previewBytes, previewValue, toBase64Url, toJsonBytes } from './bytes-text.ts';
 import { mergedJson, mergedLines } from './merged-text.ts';
+
+export { timestampText };
 
 const noBytes = new Uint8Array(0);
 
@@ -47,12 +49,6 @@ export function dotsOf(versions: readonly Version[]): Dot[] {
 
 function hexOf(replica: number): string {
   return replica.toString(16).padStart(14, '0');
-}
-
-/** Formats a timestamp with the store's microsecond precision: `2026-01-31T12:00:00.123456Z`. */
-export function timestampText(timestamp: Timestamp): string {
-  const seconds = new Date(timestamp.seconds * 1000).toISOString().slice(0, 19);
-  return `${seconds}.${String(Math.floor(timestamp.nanos / 1000)).padStart(6, '0')}Z`;
 }
 
 /** Returns undefined for a deletion or a CRDT. */

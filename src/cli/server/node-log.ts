@@ -1,9 +1,9 @@
+import { existsSync } from 'node:fs';
 import { format } from 'node:util';
 import type { Config } from '../../config/config.ts';
 import { systemEnv } from '../../env/system-env.ts';
 import { createLogger, type Logger } from '../../observe/log.ts';
 import { SERVER_EXIT } from '../exit-code.ts';
-import { forceExit } from './forced-exit.ts';
 import { openServingOutput } from './serving-output.ts';
 import { surviveBrokenConnections } from './uncaught-errors.ts';
 
@@ -50,4 +50,17 @@ export function openNodeLog(config: Config): NodeLog {
     lostAbove = (message as Partial<LinesLostMessage>).logLinesLost ?? lostAbove;
   });
   return { log, linesLost: () => output.linesLost + lostAbove, forceExit: finishAndExit };
+}
+
+/**
+ * Ends the process with `code`, without waiting for its other threads or running `exit` listeners. `process.exit` would flush
+ * RocksDB's write buffer and join every thread, so a full or hung disk could block it forever. The engines are crash-safe.
+ */
+function forceExit(code: number): void {
+  // Node.js has no `_exit`, but `execve` also ends all threads. If `execve` fails, Node.js aborts the process.
+  if (process.platform !== 'win32' && existsSync(process.execPath)) {
+    const argv = [process.execPath, '--eval', `process.exitCode = ${code}`];
+    process.execve?.(process.execPath, argv, { ...process.env, NODE_OPTIONS: '' });
+  }
+  process.kill(process.pid, 'SIGKILL');
 }

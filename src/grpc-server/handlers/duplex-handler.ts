@@ -1,33 +1,24 @@
 /** Handles one bidirectional streaming call: a pipeline or server reflection. */
 
 import type { ServerDuplexStream, StatusObject } from '@grpc/grpc-js';
-import type { CallerRights } from '../../access/core/caller-rights.ts';
 import type { ItemStatus } from '../../gen/kindred/v1/types.ts';
-import { callerAt } from '../../tls/connection-caller.ts';
-import type { Caller } from '../../tls/core/caller.ts';
 import type { QueuedCall } from '../call-queue.ts';
 import type { LongStream } from '../call-rules.ts';
-import { addressAt, rightsOf } from '../caller-access.ts';
-import type { PresentedCredentials } from '../incoming-call.ts';
 import { decodeRequest, encodeResponse, isFailure, type Method } from '../method.ts';
 import type { DuplexCall, DuplexListener } from '../service.ts';
 import { grpcStatusOf } from '../status.ts';
 import { GrpcJsCall, GrpcJsSink, requestReceived, streamOf } from '../transports/grpc-js-call.ts';
+import { CallHandler } from './call-handler.ts';
 import type { HandlerParts } from './handler-parts.ts';
 import { type MessageSender, responseSender } from './message-sender.ts';
 
 // biome-ignore lint/suspicious/noExplicitAny: the message types are those of the handler, checked by `service`
-export class DuplexHandler implements DuplexCall<any, any>, LongStream, QueuedCall {
-  readonly method: string;
-  readonly arrivedMs: number;
+type AnyDuplexCall = DuplexCall<any, any>;
+
+export class DuplexHandler extends CallHandler<GrpcJsCall> implements AnyDuplexCall, LongStream, QueuedCall {
   readonly requestBytes = 0;
-  deadlineMs = 0;
-  isRetry = false;
-  readonly #parts: HandlerParts;
-  readonly #method: Method;
   readonly #handle: (call: never) => void;
   readonly #call: ServerDuplexStream<Buffer, Buffer>;
-  readonly #incoming: GrpcJsCall;
   readonly #sender: MessageSender;
   #listener: DuplexListener<unknown> | undefined;
   #delivered = false;
@@ -39,51 +30,27 @@ export class DuplexHandler implements DuplexCall<any, any>, LongStream, QueuedCa
     handle: (call: never) => void,
     call: ServerDuplexStream<Buffer, Buffer>,
   ) {
-    this.#parts = parts;
-    this.#method = method;
+    super(parts, method, new GrpcJsCall(call));
     this.#handle = handle;
     this.#call = call;
-    this.#incoming = new GrpcJsCall(call);
     this.#sender = responseSender(parts, new GrpcJsSink(call), () => this.#listener?.drained());
-    this.method = method.name;
-    this.arrivedMs = parts.clock.monotonicMs();
   }
 
   get cancelled(): boolean {
     return this.#call.cancelled;
   }
 
-  get connection(): object {
-    return this.#incoming.connection;
-  }
-
-  get caller(): Caller | undefined {
-    return callerAt(this.#incoming.connection);
-  }
-
-  get shown(): PresentedCredentials {
-    return this.#incoming.shown;
-  }
-
-  get address(): string | undefined {
-    return addressAt(this.#incoming.connection);
-  }
-
-  get rights(): CallerRights | undefined {
-    return rightsOf(this.#parts.access, this.#incoming);
-  }
-
   begin(): void {
     const call = this.#call;
     if (call.cancelled) return;
-    const { rules, failures } = this.#parts;
-    const rejection = rules.rejection(this.#method, this.#incoming, this.rights);
+    const { rules, failures } = this.parts;
+    const rejection = rules.rejection(this.definition, this.incoming, this.rights);
     if (rejection !== undefined) {
-      call.emit('error', failures.reject(this.#method, rejection, this.#incoming));
+      call.emit('error', failures.reject(this.definition, rejection, this.incoming));
       return;
     }
-    this.deadlineMs = rules.giveUpMs(this.#incoming, this.arrivedMs, true);
-    this.isRetry = this.#incoming.isRetry();
+    this.deadlineMs = rules.giveUpMs(this.incoming, this.arrivedMs, true);
+    this.isRetry = this.incoming.isRetry();
     rules.openDuplex(this);
     call.on('cancelled', () => {
       rules.closeDuplex(this);
@@ -96,7 +63,7 @@ export class DuplexHandler implements DuplexCall<any, any>, LongStream, QueuedCa
 
   listen(listener: DuplexListener<unknown>): void {
     const call = this.#call;
-    const { failures } = this.#parts;
+    const { failures } = this.parts;
     this.#listener = listener;
     call.on('end', () => {
       if (!this.#ended) listener.halfClosed();
@@ -107,10 +74,10 @@ export class DuplexHandler implements DuplexCall<any, any>, LongStream, QueuedCa
       // Ignore this message if the call has ended. grpc-js may already have rejected a later message on the stream and told the
       // client that nothing was applied.
       if (this.#ended || stream.writableEnded) return;
-      const request = decodeRequest(this.#method, bytes);
+      const request = decodeRequest(this.definition, bytes);
       if (isFailure(request)) {
         // Operations from earlier messages may still be running, and their results won't be delivered.
-        this.#finish(failures.reject(this.#method, request, this.#incoming, undefined, this.#delivered));
+        this.#finish(failures.reject(this.definition, request, this.incoming, undefined, this.#delivered));
         return;
       }
       if (!this.#delivered) {
@@ -130,7 +97,7 @@ export class DuplexHandler implements DuplexCall<any, any>, LongStream, QueuedCa
   }
 
   send(response: unknown): boolean {
-    return this.#ended || this.#sender.send(encodeResponse(this.#method, response));
+    return this.#ended || this.#sender.send(encodeResponse(this.definition, response));
   }
 
   end(): void {
@@ -148,7 +115,7 @@ export class DuplexHandler implements DuplexCall<any, any>, LongStream, QueuedCa
   #finish(status: StatusObject | undefined): void {
     if (this.#ended) return;
     this.#ended = true;
-    this.#parts.rules.closeDuplex(this);
+    this.parts.rules.closeDuplex(this);
     this.#sender.end(status);
     // Discard any further messages, so that the client's side of the stream can close.
     this.#call.resume();

@@ -1,35 +1,26 @@
 /** Handles one server-streaming call, such as a batch or a watch. */
 
 import { type StatusObject, status } from '@grpc/grpc-js';
-import type { CallerRights } from '../../access/core/caller-rights.ts';
 import type { Failure } from '../../core/failure.ts';
-import type { Span } from '../../observe/tracing/span.ts';
-import { callerAt } from '../../tls/connection-caller.ts';
-import type { Caller } from '../../tls/core/caller.ts';
 import type { QueuedCall } from '../call-queue.ts';
 import type { LongStream } from '../call-rules.ts';
-import { endCallSpan, failCallSpan, startCallSpan, traceQueue } from '../call-span.ts';
-import { addressAt, rejectionOf, rightsOf } from '../caller-access.ts';
-import type { IncomingStreamCall, PresentedCredentials } from '../incoming-call.ts';
+import { endCallSpan, failCallSpan, traceQueue } from '../call-span.ts';
+import { rejectionOf } from '../caller-access.ts';
+import type { IncomingStreamCall } from '../incoming-call.ts';
 import { decodeRequest, encodeResponse, isFailure, type Method } from '../method.ts';
 import type { StreamingCall } from '../service.ts';
+import { RequestHandler } from './call-handler.ts';
 import type { HandlerParts } from './handler-parts.ts';
 import { type MessageSender, responseSender } from './message-sender.ts';
 
 /** The limit on one batch's buffered and pending response bytes. */
 const streamBytesMax = 4 * 1024 * 1024;
 
-export class ServerStreamHandler<Q, A> implements StreamingCall<A>, LongStream, QueuedCall {
-  readonly method: string;
-  readonly arrivedMs: number;
-  readonly requestBytes: number;
-  readonly span: Span | undefined;
-  deadlineMs = 0;
-  isRetry = false;
-  readonly #parts: HandlerParts;
-  readonly #method: Method;
+export class ServerStreamHandler<Q, A>
+  extends RequestHandler<IncomingStreamCall>
+  implements StreamingCall<A>, LongStream, QueuedCall
+{
   readonly #handle: (request: Q, call: StreamingCall<A>) => Promise<void>;
-  readonly #incoming: IncomingStreamCall;
   readonly #sender: MessageSender;
   /** Resolves when backpressure ends. All senders on the call share this promise. */
   #room: Promise<void> | undefined;
@@ -46,17 +37,9 @@ export class ServerStreamHandler<Q, A> implements StreamingCall<A>, LongStream, 
     handle: (request: Q, call: StreamingCall<A>) => Promise<void>,
     call: IncomingStreamCall,
   ) {
-    this.#parts = parts;
-    this.#method = method;
+    super(parts, method, call);
     this.#handle = handle;
-    this.#incoming = call;
     this.#sender = responseSender(parts, call, () => this.#makeRoom());
-    this.method = method.name;
-    this.arrivedMs = parts.clock.monotonicMs();
-    this.requestBytes = call.request.length;
-    this.span = method.alwaysOn
-      ? undefined
-      : startCallSpan(parts.tracer, method.fullName, call, this.arrivedMs);
     call.onceOver(() => {
       // The span has already ended, unless the client left before the call finished.
       endCallSpan(this.span, status.CANCELLED);
@@ -66,7 +49,7 @@ export class ServerStreamHandler<Q, A> implements StreamingCall<A>, LongStream, 
   }
 
   get cancelled(): boolean {
-    return this.#incoming.cancelled || this.#stopped;
+    return this.incoming.cancelled || this.#stopped;
   }
 
   /** Ends a watch. The client can resume it on another connection or node. */
@@ -76,7 +59,7 @@ export class ServerStreamHandler<Q, A> implements StreamingCall<A>, LongStream, 
 
   #stop(failure: Failure): void {
     this.#stopped = true;
-    this.#end(this.#parts.failures.reject(this.#method, failure, this.#incoming, this.#incoming.request));
+    this.#end(this.parts.failures.reject(this.definition, failure, this.incoming, this.incoming.request));
     this.#over();
   }
 
@@ -85,12 +68,6 @@ export class ServerStreamHandler<Q, A> implements StreamingCall<A>, LongStream, 
     if (failure === undefined) endCallSpan(this.span, status.OK);
     else failCallSpan(this.span, failure);
     this.#sender.end(failure);
-  }
-
-  /** Rejects the call before its handler starts. */
-  #fail(failure: StatusObject): void {
-    failCallSpan(this.span, failure);
-    this.#incoming.fail(failure);
   }
 
   #over(): void {
@@ -110,9 +87,9 @@ export class ServerStreamHandler<Q, A> implements StreamingCall<A>, LongStream, 
       this.#stop(rejection);
       return undefined;
     }
-    const encoded = encodeResponse(this.#method, response);
-    const { writes, watches, alwaysOn } = this.#method;
-    if (!writes && !watches && !alwaysOn) this.#parts.admission.answered(encoded.length);
+    const encoded = encodeResponse(this.definition, response);
+    const { writes, watches, alwaysOn } = this.definition;
+    if (!writes && !watches && !alwaysOn) this.parts.admission.answered(encoded.length);
     if (this.#sender.send(encoded)) return undefined;
     this.#room ??= new Promise((resolve) => {
       this.#resume = resolve;
@@ -121,7 +98,7 @@ export class ServerStreamHandler<Q, A> implements StreamingCall<A>, LongStream, 
   }
 
   hasRoomFor(pending: number): boolean {
-    const { admission } = this.#parts;
+    const { admission } = this.parts;
     const bytes = (pending + 1) * admission.expectedResponseBytes;
     return this.#sender.heldBytes + bytes <= streamBytesMax && admission.hasRoomFor(bytes);
   }
@@ -130,69 +107,49 @@ export class ServerStreamHandler<Q, A> implements StreamingCall<A>, LongStream, 
     this.#onCancel.push(cancelled);
   }
 
-  get connection(): object {
-    return this.#incoming.connection;
-  }
-
-  get caller(): Caller | undefined {
-    return callerAt(this.#incoming.connection);
-  }
-
-  get shown(): PresentedCredentials {
-    return this.#incoming.shown;
-  }
-
-  get address(): string | undefined {
-    return addressAt(this.#incoming.connection);
-  }
-
-  get rights(): CallerRights | undefined {
-    return rightsOf(this.#parts.access, this.#incoming);
-  }
-
   rejectLate(): void {
     traceQueue(this.span, this.arrivedMs);
-    const call = this.#incoming;
+    const call = this.incoming;
     if (call.cancelled) return;
-    this.#fail(this.#parts.failures.rejectLate(this.#method, call, call.request));
+    this.fail(this.parts.failures.rejectLate(this.definition, call, call.request));
   }
 
   begin(): void {
     traceQueue(this.span, this.arrivedMs);
-    const call = this.#incoming;
+    const call = this.incoming;
     if (call.cancelled) return;
-    const { admission, rules, failures } = this.#parts;
-    const method = this.#method;
+    const { admission, rules, failures } = this.parts;
+    const method = this.definition;
     const { rights } = this;
-    const rejection = rules.rejection(method, this.#incoming, rights);
+    const rejection = rules.rejection(method, this.incoming, rights);
     if (rejection !== undefined) {
-      this.#fail(failures.reject(method, rejection, call, call.request));
+      this.reject(rejection);
       return;
     }
     const bytes = this.requestBytes;
     const isCounted = !method.alwaysOn && !method.watches;
     if (isCounted && !admission.enter(bytes)) {
-      this.#fail(failures.reject(method, failures.full(), call, call.request));
+      this.reject(failures.full());
       return;
     }
     const tooMany = method.watches ? rules.openWatch(this) : undefined;
     if (tooMany !== undefined) {
-      this.#fail(failures.reject(method, failures.overloaded(tooMany), call, call.request));
+      this.reject(failures.overloaded(tooMany));
       return;
     }
     const leave = (): void => {
       if (isCounted) admission.leave(bytes);
       else rules.closeWatch(this);
     };
-    this.deadlineMs = rules.giveUpMs(this.#incoming, this.arrivedMs, !isCounted);
-    this.isRetry = this.#incoming.isRetry();
+    this.deadlineMs = rules.giveUpMs(this.incoming, this.arrivedMs, !isCounted);
+    this.isRetry = this.incoming.isRetry();
     const request = decodeRequest<Q>(method, call.request);
     const reported = method.watches ? new Set<string>() : undefined;
     const permitted = (): Failure | undefined => rejectionOf(method.permission, request, rights, reported);
     const problem = isFailure(request) ? request : permitted();
     if (problem !== undefined) {
       leave();
-      this.#fail(failures.reject(method, problem, call, call.request));
+      this.reject(problem);
       return;
     }
     if (method.watches) this.#permitted = permitted;

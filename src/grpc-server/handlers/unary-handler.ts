@@ -1,16 +1,13 @@
 /** Handles unary calls. Each call is queued, admitted, decoded and passed to the service. */
 
-import { type StatusObject, status } from '@grpc/grpc-js';
-import type { CallerRights } from '../../access/core/caller-rights.ts';
-import type { Span } from '../../observe/tracing/span.ts';
-import { callerAt } from '../../tls/connection-caller.ts';
-import type { Caller } from '../../tls/core/caller.ts';
+import { status } from '@grpc/grpc-js';
 import type { QueuedCall } from '../call-queue.ts';
-import { endCallSpan, failCallSpan, startCallSpan, traceQueue } from '../call-span.ts';
-import { addressAt, rejectionOf, rightsOf, whenVerified } from '../caller-access.ts';
+import { endCallSpan, traceQueue } from '../call-span.ts';
+import { rejectionOf, whenVerified } from '../caller-access.ts';
 import type { CallStream, IncomingUnaryCall, TakeUnaryCall } from '../incoming-call.ts';
 import { decodeRequest, encodeResponse, isFailure, type Method } from '../method.ts';
 import type { Call } from '../service.ts';
+import { RequestHandler } from './call-handler.ts';
 import type { HandlerParts } from './handler-parts.ts';
 import type { UnreadResponse } from './unread-responses.ts';
 
@@ -32,91 +29,56 @@ export function unaryHandler<Q, A>(
     );
 }
 
-class UnaryHandler<Q, A> implements Call, QueuedCall, UnreadResponse {
-  readonly method: string;
-  readonly arrivedMs: number;
-  readonly requestBytes: number;
-  readonly span: Span | undefined;
-  deadlineMs = 0;
-  isRetry = false;
+class UnaryHandler<Q, A>
+  extends RequestHandler<IncomingUnaryCall>
+  implements Call, QueuedCall, UnreadResponse
+{
   sinceMs = 0;
-  readonly #parts: HandlerParts;
-  readonly #method: Method;
   readonly #handle: HandleUnary<Q, A>;
-  readonly #incoming: IncomingUnaryCall;
 
   constructor(parts: HandlerParts, method: Method, handle: HandleUnary<Q, A>, incoming: IncomingUnaryCall) {
-    this.#parts = parts;
-    this.#method = method;
+    super(parts, method, incoming);
     this.#handle = handle;
-    this.#incoming = incoming;
-    this.method = method.name;
-    this.arrivedMs = parts.clock.monotonicMs();
-    this.requestBytes = incoming.request.length;
-    this.span = method.alwaysOn
-      ? undefined
-      : startCallSpan(parts.tracer, method.fullName, incoming, this.arrivedMs);
   }
 
   get cancelled(): boolean {
-    return this.#incoming.cancelled;
+    return this.incoming.cancelled;
   }
 
   get stream(): CallStream {
-    return this.#incoming.stream;
-  }
-
-  get connection(): object {
-    return this.#incoming.connection;
-  }
-
-  get caller(): Caller | undefined {
-    return callerAt(this.#incoming.connection);
-  }
-
-  get address(): string | undefined {
-    return addressAt(this.#incoming.connection);
-  }
-
-  get rights(): CallerRights | undefined {
-    return rightsOf(this.#parts.access, this.#incoming);
-  }
-
-  #fail(failure: StatusObject): void {
-    failCallSpan(this.span, failure);
-    this.#incoming.fail(failure);
+    return this.incoming.stream;
   }
 
   /** Returns true, and ends the span, if the client has stopped waiting. */
   #endIfCancelled(): boolean {
-    if (!this.#incoming.cancelled) return false;
+    if (!this.incoming.cancelled) return false;
     endCallSpan(this.span, status.CANCELLED);
     return true;
   }
 
   rejectLate(): void {
     traceQueue(this.span, this.arrivedMs);
-    const incoming = this.#incoming;
+    const incoming = this.incoming;
     if (this.#endIfCancelled()) return;
-    this.#fail(this.#parts.failures.rejectLate(this.#method, incoming, incoming.request));
+    this.fail(this.parts.failures.rejectLate(this.definition, incoming, incoming.request));
   }
 
   begin(): void {
     traceQueue(this.span, this.arrivedMs);
-    const incoming = this.#incoming;
+    const incoming = this.incoming;
     if (this.#endIfCancelled()) return;
-    const { admission, rules, failures, clock } = this.#parts;
-    const method = this.#method;
+    const { admission, rules, failures, clock } = this.parts;
+    const method = this.definition;
     const { rights } = this;
     const rejection = rules.rejection(method, incoming, rights);
     if (rejection !== undefined) {
-      this.#fail(failures.reject(method, rejection, incoming, incoming.request));
+      this.reject(rejection);
       return;
     }
     const isCounted = !method.alwaysOn;
     const reserved = this.requestBytes + (method.writes ? 0 : admission.expectedResponseBytes);
     if (isCounted && !admission.enter(reserved)) {
-      this.#fail(failures.reject(method, failures.full(), incoming, incoming.request));
+      this.reject(failures.full());
       return;
     }
     this.deadlineMs = rules.giveUpMs(incoming, this.arrivedMs, false);
@@ -129,7 +91,7 @@ class UnaryHandler<Q, A> implements Call, QueuedCall, UnreadResponse {
     const problem = isFailure(request) ? request : rejectionOf(method.permission, request, rights);
     if (problem !== undefined) {
       if (isCounted) admission.leave(reserved);
-      this.#fail(failures.reject(method, problem, incoming, incoming.request));
+      this.reject(problem);
       return;
     }
     this.#handle(request as Q, this).then(
@@ -139,27 +101,27 @@ class UnaryHandler<Q, A> implements Call, QueuedCall, UnreadResponse {
       },
       (error: unknown) => {
         if (isCounted) admission.leave(reserved);
-        this.#fail(failures.failed(method, error, incoming, incoming.request));
+        this.fail(failures.failed(method, error, incoming, incoming.request));
       },
     );
   }
 
   #response(response: A): void {
-    const incoming = this.#incoming;
+    const incoming = this.incoming;
     if (this.#endIfCancelled()) return;
-    const { admission, failures, untaken, clock } = this.#parts;
-    const method = this.#method;
+    const { admission, failures, untaken, clock } = this.parts;
+    const method = this.definition;
     const mayReject = !method.writes && !method.alwaysOn;
     // If the node has no room to buffer the response, reject the call before spending time on encoding.
     if (mayReject && !admission.hasRoomFor(admission.expectedResponseBytes)) {
-      this.#fail(failures.reject(method, failures.full(), incoming, incoming.request));
+      this.reject(failures.full());
       return;
     }
     let encoded: Buffer;
     try {
       encoded = encodeResponse(method, response);
     } catch (error) {
-      this.#fail(failures.failed(method, error, incoming, incoming.request));
+      this.fail(failures.failed(method, error, incoming, incoming.request));
       return;
     }
     const held = encoded.length + this.requestBytes + responseBytes;
@@ -167,7 +129,7 @@ class UnaryHandler<Q, A> implements Call, QueuedCall, UnreadResponse {
       admission.answered(encoded.length);
       // Only reads are rejected here, because they can be retried. The outcome of a write is always sent.
       if (!admission.hasRoomFor(held)) {
-        this.#fail(failures.reject(method, failures.full(), incoming, incoming.request));
+        this.reject(failures.full());
         return;
       }
     }

@@ -18,7 +18,9 @@ import {
   previousAttemptsHeader,
 } from '../incoming-call.ts';
 
-type AnyServerCall = Pick<ServerUnaryCall<Buffer, unknown>, 'metadata' | 'getDeadline'>;
+type AnyServerCall = Pick<ServerUnaryCall<Buffer, unknown>, 'metadata' | 'getDeadline' | 'cancelled'> & {
+  once(event: 'cancelled', listener: () => void): unknown;
+};
 
 export class GrpcJsCall implements IncomingCall {
   readonly #call: AnyServerCall;
@@ -39,6 +41,19 @@ export class GrpcJsCall implements IncomingCall {
 
   protected credentials(authorization: string | undefined): PresentedCredentials {
     return { authorization };
+  }
+
+  get cancelled(): boolean {
+    return this.#call.cancelled;
+  }
+
+  get stream(): CallStream {
+    return streamOf(this.#call);
+  }
+
+  onceOver(listener: () => void): void {
+    // grpc-js emits this event whenever a call ends, even on success.
+    this.#call.once('cancelled', listener);
   }
 
   get traceparent(): string | undefined {
@@ -71,33 +86,18 @@ export class GrpcJsCall implements IncomingCall {
 
 export class GrpcJsUnaryCall extends GrpcJsCall implements IncomingUnaryCall {
   readonly request: Buffer;
-  readonly #call: ServerUnaryCall<Buffer, Buffer>;
   readonly #callback: sendUnaryData<Buffer>;
 
   constructor(call: ServerUnaryCall<Buffer, Buffer>, callback: sendUnaryData<Buffer>) {
     super(call);
     this.request = call.request;
     requestReceived(call);
-    this.#call = call;
     this.#callback = callback;
   }
 
   /** Unary calls share their connection's credentials, so that the token isn't checked for each call. */
   protected override credentials(authorization: string | undefined): PresentedCredentials {
     return credentialsOf(this.connection, authorization);
-  }
-
-  get cancelled(): boolean {
-    return this.#call.cancelled;
-  }
-
-  get stream(): CallStream {
-    return streamOf(this.#call);
-  }
-
-  onceOver(listener: () => void): void {
-    // grpc-js emits this event whenever a call ends, even on success.
-    this.#call.once('cancelled', listener);
   }
 
   response(message: Buffer): void {
@@ -117,18 +117,6 @@ export class GrpcJsSink extends GrpcJsCall implements MessageSink {
   constructor(call: WritableCall) {
     super(call);
     this.#call = call;
-  }
-
-  get cancelled(): boolean {
-    return this.#call.cancelled;
-  }
-
-  get stream(): CallStream {
-    return streamOf(this.#call);
-  }
-
-  onceOver(listener: () => void): void {
-    this.#call.once('cancelled', listener);
   }
 
   write(message: Uint8Array, written: () => void): void {

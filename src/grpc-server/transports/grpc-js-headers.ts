@@ -2,8 +2,9 @@
 
 import type { IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http2';
 import { status } from '@grpc/grpc-js';
+import { detailsTrailer } from '../error-detail.ts';
 import { previousAttemptsHeader, type RejectUnread } from '../incoming-call.ts';
-import { detailsTrailer, neverRetry, pushbackTrailer } from '../status.ts';
+import { neverRetry, pushbackTrailer } from '../status.ts';
 import { hasReceivedRequest } from './grpc-js-call.ts';
 
 /** The `grpc-timeout` pattern that grpc-js parses. */

@@ -3,10 +3,11 @@
 import { z } from '@hono/zod-openapi';
 import { type GetResponse, GetResponse_State, KeyValueServiceDefinition } from '../../gen/kindred/v1/kv.ts';
 import { ConflictMode, type ConsistencyLevel } from '../../gen/kindred/v1/types.ts';
+import { timestampText } from '../../grpc-server/protobuf-time.ts';
 import type { Exchange } from '../exchange.ts';
 import { unaryRpc } from '../rpc.ts';
 import { matches } from './conditions.ts';
-import { crdtJson, stateJson, stateSchema, timeText } from './key-json.ts';
+import { crdtJson, stateJson, stateSchema } from './key-json.ts';
 import {
   choice,
   keyOf,
@@ -125,7 +126,7 @@ export const getKey: Route = route(
 function sendFound({ response }: Exchange, found: GetResponse, isJson: boolean): void {
   const headers = keyHeaders(found.context, found.revision);
   const { body, expireTime } = found.versions[0] ?? {};
-  if (expireTime !== undefined) headers['Kindred-Expires'] = timeText(expireTime);
+  if (expireTime !== undefined) headers['Kindred-Expires'] = timestampText(expireTime);
   if (!isJson && body?.$case === 'value') {
     addValueHeaders(headers, body.value);
     headers['Content-Length'] = body.value.data.length;

@@ -2,9 +2,9 @@
 
 import { isUtf8 } from 'node:buffer';
 import { z } from '@hono/zod-openapi';
-import type { Timestamp } from '../../gen/google/protobuf/timestamp.ts';
 import { type GetResponse, GetResponse_State } from '../../gen/kindred/v1/kv.ts';
 import type { Key, MergedValue, Value, Version } from '../../gen/kindred/v1/types.ts';
+import { timestampText } from '../../grpc-server/protobuf-time.ts';
 import { base64Pattern, bufferOf, tokenText } from './url-bytes.ts';
 
 export const wellFormedText = z
@@ -98,12 +98,6 @@ export function keyJson({ key, group, groupKey }: Key): z.output<typeof keySchem
   return { key: bytesJson(groupKey ?? key), group: bytesJson(group) };
 }
 
-/** Formats a timestamp with the store's microsecond precision. */
-export function timeText({ seconds, nanos }: Timestamp): string {
-  const micros = String(Math.floor(nanos / 1000)).padStart(6, '0');
-  return `${new Date(seconds * 1000).toISOString().slice(0, 19)}.${micros}Z`;
-}
-
 function valueJson({ data, contentType, metadata }: Value): z.output<z.ZodObject<typeof valueShape>> {
   return {
     value: bytesJson(data),
@@ -141,8 +135,8 @@ function versionJson({ body, writtenAt, expireTime }: Version): z.output<typeof 
     ...(body?.$case === 'value' && valueJson(body.value)),
     ...(body?.$case === 'merged' && { crdt: crdtJson(body.value) }),
     ...(body?.$case === 'deleted' && { deleted: true }),
-    writtenAt: writtenAt && timeText(writtenAt),
-    expiresAt: expireTime && timeText(expireTime),
+    writtenAt: writtenAt && timestampText(writtenAt),
+    expiresAt: expireTime && timestampText(expireTime),
   };
 }
 

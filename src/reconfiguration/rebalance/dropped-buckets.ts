@@ -12,7 +12,6 @@ import { type BackgroundService, TaskGroup } from '../../env/background-service.
 import type { Replica } from '../../replica/replica.ts';
 import { logFailure } from '../../storage/log-failure.ts';
 import type { SpaceReclaimer } from '../../storage/space-reclaimer.ts';
-import type { HintOrder } from '../../storage/stores/hint-format.ts';
 import { bucketsToForget, hasNamesInUse } from '../core/deleted-buckets.ts';
 
 export interface DroppedBucketsDependencies extends Pick<NodeContext, 'env' | 'log' | 'layout' | 'store'> {
@@ -25,7 +24,6 @@ export interface DroppedBucketsDependencies extends Pick<NodeContext, 'env' | 'l
 
 const retryMs = 500;
 const keysPerSlice = 256;
-const hintsPerPage = 256;
 
 export class DroppedBuckets implements BackgroundService {
   readonly #deps: DroppedBucketsDependencies;
@@ -143,16 +141,13 @@ export class DroppedBuckets implements BackgroundService {
     const { hints } = this.#deps.store;
     let dropped = 0;
     for (const target of [...hints.targets().keys()]) {
-      let page: HintOrder[] = [];
-      do {
-        page = await hints.oldest(target, page.at(-1), hintsPerPage);
-        for (const place of page.filter(({ recordKey }) => names.includes(bucketNameOf(recordKey)))) {
-          const hint = await hints.at(target, place);
-          if (hint === undefined) continue;
-          await hints.remove(target, hint.recordKey, hint.record);
-          dropped++;
-        }
-      } while (page.length >= hintsPerPage);
+      for await (const place of hints.places(target)) {
+        if (!names.includes(bucketNameOf(place.recordKey))) continue;
+        const hint = await hints.at(target, place);
+        if (hint === undefined) continue;
+        await hints.remove(target, hint.recordKey, hint.record);
+        dropped++;
+      }
     }
     return dropped;
   }

@@ -64,8 +64,6 @@ export interface HintReplayOptions {
 
 /** The timeout for sending one hint, long enough for a slow disk. A hint that times out is resent in the next run. */
 const timeoutMs = 5_000;
-/** The number of entries read from the age index at once. */
-const pageSize = 128;
 /** The number of sweeps for expired hints in each period of `ageMsMax`. */
 const sweepsPerLife = 20;
 const sweepMsMin = 1_000;
@@ -203,16 +201,11 @@ export class HintReplay implements BackgroundService {
   /** Yields a target's hints, oldest first, starting after `from` if given. */
   async *#hintsOf(target: NodeId, from?: HintOrder): AsyncIterable<Hint> {
     const { hints } = this.#deps;
-    let after = from;
-    while (!this.#tasks.signal.aborted) {
-      const places = await hints.oldest(target, after, pageSize);
-      for (const place of places) {
-        const hint = await hints.at(target, place);
-        if (hint !== undefined) yield hint;
-        if (this.#tasks.signal.aborted) return;
-      }
-      if (places.length < pageSize) return;
-      after = places.at(-1);
+    const { signal } = this.#tasks;
+    for await (const place of hints.places(target, from, signal)) {
+      const hint = await hints.at(target, place);
+      if (hint !== undefined) yield hint;
+      if (signal.aborted) return;
     }
   }
 

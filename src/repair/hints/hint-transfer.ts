@@ -15,7 +15,7 @@ import { blocksChange, isLeaving, isResident } from '../core/hint.ts';
 import type { HintReplay } from './hint-replay.ts';
 
 export interface HintTransferDependencies extends Pick<NodeContext, 'env' | 'log' | 'metrics' | 'layout'> {
-  readonly hints: Pick<HintStore, 'targets' | 'oldest' | 'at' | 'remove' | 'onCounted'>;
+  readonly hints: Pick<HintStore, 'targets' | 'oldest' | 'places' | 'at' | 'remove' | 'onCounted'>;
   readonly replay: Pick<HintReplay, 'rejectedMs' | 'bypassFullDisks'>;
 }
 
@@ -80,11 +80,7 @@ export class HintTransfer {
     const { hints, env } = this.#deps;
     let latest: HintOrder = { keptAtMicros: env.clock.wallMicros(), recordKey: new Uint8Array(0) };
     for (const target of [...hints.targets().keys()]) {
-      let places: readonly HintOrder[];
-      do {
-        places = await hints.oldest(target, latest, pageSize);
-        latest = places.at(-1) ?? latest;
-      } while (places.length === pageSize);
+      for await (const place of hints.places(target, latest)) latest = place;
     }
     return latest.keptAtMicros;
   }

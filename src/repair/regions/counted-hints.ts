@@ -9,7 +9,7 @@ import type { NodeId } from '../../core/identity.ts';
 import type { HintOrder } from '../../storage/stores/hint-format.ts';
 import type { HintStore } from '../../storage/stores/hint-store.ts';
 
-type Hints = Pick<HintStore, 'oldest' | 'get'>;
+type Hints = Pick<HintStore, 'places' | 'get'>;
 
 interface Remaining {
   /** No counted hint remains up to this position in the age index. */
@@ -17,8 +17,6 @@ interface Remaining {
   /** The position of the last counted hint. It bounds the wait without relying on the wall clock, which may jump. */
   readonly last: HintOrder;
 }
-
-const pageSize = 128;
 
 export class CountedHints {
   readonly #hints: Hints;
@@ -32,7 +30,7 @@ export class CountedHints {
   static async note(hints: Hints, targets: readonly NodeId[], signal: AbortSignal): Promise<CountedHints> {
     const counted = new CountedHints(hints);
     for (const target of targets) {
-      for await (const place of counted.#places(target, undefined, signal)) {
+      for await (const place of hints.places(target, undefined, signal)) {
         if (counted.#isCounted(target, place))
           counted.#remaining.set(target, { after: undefined, last: place });
       }
@@ -51,7 +49,7 @@ export class CountedHints {
 
   async #hasCounted(target: NodeId, remaining: Remaining, signal: AbortSignal): Promise<boolean> {
     const { last } = remaining;
-    for await (const place of this.#places(target, remaining.after, signal)) {
+    for await (const place of this.#hints.places(target, remaining.after, signal)) {
       if (place.keptAtMicros > last.keptAtMicros) return false;
       if (this.#isCounted(target, place)) return true;
       if (place.keptAtMicros === last.keptAtMicros && equalBytes(place.recordKey, last.recordKey))
@@ -64,14 +62,5 @@ export class CountedHints {
   #isCounted(target: NodeId, { recordKey, keptAtMicros }: HintOrder): boolean {
     const hint = this.#hints.get(target, recordKey);
     return hint?.counted === true && hint.keptAtMicros === keptAtMicros;
-  }
-
-  async *#places(target: NodeId, from: HintOrder | undefined, signal: AbortSignal): AsyncIterable<HintOrder> {
-    for (let after = from; !signal.aborted; ) {
-      const places = await this.#hints.oldest(target, after, pageSize);
-      yield* places;
-      if (places.length < pageSize) return;
-      after = places.at(-1);
-    }
   }
 }

@@ -3,7 +3,7 @@
  * is a single range of record keys that is the same in every partition.
  */
 
-import { compareBytes, equalBytes } from '../../core/bytes.ts';
+import { compareBytes, equalBytes, successorOf } from '../../core/bytes.ts';
 import type { PartitionId } from '../../core/identity.ts';
 import { groupedRecordKeyOf, placingPart, recordKeyOf, recordKeysOf } from '../../core/layout/record-key.ts';
 
@@ -78,14 +78,14 @@ function descending(a: Uint8Array, b: Uint8Array): number {
 export function rangeAfter(range: RecordRange, recordKey: Uint8Array): RecordRange {
   const { from, to } = range;
   if (range.reverse === true) return { ...range, to: compareBytes(recordKey, to) < 0 ? recordKey : to };
-  const next = nextRecordKey(recordKey);
+  const next = successorOf(recordKey);
   return { from: compareBytes(next, from) < 0 ? from : next, to };
 }
 
 /** Returns the part of a range up to and including a record key, which must be in the range. */
 export function rangeThrough(range: RecordRange, recordKey: Uint8Array): RecordRange {
   if (range.reverse === true) return { ...range, from: recordKey };
-  return { from: range.from, to: nextRecordKey(recordKey) };
+  return { from: range.from, to: successorOf(recordKey) };
 }
 
 /** Returns the last key of a range created by `rangeThrough`. */
@@ -96,13 +96,6 @@ export function lastOfThrough({ from, to, reverse }: RecordRange): Uint8Array {
 /** Returns a record key that marks the end of the range in scan order. A scan that resumes after this key finds nothing. */
 export function endOfRange({ from, to, reverse }: RecordRange): Uint8Array {
   return reverse === true ? from : to;
-}
-
-/** Returns the key's immediate successor in byte order. */
-function nextRecordKey(recordKey: Uint8Array): Uint8Array {
-  const next = new Uint8Array(recordKey.length + 1);
-  next.set(recordKey);
-  return next;
 }
 
 /** Returns the exclusive upper bound of a prefix. The bound always exists, because the byte after the bucket name is never 0xff. */

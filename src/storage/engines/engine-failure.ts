@@ -67,6 +67,11 @@ export class FailStop {
     if (this.#error !== undefined) throw this.#error;
   }
 
+  /** Returns the error for a failed read, which doesn't stop the engine. If the engine has stopped, that is the likely cause. */
+  readError(cause: unknown): EngineError {
+    return this.#error ?? engineError(cause, 'reading from', this.#path);
+  }
+
   /** Records a failure and returns the first error recorded, because later failures are usually caused by the first. */
   fail(cause: unknown, doing: string): EngineError {
     this.#error ??= engineError(cause, doing, this.#path);

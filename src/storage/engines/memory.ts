@@ -1,7 +1,7 @@
 /** An in-memory engine for tests and the simulator. It is also the reference model for the other two engines. */
 
-import { compareBytes, mapKeyOf } from '../../core/bytes.ts';
-import type { EngineOperation, KeyRange, StorageEngine } from '../engine.ts';
+import { mapKeyOf } from '../../core/bytes.ts';
+import { type EngineOperation, type KeyRange, positionOf, type StorageEngine } from '../engine.ts';
 import { FailStop } from './engine-failure.ts';
 
 export function openMemoryEngine(): StorageEngine {
@@ -30,8 +30,8 @@ class MemoryEngine implements StorageEngine {
   async *entries(range: KeyRange): AsyncIterable<readonly [Uint8Array, Uint8Array]> {
     this.#state.check();
     const { limit = Number.POSITIVE_INFINITY, reverse = false } = range;
-    const from = this.#position(range.from);
-    const to = this.#position(range.to);
+    const from = positionOf(this.#sorted, range.from);
+    const to = positionOf(this.#sorted, range.to);
     const entries = reverse
       ? this.#sorted.slice(Math.max(from, to - limit), to).reverse()
       : this.#sorted.slice(from, Math.min(to, from + limit));
@@ -59,7 +59,7 @@ class MemoryEngine implements StorageEngine {
   #apply(operation: EngineOperation): void {
     const mapKey = mapKeyOf(operation.key);
     const old = this.#byKey.get(mapKey);
-    const position = this.#position(operation.key);
+    const position = positionOf(this.#sorted, operation.key);
     if (old !== undefined) this.#bytes -= operation.key.length + old.length;
     if (operation.kind === 'delete') {
       if (old === undefined) return;
@@ -71,18 +71,5 @@ class MemoryEngine implements StorageEngine {
     this.#byKey.set(mapKey, value);
     this.#sorted.splice(position, old === undefined ? 0 : 1, [operation.key.slice(), value]);
     this.#bytes += operation.key.length + value.length;
-  }
-
-  /** Returns the index of the first entry whose key is not less than `key`. */
-  #position(key: Uint8Array): number {
-    let low = 0;
-    let high = this.#sorted.length;
-    while (low < high) {
-      const middle = (low + high) >> 1;
-      if (compareBytes((this.#sorted[middle] as readonly [Uint8Array, Uint8Array])[0], key) < 0)
-        low = middle + 1;
-      else high = middle;
-    }
-    return low;
   }
 }

@@ -78,6 +78,7 @@ interface Flight {
 }
 
 const entriesPerTick = 64;
+const placesPerPage = 128;
 /**
  * Hints that don't count toward a write's consistency level may use only this fraction of the space. The rest is reserved for hints
  * that do count, because a client's write fails if such a hint can't be stored.
@@ -201,6 +202,16 @@ export class HintStore {
       if (place !== undefined) places.push(place);
     }
     return places;
+  }
+
+  /** Yields all age index entries that follow `after`, oldest first. It reads a page at a time, and stops once `signal` is aborted. */
+  async *places(target: NodeId, after?: HintOrder, signal?: AbortSignal): AsyncIterable<HintOrder> {
+    for (let last = after; signal?.aborted !== true; ) {
+      const page = await this.oldest(target, last, placesPerPage);
+      yield* page;
+      if (page.length < placesPerPage) return;
+      last = page.at(-1);
+    }
   }
 
   /**

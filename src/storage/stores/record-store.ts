@@ -7,7 +7,7 @@
 
 import { assert } from '../../core/assert.ts';
 import { allocateBytes } from '../../core/byte-slab.ts';
-import { mapKeyOf } from '../../core/bytes.ts';
+import { mapKeyOf, successorOf } from '../../core/bytes.ts';
 import type { PartitionId } from '../../core/identity.ts';
 import { recordKeysOf } from '../../core/layout/record-key.ts';
 import { yieldToEventLoop } from '../../env/async.ts';
@@ -281,13 +281,6 @@ function engineKeyOf(partition: PartitionId, recordKey: Uint8Array): Uint8Array 
   key[2] = partition & 0xff;
   key.set(recordKey, headerLength);
   return key;
-}
-
-/** Returns the key that immediately follows this one in sort order. */
-function successorOf(key: Uint8Array): Uint8Array {
-  const next = new Uint8Array(key.length + 1);
-  next.set(key);
-  return next;
 }
 
 /** Returns the first engine key of a partition. For partition 65,536, returns the start of the next prefix. */

@@ -70,7 +70,7 @@ import {
   ProbeResponse,
 } from '../../../src/gen/kindred/v1/topology.ts';
 import { WatchRequest, WatchResponse } from '../../../src/gen/kindred/v1/watch.ts';
-import { detailsTrailer, errorDetailOf } from '../../../src/grpc-server/status.ts';
+import { detailsTrailer, errorDetailOf } from '../../../src/grpc-server/error-detail.ts';
 import type { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import type { CallOptions, CallResult, ClientTransport } from '../../workload/client-transport.ts';
 import type { Sleep } from '../../workload/watcher.ts';

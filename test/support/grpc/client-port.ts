@@ -28,9 +28,9 @@ import { TopologyServiceDefinition } from '../../../src/gen/kindred/v1/topology.
 import type { ErrorDetail } from '../../../src/gen/kindred/v1/types.ts';
 import { Admission } from '../../../src/grpc-server/admission.ts';
 import type { CallerAccess } from '../../../src/grpc-server/caller-access.ts';
+import { detailsTrailer, errorDetailOf } from '../../../src/grpc-server/error-detail.ts';
 import { type ClientServer, type ServerOptions, startServer } from '../../../src/grpc-server/server.ts';
 import type { Call, Service } from '../../../src/grpc-server/service.ts';
-import { detailsTrailer, errorDetailOf } from '../../../src/grpc-server/status.ts';
 import { type KeyValueService, keyValueService } from '../../../src/key-value/key-value-service.ts';
 import type { OperationDependencies } from '../../../src/key-value/operation.ts';
 import type { KeyOperations } from '../../../src/linearizable/key-operation.ts';

@@ -1,7 +1,7 @@
 import { connect as connectHttp2, type Settings as Http2Settings } from 'node:http2';
 import { GetRequest } from '../../../src/gen/kindred/v1/kv.ts';
 import type { ErrorDetail } from '../../../src/gen/kindred/v1/types.ts';
-import { detailsTrailer, errorDetailOf } from '../../../src/grpc-server/status.ts';
+import { detailsTrailer, errorDetailOf } from '../../../src/grpc-server/error-detail.ts';
 
 export interface RawResponse {
   readonly httpStatus: number | undefined;

@@ -104,7 +104,7 @@ class BtreeEngine implements StorageEngine {
     try {
       return this.#lmdb.getBinary(key);
     } catch (cause) {
-      throw engineError(cause, 'reading from', this.#path);
+      throw this.#state.readError(cause);
     }
   }
 
@@ -151,8 +151,7 @@ class BtreeEngine implements StorageEngine {
         this.#state.check();
       }
     } catch (cause) {
-      this.#state.check();
-      throw engineError(cause, 'reading from', this.#path);
+      throw this.#state.readError(cause);
     } finally {
       // End the read transaction, which would otherwise prevent pages from being reused.
       if (this.#iterating.delete(reading)) reading.return();
@@ -186,8 +185,7 @@ class BtreeEngine implements StorageEngine {
       }
       yield blocks;
     } catch (cause) {
-      this.#state.check();
-      throw engineError(cause, 'reading from', this.#path);
+      throw this.#state.readError(cause);
     } finally {
       if (this.#iterating.delete(reading)) transaction.done();
     }
@@ -198,7 +196,7 @@ class BtreeEngine implements StorageEngine {
     try {
       return this.#lmdb.useReadTransaction();
     } catch (cause) {
-      throw engineError(cause, 'reading from', this.#path);
+      throw this.#state.readError(cause);
     }
   }
 

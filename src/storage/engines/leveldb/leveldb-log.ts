@@ -55,7 +55,7 @@ export function readLog(bytes: Uint8Array): LogFile {
     else if (type === first) fragments = [payload];
     else fragments?.push(payload);
     if (type === last) {
-      entries.push(concatenate(fragments ?? []));
+      entries.push(new Uint8Array(Buffer.concat(fragments ?? [])));
       fragments = undefined;
     }
     at = payloadEnd;
@@ -101,14 +101,4 @@ function hasHole(bytes: Uint8Array, from: number, to: number): boolean {
   for (let page = from - (from % pageLength); page + pageLength <= to; page += pageLength)
     if (bytes.subarray(Math.max(from, page), page + pageLength).every((byte) => byte === 0)) return true;
   return false;
-}
-
-function concatenate(parts: readonly Uint8Array[]): Uint8Array {
-  const whole = new Uint8Array(parts.reduce((length, part) => length + part.length, 0));
-  let at = 0;
-  for (const part of parts) {
-    whole.set(part, at);
-    at += part.length;
-  }
-  return whole;
 }

@@ -15,7 +15,6 @@ import { makeDirectory } from '../../data-directory/make-directory.ts';
 import { DeferredDeletion } from '../../deferred-deletion.ts';
 import type {
   DirectoryMark,
-  EngineMemory,
   EngineOperation,
   EngineOptions,
   EntryBlock,
@@ -23,6 +22,7 @@ import type {
   StaleReadRepair,
   StorageEngine,
 } from '../../engine.ts';
+import { defaultMemory, positionOf } from '../../engine.ts';
 import { type LargeValueOptions, withLargeValues } from '../../value-files/large-value-engine.ts';
 import { engineError, FailStop } from '../engine-failure.ts';
 import { withBriefSnapshot } from './brief-snapshot.ts';
@@ -31,8 +31,6 @@ import { LevelDbIterator, sentinelKey } from './leveldb-iterator.ts';
 import { completeRecovery } from './leveldb-recovery.ts';
 import { applyRepair, planRepair } from './stale-read-repair.ts';
 
-/** A larger write buffer means fewer, larger tables but a longer log replay at startup (about 100 ms for 16 MiB). */
-const defaultMemory: EngineMemory = { blockCacheBytes: 8 * 2 ** 20, writeBufferBytes: 16 * 2 ** 20 };
 /** With the default of 2 MiB, a store of a few GiB would need thousands of open files. */
 const tableFileBytes = 8 * 2 ** 20;
 
@@ -163,7 +161,7 @@ class LevelDbEngine implements StorageEngine {
     try {
       return this.#level.getSync(key);
     } catch (cause) {
-      throw engineError(cause, 'reading from', this.#path);
+      throw this.#state.readError(cause);
     }
   }
 
@@ -223,8 +221,7 @@ class LevelDbEngine implements StorageEngine {
       }
       this.#state.check();
     } catch (cause) {
-      this.#state.check();
-      throw engineError(cause, 'reading from', this.#path);
+      throw this.#state.readError(cause);
     }
   }
 
@@ -239,8 +236,7 @@ class LevelDbEngine implements StorageEngine {
         yield blocks;
       }
     } catch (cause) {
-      this.#state.check();
-      throw engineError(cause, 'reading from', this.#path);
+      throw this.#state.readError(cause);
     }
   }
 
@@ -348,17 +344,6 @@ function divided(
     if (position === page.length) break;
   }
   return { blocks, next };
-}
-
-/** Returns the index of the first entry at or after `from` whose key is not less than `key`. */
-function positionOf(page: readonly Entry[], key: Uint8Array, from: number): number {
-  let [low, high] = [from, page.length];
-  while (low < high) {
-    const middle = (low + high) >> 1;
-    if (compareBytes((page[middle] as Entry)[0], key) < 0) low = middle + 1;
-    else high = middle;
-  }
-  return low;
 }
 
 /** Returns the numbers of the log files. Newer files have higher numbers. */

@@ -17,8 +17,8 @@ import { measureSpace } from '../../data-directory/disk-space.ts';
 import { makeDirectory } from '../../data-directory/make-directory.ts';
 import {
   type DirectoryMark,
+  defaultMemory,
   EngineError,
-  type EngineMemory,
   type EngineOperation,
   type EngineOptions,
   type EntryBlock,
@@ -42,7 +42,6 @@ import { TableScrubber } from './table-scrubber.ts';
 type RocksOptions = Omit<EngineOptions, 'kind'>;
 type Entry = readonly [Uint8Array, Uint8Array];
 
-const defaultMemory: EngineMemory = { blockCacheBytes: 8 * 2 ** 20, writeBufferBytes: 16 * 2 ** 20 };
 /** RocksDB allocates the disk space of a whole write buffer for each log, so a tiny disk needs a small buffer. */
 const writeBufferDiskShareMax = 1 / 64;
 const firstPageEntries = 256;

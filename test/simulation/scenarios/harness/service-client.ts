@@ -3,7 +3,7 @@
 import { Metadata, type StatusObject, status } from '@grpc/grpc-js';
 import type { Client, CompatServiceDefinition } from 'nice-grpc';
 import type { ErrorDetail } from '../../../../src/gen/kindred/v1/types.ts';
-import { detailsTrailer, errorDetailOf } from '../../../../src/grpc-server/status.ts';
+import { detailsTrailer, errorDetailOf } from '../../../../src/grpc-server/error-detail.ts';
 import type { SimulatedProcess } from '../../world/simulated-process.ts';
 import { collect } from './requests.ts';
 import type { Timeline } from './timeline.ts';

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { promptWords } from './prompt-line.ts';
+import { promptWords } from './dev-prompt.ts';
 
 test.each([
   ['  put  a b ', ['put', 'a', 'b']],

@@ -1,0 +1,82 @@
+/** The base classes of the handlers, which describe a call and its caller to the services. */
+
+import type { StatusObject } from '@grpc/grpc-js';
+import type { CallerRights } from '../../access/core/caller-rights.ts';
+import type { Failure } from '../../core/failure.ts';
+import type { Span } from '../../observe/tracing/span.ts';
+import { callerAt } from '../../tls/connection-caller.ts';
+import type { Caller } from '../../tls/core/caller.ts';
+import { failCallSpan, startCallSpan } from '../call-span.ts';
+import { addressAt, rightsOf } from '../caller-access.ts';
+import type {
+  IncomingCall,
+  IncomingStreamCall,
+  IncomingUnaryCall,
+  PresentedCredentials,
+} from '../incoming-call.ts';
+import type { Method } from '../method.ts';
+import type { HandlerParts } from './handler-parts.ts';
+
+export class CallHandler<Incoming extends IncomingCall> {
+  readonly method: string;
+  readonly arrivedMs: number;
+  deadlineMs = 0;
+  isRetry = false;
+  protected readonly parts: HandlerParts;
+  protected readonly definition: Method;
+  protected readonly incoming: Incoming;
+
+  constructor(parts: HandlerParts, method: Method, incoming: Incoming) {
+    this.parts = parts;
+    this.definition = method;
+    this.incoming = incoming;
+    this.method = method.name;
+    this.arrivedMs = parts.clock.monotonicMs();
+  }
+
+  get connection(): object {
+    return this.incoming.connection;
+  }
+
+  get caller(): Caller | undefined {
+    return callerAt(this.incoming.connection);
+  }
+
+  get shown(): PresentedCredentials {
+    return this.incoming.shown;
+  }
+
+  get address(): string | undefined {
+    return addressAt(this.incoming.connection);
+  }
+
+  get rights(): CallerRights | undefined {
+    return rightsOf(this.parts.access, this.incoming);
+  }
+}
+
+/** Handles a call that has exactly one request. */
+export class RequestHandler<
+  Incoming extends IncomingUnaryCall | IncomingStreamCall,
+> extends CallHandler<Incoming> {
+  readonly requestBytes: number;
+  readonly span: Span | undefined;
+
+  constructor(parts: HandlerParts, method: Method, incoming: Incoming) {
+    super(parts, method, incoming);
+    this.requestBytes = incoming.request.length;
+    this.span = method.alwaysOn
+      ? undefined
+      : startCallSpan(parts.tracer, method.fullName, incoming, this.arrivedMs);
+  }
+
+  protected reject(failure: Failure): void {
+    this.fail(this.parts.failures.reject(this.definition, failure, this.incoming, this.incoming.request));
+  }
+
+  /** Ends the call at once. */
+  protected fail(failure: StatusObject): void {
+    failCallSpan(this.span, failure);
+    this.incoming.fail(failure);
+  }
+}
