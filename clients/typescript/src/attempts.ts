@@ -3,7 +3,6 @@
 import { ClientError, Metadata } from 'nice-grpc';
 import { backoffMs } from './backoff.ts';
 import { CALLS_MIN } from './batcher.ts';
-import type { Op } from './batcher-stream.ts';
 import type { Endpoint, Endpoints } from './endpoints.ts';
 import { AttemptHistory } from './failover.ts';
 import {
@@ -22,6 +21,7 @@ import {
 import { ErrorReason } from './gen/kindred/v1/types.ts';
 import type { Flight } from './monitor.ts';
 import type { CallOptions } from './options.ts';
+import type { Op } from './pipeline-stream.ts';
 import { type RegionOptions, Regions } from './regions.ts';
 import { type BudgetDefaults, RetryBudget } from './retry-budget.ts';
 import { type KeyWrite, StartDeadline } from './start-deadline.ts';
@@ -50,8 +50,8 @@ export class StubCall {
   };
 }
 
-/** An operation that can be retried. */
-export interface Operation<Result> {
+/** What the retry loop knows about an operation, whatever transport its attempts use. */
+export interface RetryRules {
   readonly isWrite: boolean;
   /** Undefined for reads. */
   readonly requestId?: Uint8Array | undefined;
@@ -70,10 +70,24 @@ export interface Operation<Result> {
    * several parts, such as batches, provide this function.
    */
   readonly isUncertain?: () => boolean;
+  /** Present if the first attempt may be batched. */
+  readonly batchable?: object | undefined;
+}
+
+/** An operation that sends each attempt as an RPC. */
+export interface Operation<Result> extends RetryRules {
   /** Lets the first attempt share a stream with other calls. `read` converts the response to `op`. */
   readonly batchable?: { op(): Op; read(response: unknown, progress: Progress): Result } | undefined;
   /** Makes one attempt. */
   send(endpoint: Endpoint, call: StubCall, progress: Progress): Promise<Result>;
+}
+
+export type AttemptOutcome<Result> = { readonly kind: 'succeeded'; readonly value: Result } | Failed;
+
+export interface FailedAttempt {
+  /** Undefined if the client found no endpoint to send the attempt to. */
+  readonly endpoint: Endpoint | undefined;
+  readonly failure: Failure;
 }
 
 /** The retry state of an operation. */
@@ -108,7 +122,23 @@ export class Attempts {
   /** Runs an operation and returns its result. Throws KindredError. */
   async run<Result>(operation: Operation<Result>, options: CallOptions): Promise<Result> {
     using budget = prepared(operation.isWrite, () => new RetryBudget(options, this.#defaults));
+    return await this.retry(operation, budget, (endpoint, progress) =>
+      this.#once(operation, endpoint, budget, progress),
+    );
+  }
+
+  /**
+   * Like `run`, for a caller that has its own budget and transport. `once` makes one attempt, and must not reject. If the caller has
+   * made the first attempt itself, it passes the failure as `first`.
+   */
+  async retry<Result>(
+    operation: RetryRules,
+    budget: RetryBudget,
+    once: (endpoint: Endpoint, progress: Progress) => Promise<AttemptOutcome<Result>>,
+    first?: FailedAttempt,
+  ): Promise<Result> {
     const history = new AttemptHistory<Endpoint>();
+    if (first !== undefined) await backOff(operation, budget, history, first);
     const { monitor } = this.#endpoints;
     const deadline = monitor && operation.keyWrite && new StartDeadline(monitor.clock);
     for (;;) {
@@ -134,7 +164,8 @@ export class Attempts {
           endpoint: await this.#regions.near(origin, chosen.endpoint, budget.signal),
         };
       const flight = this.#begin(operation, chosen, budget, attempt, deadline);
-      const result: Succeeded<Result> | Failed = await this.#once(operation, chosen, budget, progress);
+      const result: AttemptOutcome<Result> =
+        chosen.kind === 'failed' ? chosen : await once(chosen.endpoint, progress);
       this.#endpoints.monitor?.end(flight, result.kind === 'succeeded');
       this.#batchableInFlight -= batchable;
       if (result.kind === 'succeeded') return result.value;
@@ -144,18 +175,8 @@ export class Attempts {
         failure.detail?.reason === ErrorReason.ERROR_REASON_LATE_WRITE,
         outcomeOf(failure) === 'UNKNOWN',
       );
-      history.failed(
-        chosen.kind === 'endpoint' ? chosen.endpoint : undefined,
-        outcomeOf(failure) === 'UNKNOWN' || operation.isUncertain?.() === true,
-      );
-      const waitMs = backoffMs(attempt, Math.random(), retryAfterMs(failure));
-      const isHopeless = !isRetryable(failure) || operation.only?.health.isUnresponsive === true;
-      // Don't back off past the deadline.
-      if (attempt >= budget.attempts || isHopeless || waitMs >= budget.remainingMs) {
-        const { isWrite, requestId } = operation;
-        throw errorOf(failure, { isWrite, requestId, attempts: attempt, isUncertain: history.isUncertain });
-      }
-      await pause(waitMs, budget.signal);
+      const endpoint = chosen.kind === 'endpoint' ? chosen.endpoint : undefined;
+      await backOff(operation, budget, history, { endpoint, failure });
     }
   }
 
@@ -172,15 +193,16 @@ export class Attempts {
    * Creates a call that ends when `signal` is aborted or `timeoutMs` elapses. Throws AttemptFailed if the token function throws.
    */
   call(signal: AbortSignal, timeoutMs?: number): StubCall {
-    return new StubCall(this.#metadata(), signal, timeoutMs);
+    return new StubCall(this.metadata(), signal, timeoutMs);
   }
 
   /** Like `call`, for a stream that belongs to the caller's current trace. */
   tracedCall(signal: AbortSignal): StubCall {
-    return new StubCall({ ...this.#metadata(), ...this.#defaults.trace?.() }, signal);
+    return new StubCall({ ...this.metadata(), ...this.#defaults.trace?.() }, signal);
   }
 
-  #metadata(): Readonly<Record<string, string>> {
+  /** Returns the metadata to send with a call. Throws AttemptFailed if the token function throws. */
+  metadata(): Readonly<Record<string, string>> {
     try {
       return this.#defaults.metadata();
     } catch (error) {
@@ -188,11 +210,7 @@ export class Attempts {
     }
   }
 
-  async #endpoint(
-    operation: Operation<unknown>,
-    budget: RetryBudget,
-    last: Endpoint | undefined,
-  ): Promise<Chosen> {
+  async #endpoint(operation: RetryRules, budget: RetryBudget, last: Endpoint | undefined): Promise<Chosen> {
     if (budget.isExpired) return { kind: 'failed', failure: budget.failure(notSent) };
     const { preferred } = operation;
     if (last === undefined && preferred?.health.isEjected === false) {
@@ -218,7 +236,7 @@ export class Attempts {
 
   /** Sets the attempt's start deadline, and lets the monitor cancel the attempt once it is safe to resend. */
   #begin(
-    { isWrite, isIdempotent, keyWrite, only }: Operation<unknown>,
+    { isWrite, isIdempotent, keyWrite, only }: RetryRules,
     chosen: Chosen,
     budget: RetryBudget,
     attempt: number,
@@ -235,24 +253,23 @@ export class Attempts {
 
   async #once<Result>(
     operation: Operation<Result>,
-    chosen: Chosen,
+    endpoint: Endpoint,
     budget: RetryBudget,
     progress: Progress,
-  ): Promise<Succeeded<Result> | Failed> {
-    if (chosen.kind === 'failed') return chosen;
-    const { endpoint } = chosen;
+  ): Promise<AttemptOutcome<Result>> {
     const batchable = progress.attempt === 1 ? operation.batchable : undefined;
     if (batchable !== undefined) endpoint.batcher.inFlight += 1;
     let call: StubCall | undefined;
     try {
-      let metadata = this.#metadata();
+      let metadata = this.metadata();
       const batched = batchable && endpoint.batcher.submit(batchable.op(), metadata['authorization'], budget);
       if (batchable !== undefined && batched !== undefined) {
         const outcome = await batched;
-        if (outcome?.kind === 'failed') return outcome;
-        if (outcome !== undefined)
+        if (outcome.kind === 'succeeded')
           return { kind: 'succeeded', value: batchable.read(outcome.value, progress) };
-        metadata = this.#metadata();
+        const failure = endpoint.batcher.failureOf(outcome);
+        if (failure !== undefined) return { kind: 'failed', failure };
+        metadata = this.metadata();
       }
       call = new StubCall(
         budget.trace ? { ...metadata, ...budget.trace } : metadata,
@@ -272,9 +289,23 @@ export class Attempts {
   }
 }
 
-interface Succeeded<Result> {
-  readonly kind: 'succeeded';
-  readonly value: Result;
+/** Records a failed attempt, and waits until the next one is due. If there is none, throws the operation's error. */
+async function backOff(
+  operation: RetryRules,
+  budget: RetryBudget,
+  history: AttemptHistory<Endpoint>,
+  { endpoint, failure }: FailedAttempt,
+): Promise<void> {
+  history.failed(endpoint, outcomeOf(failure) === 'UNKNOWN' || operation.isUncertain?.() === true);
+  const { failures: attempts, isUncertain } = history;
+  const waitMs = backoffMs(attempts, Math.random(), retryAfterMs(failure));
+  const isHopeless = !isRetryable(failure) || operation.only?.health.isUnresponsive === true;
+  // Don't back off past the deadline.
+  if (attempts >= budget.attempts || isHopeless || waitMs >= budget.remainingMs) {
+    const { isWrite, requestId } = operation;
+    throw errorOf(failure, { isWrite, requestId, attempts, isUncertain });
+  }
+  await pause(waitMs, budget.signal);
 }
 
 interface Failed {

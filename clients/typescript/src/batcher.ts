@@ -4,10 +4,10 @@
  * docs/adr/0029-automatic-batching.md in the Kindred repository explains the limits.
  */
 
-import { BinaryWriter } from '@bufbuild/protobuf/wire';
-import { type Channel, ChannelCredentials, Client as GrpcClient } from '@grpc/grpc-js';
-import { type BatchedOutcome, BatcherStream, type Op, type StreamOwner } from './batcher-stream.ts';
-import { Operation } from './gen/kindred/v1/kv.ts';
+import { type Channel, Client as GrpcClient } from '@grpc/grpc-js';
+import { BatcherStream, type StreamOwner } from './batcher-stream.ts';
+import { type Failure, outcomeOf, streamEnded } from './failure.ts';
+import { encodeOperation, type Op, type StreamOutcome } from './pipeline-stream.ts';
 import type { RetryBudget } from './retry-budget.ts';
 import type { TraceHeaders } from './trace-context.ts';
 
@@ -32,7 +32,7 @@ export function isGrpcInstrumented(): boolean {
 /** Combines the concurrent calls to one endpoint. */
 export class Batcher implements StreamOwner {
   readonly address: string;
-  readonly grpc: GrpcClient;
+  readonly channel: Channel;
   /** The number of first attempts in flight that could be batched, whether or not they are. The caller maintains it. */
   inFlight = 0;
   isClosed = false;
@@ -48,16 +48,11 @@ export class Batcher implements StreamOwner {
 
   constructor(address: string, channel: Channel) {
     this.address = address;
-    // The channel has its own credentials, so gRPC ignores these.
-    this.grpc = new GrpcClient(address, ChannelCredentials.createInsecure(), { channelOverride: channel });
+    this.channel = channel;
   }
 
   /** Adds a call to the current stream. Returns undefined if the caller must send it as a unary RPC. Never rejects. */
-  submit(
-    op: Op,
-    authorization: string | undefined,
-    budget: RetryBudget,
-  ): Promise<BatchedOutcome> | undefined {
+  submit(op: Op, authorization: string | undefined, budget: RetryBudget): Promise<StreamOutcome> | undefined {
     if (this.inFlight < CALLS_MIN && this.#stream === undefined) return undefined;
     if (this.isClosed || budget.isExpired) return undefined;
     const nowMs = performance.now();
@@ -78,6 +73,24 @@ export class Batcher implements StreamOwner {
     if (this.#stream === undefined) return undefined;
     this.#pending += 1;
     return this.#stream.add(op.$case, encoded, budget, nowMs);
+  }
+
+  /** Returns the failure of a batched attempt, or undefined if the call wasn't executed and must be sent as a unary RPC. */
+  failureOf(outcome: Exclude<StreamOutcome, { kind: 'succeeded' }>): Failure | undefined {
+    switch (outcome.kind) {
+      case 'failed':
+        return outcome.failure;
+      case 'unauthenticated':
+        return undefined;
+      case 'interrupted':
+        if (outcomeOf(outcome.failure) === 'NOT_APPLIED') return undefined;
+        // The stream's status may be about another call, so report it as a broken connection, which is retried.
+        return {
+          ...streamEnded(this.address),
+          message: `the stream that carried the call ended: ${outcome.details}`,
+          cause: outcome.failure.cause,
+        };
+    }
   }
 
   /** Sends the calls that are queued. The stream ends once they have completed. */
@@ -118,8 +131,6 @@ export class Batcher implements StreamOwner {
   }
 }
 
-let writer = new BinaryWriter();
-
 /**
  * Encodes an operation without its ID and timeout, or returns undefined if it can't be batched. Encoding can't wait until the
  * message is sent, because the caller may reuse its buffers.
@@ -129,14 +140,12 @@ function encode(op: Op, trace: TraceHeaders | undefined): Uint8Array | undefined
   // A node fails the whole stream if it can't decode an integer. The client has already checked all integers except the TTL.
   if (!Number.isSafeInteger(ttlSecondsOf(op))) return undefined;
   try {
-    const encoded = Operation.encode(Operation.fromPartial({ op, ...trace }), writer).finish();
-    if (encoded.length <= REQUEST_BYTES_MAX) return encoded;
+    const encoded = encodeOperation(op, trace);
+    return encoded.length <= REQUEST_BYTES_MAX ? encoded : undefined;
   } catch {
     // The unary RPC reports the error.
+    return undefined;
   }
-  // Discard a writer that has a large buffer or an unfinished message.
-  writer = new BinaryWriter();
-  return undefined;
 }
 
 function ttlSecondsOf(op: Op): number {

@@ -1,7 +1,6 @@
 /** Runs the RPCs that address a single key, with routing, batching and retries. */
 
 import type { Attempts, Progress, StubCall } from './attempts.ts';
-import type { Op } from './batcher-stream.ts';
 import type { Endpoints } from './endpoints.ts';
 import { prepared, throwIfClosed } from './failure.ts';
 import type {
@@ -14,6 +13,7 @@ import type {
   UpdateRequest,
 } from './gen/kindred/v1/kv.ts';
 import type { CallOptions, Key } from './options.ts';
+import type { Op } from './pipeline-stream.ts';
 import { asSent, type Requests } from './requests.ts';
 import type { Routing } from './routing.ts';
 import type { KeyWrite } from './start-deadline.ts';

@@ -1,18 +1,30 @@
 /**
  * A pipeline multiplexes operations over one stream per endpoint. The operations of one event-loop iteration are sent as one
- * message.
+ * message. The client's retry loop makes every retry, so this file only limits the operations in flight and manages the streams.
  */
 
-import type { Attempts } from './attempts.ts';
+import type { AttemptOutcome, Attempts, FailedAttempt } from './attempts.ts';
 import { checkOptions, shapes } from './check-options.ts';
 import type { Endpoint, Endpoints } from './endpoints.ts';
-import { InvalidArgument } from './error.ts';
-import { alreadyClosed, errorOf, failureOfCall, noConnection, prepared } from './failure.ts';
-import type { Operation, OperationResult } from './gen/kindred/v1/kv.ts';
+import { InvalidArgument, type KindredError } from './error.ts';
+import {
+  alreadyClosed,
+  errorOf,
+  type Failure,
+  failureOfCall,
+  notSent,
+  outdatedToken,
+  prepared,
+} from './failure.ts';
+import {
+  type DeleteResponse,
+  type GetResponse,
+  PipelineResponse,
+  type PutResponse,
+} from './gen/kindred/v1/kv.ts';
 import type { CallOptions, DeleteOptions, GetOptions, Key, PutOptions, TouchOptions } from './options.ts';
-import { PipelineStream } from './pipeline-stream.ts';
-import { type DispatchedOperation, PipelinedOperation } from './pipelined-operation.ts';
-import { newRequestId, type Requests } from './requests.ts';
+import { encodeOperation, type Op, PipelineStream } from './pipeline-stream.ts';
+import { itemAsSent, newRequestId, type Requests } from './requests.ts';
 import {
   type GetResult,
   getResultOf,
@@ -39,12 +51,11 @@ export interface PipelineDependencies {
   readonly routing: Routing | undefined;
 }
 
-/** Builds an operation's request. Throws InvalidArgument. */
-type Build = () => NonNullable<Operation['op']>;
-
 const IN_FLIGHT_DEFAULT = 1024;
 /** How long to wait for nodes to end their streams. A node with no pending operations ends its stream immediately. */
 const END_MS_MAX = 1000;
+/** A node accepts messages of up to 4 MiB. */
+const MESSAGE_BYTES_MAX = 1024 * 1024;
 /**
  * The largest value that the pipeline sends. If a value exceeds 1 MiB, the server rejects only that operation. But if a message
  * exceeds 4 MiB, the server ends the whole stream.
@@ -62,15 +73,16 @@ export class Pipeline {
   readonly #requests: Requests;
   readonly #routing: Routing | undefined;
   readonly #inFlightMax: number;
+  /** The stream of each endpoint that accepts operations. */
   readonly #streams = new Map<Endpoint, PipelineStream>();
-  /** Operations that are sent, queued on a stream, or waiting to retry. */
-  readonly #inFlight = new Set<DispatchedOperation>();
-  /** Operations that are waiting because the in-flight limit has been reached, in call order. */
-  readonly #waiting = new Set<DispatchedOperation>();
+  /** All streams that haven't ended, each with a promise of its end. */
+  readonly #ends = new Map<PipelineStream, Promise<void>>();
+  /** The number of operations that are sent, queued on a stream, or waiting to retry. */
+  #inFlight = 0;
+  /** Starts the operations that are waiting because the in-flight limit has been reached, in call order. */
+  readonly #waiting = new Set<() => void>();
   /** The endpoint that receives all operations of the current event-loop iteration, so that they can be sent as one message. */
   #current: Endpoint | undefined;
-  /** Cancels the streams. */
-  readonly #cancelling = new AbortController();
   #slot: Deferred<void> | undefined;
   #idle: Deferred<void> | undefined;
   #isClosed = false;
@@ -92,7 +104,7 @@ export class Pipeline {
 
   /** Resolves when the pipeline has room for another operation. */
   get ready(): Promise<void> {
-    if (this.#inFlight.size < this.#inFlightMax) return Promise.resolve();
+    if (this.#inFlight < this.#inFlightMax) return Promise.resolve();
     this.#slot ??= deferred();
     return this.#slot.promise;
   }
@@ -100,9 +112,9 @@ export class Pipeline {
   /** Reads a key, like `Client.get`. */
   async get(bucket: string, key: Key, options: GetOptions = {}): Promise<GetResult> {
     checkOptions(options, shapes.get, false);
-    const build: Build = () => ({ $case: 'get', value: this.#requests.get(bucket, key, options) });
-    return this.#submit<GetResult>(build, bucket, key, options, undefined, 0, (result) =>
-      result?.$case === 'get' ? this.#seen(bucket, getResultOf(result.value)) : undefined,
+    const build = (): Op => ({ $case: 'get', value: this.#requests.get(bucket, key, options) });
+    return await this.#run(bucket, key, undefined, options, build, (response: GetResponse) =>
+      this.#seen(bucket, getResultOf(response)),
     );
   }
 
@@ -110,13 +122,13 @@ export class Pipeline {
   async put(bucket: string, key: Key, content: ValueLike, options: PutOptions = {}): Promise<WriteResult> {
     checkOptions(options, shapes.put, true);
     const requestId = options.requestId ?? newRequestId();
-    const build: Build = () => ({
+    const build = (): Op => ({
       $case: 'put',
       value: this.#requests.put(bucket, key, content, options, requestId),
     });
-    const size = prepared(true, () => sizeOf(Value.of(content)));
-    return this.#submit<WriteResult>(build, bucket, key, options, requestId, size, (result) =>
-      result?.$case === 'put' ? this.#seen(bucket, writeResultOf(result.value)) : undefined,
+    prepared(true, () => checkSize(Value.of(content)));
+    return await this.#run(bucket, key, requestId, options, build, (response: PutResponse) =>
+      this.#seen(bucket, writeResultOf(response)),
     );
   }
 
@@ -124,12 +136,12 @@ export class Pipeline {
   async delete(bucket: string, key: Key, options: DeleteOptions = {}): Promise<WriteResult> {
     checkOptions(options, shapes.delete, true);
     const requestId = options.requestId ?? newRequestId();
-    const build: Build = () => ({
+    const build = (): Op => ({
       $case: 'delete',
       value: this.#requests.delete(bucket, key, options, requestId),
     });
-    return this.#submit<WriteResult>(build, bucket, key, options, requestId, 0, (result) =>
-      result?.$case === 'delete' ? this.#seen(bucket, writeResultOf(result.value)) : undefined,
+    return await this.#run(bucket, key, requestId, options, build, (response: DeleteResponse) =>
+      this.#seen(bucket, writeResultOf(response)),
     );
   }
 
@@ -137,29 +149,28 @@ export class Pipeline {
   async touch(bucket: string, key: Key, options: TouchOptions): Promise<TouchResult> {
     checkOptions(options, shapes.touch, true);
     const requestId = options.requestId ?? newRequestId();
-    const build: Build = () => ({
+    const build = (): Op => ({
       $case: 'touch',
       value: this.#requests.touch(bucket, key, options, requestId),
     });
-    return this.#submit<TouchResult>(build, bucket, key, options, requestId, 0, (result) =>
-      result?.$case === 'touch' ? touchResultOf(result.value) : undefined,
-    );
+    return await this.#run(bucket, key, requestId, options, build, touchResultOf);
   }
 
   /** Waits for all operations to complete, then ends the streams. New operations fail. */
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#endpoints.closing.removeEventListener('abort', this.#onClientClosed);
-    if (this.#inFlight.size > 0) {
+    if (this.#inFlight > 0) {
       this.#idle ??= deferred();
       await this.#idle.promise;
     }
-    const streams = [...this.#streams.values()];
-    const ended = Promise.all(streams.map((stream) => stream.end()));
-    const { signal } = this.#cancelling;
+    const streams = [...this.#ends.keys()];
+    const ended = Promise.all(this.#ends.values());
+    for (const stream of streams) stream.retire();
     // Limit the wait, because an unresponsive node may never end its stream.
-    if (!streams.some(({ hasPending }) => hasPending)) await resolvedOrAborted(ended, signal, END_MS_MAX);
-    this.#cancelling.abort();
+    if (!streams.some(({ hasPending }) => hasPending))
+      await resolvedOrAborted(ended, new AbortController().signal, END_MS_MAX);
+    for (const stream of this.#ends.keys()) stream.cancel();
     await ended;
   }
 
@@ -173,151 +184,182 @@ export class Pipeline {
     return result;
   }
 
-  #submit<Result>(
-    build: Build,
+  /** Sends the operation that `build` returns, and converts its response with `read`. `requestId` is undefined for reads. */
+  async #run<Result>(
     bucket: string,
     key: Key,
-    options: CallOptions,
     requestId: Uint8Array | undefined,
-    valueSize: number,
-    read: (result: OperationResult['result']) => Result | undefined,
+    options: CallOptions,
+    build: () => Op,
+    read: (response: never) => Result,
   ): Promise<Result> {
     const isWrite = requestId !== undefined;
+    // Check the arguments before the operation waits.
     const op = prepared(isWrite, build);
-    if (this.#isClosed || this.#endpoints.isClosed) {
-      const closed = alreadyClosed(this.#endpoints.isClosed ? 'the client' : 'the pipeline');
-      throw errorOf(closed, { isWrite, requestId, attempts: 0, isUncertain: false });
-    }
+    if (this.#isClosed || this.#endpoints.isClosed)
+      throw unstarted(alreadyClosed(this.#endpoints.isClosed ? 'the client' : 'the pipeline'), requestId);
     const budget = prepared(isWrite, () => new RetryBudget(options, this.#attempts.defaults));
-    const preferred = (): Endpoint | undefined => this.#routing?.preferred(bucket, key);
-    const operation = new PipelinedOperation<Result>({ op, requestId, budget, preferred, read, valueSize });
-    operation.onRetry = () => this.#dispatch(operation);
-    operation.onRejected = (error) => {
-      const { linearizable } = this.#requests;
-      if (!linearizable.mayExplain(error)) return undefined;
-      return linearizable.lookUp(bucket).then((isLinearizable) => (isLinearizable ? build() : undefined));
-    };
-    operation.onEnd = () => this.#ended(operation);
-    if (this.#inFlight.size < this.#inFlightMax) this.#begin(operation);
-    else this.#waiting.add(operation);
-    return operation.result;
+    if (this.#inFlight < this.#inFlightMax) this.#inFlight += 1;
+    else if (!(await this.#waitForSlot(budget))) {
+      budget[Symbol.dispose]();
+      throw unstarted(budget.failure(notSent), requestId);
+    }
+    try {
+      const preferred = this.#routing?.preferred(bucket, key) ?? this.#currentEndpoint();
+      let first: FailedAttempt | undefined;
+      // Most operations never need the retry loop, and starting it for each one would cost a third more CPU time.
+      if (preferred?.isUsable === true && this.#endpoints.isInRegion(preferred) && !budget.isExpired) {
+        const outcome = await this.#once(op, preferred, budget, read, !isWrite && budget.attempts > 1);
+        if (outcome.kind === 'succeeded') return outcome.value;
+        first = { endpoint: preferred, failure: outcome.failure };
+      }
+      // A write gets no start deadline, because backpressure can delay it for any length of time. It therefore waits for an
+      // unresponsive node, whereas a read is resent.
+      const retry = (request: Op, failed?: FailedAttempt): Promise<Result> =>
+        this.#attempts.retry(
+          { isWrite, requestId, preferred },
+          budget,
+          (endpoint, progress) =>
+            this.#once(
+              request.$case === 'get' ? request : itemAsSent(request, progress),
+              endpoint,
+              budget,
+              read,
+            ),
+          failed,
+        );
+      // The second run follows a rejection of the client's default levels, so it builds the operation again.
+      let runs = 0;
+      return await this.#requests.linearizable.retried(bucket, () =>
+        runs++ === 0 ? retry(op, first) : retry(prepared(isWrite, build)),
+      );
+    } finally {
+      // A `using` declaration is measurably slower here.
+      budget[Symbol.dispose]();
+      this.#freeSlot();
+    }
   }
 
-  #begin(operation: DispatchedOperation): void {
-    this.#inFlight.add(operation);
-    this.#dispatch(operation);
+  /** Resolves with false if the operation times out or is canceled before it gets a slot. */
+  #waitForSlot(budget: RetryBudget): Promise<boolean> | false {
+    if (budget.isExpired) return false;
+    return new Promise((resolve) => {
+      const leave = (): void => {
+        this.#waiting.delete(leave);
+        budget.onExpiry = undefined;
+        resolve(!budget.isExpired);
+      };
+      budget.onExpiry = leave;
+      this.#waiting.add(leave);
+    });
   }
 
-  #dispatch(operation: DispatchedOperation): void {
-    if (operation.isDone) return;
-    const { last } = operation;
-    const preferred = last === undefined ? operation.preferred() : undefined;
-    const endpoint = preferred ?? this.#next(last);
-    if (endpoint?.isConnected === true) this.#send(operation, endpoint);
-    else void this.#dispatchWhenConnected(operation, preferred);
-  }
-
-  async #dispatchWhenConnected(
-    operation: DispatchedOperation,
-    preferred: Endpoint | undefined,
-  ): Promise<void> {
-    const { signal, last } = operation;
-    if (preferred !== undefined && (await this.#endpoints.connectedSoon(preferred, signal))) {
-      this.#send(operation, preferred);
+  #freeSlot(): void {
+    const [next] = this.#waiting;
+    if (next !== undefined) {
+      // The next operation takes over the slot.
+      next();
       return;
     }
-    const found = await this.#endpoints.connected(signal, last);
-    if (found === 'unreachable') {
-      const failure = noConnection(await this.#endpoints.problems());
-      operation.attempts += 1;
-      operation.failed(failure, last);
-    } else if (found !== 'given-up') {
-      this.#send(operation, found);
-    }
+    this.#inFlight -= 1;
+    this.#slot?.resolve();
+    this.#slot = undefined;
+    if (this.#inFlight === 0) this.#idle?.resolve();
   }
 
-  #send(operation: DispatchedOperation, endpoint: Endpoint): void {
-    if (operation.isDone) return;
-    operation.attempts += 1;
-    try {
-      this.#streamTo(endpoint).add(operation);
-    } catch (error) {
-      // Report the failure asynchronously to avoid deep recursion. Completing an operation starts the next one, which would fail
-      // here too.
-      queueMicrotask(() => operation.failed(failureOfCall(error, undefined, endpoint.address), endpoint));
-    }
-  }
-
-  #next(last: Endpoint | undefined): Endpoint | undefined {
-    if (this.#current?.isConnected === true && this.#current !== last) return this.#current;
-    const next = this.#endpoints.next(last);
-    if (this.#current === undefined && next !== undefined) {
+  #currentEndpoint(): Endpoint | undefined {
+    if (this.#current !== undefined) return this.#current;
+    this.#current = this.#endpoints.next();
+    if (this.#current !== undefined) {
       setImmediate(() => {
         this.#current = undefined;
       });
     }
-    this.#current = next;
-    return next;
+    return this.#current;
   }
 
-  /** Returns the endpoint's stream, opening it if necessary. Throws AttemptFailed if the token function throws. */
-  #streamTo(endpoint: Endpoint): PipelineStream {
-    const open = this.#streams.get(endpoint);
-    if (open !== undefined) return open;
-    const call = this.#attempts.call(this.#cancelling.signal);
-    const token = call.metadata.get('authorization');
-    const leave = (): void => {
-      if (this.#streams.get(endpoint) === stream) this.#streams.delete(endpoint);
-    };
+  /** Makes one attempt. If `isMovable` is true, the stream fails the attempt when its node is unresponsive. */
+  async #once<Result>(
+    op: Op,
+    endpoint: Endpoint,
+    budget: RetryBudget,
+    read: (response: never) => Result,
+    isMovable = false,
+  ): Promise<AttemptOutcome<Result>> {
+    try {
+      const stream = this.#streams.get(endpoint) ?? this.#open(endpoint);
+      const outcome = await stream.add(op.$case, () => encodeOperation(op, budget.trace), budget, isMovable);
+      if (outcome.kind === 'succeeded') return { kind: 'succeeded', value: read(outcome.value as never) };
+      if (outcome.kind !== 'unauthenticated' || !this.#hasOtherToken(stream.authorization))
+        return { kind: 'failed', failure: outcome.failure };
+      // Later operations use a new stream. The old stream ends after its pending responses arrive.
+      this.#forget(endpoint, stream);
+      stream.retire();
+      return { kind: 'failed', failure: outdatedToken(endpoint.address) };
+    } catch (error) {
+      return { kind: 'failed', failure: failureOfCall(error, undefined, endpoint.address) };
+    }
+  }
+
+  /** Opens a stream on one of the endpoint's stream connections. Throws if there is no usable token. */
+  #open(endpoint: Endpoint): PipelineStream {
+    const { authorization } = this.#attempts.metadata();
+    const { channel, release } = endpoint.streams.reserve();
     const { monitor } = this.#endpoints;
-    const flight = monitor?.begin(endpoint, 'stream');
-    const stream: PipelineStream = new PipelineStream(endpoint, call, {
-      onEnd: () => {
-        monitor?.end(flight);
-        leave();
-      },
-      onTokenRejected: () => {
-        if (!this.#hasOtherToken(token)) return false;
-        // Later operations use a new stream. The old stream ends after its pending responses arrive.
-        leave();
-        void stream.end();
-        return true;
-      },
-    });
-    this.#streams.set(endpoint, stream);
-    return stream;
+    let stream: PipelineStream;
+    const flight = monitor?.begin(endpoint, 'stream', () => stream.abandonMovable());
+    const ended = deferred();
+    const end = (): void => {
+      release();
+      monitor?.end(flight);
+      ended.resolve();
+    };
+    try {
+      stream = new PipelineStream({
+        address: endpoint.address,
+        channel,
+        authorization,
+        messageBytesMax: MESSAGE_BYTES_MAX,
+        decode: (bytes) => {
+          endpoint.health.succeededMs = performance.now();
+          return PipelineResponse.decode(bytes);
+        },
+        onEnd: () => {
+          this.#forget(endpoint, stream);
+          this.#ends.delete(stream);
+          end();
+        },
+      });
+      this.#streams.set(endpoint, stream);
+      this.#ends.set(stream, ended.promise);
+      return stream;
+    } catch (error) {
+      end();
+      throw error;
+    }
+  }
+
+  #forget(endpoint: Endpoint, stream: PipelineStream): void {
+    if (this.#streams.get(endpoint) === stream) this.#streams.delete(endpoint);
   }
 
   #hasOtherToken(token: string | undefined): boolean {
     try {
-      return this.#attempts.defaults.metadata()['authorization'] !== token;
+      return this.#attempts.metadata()['authorization'] !== token;
     } catch {
       // The token function threw, so there is no new token.
       return false;
     }
   }
-
-  #ended(operation: DispatchedOperation): void {
-    this.#waiting.delete(operation);
-    this.#inFlight.delete(operation);
-    for (const next of this.#waiting) {
-      if (this.#inFlight.size >= this.#inFlightMax) break;
-      this.#waiting.delete(next);
-      this.#begin(next);
-    }
-    if (this.#inFlight.size < this.#inFlightMax) {
-      this.#slot?.resolve();
-      this.#slot = undefined;
-    }
-    if (this.#inFlight.size === 0) this.#idle?.resolve();
-  }
 }
 
-/**
- * Returns the approximate size of a value. Throws if the value is so large that the server would end the stream and fail all other
- * operations on it.
- */
-function sizeOf(value: Value): number {
+/** Builds the error for an operation that made no attempt. */
+function unstarted(failure: Failure, requestId: Uint8Array | undefined): KindredError {
+  return errorOf(failure, { isWrite: requestId !== undefined, requestId, attempts: 0, isUncertain: false });
+}
+
+/** Throws InvalidArgument if a value is so large that the server would end the stream and fail all other operations on it. */
+function checkSize(value: Value): void {
   let bytes = value.data.length + value.contentType.length;
   for (const [name, text] of Object.entries(value.metadata)) bytes += name.length + text.length;
   if (bytes > VALUE_BYTES_MAX) {
@@ -327,5 +369,4 @@ function sizeOf(value: Value): number {
       'TOO_LARGE',
     );
   }
-  return bytes;
 }

@@ -47,7 +47,7 @@ export class StreamConnections {
   }
 
   /** Reserves room for one stream. Call `release` when the stream has ended. Calling it again has no effect. */
-  reserve(): { readonly stubs: StreamStubs; readonly release: () => void } {
+  reserve(): { readonly channel: Channel; readonly stubs: StreamStubs; readonly release: () => void } {
     const connection = [...this.#usable].find(({ streams }) => streams < STREAMS_MAX) ?? this.#connect();
     clearTimeout(connection.idleTimer);
     connection.streams += 1;
@@ -62,7 +62,7 @@ export class StreamConnections {
       if (this.#isClosed || !this.#usable.has(connection)) this.#retire(connection);
       else connection.idleTimer = setTimeout(() => this.#retire(connection), IDLE_MS).unref();
     };
-    return { stubs: connection.stubs, release };
+    return { channel: connection.channel, stubs: connection.stubs, release };
   }
 
   /** Yields the messages of the call that `start` makes. `signal` must be the signal of that call. */

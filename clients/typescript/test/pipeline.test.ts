@@ -1,3 +1,4 @@
+import { once, setMaxListeners } from 'node:events';
 import { Status } from 'nice-grpc';
 import { describe, expect, test } from 'vitest';
 import { reject } from '../../../test/support/grpc/scripted-server.ts';
@@ -200,6 +201,80 @@ describe('a pipeline', () => {
     controller.abort();
     expect(await second).toMatchObject({ code: 'CANCELLED', outcome: 'NOT_APPLIED', attempts: 0 });
     expect(await first).toMatchObject({ outcome: 'UNKNOWN' });
+  });
+
+  test('keeps operations queued, and cancelable, while the node is not reading', async () => {
+    const stop = new AbortController();
+    const stuck = await node({
+      pipeline: async function* (requests, { signal }) {
+        await requests[Symbol.asyncIterator]().next();
+        stop.abort();
+        await once(signal, 'abort');
+        yield { results: [] };
+      },
+    });
+    await using pipeline = clientOf([stuck], { timeoutMs: 600_000 }).pipeline();
+    const value = Buffer.alloc(600_000);
+    setMaxListeners(200, stop.signal);
+    const errors = await Promise.all(
+      Array.from({ length: 200 }, () => failureOf(pipeline.put('b', 'k', value, { signal: stop.signal }))),
+    );
+    expect(errors[0]).toMatchObject({ code: 'CANCELLED', outcome: 'UNKNOWN' });
+    expect(errors.at(-1)).toMatchObject({ code: 'CANCELLED', outcome: 'NOT_APPLIED' });
+  });
+
+  test('resends a read that a frozen node holds, but not a write', async () => {
+    let isFrozen = false;
+    const freezes: FakeNode = await node({
+      pipeline: async function* (requests) {
+        for await (const { operations } of requests) {
+          isFrozen ||= operations.length === 2;
+          if (isFrozen) freezes.freeze();
+          else yield { results: operations.map(resultOf) };
+        }
+      },
+    });
+    const healthy = await node({ pipeline: (requests) => responseAll(requests) });
+    await using pipeline = clientOf([freezes, healthy], { timeoutMs: 600_000 }).pipeline();
+    const stop = new AbortController();
+    // The endpoints take turns once both are connected.
+    for (;;) {
+      const put = pipeline.put('b', 'k', 'v', { signal: stop.signal });
+      expect(await pipeline.get('b', 'k')).toMatchObject({ state: 'found' });
+      if (isFrozen) {
+        stop.abort();
+        expect(await failureOf(put)).toMatchObject({ code: 'CANCELLED', outcome: 'UNKNOWN', attempts: 1 });
+        return;
+      }
+      await put;
+    }
+  });
+
+  test('fails only the operation that cannot be encoded', async () => {
+    const responses = await node({ pipeline: (requests) => responseAll(requests) });
+    await using pipeline = clientOf([responses]).pipeline();
+    const invalid = failureOf(pipeline.put('b', 'k', 'v', { ttlMs: 1e30 }));
+    expect(await pipeline.put('b', 'k', 'v')).toMatchObject({ versionsHeld: 1 });
+    expect(await invalid).toMatchObject({ outcome: 'NOT_APPLIED', attempts: 1 });
+  });
+
+  test('moves to a new stream when the token has been renewed', async () => {
+    const tokens: (string | undefined)[] = [];
+    let token = 'old';
+    const expires = await node({
+      pipeline: async function* (requests, { metadata }) {
+        tokens.push(metadata.get('authorization'));
+        if (token === 'new') return yield* responseAll(requests);
+        for await (const { operations } of requests) {
+          token = 'new';
+          const status = { code: Status.UNAUTHENTICATED, message: 'expired', detail: undefined };
+          yield { results: operations.map(({ id }) => ({ id, status, result: undefined })) };
+        }
+      },
+    });
+    await using pipeline = clientOf([expires], { token: () => token }).pipeline();
+    await Promise.all([pipeline.put('b', 'k', 'v'), pipeline.get('b', 'k')]);
+    expect(tokens).toEqual(['Bearer old', 'Bearer new']);
   });
 
   test('fails operations while there is no token, and recovers afterward', async () => {

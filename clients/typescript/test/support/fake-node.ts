@@ -72,9 +72,11 @@ export interface Behavior {
 export class FakeNode extends TcpProxy {
   address = '';
   readonly #server: ScriptedServer;
+  readonly #responses: WanLink;
 
-  private constructor(server: ScriptedServer) {
-    super(server.port, new WanLink(), new WanLink());
+  private constructor(server: ScriptedServer, responses: WanLink = new WanLink()) {
+    super(server.port, new WanLink(), responses);
+    this.#responses = responses;
     this.#server = server;
   }
 
@@ -89,6 +91,11 @@ export class FakeNode extends TcpProxy {
   /** The number of open sockets. Each connection has two. */
   get sockets(): number {
     return this.openSockets.size;
+  }
+
+  /** Stops responding, even to probes, but keeps the connections open. */
+  freeze(): void {
+    this.#responses.cut();
   }
 
   /** Breaks all connections. New ones are accepted. */
