@@ -13,6 +13,7 @@ from kindred import _pipeline as pipeline
 from kindred._pipeline import PipelineCore, Stream
 from kindred.v1 import kv_pb2, types_pb2
 
+STORED = kv_pb2.PutResponse()
 ABSENT = kv_pb2.GetResponse(state=kv_pb2.GetResponse.STATE_ABSENT)
 
 
@@ -174,6 +175,41 @@ def test_operation_without_a_response_times_out() -> None:
     assert all(error and error.code is grpc.StatusCode.DEADLINE_EXCEEDED for error in outcomes.values())
     assert core.outstanding == 0
     assert group(core, stream) == []
+
+
+def test_only_reads_leave_an_unresponsive_endpoint() -> None:
+    world = World(endpoints=["a:1", "b:1"])
+    world.endpoints.monitored = True
+    world.endpoints.broke(1)
+    core: PipelineCore[str] = PipelineCore(world.operations)
+    get(core, world, "sent")
+    stream = put(core, world, "written")
+    read, write = group(core, stream)
+    assert not write.put.options.start_by_micros
+    get(core, world, "queued")
+    put(core, world, "waiting")
+    world.endpoints.ready(1)
+    world.endpoints.health[0].ejected = world.endpoints.health[0].unresponsive = True
+    assert core.tick() == ([], [])
+    world.now += 0.03
+    _, ((other, _), _) = core.tick()
+    assert other.endpoint == 1
+    assert [operation.get.key.key for operation in group(core, other)] == [b"sent", b"queued"]
+    assert [operation.put.key.key for operation in group(core, stream)] == [b"waiting"]
+    late = [kv_pb2.OperationResult(id=read.id, get=ABSENT), kv_pb2.OperationResult(id=write.id, put=STORED)]
+    completed = core.on_response(stream, kv_pb2.PipelineResponse(results=late))
+    assert [each.sink for each in completed] == ["written"]
+    assert core.outstanding == 3
+
+
+def test_a_read_waits_for_an_unresponsive_endpoint_on_its_last_attempt() -> None:
+    world = World(attempts=1)
+    world.endpoints.monitored = True
+    core: PipelineCore[str] = PipelineCore(world.operations)
+    stream = get(core, world, "ann")
+    world.endpoints.health[stream.endpoint].unresponsive = True
+    assert core.tick() == ([], [])
+    assert len(group(core, stream)) == 1
 
 
 def status(reason: types_pb2.ErrorReason.ValueType) -> types_pb2.ItemStatus:

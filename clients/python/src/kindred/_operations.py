@@ -6,7 +6,7 @@ import math
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
-from typing import Any, cast
+from typing import Any, NamedTuple, cast
 
 from kindred import _wire
 from kindred._attempts import Attempts
@@ -41,6 +41,13 @@ EXACT = WriteOptions(Consistency.LINEARIZABLE, Handoff.STRICT, Durability.SYNC_Q
 
 # The time limit for fetching a bucket's placement table. Without the table, routing is round-robin.
 _PLACEMENT_TIMEOUT_S = 1.0
+
+
+class FirstAttempt(NamedTuple):
+    """The attempt that a pipeline made before it needed the retry loop."""
+
+    endpoint: int
+    deadline: float
 
 
 class Operations:
@@ -255,6 +262,17 @@ class Operations:
         """Makes a read-only call that any node can serve."""
         return self._unary(method, request, "", None)
 
+    def retry_pipelined(
+        self, method: str, request: Any, bucket: str, inherited: bool, first: FirstAttempt
+    ) -> Steps[Any]:
+        """Returns the retry loop of a pipelined operation. Its first step is the attempt in progress.
+
+        The pipeline itself waits for the region, fetches placements and reports broken connections.
+        """
+        request_id = b"" if method == "Get" else request.options.request_id
+        key = request.key.key
+        return self._unary(method, request, bucket, key, request_id, inherited=inherited, pipelined=first)
+
     def _unary(
         self,
         method: str,
@@ -265,25 +283,27 @@ class Operations:
         attempts: Attempts | None = None,
         *,
         inherited: bool = False,
+        pipelined: FirstAttempt | None = None,
     ) -> Steps[Any]:
         """Makes a call with retries. `inherited` is true if the request has the client's default options."""
-        if inherited:
+        if inherited and not pipelined:
             self.linearizable.prepare(bucket, request.options)
         settings = self.settings
         now = self.clock()
-        deadline = now + settings.timeout
+        deadline = pipelined.deadline if pipelined else now + settings.timeout
         regions = self.endpoints.regions
-        if regions.policy is not None:
+        if regions.policy is not None and not pipelined:
             yield from regions.wait(settings.timeout, Outcome.NOT_APPLIED if request_id else Outcome.NONE)
             now = self.clock()
         replicas: Sequence[int] = ()
         if self.placements is not None and key is not None:
-            if self.placements.should_fetch(bucket, now):
+            if not pipelined and self.placements.should_fetch(bucket, now):
                 yield from self.fetch_placement(bucket, min(_PLACEMENT_TIMEOUT_S, settings.timeout / 2))
                 now = self.clock()
             replicas = self.placements.replicas(bucket, key)
-        batchable = self._batching and method in FIELDS
-        listed = self.listed if method in FIELDS else None
+        may_batch = not pipelined and method in FIELDS
+        batchable = self._batching and may_batch
+        listed = self.listed if may_batch else None
         if listed is not None and key is not None:
             name = _wire.bucket_name(bucket)
             if listed.should_fetch(name, now):
@@ -291,10 +311,15 @@ class Operations:
             replicas = listed.replicas(name, bucket, key, batchable)
         tried: list[int] = []
         origin: int | None = None
-        monitored, cluster_clock = self.endpoints.monitored, self.endpoints.clock
+        # Backpressure can delay a pipelined write, so it has no start deadline and is never abandoned.
+        monitored = self.endpoints.monitored and not (pipelined and request_id)
+        cluster_clock = self.endpoints.clock
         start = StartDeadline(cluster_clock, method, request) if monitored and method in KEY_WRITES else None
         while True:
-            endpoint = self.endpoints.pick(replicas, tried, batchable)
+            if pipelined and not tried:
+                endpoint = pipelined.endpoint
+            else:
+                endpoint = self.endpoints.pick(replicas, tried, batchable)
             health = self.endpoints.health[endpoint]
             if start and not health.ejected and now - health.ended_at > CLOCK_LIFETIME_S:
                 # A write that is sent to a frozen node without the cluster's clock could not be resent.
@@ -322,7 +347,7 @@ class Operations:
             if inherited and self.linearizable.corrects(bucket, request.options, reply):
                 inherited, now = False, self.clock()
                 continue
-            if reply.broken:
+            if reply.broken and not pipelined:
                 self.endpoints.broke(endpoint)
             if attempts is None:
                 # Created lazily, because most operations succeed on the first attempt.

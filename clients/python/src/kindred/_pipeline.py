@@ -1,14 +1,15 @@
 """Combines pipelined operations into messages and tracks their results.
 
-A pipeline has one stream per endpoint, each with its queued and in-flight operations. This module performs
-no I/O and never waits. `Pipeline` and `AsyncPipeline` drive it, and `Pipeline` holds a lock around every
-call.
+A pipeline has one stream per endpoint, each with its queued and in-flight operations. The retry loop in
+`_operations.py` decides what follows a failed attempt. This module performs no I/O and never waits.
+`Pipeline` and `AsyncPipeline` drive it, and `Pipeline` holds a lock around every call.
 """
 
 from __future__ import annotations
 
 import heapq
 import itertools
+import math
 from collections import deque
 from collections.abc import Callable
 from dataclasses import replace
@@ -17,10 +18,9 @@ from typing import Any, Generic, TypeVar
 import grpc
 
 from kindred import _wire
-from kindred._attempts import Attempts
 from kindred._failure import Failure, from_item_status
-from kindred._operations import Operations
-from kindred._steps import Steps
+from kindred._operations import FirstAttempt, Operations
+from kindred._steps import Call, Sleep, Step, Steps
 from kindred.errors import InvalidRequestError, KindredError, Outcome
 from kindred.v1 import kv_pb2
 
@@ -41,27 +41,30 @@ S = TypeVar("S")
 class Pipelined(Generic[S]):
     """A pending operation. `sink` is the blocking or asyncio future that receives its result."""
 
-    __slots__ = ("attempts", "bucket", "inherited", "key", "message", "result_of", "sink", "size", "tried")
+    __slots__ = ("bucket", "deadline", "inherited", "message", "result_of", "sink", "size", "step", "steps")
+
+    steps: Steps[Any]
+    """The retry loop, which is the same as for a unary call."""
 
     def __init__(
         self,
         message: kv_pb2.Operation,
         bucket: str,
-        key: bytes,
-        attempts: Attempts,
+        deadline: float,
         result_of: Callable[[kv_pb2.OperationResult], Any],
         sink: S,
+        inherited: bool,
     ) -> None:
         self.message = message
         self.bucket = bucket
-        self.key = key
-        self.attempts = attempts
+        self.deadline = deadline
         self.result_of = result_of
         self.sink = sink
         self.size = message.ByteSize()
-        self.tried: list[int] = []
-        self.inherited = False
+        self.inherited = inherited
         """True if the operation has the client's default options."""
+        self.step: Step | None = None
+        """The step that the retry loop is waiting for, or None if the loop hasn't started."""
 
 
 class Completion(Generic[S]):
@@ -130,23 +133,19 @@ class PipelineCore(Generic[S]):
         inherited: bool = False,
     ) -> tuple[Stream[S], bool]:
         """Queues an operation. Returns its stream, and True if the caller must open that stream."""
-        settings = self._operations.settings
-        write = not isinstance(request, kv_pb2.GetRequest)
-        request_id = b"" if isinstance(request, kv_pb2.GetRequest) else request.options.request_id
-        deadline = self._operations.clock() + settings.timeout
-        attempts = Attempts(settings.attempts, deadline, write=write, request_id=request_id)
-        pipelined = Pipelined(
-            message, _wire.place_of(request.key), request.key.key, attempts, result_of, sink
-        )
+        operations = self._operations
+        bucket = _wire.place_of(request.key)
+        deadline = operations.clock() + operations.settings.timeout
+        pipelined = Pipelined(message, bucket, deadline, result_of, sink, inherited)
         if pipelined.size > OPERATION_BYTES_MAX:
             raise InvalidRequestError(
                 f"an operation must be at most {OPERATION_BYTES_MAX:,} bytes, got {pipelined.size:,}"
             )
-        if inherited and (settings.read is not None or write):
-            pipelined.inherited = True
-            self._operations.linearizable.prepare(pipelined.bucket, _options_of(message))
+        if inherited and (operations.settings.read is not None or not isinstance(request, kv_pb2.GetRequest)):
+            operations.linearizable.prepare(bucket, getattr(message, message.WhichOneof("op") or "").options)
         self.outstanding += 1
-        return self._assign(pipelined)
+        replicas = operations.placements.replicas(bucket, request.key.key) if operations.placements else ()
+        return self._assign(pipelined, self._endpoints.pick(replicas))
 
     def next_group(self, stream: Stream[S]) -> kv_pb2.PipelineRequest | None:
         """Returns a message with as many queued operations as fit, or None if the queue is empty."""
@@ -164,7 +163,7 @@ class PipelineCore(Generic[S]):
             waiting.popleft()
             message = pipelined.message
             message.id = next(self._ids)
-            micros = max(1, int((pipelined.attempts.deadline - now) * 1_000_000))
+            micros = max(1, int((pipelined.deadline - now) * 1_000_000))
             message.timeout.seconds, micros = divmod(micros, 1_000_000)
             message.timeout.nanos = micros * 1_000
             stream.in_flight[message.id] = pipelined
@@ -174,9 +173,10 @@ class PipelineCore(Generic[S]):
     def on_response(self, stream: Stream[S], response: kv_pb2.PipelineResponse) -> list[Completion[S]]:
         """Handles a response message and returns the operations that it completes."""
         placements = self._operations.placements
+        health, now = self._endpoints.health[stream.endpoint], self._operations.clock()
         completed: list[Completion[S]] = []
         for result in response.results:
-            # An unknown ID belongs to an operation that has already timed out.
+            # An unknown ID belongs to an attempt that has timed out or was abandoned.
             pipelined = stream.in_flight.pop(result.id, None)
             if pipelined is None:
                 continue
@@ -187,6 +187,7 @@ class PipelineCore(Generic[S]):
                     failure = Failure(grpc.StatusCode.UNAVAILABLE, "the token was replaced", sent=False)
                 self._failed(pipelined, stream.endpoint, failure, completed)
             else:
+                health.succeeded_at = now
                 try:
                     value = pipelined.result_of(result)
                 except KindredError as error:
@@ -220,23 +221,29 @@ class PipelineCore(Generic[S]):
         return completed
 
     def tick(self) -> tuple[list[Completion[S]], list[tuple[Stream[S], bool]]]:
-        """Fails operations that have timed out, and requeues operations whose retry delay has elapsed."""
+        """Fails the attempts that are overdue or on an unresponsive endpoint, and queues the due retries."""
         now = self._operations.clock()
         completed: list[Completion[S]] = []
         for stream in [*self._streams.values(), *self._retiring]:
             for number, pipelined in list(stream.in_flight.items()):
-                if pipelined.attempts.deadline + _OVERDUE_S < now:
+                if pipelined.deadline + _OVERDUE_S < now:
                     del stream.in_flight[number]
                     self._failed(pipelined, stream.endpoint, _overdue(sent=True), completed)
-            if stream.waiting and stream.waiting[0].attempts.deadline < now:
-                late = [each for each in stream.waiting if each.attempts.deadline < now]
-                stream.waiting = deque(each for each in stream.waiting if each.attempts.deadline >= now)
+            if stream.waiting and stream.waiting[0].deadline < now:
+                late = [each for each in stream.waiting if each.deadline < now]
+                stream.waiting = deque(each for each in stream.waiting if each.deadline >= now)
                 for pipelined in late:
                     self._failed(pipelined, stream.endpoint, _overdue(sent=False), completed)
-        self.outstanding -= len(completed)
+            if self._endpoints.health[stream.endpoint].unresponsive:
+                self._abandon_reads(stream, completed)
         assigned: list[tuple[Stream[S], bool]] = []
         while self._later and self._later[0][0] <= now:
-            assigned.append(self._assign(heapq.heappop(self._later)[2]))
+            pipelined = heapq.heappop(self._later)[2]
+            if isinstance(pipelined.step, Call):
+                assigned.append(self._assign(pipelined, pipelined.step.endpoint))
+            else:
+                self._resume(pipelined, None, completed)
+        self.outstanding -= len(completed)
         return completed, assigned
 
     def cancel(self) -> None:
@@ -264,10 +271,7 @@ class PipelineCore(Generic[S]):
         placements = self._operations.placements
         return placements is not None and placements.should_fetch(bucket, self._operations.clock())
 
-    def _assign(self, pipelined: Pipelined[S]) -> tuple[Stream[S], bool]:
-        placements = self._operations.placements
-        replicas = placements.replicas(pipelined.bucket, pipelined.key) if placements else ()
-        endpoint = self._endpoints.pick(replicas, pipelined.tried)
+    def _assign(self, pipelined: Pipelined[S], endpoint: int) -> tuple[Stream[S], bool]:
         stream = self._streams.get(endpoint)
         new = stream is None
         if stream is None:
@@ -282,28 +286,53 @@ class PipelineCore(Generic[S]):
             del self._streams[stream.endpoint]
             self._retiring.add(stream)
 
+    def _abandon_reads(self, stream: Stream[S], completed: list[Completion[S]]) -> None:
+        """Fails the attempts that are safe to resend at once, so that they move to another endpoint."""
+        failure = Failure(grpc.StatusCode.UNAVAILABLE, "the node stopped responding")
+        for number, pipelined in list(stream.in_flight.items()):
+            if self._attempt(pipelined, stream.endpoint).window == 0:
+                del stream.in_flight[number]
+                self._resume(pipelined, failure, completed)
+        waiting, stream.waiting = stream.waiting, deque()
+        for pipelined in waiting:
+            if self._attempt(pipelined, stream.endpoint).window == 0:
+                self._resume(pipelined, failure, completed)
+            else:
+                stream.waiting.append(pipelined)
+
+    def _attempt(self, pipelined: Pipelined[S], endpoint: int) -> Call:
+        """Returns the attempt in progress, and starts the retry loop if necessary.
+
+        Most operations never need the loop, and starting it for each one would cost a quarter more CPU time.
+        """
+        if pipelined.step is None:
+            field = pipelined.message.WhichOneof("op") or ""
+            # The loop changes the request's options, so it needs the copy that is in the message.
+            request, first = getattr(pipelined.message, field), FirstAttempt(endpoint, pipelined.deadline)
+            pipelined.steps = self._operations.retry_pipelined(
+                field.title(), request, pipelined.bucket, pipelined.inherited, first
+            )
+            pipelined.step = next(pipelined.steps)
+        assert isinstance(pipelined.step, Call)
+        return pipelined.step
+
     def _failed(
         self, pipelined: Pipelined[S], endpoint: int, failure: Failure, completed: list[Completion[S]]
     ) -> None:
-        now = self._operations.clock()
-        options = _options_of(pipelined.message)
-        if pipelined.inherited and self._operations.linearizable.corrects(pipelined.bucket, options, failure):
-            pipelined.inherited = False
-            heapq.heappush(self._later, (now, next(self._ids), pipelined))
+        self._attempt(pipelined, endpoint)
+        self._resume(pipelined, failure, completed)
+
+    def _resume(
+        self, pipelined: Pipelined[S], failure: Failure | None, completed: list[Completion[S]]
+    ) -> None:
+        """Continues the retry loop after a failed attempt or a sleep. `tick` executes the next step."""
+        try:
+            step = pipelined.step = pipelined.steps.send(failure)
+        except KindredError as error:
+            completed.append(Completion(pipelined.sink, error=error))
             return
-        address = self._endpoints.addresses[endpoint]
-        delay = pipelined.attempts.failed(failure, address, now, self._operations.jitter())
-        if delay is None:
-            completed.append(Completion(pipelined.sink, error=pipelined.attempts.error()))
-        else:
-            if pipelined.attempts.outcome is Outcome.UNKNOWN:
-                options.retry = True
-            pipelined.tried.append(endpoint)
-            heapq.heappush(self._later, (now + delay, next(self._ids), pipelined))
-
-
-def _options_of(message: kv_pb2.Operation) -> Any:
-    return getattr(message, message.WhichOneof("op") or "").options
+        due = self._operations.clock() + step.seconds if isinstance(step, Sleep) else -math.inf
+        heapq.heappush(self._later, (due, next(self._ids), pipelined))
 
 
 def _is_outdated(stream: Stream[S]) -> bool:
