@@ -186,7 +186,7 @@ def test_interrupting_one_thread_reports_an_error_to_the_others(
 ) -> None:
     interrupt = threading.Event()
 
-    def interrupted(steps: object) -> None:
+    def interrupted(steps: object, cancellation: object) -> None:
         interrupt.wait(10)
         raise KeyboardInterrupt
 
@@ -196,7 +196,7 @@ def test_interrupting_one_thread_reports_an_error_to_the_others(
         node.script = [hold(release)]
         first = threads.submit(visits.add)
         node.arrived.wait(10)
-        monkeypatch.setattr(visits, "_run", interrupted)
+        monkeypatch.setattr(visits._connections, "run", interrupted)
         second = threads.submit(visits.add)
         wait_until(lambda: visits._last is not None and not visits._last.sent)
         third = threads.submit(visits.add)

@@ -9,6 +9,7 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
 from kindred._session import SessionKey, SessionOperations, session_key
+from kindred._steps import Steps, T
 from kindred.options import (
     ReadOptions,
     WriteOptions,
@@ -35,8 +36,7 @@ class AsyncSession:
 
     async def get(self, bucket: str, key: str | bytes, *, read: ReadOptions | None = None) -> GetResult:
         """Reads a key. The result is never older than what this session has already seen."""
-        async with self._locks.take(session_key(bucket, key)):
-            return await self._connections.run(self._operations.get(bucket, key, read))
+        return await self._run_queued(bucket, key, self._operations.get(bucket, key, read))
 
     async def put(
         self,
@@ -53,19 +53,17 @@ class AsyncSession:
 
         The write is blind if the session hasn't seen the key.
         """
-        async with self._locks.take(session_key(bucket, key)):
-            steps = self._operations.put(
-                bucket, key, value, ttl=ttl, expire_time=expire_time, keep_expiry=keep_expiry, write=write
-            )
-            return await self._connections.run(steps)
+        steps = self._operations.put(
+            bucket, key, value, ttl=ttl, expire_time=expire_time, keep_expiry=keep_expiry, write=write
+        )
+        return await self._run_queued(bucket, key, steps)
 
     async def delete(self, bucket: str, key: str | bytes, *, write: WriteOptions | None = None) -> PutResult:
         """Deletes the versions of a key that this session has seen.
 
         The delete is blind if the session hasn't seen the key.
         """
-        async with self._locks.take(session_key(bucket, key)):
-            return await self._connections.run(self._operations.delete(bucket, key, write=write))
+        return await self._run_queued(bucket, key, self._operations.delete(bucket, key, write=write))
 
     async def update(
         self,
@@ -81,18 +79,25 @@ class AsyncSession:
         write: WriteOptions | None = None,
     ) -> UpdateResult:
         """Like `AsyncClient.update`, but the read is never older than what this session has seen."""
+        steps = self._operations.update(
+            bucket,
+            key,
+            change,
+            resolver=resolver,
+            ttl=ttl,
+            expire_time=expire_time,
+            keep_expiry=keep_expiry,
+            read=read,
+            write=write,
+        )
+        return await self._run_queued(bucket, key, steps)
+
+    async def _run_queued(self, bucket: str, key: str | bytes, steps: Steps[T]) -> T:
+        """Runs `steps` after earlier operations on the key have finished.
+
+        `steps` is a generator, so it doesn't look up the session's context for the key until it runs.
+        """
         async with self._locks.take(session_key(bucket, key)):
-            steps = self._operations.update(
-                bucket,
-                key,
-                change,
-                resolver=resolver,
-                ttl=ttl,
-                expire_time=expire_time,
-                keep_expiry=keep_expiry,
-                read=read,
-                write=write,
-            )
             return await self._connections.run(steps)
 
 

@@ -1,5 +1,8 @@
 """The blocking client's typed buckets."""
 
+# tools/unasync.py generates the methods that async_bucket.py also has, except for constructors and
+# those marked as handwritten. To change one, edit that file and run run/generate.
+
 from __future__ import annotations
 
 import builtins
@@ -36,6 +39,7 @@ class Bucket(Generic[V]):
         """Returns the value of a key, or None if the key is absent. It never writes."""
         return self._connections.run(self._typed.get(key), self._cancellation)
 
+    # Handwritten, because it reads the batch without collecting it first.
     def get_many(self, keys: Iterable[str | bytes]) -> builtins.list[V | None]:
         """Returns the values of any number of keys in the same order, with None for absent keys."""
         values: list[V | None] = []
@@ -58,7 +62,11 @@ class Bucket(Generic[V]):
         self._connections.run(self._typed.put(key, value, ttl), self._cancellation)
 
     def update(
-        self, key: str | bytes, change: Callable[[V | None], V], *, ttl: timedelta | float | None = None
+        self,
+        key: str | bytes,
+        change: Callable[[V | None], V],
+        *,
+        ttl: timedelta | float | None = None,
     ) -> V:
         """Reads, modifies and writes a key as `Client.update` does, and returns the new value.
 
@@ -85,6 +93,7 @@ class Bucket(Generic[V]):
         """
         return self._connections.run(self._typed.delete_prefix(prefix, everything, local), self._cancellation)
 
+    # Handwritten, because only the asyncio version has to close its stream explicitly.
     def list(self, prefix: str | bytes = "") -> Generator[tuple[str, V], None, None]:
         """Yields the (key, value) pairs under a prefix. They are unordered, except in a key group.
 
@@ -100,6 +109,7 @@ class Bucket(Generic[V]):
         if unreadable:
             raise unreadable[0]
 
+    # Handwritten, because only the asyncio version has to close its stream explicitly.
     def watch(
         self,
         prefix: str | bytes = "",

@@ -1,5 +1,8 @@
 """The blocking client, which is thread-safe."""
 
+# tools/unasync.py generates the methods that async_client.py also has, except for constructors and
+# those marked as handwritten. To change one, edit that file and run run/generate.
+
 from __future__ import annotations
 
 import copy
@@ -73,6 +76,7 @@ class Client(BaseClient):
         other._cancellation = cancellation
         return other
 
+    # Handwritten, because no batch writes run in the background.
     def close(self) -> None:
         """Closes all connections. In-flight operations fail with CANCELLED."""
         self._connections.close()
@@ -179,8 +183,10 @@ class Client(BaseClient):
         write: WriteOptions | None = None,
     ) -> PutResult:
         """Deletes a key, and succeeds even if it is absent. A concurrently written value survives."""
-        steps = self._operations.delete(bucket, key, context=context, blind=blind, write=write)
-        return self._connections.run(steps, self._cancellation)
+        return self._connections.run(
+            self._operations.delete(bucket, key, context=context, blind=blind, write=write),
+            self._cancellation,
+        )
 
     def touch(
         self,
@@ -193,10 +199,12 @@ class Client(BaseClient):
         write: WriteOptions | None = None,
     ) -> TouchResult:
         """Changes only a key's expiration time. Without `ttl` or `expire_time`, the key never expires."""
-        steps = self._operations.touch(
-            bucket, key, ttl=ttl, expire_time=expire_time, context=context, write=write
+        return self._connections.run(
+            self._operations.touch(
+                bucket, key, ttl=ttl, expire_time=expire_time, context=context, write=write
+            ),
+            self._cancellation,
         )
-        return self._connections.run(steps, self._cancellation)
 
     def update(
         self,
@@ -225,26 +233,29 @@ class Client(BaseClient):
         value keeps the latest expiration time among those siblings. The `read` options must not omit
         versions or data.
         """
-        steps = _update.update(
-            self._operations,
-            bucket,
-            key,
-            change,
-            resolver=resolver,
-            ttl=ttl,
-            expire_time=expire_time,
-            keep_expiry=keep_expiry,
-            read=read,
-            write=write,
+        return self._connections.run(
+            _update.update(
+                self._operations,
+                bucket,
+                key,
+                change,
+                resolver=resolver,
+                ttl=ttl,
+                expire_time=expire_time,
+                keep_expiry=keep_expiry,
+                read=read,
+                write=write,
+            ),
+            self._cancellation,
         )
-        return self._connections.run(steps, self._cancellation)
 
     def write_outcome(
         self, bucket: str, key: str | bytes, request_id: bytes, *, read: ReadOptions | None = None
     ) -> WriteOutcome:
         """Checks whether a write with an unknown outcome was applied. Pass `KindredError.request_id`."""
-        steps = self._operations.write_outcome(bucket, key, request_id, read)
-        return self._connections.run(steps, self._cancellation)
+        return self._connections.run(
+            self._operations.write_outcome(bucket, key, request_id, read), self._cancellation
+        )
 
     def homes(self, bucket: str, key: str | bytes) -> list[str]:
         """Returns the node IDs of a key's replicas, or an empty list if direct routing is off."""
@@ -378,9 +389,11 @@ class Client(BaseClient):
 
         Results are yielded in no particular order, after the RPC that fetched them has finished.
         """
-        batch = _batch.batch_get(self._operations, list(keys), read)
-        return self._connections.run_batch(batch, self._cancellation)
+        return self._connections.run_batch(
+            _batch.batch_get(self._operations, list(keys), read), self._cancellation
+        )
 
+    # Handwritten, because it waits for the batch.
     def batch_write(
         self, mutations: Iterable[Mutation], *, write: WriteOptions | None = None
     ) -> BatchResults:

@@ -4,6 +4,9 @@ A change is sent as an operation, such as "add 1", rather than as the resulting 
 one call and needs no prior read. Concurrent changes don't create siblings.
 """
 
+# tools/unasync.py generates the methods that async_data_types.py also has, except for constructors and
+# those marked as handwritten. To change one, edit that file and run run/generate.
+
 from __future__ import annotations
 
 import threading
@@ -14,7 +17,6 @@ import grpc
 
 from kindred._blocking import Cancellation, Connections
 from kindred._data_types import Extreme, Field, Sum, int64
-from kindred._steps import Steps, T
 from kindred.errors import KindredError, Outcome
 from kindred.values import Value, ValueLike
 
@@ -24,9 +26,6 @@ class _DataType:
         self._field = field
         self._connections = connections
         self._cancellation = cancellation
-
-    def _run(self, steps: Steps[T]) -> T:
-        return self._connections.run(steps, self._cancellation)
 
 
 class Counter(_DataType):
@@ -41,6 +40,7 @@ class Counter(_DataType):
         self._lock = threading.Lock()
         self._last: Sum[Future[int]] | None = None
 
+    # Handwritten, because it synchronizes threads.
     def add(self, amount: int = 1) -> int:
         """Adds to the counter and returns the new value."""
         amount = int64(amount)
@@ -58,7 +58,7 @@ class Counter(_DataType):
 
     def value(self) -> int:
         """Reads the counter. Returns 0 if it has never been changed."""
-        return self._run(self._field.count())
+        return self._connections.run(self._field.count(), self._cancellation)
 
     def _send(self, total: Sum[Future[int]], before: Sum[Future[int]] | None) -> None:
         try:
@@ -72,7 +72,7 @@ class Counter(_DataType):
         try:
             with self._lock:
                 amount = total.send()
-            total.future.set_result(self._run(self._field.add(amount)))
+            total.future.set_result(self._connections.run(self._field.add(amount), self._cancellation))
         except Exception as error:
             total.future.set_exception(error)
         except BaseException:
@@ -108,19 +108,20 @@ class SharedSet(_DataType):
 
     def update(self, members: Iterable[str]) -> None:
         """Adds all the given members."""
-        self._run(self._field.change_members(add=members))
+        self._connections.run(self._field.change_members(add=members), self._cancellation)
 
     def difference_update(self, members: Iterable[str]) -> None:
         """Removes all the given members."""
-        self._run(self._field.change_members(remove=members))
+        self._connections.run(self._field.change_members(remove=members), self._cancellation)
 
     def members(self) -> frozenset[str]:
         """Reads the set."""
-        return self._run(self._field.members())
+        return self._connections.run(self._field.members(), self._cancellation)
 
     def __contains__(self, member: object) -> bool:
         return member in self.members()
 
+    # Handwritten, because it reads the set at once instead of on the first iteration.
     def __iter__(self) -> Iterator[str]:
         return iter(self.members())
 
@@ -133,15 +134,15 @@ class Flag(_DataType):
 
     def enable(self) -> None:
         """Sets the flag to true."""
-        self._run(self._field.switch(True))
+        self._connections.run(self._field.switch(True), self._cancellation)
 
     def disable(self) -> None:
         """Sets the flag to false."""
-        self._run(self._field.switch(False))
+        self._connections.run(self._field.switch(False), self._cancellation)
 
     def is_enabled(self) -> bool:
         """Reads the flag. Returns False if it has never been enabled."""
-        return self._run(self._field.is_on())
+        return self._connections.run(self._field.is_on(), self._cancellation)
 
 
 class Register(_DataType):
@@ -149,11 +150,11 @@ class Register(_DataType):
 
     def assign(self, value: ValueLike) -> None:
         """Replaces the value of the register."""
-        self._run(self._field.assign(value))
+        self._connections.run(self._field.assign(value), self._cancellation)
 
     def value(self) -> Value | None:
         """Reads the register. Returns None if no value has been assigned."""
-        return self._run(self._field.assigned())
+        return self._connections.run(self._field.assigned(), self._cancellation)
 
 
 class Extremum(_DataType):
@@ -167,8 +168,8 @@ class Extremum(_DataType):
 
     def offer(self, number: int) -> int:
         """Stores `number` if it is a new maximum (or minimum), and returns the resulting value."""
-        return self._run(self._field.offer(self._extreme, number))
+        return self._connections.run(self._field.offer(self._extreme, number), self._cancellation)
 
     def value(self) -> int | None:
         """Reads the register. Returns None if no number has been written."""
-        return self._run(self._field.extreme(self._extreme))
+        return self._connections.run(self._field.extreme(self._extreme), self._cancellation)

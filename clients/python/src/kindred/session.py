@@ -1,5 +1,8 @@
 """The blocking client's sessions."""
 
+# tools/unasync.py generates the methods that async_session.py also has, except for constructors and
+# those marked as handwritten. To change one, edit that file and run run/generate.
+
 from __future__ import annotations
 
 import copy
@@ -51,6 +54,7 @@ class Session:
         other._client = self._client.with_cancellation(cancellation)
         return other
 
+    # Handwritten, because a read that times out in the queue has the outcome NONE.
     def get(self, bucket: str, key: str | bytes, *, read: ReadOptions | None = None) -> GetResult:
         """Reads a key. The result is never older than what this session has already seen."""
         return self._run_queued(bucket, key, self._operations.get(bucket, key, read), Outcome.NONE)
@@ -109,6 +113,7 @@ class Session:
         )
         return self._run_queued(bucket, key, steps)
 
+    # Handwritten, because it synchronizes threads.
     def _run_queued(
         self, bucket: str, key: str | bytes, steps: Steps[T], unsent: Outcome = Outcome.NOT_APPLIED
     ) -> T:
