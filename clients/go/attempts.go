@@ -38,7 +38,9 @@ type operation struct {
 	idempotent bool
 	// optional is true if the operation should fail when the endpoint in at is unresponsive.
 	optional bool
-	start    startDeadline
+	// pipelined is true for an operation in a Pipeline. Backpressure can delay it for long, so a write has no start deadline.
+	pipelined bool
+	start     startDeadline
 }
 
 // attempts holds the retry state of one operation.
@@ -48,6 +50,8 @@ type attempts struct {
 	count int
 	// endpoint is the target of the last attempt. The next attempt avoids it.
 	endpoint *endpoint
+	// origin is the first endpoint that may have applied an operation that stays in its region.
+	origin *endpoint
 	// unknown is true if any attempt may have been applied. It stays true even if a later attempt is rejected.
 	unknown bool
 	// wait is the minimum delay before the next attempt. It is set when batch items fail.
@@ -142,6 +146,8 @@ func raceBackoff(races int, cycle time.Duration) time.Duration {
 
 // attempt runs an operation, retrying until it succeeds or fails permanently. The callback makes a single attempt
 // against a.endpoint. If that attempt fails, the callback also reports whether the request may have been sent.
+//
+// A Pipeline takes the same steps (choose and backOff), but without a goroutine that waits for each attempt.
 func (c *Client) attempt(ctx context.Context, op operation, once func(ctx context.Context, a *attempts) (sent bool, err error)) error {
 	deadline := time.Now().Add(c.options.timeout)
 	if err := cmp.Or(ctx.Err(), c.closedError()); err != nil {
@@ -151,17 +157,8 @@ func (c *Client) attempt(ctx context.Context, op operation, once func(ctx contex
 	ctx, cancel := context.WithDeadline(caller, deadline)
 	defer cancel()
 	a := &attempts{op: op, limit: c.options.attempts}
-	var origin *endpoint
 	for {
-		c.regions.wait(ctx)
-		a.endpoint = c.routeOperation(op, a.endpoint)
-		if op.write && c.monitor.rejects(ctx, a.endpoint) {
-			continue
-		}
-		if origin != nil {
-			a.endpoint = c.regions.near(ctx, origin, a.endpoint)
-		}
-		a.count++
+		c.choose(ctx, a)
 		flight := a.newFlight(c.monitor, cancel)
 		c.monitor.begin(flight)
 		sent, err := once(ctx, a)
@@ -173,21 +170,43 @@ func (c *Client) attempt(ctx context.Context, op operation, once func(ctx contex
 			ctx, cancel = context.WithDeadline(caller, deadline)
 			defer cancel()
 		}
-		ended := cmp.Or(ctx.Err(), c.closedError())
-		f := failureOf(err, sent)
-		a.op.start.failed(c.monitor, f)
-		failed := a.failed(f, ended)
-		delay, again := a.next(f, ended != nil, remaining(ctx))
-		if !again || flight.abandoned && op.optional {
-			return failed
-		}
-		if op.staysInRegion && a.unknown {
-			origin = cmp.Or(origin, a.endpoint)
-		}
-		if !sleep(ctx, delay) {
-			return failed.interruptedBy(ctx.Err())
+		if err := c.backOff(ctx, a, failureOf(err, sent), flight.abandoned); err != nil {
+			return err
 		}
 	}
+}
+
+// choose counts the next attempt and picks its endpoint.
+func (c *Client) choose(ctx context.Context, a *attempts) {
+	for {
+		c.regions.wait(ctx)
+		a.endpoint = c.routeOperation(a.op, a.endpoint)
+		if !a.op.write || a.op.pipelined || !c.monitor.rejects(ctx, a.endpoint) {
+			break
+		}
+	}
+	if a.origin != nil {
+		a.endpoint = c.regions.near(ctx, a.origin, a.endpoint)
+	}
+	a.count++
+}
+
+// backOff records a failed attempt and waits until the next one is due. If there is none, it returns the final error.
+func (c *Client) backOff(ctx context.Context, a *attempts, f failure, abandoned bool) error {
+	ended := cmp.Or(ctx.Err(), c.closedError())
+	a.op.start.failed(c.monitor, f)
+	failed := a.failed(f, ended)
+	delay, again := a.next(f, ended != nil, remaining(ctx))
+	if !again || abandoned && a.op.optional {
+		return failed
+	}
+	if a.op.staysInRegion && a.unknown {
+		a.origin = cmp.Or(a.origin, a.endpoint)
+	}
+	if !sleep(ctx, delay) {
+		return failed.interruptedBy(ctx.Err())
+	}
+	return nil
 }
 
 // invoke executes an operation that is a unary RPC of a service other than KeyValueService.

@@ -1,21 +1,19 @@
 package kindred
 
 // Concurrent calls to one endpoint share a Pipeline stream. This file decides which calls do, and batcher_stream.go
-// carries them. Batching replaces only the transport of a call's first attempt, so timeouts, retries and errors work as
-// they do for a unary RPC. docs/adr/0029-automatic-batching.md in the Kindred repository explains the limits.
+// opens the streams. Batching replaces only the transport of a call's first attempt, so timeouts, retries and errors work
+// as they do for a unary RPC. docs/adr/0029-automatic-batching.md in the Kindred repository explains the limits.
 
 import (
 	"context"
 	"errors"
 	"io"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
@@ -43,30 +41,24 @@ var errSendAlone = errors.New("kindred: the call was not batched")
 
 // A batcher combines the concurrent calls to one endpoint.
 type batcher struct {
+	streamGroup
 	kv      kindredv1.KeyValueServiceClient
 	options *options
-	now     func() time.Time
 	// inFlight counts first attempts, whether or not they are batched.
 	inFlight atomic.Int32
 
-	// mu also guards the state of the batcher's streams and their calls.
-	mu sync.Mutex
+	// streamGroup.mu guards the remaining fields.
+
 	// verified is true if the endpoint has served a stream, and no stream has failed since.
 	verified    bool
 	probing     bool
 	pausedUntil time.Time
 	// readsPausedUntil applies to the calls that can return a value.
 	readsPausedUntil time.Time
-	// stream accepts new calls. It is nil until a call needs it.
-	stream *batchStream
-	// pending counts the calls on all streams, including abandoned calls that the node may still be executing.
-	pending int
-	// progressAt is when a result last arrived, or when a call was added while none was pending.
-	progressAt time.Time
 }
 
 // submit adds a call to the current stream. It returns nil if the call must be sent alone.
-func (b *batcher) submit(ctx context.Context, op *kindredv1.Operation) *batchedCall {
+func (b *batcher) submit(ctx context.Context, op *kindredv1.Operation) *streamedCall {
 	if proto.Size(op) > batchedRequestBytesMax {
 		return nil
 	}
@@ -99,19 +91,20 @@ func (b *batcher) submit(ctx context.Context, op *kindredv1.Operation) *batchedC
 	if stalled || b.pending >= batchedCallsMax || returnsValue(op) && now.Before(b.readsPausedUntil) {
 		return nil
 	}
-	if b.stream != nil {
-		// The stream's timer may be late, for example after the process was paused.
-		b.stream.retireIfOld(now)
-	}
+	// The stream's timer may be late, for example after the process was paused.
+	b.retireIfOld(now)
 	if b.stream == nil {
-		b.stream = newBatchStream(b, token, now)
+		b.openStream(token)
 	}
 	if b.stream.token != token {
 		return nil
 	}
 	deadline, _ := ctx.Deadline()
-	call := &batchedCall{stream: b.stream, encoded: encoded, deadline: deadline, done: make(chan struct{})}
+	call := &streamedCall{encoded: encoded, deadline: deadline, done: make(chan struct{})}
 	b.stream.add(call)
+	if b.stream.bytes >= batchStreamBytesMax {
+		b.stream.retire()
+	}
 	return call
 }
 
@@ -140,13 +133,11 @@ func (b *batcher) pause() {
 }
 
 // wait returns the result of a call, or the same error that a unary RPC would return.
-func (b *batcher) wait(ctx context.Context, call *batchedCall) (result *kindredv1.OperationResult, sent bool, err error) {
+func (b *batcher) wait(ctx context.Context, call *streamedCall) (result *kindredv1.OperationResult, sent bool, err error) {
 	select {
 	case <-call.done:
 	case <-ctx.Done():
-		if abandoned, sent := call.abandon(); abandoned {
-			return nil, sent, status.FromContextError(ctx.Err()).Err()
-		}
+		call.abandon(ctx.Err())
 	}
 	failed := call.result.GetStatus()
 	switch code := codes.Code(failed.GetCode()); {
@@ -156,7 +147,7 @@ func (b *batcher) wait(ctx context.Context, call *batchedCall) (result *kindredv
 	case code != codes.OK:
 		return nil, true, errorOf(failed)
 	default:
-		return call.result, true, call.err
+		return call.result, call.sent, call.err
 	}
 }
 
@@ -183,7 +174,7 @@ func (c *batchingClient) send(ctx context.Context, op *kindredv1.Operation) (res
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		b.pause()
-		return nil, status.Error(codes.Internal, "the pipeline returned a result that doesn't match the operation")
+		return nil, errResultMismatch
 	}
 	return result, err
 }
@@ -240,15 +231,6 @@ func (c *batchingClient) Update(ctx context.Context, r *kindredv1.UpdateRequest,
 // returnsValue reports whether an operation's result can contain the key's value, and can therefore be large.
 func returnsValue(op *kindredv1.Operation) bool {
 	return op.GetGet() != nil || op.GetUpdate() != nil || op.GetPut().GetReturnCurrent() || op.GetDelete().GetReturnCurrent()
-}
-
-// resultMatches reports whether a result has the type of its operation. Any other result would look like an empty
-// response, which means a successful write or an absent key.
-func resultMatches(op *kindredv1.Operation, result *kindredv1.OperationResult) bool {
-	return op.GetGet() != nil && result.GetGet() != nil ||
-		op.GetPut() != nil && result.GetPut() != nil ||
-		op.GetDelete() != nil && result.GetDelete() != nil ||
-		op.GetUpdate() != nil && result.GetUpdate() != nil
 }
 
 // decodable reports whether a node can decode a request's 64-bit integers. If it can't, it fails the whole stream.

@@ -43,7 +43,7 @@ func (n *batchingNode) batches(t *testing.T, c *Client) bool {
 	return len(n.batched()) > before
 }
 
-func (b *batcher) current() (stream *batchStream, pending int) {
+func (b *batcher) current() (stream *callStream, pending int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.stream, b.pending

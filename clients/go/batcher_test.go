@@ -264,7 +264,7 @@ func TestBatchingStaysBelowTheBodyLimitOfNginx(t *testing.T) {
 func TestBatchingNeverSendsACallWithAnotherToken(t *testing.T) {
 	n := startBatchingNode(t)
 	_, b := busyClient(t, n.fakeNode)
-	b.stream = &batchStream{batcher: b, token: "old", openedAt: b.now()}
+	b.stream = &callStream{group: &b.streamGroup, token: "old", openedAt: b.now()}
 	if b.submit(t.Context(), new(kindredv1.Operation)) != nil {
 		t.Error("the call was added to a stream with another token")
 	}

@@ -53,7 +53,7 @@ func newEndpoint(address string, o *options) (*endpoint, error) {
 	e := &endpoint{address: address, conn: conn, kv: kindredv1.NewKeyValueServiceClient(conn)}
 	e.streams.endpoint, e.streams.options, e.streams.idleTimeout = e, opts, streamIdleTimeout
 	if o.batches() {
-		e.batcher = &batcher{kv: e.kv, options: o, now: time.Now}
+		e.batcher = &batcher{streamGroup: streamGroup{messageBytesMax: batchMessageBytesMax, now: time.Now}, kv: e.kv, options: o}
 	}
 	return e, nil
 }

@@ -318,11 +318,17 @@ type failure struct {
 	tokenExpired bool
 }
 
+// Error lets an attempt return a failure that a gRPC status can't express.
+func (f failure) Error() string { return f.message }
+
 // unsendableMetadata matches the messages with which gRPC rejects a call's metadata before it sends anything.
 var unsendableMetadata = regexp.MustCompile(`^(header key |header list size to send|there is an empty key in the header)`)
 
 // failureOf converts a gRPC error to a failure.
 func failureOf(err error, sent bool) failure {
+	if f, ok := err.(failure); ok {
+		return f
+	}
 	st := status.Convert(err)
 	f := failure{code: st.Code(), message: st.Message(), sent: sent}
 	for _, detail := range st.Details() {

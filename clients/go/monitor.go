@@ -82,6 +82,18 @@ func (m *monitor) end(f *flight, err error) error {
 	return err
 }
 
+// progressed records when a pipeline last received a result from an endpoint.
+func (m *monitor) progressed(e *endpoint, at time.Time) {
+	if m == nil {
+		return
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if at.After(e.health.succeededAt) {
+		e.health.succeededAt = at
+	}
+}
+
 // rejects probes an endpoint before a write, unless it was probed recently, and reports whether that got it ejected. A
 // write that is sent to a frozen node without the cluster's clock could not be resent.
 func (m *monitor) rejects(ctx context.Context, e *endpoint) bool {

@@ -15,10 +15,6 @@ import (
 
 const defaultInFlight = 1024
 
-// sweepInterval is how often the client checks for operations that have timed out. The server enforces timeouts too, so
-// this check matters only when no response arrives.
-const sweepInterval = 20 * time.Millisecond
-
 // A Pipeline keeps many operations in flight on one stream per endpoint, which is several times faster than one call
 // per operation. Operations that are queued while a message is being sent are combined into the next message. A
 // Pipeline is safe for concurrent use.
@@ -28,7 +24,8 @@ const sweepInterval = 20 * time.Millisecond
 // before you queue the next.
 //
 // Failed operations are retried under the same rules as [Client] methods. If a stream ends for any reason, its pending
-// operations are retried too. An operation larger than 3 MiB fails with [ErrTooLarge].
+// operations are retried too. If a node stops responding, its reads move to another node, but its writes wait for their
+// timeout. An operation larger than 3 MiB fails with [ErrTooLarge].
 type Pipeline struct {
 	client *Client
 	slots  chan struct{}
@@ -37,12 +34,10 @@ type Pipeline struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 
-	mu      sync.Mutex
-	closed  bool
-	streams map[*endpoint]*opStream
-	// draining holds streams that were opened with an outdated token. They accept no new operations and end once they
-	// are empty.
-	draining    []*opStream
+	streams sync.Map // *streamGroup by *endpoint
+
+	mu          sync.Mutex
+	closed      bool
 	outstanding sync.WaitGroup
 }
 
@@ -56,12 +51,11 @@ func WithInFlight(n int) PipelineOption {
 
 // Pipeline starts a pipeline. Close it when it is no longer needed.
 func (c *Client) Pipeline(opts ...PipelineOption) *Pipeline {
-	p := &Pipeline{client: c, slots: make(chan struct{}, defaultInFlight), streams: make(map[*endpoint]*opStream)}
+	p := &Pipeline{client: c, slots: make(chan struct{}, defaultInFlight)}
 	p.ctx, p.cancel = context.WithCancel(c.ctx)
 	for _, opt := range opts {
 		opt(p)
 	}
-	go p.sweep()
 	return p
 }
 
@@ -132,13 +126,12 @@ func (p *Pipeline) Touch(ctx context.Context, bucket, key string, opts ...TouchO
 	})
 }
 
-// pipelined is the state of an operation that has not completed. At any time, the operation is either assigned to
-// exactly one stream or waiting to be retried.
+// pipelined is the state of an operation that has not completed. It gets a goroutine only after an attempt has failed,
+// because one goroutine for each operation would raise the client's CPU time by more than half.
 type pipelined struct {
 	attempts
 	request  *kindredv1.Operation
 	trace    *traceContext
-	bytes    int
 	deadline time.Time
 	resolve  func(*kindredv1.OperationResult, error)
 	// rebuild is nil if request was built for a linearizable bucket.
@@ -154,7 +147,7 @@ func enqueue[T any](
 ) *Future[T] {
 	linearizable := p.client.linearizable.has(op.key)
 	request, id := build(linearizable)
-	op.requestID = id
+	op.requestID, op.pipelined = id, true
 	if linearizable {
 		build = nil
 	}
@@ -169,24 +162,27 @@ func enqueue[T any](
 		return f
 	}
 	trace := p.client.options.traceOf(ctx)
-	bytes := proto.Size(trace.addTo(request))
-	if bytes > operationBytesMax {
+	encoded, err := proto.Marshal(trace.addTo(request))
+	if err != nil {
+		f.resolve(none, notStarted(op, codes.Internal, err))
+		return f
+	}
+	if len(encoded) > operationBytesMax {
 		field := "value.data"
 		if len(value.Data) == 0 {
 			field = "key.key"
 		}
-		f.resolve(none, tooLarge(op, field, bytes, operationBytesMax))
+		f.resolve(none, tooLarge(op, field, len(encoded), operationBytesMax))
 		return f
 	}
 	if err := p.enter(ctx, op); err != nil {
 		f.resolve(none, err)
 		return f
 	}
-	p.send(&pipelined{
+	p.send(p.ctx, &pipelined{
 		attempts: attempts{op: op, limit: p.client.options.attempts},
 		request:  request,
 		trace:    trace,
-		bytes:    bytes,
 		deadline: deadline,
 		rebuild:  build,
 		resolve: func(r *kindredv1.OperationResult, err error) {
@@ -197,7 +193,7 @@ func enqueue[T any](
 			}
 			p.leave()
 		},
-	})
+	}, encoded)
 	return f
 }
 
@@ -225,102 +221,60 @@ func (p *Pipeline) leave() {
 	p.outstanding.Done()
 }
 
-// send picks an endpoint for the operation's next attempt, and queues the operation on that endpoint's stream.
-func (p *Pipeline) send(op *pipelined) {
-	p.client.regions.wait(p.client.ctx)
-	op.endpoint = p.client.route(op.op.key, op.endpoint)
-	op.count++
-	for !p.stream(op.endpoint).add(op) {
-		// The stream ended before the operation could be added. The next iteration opens a new one.
+// send starts the operation's next attempt with its encoded request.
+func (p *Pipeline) send(ctx context.Context, op *pipelined, encoded []byte) {
+	p.client.choose(ctx, &op.attempts)
+	call := &streamedCall{encoded: encoded, deadline: op.deadline, movable: !op.op.write && op.count < op.limit}
+	call.onDone = func() {
+		if err := errorOfCall(op.request, call); err != nil {
+			go p.retry(op, call.stream, failureOf(err, call.sent))
+		} else {
+			op.resolve(call.result, nil)
+		}
+	}
+	p.add(op.endpoint, call)
+}
+
+// errorOfCall returns the error of a finished attempt, or nil if it succeeded.
+func errorOfCall(request *kindredv1.Operation, call *streamedCall) error {
+	switch failed := cmp.Or(call.result.GetStatus(), mismatchIfCRDT(call.result.GetGet())); {
+	case call.err != nil:
+		return call.err
+	case failed.GetCode() != int32(codes.OK):
+		return failureOfItem(failed)
+	case !resultMatches(request, call.result):
+		return errResultMismatch
+	default:
+		return nil
 	}
 }
 
-// stream returns the stream to an endpoint, opening one if needed.
-func (p *Pipeline) stream(e *endpoint) *opStream {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	s := p.streams[e]
-	if s == nil || s.hasEnded() {
-		s = newOpStream(p, e)
-		p.streams[e] = s
-		go s.run()
+// retry resends an operation whose attempt on a stream has failed, or completes it with an error.
+func (p *Pipeline) retry(op *pipelined, s *callStream, f failure) {
+	ctx, cancel := context.WithDeadline(context.Background(), op.deadline)
+	defer cancel()
+	if f.code == codes.Unauthenticated && !f.streamEnded && p.renewed(s) {
+		// The node did not execute the operation.
+		f = failure{code: codes.Unavailable, message: "the stream was opened with an outdated access token"}
 	}
-	return s
-}
-
-// renewed reports whether the access token has changed since the stream was opened. If so, it retires the stream so
-// that later operations open a new one.
-func (p *Pipeline) renewed(s *opStream) bool {
-	if p.client.options.currentToken() == s.token {
-		return false
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.streams[s.endpoint] == s {
-		delete(p.streams, s.endpoint)
-		p.draining = append(p.draining, s)
-	}
-	return true
-}
-
-// failed schedules a retry of the operation, or completes it with an error.
-func (p *Pipeline) failed(op *pipelined, f failure) {
-	var ended error
-	if p.ctx.Err() != nil {
-		ended = ErrClosed
-	}
-	failed := op.failed(f, ended)
-	delay, again := op.next(f, ended != nil, time.Until(op.deadline))
-	if op.rebuild != nil && p.client.mayHaveRejectedDefaults(failed) {
-		go p.resendWithoutDefaults(op, failed)
-		return
-	}
-	if !again {
-		op.resolve(nil, failed)
-		return
+	if err := p.client.backOff(ctx, &op.attempts, f, false); err != nil {
+		if op.rebuild == nil || !p.client.rejectedDefaults(ctx, op.op.key, err) {
+			op.resolve(nil, err)
+			return
+		}
+		op.request, op.op.requestID = op.rebuild(true)
+		op.trace.addTo(op.request)
+		op.rebuild, op.attempts = nil, attempts{op: op.op, limit: op.limit}
 	}
 	if op.unknown {
-		// Modify a copy, because the broken stream may still be sending the original request.
-		op.request = proto.CloneOf(op.request)
 		markRetry(op.request.GetPut())
 		markRetry(op.request.GetDelete())
 		markRetry(op.request.GetTouch())
 	}
-	time.AfterFunc(delay, func() { p.send(op) })
-}
-
-// resendWithoutDefaults resends an operation if its bucket is linearizable. Otherwise, it fails the operation.
-func (p *Pipeline) resendWithoutDefaults(op *pipelined, failed *Error) {
-	ctx, cancel := context.WithDeadline(p.ctx, op.deadline)
-	defer cancel()
-	if !p.client.rejectedDefaults(ctx, op.op.key, failed) {
-		op.resolve(nil, failed)
+	encoded, err := proto.Marshal(op.request)
+	if err != nil {
+		op.resolve(nil, op.failed(failure{code: codes.Internal, message: err.Error()}, nil))
 		return
 	}
-	op.request, op.op.requestID = op.rebuild(true)
-	op.rebuild, op.attempts = nil, attempts{op: op.op, limit: op.limit}
-	p.send(op)
-}
-
-// sweep periodically fails operations that have timed out. Otherwise, operations on a hung stream would never complete.
-func (p *Pipeline) sweep() {
-	ticker := time.NewTicker(sweepInterval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ticker.C:
-		case <-p.ctx.Done():
-			return
-		}
-		p.mu.Lock()
-		p.draining = slices.DeleteFunc(p.draining, (*opStream).endIfEmpty)
-		streams := slices.Clone(p.draining)
-		for _, s := range p.streams {
-			streams = append(streams, s)
-		}
-		p.mu.Unlock()
-		for _, s := range streams {
-			s.expire(time.Now())
-		}
-	}
+	p.send(ctx, op, encoded)
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -210,6 +211,98 @@ func TestPipelineRetriesAfterBrokenStream(t *testing.T) {
 		if !ids[string(op.GetPut().GetOptions().GetRequestId())] {
 			t.Errorf("request ID %x was not reused for the retry", op.GetPut().GetOptions().GetRequestId())
 		}
+	}
+}
+
+func TestOnlyPipelinedReadsLeaveAFrozenNode(t *testing.T) {
+	var frozen atomic.Bool
+	stuck := startNode(t, func(n *fakeNode) {
+		n.onPipeline = echoing(n, func(*kindredv1.Operation) *kindredv1.OperationResult { return nil })
+		// Probes are the only calls to an unknown service.
+		n.serverOptions = []grpc.ServerOption{grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
+			if frozen.Load() {
+				<-stream.Context().Done()
+				return status.FromContextError(stream.Context().Err()).Err()
+			}
+			return status.Error(codes.Unimplemented, "no probes")
+		})}
+	})
+	healthy := startNode(t, func(n *fakeNode) { n.onPipeline = echoing(n, done) })
+	c := dialNodes(t, []*fakeNode{stuck, healthy})
+	p, writes := c.Pipeline(), c.Pipeline()
+	// The endpoints take turns, so each gets one write and one read.
+	puts := []*Future[*WriteResult]{writes.Put(t.Context(), "", "a", Value{}), writes.Put(t.Context(), "", "b", Value{})}
+	gets := []*Future[GetResult]{p.Get(t.Context(), "", "a"), p.Get(t.Context(), "", "b")}
+	waitUntil(t, "a write and a read arrive", func() bool { return len(operationsOf(stuck)) == 2 })
+	frozen.Store(true)
+	for _, get := range gets {
+		if _, err := get.Result(); err != nil {
+			t.Error(err)
+		}
+	}
+	// The frozen node still has the first attempt, which must not delay Close.
+	if err := p.Close(); err != nil {
+		t.Error(err)
+	}
+	g := writes.streamsTo(c.endpoints.all[0])
+	g.mu.Lock()
+	if g.stream.awaited != 1 {
+		t.Error("the write left the frozen node")
+	}
+	g.mu.Unlock()
+	c.Close()
+	_, first := puts[0].Result()
+	_, second := puts[1].Result()
+	if err := errors.Join(first, second); !errors.Is(err, ErrOutcomeUnknown) {
+		t.Errorf("the writes returned %v", err)
+	}
+}
+
+func TestPipelinedOperationOutlivesItsContext(t *testing.T) {
+	respond := make(chan struct{})
+	n := startNode(t, func(n *fakeNode) {
+		n.onPipeline = echoing(n, func(op *kindredv1.Operation) *kindredv1.OperationResult {
+			<-respond
+			return done(op)
+		})
+	})
+	ctx, cancel := context.WithCancel(t.Context())
+	put := dialNodes(t, []*fakeNode{n}).Pipeline().Put(ctx, "", "k", Value{})
+	cancel()
+	close(respond)
+	if _, err := put.Result(); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestPipelineRejectsAResultOfTheWrongType(t *testing.T) {
+	p := dialNodes(t, []*fakeNode{startBatchingNode(t).fakeNode}, WithAttempts(1)).Pipeline()
+	for _, key := range []string{"empty", "mismatch"} {
+		if _, err := p.Put(t.Context(), "", key, Value{}).Result(); !errors.Is(err, ErrOutcomeUnknown) {
+			t.Errorf("%s: the put returned %v", key, err)
+		}
+	}
+}
+
+func TestAbandonedCallsLeaveABlockedStream(t *testing.T) {
+	g := &streamGroup{now: time.Now}
+	s := g.open("", func() {})
+	first, second := &streamedCall{done: make(chan struct{})}, &streamedCall{done: make(chan struct{})}
+	s.add(first)
+	s.add(second)
+	second.abandon(context.Canceled)
+	first.abandon(context.Canceled)
+	if len(s.queue) > 0 || g.pending > 0 {
+		t.Errorf("%d calls are queued, and %d are pending", len(s.queue), g.pending)
+	}
+}
+
+func TestCallThatExpiresInTheQueueFailsUnsent(t *testing.T) {
+	s := (&streamGroup{now: time.Now}).open("", func() {})
+	call := &streamedCall{deadline: time.Now().Add(-time.Second), onDone: func() {}}
+	s.add(call)
+	if operations, _ := s.take(); len(operations) > 0 || call.sent || status.Code(call.err) != codes.DeadlineExceeded {
+		t.Errorf("the stream took %d operations, and the call's error is %v", len(operations), call.err)
 	}
 }
 
