@@ -84,14 +84,6 @@ record AttemptFailure(
         Status.Code.INVALID_ARGUMENT, message, Optional.of(detail), false, false, "", null);
   }
 
-  /**
-   * Converts the failure of a stream into the failure of one operation on that stream. The result
-   * omits the error detail, which describes the stream rather than the operation.
-   */
-  AttemptFailure ofStream() {
-    return new AttemptFailure(code, message, Optional.empty(), sent, broken, endpoint, cause);
-  }
-
   /** Returns a copy of this failure that looks like a broken connection (UNAVAILABLE). */
   AttemptFailure asUnavailable() {
     return new AttemptFailure(

@@ -83,10 +83,6 @@ final class Attempts {
     return Duration.ofNanos(Math.max(0, deadlineNanos - System.nanoTime()));
   }
 
-  boolean isExpired(long nowNanos) {
-    return nowNanos - deadlineNanos >= 0;
-  }
-
   boolean isWrite() {
     return write;
   }

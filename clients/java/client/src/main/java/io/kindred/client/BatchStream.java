@@ -12,26 +12,17 @@ import io.kindred.v1.KeyValueServiceGrpc;
 import io.kindred.v1.OperationResult;
 import io.kindred.v1.PipelineRequest;
 import io.kindred.v1.PipelineResponse;
-import java.util.ArrayDeque;
-import java.util.HashMap;
 import java.util.List;
-import java.util.Map;
 import java.util.Optional;
-import java.util.Queue;
-import java.util.concurrent.RejectedExecutionException;
 import java.util.concurrent.ScheduledExecutorService;
 import java.util.concurrent.TimeUnit;
-import java.util.stream.Stream;
 
 /**
- * A short-lived pipeline stream that carries batched calls on an endpoint's main channel. Unlike a
- * {@link PipelineStream}, it leaves timeouts and retries to the calls.
- *
- * <p>The client's timer thread does all the writing, and the transport's thread does the reading,
- * so a busy callback executor can't delay the stream. The batcher's lock guards the mutable fields,
- * and is never held during a call into gRPC.
+ * A short-lived stream that carries batched calls on an endpoint's main channel. The transport's
+ * thread does the reading, so a busy callback executor can't delay the stream. It uses the
+ * batcher's lock.
  */
-final class BatchStream extends ClientCall.Listener<PipelineResponse> {
+final class BatchStream extends CallStream {
 
   /** Keeps a stream far below a proxy's idle timeout and a node's maximum connection age. */
   private static final long LIFETIME_NANOS = TimeUnit.SECONDS.toNanos(1);
@@ -46,20 +37,7 @@ final class BatchStream extends ClientCall.Listener<PipelineResponse> {
   private final ScheduledExecutorService timer;
   private final Optional<String> token;
   private final long createdNanos;
-  private final Queue<BatchedCall> queue = new ArrayDeque<>();
-  private final Map<Long, BatchedCall> sent = new HashMap<>();
-  private long lastId;
   private int bytes;
-  private boolean writeScheduled;
-
-  /** True if the stream accepts no more calls. */
-  private boolean retired;
-
-  private boolean halfClosed;
-  private boolean ended;
-
-  /** Only the timer thread uses the call. It is null until the first write. */
-  private ClientCall<PipelineRequest, PipelineResponse> call;
 
   BatchStream(
       Batcher batcher,
@@ -67,6 +45,7 @@ final class BatchStream extends ClientCall.Listener<PipelineResponse> {
       ScheduledExecutorService timer,
       Optional<String> token,
       long createdNanos) {
+    super(batcher, timer, MESSAGE_BYTES_MAX);
     this.batcher = batcher;
     this.channel = channel;
     this.timer = timer;
@@ -75,216 +54,89 @@ final class BatchStream extends ClientCall.Listener<PipelineResponse> {
   }
 
   /** Queues a call, unless it has another token or the client is closed. Requires the lock. */
-  boolean add(BatchedCall added, Optional<String> itsToken) {
-    if (!token.equals(itsToken) || !wake()) {
+  boolean offer(StreamedCall call, Optional<String> itsToken) {
+    call.queuedOn(this);
+    if (!token.equals(itsToken) || !add(call)) {
       return false;
     }
-    added.queuedOn(this);
-    queue.add(added);
-    bytes += added.bytes();
-    retired = bytes >= STREAM_BYTES_MAX;
+    bytes += call.bytes();
+    if (bytes >= STREAM_BYTES_MAX) {
+      retire();
+    }
     return true;
   }
 
   /** Returns true if the stream accepts calls. Requires the lock. */
   boolean isOpen(long nowNanos) {
     // The timer that retires the stream is late after a process pause.
-    return !retired && nowNanos - createdNanos < LIFETIME_NANOS;
+    return !isRetired() && nowNanos - createdNanos < LIFETIME_NANOS;
   }
 
-  /** Has the writer cancel a retired stream if none of its calls is waiting for a result. */
-  void checkAbandoned() {
-    synchronized (batcher) {
-      if (retired) {
-        wake();
-      }
-    }
-  }
-
-  /** Counts the stream as failed, because it returned a result that doesn't match its call. */
-  void invalidResult() {
-    batcher.pause();
-  }
-
-  /** Makes later calls open a new stream. This stream finishes the calls that it has. */
-  void retire() {
-    synchronized (batcher) {
-      retired = true;
-      wake();
-    }
-  }
-
-  /** Schedules a write, and returns false if the client is closed. Requires the lock. */
-  private boolean wake() {
-    if (!writeScheduled && !ended) {
-      try {
-        timer.execute(this::write);
-      } catch (RejectedExecutionException clientClosed) {
-        // Closing the client also ends the stream, which completes any queued calls.
-        return false;
-      }
-      writeScheduled = true;
-    }
-    return true;
-  }
-
-  private void write() {
-    try {
-      if (call == null) {
-        // The stream must not inherit any caller's deadline, cancellation or values.
-        Context.ROOT.run(this::open);
-      }
-      if (isAbandoned()) {
-        // Keep the node from starting calls that no caller waits for. The endpoint isn't at fault.
-        end(Status.CANCELLED, new Metadata(), true);
-        call.cancel("every call on the stream was canceled or timed out", null);
-      } else {
-        writeMessage();
-      }
-    } catch (RuntimeException e) {
-      end(Status.fromThrowable(e).augmentDescription(e.toString()), new Metadata(), false);
-      if (call != null) {
-        call.cancel("the stream could not be written", e);
-      }
-    }
-  }
-
-  private void open() {
+  @Override
+  ClientCall<PipelineRequest, PipelineResponse> rpc() {
     // Every call times out before this deadline, which only releases a stream to a frozen node.
     Deadline deadline =
         Deadline.after(batcher.settings().timeout().toNanos(), TimeUnit.NANOSECONDS)
             .offset(2 * LIFETIME_NANOS, TimeUnit.NANOSECONDS);
     timer.schedule(this::retire, LIFETIME_NANOS, TimeUnit.NANOSECONDS);
-    call =
-        channel.newCall(
-            KeyValueServiceGrpc.getPipelineMethod(),
-            CallOptions.DEFAULT
-                .withDeadline(deadline)
-                .withExecutor(Runnable::run)
-                .withOption(BearerToken.CHOSEN, token)
-                .withStreamTracerFactory(new InterceptorCheck()));
-    call.start(this, new Metadata());
-    call.request(Integer.MAX_VALUE);
-  }
-
-  private boolean isAbandoned() {
-    synchronized (batcher) {
-      return retired
-          && sent.size() + queue.size() > 0
-          && Stream.concat(sent.values().stream(), queue.stream()).allMatch(BatchedCall::isDone);
-    }
-  }
-
-  /** Sends the next message. From then on, its calls count as sent. */
-  private void writeMessage() {
-    synchronized (batcher) {
-      // Clear this first, so that onReady schedules a write if the stream isn't ready yet.
-      writeScheduled = false;
-    }
-    boolean ready = call.isReady();
-    PipelineRequest.Builder message = PipelineRequest.newBuilder();
-    boolean last;
-    synchronized (batcher) {
-      int size = 0;
-      while (ready && size < MESSAGE_BYTES_MAX && !queue.isEmpty()) {
-        BatchedCall next = queue.remove();
-        if (next.markSent()) {
-          sent.put(++lastId, next);
-          message.addOperations(next.message(lastId));
-          size += next.bytes();
-        } else {
-          batcher.release(1);
-        }
-      }
-      last = retired && !halfClosed && !ended && queue.isEmpty();
-      halfClosed |= last;
-      if (ready && !queue.isEmpty()) {
-        wake();
-      }
-    }
-    if (message.getOperationsCount() > 0) {
-      call.sendMessage(message.build());
-    }
-    if (last) {
-      call.halfClose();
+    // The stream must not inherit any caller's deadline, cancellation or values.
+    Context previous = Context.ROOT.attach();
+    try {
+      ClientCall<PipelineRequest, PipelineResponse> rpc =
+          channel.newCall(
+              KeyValueServiceGrpc.getPipelineMethod(),
+              CallOptions.DEFAULT
+                  .withDeadline(deadline)
+                  .withExecutor(Runnable::run)
+                  .withOption(BearerToken.CHOSEN, token)
+                  .withStreamTracerFactory(new InterceptorCheck()));
+      rpc.start(this, new Metadata());
+      rpc.request(Integer.MAX_VALUE);
+      return rpc;
+    } finally {
+      Context.ROOT.detach(previous);
     }
   }
 
   @Override
-  public void onReady() {
-    synchronized (batcher) {
-      if (!queue.isEmpty()) {
-        wake();
-      }
+  void responded(StreamedCall call, OperationResult result) {
+    batcher.responded();
+    if (result.getStatus().getCode() == Status.Code.UNAUTHENTICATED.value()) {
+      // The node authenticated the stream earlier, so let the call present its token again.
+      call.notExecuted(Status.UNAUTHENTICATED);
+    } else {
+      call.complete(result);
     }
   }
 
   @Override
-  public void onMessage(PipelineResponse response) {
-    for (OperationResult result : response.getResultsList()) {
-      BatchedCall finished;
-      synchronized (batcher) {
-        finished = sent.remove(result.getId());
-        if (finished == null) {
-          continue;
-        }
-        batcher.responded();
-      }
-      finished.complete(result);
-    }
-    checkAbandoned();
+  void dropped(int calls) {
+    batcher.release(calls);
   }
 
   @Override
-  public void onClose(Status status, Metadata trailers) {
-    boolean complete;
-    synchronized (batcher) {
-      complete = status.isOk() && halfClosed && sent.isEmpty();
-    }
-    end(status, trailers, complete);
+  void invalidResult() {
+    batcher.pause();
   }
 
-  /** Completes the calls that have no result. */
-  private void end(Status status, Metadata trailers, boolean healthy) {
-    List<BatchedCall> interrupted;
-    List<BatchedCall> unsent;
-    synchronized (batcher) {
-      if (ended) {
-        return;
-      }
-      batcher.ended(this, healthy);
-      batcher.release(sent.size() + queue.size());
-      interrupted = List.copyOf(sent.values());
-      unsent = List.copyOf(queue);
-      sent.clear();
-      queue.clear();
-      retired = true;
-      ended = true;
-    }
-    unsent.forEach(BatchedCall::sendAlone);
-    if (interrupted.isEmpty()) {
-      return;
-    }
-    AttemptFailure failure = failure(status, trailers);
-    if (failure.writeOutcome() == WriteOutcome.NOT_APPLIED) {
-      // The node rejected the stream, or returned every result before it drained.
-      interrupted.forEach(BatchedCall::sendAlone);
-      return;
-    }
+  @Override
+  void ended(AttemptFailure failure, boolean healthy) {
+    batcher.ended(this, healthy);
+  }
+
+  @Override
+  void fail(List<StreamedCall> interrupted, List<StreamedCall> unsent, AttemptFailure end) {
     // The status may be about another call, so report a broken connection, which is retried.
     Status broken =
         Status.UNAVAILABLE
-            .withDescription("the stream that carried the call ended: " + failure.message())
-            .withCause(status.getCause());
-    interrupted.forEach(each -> each.abort(broken));
-  }
-
-  private static AttemptFailure failure(Status status, Metadata trailers) {
-    try {
-      return AttemptFailure.ofCall(status, trailers, true, "");
-    } catch (IllegalArgumentException malformedTrailers) {
-      // The calls must still complete. Without a detail, their outcome is unknown.
-      return AttemptFailure.ofCall(status, new Metadata(), true, "");
+            .withDescription("the stream that carried the call ended: " + end.message())
+            .withCause(end.cause().getCause());
+    unsent.forEach(call -> call.notExecuted(broken));
+    if (end.writeOutcome() == WriteOutcome.NOT_APPLIED) {
+      // The node rejected the stream, or returned every result before it drained.
+      interrupted.forEach(call -> call.notExecuted(broken));
+    } else {
+      interrupted.forEach(call -> call.abort(broken));
     }
   }
 

@@ -99,7 +99,7 @@ final class Batcher {
 
   /** Queues a call, or returns false if it must be sent as a unary RPC. */
   synchronized boolean submit(
-      MethodDescriptor<?, ?> method, BatchedCall call, Optional<String> token) {
+      MethodDescriptor<?, ?> method, StreamedCall call, Optional<String> token) {
     long now = now();
     if (intercepted && !settings.forced()) {
       return false;
@@ -123,7 +123,7 @@ final class Batcher {
     if (stream == null || !stream.isOpen(now)) {
       stream = new BatchStream(this, channel, timer, token, now);
     }
-    if (!stream.add(call, token)) {
+    if (!stream.offer(call, token)) {
       return false;
     }
     pending++;

@@ -43,7 +43,7 @@ final class DefaultLevels {
     return rejected;
   }
 
-  /** Removes the levels from a request, a mutation or a pipelined operation. */
+  /** Removes the levels from a request or a mutation. */
   @SuppressWarnings("unchecked") // A message's builder builds the same type of message.
   static <Q> Q removeFrom(Q request) {
     Message message = (Message) request;

@@ -1,19 +1,17 @@
 package io.kindred.client;
 
-import io.grpc.Context;
-import io.kindred.v1.Operation;
-import io.kindred.v1.OperationResult;
-import java.time.Duration;
+import com.google.protobuf.Message;
+import io.grpc.MethodDescriptor;
+import io.kindred.v1.KeyValueServiceGrpc;
 import java.util.Map;
 import java.util.Optional;
-import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
-import java.util.concurrent.ScheduledFuture;
 import java.util.concurrent.Semaphore;
-import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Function;
 import java.util.function.Supplier;
+import java.util.function.UnaryOperator;
 
 /**
  * Multiplexes many operations over one stream per node, for the highest throughput. Responses
@@ -22,7 +20,8 @@ import java.util.function.Supplier;
  * <p>Operations that are submitted while the stream is busy are batched into one message. The
  * number of operations in flight is limited, and further calls block until one completes. An
  * operation can be at most 3 MiB, so use the client directly for larger values. If a stream ends,
- * pending operations are retried on another stream, and writes keep their request IDs.
+ * pending operations are retried on another stream, and writes keep their request IDs. If a node
+ * stops responding, its reads move to another node, but its writes wait for their timeout.
  *
  * <p>Futures complete on the threads that receive responses. Dependent stages must not block or
  * submit operations to a full pipeline. For such work, use the {@code Async} methods of {@link
@@ -40,18 +39,12 @@ public final class KindredPipeline implements AutoCloseable {
    */
   private static final int OPERATION_BYTES_MAX = 3 << 20;
 
-  /** How often to check for operations that have passed their deadline without a response. */
-  private static final long SWEEP_MILLIS = 50;
-
   private final Engine engine;
   private final ReadOptions defaultRead;
   private final WriteOptions defaultWrite;
   private final int inFlightMax;
   private final Semaphore permits;
-  private final Set<PipelinedOperation<?>> inFlight = ConcurrentHashMap.newKeySet();
   private final Map<Endpoint, PipelineStream> streams = new ConcurrentHashMap<>();
-  private final PipelineStream.Owner owner = new StreamOwner();
-  private final ScheduledFuture<?> sweeper;
   private volatile boolean closed;
 
   KindredPipeline(
@@ -64,10 +57,6 @@ public final class KindredPipeline implements AutoCloseable {
     this.defaultWrite = defaultWrite;
     this.inFlightMax = inFlightMax;
     this.permits = new Semaphore(inFlightMax);
-    this.sweeper =
-        engine
-            .timer()
-            .scheduleWithFixedDelay(this::sweep, SWEEP_MILLIS, SWEEP_MILLIS, TimeUnit.MILLISECONDS);
   }
 
   /**
@@ -89,12 +78,14 @@ public final class KindredPipeline implements AutoCloseable {
    */
   public CompletableFuture<GetResult> get(Key key, ReadOptions options) {
     return submit(
+        KeyValueServiceGrpc.getGetMethod(),
+        Requests.get(key, options),
+        UnaryOperator.identity(),
         key,
-        Operation.newBuilder().setGet(Requests.get(key, options)),
         () -> engine.newRead(key, options),
-        result -> {
-          engine.observe(key, result.getGet().getReport().getTopologyEpoch());
-          return Responses.get(result.getGet());
+        response -> {
+          engine.observe(key, response.getReport().getTopologyEpoch());
+          return Responses.get(response);
         });
   }
 
@@ -120,12 +111,14 @@ public final class KindredPipeline implements AutoCloseable {
   public CompletableFuture<WriteResult> put(Key key, Value value, PutOptions options) {
     WriteOptions write = options.write().orElse(defaultWrite).identified();
     return submit(
+        KeyValueServiceGrpc.getPutMethod(),
+        Requests.put(key, value, options, write),
+        Requests::asRetry,
         key,
-        Operation.newBuilder().setPut(Requests.put(key, value, options, write)),
         () -> engine.newWrite(key, write),
-        result -> {
-          engine.observe(key, result.getPut().getReport().getTopologyEpoch());
-          return Responses.put(result.getPut());
+        response -> {
+          engine.observe(key, response.getReport().getTopologyEpoch());
+          return Responses.put(response);
         });
   }
 
@@ -149,12 +142,14 @@ public final class KindredPipeline implements AutoCloseable {
   public CompletableFuture<WriteResult> delete(Key key, DeleteOptions options) {
     WriteOptions write = options.write().orElse(defaultWrite).identified();
     return submit(
+        KeyValueServiceGrpc.getDeleteMethod(),
+        Requests.delete(key, options, write),
+        Requests::asRetry,
         key,
-        Operation.newBuilder().setDelete(Requests.delete(key, options, write)),
         () -> engine.newWrite(key, write),
-        result -> {
-          engine.observe(key, result.getDelete().getReport().getTopologyEpoch());
-          return Responses.delete(result.getDelete());
+        response -> {
+          engine.observe(key, response.getReport().getTopologyEpoch());
+          return Responses.delete(response);
         });
   }
 
@@ -180,10 +175,12 @@ public final class KindredPipeline implements AutoCloseable {
   public CompletableFuture<TouchResult> touch(Key key, Expiry expiry, TouchOptions options) {
     WriteOptions write = options.write().orElse(defaultWrite).identified();
     return submit(
+        KeyValueServiceGrpc.getTouchMethod(),
+        Requests.touch(key, expiry, options, write),
+        Requests::asRetry,
         key,
-        Operation.newBuilder().setTouch(Requests.touch(key, expiry, options, write)),
         () -> engine.newWrite(key, write),
-        result -> Responses.touch(result.getTouch()));
+        Responses::touch);
   }
 
   /**
@@ -198,43 +195,32 @@ public final class KindredPipeline implements AutoCloseable {
     // because every operation has a deadline.
     permits.acquireUninterruptibly(inFlightMax);
     permits.release(inFlightMax);
-    sweeper.cancel(false);
-    streams.forEach(
-        (endpoint, stream) -> {
-          // A concurrent close must not half-close the stream a second time.
-          if (streams.remove(endpoint, stream)) {
-            stream.halfClose();
-          }
-        });
+    streams.values().forEach(PipelineStream::retire);
   }
 
-  private <T> CompletableFuture<T> submit(
+  private <Q extends Message, R, T> CompletableFuture<T> submit(
+      MethodDescriptor<Q, R> method,
+      Q request,
+      UnaryOperator<Q> asRetry,
       Key key,
-      Operation.Builder message,
       Supplier<Attempts> newAttempts,
-      Function<OperationResult, T> decode) {
-    engine.trace().addTo(message);
+      Function<R, T> decode) {
+    Trace trace = engine.trace();
     acquire(newAttempts);
+    CompletableFuture<T> result = new PermitHolder<>();
     Attempts attempts = newAttempts.get();
-    if (engine.pool().regions().isPending()) {
-      engine.pool().regions().await(engine.regionWait(attempts.remaining()));
-    }
-    PipelinedOperation<T> operation =
-        new PipelinedOperation<>(key, message, attempts, decode, this::left);
-    if (operation.bytes() > OPERATION_BYTES_MAX) {
+    int bytes = request.getSerializedSize() + trace.bytes();
+    if (bytes > OPERATION_BYTES_MAX) {
       // Don't send an oversized operation. The server would close the stream, which would fail
       // every other operation on that stream.
-      operation.giveUp(
-          AttemptFailure.ofTooLarge(
-              "a pipelined operation must be at most "
-                  + OPERATION_BYTES_MAX
-                  + " bytes, got "
-                  + operation.bytes()));
-      return operation;
+      String problem =
+          "a pipelined operation must be at most " + OPERATION_BYTES_MAX + " bytes, got " + bytes;
+      result.completeExceptionally(attempts.finallyFailed(AttemptFailure.ofTooLarge(problem)));
+      return result;
     }
-    inFlight.add(operation);
-    send(operation);
-    return operation;
+    return new UnaryOperation<>(
+            engine, method, request, asRetry, Optional.of(key), attempts, decode)
+        .startIn(this::stream, trace, result);
   }
 
   private void acquire(Supplier<Attempts> newAttempts) {
@@ -250,66 +236,46 @@ public final class KindredPipeline implements AutoCloseable {
     }
   }
 
-  private void left(PipelinedOperation<?> operation) {
-    inFlight.remove(operation);
-    permits.release();
-  }
-
-  private void send(PipelinedOperation<?> operation) {
-    boolean handedOver = false;
-    try {
-      Endpoint endpoint = engine.choose(Optional.of(operation.key()), operation.endpoint());
-      operation.begin(endpoint);
-      PipelineStream stream = stream(endpoint);
-      handedOver = true;
-      while (!stream.send(operation)) {
-        // The stream has ended but has not notified the pipeline yet.
-        streams.remove(endpoint, stream);
-        stream = stream(endpoint);
-      }
-    } catch (RuntimeException e) {
-      Endpoint last = operation.endpoint();
-      operation.giveUp(AttemptFailure.ofThrown(e, handedOver, last == null ? "" : last.address()));
-    }
-  }
-
+  /** Returns the stream to an endpoint, and opens one if necessary. */
   private PipelineStream stream(Endpoint endpoint) {
-    return streams.computeIfAbsent(
+    PipelineStream current = streams.get(endpoint);
+    if (current != null && !current.isRetired()) {
+      return current;
+    }
+    return streams.compute(
         endpoint,
-        target -> PipelineStream.open(target, engine.pool().monitor(), engine.executor(), owner));
+        (target, last) ->
+            last == null || last.isRetired() ? PipelineStream.open(engine, target) : last);
   }
 
-  private void sweep() {
-    long now = System.nanoTime();
-    for (PipelinedOperation<?> operation : inFlight) {
-      if (operation.isOver(now)) {
-        // Use the executor so that the caller's callbacks can't block the timer.
-        engine.execute(operation::expire);
-      }
-    }
-  }
+  /**
+   * The future of an operation. It frees the operation's permit before the caller's callbacks run,
+   * because they may submit another operation.
+   */
+  private final class PermitHolder<T> extends CompletableFuture<T> {
+    private final AtomicBoolean released = new AtomicBoolean();
 
-  /** Handles events from the streams. */
-  private final class StreamOwner implements PipelineStream.Owner {
     @Override
-    public void ended(PipelineStream stream) {
-      streams.remove(stream.endpoint(), stream);
+    public boolean complete(T value) {
+      release();
+      return super.complete(value);
     }
 
     @Override
-    public void failed(PipelinedOperation<?> operation, AttemptFailure failure) {
-      sendAgain(operation, operation.failed(failure), failure);
+    public boolean completeExceptionally(Throwable error) {
+      release();
+      return super.completeExceptionally(error);
     }
 
     @Override
-    public void interrupted(PipelinedOperation<?> operation, AttemptFailure end) {
-      sendAgain(operation, operation.streamEnded(end), end.ofStream());
+    public boolean cancel(boolean mayInterruptIfRunning) {
+      release();
+      return super.cancel(mayInterruptIfRunning);
     }
 
-    private void sendAgain(
-        PipelinedOperation<?> operation, Optional<Duration> wait, AttemptFailure failure) {
-      if (wait.isPresent() && !engine.later(wait.get(), Context.ROOT, () -> send(operation))) {
-        operation.giveUp(failure);
+    private void release() {
+      if (released.compareAndSet(false, true)) {
+        permits.release();
       }
     }
   }

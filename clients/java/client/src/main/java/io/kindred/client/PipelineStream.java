@@ -5,248 +5,128 @@ import io.grpc.ClientCall;
 import io.grpc.Context;
 import io.grpc.Metadata;
 import io.grpc.Status;
-import io.kindred.v1.ItemStatus;
 import io.kindred.v1.KeyValueServiceGrpc;
 import io.kindred.v1.OperationResult;
 import io.kindred.v1.PipelineRequest;
 import io.kindred.v1.PipelineResponse;
-import java.util.ArrayList;
 import java.util.List;
-import java.util.Map;
-import java.util.Optional;
-import java.util.Queue;
-import java.util.concurrent.ConcurrentHashMap;
-import java.util.concurrent.ConcurrentLinkedQueue;
-import java.util.concurrent.Executor;
-import java.util.concurrent.RejectedExecutionException;
-import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.Future;
+import java.util.concurrent.ScheduledExecutorService;
+import java.util.concurrent.TimeUnit;
 
 /**
- * A pipeline's stream to one node. One thread writes at a time. Operations that are queued during a
- * write go into the next message, so batches grow with the load.
+ * A pipeline's long-lived stream to one node, on one of its {@link StreamConnections}. It delivers
+ * results on the client's executor, one after another.
+ *
+ * <p>Its calls share one timer and one flight in the {@link Monitor}, because separate ones would
+ * add much to the CPU time of each call.
  */
-final class PipelineStream {
+final class PipelineStream extends CallStream {
 
-  private static final int GROUP_OPERATIONS_MAX = 1_000;
-  private static final int GROUP_BYTES_MAX = 1 << 20;
+  /** The server accepts 4 MiB, but smaller messages give a steadier flow of responses. */
+  private static final int MESSAGE_BYTES_MAX = 1 << 20;
 
-  /** The number of response messages to request in advance. */
-  private static final int RESPONSES_AHEAD = 64;
+  /** How often to check for calls that have passed their deadline without a response. */
+  private static final long SWEEP_MILLIS = 50;
 
-  /** Receives notifications about ended streams and failed operations. */
-  interface Owner {
-    void ended(PipelineStream stream);
-
-    void failed(PipelinedOperation<?> operation, AttemptFailure failure);
-
-    void interrupted(PipelinedOperation<?> operation, AttemptFailure end);
-  }
-
-  private final Endpoint endpoint;
   private final StreamConnections.Lease lease;
   private final Monitor.Flight flight;
-  private final Executor executor;
-  private final Owner owner;
-  private final SentTracer tracer = new SentTracer();
-  private final ClientCall<PipelineRequest, PipelineResponse> call;
-  private final Queue<PipelinedOperation<?>> queue = new ConcurrentLinkedQueue<>();
-  private final Map<Long, PipelinedOperation<?>> pending = new ConcurrentHashMap<>();
-
-  /** The number of calls to {@link #wake} that the write loop has not handled yet. */
-  private final AtomicInteger wanted = new AtomicInteger();
-
   private final BearerToken.Sent token = new BearerToken.Sent();
+  private ClientCall<PipelineRequest, PipelineResponse> rpc;
+  private volatile Future<?> sweeper;
 
-  private long nextId;
-  private volatile AttemptFailure end;
+  /** Explains why the stream accepts no more calls. */
+  private volatile Status rejection = Status.UNAVAILABLE.withDescription("the client is closed");
 
-  /**
-   * True if the access token has changed since the stream was opened. The stream then closes as
-   * soon as it has no pending operations.
-   */
-  private volatile boolean leaving;
-
-  private PipelineStream(
-      Endpoint endpoint,
-      StreamConnections.Lease lease,
-      Monitor.Flight flight,
-      Executor executor,
-      Owner owner) {
-    this.endpoint = endpoint;
-    this.executor = executor;
-    this.owner = owner;
-    this.lease = lease;
-    this.flight = flight;
-    this.call =
-        lease
-            .channel()
-            .newCall(
-                KeyValueServiceGrpc.getPipelineMethod(),
-                CallOptions.DEFAULT
-                    .withStreamTracerFactory(tracer.factory())
-                    .withOption(BearerToken.SENT, token));
+  private PipelineStream(Engine engine, Endpoint endpoint) {
+    super(new Object(), engine.timer(), MESSAGE_BYTES_MAX);
+    this.lease = endpoint.streams().lease();
+    this.flight = engine.pool().monitor().stream(endpoint, 0, this::abandonMovable);
   }
 
-  /** Opens a stream in the root context, so that it outlives the first caller's context. */
-  static PipelineStream open(Endpoint endpoint, Monitor monitor, Executor executor, Owner owner) {
-    StreamConnections.Lease lease = endpoint.streams().lease();
-    Monitor.Flight flight = monitor.stream(endpoint, Monitor.NEVER, () -> {});
-    Context previous = Context.ROOT.attach();
+  /**
+   * Opens a stream on this thread, because fetching a token may block. The stream runs in the root
+   * context, so that it outlives the first caller's context.
+   */
+  static PipelineStream open(Engine engine, Endpoint endpoint) {
+    PipelineStream stream = new PipelineStream(engine, endpoint);
     try {
-      PipelineStream stream = new PipelineStream(endpoint, lease, flight, executor, owner);
-      stream.call.start(stream.new Results(), new Metadata());
-      stream.call.request(RESPONSES_AHEAD);
+      Context.ROOT.run(() -> stream.start(engine.timer()));
       return stream;
     } catch (RuntimeException e) {
-      lease.release();
-      flight.end();
+      stream.release();
       throw e;
-    } finally {
-      Context.ROOT.detach(previous);
     }
   }
 
-  Endpoint endpoint() {
-    return endpoint;
+  private void start(ScheduledExecutorService timer) {
+    sweeper =
+        timer.scheduleWithFixedDelay(
+            this::sweep, SWEEP_MILLIS, SWEEP_MILLIS, TimeUnit.MILLISECONDS);
+    CallOptions options = CallOptions.DEFAULT.withOption(BearerToken.SENT, token);
+    rpc = lease.channel().newCall(KeyValueServiceGrpc.getPipelineMethod(), options);
+    rpc.start(this, new Metadata());
+    // The pipeline's limit on operations in flight also limits the responses.
+    rpc.request(Integer.MAX_VALUE);
   }
 
-  /**
-   * Queues an operation.
-   *
-   * @return false if the stream has ended and the caller must use another
-   */
-  boolean send(PipelinedOperation<?> operation) {
-    queue.add(operation);
-    if (end != null && queue.remove(operation)) {
-      return false;
-    }
-    wake();
-    return true;
-  }
-
-  /** Closes the sending side. All operations must have completed. */
-  void halfClose() {
-    call.halfClose();
-  }
-
-  private void wake() {
-    if (wanted.getAndIncrement() > 0) {
-      return;
-    }
-    try {
-      executor.execute(this::write);
-    } catch (RejectedExecutionException closed) {
-      // The client was closed while the pipeline was still open. Write on this thread so that the
-      // queued operations fail.
-      write();
+  /** Queues a call, or fails its attempt if the stream accepts no more. */
+  void send(StreamedCall call) {
+    call.queuedOn(this);
+    if (!add(call)) {
+      call.notExecuted(rejection);
     }
   }
 
-  private void write() {
-    int seen = wanted.get();
-    do {
-      while (end == null && call.isReady() && !queue.isEmpty()) {
-        call.sendMessage(group());
+  private void sweep() {
+    long now = System.nanoTime();
+    calls().forEach(call -> call.expireIfDue(now));
+  }
+
+  private void abandonMovable() {
+    for (StreamedCall call : calls()) {
+      if (call.isMovable()) {
+        call.abort(Monitor.UNRESPONSIVE);
       }
-      if (end != null) {
-        failPending(end);
-      }
-      seen = wanted.addAndGet(-seen);
-    } while (seen != 0);
+    }
   }
 
-  private PipelineRequest group() {
-    PipelineRequest.Builder group = PipelineRequest.newBuilder();
-    int bytes = 0;
-    while (group.getOperationsCount() < GROUP_OPERATIONS_MAX) {
-      PipelinedOperation<?> next = queue.peek();
-      if (next == null || (bytes > 0 && bytes + next.bytes() > GROUP_BYTES_MAX)) {
-        break;
-      }
-      // poll() may not return the operation that peek() did, because send() removes its operation
-      // from the queue if the stream has ended.
-      PipelinedOperation<?> operation = queue.poll();
-      if (operation == null) {
-        break;
-      }
-      if (operation.isDone()) {
-        continue;
-      }
-      long id = nextId++;
-      pending.put(id, operation);
-      bytes += operation.bytes();
-      group.addOperations(operation.message(id));
-    }
-    return group.build();
+  @Override
+  ClientCall<PipelineRequest, PipelineResponse> rpc() {
+    return rpc;
   }
 
-  private void onResult(OperationResult result) {
-    PipelinedOperation<?> operation = pending.remove(result.getId());
-    if (operation == null) {
-      return;
-    }
-    Optional<ItemStatus> status =
-        result.hasStatus()
-            ? Optional.of(result.getStatus())
-            : Responses.typeMismatch(result.getGet());
-    if (status.isPresent()
-        && status.get().getCode() == Status.Code.UNAUTHENTICATED.value()
-        && token.isRenewed()) {
-      leaving = true;
-      owner.ended(this);
-      owner.failed(operation, notSent("the stream was opened with an outdated token"));
-    } else if (status.isPresent()) {
-      owner.failed(operation, AttemptFailure.ofItem(status.get(), endpoint.address()));
+  @Override
+  void responded(StreamedCall call, OperationResult result) {
+    if (result.getStatus().getCode() == Status.Code.UNAUTHENTICATED.value() && token.isRenewed()) {
+      rejection =
+          Status.UNAVAILABLE.withDescription("the stream was opened with an outdated token");
+      retire();
+      call.notExecuted(rejection);
     } else {
-      operation.succeed(result);
-    }
-    if (leaving && pending.isEmpty() && queue.isEmpty()) {
-      call.cancel("the token was rotated", null);
+      call.completeOnThisThread(result);
     }
   }
 
-  private AttemptFailure notSent(String why) {
-    return AttemptFailure.ofCall(
-        Status.UNAVAILABLE.withDescription(why), new Metadata(), false, endpoint.address());
+  @Override
+  void ended(AttemptFailure failure, boolean healthy) {
+    rejection =
+        Status.UNAVAILABLE.withDescription(
+            "the stream ended before the operation was sent: " + failure.message());
   }
 
-  private void failPending(AttemptFailure failure) {
-    List<PipelinedOperation<?>> sent = List.copyOf(pending.values());
-    pending.clear();
-    List<PipelinedOperation<?>> unsent = new ArrayList<>();
-    for (PipelinedOperation<?> next = queue.poll(); next != null; next = queue.poll()) {
-      unsent.add(next);
-    }
-    owner.ended(this);
-    sent.forEach(operation -> owner.interrupted(operation, failure));
-    // These operations were never sent, so they can't have caused the stream to end.
-    AttemptFailure unsentFailure =
-        notSent("the stream ended before the operation was sent: " + failure.message());
-    unsent.forEach(operation -> owner.failed(operation, unsentFailure));
+  @Override
+  void fail(List<StreamedCall> interrupted, List<StreamedCall> unsent, AttemptFailure end) {
+    release();
+    interrupted.forEach(call -> call.interrupt(Status.fromThrowable(end.cause())));
+    unsent.forEach(call -> call.notExecuted(rejection));
   }
 
-  private final class Results extends ClientCall.Listener<PipelineResponse> {
-    @Override
-    public void onReady() {
-      wake();
-    }
-
-    @Override
-    public void onMessage(PipelineResponse response) {
-      call.request(1);
-      response.getResultsList().forEach(PipelineStream.this::onResult);
-    }
-
-    @Override
-    public void onClose(Status status, Metadata trailers) {
-      lease.release();
-      flight.end();
-      Status failed =
-          status.isOk()
-              ? Status.UNAVAILABLE.withDescription("the server ended the pipeline")
-              : status;
-      end = AttemptFailure.ofCall(failed, trailers, tracer.sent(), endpoint.address());
-      wake();
+  private void release() {
+    lease.release();
+    flight.end();
+    if (sweeper != null) {
+      sweeper.cancel(false);
     }
   }
 }

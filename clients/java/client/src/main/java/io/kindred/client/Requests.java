@@ -8,7 +8,6 @@ import io.kindred.v1.ConsistencyLevel;
 import io.kindred.v1.DeleteRequest;
 import io.kindred.v1.GetRequest;
 import io.kindred.v1.Mutation;
-import io.kindred.v1.Operation;
 import io.kindred.v1.PutRequest;
 import io.kindred.v1.TouchRequest;
 import io.kindred.v1.UpdateRequest;
@@ -111,16 +110,6 @@ final class Requests {
     return mutation.hasPut()
         ? Mutation.newBuilder().setPut(asRetry(mutation.getPut())).build()
         : Mutation.newBuilder().setDelete(asRetry(mutation.getDelete())).build();
-  }
-
-  /** Marks a pipelined write as a retry. Reads are left unchanged. */
-  static void markRetry(Operation.Builder operation) {
-    switch (operation.getOpCase()) {
-      case PUT -> operation.getPutBuilder().getOptionsBuilder().setRetry(true);
-      case DELETE -> operation.getDeleteBuilder().getOptionsBuilder().setRetry(true);
-      case TOUCH -> operation.getTouchBuilder().getOptionsBuilder().setRetry(true);
-      default -> {}
-    }
   }
 
   static io.kindred.v1.Condition condition(Condition condition) {

@@ -20,7 +20,8 @@ import java.util.function.UnaryOperator;
 
 /**
  * Runs a unary RPC across all of its attempts. Each attempt goes to the next endpoint with the
- * remaining timeout. The first attempt may share a stream with other calls: see {@link Batcher}.
+ * remaining timeout. The first attempt may share a stream with other calls: see {@link Batcher}. In
+ * a {@link KindredPipeline}, every attempt goes over one of the pipeline's streams.
  *
  * @param <Q> the request type
  * @param <R> the response type
@@ -37,11 +38,14 @@ final class UnaryOperation<Q, R, T> {
   private final Optional<Key> key;
   private final Attempts attempts;
   private final Function<R, T> decode;
-  private final Context context = Context.current();
-  private final CompletableFuture<T> result = new CompletableFuture<>();
   private final Monitor monitor;
   private final StartDeadline deadline;
+  private CompletableFuture<T> result;
+  private Context context;
   private Endpoint endpoint;
+
+  /** Returns the pipeline's stream to an endpoint. It is null outside a pipeline. */
+  private Function<Endpoint, PipelineStream> pipeline;
 
   /** The endpoint of the first attempt of a CRDT update that may have been applied, or null. */
   private Endpoint origin;
@@ -49,7 +53,7 @@ final class UnaryOperation<Q, R, T> {
   private boolean pinned;
   private Trace trace;
   private volatile ClientCall<Q, R> call;
-  private volatile BatchedCall batched;
+  private volatile StreamedCall streamed;
 
   /**
    * Creates the operation without starting it.
@@ -87,10 +91,24 @@ final class UnaryOperation<Q, R, T> {
     return start();
   }
 
+  /** Starts the operation in a pipeline, where it outlives the caller's gRPC context. */
+  CompletableFuture<T> startIn(
+      Function<Endpoint, PipelineStream> streams, Trace itsTrace, CompletableFuture<T> future) {
+    pipeline = streams;
+    trace = itsTrace;
+    return start(Context.ROOT, future);
+  }
+
   CompletableFuture<T> start() {
+    return start(Context.current(), new CompletableFuture<>());
+  }
+
+  private CompletableFuture<T> start(Context itsContext, CompletableFuture<T> future) {
+    context = itsContext;
+    result = future;
     result.whenComplete(
         (response, error) -> {
-          if (result.isCancelled()) {
+          if (isGivenUp()) {
             cancelCall();
           }
         });
@@ -98,8 +116,13 @@ final class UnaryOperation<Q, R, T> {
     return result;
   }
 
+  /** A pipelined operation loses its slot however its future completes, such as by orTimeout. */
+  private boolean isGivenUp() {
+    return pipeline == null ? result.isCancelled() : result.isDone();
+  }
+
   private void cancelCall() {
-    BatchedCall shared = batched;
+    StreamedCall shared = streamed;
     if (shared != null) {
       shared.abort(Status.CANCELLED);
     }
@@ -114,14 +137,15 @@ final class UnaryOperation<Q, R, T> {
     attempt.guarded(attempt::begin);
   }
 
-  private void attemptFailed(Status status, Metadata trailers, boolean sent) {
+  private void attemptFailed(Status status, Metadata trailers, boolean sent, boolean streamEnded) {
     if (context.isCancelled() && status.getCode() == Status.Code.CANCELLED) {
       result.completeExceptionally(attempts.cancelled(sent, endpoint.address()));
       return;
     }
     AttemptFailure failure = AttemptFailure.ofCall(status, trailers, sent, endpoint.address());
     deadline.failed(failure);
-    Optional<Duration> wait = attempts.failed(failure);
+    // Another operation may have ended the stream, so retry as if the connection had broken.
+    Optional<Duration> wait = attempts.failed(streamEnded ? failure.asUnavailable() : failure);
     if (origin == null && request instanceof UpdateRequest && attempts.maybeApplied()) {
       origin = endpoint;
     }
@@ -148,7 +172,7 @@ final class UnaryOperation<Q, R, T> {
   }
 
   /** Sends one attempt, on a shared stream or as a unary RPC, and listens for its response. */
-  private final class Attempt extends ClientCall.Listener<R> implements BatchedCall.Owner {
+  private final class Attempt extends ClientCall.Listener<R> implements StreamedCall.Owner {
     private final SentTracer tracer = new SentTracer();
 
     /** The batcher that counts this attempt as in flight, or null. */
@@ -162,7 +186,7 @@ final class UnaryOperation<Q, R, T> {
     private Q outgoing;
     private R message;
     private volatile Monitor.Flight flight;
-    private volatile BatchedCall queued;
+    private volatile StreamedCall queued;
     private volatile ClientCall<Q, R> alone;
 
     /**
@@ -193,11 +217,18 @@ final class UnaryOperation<Q, R, T> {
       }
       // Retries are never batched, so a problem with streams costs a call at most one attempt.
       boolean batchable =
-          endpoint == null && engine.batching().isPresent() && BatchedCall.supports(method);
+          endpoint == null
+              && pipeline == null
+              && engine.batching().isPresent()
+              && StreamedCall.isBatchable(method);
       boolean inRuns = batchable && engine.batchable().get() + 1 >= Batcher.CALLS_MIN;
       endpoint = pinned ? endpoint : engine.choose(key, endpoint, inRuns);
       attempts.begin();
       outgoing = attempts.applicable(attempts.maybeApplied() ? asRetry.apply(request) : request);
+      if (pipeline != null) {
+        sendPipelined();
+        return;
+      }
       if (origin != null) {
         engine
             .pool()
@@ -207,7 +238,7 @@ final class UnaryOperation<Q, R, T> {
                 near -> {
                   endpoint = near;
                   watch();
-                  context.run(this::sendAlone);
+                  context.run(() -> guarded(this::sendUnary));
                 });
         return;
       }
@@ -253,26 +284,57 @@ final class UnaryOperation<Q, R, T> {
 
     /** Queues the attempt on a shared stream, or returns false. */
     private boolean batch() {
-      Optional<Operation> operation = BatchedCall.operation(outgoing);
-      if (operation.isEmpty()) {
+      Operation operation = StreamedCall.operation(outgoing);
+      if (!StreamedCall.isBatchable(operation)) {
         return false;
       }
       // Fetch the token here, because it may depend on the caller's thread or context.
       token = busy.settings().token().map(source -> String.valueOf(source.get()));
-      BatchedCall shared =
-          new BatchedCall(engine, operation.get(), trace, context, attempts.remaining(), this);
+      StreamedCall shared = newCall(operation);
       if (!busy.submit(method, shared, token)) {
         return false;
       }
-      queued = shared;
-      batched = shared;
       shared.watch();
+      await(shared);
       return true;
     }
 
+    private void sendPipelined() {
+      PipelineStream stream = pipeline.apply(endpoint);
+      StreamedCall shared = newCall(StreamedCall.operation(outgoing));
+      // Backpressure can delay a write for long, so it has no start deadline and never moves.
+      if (attempts.hasMore() && !attempts.isWrite()) {
+        shared.makeMovable();
+      }
+      stream.send(shared);
+      await(shared);
+    }
+
+    private StreamedCall newCall(Operation operation) {
+      return new StreamedCall(engine, operation, trace, context, attempts.remaining(), this);
+    }
+
+    private void await(StreamedCall shared) {
+      queued = shared;
+      streamed = shared;
+      if (isGivenUp()) {
+        cancelCall();
+      }
+    }
+
     @Override
-    public void sendAlone() {
-      guarded(this::sendUnary);
+    public void notExecuted(Status why) {
+      if (pipeline == null) {
+        guarded(this::sendUnary);
+      } else {
+        failed(why, new Metadata(), false);
+      }
+    }
+
+    @Override
+    public void interrupted(Status status) {
+      leave();
+      attemptFailed(status, new Metadata(), true, true);
     }
 
     private void sendUnary() {
@@ -363,7 +425,8 @@ final class UnaryOperation<Q, R, T> {
     public void failed(Status status, Metadata trailers, boolean sent) {
       leave();
       Status explained = flight == null ? status : flight.explain(status);
-      attemptFailed(rejected ? Monitor.UNRESPONSIVE : explained, trailers, sent && !heldBack);
+      attemptFailed(
+          rejected ? Monitor.UNRESPONSIVE : explained, trailers, sent && !heldBack, false);
     }
 
     @Override

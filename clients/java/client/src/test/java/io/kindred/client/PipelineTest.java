@@ -9,6 +9,7 @@ import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import io.grpc.Context;
 import io.grpc.Metadata;
 import io.grpc.Status;
 import io.grpc.inprocess.InProcessChannelBuilder;
@@ -31,6 +32,7 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicReference;
+import java.util.function.Consumer;
 import java.util.function.Supplier;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
@@ -58,24 +60,28 @@ class PipelineTest {
   }
 
   PipelineTest() {
-    node.onPipeline =
-        observer ->
-            new StreamObserver<>() {
-              @Override
-              public void onNext(PipelineRequest request) {
-                groups.add(new Group(observer, request.getOperationsList()));
-              }
+    node.onPipeline = observer -> requests(groups::add, observer);
+  }
 
-              @Override
-              public void onError(Throwable error) {
-                // The client has disconnected.
-              }
+  /** Returns the node's side of a stream, which passes each message to a handler. */
+  private static StreamObserver<PipelineRequest> requests(
+      Consumer<Group> handler, StreamObserver<PipelineResponse> observer) {
+    return new StreamObserver<>() {
+      @Override
+      public void onNext(PipelineRequest request) {
+        handler.accept(new Group(observer, request.getOperationsList()));
+      }
 
-              @Override
-              public void onCompleted() {
-                observer.onCompleted();
-              }
-            };
+      @Override
+      public void onError(Throwable error) {
+        // The client has disconnected.
+      }
+
+      @Override
+      public void onCompleted() {
+        observer.onCompleted();
+      }
+    };
   }
 
   @AfterEach
@@ -273,6 +279,71 @@ class PipelineTest {
   }
 
   @Test
+  void onlyReadsLeaveAFrozenNode() throws Exception {
+    try (ScriptedNode frozen = new ScriptedNode("frozen-" + NAMES.incrementAndGet())) {
+      try (KindredClient both =
+              KindredClient.builder()
+                  .endpoints(frozen.name(), node.name())
+                  .timeout(Duration.ofSeconds(30))
+                  .channels(InProcessChannelBuilder::forName)
+                  .build();
+          KindredPipeline pipeline = both.pipeline()) {
+        CompletableFuture<Void> holdsWrite = new CompletableFuture<>();
+        // The node freezes when it receives a read after the write.
+        frozen.onPipeline =
+            observer ->
+                requests(group -> frozen.ignoresProbes = !holdsWrite.complete(null), observer);
+        node.onPipeline = observer -> requests(PipelineTest::respond, observer);
+        // The endpoints take turns once both are connected. The healthy node's responses are
+        // invalid for a write, so only the frozen node leaves one pending.
+        CompletableFuture<WriteResult> put;
+        do {
+          put = pipeline.put(KEY, Value.of("milk"));
+          CompletableFuture.anyOf(put.exceptionally(error -> null), holdsWrite).get();
+        } while (!holdsWrite.isDone());
+        while (!frozen.ignoresProbes) {
+          assertInstanceOf(GetResult.Found.class, pipeline.get(KEY).get());
+        }
+        assertTrue(put.cancel(false), "the write left the frozen node");
+      }
+    }
+  }
+
+  @Test
+  void anOperationOutlivesItsContext() throws Exception {
+    try (KindredPipeline pipeline = client.pipeline()) {
+      Context.CancellableContext context = Context.current().withCancellation();
+      CompletableFuture<GetResult> get = context.call(() -> pipeline.get(KEY));
+      Group group = groups.take();
+      context.cancel(null);
+      respond(group);
+      assertInstanceOf(GetResult.Found.class, get.get());
+    }
+  }
+
+  @Test
+  void aCallbackCanUseTheSlotOfItsOperation() throws Exception {
+    try (KindredPipeline pipeline = client.pipeline(1)) {
+      CompletableFuture<GetResult> second =
+          pipeline.get(KEY).thenCompose(first -> pipeline.get(KEY));
+      respond(groups.take());
+      respond(groups.take());
+      assertInstanceOf(GetResult.Found.class, second.get());
+    }
+  }
+
+  @Test
+  void rejectsAResultOfTheWrongType() throws Exception {
+    try (KindredPipeline pipeline = client.pipeline()) {
+      CompletableFuture<WriteResult> put = pipeline.put(KEY, Value.of("milk"));
+      respond(groups.take());
+      ExecutionException error = assertThrows(ExecutionException.class, put::get);
+      KindredException failure = assertInstanceOf(KindredException.class, error.getCause());
+      assertEquals(WriteOutcome.UNKNOWN, failure.outcome());
+    }
+  }
+
+  @Test
   void aWriteWhoseStreamsKeepBreakingIsUnknown() throws Exception {
     try (KindredPipeline pipeline = client.pipeline()) {
       CompletableFuture<WriteResult> put = pipeline.put(KEY, Value.of("milk"));
@@ -396,8 +467,9 @@ class PipelineTest {
   @Test
   void anOperationThatTheCallerTimesOutFreesItsSlot() throws Exception {
     try (KindredPipeline pipeline = client.pipeline(1)) {
-      CompletableFuture<GetResult> slow = pipeline.get(KEY).orTimeout(20, TimeUnit.MILLISECONDS);
+      CompletableFuture<GetResult> slow = pipeline.get(KEY);
       groups.take();
+      slow.orTimeout(20, TimeUnit.MILLISECONDS);
       CompletableFuture<GetResult> next = pipeline.get(KEY);
       assertInstanceOf(
           TimeoutException.class, assertThrows(ExecutionException.class, slow::get).getCause());

@@ -2,11 +2,13 @@ package io.kindred.client;
 
 import com.google.protobuf.Any;
 import com.google.rpc.Status;
+import io.grpc.HandlerRegistry;
 import io.grpc.Metadata;
 import io.grpc.Server;
 import io.grpc.ServerCall;
 import io.grpc.ServerCallHandler;
 import io.grpc.ServerInterceptor;
+import io.grpc.ServerMethodDefinition;
 import io.grpc.StatusRuntimeException;
 import io.grpc.inprocess.InProcessServerBuilder;
 import io.grpc.protobuf.StatusProto;
@@ -31,6 +33,7 @@ import io.kindred.v1.MergedValue;
 import io.kindred.v1.OperationServiceGrpc.OperationServiceImplBase;
 import io.kindred.v1.PipelineRequest;
 import io.kindred.v1.PipelineResponse;
+import io.kindred.v1.ProbeServiceGrpc;
 import io.kindred.v1.PutRequest;
 import io.kindred.v1.PutResponse;
 import io.kindred.v1.RegionStatus;
@@ -85,6 +88,9 @@ final class ScriptedNode extends KeyValueServiceImplBase implements AutoCloseabl
 
   volatile RegionStatus region = RegionStatus.getDefaultInstance();
 
+  /** True if probes get no response, as if the node were frozen. */
+  volatile boolean ignoresProbes;
+
   final AtomicInteger placementRequests = new AtomicInteger();
 
   private final String name;
@@ -100,6 +106,7 @@ final class ScriptedNode extends KeyValueServiceImplBase implements AutoCloseabl
               .addService(new Topology())
               .addService(new Watches())
               .addService(new Deletions())
+              .fallbackHandlerRegistry(new Probes())
               .build()
               .start();
     } catch (IOException e) {
@@ -278,6 +285,17 @@ final class ScriptedNode extends KeyValueServiceImplBase implements AutoCloseabl
     public void watch(WatchRequest request, StreamObserver<WatchResponse> observer) {
       watches.add(request);
       onWatch.accept(request, observer);
+    }
+  }
+
+  /** Leaves probes unimplemented, which counts as a response, unless the node ignores them. */
+  private final class Probes extends HandlerRegistry {
+    @Override
+    public ServerMethodDefinition<?, ?> lookupMethod(String method, String authority) {
+      return ignoresProbes
+          ? ServerMethodDefinition.create(
+              ProbeServiceGrpc.getProbeMethod(), (call, metadata) -> new ServerCall.Listener<>() {})
+          : null;
     }
   }
 

@@ -133,8 +133,7 @@ class TrapsTest {
   void aProxyThatLimitsTheBodyIsExplained() {
     Status status =
         Status.UNKNOWN.withDescription("HTTP status code 413\ninvalid content-type: text/html");
-    String message =
-        AttemptFailure.ofCall(status, new Metadata(), true, "proxy:1").ofStream().message();
+    String message = AttemptFailure.ofCall(status, new Metadata(), true, "proxy:1").message();
     assertTrue(message.contains("client_max_body_size"), message);
   }
 

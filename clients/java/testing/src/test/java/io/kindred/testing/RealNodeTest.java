@@ -296,7 +296,7 @@ class RealNodeTest {
                   .walk(
                       frames ->
                           frames.anyMatch(
-                              frame -> frame.getClassName().endsWith(".BatchedCall")))) {
+                              frame -> frame.getClassName().endsWith(".StreamedCall")))) {
                 batched.set(true);
               }
               return async.delete(key, read.context());

@@ -12,9 +12,9 @@ import io.kindred.v1.KeyValueServiceGrpc;
 import io.kindred.v1.Operation;
 import io.kindred.v1.OperationResult;
 import io.kindred.v1.PutRequest;
+import io.kindred.v1.TouchRequest;
 import io.kindred.v1.UpdateRequest;
 import java.time.Duration;
-import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.Future;
 import java.util.concurrent.RejectedExecutionException;
@@ -22,12 +22,12 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicReference;
 
 /**
- * One attempt on a {@link BatchStream}. Like a unary gRPC call, it ends when its deadline passes or
+ * One attempt on a {@link CallStream}. Like a unary gRPC call, it ends when its deadline passes or
  * its context is canceled, and reports to its owner on the client's executor, in that context.
  */
-final class BatchedCall implements Context.CancellationListener {
+final class StreamedCall implements Context.CancellationListener {
 
-  private static final Set<MethodDescriptor<?, ?>> METHODS =
+  private static final Set<MethodDescriptor<?, ?>> BATCHED_METHODS =
       Set.of(
           KeyValueServiceGrpc.getGetMethod(),
           KeyValueServiceGrpc.getPutMethod(),
@@ -47,8 +47,11 @@ final class BatchedCall implements Context.CancellationListener {
 
     void failed(Status status, Metadata trailers, boolean sent);
 
-    /** The node didn't execute the call, so the owner must send it as a unary RPC. */
-    void sendAlone();
+    /** The node didn't execute the call, because of a problem with its stream. */
+    void notExecuted(Status why);
+
+    /** The stream ended after the call was sent. Its status may be about another call. */
+    void interrupted(Status status);
   }
 
   private enum State {
@@ -65,9 +68,10 @@ final class BatchedCall implements Context.CancellationListener {
   private final Owner owner;
   private final AtomicReference<State> state = new AtomicReference<>(State.QUEUED);
   private volatile Future<?> expiry;
-  private volatile BatchStream stream;
+  private volatile CallStream stream;
+  private boolean movable;
 
-  BatchedCall(
+  StreamedCall(
       Engine engine,
       Operation operation,
       Trace trace,
@@ -82,31 +86,33 @@ final class BatchedCall implements Context.CancellationListener {
     this.owner = owner;
   }
 
-  static boolean supports(MethodDescriptor<?, ?> method) {
-    return METHODS.contains(method);
+  static boolean isBatchable(MethodDescriptor<?, ?> method) {
+    return BATCHED_METHODS.contains(method);
   }
 
-  /** Wraps the request of a supported method, or returns empty if it must be sent alone. */
-  static Optional<Operation> operation(Object request) {
+  /** Returns false if a call of a batchable method must be sent alone. */
+  static boolean isBatchable(Operation operation) {
+    return operation.getSerializedSize() <= REQUEST_BYTES_MAX
+        && isDecodable(operation.getPut().getTtl().getSeconds())
+        && isDecodable(operation.getPut().getExpireTime().getSeconds())
+        && isDecodable(operation.getUpdate().getTtl().getSeconds());
+  }
+
+  /** Wraps the request of a method that the {@code Pipeline} RPC supports. */
+  static Operation operation(Object request) {
     Operation.Builder builder = Operation.newBuilder();
-    boolean decodable = true;
     if (request instanceof GetRequest get) {
       builder.setGet(get);
     } else if (request instanceof PutRequest put) {
       builder.setPut(put);
-      decodable =
-          isDecodable(put.getTtl().getSeconds()) && isDecodable(put.getExpireTime().getSeconds());
     } else if (request instanceof DeleteRequest delete) {
       builder.setDelete(delete);
-
+    } else if (request instanceof TouchRequest touch) {
+      builder.setTouch(touch);
     } else {
       builder.setUpdate((UpdateRequest) request);
-      decodable = isDecodable(builder.getUpdate().getTtl().getSeconds());
     }
-    Operation operation = builder.build();
-    return decodable && operation.getSerializedSize() <= REQUEST_BYTES_MAX
-        ? Optional.of(operation)
-        : Optional.empty();
+    return builder.build();
   }
 
   /** A node fails the whole stream if a message has an integer that JavaScript can't represent. */
@@ -114,8 +120,17 @@ final class BatchedCall implements Context.CancellationListener {
     return number >>> 53 == 0;
   }
 
-  void queuedOn(BatchStream carrier) {
+  void queuedOn(CallStream carrier) {
     stream = carrier;
+  }
+
+  /** Lets a pipeline resend the call while it is in flight. Call this before queuing it. */
+  void makeMovable() {
+    movable = true;
+  }
+
+  boolean isMovable() {
+    return movable;
   }
 
   boolean isDone() {
@@ -126,7 +141,10 @@ final class BatchedCall implements Context.CancellationListener {
     return operation.getSerializedSize() + trace.bytes() + OVERHEAD_BYTES;
   }
 
-  /** Starts to enforce the deadline and the context's cancellation, after the call is queued. */
+  /**
+   * Starts to enforce the deadline and the context's cancellation, after a batched call is queued.
+   * A {@link PipelineStream} enforces the deadlines of its calls itself.
+   */
   void watch() {
     context.addListener(this, Runnable::run);
     try {
@@ -157,12 +175,13 @@ final class BatchedCall implements Context.CancellationListener {
   }
 
   void complete(OperationResult result) {
-    int code = result.getStatus().getCode();
-    if (code == Status.Code.UNAUTHENTICATED.value()) {
-      // The node authenticated the stream earlier, so let the call present its token again.
-      sendAlone();
-    } else if (state.getAndSet(State.DONE) != State.DONE) {
-      report(() -> deliver(result));
+    finish(() -> deliver(result));
+  }
+
+  /** Like {@link #complete}, but for a caller that already runs on the client's executor. */
+  void completeOnThisThread(OperationResult result) {
+    if (state.getAndSet(State.DONE) != State.DONE) {
+      notifyOwner(() -> deliver(result));
     }
   }
 
@@ -176,6 +195,8 @@ final class BatchedCall implements Context.CancellationListener {
       owner.succeeded(result.getPut());
     } else if (operation.hasDelete() && result.hasDelete()) {
       owner.succeeded(result.getDelete());
+    } else if (operation.hasTouch() && result.hasTouch()) {
+      owner.succeeded(result.getTouch());
     } else if (operation.hasUpdate() && result.hasUpdate()) {
       owner.succeeded(result.getUpdate());
     } else {
@@ -184,10 +205,12 @@ final class BatchedCall implements Context.CancellationListener {
     }
   }
 
-  void sendAlone() {
-    if (state.getAndSet(State.DONE) != State.DONE) {
-      report(owner::sendAlone);
-    }
+  void notExecuted(Status why) {
+    finish(() -> owner.notExecuted(why));
+  }
+
+  void interrupt(Status status) {
+    finish(() -> owner.interrupted(status));
   }
 
   /** Fails the call without a result. Other calls on its stream are not affected. */
@@ -204,6 +227,12 @@ final class BatchedCall implements Context.CancellationListener {
     abort(Contexts.statusFromCancelled(context));
   }
 
+  void expireIfDue(long nowNanos) {
+    if (nowNanos - deadlineNanos >= 0) {
+      expire();
+    }
+  }
+
   private void expire() {
     abort(Status.DEADLINE_EXCEEDED.withDescription("deadline exceeded before the node responded"));
   }
@@ -212,14 +241,19 @@ final class BatchedCall implements Context.CancellationListener {
     return deadlineNanos - System.nanoTime();
   }
 
+  private void finish(Runnable notification) {
+    if (state.getAndSet(State.DONE) != State.DONE) {
+      report(notification);
+    }
+  }
+
   private void report(Runnable notification) {
-    engine
-        .results()
-        .execute(
-            () -> {
-              stopWatching();
-              context.run(notification);
-            });
+    engine.results().execute(() -> notifyOwner(notification));
+  }
+
+  private void notifyOwner(Runnable notification) {
+    stopWatching();
+    context.run(notification);
   }
 
   private void stopWatching() {
