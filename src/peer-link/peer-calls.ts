@@ -65,6 +65,8 @@ const table = {
   voteOnMap: { reply: 'mapVote', background: false, needsJoined: true, unplaced: true },
   readChange: { reply: 'changeProgress', background: false, needsJoined: false, unplaced: true },
   readRange: { reply: 'recordRange', background: true, needsJoined: false },
+  readDigests: { reply: 'recordDigests', background: false, needsJoined: false },
+  mergeRecords: { reply: 'recordsMerged', background: false, needsJoined: false },
   readHistory: { reply: 'historyPage', background: true, needsJoined: false },
   // Wait until the peers have confirmed that this store wasn't rolled back, because a rollback could erase Paxos promises.
   askOwner: { reply: 'ownerAnswer', background: false, needsJoined: true },

@@ -169,6 +169,10 @@ function verbOf(call: ReplicaCall['call']): string {
       return 'read health';
     case 'askWitness':
       return `witness step ${call.value.step}`;
+    case 'readDigests':
+      return `read ${call.value.keys.length} digests`;
+    case 'mergeRecords':
+      return `merge ${call.value.entries.length} records`;
     case 'readHistory':
       return 'read request history';
     case 'readRange':
@@ -242,6 +246,10 @@ function resultOf(reply: ReplicaReply['reply']): string {
       return reply.value.done ? 'change done' : `change waits: ${reply.value.waitsFor}`;
     case 'witnessReport':
       return reply.value.problem || `${reply.value.keys.length} locked keys`;
+    case 'recordDigests':
+      return `${reply.value.digests.length} digests`;
+    case 'recordsMerged':
+      return 'merged records';
     case 'historyPage':
       return 'request history';
     case 'recordRange':

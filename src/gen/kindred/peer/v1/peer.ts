@@ -336,6 +336,12 @@ export interface ReplicaCall {
     | //
     /** Runs one step of an export that must hold whole transactions. */
     { $case: "askWitness"; value: AskWitness }
+    | //
+    /** Returns the digests of several records, for an import. Releases before 0.5.0 don't support it. */
+    { $case: "readDigests"; value: ReadDigests }
+    | //
+    /** Merges several imported records. Releases before 0.5.0 don't support it. */
+    { $case: "mergeRecords"; value: MergeRecords }
     | undefined;
   /** The span that made this call. It is set only if the request is sampled. */
   trace?: TraceContext | undefined;
@@ -730,6 +736,12 @@ export interface ReplicaReply {
     | //
     /** The reply to AskWitness. */
     { $case: "witnessReport"; value: WitnessReport }
+    | //
+    /** The reply to ReadDigests. */
+    { $case: "recordDigests"; value: RecordDigests }
+    | //
+    /** The reply to MergeRecords. */
+    { $case: "recordsMerged"; value: RecordsMerged }
     | undefined;
 }
 
@@ -1172,6 +1184,33 @@ export interface RangeEntry {
   key: Uint8Array;
   /** The record in its canonical encoding. */
   record: Uint8Array;
+}
+
+/** Reads the digests of several records. The call fails if a ReadRecord for any of the keys would fail. */
+export interface ReadDigests {
+  /** The encoded (bucket, key) of each record. */
+  keys: Uint8Array[];
+}
+
+/** The result of ReadDigests. */
+export interface RecordDigests {
+  /** One digest for each key, in order. A digest is empty if the replica has no record for the key. */
+  digests: Uint8Array[];
+}
+
+/**
+ * Merges several records, like one MergeRecord with ORIGIN_WRITE for each. If the call fails, some of the records may
+ * have been merged.
+ */
+export interface MergeRecords {
+  /** The records. The replica stores new keys fastest if they are sorted by partition and key. */
+  entries: RangeEntry[];
+  /** Syncs the records to disk before replying. */
+  sync: boolean;
+}
+
+/** The result of MergeRecords. All of the records were stored. */
+export interface RecordsMerged {
 }
 
 /** The result of KeepHint. */
@@ -3113,6 +3152,12 @@ export const ReplicaCall: MessageFns<ReplicaCall> = {
       case "askWitness":
         AskWitness.encode(message.call.value, writer.uint32(226).fork()).join();
         break;
+      case "readDigests":
+        ReadDigests.encode(message.call.value, writer.uint32(322).fork()).join();
+        break;
+      case "mergeRecords":
+        MergeRecords.encode(message.call.value, writer.uint32(330).fork()).join();
+        break;
     }
     if (message.trace !== undefined) {
       TraceContext.encode(message.trace, writer.uint32(802).fork()).join();
@@ -3317,6 +3362,22 @@ export const ReplicaCall: MessageFns<ReplicaCall> = {
             message.call = { $case: "askWitness", value: AskWitness.decode(reader, reader.uint32()) };
             continue;
           }
+          case 40: {
+            if (tag !== 322) {
+              break;
+            }
+
+            message.call = { $case: "readDigests", value: ReadDigests.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 41: {
+            if (tag !== 330) {
+              break;
+            }
+
+            message.call = { $case: "mergeRecords", value: MergeRecords.decode(reader, reader.uint32()) };
+            continue;
+          }
           case 100: {
             if (tag !== 802) {
               break;
@@ -3419,6 +3480,14 @@ export const ReplicaCall: MessageFns<ReplicaCall> = {
         ? { $case: "askWitness", value: AskWitness.fromJSON(object.askWitness) }
         : isSet(object.ask_witness)
         ? { $case: "askWitness", value: AskWitness.fromJSON(object.ask_witness) }
+        : isSet(object.readDigests)
+        ? { $case: "readDigests", value: ReadDigests.fromJSON(object.readDigests) }
+        : isSet(object.read_digests)
+        ? { $case: "readDigests", value: ReadDigests.fromJSON(object.read_digests) }
+        : isSet(object.mergeRecords)
+        ? { $case: "mergeRecords", value: MergeRecords.fromJSON(object.mergeRecords) }
+        : isSet(object.merge_records)
+        ? { $case: "mergeRecords", value: MergeRecords.fromJSON(object.merge_records) }
         : undefined,
       trace: isSet(object.trace) ? TraceContext.fromJSON(object.trace) : undefined,
     };
@@ -3474,6 +3543,10 @@ export const ReplicaCall: MessageFns<ReplicaCall> = {
       obj.readHistory = ReadHistory.toJSON(message.call.value);
     } else if (message.call?.$case === "askWitness") {
       obj.askWitness = AskWitness.toJSON(message.call.value);
+    } else if (message.call?.$case === "readDigests") {
+      obj.readDigests = ReadDigests.toJSON(message.call.value);
+    } else if (message.call?.$case === "mergeRecords") {
+      obj.mergeRecords = MergeRecords.toJSON(message.call.value);
     }
     if (message.trace !== undefined) {
       obj.trace = TraceContext.toJSON(message.trace);
@@ -3612,6 +3685,18 @@ export const ReplicaCall: MessageFns<ReplicaCall> = {
       case "askWitness": {
         if (object.call?.value !== undefined && object.call?.value !== null) {
           message.call = { $case: "askWitness", value: AskWitness.fromPartial(object.call.value) };
+        }
+        break;
+      }
+      case "readDigests": {
+        if (object.call?.value !== undefined && object.call?.value !== null) {
+          message.call = { $case: "readDigests", value: ReadDigests.fromPartial(object.call.value) };
+        }
+        break;
+      }
+      case "mergeRecords": {
+        if (object.call?.value !== undefined && object.call?.value !== null) {
+          message.call = { $case: "mergeRecords", value: MergeRecords.fromPartial(object.call.value) };
         }
         break;
       }
@@ -5744,6 +5829,12 @@ export const ReplicaReply: MessageFns<ReplicaReply> = {
       case "witnessReport":
         WitnessReport.encode(message.reply.value, writer.uint32(226).fork()).join();
         break;
+      case "recordDigests":
+        RecordDigests.encode(message.reply.value, writer.uint32(322).fork()).join();
+        break;
+      case "recordsMerged":
+        RecordsMerged.encode(message.reply.value, writer.uint32(330).fork()).join();
+        break;
     }
     return writer;
   },
@@ -5945,6 +6036,22 @@ export const ReplicaReply: MessageFns<ReplicaReply> = {
             message.reply = { $case: "witnessReport", value: WitnessReport.decode(reader, reader.uint32()) };
             continue;
           }
+          case 40: {
+            if (tag !== 322) {
+              break;
+            }
+
+            message.reply = { $case: "recordDigests", value: RecordDigests.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 41: {
+            if (tag !== 330) {
+              break;
+            }
+
+            message.reply = { $case: "recordsMerged", value: RecordsMerged.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6038,6 +6145,14 @@ export const ReplicaReply: MessageFns<ReplicaReply> = {
         ? { $case: "witnessReport", value: WitnessReport.fromJSON(object.witnessReport) }
         : isSet(object.witness_report)
         ? { $case: "witnessReport", value: WitnessReport.fromJSON(object.witness_report) }
+        : isSet(object.recordDigests)
+        ? { $case: "recordDigests", value: RecordDigests.fromJSON(object.recordDigests) }
+        : isSet(object.record_digests)
+        ? { $case: "recordDigests", value: RecordDigests.fromJSON(object.record_digests) }
+        : isSet(object.recordsMerged)
+        ? { $case: "recordsMerged", value: RecordsMerged.fromJSON(object.recordsMerged) }
+        : isSet(object.records_merged)
+        ? { $case: "recordsMerged", value: RecordsMerged.fromJSON(object.records_merged) }
         : undefined,
     };
   },
@@ -6091,6 +6206,10 @@ export const ReplicaReply: MessageFns<ReplicaReply> = {
       obj.historyPage = HistoryPage.toJSON(message.reply.value);
     } else if (message.reply?.$case === "witnessReport") {
       obj.witnessReport = WitnessReport.toJSON(message.reply.value);
+    } else if (message.reply?.$case === "recordDigests") {
+      obj.recordDigests = RecordDigests.toJSON(message.reply.value);
+    } else if (message.reply?.$case === "recordsMerged") {
+      obj.recordsMerged = RecordsMerged.toJSON(message.reply.value);
     }
     return obj;
   },
@@ -6231,6 +6350,18 @@ export const ReplicaReply: MessageFns<ReplicaReply> = {
       case "witnessReport": {
         if (object.reply?.value !== undefined && object.reply?.value !== null) {
           message.reply = { $case: "witnessReport", value: WitnessReport.fromPartial(object.reply.value) };
+        }
+        break;
+      }
+      case "recordDigests": {
+        if (object.reply?.value !== undefined && object.reply?.value !== null) {
+          message.reply = { $case: "recordDigests", value: RecordDigests.fromPartial(object.reply.value) };
+        }
+        break;
+      }
+      case "recordsMerged": {
+        if (object.reply?.value !== undefined && object.reply?.value !== null) {
+          message.reply = { $case: "recordsMerged", value: RecordsMerged.fromPartial(object.reply.value) };
         }
         break;
       }
@@ -8473,6 +8604,279 @@ export const RangeEntry: MessageFns<RangeEntry> = {
     const message = createBaseRangeEntry();
     message.key = object.key ?? noBytes;
     message.record = object.record ?? noBytes;
+    return message;
+  },
+};
+
+function createBaseReadDigests(): ReadDigests {
+  return { keys: [] };
+}
+
+export const ReadDigests: MessageFns<ReadDigests> = {
+  encode(message: ReadDigests, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.keys) {
+      writer.uint32(10).bytes(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ReadDigests {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseReadDigests();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.keys.push(reader.bytes());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): ReadDigests {
+    return { keys: globalThis.Array.isArray(object?.keys) ? object.keys.map((e: any) => bytesFromBase64(e)) : [] };
+  },
+
+  toJSON(message: ReadDigests): unknown {
+    const obj: any = {};
+    if (message.keys?.length) {
+      obj.keys = message.keys.map((e) => base64FromBytes(e));
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<ReadDigests>): ReadDigests {
+    return ReadDigests.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ReadDigests>): ReadDigests {
+    const message = createBaseReadDigests();
+    message.keys = object.keys?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseRecordDigests(): RecordDigests {
+  return { digests: [] };
+}
+
+export const RecordDigests: MessageFns<RecordDigests> = {
+  encode(message: RecordDigests, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.digests) {
+      writer.uint32(10).bytes(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RecordDigests {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRecordDigests();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.digests.push(reader.bytes());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): RecordDigests {
+    return {
+      digests: globalThis.Array.isArray(object?.digests) ? object.digests.map((e: any) => bytesFromBase64(e)) : [],
+    };
+  },
+
+  toJSON(message: RecordDigests): unknown {
+    const obj: any = {};
+    if (message.digests?.length) {
+      obj.digests = message.digests.map((e) => base64FromBytes(e));
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<RecordDigests>): RecordDigests {
+    return RecordDigests.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RecordDigests>): RecordDigests {
+    const message = createBaseRecordDigests();
+    message.digests = object.digests?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseMergeRecords(): MergeRecords {
+  return { entries: [], sync: false };
+}
+
+export const MergeRecords: MessageFns<MergeRecords> = {
+  encode(message: MergeRecords, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.entries) {
+      RangeEntry.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message.sync !== false) {
+      writer.uint32(16).bool(message.sync);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): MergeRecords {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseMergeRecords();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.entries.push(RangeEntry.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.sync = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): MergeRecords {
+    return {
+      entries: globalThis.Array.isArray(object?.entries) ? object.entries.map((e: any) => RangeEntry.fromJSON(e)) : [],
+      sync: isSet(object.sync) ? globalThis.Boolean(object.sync) : false,
+    };
+  },
+
+  toJSON(message: MergeRecords): unknown {
+    const obj: any = {};
+    if (message.entries?.length) {
+      obj.entries = message.entries.map((e) => RangeEntry.toJSON(e));
+    }
+    if (message.sync !== false) {
+      obj.sync = message.sync;
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<MergeRecords>): MergeRecords {
+    return MergeRecords.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<MergeRecords>): MergeRecords {
+    const message = createBaseMergeRecords();
+    message.entries = object.entries?.map((e) => RangeEntry.fromPartial(e)) || [];
+    message.sync = object.sync ?? false;
+    return message;
+  },
+};
+
+function createBaseRecordsMerged(): RecordsMerged {
+  return {};
+}
+
+export const RecordsMerged: MessageFns<RecordsMerged> = {
+  encode(_: RecordsMerged, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RecordsMerged {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRecordsMerged();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(_: any): RecordsMerged {
+    return {};
+  },
+
+  toJSON(_: RecordsMerged): unknown {
+    const obj: any = {};
+    return obj;
+  },
+
+  create(base?: DeepPartial<RecordsMerged>): RecordsMerged {
+    return RecordsMerged.fromPartial(base ?? {});
+  },
+  fromPartial(_: DeepPartial<RecordsMerged>): RecordsMerged {
+    const message = createBaseRecordsMerged();
     return message;
   },
 };
