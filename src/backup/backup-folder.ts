@@ -55,6 +55,9 @@ export interface BackupManifest {
   readonly buckets: readonly BackupBucket[];
 }
 
+/** What a backup records besides its buckets, whether it is in a directory or in a repository. */
+export type BackupHeader = Omit<BackupManifest, 'kindredBackup' | 'buckets'>;
+
 const manifestName = 'backup.json';
 
 /** Returns `undefined` if there is no manifest. Throws UsageError if it is unusable. */

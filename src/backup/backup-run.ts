@@ -44,7 +44,7 @@ const earlierPrefix = 'earlier-';
 const fileBytes = 256 * 1024 * 1024;
 
 /** What a manifest records about the cluster. */
-type BackupSource = Required<Omit<BackupManifest, 'kindredBackup' | 'begun' | 'finished' | 'buckets'>>;
+export type ClusterFacts = Required<Omit<BackupManifest, 'kindredBackup' | 'begun' | 'finished' | 'buckets'>>;
 
 /**
  * Starts a backup, or resumes an unfinished one, and passes it to `save`. Any other backup that is still writing to the directory
@@ -65,7 +65,7 @@ export async function withBackup<Result>(
   );
 }
 
-async function sourceOf(client: ClusterClient): Promise<BackupSource> {
+export async function sourceOf(client: ClusterClient): Promise<ClusterFacts> {
   const { text, mapVersion, recentRevision } = await client.read(async (node) => {
     const exported = await node.call(ClusterServiceDefinition, 'exportConfiguration', {});
     const { configuration, recentRevision = 0 } = exported;
@@ -81,7 +81,7 @@ async function sourceOf(client: ClusterClient): Promise<BackupSource> {
 /** Returns the directory's unfinished backup, if any. Throws UsageError if the directory holds anything else. */
 async function resumableBackup(
   directory: string,
-  { cluster, mapNumber: mapVersion }: BackupSource,
+  { cluster, mapNumber: mapVersion }: ClusterFacts,
 ): Promise<BackupManifest | undefined> {
   // List the directory first. Another run that starts now writes its manifest before any other file.
   const names = await mkdir(directory, { recursive: true })
@@ -114,7 +114,7 @@ async function resumableBackup(
 /** Writes the manifest of a new or resumed backup, using the cluster's current list of buckets. */
 async function openBackup(
   work: WorkDirectory,
-  source: BackupSource,
+  source: ClusterFacts,
   note: (text: string) => void,
   onCheck: (file: string) => void,
 ): Promise<BackupManifest> {

@@ -9,7 +9,7 @@ import {
   type BucketQuota,
   GetAccessResponse,
 } from '../gen/kindred/v1/access.ts';
-import type { BackupManifest } from './backup-folder.ts';
+import type { BackupHeader } from './backup-folder.ts';
 
 export type RestoredAccess =
   /** `withheld` lists the quotas of the incomplete buckets. */
@@ -38,7 +38,7 @@ const accessChangesMax = 1_000;
  */
 export async function restoreAccess(
   client: ClusterClient,
-  { access }: BackupManifest,
+  { access }: BackupHeader,
   incomplete: readonly string[],
 ): Promise<RestoredAccess> {
   const backedUp = GetAccessResponse.fromJSON(access ?? {});

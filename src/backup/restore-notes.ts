@@ -21,7 +21,7 @@ export interface RestoreFlags extends ConnectionFlags {
  */
 export function rejectOtherPolicy(
   { name, exists, had }: PlannedBucket,
-  directory: string,
+  source: readonly string[],
   flags: RestoreFlags,
 ): void {
   const policy = had['conflict_policy'];
@@ -29,14 +29,15 @@ export function rejectOtherPolicy(
   throw new UsageError(
     `bucket ${name} already exists, but its conflict_policy is not ${policy} as in the backup. Nothing was restored. Your options are:
   for a new cluster: restart its nodes with empty data directories, after setting "buckets": [{"name": "${name}", "conflict_policy": "${policy}"}] in their configuration files
-  to restore it under another name: ${restoreCommand(directory, { ...flags, bucket: name, into: withSuffix(name, '-old') })}
-  to merge it anyway: ${restoreCommand(directory, { ...flags, bucket: name, into: name })}`,
+  to restore it under another name: ${restoreCommand(source, { ...flags, bucket: name, into: withSuffix(name, '-old') })}
+  to merge it anyway: ${restoreCommand(source, { ...flags, bucket: name, into: name })}`,
   );
 }
 
-export function restoreCommand(directory: string, flags: RestoreFlags): string {
+/** `source` has the arguments that select the backup. */
+export function restoreCommand(source: readonly string[], flags: RestoreFlags): string {
   const options = optionWords(flags, 'check', 'bucket', 'into', 'replication');
-  return clusterCommand(flags, 'restore', directory, ...options);
+  return clusterCommand(flags, 'restore', ...source, ...options);
 }
 
 function withSuffix(name: string, suffix: string): string {
@@ -46,7 +47,7 @@ function withSuffix(name: string, suffix: string): string {
 /** Returns the notes about a bucket's settings and replicas. */
 export function bucketNotes(
   planned: PlannedBucket,
-  directory: string,
+  source: readonly string[],
   flags: RestoreFlags,
 ): readonly string[] {
   const { exists, had, betterReplicas, isLinearizable } = planned;
@@ -55,7 +56,7 @@ export function bucketNotes(
   return [
     ...(betterReplicas === undefined || isCovered
       ? []
-      : [replicasNote(planned, betterReplicas, directory, flags)]),
+      : [replicasNote(planned, betterReplicas, source, flags)]),
     ...(Object.keys(had).length > 0 ? [settingsNote(planned, flags)] : []),
   ];
 }
@@ -63,7 +64,7 @@ export function bucketNotes(
 function replicasNote(
   { name, exists, replicas, isLinearizable }: PlannedBucket,
   replication: number,
-  directory: string,
+  source: readonly string[],
   flags: RestoreFlags,
 ): string {
   const fact = `bucket ${name} has only ${replicas} ${replicas === 1 ? 'replica' : 'replicas'}, but this cluster can hold ${replication}`;
@@ -73,10 +74,10 @@ function replicasNote(
   const limit = `${fact}. The replication factor of a linearizable bucket is chosen when the bucket is created`;
   // Never suggest deleting a bucket that may hold more than the backup.
   if (exists)
-    return `${limit}. To restore a copy with more replicas: ${restoreCommand(directory, { ...again, into: withSuffix(name, `-${replication}`) })}`;
+    return `${limit}. To restore a copy with more replicas: ${restoreCommand(source, { ...again, into: withSuffix(name, `-${replication}`) })}`;
   return `${limit}. To get more replicas, do this before clients use the bucket:
   delete it: ${clusterCommand(flags, 'bucket', 'delete', name, '--confirm', name)}
-  when "kindred cluster status" no longer lists it, restore it again: ${restoreCommand(directory, again)}`;
+  when "kindred cluster status" no longer lists it, restore it again: ${restoreCommand(source, again)}`;
 }
 
 function settingsNote(

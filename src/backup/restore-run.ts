@@ -1,20 +1,19 @@
 /** Restores a backup: creates missing buckets and imports their records. See restore-access.ts for roles, identities and quotas. */
 
-import { join } from 'node:path';
 import type { ClusterClient } from '../cli/client/client.ts';
 import { CallFailure } from '../cli/client/failure.ts';
-import { UsageError } from '../cli/output/terminal.ts';
 import { ClusterServiceDefinition } from '../gen/kindred/v1/cluster.ts';
-import type { BackupBucket, BackupManifest } from './backup-folder.ts';
+import { ExportedRecord } from '../gen/kindred/v1/export.ts';
+import type { MergedValue } from '../gen/kindred/v1/types.ts';
+import type { BackupHeader } from './backup-folder.ts';
 import { ImportRun, type ImportTotals } from './import-run.ts';
-import { fileLines } from './line-reader.ts';
 import { type ClusterConfiguration, type PlannedBucket, planBucket } from './planned-bucket.ts';
-import { IncompleteExport, type RecordLine, recordsOf } from './record-lines.ts';
+import type { SavedBackup, SavedRecord } from './saved-backup.ts';
 
 /** Plans the restore of the named buckets without changing anything. `into` renames a single bucket. Throws CallFailure and UsageError. */
 export async function planBuckets(
   client: ClusterClient,
-  { configuration }: BackupManifest,
+  { configuration }: BackupHeader,
   names: readonly string[],
   { into, replication }: { readonly into?: string; readonly replication?: number },
 ): Promise<readonly PlannedBucket[]> {
@@ -39,7 +38,7 @@ export async function createBucket(client: ClusterClient, { name, settings }: Pl
  */
 export async function advanceRevisions(
   client: ClusterClient,
-  { recentRevision: minRevision = 0 }: BackupManifest,
+  { recentRevision: minRevision = 0 }: BackupHeader,
   bucket: string,
 ): Promise<boolean> {
   try {
@@ -51,31 +50,32 @@ export async function advanceRevisions(
   }
 }
 
-/** Prepares the import of a bucket's files, without starting it. */
+/** Prepares the import of a bucket, without starting it. */
 export function bucketImport(
   client: ClusterClient,
-  directory: string,
-  { files }: BackupBucket,
+  backup: SavedBackup,
+  bucket: string,
   options: {
     readonly into: string;
     readonly signal: AbortSignal;
     readonly onProgress: (totals: ImportTotals) => void;
-    readonly onRecord: (line: RecordLine) => void;
+    readonly onRecords: (records: readonly SavedRecord[]) => void;
   },
 ): ImportRun {
-  async function* records(): AsyncGenerator<RecordLine, void, undefined> {
-    for (const { name } of files) {
-      const path = join(directory, name);
-      try {
-        for await (const line of recordsOf([{ name: `${name}, `, lines: fileLines(path) }])) {
-          options.onRecord(line);
-          yield line;
-        }
-      } catch (error) {
-        if (!(error instanceof IncompleteExport)) throw error;
-        throw new UsageError(`${path} has changed since it was checked: ${error.message}`, { cause: error });
-      }
+  async function* batches(): AsyncGenerator<readonly SavedRecord[], void, undefined> {
+    for await (const records of backup.records(bucket, options.into)) {
+      options.onRecords(records);
+      yield records;
     }
   }
-  return new ImportRun(client, records(), { ...options, bucket: options.into });
+  return new ImportRun(client, batches(), { ...options, bucket: undefined });
+}
+
+/** A backup doesn't show whether a counter is exact. */
+export function hasCounter({ bytes }: SavedRecord): boolean {
+  const counts = ({ count, countUp, fields }: MergedValue): boolean =>
+    count !== undefined || countUp !== undefined || Object.values(fields).some(counts);
+  return ExportedRecord.decode(bytes).versions.some(
+    ({ version }) => version?.body?.$case === 'merged' && counts(version.body.value),
+  );
 }

@@ -6,7 +6,7 @@ import { CallFailure } from './client/failure.ts';
 import { type ConnectionFlags, openClient, requestIdText } from './client/request-options.ts';
 import { CLIENT_EXIT } from './exit-code.ts';
 import { ProgressLine } from './output/progress-line.ts';
-import { type Terminal, UsageError } from './output/terminal.ts';
+import { CommandError, type Terminal, UsageError } from './output/terminal.ts';
 
 export interface CommandContext {
   readonly terminal: Terminal;
@@ -93,7 +93,7 @@ export class CommandRun<Flags extends ConnectionFlags = ConnectionFlags> {
 
 /**
  * Turns `command` into a commander action. The command receives the positional arguments and returns its exit code, or nothing on
- * success. CallFailure and UsageError are reported as text or JSON. Any other error is a bug and is rethrown.
+ * success. CallFailure, CommandError and UsageError are reported as text or JSON. Any other error is a bug and is rethrown.
  */
 export function clientAction<Flags extends ConnectionFlags, Args extends unknown[]>(
   context: CommandContext,
@@ -132,10 +132,11 @@ async function reportFailure(
     else terminal.err(failureText(error, { flags, key, requestId, whenUnknown, whenNotApplied }));
     return error.exitCode;
   }
-  if (!(error instanceof UsageError)) throw error;
-  if (flags.json === true) terminal.out(usageJson(error.message, soFar));
+  const isUsage = error instanceof UsageError;
+  if (!isUsage && !(error instanceof CommandError)) throw error;
+  if (flags.json === true) terminal.out(usageJson(error.message, soFar, isUsage ? 'USAGE' : 'FAILED'));
   else terminal.err(`error: ${error.message}\n`);
-  return soFar === undefined ? CLIENT_EXIT.usage : CLIENT_EXIT.failed;
+  return isUsage && soFar === undefined ? CLIENT_EXIT.usage : CLIENT_EXIT.failed;
 }
 
 function interruptedText(requestId: string): string {
@@ -146,7 +147,7 @@ function interruptedText(requestId: string): string {
 }
 
 /** Formats a usage error as JSON. `soFar` is the result of any work that was done before the error was detected. */
-export function usageJson(message: string, soFar?: object): string {
+export function usageJson(message: string, soFar?: object, code: 'USAGE' | 'FAILED' = 'USAGE'): string {
   const outcome = soFar === undefined ? 'not-applied' : 'unknown';
-  return `${JSON.stringify({ ...soFar, error: { message, code: 'USAGE', outcome } })}\n`;
+  return `${JSON.stringify({ ...soFar, error: { message, code, outcome } })}\n`;
 }

@@ -128,8 +128,8 @@ export const testGroups: readonly TestGroup[] = [
   { name: 'tls-migration', paths: integration('securing'), gate: ['src/tls/'] },
   {
     name: 'export',
-    paths: integration('export', 'restore-limits'),
-    gate: ['src/backup/', 'src/transfer/'],
+    paths: [...integration('export', 'restore-limits'), 'src/backup/'],
+    gate: ['src/transfer/'],
   },
   {
     name: 'scenarios',

@@ -1,32 +1,51 @@
 import type { Command } from 'commander';
 import { transactionWarnings } from '../../backup/backup-folder.ts';
 import { runBackup, withBackup } from '../../backup/backup-run.ts';
-import { addConnectionOptions, type ConnectionFlags, localOption } from '../client/request-options.ts';
+import { addConnectionOptions, localOption } from '../client/request-options.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
-import { recordsText } from '../output/progress-line.ts';
+import { bucketProgress, recordsText } from '../output/progress-line.ts';
 import { clusterCommand, optionWords } from '../output/suggested-command.ts';
+import { UsageError } from '../output/terminal.ts';
 import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
+import {
+  addRepositoryOptions,
+  type BackupFlags,
+  backUpToRepository,
+  createKey,
+  rejectRepositoryOptions,
+} from './backup-repository.ts';
 
 export function addBackupCommand(program: Command, context: CommandContext): void {
-  addConnectionOptions(
-    program
-      .command('backup')
-      .description('back up all buckets to a directory')
-      .addHelpText(
-        'after',
-        '\nThe backup includes what "kindred restore" needs to fill a new cluster. To resume an interrupted\n' +
-          'backup, run the command again with the same directory.',
-      )
-      .argument('<directory>', 'new or empty directory'),
-  )
-    .addOption(localOption())
-    .action(clientAction(context, backUp));
+  addRepositoryOptions(
+    addConnectionOptions(
+      program
+        .command('backup')
+        .description('back up all buckets to a directory or a repository')
+        .addHelpText(
+          'after',
+          '\nThe backup includes what "kindred restore" needs to fill a new cluster. A directory holds one full\n' +
+            'backup. To resume an interrupted one, run the command again with the same directory. A repository\n' +
+            'holds many backups, which are incremental and encrypted.',
+        )
+        .argument('[directory]', 'new or empty directory, instead of --repo'),
+    ).addOption(localOption()),
+  ).action(clientAction(context, backUp));
 }
 
-async function backUp(
-  run: CommandRun<ConnectionFlags & { readonly local?: boolean }>,
-  directory: string,
-): Promise<number> {
+async function backUp(run: CommandRun<BackupFlags>, directory: string | undefined): Promise<number> {
+  const { repo, newKey } = run.flags;
+  if ([directory, repo, newKey].filter((value) => value !== undefined).length !== 1)
+    throw new UsageError('specify exactly one of a directory, --repo and --new-key');
+  if (repo !== undefined) return await backUpToRepository(run, repo);
+  rejectRepositoryOptions(run.flags);
+  if (directory?.startsWith('s3://') === true)
+    throw new UsageError(`${directory} is a repository: put --repo before it`);
+  return directory === undefined
+    ? await createKey(run, newKey as string)
+    : await backUpToDirectory(run, directory);
+}
+
+async function backUpToDirectory(run: CommandRun<BackupFlags>, directory: string): Promise<number> {
   const { client, flags } = run;
   const notes: string[] = [];
   const note = (text: string): void => {
@@ -44,8 +63,7 @@ async function backUp(
       signal: run.catchInterrupt(),
       local: flags.local,
       note,
-      onProgress: (bucket, fraction, records) =>
-        run.progress.show(() => `${bucket}: ${Math.floor(fraction * 100)}%, ${recordsText(records)}`),
+      onProgress: bucketProgress(run.progress),
     });
   });
   for (const warning of transactionWarnings(manifest, manifest.buckets)) note(warning);

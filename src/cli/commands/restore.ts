@@ -1,13 +1,6 @@
 import { stat } from 'node:fs/promises';
 import { basename, dirname } from 'node:path';
 import { type Command, Option } from 'commander';
-import {
-  type BackupBucket,
-  type BackupManifest,
-  backupProblems,
-  readManifest,
-  transactionWarnings,
-} from '../../backup/backup-folder.ts';
 import type { ImportTotals } from '../../backup/import-run.ts';
 import type { PlannedBucket } from '../../backup/planned-bucket.ts';
 import { restoreAccess } from '../../backup/restore-access.ts';
@@ -19,27 +12,42 @@ import {
   rejectOtherPolicy,
   restoreCommand,
 } from '../../backup/restore-notes.ts';
-import { advanceRevisions, bucketImport, createBucket, planBuckets } from '../../backup/restore-run.ts';
+import {
+  advanceRevisions,
+  bucketImport,
+  createBucket,
+  hasCounter,
+  planBuckets,
+} from '../../backup/restore-run.ts';
+import type { SavedBackup, SavedBucket } from '../../backup/saved-backup.ts';
 import { grouped } from '../../core/failure.ts';
 import { copiesMax } from '../../core/layout/owner-class.ts';
+import { addSourceOptions, openSource, type SourceFlags } from '../backup-source.ts';
 import type { ClusterClient } from '../client/client.ts';
 import { addConnectionOptions } from '../client/request-options.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
 import { wholeNumber } from '../number-options.ts';
-import { recordsText } from '../output/progress-line.ts';
+import { recordsText, TimeLeft } from '../output/progress-line.ts';
 import { clusterCommand, optionWords } from '../output/suggested-command.ts';
 import { type Terminal, UsageError } from '../output/terminal.ts';
 import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
+import { listBackups } from './restore-list.ts';
 
 export function addRestoreCommand(program: Command, context: CommandContext): void {
   addConnectionOptions(
-    program
-      .command('restore')
-      .description('verify a backup, then merge it into a cluster')
-      .argument('<directory>', 'directory that "kindred backup" created'),
+    addSourceOptions(program.command('restore').description('verify a backup, then merge it into a cluster')),
   )
     .addOption(
       new Option('--check', 'verify the backup without restoring it').conflicts(['into', 'replication']),
+    )
+    .addOption(
+      new Option('--list', 'list the backups in --repo').conflicts([
+        'check',
+        'at',
+        'bucket',
+        'into',
+        'replication',
+      ]),
     )
     .option('-b, --bucket <name>', 'restore only this bucket')
     .option('--into <name>', 'restore the --bucket under this name, creating the bucket if necessary')
@@ -51,7 +59,9 @@ export function addRestoreCommand(program: Command, context: CommandContext): vo
     .action(clientAction(context, restore));
 }
 
-async function restore(run: CommandRun<RestoreFlags>, directory: string): Promise<number> {
+type Flags = RestoreFlags & SourceFlags & { readonly list?: boolean };
+
+async function restore(run: CommandRun<Flags>, directory: string | undefined): Promise<number> {
   const { client, flags, terminal } = run;
   const { bucket, into, json } = flags;
   const report: RestoreReport = { buckets: [], notes: [] };
@@ -59,23 +69,18 @@ async function restore(run: CommandRun<RestoreFlags>, directory: string): Promis
   run.whenNotApplied = 'only the last step was rejected, and anything that was restored before it remains';
   run.soFar = () => (report.buckets.length > 0 ? reportJson(report) : undefined);
   if (into !== undefined && bucket === undefined) throw new UsageError('--into requires --bucket');
-  await rejectFile(directory, flags);
-  const manifest = await readManifest(directory);
-  if (manifest === undefined) throw new UsageError(`${directory} is not a backup: it has no backup.json`);
-  const buckets = manifest.buckets.filter(({ name }) => bucket === undefined || name === bucket);
-  if (buckets.length === 0) {
-    const names = manifest.buckets.map(({ name }) => name).join(', ');
-    throw new UsageError(`the backup has no bucket ${bucket}; its buckets are ${names}`);
-  }
-  await check(run, directory, manifest, buckets);
+  if (flags.list === true) return await listBackups(run, directory);
+  if (directory !== undefined) await rejectFile(directory, flags);
+  const { backup, buckets } = await openSource(run, directory, bucket);
+  const { manifest } = backup;
+  const records = buckets.reduce((sum, one) => sum + one.records, 0);
   const note = (text: string): void => {
     report.notes.push(text);
     run.note(text);
   };
-  for (const warning of transactionWarnings(manifest, buckets)) note(warning);
+  for (const warning of buckets.flatMap(({ warnings }) => warnings)) note(warning);
   if (flags.check === true) {
     const { cluster, begun } = manifest;
-    const records = buckets.flatMap(({ files }) => files).reduce((sum, file) => sum + file.records, 0);
     run.print(
       { cluster, begun, records, good: true, notes: report.notes },
       `the backup is valid: ${recordsText(records)} from cluster ${cluster}, started at ${begun}\n`,
@@ -83,25 +88,32 @@ async function restore(run: CommandRun<RestoreFlags>, directory: string): Promis
     return CLIENT_EXIT.ok;
   }
 
+  if (flags.repo !== undefined)
+    run.note(`restoring the backup that started at ${manifest.begun} and finished at ${manifest.finished}`);
   const interrupted = run.catchInterrupt();
   let isWhole = false;
   let unfinished = 'the restore is incomplete. It is safe to run it again';
   let hasLinearizableCounters = false;
   try {
-    const planned = await prepare(client, directory, manifest, buckets, flags, note);
+    const planned = await prepare(client, backup, buckets, flags, note);
+    const timeLeft = new TimeLeft();
+    const progressText = (): string => {
+      const done = report.buckets.reduce((sum, { totals }) => sum + totals.done, 0);
+      return `${recordsText(done)}, ${timeLeft.text(done / records)}`;
+    };
     for (const one of buckets) {
       if (interrupted.aborted) break;
       const target = into ?? one.name;
       const isLinearizable = planned.some(
         ({ name, settings }) => name === target && settings['conflict_policy'] === 'linearizable',
       );
-      const importRun = bucketImport(client, directory, one, {
+      const importRun = bucketImport(client, backup, one.name, {
         into: target,
         signal: interrupted,
-        onRecord: ({ text }) => {
-          hasLinearizableCounters ||= isLinearizable && counterPattern.test(text);
+        onRecords: (batch) => {
+          hasLinearizableCounters ||= isLinearizable && batch.some(hasCounter);
         },
-        onProgress: ({ merged }) => run.progress.show(() => `${target}: ${recordsText(merged)}`),
+        onProgress: () => run.progress.show(() => `${target}: ${progressText()}`),
       });
       report.buckets.push({ bucket: one.name, into: target, totals: importRun.totals });
       await importRun.run();
@@ -126,7 +138,8 @@ async function restore(run: CommandRun<RestoreFlags>, directory: string): Promis
     run.progress.clear();
     if (json !== true) reportBuckets(report, terminal);
     if (interrupted.aborted) unfinished = 'interrupted. It is safe to run the restore again';
-    if (!isWhole && report.buckets.length > 0) run.note(`${unfinished}: ${restoreCommand(directory, flags)}`);
+    if (!isWhole && report.buckets.length > 0)
+      run.note(`${unfinished}: ${restoreCommand(backup.words, flags)}`);
   }
   if (json === true) terminal.out(`${JSON.stringify(reportJson(report))}\n`);
   return isWhole && report.buckets.every(({ totals }) => totals.failed === 0)
@@ -134,15 +147,12 @@ async function restore(run: CommandRun<RestoreFlags>, directory: string): Promis
     : CLIENT_EXIT.failed;
 }
 
-/** Matches an exported record that has a counter. A backup doesn't show whether the counter is exact. */
-const counterPattern = /"merged":.*"count(Up)?":"/;
-
 /** Throws UsageError, with the command to use instead, if `path` is a file. */
 async function rejectFile(path: string, flags: RestoreFlags): Promise<void> {
   // Ignore stat errors. Reading the manifest will report the problem.
   if ((await stat(path).catch(() => undefined))?.isFile() !== true) return;
   if (basename(path) === 'backup.json')
-    throw new UsageError(`specify the backup's directory: ${restoreCommand(dirname(path), flags)}`);
+    throw new UsageError(`specify the backup's directory: ${restoreCommand([dirname(path)], flags)}`);
   throw new UsageError(
     `${path} is a file, but a backup is a directory. To load an export or another data file: ${clusterCommand(flags, 'import', path, ...optionWords({ bucket: flags.into ?? flags.bucket }, 'bucket'))}`,
   );
@@ -151,16 +161,15 @@ async function rejectFile(path: string, flags: RestoreFlags): Promise<void> {
 /** Creates missing buckets before any record is sent, so that a rejected restore fails early. Throws UsageError and CallFailure. */
 async function prepare(
   client: ClusterClient,
-  directory: string,
-  manifest: BackupManifest,
-  buckets: readonly BackupBucket[],
+  { manifest, words }: SavedBackup,
+  buckets: readonly SavedBucket[],
   flags: RestoreFlags,
   note: (text: string) => void,
 ): Promise<readonly PlannedBucket[]> {
   const names = buckets.map(({ name }) => name);
   const planned = await planBuckets(client, manifest, names, flags);
   // With --into, the user has chosen the target bucket deliberately.
-  if (flags.into === undefined) for (const one of planned) rejectOtherPolicy(one, directory, flags);
+  if (flags.into === undefined) for (const one of planned) rejectOtherPolicy(one, words, flags);
   // Advance the revision counter past the revisions that the source cluster used. Do this before creating the buckets, because
   // clients may acquire locks as soon as a bucket exists.
   const linearizable = planned.find(({ settings }) => settings['conflict_policy'] === 'linearizable');
@@ -171,7 +180,7 @@ async function prepare(
   const isOld = Date.now() - Date.parse(manifest.begun) > dayMs;
   for (const one of planned) {
     if (!one.exists) await createBucket(client, one);
-    for (const text of bucketNotes(one, directory, flags)) note(text);
+    for (const text of bucketNotes(one, words, flags)) note(text);
     if (one.exists && (isOld || one.settings['conflict_policy'] === 'linearizable'))
       note(
         `bucket ${one.name} already exists, and the backup is from ${manifest.begun}: keys that were deleted since then may reappear`,
@@ -192,30 +201,6 @@ interface RestoredBucket {
   readonly bucket: string;
   readonly into: string;
   readonly totals: ImportTotals;
-}
-
-/** Throws UsageError if the backup is incomplete or corrupt. */
-async function check(
-  { flags, progress }: CommandRun,
-  directory: string,
-  { begun }: BackupManifest,
-  buckets: readonly BackupBucket[],
-): Promise<void> {
-  const open = buckets.filter(({ isDone }) => !isDone).map(({ name }) => name);
-  if (open.length > 0) {
-    const again = clusterCommand(flags, 'backup', directory);
-    const others =
-      open.length < buckets.length ? '\n  To restore one of the other buckets, add --bucket NAME' : '';
-    throw new UsageError(
-      `the backup from ${begun} was interrupted, and is missing records of ${open.join(', ')}. To finish it: ${again}${others}`,
-    );
-  }
-  const problems = await backupProblems(directory, buckets, (name) =>
-    progress.show(() => `checking ${name}`),
-  );
-  progress.clear();
-  if (problems.length > 0)
-    throw new UsageError(`the backup is corrupt, so nothing was restored:\n  ${problems.join('\n  ')}`);
 }
 
 function reportJson({ buckets, notes }: RestoreReport): object {

@@ -104,3 +104,8 @@ export async function readStdin(terminal: Terminal): Promise<Uint8Array> {
 export class UsageError extends Error {
   override readonly name = 'UsageError';
 }
+
+/** A failure outside the cluster, such as in the storage of a backup. The message says what to do. */
+export class CommandError extends Error {
+  override readonly name = 'CommandError';
+}

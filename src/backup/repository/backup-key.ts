@@ -1,0 +1,62 @@
+/** Encrypts objects in the age format (https://age-encryption.org/v1). The library is loaded on demand. */
+
+import { readFile, writeFile } from 'node:fs/promises';
+import { UsageError } from '../../cli/output/terminal.ts';
+
+export const keyFileVariable = 'KINDRED_BACKUP_KEY_FILE';
+
+export interface BackupKey {
+  /** The public key to which objects are encrypted. */
+  readonly recipient: string;
+  encrypt(bytes: Uint8Array): Promise<Uint8Array>;
+  /** Rejects if the key is wrong or the bytes are corrupt. */
+  decrypt(bytes: Uint8Array): Promise<Uint8Array>;
+}
+
+/** Writes a key file like that of `age-keygen`, and returns its public key. Throws UsageError. */
+export async function createKeyFile(path: string): Promise<string> {
+  const age = await import('age-encryption');
+  const identity = await age.generateX25519Identity();
+  const recipient = await age.identityToRecipient(identity);
+  const text = `# public key: ${recipient}\n${identity}\n`;
+  await writeFile(path, text, { flag: 'wx', mode: 0o600, flush: true }).catch(
+    (cause: NodeJS.ErrnoException) => {
+      const problem =
+        cause.code === 'EEXIST'
+          ? 'already exists, and backups may depend on it: choose another name'
+          : `cannot be written: ${cause.message}`;
+      throw new UsageError(`${path} ${problem}`, { cause });
+    },
+  );
+  return recipient;
+}
+
+/** Reads an age identity file. Its first key encrypts, and all of its keys decrypt, so that keys can be rotated. Throws UsageError. */
+export async function readKeyFile(path: string): Promise<BackupKey> {
+  // Never echo a secret, whether it is in the file or was put in the variable by mistake.
+  if (path.includes('AGE-SECRET-KEY-'))
+    throw new UsageError(`${keyFileVariable} must be the path of the key file, not the key itself`);
+  const text = await readFile(path, 'utf8').catch((cause: Error) => {
+    throw new UsageError(`${keyFileVariable}: cannot read the key file: ${cause.message}`, { cause });
+  });
+  const lines = text.split('\n').map((line) => line.trim());
+  return await backupKey(lines.filter((line) => line !== '' && !line.startsWith('#'))).catch(() => {
+    throw new UsageError(
+      `${keyFileVariable}: ${path} is not an age key file. To create one: kindred backup --new-key FILE`,
+    );
+  });
+}
+
+export async function backupKey(identities: readonly string[]): Promise<BackupKey> {
+  const age = await import('age-encryption');
+  const decrypter = new age.Decrypter();
+  for (const identity of identities) decrypter.addIdentity(identity);
+  const recipient = await age.identityToRecipient(identities[0] ?? '');
+  const encrypter = new age.Encrypter();
+  encrypter.addRecipient(recipient);
+  return {
+    recipient,
+    encrypt: (bytes) => encrypter.encrypt(bytes),
+    decrypt: (bytes) => decrypter.decrypt(bytes),
+  };
+}

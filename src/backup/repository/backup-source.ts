@@ -1,0 +1,60 @@
+/** What a backup to a repository reads from a cluster. */
+
+import type { ClusterClient } from '../../cli/client/client.ts';
+import { CallFailure } from '../../cli/client/failure.ts';
+import { ProbeServiceDefinition } from '../../gen/kindred/v1/topology.ts';
+import { type ClusterFacts, sourceOf } from '../backup-run.ts';
+import { type ExportedPart, exportRange } from '../export-stream.ts';
+import { isOutdated } from '../retry-budget.ts';
+
+export interface BackupSource {
+  /** See `ExportRequest.local`. */
+  readonly isLocal: boolean;
+  describe(): Promise<ClusterFacts & { readonly partitions: number }>;
+  /** Resolves with `undefined` if the nodes don't report their time. */
+  clockMs(): Promise<number | undefined>;
+  /** Throws BucketDeleted, and ends early if `signal` is aborted. `mapVersion` is the one that `describe` returned. */
+  export(bucket: string, mapVersion: number, signal: AbortSignal): AsyncIterable<SourcePart>;
+}
+
+export type SourcePart = Omit<ExportedPart, 'resumeToken'>;
+
+export class BucketDeleted extends Error {}
+
+const noBytes = new Uint8Array(0);
+
+/** The methods throw CallFailure. */
+export function clusterSource(client: ClusterClient, isLocal: boolean): BackupSource {
+  return {
+    isLocal,
+    async describe() {
+      const facts = await sourceOf(client);
+      const { cluster } = facts.configuration as unknown as { cluster: { partitions: number } };
+      return { ...facts, partitions: cluster.partitions };
+    },
+    async clockMs() {
+      try {
+        const { clockMicros } = await client.query(ProbeServiceDefinition, 'probe', {});
+        return clockMicros === undefined ? undefined : clockMicros / 1000;
+      } catch (error) {
+        if (error instanceof CallFailure && error.code === 'UNIMPLEMENTED') return undefined;
+        throw error;
+      }
+    },
+    async *export(bucket, mapVersion, signal) {
+      const request = {
+        range: { bucket, prefix: noBytes, start: noBytes, end: noBytes },
+        local: isLocal,
+        wholeTransactions: true,
+        reportTransactions: true,
+        resumeToken: noBytes,
+      };
+      try {
+        yield* exportRange(client, request, signal, { mapVersion });
+      } catch (error) {
+        const isUnknown = error instanceof CallFailure && error.reason === 'BUCKET_UNKNOWN';
+        throw isUnknown && !isOutdated(error, mapVersion) ? new BucketDeleted(bucket) : error;
+      }
+    },
+  };
+}

@@ -1,0 +1,79 @@
+/** Splits a backup's layers into chunks, and uploads them while the scan continues. */
+
+import { forEachConcurrently } from '../../env/async.ts';
+import { type Chain, dataFolder } from '../core/chains.ts';
+import { type Entry, encodeEntry } from '../core/index-entries.ts';
+import { recordsMessage } from '../export-stream.ts';
+import type { Chunk, Layer } from './manifest.ts';
+import type { Repository } from './repository.ts';
+
+/** The size of a chunk's index and records together. A merge of 64 layers holds 64 chunks. */
+export const defaultChunkBytes: number = 2 * 1024 * 1024;
+const uploadsMax = 4;
+export const deletionsMax = 8;
+
+export class LayerWriter {
+  /** The stored size of the finished uploads. */
+  uploadedBytes = 0;
+  readonly #repository: Repository;
+  readonly #stem: string;
+  readonly #chunkBytes: number;
+  /** Every object that may exist, including those whose upload failed. */
+  readonly #names: string[] = [];
+
+  /** `runId` keeps the names apart from those of other runs in the chain. */
+  constructor(repository: Repository, chain: Chain, runId: string, chunkBytes: number) {
+    this.#repository = repository;
+    this.#stem = `${dataFolder}${chain.name}/${runId}`;
+    this.#chunkBytes = chunkBytes;
+  }
+
+  /** Uploads sorted entries as one layer. Returns no layer if there are none. Settles only when no upload is in flight. */
+  async write(batches: AsyncIterable<readonly Entry[]> | Iterable<readonly Entry[]>): Promise<Layer[]> {
+    const uploads: Promise<Chunk>[] = [];
+    let index: string[] = [];
+    let records: Uint8Array[] = [];
+    let bytes = 0;
+    const flush = async (): Promise<void> => {
+      const upload = this.#upload(Buffer.from(index.join(''), 'latin1'), recordsMessage(records));
+      // The failure is thrown when a later chunk waits for this one.
+      upload.catch(() => undefined);
+      uploads.push(upload);
+      [index, records, bytes] = [[], [], 0];
+      await uploads.at(-uploadsMax);
+    };
+    try {
+      for await (const entries of batches) {
+        // Copy the entries, because each one is a view that keeps a much larger buffer alive.
+        for (const entry of entries) {
+          const encoded = Buffer.from(encodeEntry(entry), 'latin1').toString('latin1');
+          index.push(encoded);
+          if (entry.record !== undefined) records.push(new Uint8Array(entry.record));
+          bytes += encoded.length + (entry.record?.length ?? 0);
+          if (bytes >= this.#chunkBytes) await flush();
+        }
+      }
+      if (bytes > 0) await flush();
+      return uploads.length === 0 ? [] : [await Promise.all(uploads)];
+    } finally {
+      await Promise.allSettled(uploads);
+    }
+  }
+
+  /** Deletes everything that was uploaded. Call it only if no manifest can refer to those objects. */
+  async discard(): Promise<void> {
+    await forEachConcurrently(this.#names, deletionsMax, (name) => this.#repository.store.delete(name));
+  }
+
+  async #upload(indexBytes: Uint8Array, recordBytes: Uint8Array): Promise<Chunk> {
+    const repository = this.#repository;
+    const stem = `${this.#stem}-${String(this.#names.length / 2 + 1).padStart(6, '0')}`;
+    const indexName = repository.objectName(`${stem}.index`);
+    const recordsName = repository.objectName(`${stem}.records`);
+    this.#names.push(indexName, recordsName);
+    const index = await repository.write(indexName, indexBytes);
+    const records = await repository.write(recordsName, recordBytes);
+    this.uploadedBytes += index.bytes + records.bytes;
+    return { index, records };
+  }
+}

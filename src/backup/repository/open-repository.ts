@@ -1,0 +1,47 @@
+/** Opens the repository that `--repo` names. */
+
+import { expandHome } from '../../cli/home-path.ts';
+import { type Terminal, UsageError } from '../../cli/output/terminal.ts';
+import { systemEnv } from '../../env/system-env.ts';
+import { keyFileVariable, readKeyFile } from './backup-key.ts';
+import { folderStore } from './folder-store.ts';
+import type { RepositoryEnv } from './object-store.ts';
+import { Repository } from './repository.ts';
+
+export interface OpenOptions {
+  readonly environment: Terminal['environment'];
+  readonly signal: AbortSignal;
+  readonly note: (text: string) => void;
+}
+
+/** Unlike a node's timers, these keep the process alive, because a waiting backup may have no socket open. */
+export const repositoryEnv: RepositoryEnv = {
+  ...systemEnv(),
+  timers: {
+    after(delayMs, task) {
+      const handle = setTimeout(task, delayMs);
+      return { cancel: () => clearTimeout(handle) };
+    },
+  },
+};
+
+/** Doesn't contact the storage yet. Throws UsageError. */
+export async function openRepository(location: string, options: OpenOptions): Promise<Repository> {
+  const { environment } = options;
+  const [, bucket, path = ''] = /^s3:\/\/([\w.-]+)(?:\/+(.*?)\/*)?$/.exec(location) ?? [];
+  if (bucket === undefined && (location === '' || /^s3:|:\/\//i.test(location)))
+    throw new UsageError(
+      '--repo must be a folder or s3://BUCKET/PATH. For a server other than Amazon S3, also set AWS_ENDPOINT_URL',
+    );
+  const keyFile = environment[keyFileVariable];
+  const key = keyFile ? await readKeyFile(expandHome(keyFile)) : undefined;
+  if (bucket === undefined) return new Repository(location, folderStore(expandHome(location)), key);
+  for (const name of ['AWS_ENDPOINT_URL', 'AWS_ENDPOINT_URL_S3']) {
+    const url = environment[name];
+    if (url && !(/^https?:\/\//.test(url) && URL.canParse(url)))
+      throw new UsageError(`${name} must be a URL such as https://s3.example.com`);
+  }
+  const { S3Store } = await import('./s3-store.ts');
+  const store = new S3Store(repositoryEnv, { ...options, bucket, prefix: path === '' ? '' : `${path}/` });
+  return new Repository(location, store, key);
+}

@@ -1,0 +1,26 @@
+import { forEachConcurrently } from '../../env/async.ts';
+import { dataFolder, expiredChains, type ListedBackup, manifestsFolder } from '../core/chains.ts';
+import { deletionsMax } from './layer-writer.ts';
+import type { ObjectStore } from './object-store.ts';
+
+/**
+ * Deletes the chains that have expired now that `backup` has finished, and returns their names. An unproven backup expires nothing.
+ * If `signal` is aborted, it stops early, and the next call deletes the rest.
+ */
+export async function prune(
+  store: ObjectStore,
+  backup: ListedBackup,
+  keepMs: number,
+  signal: AbortSignal,
+): Promise<string[]> {
+  if (!backup.isProven) return [];
+  const names = [...(await store.list(dataFolder)), ...(await store.list(manifestsFolder))];
+  const pruned: string[] = [];
+  for (const { name, manifests, data } of expiredChains(names, keepMs, backup)) {
+    await forEachConcurrently(manifests, 1, (object) => store.delete(object), signal);
+    await forEachConcurrently(data, deletionsMax, (object) => store.delete(object), signal);
+    if (signal.aborted) break;
+    pruned.push(name);
+  }
+  return pruned;
+}

@@ -1,0 +1,136 @@
+/** The arguments that select a backup, for the commands that read one. */
+
+import { type Command, InvalidArgumentError } from 'commander';
+import type { ListedBackup } from '../backup/core/chains.ts';
+import { openRepository } from '../backup/repository/open-repository.ts';
+import type { Repository } from '../backup/repository/repository.ts';
+import { repositoryBackup } from '../backup/repository/repository-backup.ts';
+import { folderBackup, type SavedBackup, type SavedBucket } from '../backup/saved-backup.ts';
+import type { ConnectionFlags } from './client/request-options.ts';
+import { TimeLeft } from './output/progress-line.ts';
+import { clusterCommand } from './output/suggested-command.ts';
+import { UsageError } from './output/terminal.ts';
+import type { CommandRun } from './run-command.ts';
+
+export interface SourceFlags extends ConnectionFlags {
+  readonly repo?: string;
+  /** Milliseconds since 1970. */
+  readonly at?: number;
+  readonly allowUnproven?: boolean;
+  /** Set by `kindred restore --check`, which decodes every record, and accepts an unproven backup. */
+  readonly check?: boolean;
+}
+
+export function addSourceOptions(command: Command): Command {
+  return command
+    .argument('[directory]', 'directory that "kindred backup" created, instead of --repo')
+    .option(
+      '--repo <repository>',
+      'read from this folder or s3://BUCKET/PATH, with the key in the file $KINDRED_BACKUP_KEY_FILE',
+    )
+    .option(
+      '--at <time>',
+      'use the newest backup in --repo that finished by this time, such as 2027-03-02T09:00Z (default: the newest)',
+      parseTime,
+    )
+    .option('--allow-unproven', 'accept a backup in --repo that may hold part of a transaction');
+}
+
+/**
+ * Opens a backup and verifies `bucket`, or all buckets. The `warnings` of the buckets are for the caller to print. Throws UsageError
+ * if the backup is unfinished, corrupt or unproven, and CommandError if its storage fails.
+ */
+export async function openSource(
+  run: CommandRun<SourceFlags>,
+  directory: string | undefined,
+  bucket: string | undefined,
+): Promise<{ readonly backup: SavedBackup; readonly buckets: readonly SavedBucket[] }> {
+  const { flags, progress } = run;
+  const { backup, provenBefore } = await select(run, directory);
+  const buckets = backup.buckets.filter(({ name }) => bucket === undefined || name === bucket);
+  if (buckets.length === 0) {
+    const names = backup.buckets.map(({ name }) => name).join(', ');
+    throw new UsageError(`the backup has no bucket ${bucket}; its buckets are ${names}`);
+  }
+  const open = buckets.filter(({ isDone }) => !isDone).map(({ name }) => name);
+  if (open.length > 0) {
+    const again = clusterCommand(flags, 'backup', ...backup.words);
+    const others =
+      open.length < buckets.length ? '\n  To restore one of the other buckets, add --bucket NAME' : '';
+    throw new UsageError(
+      `the backup from ${backup.manifest.begun} was interrupted, and is missing records of ${open.join(', ')}. To finish it: ${again}${others}`,
+    );
+  }
+  const unproven = buckets.filter(({ isUnproven }) => isUnproven).flatMap(({ warnings }) => warnings);
+  if (unproven.length > 0 && flags.allowUnproven !== true && flags.check !== true) {
+    const earlier =
+      provenBefore && `\n  To use an earlier, proven backup: --at ${finishedText(provenBefore)}`;
+    throw new UsageError(
+      `the backup is unproven: ${unproven.join('; ')}\n  To use it anyway, add --allow-unproven${earlier ?? ''}`,
+    );
+  }
+  const timeLeft = new TimeLeft();
+  const problems = await backup.problems(
+    buckets.map(({ name }) => name),
+    {
+      isThorough: flags.check === true,
+      onProgress: (fraction) => progress.show(() => `checking the backup: ${timeLeft.text(fraction)}`),
+    },
+  );
+  progress.clear();
+  if (problems.length > 0)
+    throw new UsageError(`the backup is corrupt, so nothing was restored:\n  ${problems.join('\n  ')}`);
+  const words = flags.allowUnproven === true ? [...backup.words, '--allow-unproven'] : backup.words;
+  return { backup: { ...backup, words }, buckets };
+}
+
+/** Opens a repository for reading. Throws UsageError. */
+export function sourceRepository(run: CommandRun, location: string): Promise<Repository> {
+  const { environment } = run.terminal;
+  const { signal } = new AbortController();
+  return openRepository(location, { environment, signal, note: (text) => run.note(text) });
+}
+
+export function finishedText({ finishedMs }: ListedBackup): string {
+  return new Date(finishedMs).toISOString();
+}
+
+async function select(
+  run: CommandRun<SourceFlags>,
+  directory: string | undefined,
+): Promise<{ readonly backup: SavedBackup; readonly provenBefore?: ListedBackup | undefined }> {
+  const { repo, at } = run.flags;
+  if (repo === undefined) {
+    if (directory === undefined) throw new UsageError("specify a backup's directory, or --repo");
+    if (at !== undefined)
+      throw new UsageError('--at requires --repo, because a directory has only one backup');
+    if (directory.startsWith('s3://'))
+      throw new UsageError(`${directory} is a repository: put --repo before it`);
+    return { backup: await folderBackup(directory) };
+  }
+  if (directory !== undefined) throw new UsageError('specify either a directory or --repo, but not both');
+  const repository = await sourceRepository(run, repo);
+  const all = await repository.backups();
+  const oldest = all.at(-1);
+  if (oldest === undefined) throw new UsageError(`${repo} has no backups, or is not a repository`);
+  const backups = all.filter(({ finishedMs }) => at === undefined || finishedMs <= at);
+  // If two backups overlapped, a time from --list must still select the backup that it belongs to.
+  const listed = backups.find(({ finishedMs }) => finishedMs === at) ?? backups[0];
+  if (listed === undefined)
+    throw new UsageError(
+      `no backup in ${repo} had finished by then. The oldest finished at ${finishedText(oldest)}`,
+    );
+  const provenBefore = backups.find(({ isProven }) => isProven);
+  return { backup: await repositoryBackup(repository, listed), provenBefore };
+}
+
+/** Requires a time zone, because a guess could select a backup from after the mistake. */
+function parseTime(text: string): number {
+  const [, day] = /^(\d{4}-\d\d-\d\d)[T ]\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:?\d\d)$/.exec(text) ?? [];
+  const ms = Date.parse(text);
+  // Date.parse turns February 30 into a day in March.
+  if (day !== undefined && !Number.isNaN(ms) && new Date(day).toISOString().startsWith(day)) return ms;
+  throw new InvalidArgumentError(
+    'It must be a time with a time zone, such as 2027-03-02T09:00Z or 2027-03-02T10:00:30+01:00.',
+  );
+}
