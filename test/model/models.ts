@@ -1,3 +1,5 @@
+import { type BackupBug, backupBugs } from './backups/backup-bugs.ts';
+import { runBackupModel } from './backups/backup-model.ts';
 import { type ConsensusBug, consensusBugs } from './consensus/consensus-bugs.ts';
 import { runConsensusModel } from './consensus/consensus-model.ts';
 import { type GrowingBug, growingBugs } from './growing/growing-bugs.ts';
@@ -72,6 +74,15 @@ export const models: Readonly<Record<string, Model>> = {
     runs: 2_000,
     bugs: Object.keys(transactionBugs),
     play: (seed, bug, trace) => runTransactionModel(seed, bug as TransactionBug | undefined, trace),
+  },
+  backups: {
+    about: 'a backup of a few linearizable keys during transactions',
+    runs: 100_000,
+    bugs: Object.keys(backupBugs),
+    play: (seed, bug) => {
+      const outcome = runBackupModel(seed, bug as BackupBug | undefined);
+      return outcome.kind === 'violation' ? outcome.problem : undefined;
+    },
   },
   watch: {
     about: 'watches on a few partitions, using the real watch logic',
