@@ -79,6 +79,7 @@ export function clientServices(
         admission: parts.admission,
         coordinator,
         revisions,
+        wholeExports: parts,
         peerMessageBytesMax: () => linkLimits(config, layout.map).messageBytesMax,
       },
       config.timeouts,

@@ -36,6 +36,7 @@ import { replicaCalls } from '../replica/placed-records.ts';
 import { buildScans, type ScanParts } from '../scan/build-scan.ts';
 import { logFailure } from '../storage/log-failure.ts';
 import { buildTransactions, type TransactionParts } from '../transaction/build-transaction.ts';
+import { Witness } from '../transfer/witness.ts';
 import { readFromLeader, unlessFailed } from '../watch/api/watched-reads.ts';
 import { buildChangeFeed, buildWatches, type WatchParts } from '../watch/build-watch.ts';
 import type { ChangeFeed } from '../watch/change-feed.ts';
@@ -66,6 +67,7 @@ export interface NodeParts
     KeyValueParts {
   readonly replay: HintReplay;
   readonly changeFeed: ChangeFeed;
+  readonly witness: Witness;
   /** The handlers for calls from other nodes. */
   readonly peerCalls: PeerCallHandlers;
 }
@@ -154,6 +156,7 @@ export async function wireNode(
   );
   add(node, buildReconfiguration(node));
   add(node, buildScans(node));
+  add(node, { witness: new Witness({ ...node, pauses: node.transactions.pauses, store: opened.replicaId }) });
   const coordination = prefetchingCoordination(node.prefetcher, node.coordinator);
   add(node, buildKeyValue(node, { coordination, keyOperations, audit: node.access.audit }));
   add(node, buildWatches(node, node.changeFeed));
@@ -195,6 +198,7 @@ function peerCallsOf(node: Omit<NodeParts, 'peerCalls'>): PeerCallHandlers {
     }),
     ...historyCalls(node),
     ...node.scanCalls,
+    ...node.witness.calls,
     ...forwardedCalls(env.clock, keyValue),
   };
   const prefetching = prefetchingCalls(node.prefetcher, layout, withRegionCalls(calls, node));

@@ -67,11 +67,23 @@ export class LinearizableRecords {
   #lastCorruption: number;
   /** Set when `#corruptionIds` overflows. From then until the next restart, the leader trusts none of this store's records. */
   #hasOverflowedCorruptionIds = false;
+  readonly #lockListeners: ((recordKey: Uint8Array) => void)[] = [];
+  #locksStored: Promise<void> | undefined;
 
   constructor(dependencies: LinearizableRecordsDependencies) {
     this.#deps = dependencies;
     // Start the corruption IDs at the current time, so that IDs from an earlier run are not reused.
     this.#lastCorruption = dependencies.startedAtMicros;
+  }
+
+  /** Resolves when all locked records that are queued now are on disk. Records are stored in order. Rejects with EngineError. */
+  get locksStored(): Promise<void> | undefined {
+    return this.#locksStored;
+  }
+
+  /** Calls `listener` whenever a record with an intent is queued for the disk. */
+  onLock(listener: (recordKey: Uint8Array) => void): void {
+    this.#lockListeners.push(listener);
   }
 
   /** Promises a ballot unless a higher one was already promised. Like every method of this class, it may throw EngineError. */
@@ -141,6 +153,10 @@ export class LinearizableRecords {
       // Copy the bytes, because they belong to a network frame and the record may be cached.
       stored = pending.write(key, newest, copyBytes(record), { sync: true, unread: call.kind === 'copy' });
       this.#trackLockAge(key, record, after as LinearizableRecord);
+      if (after?.intent !== undefined) {
+        this.#locksStored = stored;
+        for (const listener of this.#lockListeners) listener(key.recordKey);
+      }
       if (this.#corruptionIds.size > 0) this.#replaced(nameOf(key.recordKey), call);
     } else if (change === 'remove') stored = pending.take(key, newest);
     return { outcome: response, stored: both(promises.storing(key), stored) };

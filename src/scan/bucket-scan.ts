@@ -15,7 +15,7 @@ import { isWithinKeyGroup } from './core/key-range.ts';
 import { GatheredPages } from './gathered-pages.ts';
 import { OwnPages, PeerPages } from './page-calls.ts';
 import type { PageClient, PartitionPages } from './partition-pages.ts';
-import type { ScannedOwners } from './partition-scan.ts';
+import type { ScannedOwners, ScanWitnesses } from './partition-scan.ts';
 import { type ScanBucket, scanRange } from './range-scan.ts';
 
 export interface BucketScanDependencies extends Pick<NodeContext, 'env' | 'layout'> {
@@ -49,7 +49,8 @@ export function bucketScan(deps: BucketScanDependencies): ScanBucket {
     const partition = isWithinKeyGroup(range)
       ? partitionOf(tokenOf(hash64, range.from), partitions)
       : undefined;
-    const ownersOf = (each: PartitionId): ScannedOwners => scannedOwners(deps, bucket, strength, each);
+    const ownersOf = (each: PartitionId): ScannedOwners =>
+      scannedOwners(deps, bucket, strength, each, options.witnesses);
     return scanRange(
       { env, layout, throttle, clientOf, nearest },
       { ...options, partition, ownersOf },
@@ -64,6 +65,7 @@ function scannedOwners(
   name: string,
   strength: Strength,
   partition: PartitionId,
+  witnesses: ScanWitnesses | undefined,
 ): ScannedOwners {
   const bucket = layout.buckets.get(name);
   const ownerClass = layout.ownerClassOf(name);
@@ -76,9 +78,11 @@ function scannedOwners(
   };
   const { region } = layout;
   const regionOf = region === undefined ? undefined : layout.regionOf;
+  const quorumsOf = (stores: OwnerGroups): ScannedOwners['groups'] =>
+    witnesses?.quorumsOf(stores) ?? scanQuorums(stores, nodeRunning);
   const groups =
     bucket.conflictPolicy === 'linearizable'
-      ? scanQuorums(voters.groupsOf({ ownerClass: stableClassOf(bucket), partition }), nodeRunning)
+      ? quorumsOf(voters.groupsOf({ ownerClass: stableClassOf(bucket), partition }))
       : requireLevel(
           strength,
           { owners: layout.ownersOf(ownerClass, partition).groups, regionOf, region },

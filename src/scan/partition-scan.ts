@@ -6,6 +6,7 @@
  */
 
 import type { NodeContext } from '../context/node-context.ts';
+import type { OwnerGroups } from '../core/cluster-map/owner-groups.ts';
 import {
   countIn,
   lackingGroup,
@@ -44,6 +45,13 @@ export interface PartitionScanDependencies extends Pick<NodeContext, 'env' | 'la
   readonly throttle: Throttle;
 }
 
+/** The replicas that a scan of a linearizable bucket must read, instead of any majority. */
+export interface ScanWitnesses {
+  /** Returns the witnesses among a partition's voting stores, all of which must respond, or `undefined` if any majority will do. */
+  quorumsOf(groups: OwnerGroups): readonly ResponseGroup[] | undefined;
+  drop(node: NodeId, problem: string): void;
+}
+
 export interface ScannedContent<Read> {
   /** Throws OperationError if the bucket no longer exists. */
   readonly ownersOf: (partition: PartitionId) => ScannedOwners;
@@ -60,6 +68,7 @@ export interface ScannedContent<Read> {
   readonly groups?: boolean | undefined;
   /** Called for each page that has, or may have, status records. */
   readonly onStatusRecords?: (report: StatusRecords) => void;
+  readonly witnesses?: ScanWitnesses | undefined;
 }
 
 export type FoundKey<Read> =
@@ -118,7 +127,9 @@ export class PartitionScan<Read> {
       if (attempt === attemptsMax) throw this.#failure(owners);
       if (part === 'other-map') await this.#newerMap(owners);
       // Try different replicas immediately, but back off before retrying the same ones, which may be overloaded.
-      else if (this.#choose(owners).every((replica) => replicas.includes(replica)))
+      else if (
+        this.#choose(this.#content.ownersOf(this.#partition)).every((replica) => replicas.includes(replica))
+      )
         await sleep(this.#deps.env.timers, pauseMs * attempt);
     }
   }
@@ -197,7 +208,8 @@ export class PartitionScan<Read> {
     for (const [at, response] of responses.entries()) {
       const replica = replicas[at] as NodeId;
       if (response.kind === 'failed') {
-        this.#failures.delete(replica);
+        const isRepeated = this.#failures.delete(replica) && response.reason !== 'wrong-layout';
+        if (isRepeated) this.#content.witnesses?.drop(replica, 'failed to list its keys');
         this.#failures.set(replica, response.reason);
         if (response.isUnsupported === true) this.#unsupported.add(replica);
       } else if (hasCorruptRecord(response.page) && !this.#failures.has(replica)) {

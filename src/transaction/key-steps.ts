@@ -76,8 +76,18 @@ export class KeySteps {
   }
 
   /** Reads a lease key. The read ignores any lease that this key is attached to, so it can't wait for itself. */
-  async readLease(scope: StepScope, { recordKey }: Lease, attempt?: Attempt): Promise<LinearizableRecord> {
+  async readLease(
+    scope: StepScope,
+    { recordKey }: Pick<Lease, 'recordKey'>,
+    attempt?: Attempt,
+  ): Promise<LinearizableRecord> {
     return stateOf(await this.#send(scope, recordKey, { attempt, step: readStep, wantsValue: false }));
+  }
+
+  /** Reads a key through its leader once it is unlocked, and ignores its lease. Without an attempt, the leader holds nothing. */
+  async readFromLeader(scope: StepScope, recordKey: Uint8Array): Promise<LinearizableRecord> {
+    const message = { attempt: undefined, step: readStep, wantsValue: true, holdsKey: true };
+    return stateOf(await this.#send(scope, recordKey, message));
   }
 
   /** Reads a key, with its value if the plan needs it. Like `readLease`, it ignores the key's lease and the attempt's own lock. */

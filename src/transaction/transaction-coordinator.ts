@@ -25,6 +25,7 @@ import { encodeStatus } from './core/status-codec.ts';
 import { slotOf } from './core/status-key.ts';
 import { type ListedIntent, outcomes, type Receipt, receiptsMax, type Status } from './core/status-record.ts';
 import { type KeyPlan, type KeySteps, type StepScope, stateOf } from './key-steps.ts';
+import { TransactionPauses } from './transaction-pauses.ts';
 
 export interface TransactionKey {
   readonly recordKey: Uint8Array;
@@ -58,7 +59,7 @@ export type TransactionResult =
   | { readonly kind: 'unknown' };
 
 export interface TransactionCoordinatorDependencies {
-  readonly env: Pick<Env, 'clock' | 'random'>;
+  readonly env: Pick<Env, 'clock' | 'random' | 'timers'>;
   readonly steps: KeySteps;
   readonly disks: Pick<DiskLevels, 'isAnyLow'>;
   /** Cleanup counts as an in-flight request, so that it can't pile up and a graceful shutdown waits for it. */
@@ -79,12 +80,14 @@ const cleanupMsMax = 5_000;
 const dryRunsMs = 60_000;
 
 export class TransactionCoordinator {
+  readonly pauses: TransactionPauses;
   readonly #deps: TransactionCoordinatorDependencies;
   /** When each bucket's dry runs end. A leader's estimate of a bucket's size can be higher than this node's. */
   readonly #dryRunsUntilMs = new Map<string, number>();
 
   constructor(dependencies: TransactionCoordinatorDependencies) {
     this.#deps = dependencies;
+    this.pauses = new TransactionPauses(dependencies.env);
   }
 
   /** Rejects with OperationError only if this call has not applied the transaction and never will. */
@@ -93,6 +96,8 @@ export class TransactionCoordinator {
     const slot = slotOf(request.id);
     const startedAt = env.clock.wallMicros();
     const endedLeases: Lease[] = [];
+    const pause = this.pauses.wait(transaction.bucket.name, transaction.deadlineMs);
+    if (pause !== undefined) await pause;
     // Every step rejects after the deadline, which ends the loop.
     for (let restarts = 0; ; restarts++) {
       const status = await steps.status(transaction, slot);

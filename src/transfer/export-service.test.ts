@@ -11,7 +11,7 @@ import { Admission } from '../grpc-server/admission.ts';
 import type { StreamingCall } from '../grpc-server/service.ts';
 import type { ScanningNode } from '../scan/api/scan-stream.ts';
 import { removalsOf } from './core/removed-members.ts';
-import { exportRecords, exportService } from './export-service.ts';
+import { type ExportingNode, exportRecords, exportService } from './export-service.ts';
 import { recordOfExport } from './exported-record.ts';
 import { ImportRecords } from './import-records.ts';
 
@@ -38,7 +38,7 @@ test.each([
       ...ofNothing,
       metrics: { requestEnded: (...ended: unknown[]) => void reported.push(ended[3]) },
       audit: { record: (event: { readonly outcome?: unknown }) => void reported.push(event.outcome) },
-    } as unknown as ScanningNode;
+    } as unknown as ExportingNode;
     const call = {
       cancelled,
       rights: undefined,
@@ -197,7 +197,7 @@ test('an export gets the removed members of a once-set from a leader on another 
   const call = {
     send: (message: ExportResponse) => void sent.push(message),
   } as unknown as StreamingCall<ExportResponse>;
-  await exportRecords(ExportRequest.create({ range: { bucket: 'exact' } }), call, node);
+  await exportRecords(ExportRequest.create({ range: { bucket: 'exact' } }), call, node as ExportingNode);
   const fields = sent
     .flatMap(({ records }) => records)
     .flatMap((record) => recordOfExport(record).state?.fields ?? []);

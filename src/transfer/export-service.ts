@@ -6,6 +6,7 @@ import { type Permission, rangeTarget } from '../core/permission.ts';
 import { crc32 } from '../env/crc32.ts';
 import {
   ExportedRecord,
+  type ExportProof,
   ExportRequest,
   type ExportResponse,
   ExportServiceDefinition,
@@ -13,21 +14,28 @@ import {
 import type { DeadlineOptions } from '../grpc-server/deadline.ts';
 import { encodeMessage } from '../grpc-server/encode-message.ts';
 import { type Service, type StreamingCall, service } from '../grpc-server/service.ts';
-import { mergedVersion } from '../key-value/merged-value.ts';
 import { execute, fromThisNode, type OperationDependencies } from '../key-value/operation.ts';
-import { versionMessage } from '../key-value/read-response.ts';
 import { forTransfer } from '../key-value/stored-limits.ts';
 import { appendedFields, transferGet } from '../key-value/transfer-get.ts';
 import { decodeLinearizableRecord } from '../linearizable/core/linearizable-record-codec.ts';
-import { shownRecord } from '../linearizable/core/shown-record.ts';
-import { namedRange } from '../scan/api/named-range.ts';
-import { type ScanningNode, type ScanStreamOptions, serveScan } from '../scan/api/scan-stream.ts';
-import { exportedRecord, exportedValue } from './exported-record.ts';
+import { type NamedRange, namedRange } from '../scan/api/named-range.ts';
+import {
+  messageBytes,
+  type ScanningNode,
+  type ScanStreamOptions,
+  serveScan,
+} from '../scan/api/scan-stream.ts';
+import { exportedLinearizable, exportedRecord, exportedValue } from './exported-record.ts';
 import { type ImportDependencies, ImportRecords } from './import-records.ts';
 import { hasHadTransactions } from './past-transactions.ts';
+import { readMs, WholeExport, type WholeExportDependencies } from './whole-export.ts';
+
+export interface ExportingNode extends ScanningNode {
+  readonly wholeExports: WholeExportDependencies;
+}
 
 export function exportService(
-  dependencies: ScanningNode & ImportDependencies,
+  dependencies: ExportingNode & ImportDependencies,
   options: DeadlineOptions,
 ): Service {
   return service(
@@ -51,40 +59,50 @@ const exportPermission: Permission<ExportRequest> = {
   on: ({ range }) => rangeTarget(range),
 };
 
-/** The timeout for reading a key whose replicas differ. */
-const readMs = 10_000;
 const quorum: Strength = { kind: 'level', level: 'quorum' };
 const linearizable: Strength = { kind: 'level', level: 'linearizable' };
 
 export async function exportRecords(
   request: ExportRequest,
   call: StreamingCall<ExportResponse>,
-  node: ScanningNode,
+  node: ExportingNode,
 ): Promise<void> {
   const bucket = request.range?.bucket || 'default';
-  let isWhole = false;
+  let whole: WholeExport | undefined;
+  let isComplete = false;
   try {
-    isWhole = await serveScan('Export', bucket, call, node, () => exportOf(request, call, node));
+    isComplete = await serveScan('Export', bucket, call, node, () => {
+      const named = namedRange(request.range, node.buckets, node.limits);
+      if (request.wholeTransactions === true && named.bucket.conflictPolicy === 'linearizable')
+        whole = new WholeExport(node.wholeExports, named, (key) =>
+          readRecord(named.bucket, key, linearizable, node),
+        );
+      return exportOf(request, named, whole, call, node);
+    });
   } finally {
+    whole?.witnesses.close();
     // Exports are audited, because they give the caller the contents of an entire bucket.
     const identity = call.rights?.describe().identity ?? '';
-    const outcome = isWhole ? 'done' : 'failed';
+    const outcome = isComplete ? 'done' : 'failed';
     node.audit?.record({ event: 'administration', method: 'Export', identity, request: { bucket }, outcome });
   }
 }
 
 function exportOf(
   { range, resumeToken, local, reportTransactions }: ExportRequest,
+  named: NamedRange,
+  whole: WholeExport | undefined,
   call: StreamingCall<ExportResponse>,
   node: ScanningNode,
 ): ScanStreamOptions<ExportedRecord, ExportedRecord, ExportResponse> {
-  const named = namedRange(range, node.buckets, node.limits);
   const { bucket } = named;
   const isLinearizable = bucket.conflictPolicy === 'linearizable';
   const target = ExportRequest.create({ range: { ...range, bucket: bucket.name } });
   const region = node.region?.();
   const strength =
     region === undefined ? quorum : inRegion({ kind: 'level', level: bulkLevelOf(local) }, region);
+  const corrections: ExportedRecord[] = [];
+  let proof: ExportProof | undefined;
   let hadTransactions: boolean | undefined;
   return {
     named,
@@ -94,7 +112,8 @@ function exportOf(
     target: Buffer.concat([Buffer.from('export '), ExportRequest.encode(target).finish()]),
     records: true,
     withDeleted: !isLinearizable,
-    read: (recordKey) => readRecord(bucket, recordKey, strength, node),
+    witnesses: whole?.witnesses,
+    read: (recordKey) => whole?.read(recordKey) ?? readRecord(bucket, recordKey, strength, node),
     rowOf: (found) => {
       if (found.kind === 'read')
         return { row: found.read, bytes: encodeMessage(ExportedRecord, found.read).length };
@@ -102,22 +121,52 @@ function exportOf(
       const row = heldRecord(bucket, found.recordKey, record);
       return row && { row, bytes: record.length };
     },
-    // Check only at the end, because the bucket's first transaction may run during the export.
-    ...(reportTransactions === true && {
-      onEnd: async () => {
+    onStart: async () => {
+      if (resumeToken.length === 0) await whole?.witnesses.mark();
+      else whole?.witnesses.fail('the export was interrupted and resumed', true);
+    },
+    onEnd: async (send) => {
+      proof = whole && (await sendCorrections(whole, corrections, send, call));
+      // Check only at the end, because the bucket's first transaction may run during the export.
+      if (reportTransactions === true)
         hadTransactions =
           isLinearizable && (await hasHadTransactions(node.scans.scanBucket, bucket.name, call));
-      },
-    }),
+    },
     messageOf: ({ rows: records, progress, ...message }) => ({
       ...message,
       records,
       progress: progress.fraction,
       hadTransactions,
-      corrections: [],
-      proof: undefined,
+      corrections: corrections.splice(0),
+      proof,
     }),
   };
+}
+
+/** Adds the corrections to `queued`, which each message empties. */
+async function sendCorrections(
+  whole: WholeExport,
+  queued: ExportedRecord[],
+  send: (bytes: number) => Promise<void>,
+  call: StreamingCall<ExportResponse>,
+): Promise<ExportProof> {
+  // Send the remaining records first, so that they don't share a message with corrections.
+  await send(0);
+  let bytes = 0;
+  const flush = (): Promise<void> => {
+    const sent = send(bytes);
+    bytes = 0;
+    return sent;
+  };
+  const proof = await whole.correct((correction) => {
+    queued.push(correction);
+    bytes += encodeMessage(ExportedRecord, correction).length;
+    return bytes >= messageBytes ? flush() : undefined;
+  }, call);
+  // End the pause before waiting for the client.
+  whole.witnesses.close();
+  if (queued.length > 0) await flush();
+  return proof;
 }
 
 /** Exports a record that all queried replicas agree on. */
@@ -127,12 +176,8 @@ function heldRecord(
   bytes: Uint8Array,
 ): ExportedRecord | undefined {
   if (conflictPolicy !== 'linearizable') return exportedRecord(recordKey, decodeRecord(bytes, crc32));
-  const agreed = decodeLinearizableRecord(bytes, crc32);
-  const { versions, state } = shownRecord(agreed);
   // The replica that listed the key has already checked that the value has not expired.
-  const shown = versions.map((version) => versionMessage(version, 0, false));
-  if (state !== undefined) shown.push(mergedVersion(state, false));
-  return exportedValue(recordKey, { versions: shown, revision: agreed.revision }, state?.fields);
+  return exportedLinearizable(recordKey, decodeLinearizableRecord(bytes, crc32));
 }
 
 /** Reads and exports a key that its replicas disagree on. */

@@ -22,11 +22,13 @@ import type { GetResponse } from '../gen/kindred/v1/kv.ts';
 import { Value, type VectorClock as WireClock, Version as WireVersion } from '../gen/kindred/v1/types.ts';
 import { microsOfTimestamp, timestampOf } from '../grpc-server/protobuf-time.ts';
 import { changesTo, mergedVersion } from '../key-value/merged-value.ts';
+import { versionMessage } from '../key-value/read-response.ts';
 import { requestIdOf } from '../key-value/request-options.ts';
 import { storedLimits } from '../key-value/stored-limits.ts';
 import { checkValue, encodeValue } from '../key-value/stored-value.ts';
 import { changesOf } from '../key-value/update-changes.ts';
-import { dotOfRevision } from '../linearizable/core/linearizable-record.ts';
+import { dotOfRevision, type LinearizableRecord } from '../linearizable/core/linearizable-record.ts';
+import { shownRecord } from '../linearizable/core/shown-record.ts';
 import { recordProblem } from './core/record-problem.ts';
 import { changesToRebuild, removalsOf } from './core/removed-members.ts';
 import { isSameValue, withOwnFields } from './own-fields.ts';
@@ -86,6 +88,18 @@ export function exportedValue(
   const version = { ...withAllFields(shown), dot, clock: { entries: [] } };
   const versions = [{ version, requestId: noBytes, mergeState: noBytes }];
   return { key: splitRecordKey(recordKey), clock: { entries: [dot] }, versions };
+}
+
+/** Like `exportedValue`, but for a committed record. The caller must have checked that its value has not expired. */
+export function exportedLinearizable(
+  recordKey: Uint8Array,
+  record: LinearizableRecord,
+): ExportedRecord | undefined {
+  if (record.value === undefined) return undefined;
+  const { versions, state } = shownRecord(record);
+  const shown = versions.map((version) => versionMessage(version, 0, false));
+  if (state !== undefined) shown.push(mergedVersion(state, false));
+  return exportedValue(recordKey, { versions: shown, revision: record.revision }, state?.fields);
 }
 
 /** Converts an imported message to a record. Throws an OperationError that names the invalid field. */

@@ -11,7 +11,7 @@ import type { OperationDependencies } from '../../key-value/operation.ts';
 import { strengthText } from '../../key-value/request-options.ts';
 import { endOfGroup, endOfRange, fractionDone } from '../core/key-range.ts';
 import type { ScanPosition, ScanTokens } from '../core/resume-token.ts';
-import type { FoundKey } from '../partition-scan.ts';
+import type { FoundKey, ScanWitnesses } from '../partition-scan.ts';
 import { type ScanBucket, scanStart } from '../range-scan.ts';
 import type { NamedRange } from './named-range.ts';
 
@@ -55,11 +55,17 @@ export interface ScanStreamOptions<Read, Row, Response> {
   readonly records: boolean;
   readonly withDeleted: boolean;
   readonly groups?: boolean;
+  readonly witnesses?: ScanWitnesses | undefined;
   readonly read: (recordKey: Uint8Array) => Promise<Read | undefined>;
   /** Converts a key to a row, or returns `undefined` to skip the key. */
   readonly rowOf: (found: FoundKey<Read>) => MaybePromise<FoundRow<Row> | undefined>;
-  /** Called after the last key has been read, and before the last message is built. */
-  readonly onEnd?: () => Promise<void>;
+  /** Called before the first key is read. */
+  readonly onStart?: (() => Promise<void>) | undefined;
+  /**
+   * Called after the last key has been read, and before the last message is built. `send` sends a message with the remaining rows, and
+   * charges the caller's quota for `bytes` more.
+   */
+  readonly onEnd?: ((send: (bytes: number) => Promise<void>) => Promise<void>) | undefined;
   readonly messageOf: (message: FoundMessage<Row>) => Response;
 }
 
@@ -67,7 +73,7 @@ export interface ScanStreamOptions<Read, Row, Response> {
 export type MaybePromise<Value> = Value | Promise<Value>;
 
 /** A message is sent when it reaches this size. A smaller, nonempty message is sent after `rowsWaitMs`. */
-const messageBytes = 64 * 1024;
+export const messageBytes: number = 64 * 1024;
 const rowsWaitMs = 50;
 /** The interval between progress messages when there are no rows. */
 const progressMs = 1_000;
@@ -152,17 +158,20 @@ class FoundStream<Read, Row, Response> {
 
   /** Returns false if the client disconnected early. Rejects with OperationError or any error from `read`. */
   async run(): Promise<boolean> {
-    const { named, strength, records, withDeleted, groups, read, limit } = this.#options;
+    const { named, strength, records, withDeleted, groups, witnesses, read, limit, onStart, onEnd } =
+      this.#options;
     const { scanBucket, partitions } = this.#scans;
     const { bucket, range } = named;
     const rowsMax = limit === undefined ? Number.POSITIVE_INFINITY : this.#total.rows + limit;
     const from = this.#position;
+    if (onStart !== undefined) await onStart();
     const keys = scanBucket(bucket.name, strength, {
       range,
       from,
       records,
       withDeleted,
       groups,
+      witnesses,
       read,
       limit: this.#options.isFiltered === true ? undefined : limit,
     });
@@ -185,7 +194,11 @@ class FoundStream<Read, Row, Response> {
       if (this.#isDue) await this.#send(false);
       if (this.#call.cancelled) return false;
     }
-    if (this.#options.onEnd !== undefined) await this.#options.onEnd();
+    if (onEnd !== undefined)
+      await onEnd((bytes) => {
+        this.#bytes += bytes;
+        return this.#send(false);
+      });
     await this.#send(true);
     return !this.#call.cancelled;
   }
