@@ -78,7 +78,7 @@ export class Convergence {
       'all corrupt records are repaired',
       corruption,
     );
-    if (plan.transactors !== undefined || plan.features !== undefined) {
+    if ((plan.transactors ?? plan.backupWriters) !== undefined || plan.features !== undefined) {
       const areEqual = time.seldom(10 * pollMs, () => cluster.areLinearizableKeysEqual);
       await time.until(areEqual, boundMs, 'the records of all transactions converge');
     }

@@ -1,9 +1,10 @@
 /**
  * Runs the clients that work alongside the main workload: watchers, scanners, exporters, range deleters, lock holders, resenders,
- * transactors, TTL counters, a restorer, the monitors of regions, and the clients for quotas, roles and small disks.
+ * transactors, backups, TTL counters, a restorer, the monitors of regions, and the clients for quotas, roles and small disks.
  */
 
 import type { RunHistory, Violation } from '../checkers/history.ts';
+import { Backups } from './backups.ts';
 import { Exporters } from './exporters.ts';
 import { LimitClients } from './limit-clients.ts';
 import { LockHolders } from './lock-holders.ts';
@@ -18,6 +19,7 @@ import { Watchers, type WatchersDependencies } from './watchers.ts';
 
 export class Onlookers {
   readonly limits: LimitClients;
+  readonly backups: Backups;
   readonly #watchers: Watchers;
   readonly #scanners: Scanners;
   readonly #exporters: Exporters;
@@ -38,6 +40,7 @@ export class Onlookers {
     this.#lockHolders = new LockHolders(dependencies);
     this.#resenders = new Resenders(dependencies);
     this.#transactors = new Transactors(dependencies);
+    this.backups = new Backups(dependencies);
     this.#ttlCounters = new TtlCounters(dependencies, dependencies.plan.ttlCounters);
     this.#restorer = new Restorer(dependencies);
     this.#regionMonitors = new RegionMonitors(dependencies);
@@ -51,6 +54,7 @@ export class Onlookers {
     this.#lockHolders.start();
     this.#resenders.start();
     this.#transactors.start();
+    this.backups.start();
     this.#ttlCounters.start();
     this.#restorer.start();
     this.#regionMonitors.start();
@@ -67,6 +71,7 @@ export class Onlookers {
     await this.#lockHolders.stop();
     await this.#resenders.stop();
     await this.#transactors.stop();
+    await this.backups.stop();
     await this.#ttlCounters.stop();
     await this.#restorer.stop();
     await this.#regionMonitors.stop();
@@ -82,6 +87,7 @@ export class Onlookers {
       ...this.#lockHolders.end(),
       ...this.#resenders.end(),
       ...this.#transactors.end(),
+      ...this.backups.end(),
       ...this.#ttlCounters.end(),
       ...this.#restorer.end(),
       ...this.limits.end(),

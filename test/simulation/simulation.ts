@@ -190,7 +190,7 @@ class Simulation {
       time: this.#time,
       randomFor: this.#world.randomFor,
     });
-    this.#reached = onlookers.limits.reached;
+    this.#reached = [...onlookers.limits.reached, ...onlookers.backups.reached];
     await this.#convergence([...onlookers.limits.keys, ...ttlCounterKeys(this.#plan.ttlCounters)]).run();
     healthy();
     const resting = cluster.idleness.resting(cluster.maps.members);
@@ -298,14 +298,14 @@ class Simulation {
 
   result(crash: string | undefined): SeedResult {
     const history = this.#history ?? this.#makeHistory();
-    const { features } = this.#plan;
+    const coverage = [...(this.#plan.features ?? []), ...this.#reached];
     const { restarts, faults, work, space, caches } = this.#cluster;
     return {
       seed: this.#plan.seed,
       hash: this.#scheduler.hash,
       // A full disk and a wrong cache are listed first and even if the run was cut short, because they explain other failures.
       violations: [...(space?.violations ?? []), ...caches.violations, ...this.#violations],
-      ...(features !== undefined && { coverage: [...features, ...this.#reached] }),
+      ...((this.#plan.features !== undefined || coverage.length > 0) && { coverage }),
       ...(crash !== undefined && { crash }),
       counts: {
         ...countAttempts(history),

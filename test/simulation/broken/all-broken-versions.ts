@@ -1,6 +1,7 @@
 /** Every planted bug, in table order. */
 
 import { brokenAddresses } from './broken-addresses.ts';
+import { brokenBackups } from './broken-backups.ts';
 import { brokenCaches } from './broken-caches.ts';
 import { brokenCausality } from './broken-causality.ts';
 import { brokenCombinations } from './broken-combinations.ts';
@@ -28,6 +29,7 @@ export const allBrokenVersions: readonly BrokenVersion[] = [
   ...brokenDataTypes,
   ...brokenLinearizable,
   ...brokenTransactions,
+  ...brokenBackups,
   ...brokenHistory,
   ...brokenScans,
   ...brokenWatches,

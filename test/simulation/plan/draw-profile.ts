@@ -42,6 +42,7 @@ const shares: Readonly<Record<PlanProfile, number>> = {
   'slow-nodes': 0,
   // From seed 1,000 on, a fifth of the other seeds have transactions too.
   transactions: 0,
+  backups: 0,
   regions: 0,
   combinations: 0,
 };

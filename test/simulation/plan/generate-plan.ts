@@ -29,7 +29,7 @@ import type {
   SeedPlan,
 } from './seed-plan.ts';
 import { slowNodesPlanOf, withSlowNodes } from './slow-nodes.ts';
-import { transactionsPlanOf, withTransactors } from './transaction-clients.ts';
+import { backupsPlanOf, transactionsPlanOf, withTransactors } from './transaction-clients.ts';
 import { watchStoryOf, withWatchStory } from './watch-stories.ts';
 import { withRangeDeleters, withScanners, withWatchers } from './whole-bucket-clients.ts';
 
@@ -154,6 +154,7 @@ function profilePlanOf(seed: number, about: PlanProfile | undefined): SeedPlan {
   if (about === 'combinations') return combinationsPlanOf(seed, (base) => planOf(seed, base));
   if (about === 'slow-nodes') return slowNodesPlanOf(seed, (base) => planOf(seed, base));
   if (about === 'transactions') return transactionsPlanOf(seed, stories, planOf);
+  if (about === 'backups') return backupsPlanOf(seed, stories, planOf);
   if (about === 'everything') {
     const random = new SeededRandom(seed + everythingStream);
     const plan = planOf(seed, random.pick(stories.filter((story) => story !== 'deletes')));
@@ -312,6 +313,7 @@ function drawFaultsOf(
     case 'range-deletes':
     case 'locks':
     case 'transactions':
+    case 'backups':
     case 'restores':
     case 'everything':
       return drawFaults(random, field);

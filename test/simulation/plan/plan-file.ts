@@ -108,6 +108,7 @@ const planProfile = z.enum([
   'clock-steps',
   'slow-nodes',
   'transactions',
+  'backups',
   'combinations',
   'regions',
 ]);
@@ -191,6 +192,7 @@ const plan = z.strictObject({
   scanners: z.number().int().min(1).max(9).optional(),
   exporters: z.number().int().min(1).max(9).optional(),
   lockHolders: z.number().int().min(1).max(9).optional(),
+  backupWriters: z.number().int().min(1).max(9).optional(),
   transactors: z.number().int().min(1).max(9).optional(),
   resenders: z.number().int().min(1).max(9).optional(),
   ttlCounters: z.number().int().min(1).max(9).optional(),

@@ -25,6 +25,7 @@ type Drawn = Exclude<
   | 'range-deletes'
   | 'locks'
   | 'transactions'
+  | 'backups'
   | 'restores'
   | 'everything'
   | ReconfigurationProfile

@@ -39,6 +39,8 @@ export interface SeedPlan {
   readonly resenders?: number | undefined;
   /** The number of clients that run transactions. */
   readonly transactors?: number | undefined;
+  /** The number of clients that run transactions while an operator takes backups. */
+  readonly backupWriters?: number | undefined;
   /** The number of clients that touch and increment counters with a TTL. */
   readonly ttlCounters?: number | undefined;
   /** True if an operator restores backups of a linearizable bucket. */
@@ -186,6 +188,7 @@ export type PlanProfile =
   | 'clock-steps'
   | 'slow-nodes'
   | 'transactions'
+  | 'backups'
   | 'combinations'
   | 'regions';
 

@@ -1,9 +1,10 @@
-/** Adds clients that run transactions (`transactors.ts`) to another profile's plan. */
+/** Adds clients that run transactions (`transactors.ts` and `backups.ts`) to another profile's plan. */
 
 import { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import { linearizableBucket } from '../../workload/workload-buckets.ts';
 import { withMoves } from './address-moves.ts';
 import { withClockSteps } from './clock-steps.ts';
+import { reconfigurationProfiles } from './draw-reconfiguration.ts';
 import { withLowDisks } from './low-disks.ts';
 import { type ClientPlan, isLinearizable, type PlanProfile, type SeedPlan } from './seed-plan.ts';
 import { withSlowNodes } from './slow-nodes.ts';
@@ -11,6 +12,7 @@ import { withSlowNodes } from './slow-nodes.ts';
 /** Separate random streams leave the rest of each plan unchanged. */
 const clientStream = 0x1_0000_0000 * 0x7478;
 const baseStream = 0x1_0000_0000 * 0x7479;
+const backupStream = 0x1_0000_0000 * 0x626b;
 
 /** Takes the faults from one of `bases` or from a story with regions, adds slow nodes, and leaves out most other clients. */
 export function transactionsPlanOf(
@@ -30,6 +32,25 @@ export function transactionsPlanOf(
   const stepping = withClockSteps({ ...base, clients: base.clients.slice(0, 1) }, 25);
   const plan = withSlowNodes(withMoves(withLowDisks(stepping, 5), 5), 100);
   return { ...withTransactors(plan, 100), profile: 'transactions' };
+}
+
+/** Takes the faults of the profile `transactions`, with more membership changes, and replaces its clients. */
+export function backupsPlanOf(
+  seed: number,
+  bases: readonly PlanProfile[],
+  planOf: (seed: number, base: PlanProfile) => SeedPlan,
+): SeedPlan {
+  const short = bases.filter((base) => base !== 'deletes');
+  const {
+    transactors: _transactors,
+    resenders: _resenders,
+    ...plan
+  } = transactionsPlanOf(seed, [...short, ...reconfigurationProfiles], planOf);
+  const random = new SeededRandom(seed + backupStream);
+  // Small pages make a scan take longer, so that more faults and transactions happen during it.
+  const rarePaths = { ...plan.rarePaths, 'scan-page-of-one': random.pick([0, 90]) };
+  const profile = plan.regions === undefined ? 'backups' : plan.profile;
+  return { ...plan, profile, rarePaths, backupWriters: random.between(1, 3) };
 }
 
 /** Changes `percent` of the seeds. */
