@@ -25,6 +25,7 @@ import {
   type ScanStreamOptions,
   serveScan,
 } from '../scan/api/scan-stream.ts';
+import { isExpiredRecord } from './core/expired-record.ts';
 import { exportedLinearizable, exportedRecord, exportedValue } from './exported-record.ts';
 import { type ImportDependencies, ImportRecords } from './import-records.ts';
 import { hasHadTransactions } from './past-transactions.ts';
@@ -89,7 +90,7 @@ export async function exportRecords(
 }
 
 function exportOf(
-  { range, resumeToken, local, reportTransactions }: ExportRequest,
+  { range, resumeToken, local, reportTransactions, omitExpired }: ExportRequest,
   named: NamedRange,
   whole: WholeExport | undefined,
   call: StreamingCall<ExportResponse>,
@@ -118,6 +119,8 @@ function exportOf(
       if (found.kind === 'read')
         return { row: found.read, bytes: encodeMessage(ExportedRecord, found.read).length };
       const record = found.record as Uint8Array;
+      if (omitExpired === true && !isLinearizable && isExpiredRecord(record, node.env.clock.wallMicros()))
+        return undefined;
       const row = heldRecord(bucket, found.recordKey, record);
       return row && { row, bytes: record.length };
     },

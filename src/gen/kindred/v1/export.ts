@@ -54,7 +54,14 @@ export interface ExportRequest {
    * second and for at most 2 seconds at a time. The proof requires a single call, so a resumed export is unproven. This
    * field has no effect on a bucket that isn't linearizable. Default: false.
    */
-  wholeTransactions?: boolean | undefined;
+  wholeTransactions?:
+    | boolean
+    | undefined;
+  /**
+   * Whether the export may omit keys whose values have all expired. Nodes store such keys until they collect them like
+   * deletions. Release 0.4.0 and earlier ignore this field. Default: false.
+   */
+  omitExpired?: boolean | undefined;
 }
 
 /**
@@ -191,6 +198,7 @@ function createBaseExportRequest(): ExportRequest {
     local: undefined,
     reportTransactions: undefined,
     wholeTransactions: undefined,
+    omitExpired: undefined,
   };
 }
 
@@ -210,6 +218,9 @@ export const ExportRequest: MessageFns<ExportRequest> = {
     }
     if (message.wholeTransactions !== undefined) {
       writer.uint32(40).bool(message.wholeTransactions);
+    }
+    if (message.omitExpired !== undefined) {
+      writer.uint32(48).bool(message.omitExpired);
     }
     return writer;
   },
@@ -267,6 +278,14 @@ export const ExportRequest: MessageFns<ExportRequest> = {
             message.wholeTransactions = reader.bool();
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.omitExpired = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -298,6 +317,11 @@ export const ExportRequest: MessageFns<ExportRequest> = {
         : isSet(object.whole_transactions)
         ? globalThis.Boolean(object.whole_transactions)
         : undefined,
+      omitExpired: isSet(object.omitExpired)
+        ? globalThis.Boolean(object.omitExpired)
+        : isSet(object.omit_expired)
+        ? globalThis.Boolean(object.omit_expired)
+        : undefined,
     };
   },
 
@@ -318,6 +342,9 @@ export const ExportRequest: MessageFns<ExportRequest> = {
     if (message.wholeTransactions !== undefined) {
       obj.wholeTransactions = message.wholeTransactions;
     }
+    if (message.omitExpired !== undefined) {
+      obj.omitExpired = message.omitExpired;
+    }
     return obj;
   },
 
@@ -333,6 +360,7 @@ export const ExportRequest: MessageFns<ExportRequest> = {
     message.local = object.local ?? undefined;
     message.reportTransactions = object.reportTransactions ?? undefined;
     message.wholeTransactions = object.wholeTransactions ?? undefined;
+    message.omitExpired = object.omitExpired ?? undefined;
     return message;
   },
 };
