@@ -20,6 +20,7 @@ import { RegionRows } from '../../ui/region-rows.tsx';
 import { Loaded } from '../../ui/states.tsx';
 import { ChangeProgress } from './change-progress.tsx';
 import type { Draft } from './draft.ts';
+import { type Machine, machinesOf } from './machines.ts';
 import { PlanDialog } from './plan-dialog.tsx';
 
 export function MembersCard(): ReactElement {
@@ -30,7 +31,9 @@ export function MembersCard(): ReactElement {
   const step = status.data?.change?.step;
   // A plan may replace a change only during its copy phase.
   const mayPlan = mayAdminister && status.isSuccess && step !== ChangeStep.BOTH && step !== ChangeStep.TIDY;
-  const down = nodes.filter(({ state }) => state === NodeState.FAILED).map(({ id }) => id);
+  const failed = nodes.filter(({ state }) => state === NodeState.FAILED).map(({ id }) => id);
+  const members = machinesOf(status.data?.members ?? []);
+  const down = members.filter(({ nodes }) => nodes.every((id) => failed.includes(id))).map(({ id }) => id);
   return (
     <Card
       title="Membership"
@@ -45,14 +48,20 @@ export function MembersCard(): ReactElement {
       <Loaded query={status}>
         {(data) => (
           <>
-            <ChangeProgress status={data} down={down} mayAbort={mayAdminister} />
+            <ChangeProgress status={{ ...data, members }} down={down} mayAbort={mayAdminister} />
             <MemberTable
               status={data}
-              down={down}
+              members={members}
+              failed={failed}
               onAdd={mayPlan ? (id) => setDraft(new Map([[id, { action: 'add' }]])) : undefined}
             />
             {draft !== undefined && (
-              <PlanDialog status={data} down={down} initial={draft} onClose={() => setDraft(undefined)} />
+              <PlanDialog
+                status={{ ...data, members }}
+                down={down}
+                initial={draft}
+                onClose={() => setDraft(undefined)}
+              />
             )}
           </>
         )}
@@ -63,11 +72,13 @@ export function MembersCard(): ReactElement {
 
 interface TableProps {
   readonly status: ClusterStatus;
-  readonly down: readonly string[];
+  readonly members: readonly Machine[];
+  /** The IDs of the nodes and shards that have failed. */
+  readonly failed: readonly string[];
   readonly onAdd: ((id: string) => void) | undefined;
 }
 
-function MemberTable({ status, down, onAdd }: TableProps): ReactElement {
+function MemberTable({ status, members, failed, onAdd }: TableProps): ReactElement {
   const showsProgress = isChanging(status);
   return (
     <ScrollArea label="Table of members and waiting nodes">
@@ -83,15 +94,23 @@ function MemberTable({ status, down, onAdd }: TableProps): ReactElement {
             {showsProgress && <th>Progress</th>}
           </tr>
         </thead>
-        <RegionRows items={status.members} regionOf={({ region }) => region} columns={showsProgress ? 7 : 6}>
+        <RegionRows items={members} regionOf={({ region }) => region} columns={showsProgress ? 7 : 6}>
           {(member) => {
             const { id, state, address, zone, weight, ownedFraction } = member;
             const isWaiting = state === MemberState.WAITING;
+            const failedNodes = member.nodes.filter((node) => failed.includes(node));
+            const isDown = failedNodes.length === member.nodes.length;
             return (
               <tr key={id}>
-                <th scope="row">{isWaiting ? <NodeName id={id} /> : <NodeLink id={id} />}</th>
+                <th scope="row">
+                  {isWaiting || member.machine !== undefined ? <NodeName id={id} /> : <NodeLink id={id} />}
+                </th>
                 <td>
-                  <Role member={member} /> {down.includes(id) && <NodeStateBadge state={NodeState.FAILED} />}
+                  <Role member={member} /> {isDown && <NodeStateBadge state={NodeState.FAILED} />}
+                  {member.machine !== undefined && <Badge>{member.nodes.length} shards</Badge>}
+                  {!isDown && failedNodes.length > 0 && (
+                    <Badge tone="warning">{failedNodes.join(', ')} failed</Badge>
+                  )}
                   {isWaiting && onAdd !== undefined && (
                     <Button small variant="primary" aria-label={`Add ${id}`} onClick={() => onAdd(id)}>
                       Add

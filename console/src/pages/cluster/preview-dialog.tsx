@@ -27,12 +27,13 @@ interface PreviewProps {
 export function PreviewDialog({ plan, request, onBack, onClose }: PreviewProps): ReactElement {
   const status = useClusterStatus().data;
   const { nodeId = '', members = [] } = useHealth().data ?? {};
+  const machineOf = (node: string): string => status?.members.find(({ id }) => id === node)?.machine ?? node;
   const departing = [...request.remove, ...request.replace.map(({ oldId }) => oldId)];
   // The estimate assumes that the partitions are equally large, and uses only the members that reported their size.
   const reports = members.filter(({ error }) => error === undefined);
   const bytes = reports.reduce((sum, { dataBytes }) => sum + Number(dataBytes), 0);
   const copies = plan.members
-    .filter(({ id }) => reports.some((report) => report.nodeId === id))
+    .filter(({ id }) => reports.some((report) => machineOf(report.nodeId) === id))
     .reduce((sum, { copiesBefore }) => sum + copiesBefore, 0);
   const bytesMoved = copies === 0 ? 0 : Math.round((bytes * plan.copiesMoved) / copies);
   return (
@@ -62,10 +63,10 @@ export function PreviewDialog({ plan, request, onBack, onClose }: PreviewProps):
           The cluster will never accept the data of {listText(request.lost)} again. You can't undo this.
         </Notice>
       )}
-      {departing.includes(nodeId) && (
+      {departing.includes(machineOf(nodeId)) && (
         <Notice tone="warning">
-          {nodeId} serves this console and will exit. Open the console on another node to see the change
-          finish.
+          {machineOf(nodeId)} serves this console and will exit. Open the console on another node to see the
+          change finish.
         </Notice>
       )}
       {isChanging(status) && status?.mapNumber === plan.mapNumber && (
