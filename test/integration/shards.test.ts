@@ -113,6 +113,9 @@ test('an operator starts, monitors, restarts and replaces machines', { timeout: 
       ),
     );
 
+  await kindred('top', '--node', 'b');
+  await kindred('backup', 'saved');
+
   // While a shard restarts, the other one serves the machine's clients.
   const [crashed] = await a.shards();
   process.kill(crashed as number, 'SIGKILL');

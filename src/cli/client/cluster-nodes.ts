@@ -2,6 +2,7 @@
 
 import type { Command } from 'commander';
 import { Semaphore } from '../../env/async.ts';
+import { ClusterServiceDefinition } from '../../gen/kindred/v1/cluster.ts';
 import {
   type NodeState,
   nodeStateToJSON,
@@ -34,7 +35,7 @@ export async function clusterTopology(client: ClusterClient): Promise<Topology |
   return (await client.query(TopologyServiceDefinition, 'getTopology', { includeTokens: false })).topology;
 }
 
-/** Returns all nodes, or those listed in `chosen`. Throws CallFailure, or UsageError for an unknown ID. */
+/** Returns all nodes, or those listed in `chosen`, where a machine stands for its shards. Throws CallFailure, or UsageError for an unknown ID. */
 export async function clusterNodes(
   client: ClusterClient,
   chosen: string | undefined,
@@ -42,7 +43,16 @@ export async function clusterNodes(
   const topology = await clusterTopology(client);
   const all = (topology?.nodes ?? []).map(({ id, address }) => ({ id, address }));
   if (chosen === undefined) return all;
-  return [...new Set(chosen.split(',').map((id) => id.trim()))].map((id) => {
+  const names = chosen.split(',').map((name) => name.trim());
+  const mayNameMachine = names.some((name) => all.some(({ id }) => id === `${name}-0`));
+  const { status } = mayNameMachine
+    ? await client.query(ClusterServiceDefinition, 'getClusterStatus', {})
+    : {};
+  const ids = names.flatMap((name) => {
+    const shards = status?.members.filter(({ machine }) => machine === name) ?? [];
+    return shards.length === 0 ? name : shards.map(({ id }) => id);
+  });
+  return [...new Set(ids)].map((id) => {
     const node = all.find((one) => one.id === id);
     if (node !== undefined) return node;
     throw new UsageError(

@@ -83,6 +83,17 @@ test('the first fallback nodes are on the machines that have no replica', () => 
   }
 });
 
+test('each region places its copies on its own machines', () => {
+  const members = membersOf([2, 3, 4, 2]).map((member) => ({
+    ...member,
+    region: member.id < 'm2' ? 'eu' : 'us',
+  }));
+  const wanted = { replication: 3, copies: { eu: 2, us: 1 } };
+  const placement = new Placement({ version: 1, members, replication: 3, partitions: 64 }, wanted, hash);
+  const rows = tableOf(placement).map((replicas) => replicas.map(machineName).sort().join(' '));
+  expect(new Set(rows)).toEqual(new Set(['m0 m1 m2', 'm0 m1 m3']));
+});
+
 test('names a machine instead of its shards only if all of them are listed', () => {
   expect(shortNames(membersOf([2, 2, 1]), ['m0-0', 'm0-1', 'm1-1', 'm2'])).toEqual(['m0', 'm1-1', 'm2']);
 });

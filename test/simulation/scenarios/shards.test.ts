@@ -86,9 +86,11 @@ async function changeUnderLoad(cluster: SimulatedCluster, via: string, change: C
 }
 
 test('reads, writes and map changes continue while any one machine has no power', async () => {
-  const cluster = await foundMachines(2);
+  const cluster = await foundMachines(3);
   expect(formats(cluster)).toEqual(new Set([shardsFormat]));
-  await cluster.node('a-0').admin.createBucket({ name: 'first' });
+  await cluster
+    .node('a-0')
+    .admin.createBucket({ name: 'locks', settings: { conflict_policy: 'linearizable' } });
   for (const key of keys) await cluster.put('a-1', key, 'before a-');
   for (const [down, via, next] of [
     ['a-', 'b-1', 'b-'],
@@ -100,6 +102,8 @@ test('reads, writes and map changes continue while any one machine has no power'
       expect(await cluster.get(via, key)).toEqual([`before ${down}`]);
       await cluster.put(via, key, `before ${next}`);
     }
+    await cluster.eventually(() => cluster.put(via, 'locks:owner', via));
+    expect(await cluster.get(via, 'locks:owner')).toEqual([via]);
     await cluster.node(via).admin.createBucket({ name: `without-${down}` });
     await cluster.start(down);
     await cluster.inSync(...keys);
