@@ -1,20 +1,38 @@
-/** Tracks the quota usage of identities and buckets on this node. Each member of the cluster enforces an equal share of a quota. */
+/**
+ * Tracks the quota usage of identities and buckets on this node. A member may always use an equal share of a quota. If it needs more,
+ * it borrows what the other members don't claim (`core/quota-claims.ts`).
+ */
 
 import type { Quota } from '../core/cluster-map/access-policy.ts';
 import { Allowance } from './core/allowance.ts';
+import { decodeClaims, encodeClaims, fairShare, nextClaim } from './core/quota-claims.ts';
 
 /** The maximum number of tracked identities and buckets. When it is exceeded, all usage is reset. */
 const usersMax = 20_000;
 
+/** This node's usage of one limit of one quota. */
+interface Meter {
+  readonly allowance: Allowance;
+  /** The limit of the whole cluster. */
+  perSecond: number;
+  /** The fraction of the limit that this node may use, if that is more than an equal share. */
+  share: number;
+  /** The usage since the last call to `rebalance`. It is infinite if a request had to wait. */
+  wanted: number;
+  claim: number;
+  previousClaim: number;
+}
+
 /** Usage is tracked only for the limits that the quota sets. */
 interface Use {
-  operations: Allowance | undefined;
-  bytes: Allowance | undefined;
+  operations: Meter | undefined;
+  bytes: Meter | undefined;
 }
 
 export class Quotas {
   readonly #uses = new Map<string, Use>();
   readonly #members: () => number;
+  #rebalancedMs = 0;
 
   constructor(members: () => number) {
     this.#members = members;
@@ -28,21 +46,67 @@ export class Quotas {
       use = { operations: undefined, bytes: undefined };
       this.#uses.set(user, use);
     }
-    const members = this.#members();
-    use.operations =
-      operations === undefined ? undefined : (use.operations ?? new Allowance(operations / members, nowMs));
-    use.bytes = bytes === undefined ? undefined : (use.bytes ?? new Allowance(bytes / members, nowMs));
-    return Math.max(
-      use.operations?.waitMs((operations as number) / members, nowMs) ?? 0,
-      use.bytes?.waitMs((bytes as number) / members, nowMs) ?? 0,
-    );
+    use.operations = this.#meter(use.operations, operations, nowMs);
+    use.bytes = this.#meter(use.bytes, bytes, nowMs);
+    return Math.max(this.#waitMs(use.operations, nowMs), this.#waitMs(use.bytes, nowMs));
   }
 
   begun(user: string, operations = 1): void {
-    this.#uses.get(user)?.operations?.use(operations);
+    charge(this.#uses.get(user)?.operations, operations);
   }
 
   moved(user: string, bytes: number): void {
-    this.#uses.get(user)?.bytes?.use(bytes);
+    charge(this.#uses.get(user)?.bytes, bytes);
   }
+
+  /** Adjusts this node's shares to the gossip entries of all other members, and returns its own entry. Call it every few seconds. */
+  rebalance(entries: readonly (string | undefined)[], nowMs: number): string {
+    const seconds = Math.max(1, nowMs - this.#rebalancedMs) / 1000;
+    this.#rebalancedMs = nowMs;
+    const meters = [...this.#uses].flatMap(([user, use]) =>
+      (['operations', 'bytes'] as const).flatMap((limit) => {
+        const meter = use[limit];
+        if (meter === undefined) return [];
+        const claim = nextClaim(meter.claim, meter.wanted / seconds / meter.perSecond, this.#members());
+        return { name: `${limit} ${user}`, meter, claim };
+      }),
+    );
+    const entry = encodeClaims(meters.flatMap(({ name, claim }) => (claim > 0 ? [[name, claim]] : [])));
+    const published = decodeClaims(entry).byQuota;
+    const peers = published.size === 0 ? [] : entries.map(decodeClaims);
+    for (const { name, meter } of meters) {
+      const claim = published.get(name) ?? 0;
+      // Use a claim only after two periods. By then, members that became busy at the same time have heard of each other.
+      const known = Math.min(claim, meter.claim, meter.previousClaim);
+      meter.share = known === 0 ? 0 : Math.min(known, fairShare(name, peers));
+      meter.previousClaim = meter.claim;
+      meter.claim = claim;
+      meter.wanted = 0;
+    }
+    return entry;
+  }
+
+  #meter(meter: Meter | undefined, perSecond: number | undefined, nowMs: number): Meter | undefined {
+    if (perSecond === undefined) return undefined;
+    if (meter === undefined) {
+      const allowance = new Allowance(perSecond / this.#members(), nowMs);
+      return { allowance, perSecond, share: 0, wanted: 0, claim: 0, previousClaim: 0 };
+    }
+    meter.perSecond = perSecond;
+    return meter;
+  }
+
+  #waitMs(meter: Meter | undefined, nowMs: number): number {
+    if (meter === undefined) return 0;
+    const { allowance, perSecond, share } = meter;
+    const waitMs = allowance.waitMs(Math.max(perSecond / this.#members(), perSecond * share), nowMs);
+    if (waitMs > 0) meter.wanted = Number.POSITIVE_INFINITY;
+    return waitMs;
+  }
+}
+
+function charge(meter: Meter | undefined, amount: number): void {
+  if (meter === undefined) return;
+  meter.allowance.use(amount);
+  meter.wanted += amount;
 }

@@ -51,6 +51,8 @@ interface MembershipOptions extends Pick<PeersDependencies, 'network' | 'onJoini
   readonly onNewerMap: LearnFrom;
   /** See `NodeOverrides.newestFormat`. */
   readonly forcedFormat: number | undefined;
+  /** Members divide the rate quotas through gossip. */
+  readonly quotas: { rebalance(entries: readonly (string | undefined)[], nowMs: number): string };
 }
 
 export function buildClusterState({ config, env, store: { identity } }: NodeContext): ClusterState {
@@ -68,7 +70,7 @@ export function buildClusterState({ config, env, store: { identity } }: NodeCont
 
 export function buildMembership(
   node: NodeContext & ClusterState & Tracking,
-  { forcedFormat, ...connections }: MembershipOptions,
+  { forcedFormat, quotas, ...connections }: MembershipOptions,
 ): Membership {
   const { config, env, log, layout, store, admission, background, clock, exchanges } = node;
   const { identity } = store;
@@ -95,7 +97,14 @@ export function buildMembership(
       onMismatch: (caller) => void followMissedMap(node, caller, connections.onNewerMap),
       knownMarks: exchanges.knownMarks(),
       lastStoreOf: (peer) => exchanges.lastStoreOf(nodeId(peer)),
-      facts: () => ({ load: roundedFact(admission.requests), hints: roundedFact(store.hints.bytes) }),
+      facts: () => ({
+        load: roundedFact(admission.requests),
+        hints: roundedFact(store.hints.bytes),
+        quotas: quotas.rebalance(
+          layout.others.map(({ id }) => gossip.state.get(id, 'quotas')),
+          env.clock.monotonicMs(),
+        ),
+      }),
     },
     config,
   );
