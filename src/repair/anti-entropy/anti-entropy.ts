@@ -12,6 +12,7 @@ import { type NodeId, nodeId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { hasSameOwners } from '../../core/layout/same-owners.ts';
 import { type Throttle, unthrottled } from '../../core/rate-limit/throttle.ts';
+import { sleep } from '../../env/async.ts';
 import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
 import type { StoreProcess } from '../../membership/core/store-process.ts';
 import type { Peers } from '../../membership/peers.ts';
@@ -115,7 +116,7 @@ interface Peer {
 /** Bounds for the interval at which the scheduler polls for a peer that is due. */
 const pollMsMin = 10;
 const pollMsMax = 500;
-/** The minimum average time between exchanges. It caps the exchange rate in clusters with many peers. */
+/** The minimum time between the starts of two exchanges. It caps the exchange rate in clusters with many peers. */
 const exchangeMsMin = 20;
 /** The retry delay after a failed exchange, as a fraction of the interval. */
 const retryPart = 0.25;
@@ -234,9 +235,22 @@ export class AntiEntropy implements BackgroundService {
     return this.#deps.peers.isUp(peer) && !this.#deps.storeRebuild.isCopying;
   }
 
+  /** Runs the exchanges that are due, one after the other. */
   async #poll(queue: ExchangeQueue): Promise<void> {
-    // Requested exchanges take priority.
-    if (queue.isBusy) return;
+    const { clock, timers } = this.#deps.env;
+    const { signal } = this.#tasks;
+    for (;;) {
+      const peer = this.#mostOverdue(queue);
+      // Requested exchanges take priority.
+      if (peer === undefined || queue.isBusy || signal.aborted) return;
+      const nextMs = clock.monotonicMs() + exchangeMsMin;
+      await queue.run(() => this.#round(peer));
+      if (this.#mostOverdue(queue) === undefined) return;
+      await sleep(timers, Math.max(0, nextMs - clock.monotonicMs()), signal);
+    }
+  }
+
+  #mostOverdue(queue: ExchangeQueue): Peer | undefined {
     const nowMs = this.#deps.env.clock.monotonicMs();
     let next: Peer | undefined;
     for (const peer of this.#peers) {
@@ -245,9 +259,7 @@ export class AntiEntropy implements BackgroundService {
       if (this.#deps.regions.backlog.isReplayingTo(peer.node)) continue;
       if (next === undefined || peer.dueMs < next.dueMs) next = peer;
     }
-    if (next === undefined) return;
-    const peer = next;
-    await queue.run(() => this.#round(peer));
+    return next;
   }
 
   /** Syncs all data shared with a peer, one owner class at a time. */
