@@ -40,6 +40,8 @@ export interface FrameStream {
   onDrain(listener: () => void): void;
   /** The listener is called once, asynchronously, with an error if the stream failed. No frames are sent or received afterward. */
   onClose(listener: (error: NetworkError | undefined) => void): void;
+  /** Returns true once the remote host has accepted the connection, which it does even if the process is too busy to read it. */
+  isConnected?(): boolean;
   /** Returns why the peer's certificate doesn't match node `id`, or `undefined` if it does. Absent on unauthenticated streams. */
   impostor?(id: string): string | undefined;
   /** Lifts the limits on unknown callers, once the caller's handshake has been accepted. Absent on networks without such limits. */

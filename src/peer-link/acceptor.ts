@@ -3,7 +3,7 @@
 import type { Env, Timer } from '../env/env.ts';
 import type { FrameStream } from '../env/network.ts';
 import type { Hello, HelloReply } from '../gen/kindred/peer/v1/peer.ts';
-import { type Admit, handshakeTimeoutMs, rejectionOf } from './hello.ts';
+import { type Admit, handshakeTimeoutMs, rejectionOf, releaseConfiguration } from './hello.ts';
 
 export interface AcceptorDependencies {
   readonly env: Env;
@@ -76,6 +76,7 @@ export class Acceptor {
     const accepted = this.#streams.get(stream);
     if (accepted !== undefined) {
       accepted.timer.cancel();
+      releaseConfiguration(hello, own());
       accepted.caller = hello;
       stream.trust?.();
     }

@@ -5,7 +5,7 @@ import type { Backoff } from '../env/backoff.ts';
 import type { Env, Timer } from '../env/env.ts';
 import type { FrameStream, Network, NetworkError, PeerChannel } from '../env/network.ts';
 import type { Hello, HelloReply } from '../gen/kindred/peer/v1/peer.ts';
-import { handshakeTimeoutMs, rejectionIn } from './hello.ts';
+import { handshakeTimeoutMs, rejectionIn, releaseConfiguration } from './hello.ts';
 
 export interface DialerDependencies {
   readonly network: Network;
@@ -22,7 +22,7 @@ export interface DialTarget {
 
 export interface DialerOptions extends DialTarget {
   readonly channel: PeerChannel;
-  /** The time limit for connecting and completing the handshake. */
+  /** The time limit for connecting. The handshake may take `busyPeerFactor` times as long. */
   readonly helloTimeoutMs?: number | undefined;
   /** The delays between connection attempts. If this is omitted, the dialer closes when its first stream ends. */
   readonly backoff?: Backoff;
@@ -65,6 +65,12 @@ export interface DialedChannel<Response> {
   /** Called for every failed attempt and lost connection, after the next attempt has been scheduled. `close` doesn't call it. */
   ended(disconnect: Disconnect): void;
 }
+
+/**
+ * How much longer a peer may take to respond once its host has accepted the connection. The peer is then busy, not unreachable. A retry
+ * would queue behind the abandoned connection, and a peer that is short of CPU would never get to a connection that is still open.
+ */
+const busyPeerFactor = 4;
 
 /** Maintains one outgoing connection to one peer. */
 export class Dialer<Response extends { readonly hello?: HelloReply | undefined }> {
@@ -156,9 +162,13 @@ export class Dialer<Response extends { readonly hello?: HelloReply | undefined }
     const { peer, address, channel, helloTimeoutMs = handshakeTimeoutMs } = this.#options;
     const stream = network.dial({ ...address, node: peer }, channel);
     this.#stream = stream;
+    const giveUp = (waitedMs: number): void =>
+      this.disconnect({ reason: 'silent', message: `no handshake from ${this.address} in ${waitedMs} ms` });
     this.#timer = env.timers.after(helloTimeoutMs, () => {
-      const message = `no handshake from ${this.address} in ${helloTimeoutMs} ms`;
-      this.disconnect({ reason: 'silent', message });
+      const busyMs = busyPeerFactor * helloTimeoutMs;
+      if (stream.isConnected?.())
+        this.#timer = env.timers.after(busyMs - helloTimeoutMs, () => giveUp(busyMs));
+      else giveUp(helloTimeoutMs);
     });
     stream.onFrame((frame) => {
       if (this.#stream === stream) this.#receive(frame);
@@ -198,6 +208,7 @@ export class Dialer<Response extends { readonly hello?: HelloReply | undefined }
     }
     this.#timer?.cancel();
     this.#options.backoff?.reset();
+    releaseConfiguration(peer, expected.own);
     this.#peer = peer;
     this.#channel.opened(peer, response);
   }

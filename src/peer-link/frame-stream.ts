@@ -50,6 +50,8 @@ export interface StreamEnd {
    * Returns the error that ended the stream, or `undefined` if the remote end closed it cleanly. Not called after a local abort.
    */
   reason(): NetworkError | undefined;
+  /** See `FrameStream.isConnected`. Absent on the accepting side. */
+  isConnected?(): boolean;
   /** See `FrameStream.impostor`. */
   impostor?(id: string): string | undefined;
   /** See `FrameStream.trust`. */
@@ -123,6 +125,10 @@ export class GrpcFrameStream implements FrameStream, StreamReceiver {
 
   onClose(listener: (error: NetworkError | undefined) => void): void {
     this.#closeListeners.push(listener);
+  }
+
+  isConnected(): boolean {
+    return this.#end.isConnected?.() ?? true;
   }
 
   impostor(id: string): string | undefined {

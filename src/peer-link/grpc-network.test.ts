@@ -277,3 +277,13 @@ test('an open stream takes a larger window and larger frames', async () => {
   expect(frame.length).toBe(4 * mib);
   await growing.close();
 });
+
+test('a stream is connected once the host has accepted it, although the process has not responded', async () => {
+  const busy = createServer((socket) => socket.resume());
+  await once(busy.listen(0, host), 'listening');
+  const stream = network.dial({ host, port: (busy.address() as AddressInfo).port }, 'data');
+  expect(stream.isConnected?.()).toBe(false);
+  await expect.poll(() => stream.isConnected?.()).toBe(true);
+  stream.close();
+  await once(busy.close(), 'close');
+});

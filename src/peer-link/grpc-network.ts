@@ -239,7 +239,7 @@ export class GrpcNetwork implements Network {
     const stream = this.#keep(
       new GrpcFrameStream(
         connection.stream,
-        { peer, goodbye: 'none', reason, finished },
+        { peer, goodbye: 'none', reason, finished, isConnected: () => isConnected },
         this.#env,
         this.#options,
       ),

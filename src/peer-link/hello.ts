@@ -60,6 +60,14 @@ export function rejectionOf(
 }
 
 /**
+ * Frees the configuration text of an accepted handshake, which stays in memory for as long as its stream. The text lists all members,
+ * so the copies would grow with the square of the cluster size. Later checks only ask whether it equals this node's text.
+ */
+export function releaseConfiguration(hello: Hello, own: Hello): void {
+  hello.configuration = hello.configuration === own.configuration ? own.configuration : '';
+}
+
+/**
  * Returns a filter that accepts only the first occurrence of each string, so that retries don't flood the log. After `textsMax`
  * distinct strings, the filter accepts nothing.
  */
