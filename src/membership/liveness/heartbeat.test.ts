@@ -23,6 +23,23 @@ test('measures the round-trip time and the clock offset every 500 ms', async () 
   expect(samples.at(-1)).toEqual(expected);
 });
 
+test('heartbeats are sent together, whenever their connections were opened', async () => {
+  const { env, samples, ask, response } = heartbeatWorld(0);
+  await response(7500);
+  for (let peer = 0; peer < 5; peer++) {
+    ask(7500);
+    env.advance(170);
+  }
+  env.advance(1_000);
+  const bursts: number[] = [];
+  for (let ms = 0; ms < 1_000; ms++) {
+    samples.length = 0;
+    env.advance(1);
+    if (samples.length > 0) bursts.push(samples.length);
+  }
+  expect(bursts).toEqual([5, 5]);
+});
+
 test('uses the hybrid clock of a peer whose release does not send its wall clock', async () => {
   const { env, network, samples, ask } = heartbeatWorld(0);
   await network.listen({ host, port: 7500 }, (_channel, stream) => {

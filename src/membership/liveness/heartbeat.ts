@@ -269,7 +269,8 @@ export class Heartbeat {
     const { env } = this.#deps;
     this.#respondedMs = env.clock.monotonicMs();
     let lastMs = this.#respondedMs;
-    this.#timer = env.timers.every(this.#options.intervalMs, () => {
+    const beat = (): void => {
+      this.#timer = env.timers.after(this.#untilNextBeatMs(), beat);
       const nowMs = env.clock.monotonicMs();
       // This process stalled and its sockets may hold unread responses, so the silence says nothing about the peer.
       if (nowMs - lastMs > this.#options.intervalMs + stallMs) this.#respondedMs = nowMs;
@@ -278,6 +279,17 @@ export class Heartbeat {
       const message = `no heartbeat response from ${this.#dialer.address} for ${Math.round(silentMs)} ms`;
       if (silentMs < this.#options.silentMsMax) this.#send({ regular: true });
       else this.#dialer.disconnect({ reason: 'silent', message });
-    });
+    };
+    this.#timer = env.timers.after(this.#untilNextBeatMs(), beat);
+  }
+
+  /**
+   * Heartbeats are due at multiples of the interval on the wall clock, so a node sends and receives all of them in one burst. Waking up
+   * for each would cost an idle node more than the heartbeats do. The delay is 0.5 to 1.5 intervals, whatever the clock does.
+   */
+  #untilNextBeatMs(): number {
+    const { intervalMs } = this.#options;
+    const wallMs = this.#deps.env.clock.wallMicros() / 1000;
+    return Math.round(wallMs / intervalMs + 1) * intervalMs - wallMs;
   }
 }
