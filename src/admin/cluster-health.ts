@@ -7,7 +7,9 @@ import {
   type GetClusterHealthRequest,
   type GetClusterHealthResponse,
   MemberHealth,
+  type PeerView,
 } from '../gen/kindred/v1/diagnostic.ts';
+import { NodeState } from '../gen/kindred/v1/topology.ts';
 
 export interface HealthSource {
   memberIds(): readonly NodeId[];
@@ -15,7 +17,10 @@ export interface HealthSource {
   of(member: NodeId, asked: GetClusterHealthRequest, timeoutMs: number): Promise<MemberHealth>;
 }
 
-const membersMax = 100;
+const membersMax = 256;
+/** Complete reports grow with the square of the number of members, so reports on more members than this are abridged. */
+const completeMembersMax = 100;
+const peerAlarmsMax = 10;
 const memberWaitMs = 1_000;
 /** The share of a short deadline to spend waiting for members. The rest is left for the response to reach the client. */
 const deadlineShare = 0.8;
@@ -40,6 +45,22 @@ export async function clusterHealth(
       : healthError(id, status.NOT_FOUND, 'the cluster has no member with this ID'),
   );
   return { nodeId: self, members: await Promise.all(entries) };
+}
+
+/** In a large cluster, keeps only the views of peers that need attention or synced last, and the first alarms about peers. */
+export function abridged(health: MemberHealth): MemberHealth {
+  if (health.peers.length < completeMembersMax) return health;
+  const syncAgeOf = ({ lastSyncAgo: ago }: PeerView): number =>
+    ago === undefined ? Number.POSITIVE_INFINITY : ago.seconds + ago.nanos / 1e9;
+  const latest = health.peers.reduce((best, peer) => (syncAgeOf(peer) < syncAgeOf(best) ? peer : best));
+  let peerAlarms = 0;
+  return {
+    ...health,
+    peers: health.peers.filter(
+      (peer) => peer.state !== NodeState.NODE_STATE_UP || peer.hints > 0 || peer === latest,
+    ),
+    alarms: health.alarms.filter(({ peerId }) => peerId === '' || ++peerAlarms <= peerAlarmsMax),
+  };
 }
 
 export function healthError(nodeId: string, code: status, message: string): MemberHealth {

@@ -4,7 +4,7 @@
  */
 
 import { status } from '@grpc/grpc-js';
-import { type HealthSource, healthError } from '../admin/cluster-health.ts';
+import { abridged, type HealthSource, healthError } from '../admin/cluster-health.ts';
 import { hotSpotsResponse, type NodeSnapshot, wholeGauges } from '../admin/diagnostic-service.ts';
 import { nodeStateMessage } from '../admin/topology-service.ts';
 import type { NodeId } from '../core/identity.ts';
@@ -82,7 +82,7 @@ export class MemberHealthSource implements HealthSource {
     const { env, metrics, hotSpots, startedAtMicros } = this.#parts;
     const { gauges, alarms, regionStatus } = this.#snapshot();
     const nowMs = env.clock.monotonicMs();
-    return {
+    return abridged({
       nodeId: this.#parts.self,
       error: undefined,
       startTime: timestampOf(startedAtMicros),
@@ -100,7 +100,7 @@ export class MemberHealthSource implements HealthSource {
       history: asked.includeHistory ? { samples: this.#trafficSamples() } : undefined,
       bucketUsage: asked.includeBucketUsage ? this.#buckets.read() : undefined,
       ...disk,
-    };
+    });
   }
 
   #trafficSamples(): TrafficSample[] {

@@ -58,7 +58,7 @@ test('every member reports its disk and its view of the others', async () => {
   }
 });
 
-test('node_ids selects members and peers, and is limited to 100', async () => {
+test('node_ids selects members and peers, and is limited to 256', async () => {
   await expect
     .poll(() => health('nobody', 'n3', 'n2', 'n3'), patiently)
     .toMatchObject([
@@ -66,7 +66,7 @@ test('node_ids selects members and peers, and is limited to 100', async () => {
       { nodeId: 'n3', peers: [{ nodeId: 'n2' }] },
       { nodeId: 'nobody', error: { code: status.NOT_FOUND } },
     ]);
-  await expect(health(...Array.from({ length: 101 }, () => 'n1'))).rejects.toThrow('at most 100');
+  await expect(health(...Array.from({ length: 257 }, () => 'n1'))).rejects.toThrow('at most 256');
 });
 
 test('counts each client operation once, ignores polls and scans, and does not count an invalid request as an error', async () => {

@@ -390,7 +390,7 @@ func (x *GetNodeStatusResponse) GetRegionStatus() *RegionStatus {
 // A request for the health of the members.
 type GetClusterHealthRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The IDs of the members to ask, up to 100. Default: the responding node and up to 99 other members, in order of ID.
+	// The IDs of the members to ask, up to 256. Default: the responding node and up to 255 other members, in order of ID.
 	// An ID that doesn't belong to a member is reported with the error `NOT_FOUND`.
 	NodeIds []string `protobuf:"bytes,1,rep,name=node_ids,json=nodeIds,proto3" json:"node_ids,omitempty"`
 	// Whether to include `MemberHealth.history`. Default: false.
@@ -523,9 +523,11 @@ type MemberHealth struct {
 	Uptime *durationpb.Duration `protobuf:"bytes,4,opt,name=uptime,proto3" json:"uptime,omitempty"`
 	// The same gauges as in `GetNodeStatusResponse`.
 	Gauges map[string]uint64 `protobuf:"bytes,5,rep,name=gauges,proto3" json:"gauges,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
-	// The problems that need an operator's attention.
+	// The problems that need an operator's attention. If more than 100 members were asked, the list includes at most 10
+	// alarms about peers.
 	Alarms []*Alarm `protobuf:"bytes,6,rep,name=alarms,proto3" json:"alarms,omitempty"`
-	// How the member sees each of the other members that were asked.
+	// How the member sees each of the other members that were asked. If more than 100 members were asked, the list
+	// includes only the peers that aren't up, the peers that have hints waiting, and the peer that synced last.
 	Peers []*PeerView `protobuf:"bytes,7,rep,name=peers,proto3" json:"peers,omitempty"`
 	// What the member has done since it started.
 	Counters *MemberCounters `protobuf:"bytes,8,opt,name=counters,proto3" json:"counters,omitempty"`

@@ -265,7 +265,7 @@ class GetClusterHealthRequest(_message.Message):
     """
     @_builtins.property
     def node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The IDs of the members to ask, up to 100. Default: the responding node and up to 99 other members, in order of ID.
+        """The IDs of the members to ask, up to 256. Default: the responding node and up to 255 other members, in order of ID.
         An ID that doesn't belong to a member is reported with the error `NOT_FOUND`.
         """
 
@@ -391,11 +391,15 @@ class MemberHealth(_message.Message):
 
     @_builtins.property
     def alarms(self) -> _containers.RepeatedCompositeFieldContainer[Global___Alarm]:
-        """The problems that need an operator's attention."""
+        """The problems that need an operator's attention. If more than 100 members were asked, the list includes at most 10
+        alarms about peers.
+        """
 
     @_builtins.property
     def peers(self) -> _containers.RepeatedCompositeFieldContainer[Global___PeerView]:
-        """How the member sees each of the other members that were asked."""
+        """How the member sees each of the other members that were asked. If more than 100 members were asked, the list
+        includes only the peers that aren't up, the peers that have hints waiting, and the peer that synced last.
+        """
 
     @_builtins.property
     def counters(self) -> Global___MemberCounters:

@@ -1365,7 +1365,7 @@ pub struct GetNodeStatusResponse {
 /// A request for the health of the members.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetClusterHealthRequest {
-    /// The IDs of the members to ask, up to 100. Default: the responding node and up to 99 other members, in order of ID.
+    /// The IDs of the members to ask, up to 256. Default: the responding node and up to 255 other members, in order of ID.
     /// An ID that doesn't belong to a member is reported with the error `NOT_FOUND`.
     #[prost(string, repeated, tag="1")]
     pub node_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
@@ -1407,10 +1407,12 @@ pub struct MemberHealth {
     /// The same gauges as in `GetNodeStatusResponse`.
     #[prost(btree_map="string, uint64", tag="5")]
     pub gauges: ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, u64>,
-    /// The problems that need an operator's attention.
+    /// The problems that need an operator's attention. If more than 100 members were asked, the list includes at most 10
+    /// alarms about peers.
     #[prost(message, repeated, tag="6")]
     pub alarms: ::prost::alloc::vec::Vec<Alarm>,
-    /// How the member sees each of the other members that were asked.
+    /// How the member sees each of the other members that were asked. If more than 100 members were asked, the list
+    /// includes only the peers that aren't up, the peers that have hints waiting, and the peer that synced last.
     #[prost(message, repeated, tag="7")]
     pub peers: ::prost::alloc::vec::Vec<PeerView>,
     /// What the member has done since it started.

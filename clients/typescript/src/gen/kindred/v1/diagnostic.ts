@@ -108,7 +108,7 @@ export interface GetNodeStatusResponse_GaugesEntry {
 /** A request for the health of the members. */
 export interface GetClusterHealthRequest {
   /**
-   * The IDs of the members to ask, up to 100. Default: the responding node and up to 99 other members, in order of ID.
+   * The IDs of the members to ask, up to 256. Default: the responding node and up to 255 other members, in order of ID.
    * An ID that doesn't belong to a member is reported with the error `NOT_FOUND`.
    */
   nodeIds: string[];
@@ -155,9 +155,15 @@ export interface MemberHealth {
     | undefined;
   /** The same gauges as in `GetNodeStatusResponse`. */
   gauges: { [key: string]: number };
-  /** The problems that need an operator's attention. */
+  /**
+   * The problems that need an operator's attention. If more than 100 members were asked, the list includes at most 10
+   * alarms about peers.
+   */
   alarms: Alarm[];
-  /** How the member sees each of the other members that were asked. */
+  /**
+   * How the member sees each of the other members that were asked. If more than 100 members were asked, the list
+   * includes only the peers that aren't up, the peers that have hints waiting, and the peer that synced last.
+   */
   peers: PeerView[];
   /** What the member has done since it started. */
   counters:
