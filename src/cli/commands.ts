@@ -43,6 +43,7 @@ const commands = {
   import: async () => (await import('./commands/import.ts')).addImportCommand,
   backup: async () => (await import('./commands/backup.ts')).addBackupCommand,
   restore: async () => (await import('./commands/restore.ts')).addRestoreCommand,
+  rewind: async () => (await import('./commands/rewind.ts')).addRewindCommand,
   divergence: async () => (await import('./commands/divergence.ts')).addDivergenceCommand,
   bench: async () => (await import('./commands/bench.ts')).addBenchCommand,
   access: async () => (await import('./commands/access.ts')).addAccessCommand,

@@ -1,0 +1,160 @@
+import { existsSync } from 'node:fs';
+import { type Command, Option } from 'commander';
+import { clusterCalls } from '../../backup/rewind/key-calls.ts';
+import type { KeyOutcome } from '../../backup/rewind/key-rewind.ts';
+import { liveBucket } from '../../backup/rewind/live-bucket.ts';
+import { RewindRun, type RewindTotals } from '../../backup/rewind/rewind-run.ts';
+import { grouped } from '../../core/failure.ts';
+import type { Key } from '../../gen/kindred/v1/types.ts';
+import { addSourceOptions, openSource, type SourceFlags } from '../backup-source.ts';
+import { addKeyOptions, encodingOf, type RangeFlags, rangeOf } from '../client/request-options.ts';
+import { CLIENT_EXIT } from '../exit-code.ts';
+import { formatBytes } from '../output/bytes-text.ts';
+import { TimeLeft } from '../output/progress-line.ts';
+import { keyJson, keyText } from '../output/response-text.ts';
+import { bucketWords, clusterCommand, optionWords, shellWord } from '../output/suggested-command.ts';
+import { UsageError } from '../output/terminal.ts';
+import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
+
+interface RewindFlags extends RangeFlags, SourceFlags {
+  readonly only?: string;
+  readonly missingOnly?: boolean;
+  readonly deleteNew?: boolean;
+  readonly dryRun?: boolean;
+  readonly confirm?: string;
+}
+
+export function addRewindCommand(program: Command, context: CommandContext): void {
+  const command = program
+    .command('rewind')
+    .description('put keys back as they were in a backup, undoing later writes')
+    .addHelpText(
+      'after',
+      '\nThe command rewinds the whole bucket, unless you pass --only, --prefix or --group. It also undoes\n' +
+        'good writes, so stop the writers of those keys first. It is safe to run it again.',
+    );
+  addKeyOptions(addSourceOptions(command))
+    .addOption(new Option('--only <key>', 'rewind only this key').conflicts('prefix'))
+    .option('--prefix <prefix>', 'rewind only keys that start with this prefix')
+    .option('--missing-only', 'bring back deleted keys, but change no key that has a value')
+    .addOption(
+      new Option('--delete-new', 'also delete the keys that the backup does not have').conflicts(
+        'missingOnly',
+      ),
+    )
+    .option('--dry-run', 'list the keys that would change, without changing them')
+    .option('--confirm <bucket>', 'name of the bucket again, to confirm the rewind')
+    .hook('preAction', () => {
+      const { key, cert } = command.opts<RewindFlags>();
+      if (key !== undefined && cert === undefined && !existsSync(key))
+        command.error(
+          `error: --key specifies a TLS private key. To rewind one key, use --only ${shellWord(key)}`,
+        );
+    })
+    .action(clientAction(context, rewind));
+}
+
+async function rewind(run: CommandRun<RewindFlags>, directory: string | undefined): Promise<number> {
+  const { client, flags } = run;
+  const { bucket: name, only, dryRun = false, missingOnly = false, deleteNew = false } = flags;
+  const empty = (['only', 'prefix'] as const).find((flag) => flags[flag] === '');
+  if (empty !== undefined) throw new UsageError(`--${empty} is empty: specify a value or omit the option`);
+  const range = rangeOf({ ...flags, ...(only !== undefined && { prefix: only }) });
+  if (!dryRun && flags.confirm !== name)
+    throw new UsageError(
+      `a rewind discards what was written to these keys of bucket ${name} after the backup. To see what would change, add --dry-run. To confirm, add --confirm ${name}`,
+    );
+  const { backup, buckets } = await openSource(run, directory, name);
+  const { cluster: savedCluster, begun, configuration } = backup.manifest;
+  const settings = configuration.buckets.find((one) => one.name === name) ?? { name };
+  const restore = clusterCommand(flags, 'restore', ...backup.words, '--bucket', name);
+  const { bucket, cluster } = await liveBucket(client, settings, restore);
+  const notes = buckets.flatMap(({ warnings }) => warnings);
+  if (cluster !== savedCluster)
+    notes.push(`the backup is from cluster ${savedCluster}, but this is ${cluster}`);
+  for (const note of notes) run.note(note);
+
+  const signal = run.catchInterrupt();
+  let shown = { phase: '', timeLeft: new TimeLeft() };
+  const rewindRun = new RewindRun(
+    clusterCalls(client, signal),
+    { count: buckets[0]?.records ?? 0, read: () => backup.records(name) },
+    {
+      bucket,
+      range,
+      isOneKey: only !== undefined,
+      dryRun,
+      missingOnly,
+      deleteNew,
+      signal,
+      nowMicros: () => Date.now() * 1_000,
+      onKey: (key, outcome) => printKey(run, key, outcome),
+      onProgress(phase, fraction) {
+        if (phase !== shown.phase) shown = { phase, timeLeft: new TimeLeft() };
+        run.progress.show(() => `${name}: ${phase}: ${shown.timeLeft.text(fraction)}`);
+      },
+    },
+  );
+  const { totals } = rewindRun;
+  const result = (done: boolean): object => ({ bucket: name, begun, dryRun, done, ...totals, notes });
+  const summary = (): string => `${name}: ${totalsText(totals, dryRun)} (backup from ${begun})\n`;
+  const selection = optionWords(flags, 'only', 'prefix', 'base64', 'hex', 'missingOnly', 'deleteNew');
+  const words = [...backup.words, ...bucketWords(flags), ...selection, '--confirm', name];
+  const confirmed = clusterCommand(flags, 'rewind', ...words);
+  run.whenUnknown = 'run the command again; rewinding twice is safe';
+  run.whenNotApplied = 'only this write was rejected, and the keys that were already rewound stay that way';
+  run.soFar = () => result(false);
+  try {
+    await rewindRun.run();
+  } catch (error) {
+    run.note(summary().trimEnd());
+    if (!dryRun) run.note(`The rewind is incomplete. To finish it: ${confirmed}`);
+    throw error;
+  }
+  run.print(result(!signal.aborted), summary());
+  const { created, replaced, deleted, failed } = totals;
+  if (signal.aborted) run.note(dryRun ? 'interrupted' : `interrupted. To finish the rewind: ${confirmed}`);
+  else if (dryRun && created + replaced + deleted > 0) run.note(`To make these changes: ${confirmed}`);
+  else if (Object.values(totals).every((count) => count === 0)) run.note(noKeysText(flags));
+  return signal.aborted || failed > 0 ? CLIENT_EXIT.failed : CLIENT_EXIT.ok;
+}
+
+const plannedVerbs: Partial<Record<KeyOutcome['kind'], string>> = {
+  created: 'create',
+  replaced: 'replace',
+  deleted: 'delete',
+};
+const reasons: Partial<Record<KeyOutcome['kind'], string>> = {
+  skipped: 'it has a TTL, so it may be a lock',
+  raced: 'another client wrote it during the rewind',
+};
+
+/** A dry run lists every key that differs. A real run lists only those that it didn't put back. */
+async function printKey(run: CommandRun<RewindFlags>, key: Key, outcome: KeyOutcome): Promise<void> {
+  const { kind } = outcome;
+  const verb = run.flags.dryRun === true ? plannedVerbs[kind] : undefined;
+  const reason = kind === 'failed' ? outcome.problem : reasons[kind];
+  if (verb === undefined && reason === undefined) return;
+  const encoding = encodingOf(run.flags);
+  const names = key.group?.length ? [key.group, key.groupKey ?? key.key] : [key.key];
+  const text = encoding === 'text' ? keyText(key) : names.map((one) => formatBytes(one, encoding)).join(' ');
+  run.print(
+    { key: keyJson(key), outcome: kind, reason },
+    verb === undefined ? `${kind} ${text}: ${reason}\n` : `would ${verb} ${text}\n`,
+  );
+  await run.terminal.outTaken?.();
+}
+
+function totalsText(totals: RewindTotals, dryRun: boolean): string {
+  const parts = Object.entries(totals).flatMap(([kind, count]) => {
+    const verb = plannedVerbs[kind as KeyOutcome['kind']];
+    if (count === 0 && kind !== 'unchanged') return [];
+    return [`${grouped(count)} ${dryRun && verb !== undefined ? `to ${verb}` : kind}`];
+  });
+  return parts.join(', ');
+}
+
+function noKeysText({ group, prefix, only }: RewindFlags): string {
+  const mayBeGrouped = group === undefined && (prefix ?? only) !== undefined;
+  return `no key in the backup matches${mayBeGrouped ? '. For keys in a group, add --group' : ''}`;
+}
