@@ -3,7 +3,7 @@
 import { randomBytes } from 'node:crypto';
 import { hostname } from 'node:os';
 import type { HolderWrite, LeaseKey } from '../../clients/typescript/src/lease.ts';
-import type { ClusterClient, Node } from '../cli/client/client.ts';
+import type { ClusterClient } from '../cli/client/client.ts';
 import { CallFailure } from '../cli/client/failure.ts';
 import type { Duration } from '../gen/google/protobuf/duration.ts';
 import {
@@ -56,23 +56,20 @@ export class LockKey implements LeaseKey<CallFailure> {
 
   async put(isRetry: boolean): Promise<'applied' | 'replayed' | 'held'> {
     if (!isRetry) this.#putOptions = newWriteOptions();
-    const put = (node: Node, isAgain = false): Promise<PutResponse> =>
-      node.call(
-        KeyValueServiceDefinition,
-        'put',
-        PutRequest.create({
-          key: this.#key,
-          value: { data: Buffer.from(`${hostname()} ${process.pid}`), contentType: 'text/plain' },
-          condition: { test: { $case: 'absent', value: true } },
-          expiry: this.#expiry,
-          returnCurrent: true,
-          options: { ...this.#putOptions, retry: isRetry || isAgain },
-        }),
-      );
+    const request = PutRequest.create({
+      key: this.#key,
+      value: { data: Buffer.from(`${hostname()} ${process.pid}`), contentType: 'text/plain' },
+      condition: { test: { $case: 'absent', value: true } },
+      expiry: this.#expiry,
+      returnCurrent: true,
+      options: { ...this.#putOptions, retry: isRetry },
+    });
     try {
       this.#lastPut = await (this.#putsFailed === 0
-        ? this.#client.write(put)
-        : this.#client.at(this.#endpoint(this.#putsFailed), true, put));
+        ? this.#client.mutate(KeyValueServiceDefinition, 'put', request)
+        : this.#client.at(this.#endpoint(this.#putsFailed), true, (node) =>
+            node.call(KeyValueServiceDefinition, 'put', request),
+          ));
     } catch (error) {
       this.#putsFailed++;
       // Reconnect for the next attempt, because a connection to a dead machine would never recover.
@@ -119,7 +116,7 @@ export class LockKey implements LeaseKey<CallFailure> {
   }
 
   #endpoint(failures: number): string {
-    const endpoints = [...this.#client.candidates()];
+    const endpoints = Array.from(this.#client.candidates(), ({ address }) => address);
     return endpoints[failures % endpoints.length] as string;
   }
 }

@@ -4,7 +4,7 @@ import { ClientError, Metadata } from 'nice-grpc';
 import { backoffMs } from './backoff.ts';
 import { CALLS_MIN } from './batcher.ts';
 import type { Endpoint, Endpoints } from './endpoints.ts';
-import { AttemptHistory } from './failover.ts';
+import type { AttemptHistory } from './failover.ts';
 import {
   AttemptFailed,
   errorOf,
@@ -19,12 +19,20 @@ import {
   retryAfterMs,
 } from './failure.ts';
 import { ErrorReason } from './gen/kindred/v1/types.ts';
-import type { Flight } from './monitor.ts';
+import type { Monitor } from './monitor.ts';
 import type { CallOptions } from './options.ts';
 import type { Op } from './pipeline-stream.ts';
 import { type RegionOptions, Regions } from './regions.ts';
 import { type BudgetDefaults, RetryBudget } from './retry-budget.ts';
-import { type KeyWrite, StartDeadline } from './start-deadline.ts';
+import {
+  type Chosen,
+  type FailedAttempt as FailedAttemptOf,
+  type Outcome,
+  type Progress,
+  type ResendRules,
+  retried,
+  type Transport,
+} from './retry-loop.ts';
 import { pause } from './waiting.ts';
 
 /** A busy client sends this many consecutive calls to one endpoint. Spreading a burst over all endpoints would shrink every batch. */
@@ -51,18 +59,9 @@ export class StubCall {
 }
 
 /** What the retry loop knows about an operation, whatever transport its attempts use. */
-export interface RetryRules {
-  readonly isWrite: boolean;
+export interface RetryRules extends ResendRules {
   /** Undefined for reads. */
   readonly requestId?: Uint8Array | undefined;
-  /** True for a CRDT update. If an attempt may have been applied, the retries stay in that attempt's region. */
-  readonly staysInRegion?: boolean;
-  /** The request of a write to one key. Each attempt sets its start deadline in the request's options. */
-  readonly keyWrite?: KeyWrite | undefined;
-  /** True for a write that is safe to resend while an earlier attempt is in flight. */
-  readonly isIdempotent?: boolean;
-  /** The endpoint that `send` always calls. The operation fails if that endpoint is unresponsive. */
-  readonly only?: Endpoint | undefined;
   /** The endpoint to try first, if it is reachable. */
   readonly preferred?: Endpoint | undefined;
   /**
@@ -82,21 +81,9 @@ export interface Operation<Result> extends RetryRules {
   send(endpoint: Endpoint, call: StubCall, progress: Progress): Promise<Result>;
 }
 
-export type AttemptOutcome<Result> = { readonly kind: 'succeeded'; readonly value: Result } | Failed;
-
-export interface FailedAttempt {
-  /** Undefined if the client found no endpoint to send the attempt to. */
-  readonly endpoint: Endpoint | undefined;
-  readonly failure: Failure;
-}
-
-/** The retry state of an operation. */
-export interface Progress {
-  /** The attempt number, starting at 1. */
-  readonly attempt: number;
-  /** True if an earlier attempt may have been applied. */
-  readonly isUncertain: boolean;
-}
+export type { Progress };
+export type AttemptOutcome<Result> = Outcome<Result, Failure>;
+export type FailedAttempt = FailedAttemptOf<Endpoint, Failure>;
 
 /** The defaults for calls that don't override them. */
 export interface AttemptDefaults extends BudgetDefaults {
@@ -106,16 +93,12 @@ export interface AttemptDefaults extends BudgetDefaults {
 
 /** Retries operations until they succeed or can't be retried. */
 export class Attempts {
-  readonly #endpoints: Endpoints;
   readonly #defaults: AttemptDefaults;
-  readonly #regions: Regions;
-  /** The number of first attempts in flight that could be batched, over all endpoints. */
-  #batchableInFlight = 0;
+  readonly #shared: Shared;
   #callsInRuns = 0;
 
   constructor(endpoints: Endpoints, defaults: AttemptDefaults, regions: RegionOptions = {}) {
-    this.#regions = new Regions(endpoints, this, regions);
-    this.#endpoints = endpoints;
+    this.#shared = { endpoints, regions: new Regions(endpoints, this, regions), batchableInFlight: 0 };
     this.#defaults = defaults;
   }
 
@@ -131,58 +114,20 @@ export class Attempts {
    * Like `run`, for a caller that has its own budget and transport. `once` makes one attempt, and must not reject. If the caller has
    * made the first attempt itself, it passes the failure as `first`.
    */
-  async retry<Result>(
+  retry<Result>(
     operation: RetryRules,
     budget: RetryBudget,
     once: (endpoint: Endpoint, progress: Progress) => Promise<AttemptOutcome<Result>>,
     first?: FailedAttempt,
   ): Promise<Result> {
-    const history = new AttemptHistory<Endpoint>();
-    if (first !== undefined) await backOff(operation, budget, history, first);
-    const { monitor } = this.#endpoints;
-    const deadline = monitor && operation.keyWrite && new StartDeadline(monitor.clock);
-    for (;;) {
-      const { last, origin } = history;
-      const attempt = history.failures + 1;
-      const progress = { attempt, isUncertain: history.isUncertain };
-      // Count the attempt before the first await, so that the rest of a synchronous burst sees it. No await can throw.
-      const batchable = attempt === 1 && operation.batchable !== undefined ? 1 : 0;
-      this.#batchableInFlight += batchable;
-      let chosen = await this.#endpoint(operation, budget, last);
-      while (
-        operation.isWrite &&
-        chosen.kind === 'endpoint' &&
-        monitor?.isUnchecked(chosen.endpoint) === true &&
-        ((await monitor.rejects(chosen.endpoint, budget.remainingMs / 2, budget.signal)) ||
-          budget.isExpired ||
-          !chosen.endpoint.isConnected)
-      )
-        chosen = await this.#endpoint(operation, budget, last);
-      if (origin !== undefined && operation.staysInRegion === true && chosen.kind === 'endpoint')
-        chosen = {
-          kind: 'endpoint',
-          endpoint: await this.#regions.near(origin, chosen.endpoint, budget.signal),
-        };
-      const flight = this.#begin(operation, chosen, budget, attempt, deadline);
-      const result: AttemptOutcome<Result> =
-        chosen.kind === 'failed' ? chosen : await once(chosen.endpoint, progress);
-      this.#endpoints.monitor?.end(flight, result.kind === 'succeeded');
-      this.#batchableInFlight -= batchable;
-      if (result.kind === 'succeeded') return result.value;
-
-      const failure: Failure = result.failure;
-      deadline?.failed(
-        failure.detail?.reason === ErrorReason.ERROR_REASON_LATE_WRITE,
-        outcomeOf(failure) === 'UNKNOWN',
-      );
-      const endpoint = chosen.kind === 'endpoint' ? chosen.endpoint : undefined;
-      await backOff(operation, budget, history, { endpoint, failure });
-    }
+    return retried(operation, new GrpcTransport(this.#shared, operation, budget, once), first);
   }
 
   /** Returns the round-robin position for a batchable call that is about to start, or undefined if the client isn't busy. */
   nextRunPosition(): number | undefined {
-    return this.#batchableInFlight + 1 < CALLS_MIN ? undefined : Math.floor(this.#callsInRuns++ / RUN_CALLS);
+    return this.#shared.batchableInFlight + 1 < CALLS_MIN
+      ? undefined
+      : Math.floor(this.#callsInRuns++ / RUN_CALLS);
   }
 
   get defaults(): AttemptDefaults {
@@ -208,47 +153,6 @@ export class Attempts {
     } catch (error) {
       throw new AttemptFailed(noToken(error));
     }
-  }
-
-  async #endpoint(operation: RetryRules, budget: RetryBudget, last: Endpoint | undefined): Promise<Chosen> {
-    if (budget.isExpired) return { kind: 'failed', failure: budget.failure(notSent) };
-    const { preferred } = operation;
-    if (last === undefined && preferred?.health.isEjected === false) {
-      const isConnected =
-        preferred.isConnected || (await this.#endpoints.connectedSoon(preferred, budget.signal));
-      if (isConnected && this.#endpoints.isInRegion(preferred))
-        return { kind: 'endpoint', endpoint: preferred };
-    }
-    const found = this.#endpoints.next(last) ?? (await this.#endpoints.connected(budget.signal, last));
-    if (found === 'given-up') {
-      const failure = budget.failure(notSent);
-      const problem = this.#endpoints.regionProblem;
-      return {
-        kind: 'failed',
-        failure: problem ? { ...failure, message: `${failure.message}: ${problem}` } : failure,
-      };
-    }
-    if (found === 'unreachable') {
-      return { kind: 'failed', failure: noConnection(await this.#endpoints.problems()) };
-    }
-    return { kind: 'endpoint', endpoint: found };
-  }
-
-  /** Sets the attempt's start deadline, and lets the monitor cancel the attempt once it is safe to resend. */
-  #begin(
-    { isWrite, isIdempotent, keyWrite, only }: RetryRules,
-    chosen: Chosen,
-    budget: RetryBudget,
-    attempt: number,
-    deadline: StartDeadline | undefined,
-  ): Flight | undefined {
-    const { monitor } = this.#endpoints;
-    if (monitor === undefined || chosen.kind === 'failed') return undefined;
-    const isLast = attempt >= budget.attempts;
-    const cancel = isLast ? undefined : () => budget.abandonAttempt();
-    if (keyWrite !== undefined && deadline !== undefined)
-      return monitor.begin(chosen.endpoint, 'key-write', cancel, deadline.prepare(keyWrite, isLast));
-    return monitor.begin(only ?? chosen.endpoint, 'call', isWrite && !isIdempotent ? undefined : cancel);
   }
 
   async #once<Result>(
@@ -289,28 +193,104 @@ export class Attempts {
   }
 }
 
-/** Records a failed attempt, and waits until the next one is due. If there is none, throws the operation's error. */
-async function backOff(
-  operation: RetryRules,
-  budget: RetryBudget,
-  history: AttemptHistory<Endpoint>,
-  { endpoint, failure }: FailedAttempt,
-): Promise<void> {
-  history.failed(endpoint, outcomeOf(failure) === 'UNKNOWN' || operation.isUncertain?.() === true);
-  const { failures: attempts, isUncertain } = history;
-  const waitMs = backoffMs(attempts, Math.random(), retryAfterMs(failure));
-  const isHopeless = !isRetryable(failure) || operation.only?.health.isUnresponsive === true;
-  // Don't back off past the deadline.
-  if (attempts >= budget.attempts || isHopeless || waitMs >= budget.remainingMs) {
-    const { isWrite, requestId } = operation;
-    throw errorOf(failure, { isWrite, requestId, attempts, isUncertain });
+/** The state that all operations of a client share. */
+interface Shared {
+  readonly endpoints: Endpoints;
+  readonly regions: Regions;
+  /** The number of first attempts in flight that could be batched, over all endpoints. */
+  batchableInFlight: number;
+}
+
+/** Connects one operation's retry loop to the client's channels. All attempts share the caller's timeout. */
+class GrpcTransport<Result> implements Transport<Endpoint, Result, Failure> {
+  readonly send: (endpoint: Endpoint, progress: Progress) => Promise<AttemptOutcome<Result>>;
+  readonly #shared: Shared;
+  readonly #operation: RetryRules;
+  readonly #budget: RetryBudget;
+  #batchable: number;
+
+  constructor(
+    shared: Shared,
+    operation: RetryRules,
+    budget: RetryBudget,
+    send: GrpcTransport<Result>['send'],
+  ) {
+    this.send = send;
+    this.#shared = shared;
+    this.#operation = operation;
+    this.#budget = budget;
+    // Count the first attempt before any await, so that the rest of a synchronous burst sees it.
+    this.#batchable = operation.batchable === undefined ? 0 : 1;
+    shared.batchableInFlight += this.#batchable;
   }
-  await pause(waitMs, budget.signal);
-}
 
-interface Failed {
-  readonly kind: 'failed';
-  readonly failure: Failure;
-}
+  get monitor(): Monitor | undefined {
+    return this.#shared.endpoints.monitor;
+  }
 
-type Chosen = { readonly kind: 'endpoint'; readonly endpoint: Endpoint } | Failed;
+  async choose(last: Endpoint | undefined): Promise<Chosen<Endpoint, Failure>> {
+    const { endpoints } = this.#shared;
+    const budget = this.#budget;
+    if (budget.isExpired) return { kind: 'failed', failure: budget.failure(notSent) };
+    const { preferred } = this.#operation;
+    if (last === undefined && preferred?.health.isEjected === false) {
+      const isConnected = preferred.isConnected || (await endpoints.connectedSoon(preferred, budget.signal));
+      if (isConnected && endpoints.isInRegion(preferred)) return { kind: 'endpoint', endpoint: preferred };
+    }
+    const found = endpoints.next(last) ?? (await endpoints.connected(budget.signal, last));
+    if (found === 'given-up') {
+      const failure = budget.failure(notSent);
+      const problem = endpoints.regionProblem;
+      return {
+        kind: 'failed',
+        failure: problem ? { ...failure, message: `${failure.message}: ${problem}` } : failure,
+      };
+    }
+    if (found === 'unreachable') return { kind: 'failed', failure: noConnection(await endpoints.problems()) };
+    return { kind: 'endpoint', endpoint: found };
+  }
+
+  async passesProbe(endpoint: Endpoint, monitor: Monitor): Promise<boolean> {
+    const budget = this.#budget;
+    const isRejected = await monitor.rejects(endpoint, budget.remainingMs / 2, budget.signal);
+    return !isRejected && !budget.isExpired && endpoint.isConnected;
+  }
+
+  near(origin: Endpoint, wanted: Endpoint): Promise<Endpoint> {
+    return this.#shared.regions.near(origin, wanted, this.#budget.signal);
+  }
+
+  isLast(attempt: number): boolean {
+    return attempt >= this.#budget.attempts;
+  }
+
+  abandon(): void {
+    this.#budget.abandonAttempt();
+  }
+
+  attemptEnded(): void {
+    this.#shared.batchableInFlight -= this.#batchable;
+    this.#batchable = 0;
+  }
+
+  isLateWrite({ detail }: Failure): boolean {
+    return detail?.reason === ErrorReason.ERROR_REASON_LATE_WRITE;
+  }
+
+  mayBeApplied(failure: Failure): boolean {
+    return outcomeOf(failure) === 'UNKNOWN' || this.#operation.isUncertain?.() === true;
+  }
+
+  async recover(
+    failure: Failure,
+    { failures: attempts, isUncertain }: AttemptHistory<Endpoint>,
+  ): Promise<void> {
+    const { isWrite, requestId, only } = this.#operation;
+    const waitMs = backoffMs(attempts, Math.random(), retryAfterMs(failure));
+    const isHopeless = !isRetryable(failure) || only?.health.isUnresponsive === true;
+    // Don't back off past the deadline.
+    if (this.isLast(attempts) || isHopeless || waitMs >= this.#budget.remainingMs)
+      throw errorOf(failure, { isWrite, requestId, attempts, isUncertain });
+    await pause(waitMs, this.#budget.signal);
+  }
+}

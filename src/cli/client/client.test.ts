@@ -35,7 +35,8 @@ test('reads and writes skip an unreachable endpoint', async () => {
   node.responses.get = () => found('hi');
   expect((await run(['get', 'k', '-e', `127.0.0.1:1,${node.endpoint}`])).out).toBe('hi');
   expect((await run(['put', 'k', 'v', '-e', '127.0.0.1:1', '-e', node.endpoint])).code).toBe(0);
-  expect(node.asked.puts).toHaveLength(1);
+  // Nothing was sent to the first endpoint, so the put is not a retry.
+  expect(node.asked.puts).toMatchObject([{ options: { retry: false } }]);
 });
 
 test('the outcome stays unknown if a later attempt is rejected', async () => {

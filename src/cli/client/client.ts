@@ -4,12 +4,15 @@
  */
 
 import { isIPv6 } from 'node:net';
-import { AttemptHistory, EndpointPicker } from '../../../clients/typescript/src/failover.ts';
+import { EndpointHealth } from '../../../clients/typescript/src/ejection-policy.ts';
+import { EndpointPicker } from '../../../clients/typescript/src/failover.ts';
+import { Monitor, type Monitored } from '../../../clients/typescript/src/monitor.ts';
+import { type Progress, type ResendRules, retried } from '../../../clients/typescript/src/retry-loop.ts';
 import { type ParsedUrl, parseUrl } from '../../../clients/typescript/src/url.ts';
 import { hostProblem } from '../../config/host.ts';
+import type { WriteOptions } from '../../gen/kindred/v1/types.ts';
 import { UsageError } from '../output/terminal.ts';
 import type { StreamOptions } from './call-response.ts';
-import { type Attempt, EndpointMonitor } from './endpoint-monitor.ts';
 import { CallFailure, callFailure } from './failure.ts';
 import { CallError, type ConnectionOptions, NodeConnection } from './node-connection.ts';
 import type { TokenSource } from './token-source.ts';
@@ -47,6 +50,10 @@ export interface Node {
 /** Decides whether a write that `origin` may have applied can be retried at `wanted`. */
 export type RetryCheck = (client: ClusterClient, origin: string, wanted: string) => Promise<boolean>;
 
+interface Endpoint extends Monitored {
+  readonly address: string;
+}
+
 interface ClientOptions extends Omit<ConnectionOptions, 'token'> {
   readonly token?: string | TokenSource | undefined;
   /** Returns the name of a cluster in the clusters file that has TLS settings for this endpoint. */
@@ -56,6 +63,7 @@ interface ClientOptions extends Omit<ConnectionOptions, 'token'> {
 export const DEFAULT_ENDPOINT = '127.0.0.1:7400';
 
 const ENDPOINTS_MAX = 100;
+const keyWriteMethods: readonly PropertyKey[] = ['put', 'delete', 'touch', 'update'];
 /** The reasons with which a node gives up on a write at its start deadline. */
 const deadlineReasons: readonly string[] = ['LATE_WRITE', 'REPLICA_FAILURE'];
 
@@ -104,15 +112,22 @@ function endpointProblem(endpoint: string): string | undefined {
 /** A client for a cluster's endpoints. The caller must close it. */
 export class ClusterClient {
   readonly endpoints: readonly string[];
-  readonly monitor: EndpointMonitor;
+  /** Undefined for a single endpoint, because its calls have nowhere else to go. */
+  readonly monitor: Monitor | undefined;
+  readonly #monitored: readonly Endpoint[];
   readonly #options: ClientOptions & ConnectionOptions;
   readonly #connections = new Map<string, NodeConnection>();
-  readonly #picker = new EndpointPicker<string>('as-listed', (endpoint) => this.monitor.isEjected(endpoint));
+  readonly #picker = new EndpointPicker<Endpoint>('as-listed', ({ health }) => health.isEjected);
 
   constructor(endpoints: readonly string[], options: ClientOptions) {
     const { token } = options;
     this.endpoints = endpoints;
-    this.monitor = new EndpointMonitor(endpoints, (endpoint) => this.#connection(endpoint));
+    this.#monitored = endpoints.map((address) => ({
+      address,
+      health: new EndpointHealth(),
+      probe: (signal) => this.#connection(address).probe(signal),
+    }));
+    this.monitor = endpoints.length > 1 ? new Monitor(() => this.#monitored) : undefined;
     this.#options = { ...options, token: typeof token === 'string' ? () => token : token };
   }
 
@@ -127,56 +142,67 @@ export class ClusterClient {
     return new ClusterClient(this.endpoints, { tls, token, ...timeouts });
   }
 
-  /** Yields each endpoint once, in the order in which a call should try them. To get one again, remove it from `tried`. */
-  *candidates(tried: Set<string> = new Set()): Generator<string, void, undefined> {
-    for (;;) {
-      const endpoint = this.#picker.next(this.endpoints, (one) => !tried.has(one));
-      if (endpoint === undefined) return;
-      tried.add(endpoint);
+  /** Yields each endpoint once, in the order in which a call should try them. */
+  *candidates(): Generator<Endpoint, void, undefined> {
+    const tried = new Set<Endpoint>();
+    for (let endpoint = this.#take(tried); endpoint !== undefined; endpoint = this.#take(tried))
       yield endpoint;
-    }
   }
 
   /** A {@link read} that consists of one call. */
   readonly query: UnaryCall = (service, method, request) =>
     this.read((node) => node.call(service, method, request));
 
-  /** A {@link write} that sends the same request to each endpoint that it tries. */
-  readonly mutate: UnaryCall = (service, method, request) =>
-    this.write((node) => node.call(service, method, request));
+  /**
+   * A {@link write} that consists of one call. A transaction, or a write to one key, also leaves an unresponsive node once that is
+   * safe.
+   */
+  mutate<Methods, Name extends keyof Methods>(
+    service: Service<Methods>,
+    method: Name,
+    request: RequestOf<Methods[Name]>,
+    mayRetryAt?: RetryCheck,
+  ): Promise<ResponseOf<Methods[Name]>> {
+    const { options } = request as { readonly options?: WriteOptions };
+    const isKeyWrite =
+      keyWriteMethods.includes(method) && options !== undefined && options.requestId.length > 0;
+    // The attempts change the options, so they get a copy.
+    const keyWrite = isKeyWrite ? { ...request, options: { ...options } } : undefined;
+    const send = (node: Node, { isUncertain }: Progress): Promise<ResponseOf<Methods[Name]>> => {
+      if (keyWrite !== undefined && isUncertain) keyWrite.options.retry = true;
+      return node.call(service, method, keyWrite ?? request);
+    };
+    return this.#retried({ isWrite: true, keyWrite, isIdempotent: method === 'transact' }, send, mayRetryAt);
+  }
 
   /** Runs `ask` against each endpoint in turn until one is reachable. Throws CallFailure. */
   async read<Response>(ask: (node: Node) => Promise<Response>): Promise<Response> {
-    return this.#attempt(false, ask);
+    return this.#retried({ isWrite: false }, ask);
   }
 
   /**
-   * Like {@link read}, but for a write with a request ID. `isAgain` is true if another node was tried first. Once an attempt may
-   * have been applied, the write skips the endpoints that `mayRetryAt` rejects. If no later attempt succeeds, the outcome is
-   * unknown.
+   * Like {@link read}, but for a write that is safe to retry after it has failed. Once an attempt may have been applied, the write
+   * skips the endpoints that `mayRetryAt` rejects. If no later attempt succeeds, the outcome is unknown.
    */
-  async write<Response>(
-    ask: (node: Node, isAgain: boolean) => Promise<Response>,
-    mayRetryAt?: RetryCheck,
-  ): Promise<Response> {
-    return this.#attempt(true, ask, mayRetryAt);
+  async write<Response>(ask: (node: Node) => Promise<Response>, mayRetryAt?: RetryCheck): Promise<Response> {
+    return this.#retried({ isWrite: true }, ask, mayRetryAt);
   }
 
   /** Like {@link write}, but for a write without a request ID. Doesn't fail over once a node may have received the write. */
   async writeOnce<Response>(ask: (node: Node) => Promise<Response>): Promise<Response> {
-    return this.#attempt(true, ask, async () => false);
+    return this.write(ask, async () => false);
   }
 
-  /** Runs `ask` against one endpoint, without failover. Throws CallFailure. */
+  /** Runs `ask` against one endpoint, without failover. Abort `abandon` if the node is unresponsive. Throws CallFailure. */
   async at<Response>(
     endpoint: string,
     writes: boolean,
     ask: (node: Node) => Promise<Response>,
-    attempt?: Attempt,
+    abandon?: AbortSignal,
   ): Promise<Response> {
     const { token } = this;
     try {
-      return await ask(this.#node(endpoint, attempt));
+      return await ask(this.#node(endpoint, abandon));
     } catch (error) {
       throw await this.#failureOf(error, { endpoint, writes }, token);
     }
@@ -210,7 +236,7 @@ export class ClusterClient {
 
   /** Closes all connections. A later call connects again. */
   close(): void {
-    this.monitor.stop();
+    this.monitor?.stop();
     for (const connection of this.#connections.values()) connection.close();
     this.#connections.clear();
   }
@@ -221,17 +247,16 @@ export class ClusterClient {
     return connection;
   }
 
-  #node(endpoint: string, attempt: Attempt | undefined): Node {
+  #node(endpoint: string, abandon: AbortSignal | undefined): Node {
     const connection = this.#connection(endpoint);
     return {
       endpoint,
       call: async (service, method, request) => {
         const { name, requestType, responseType } = service.methods[method] as Method;
         const path = `/${service.fullName}/${name}`;
-        const send = async (sent: unknown, abandon?: AbortSignal): Promise<Uint8Array> =>
-          await connection.call(path, requestType.encode(sent).finish(), abandon);
-        const response = attempt ? this.monitor.call(endpoint, path, request, attempt, send) : send(request);
-        return responseType.decode(await response) as never;
+        return responseType.decode(
+          await connection.call(path, requestType.encode(request).finish(), abandon),
+        ) as never;
       },
     };
   }
@@ -253,52 +278,82 @@ export class ClusterClient {
     return failure;
   }
 
-  async #attempt<Response>(
-    writes: boolean,
-    ask: (node: Node, isAgain: boolean) => Promise<Response>,
+  /** Returns the best endpoint that isn't in `tried`, and adds it there. */
+  #take(tried: Set<Endpoint>): Endpoint | undefined {
+    const endpoint = this.#picker.next(this.#monitored, (one) => !tried.has(one));
+    if (endpoint !== undefined) tried.add(endpoint);
+    return endpoint;
+  }
+
+  /** Runs the client library's retry loop. A command tries each endpoint once, without backoff, and gives each the full timeout. */
+  #retried<Response>(
+    rules: ResendRules,
+    ask: (node: Node, progress: Progress) => Promise<Response>,
     mayRetryAt?: RetryCheck,
   ): Promise<Response> {
-    const history = new AttemptHistory<string>();
-    let last: CallFailure | undefined;
-    const deadline = this.monitor.newDeadline();
-    const tried = new Set<string>();
+    const tried = new Set<Endpoint>();
+    let attempt = new AbortController();
+    let reported: CallFailure | undefined;
     let missedDeadline = false;
-    for (const endpoint of this.candidates(tried)) {
-      const { origin = endpoint, isUncertain } = history;
-      const isLast: boolean = missedDeadline || tried.size === this.endpoints.length;
-      if (writes && !isLast && (await this.monitor.rejects(endpoint, this.#options.timeoutMs / 2))) {
-        tried.delete(endpoint);
-        continue;
-      }
-      if (origin !== endpoint && (await mayRetryAt?.(this, origin, endpoint)) === false) continue;
-      try {
-        return await this.at(endpoint, writes, (node) => ask(node, history.failures > 0), {
-          writes,
-          isLast,
-          isUncertain,
-          deadline,
-        });
-      } catch (error) {
-        if (!(error instanceof CallFailure)) throw error;
-        const failure = history.isUncertain ? error.afterUnknown() : error;
-        // Keep an earlier configuration or overload error, because it is more useful than a report that this node is unreachable.
-        const saysLess =
-          (last?.isMistake === true || last?.reason === 'NODE_OVERLOADED') &&
-          failure.reason === 'CONNECTION' &&
-          !failure.isMistake;
-        if (!saysLess || failure.outcome === 'unknown') last = failure;
-        // Also fail over on NODE_OVERLOADED. That reason covers both an overloaded node and one that can't load the identity
-        // provider's keys.
-        const mayWorkElsewhere = error.isEndpointSpecific || error.reason === 'NODE_OVERLOADED';
-        const isOverdue = deadline.failed(error.reason === 'LATE_WRITE', error.outcome === 'unknown');
-        if (isOverdue && deadlineReasons.includes(error.reason)) {
-          // The node is responsive, so it gets another attempt, without a start deadline.
-          missedDeadline = true;
-          tried.delete(endpoint);
-        } else if (!mayWorkElsewhere) break;
-        history.failed(endpoint, error.outcome === 'unknown');
-      }
-    }
-    throw last as CallFailure;
+    const isLast = (): boolean => missedDeadline || tried.size === this.endpoints.length;
+    const abandon = (): void => attempt.abort();
+    return retried<Endpoint, Response, CallFailure>(
+      { ...rules, staysInRegion: mayRetryAt !== undefined },
+      {
+        monitor: this.monitor,
+        choose: async () => {
+          const endpoint = this.#take(tried);
+          if (endpoint === undefined) throw reported;
+          return { kind: 'endpoint', endpoint };
+        },
+        passesProbe: async (endpoint, monitor) => {
+          const isRejected = !isLast() && (await monitor.rejects(endpoint, this.#options.timeoutMs / 2));
+          if (isRejected) tried.delete(endpoint);
+          return !isRejected;
+        },
+        near: async (origin, wanted) =>
+          origin === wanted || (await mayRetryAt?.(this, origin.address, wanted.address))
+            ? wanted
+            : undefined,
+        isLast,
+        abandon,
+        send: async (endpoint, progress) => {
+          attempt = new AbortController();
+          const { address } = endpoint;
+          try {
+            if (rules.isWrite && !isLast()) {
+              // Any write can move elsewhere while it waits for the connection, because it hasn't been sent.
+              const connecting = this.monitor?.begin(endpoint, 'call', abandon);
+              await this.connect(address, attempt.signal).finally(() => this.monitor?.end(connecting));
+            }
+            const signal = this.monitor && attempt.signal;
+            const value = await this.at(address, rules.isWrite, (node) => ask(node, progress), signal);
+            return { kind: 'succeeded', value };
+          } catch (error) {
+            if (!(error instanceof CallFailure)) throw error;
+            return { kind: 'failed', failure: error };
+          }
+        },
+        isLateWrite: ({ reason }) => reason === 'LATE_WRITE',
+        mayBeApplied: ({ outcome }) => outcome === 'unknown',
+        recover: (failure, { isUncertain, last }, isOverdue) => {
+          reported = moreUseful(reported, isUncertain ? failure.afterUnknown() : failure);
+          if (isOverdue && deadlineReasons.includes(failure.reason)) {
+            // The node is responsive, so it gets another attempt, without a start deadline.
+            missedDeadline = true;
+            tried.delete(last as Endpoint);
+            return;
+          }
+          // NODE_OVERLOADED covers both an overloaded node and one that can't load the identity provider's keys.
+          if (!failure.isEndpointSpecific && failure.reason !== 'NODE_OVERLOADED') throw reported;
+        },
+      },
+    );
   }
+}
+
+/** Keeps an earlier configuration or overload error, because it is more useful than a report that another node is unreachable. */
+function moreUseful(earlier: CallFailure | undefined, later: CallFailure): CallFailure {
+  const saysLess = later.reason === 'CONNECTION' && !later.isMistake && later.outcome !== 'unknown';
+  return saysLess && (earlier?.isMistake === true || earlier?.reason === 'NODE_OVERLOADED') ? earlier : later;
 }

@@ -5,7 +5,7 @@
 
 import { type ClientHttp2Session, type ClientHttp2Stream, connect as connectHttp2 } from 'node:http2';
 import { connect as connectSocket, type Socket } from 'node:net';
-import { UNRESPONSIVE } from '../../../clients/typescript/src/monitor.ts';
+import { type ProbeResult, UNRESPONSIVE } from '../../../clients/typescript/src/monitor.ts';
 import { resolvedOrAborted } from '../../../clients/typescript/src/waiting.ts';
 import { isLoopback } from '../../config/host.ts';
 import { frameMessage } from '../../http2/grpc-framing.ts';
@@ -106,6 +106,18 @@ export class NodeConnection {
     const end = yield* receiveMessages(stream, options);
     if (requestError !== undefined) throw requestError;
     if (end !== undefined && !stop.aborted) throw this.#errorOf(end);
+  }
+
+  /** Checks that the node responds, and reads its clock. Never rejects. */
+  async probe(signal: AbortSignal): Promise<ProbeResult> {
+    try {
+      const response = await this.call('/kindred.v1.ProbeService/Probe', new Uint8Array(), signal);
+      // Loaded on demand, because most commands don't need it.
+      const { ProbeResponse } = await import('../../gen/kindred/v1/topology.ts');
+      return { code: 'OK', ...ProbeResponse.decode(response) };
+    } catch (error) {
+      return { code: error instanceof CallError ? error.code : 'UNKNOWN' };
+    }
   }
 
   /** Connects if necessary. Resolves with undefined if `stop` is aborted first. Throws CallError. */

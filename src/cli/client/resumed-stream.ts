@@ -43,9 +43,12 @@ export async function* resumedStream<Message>(
     let last: CallFailure | undefined;
     for (const endpoint of client.candidates()) {
       if (stop.aborted) break;
+      const abandon = new AbortController();
+      const flight = client.monitor?.begin(endpoint, 'stream', () => abandon.abort());
       try {
-        for await (const message of client.monitor.stream(endpoint, stop, (signal) =>
-          open(endpoint, signal),
+        for await (const message of open(
+          endpoint.address,
+          flight ? AbortSignal.any([stop, abandon.signal]) : stop,
         )) {
           mayRetry = true;
           yield message;
@@ -53,6 +56,8 @@ export async function* resumedStream<Message>(
       } catch (error) {
         if (!(error instanceof CallFailure) || !(stop.aborted || isTransient(error))) throw error;
         last = error;
+      } finally {
+        client.monitor?.end(flight);
       }
     }
     return last;

@@ -19,7 +19,7 @@ import { dotJson, keyJson, writeReportJson, writeReportText } from '../output/re
 import { optionName } from '../output/suggested-command.ts';
 import { UsageError } from '../output/terminal.ts';
 import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
-import { sendWrite, ttlOf } from './write.ts';
+import { beginWrite, ttlOf } from './write.ts';
 
 interface UpdateFlags extends WriteFlags {
   readonly field: readonly string[];
@@ -82,10 +82,10 @@ async function update(run: CommandRun<UpdateFlags>, keyText: string): Promise<vo
     ttl: flags.ttl === undefined ? undefined : ttlOf(flags.ttl),
   });
   // Don't retry an update in another region if its outcome is unknown, because it could be applied twice.
-  const { value, dot, context, report } = await sendWrite(
-    run,
-    options,
-    (node, attempt) => node.call(KeyValueServiceDefinition, 'update', { ...request, options: attempt }),
+  const { value, dot, context, report } = await run.client.mutate(
+    KeyValueServiceDefinition,
+    'update',
+    { ...request, options: beginWrite(run, options) },
     isSameRegion,
   );
   const json = {

@@ -4,7 +4,7 @@ import { type Command, Option } from 'commander';
 import type { Duration } from '../../gen/google/protobuf/duration.ts';
 import { KeyValueServiceDefinition, PutRequest, type TouchRequest } from '../../gen/kindred/v1/kv.ts';
 import type { Dot, Key, WriteOptions, WriteReport } from '../../gen/kindred/v1/types.ts';
-import type { Node, RetryCheck } from '../client/client.ts';
+import { durationOfMs } from '../../grpc-server/protobuf-time.ts';
 import type { RangeDeletionFlags } from '../client/range-deletion.ts';
 import {
   addConditionOptions,
@@ -127,9 +127,10 @@ async function put(
       metadata: metadataOf(flags.metadata),
     },
   });
-  const response = await sendWrite(run, options, (node, attempt) =>
-    node.call(KeyValueServiceDefinition, 'put', { ...request, options: attempt }),
-  );
+  const response = await run.client.mutate(KeyValueServiceDefinition, 'put', {
+    ...request,
+    options: beginWrite(run, options),
+  });
   return printWritten(run, key, response);
 }
 
@@ -158,25 +159,17 @@ async function deleteKeys(run: CommandRun<RangeDeletionFlags>, keyText: string |
   const key = keyOf(keyText, flags);
   const options = writeOptionsOf(flags);
   const request = { key, causality: causalityOf(flags), ...conditionOf(flags) };
-  const response = await sendWrite(run, options, (node, attempt) =>
-    node.call(KeyValueServiceDefinition, 'delete', { ...request, options: attempt }),
-  );
+  const response = await run.client.mutate(KeyValueServiceDefinition, 'delete', {
+    ...request,
+    options: beginWrite(run, options),
+  });
   return printWritten(run, key, response);
 }
 
-/** Sends a write with failover. Sets the retry flag after a failover, and whenever the user supplied the request ID. */
-export function sendWrite<Response>(
-  run: CommandRun<WriteFlags>,
-  options: WriteOptions,
-  send: (node: Node, options: WriteOptions) => Promise<Response>,
-  mayRetryAt?: RetryCheck,
-): Promise<Response> {
+/** Announces a write, and returns the options to send. The write counts as a retry if the user supplied the request ID. */
+export function beginWrite(run: CommandRun<WriteFlags>, options: WriteOptions): WriteOptions {
   run.beginWrite(options);
-  const isIdReused = run.flags.requestId !== undefined;
-  return run.client.write(
-    (node, isAgain) => send(node, { ...options, retry: isAgain || isIdReused }),
-    mayRetryAt,
-  );
+  return { ...options, retry: run.flags.requestId !== undefined };
 }
 
 function checkIsOneKey(flags: RangeDeletionFlags): void {
@@ -189,8 +182,7 @@ function checkIsOneKey(flags: RangeDeletionFlags): void {
 }
 
 export function ttlOf(text: string): Duration {
-  const ttlMs = parseDurationMs(text, '--ttl');
-  return { seconds: Math.floor(ttlMs / 1000), nanos: (ttlMs % 1000) * 1e6 };
+  return durationOfMs(parseDurationMs(text, '--ttl'));
 }
 
 function putExpiryOf(flags: PutFlags): PutRequest['expiry'] {

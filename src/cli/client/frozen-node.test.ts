@@ -4,6 +4,7 @@ import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { type CallContext, Status } from 'nice-grpc';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import type { Monitor } from '../../../clients/typescript/src/monitor.ts';
 import { reject, ScriptedServer } from '../../../test/support/grpc/scripted-server.ts';
 import {
   GetRequest,
@@ -57,7 +58,7 @@ describe('a command with a frozen node', { tags: 'slow' }, () => {
       'sends a write that is waiting for its connection',
       (client) => {
         // On a busy machine, the first probe can time out before the endpoint is ejected.
-        vi.spyOn(client.monitor, 'rejects').mockResolvedValue(false);
+        vi.spyOn(client.monitor as Monitor, 'rejects').mockResolvedValue(false);
         return client.writeOnce((node) => node.call(KeyValue, 'put', PutRequest.create()));
       },
     ],
@@ -77,7 +78,7 @@ describe('a command with a frozen node', { tags: 'slow' }, () => {
     onTestFinished(() => clearTimeout(collection));
     await call(client);
     expect(timedOut).toBe(0);
-    expect([...client.candidates()].at(-1)).toBe(address);
+    expect([...client.candidates()].at(-1)?.address).toBe(address);
     client.close();
     await once(frozen.close(), 'close');
   });

@@ -1,0 +1,133 @@
+/**
+ * The retry loop for calls. It decides when an attempt may be abandoned, and tracks whether a write may have been applied. The
+ * `kindred` CLI uses this module with its own transport, so the module must not import gRPC or generated code.
+ */
+
+import { AttemptHistory } from './failover.ts';
+import type { Flight, Monitor, Monitored } from './monitor.ts';
+import { type KeyWrite, StartDeadline } from './start-deadline.ts';
+
+/** The properties of an operation that decide when it is safe to resend. */
+export interface ResendRules {
+  readonly isWrite: boolean;
+  /** True for a CRDT update. If an attempt may have been applied, the retries stay in that attempt's region. */
+  readonly staysInRegion?: boolean;
+  /** The request of a write to one key. Each attempt sets its start deadline in the request's options. */
+  readonly keyWrite?: KeyWrite | undefined;
+  /** True for a write that is safe to resend while an earlier attempt is in flight. */
+  readonly isIdempotent?: boolean;
+  /** The endpoint that every attempt calls. The operation fails if that endpoint is unresponsive. */
+  readonly only?: Monitored | undefined;
+}
+
+/** The retry state of an operation. */
+export interface Progress {
+  /** The attempt number, starting at 1. */
+  readonly attempt: number;
+  /** True if an earlier attempt may have been applied. */
+  readonly isUncertain: boolean;
+}
+
+export interface Failed<Failure> {
+  readonly kind: 'failed';
+  readonly failure: Failure;
+}
+
+export type Chosen<Endpoint, Failure> =
+  | { readonly kind: 'endpoint'; readonly endpoint: Endpoint }
+  | Failed<Failure>;
+
+export type Outcome<Result, Failure> =
+  | { readonly kind: 'succeeded'; readonly value: Result }
+  | Failed<Failure>;
+
+export interface FailedAttempt<Endpoint, Failure> {
+  /** Undefined if the client found no endpoint to send the attempt to. */
+  readonly endpoint: Endpoint | undefined;
+  readonly failure: Failure;
+}
+
+/** The connections and the budget that one operation uses. */
+export interface Transport<Endpoint, Result, Failure> {
+  /** Undefined while there is only one endpoint. */
+  readonly monitor: Monitor | undefined;
+  /** Returns the endpoint for the next attempt. `last` is the endpoint of the previous one. */
+  choose(last: Endpoint | undefined): Promise<Chosen<Endpoint, Failure>>;
+  /** Waits for a probe of the chosen endpoint, and returns false if the write should go elsewhere. */
+  passesProbe(endpoint: Endpoint, monitor: Monitor): Promise<boolean>;
+  /** Returns where to retry a write that `origin` may have applied, or undefined to choose again. */
+  near(origin: Endpoint, wanted: Endpoint): Promise<Endpoint | undefined>;
+  /** Returns true if no attempt follows this one, which must therefore run to its end. */
+  isLast(attempt: number): boolean;
+  send(endpoint: Endpoint, progress: Progress): Promise<Outcome<Result, Failure>>;
+  /** Makes the current `send` fail, because its endpoint is unresponsive. */
+  abandon(): void;
+  /** Called after each attempt, even if it found no endpoint. */
+  attemptEnded?(): void;
+  isLateWrite(failure: Failure): boolean;
+  mayBeApplied(failure: Failure): boolean;
+  /**
+   * Resolves when the next attempt may start, or throws the operation's error. `isOverdue` is true if the start deadline may have
+   * caused the failure.
+   */
+  recover(failure: Failure, history: AttemptHistory<Endpoint>, isOverdue: boolean): Promise<void> | void;
+}
+
+/** Makes attempts until one succeeds or the transport gives up. If the caller has made the first attempt, it passes `first`. */
+export async function retried<Endpoint extends Monitored, Result, Failure>(
+  rules: ResendRules,
+  transport: Transport<Endpoint, Result, Failure>,
+  first?: FailedAttempt<Endpoint, Failure>,
+): Promise<Result> {
+  const { isWrite, staysInRegion, keyWrite } = rules;
+  const history = new AttemptHistory<Endpoint>();
+  if (first !== undefined) {
+    history.failed(first.endpoint, transport.mayBeApplied(first.failure));
+    await transport.recover(first.failure, history, false);
+  }
+  const clock = transport.monitor?.clock;
+  const deadline = clock && keyWrite && new StartDeadline(clock);
+  for (;;) {
+    const { last, origin, failures, isUncertain } = history;
+    const chosen = await transport.choose(last);
+    let endpoint: Endpoint | undefined;
+    let outcome: Outcome<Result, Failure> | undefined;
+    if (chosen.kind === 'failed') outcome = chosen;
+    else {
+      const { monitor } = transport;
+      endpoint = chosen.endpoint;
+      if (isWrite && monitor?.isUnchecked(endpoint) && !(await transport.passesProbe(endpoint, monitor)))
+        continue;
+      if (staysInRegion === true && origin !== undefined) endpoint = await transport.near(origin, endpoint);
+      if (endpoint === undefined) continue;
+      const attempt = failures + 1;
+      const cancel = transport.isLast(attempt) ? undefined : () => transport.abandon();
+      const flight = monitor && begin(rules, monitor, endpoint, deadline, cancel);
+      try {
+        outcome = await transport.send(endpoint, { attempt, isUncertain });
+      } finally {
+        monitor?.end(flight, outcome?.kind === 'succeeded');
+      }
+    }
+    transport.attemptEnded?.();
+    if (outcome.kind === 'succeeded') return outcome.value;
+    const { failure } = outcome;
+    const mayBeApplied = transport.mayBeApplied(failure);
+    const isOverdue = deadline?.failed(transport.isLateWrite(failure), mayBeApplied) === true;
+    history.failed(endpoint, mayBeApplied);
+    await transport.recover(failure, history, isOverdue);
+  }
+}
+
+/** Sets the attempt's start deadline, and lets the monitor call `cancel` once the attempt is safe to resend. */
+function begin(
+  { isWrite, keyWrite, isIdempotent, only }: ResendRules,
+  monitor: Monitor,
+  endpoint: Monitored,
+  deadline: StartDeadline | undefined,
+  cancel: (() => void) | undefined,
+): Flight {
+  if (keyWrite !== undefined && deadline !== undefined)
+    return monitor.begin(endpoint, 'key-write', cancel, deadline.prepare(keyWrite, cancel === undefined));
+  return monitor.begin(only ?? endpoint, 'call', isWrite && !isIdempotent ? undefined : cancel);
+}
