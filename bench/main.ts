@@ -17,6 +17,7 @@ import { runNodes } from './commands/nodes.ts';
 import { runProfile } from './commands/profile.ts';
 import { basicLoads, runRatios } from './commands/ratios.ts';
 import { runRegions } from './commands/regions.ts';
+import { type RestoreOptions, runRestore } from './commands/restore.ts';
 import { runScale, type ScaleOptions, scaleRowNames } from './commands/scale.ts';
 import { runSoak } from './commands/soak.ts';
 import { runTracing } from './commands/tracing.ts';
@@ -281,6 +282,19 @@ common(
     withSession(flags, (session) =>
       runNodes(session, { counts: flags.counts, rounds: flags.rounds, perSecond: flags.rate }),
     ),
+  );
+
+common(
+  program
+    .command('restore')
+    .description('compare the time of a restore with the latest release (15 minutes)'),
+)
+  .option('--keys <count>', 'number of keys in the backup', count(50_000_000), 1_000_000)
+  .option('--rounds <count>', 'number of interleaved rounds to take the median of', count(100), 3)
+  .option('--commit <name>', 'the commit to compare with', untaggedReleases.at(-1))
+  .addOption(dataOption)
+  .action((flags: SessionOptions & RestoreOptions) =>
+    withSession(flags, (session) => runRestore(session, flags)),
   );
 
 // Options without a command belong to `ratios`, as in `--quick --check`.
