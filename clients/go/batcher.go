@@ -100,7 +100,7 @@ func (b *batcher) submit(ctx context.Context, op *kindredv1.Operation) *streamed
 		return nil
 	}
 	deadline, _ := ctx.Deadline()
-	call := &streamedCall{encoded: encoded, deadline: deadline, done: make(chan struct{})}
+	call := &streamedCall{encoded: encoded, bytes: len(encoded), deadline: deadline, done: make(chan struct{})}
 	b.stream.add(call)
 	if b.stream.bytes >= batchStreamBytesMax {
 		b.stream.retire()

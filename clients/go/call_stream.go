@@ -56,8 +56,11 @@ func (g *streamGroup) open(token string, cancel context.CancelFunc) *callStream 
 // A streamedCall is one attempt on a callStream.
 type streamedCall struct {
 	stream *callStream
-	// encoded is the call's Operation message, without an ID or a timeout. It is nil once the call has left the queue.
+	// A pipeline sets request, and a batcher sets encoded. Both hold the call's Operation message without an ID or a
+	// timeout, and are nil once the call has left the queue.
+	request  *kindredv1.Operation
 	encoded  []byte
+	bytes    int
 	deadline time.Time
 	// movable is true for a pipelined call that may be resent while this attempt is in flight.
 	movable bool
@@ -125,13 +128,13 @@ func (s *callStream) add(call *streamedCall) {
 	call.stream = s
 	s.group.pending++
 	s.awaited++
-	s.bytes += len(call.encoded) + streamedCallOverhead
+	s.bytes += call.bytes + streamedCallOverhead
 	s.queue = append(s.queue, call)
 	s.signal()
 }
 
 func (s *callStream) dequeue() {
-	s.queue[0].encoded = nil
+	s.queue[0].request, s.queue[0].encoded = nil, nil
 	s.queue = s.queue[1:]
 }
 
@@ -226,7 +229,13 @@ func (s *callStream) take() (operations []*kindredv1.Operation, retired bool) {
 	default:
 	}
 	now := time.Now()
-	for bytes := 0; len(s.queue) > 0 && len(operations) < messageOperationsMax; s.dequeue() {
+	// One allocation holds the messages of all calls.
+	messages := make([]struct {
+		op      kindredv1.Operation
+		timeout durationpb.Duration
+	}, min(len(s.queue), messageOperationsMax))
+	operations = make([]*kindredv1.Operation, 0, len(messages))
+	for bytes := 0; len(s.queue) > 0 && len(operations) < len(messages); s.dequeue() {
 		call := s.queue[0]
 		timeout := call.deadline.Sub(now)
 		if timeout <= 0 {
@@ -236,15 +245,21 @@ func (s *callStream) take() (operations []*kindredv1.Operation, retired bool) {
 			g.pending--
 			continue
 		}
-		if bytes += len(call.encoded) + streamedCallOverhead; bytes > g.messageBytesMax && len(operations) > 0 {
+		if bytes += call.bytes + streamedCallOverhead; bytes > g.messageBytesMax && len(operations) > 0 {
 			break
 		}
 		s.lastID++
 		s.sent[s.lastID], call.sent = call, true
-		op := &kindredv1.Operation{Id: s.lastID, Timeout: durationpb.New(max(timeout, time.Millisecond))}
-		// Unknown fields are copied to the wire as they are, so the request isn't encoded twice.
-		op.ProtoReflect().SetUnknown(call.encoded)
-		operations = append(operations, op)
+		m, timeout := &messages[len(operations)], max(timeout, time.Millisecond)
+		m.timeout.Seconds, m.timeout.Nanos = int64(timeout/time.Second), int32(timeout%time.Second)
+		m.op.Id, m.op.Timeout = s.lastID, &m.timeout
+		if r := call.request; r != nil {
+			m.op.Op, m.op.Traceparent, m.op.Tracestate = r.Op, r.Traceparent, r.Tracestate
+		} else {
+			// Unknown fields are copied to the wire as they are, so the request isn't encoded twice.
+			m.op.ProtoReflect().SetUnknown(call.encoded)
+		}
+		operations = append(operations, &m.op)
 	}
 	s.cancelIfAbandoned()
 	return operations, g.stream != s

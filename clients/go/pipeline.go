@@ -132,6 +132,7 @@ type pipelined struct {
 	attempts
 	request  *kindredv1.Operation
 	trace    *traceContext
+	bytes    int
 	deadline time.Time
 	resolve  func(*kindredv1.OperationResult, error)
 	// rebuild is nil if request was built for a linearizable bucket.
@@ -162,17 +163,13 @@ func enqueue[T any](
 		return f
 	}
 	trace := p.client.options.traceOf(ctx)
-	encoded, err := proto.Marshal(trace.addTo(request))
-	if err != nil {
-		f.resolve(none, notStarted(op, codes.Internal, err))
-		return f
-	}
-	if len(encoded) > operationBytesMax {
+	bytes := proto.Size(trace.addTo(request))
+	if bytes > operationBytesMax {
 		field := "value.data"
 		if len(value.Data) == 0 {
 			field = "key.key"
 		}
-		f.resolve(none, tooLarge(op, field, len(encoded), operationBytesMax))
+		f.resolve(none, tooLarge(op, field, bytes, operationBytesMax))
 		return f
 	}
 	if err := p.enter(ctx, op); err != nil {
@@ -183,6 +180,7 @@ func enqueue[T any](
 		attempts: attempts{op: op, limit: p.client.options.attempts},
 		request:  request,
 		trace:    trace,
+		bytes:    bytes,
 		deadline: deadline,
 		rebuild:  build,
 		resolve: func(r *kindredv1.OperationResult, err error) {
@@ -193,7 +191,7 @@ func enqueue[T any](
 			}
 			p.leave()
 		},
-	}, encoded)
+	})
 	return f
 }
 
@@ -221,10 +219,12 @@ func (p *Pipeline) leave() {
 	p.outstanding.Done()
 }
 
-// send starts the operation's next attempt with its encoded request.
-func (p *Pipeline) send(ctx context.Context, op *pipelined, encoded []byte) {
+// send starts the operation's next attempt.
+func (p *Pipeline) send(ctx context.Context, op *pipelined) {
 	p.client.choose(ctx, &op.attempts)
-	call := &streamedCall{encoded: encoded, deadline: op.deadline, movable: !op.op.write && op.count < op.limit}
+	call := &streamedCall{
+		request: op.request, bytes: op.bytes, deadline: op.deadline, movable: !op.op.write && op.count < op.limit,
+	}
 	call.onDone = func() {
 		if err := errorOfCall(op.request, call); err != nil {
 			go p.retry(op, call.stream, failureOf(err, call.sent))
@@ -267,14 +267,11 @@ func (p *Pipeline) retry(op *pipelined, s *callStream, f failure) {
 		op.rebuild, op.attempts = nil, attempts{op: op.op, limit: op.limit}
 	}
 	if op.unknown {
+		// Modify a copy, because the broken stream may still be sending the original request.
+		op.request = proto.CloneOf(op.request)
 		markRetry(op.request.GetPut())
 		markRetry(op.request.GetDelete())
 		markRetry(op.request.GetTouch())
 	}
-	encoded, err := proto.Marshal(op.request)
-	if err != nil {
-		op.resolve(nil, op.failed(failure{code: codes.Internal, message: err.Error()}, nil))
-		return
-	}
-	p.send(ctx, op, encoded)
+	p.send(ctx, op)
 }

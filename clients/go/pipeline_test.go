@@ -306,6 +306,15 @@ func TestCallThatExpiresInTheQueueFailsUnsent(t *testing.T) {
 	}
 }
 
+func TestInterceptorsSeePipelinedOperations(t *testing.T) {
+	s := (&streamGroup{now: time.Now}).open("", func() {})
+	get := &kindredv1.Operation{Op: &kindredv1.Operation_Get{Get: new(kindredv1.GetRequest)}}
+	s.add(&streamedCall{request: get, deadline: time.Now().Add(time.Hour)})
+	if operations, _ := s.take(); operations[0].GetGet() == nil {
+		t.Errorf("the message holds %v", operations)
+	}
+}
+
 func TestPipelineGivesUpAfterMaxAttempts(t *testing.T) {
 	n := startNode(t, func(n *fakeNode) {
 		n.onPipeline = func(stream pipelineStream) error {
