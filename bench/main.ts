@@ -19,6 +19,13 @@ import { basicLoads, runRatios } from './commands/ratios.ts';
 import { runRegions } from './commands/regions.ts';
 import { type RestoreOptions, runRestore } from './commands/restore.ts';
 import { runScale, type ScaleOptions, scaleRowNames } from './commands/scale.ts';
+import {
+  type ClusterShape,
+  clusterShapeOf,
+  runScaling,
+  type ScalingOptions,
+  scalingRowNames,
+} from './commands/scaling.ts';
 import { runSoak } from './commands/soak.ts';
 import { runTracing } from './commands/tracing.ts';
 import { runTransactions, type TransactionsOptions, transactionRowNames } from './commands/transactions.ts';
@@ -30,6 +37,7 @@ import { chosenRows, workloadNames } from './real-clients/workloads.ts';
 import { type RegionsFlags, regionRowNames } from './regions/options.ts';
 import { type SessionOptions, withSession } from './session.ts';
 import { prepareCassandra } from './targets/cassandra-jars.ts';
+import { quotaPercentMin } from './targets/cpu-quota.ts';
 
 const wrongUsage = 2;
 const dataOption = new Option(
@@ -38,6 +46,7 @@ const dataOption = new Option(
 );
 const faultNames = Object.keys(faultTitles) as Fault[];
 const ycsbNames = Object.keys(ycsb) as YcsbName[];
+const usualClusters = '3,6,12,etcd3,etcd5,etcd7';
 
 interface CommonFlags extends SessionOptions {
   readonly quick?: boolean;
@@ -297,6 +306,24 @@ common(
     withSession(flags, (session) => runRestore(session, flags)),
   );
 
+measuring(
+  'scaling',
+  'measure throughput as the cluster grows, under equal CPU quotas; needs root (15 minutes)',
+)
+  .addOption(
+    new Option('--clusters <list>', 'nodes (6), machines and their shards (3x4), or etcd members (etcd5)')
+      .argParser(clusterShapes)
+      .default(clusterShapes(usualClusters), usualClusters),
+  )
+  .option('--rows <list>', `any of ${scalingRowNames.join(', ')}`, namesOf(scalingRowNames), ['three', 'all'])
+  .option('--quota <percent>', 'the share of a core for each member', count(100, quotaPercentMin), 10)
+  .action((flags: CommonFlags & ScalingOptions) => {
+    const { clusters, rows, quota } = flags;
+    const { rounds, windowMs } = timesOf(flags, { seconds: 5, warmUpMs: 0, rounds: 3 });
+    const options = { clusters, rows, quota, rounds, seconds: windowMs / 1000 };
+    return withSession(flags, (session) => runScaling(session, options));
+  });
+
 // Options without a command belong to `ratios`, as in `--quick --check`.
 await program.parseAsync(process.argv.length > 2 ? process.argv : [...process.argv, 'headline']);
 
@@ -356,6 +383,15 @@ function count(most: number, least = 1): (text: string) => number {
 
 function list(most: number, least = 1): (text: string) => number[] {
   return (text) => text.split(',').map(count(most, least));
+}
+
+function clusterShapes(text: string): ClusterShape[] {
+  return [...new Set(text.split(','))].map((name) => {
+    const shape = clusterShapeOf(name);
+    if (shape === undefined)
+      throw new InvalidArgumentError('must be a list such as 6,3x4,etcd5, with up to 49 nodes in a cluster');
+    return shape;
+  });
 }
 
 function namesOf<Name extends string>(choices: readonly Name[]): (text: string) => Name[] {

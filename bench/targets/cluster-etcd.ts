@@ -1,4 +1,4 @@
-/** Three etcd members on loopback, as in Debian's etcd-server package: one Raft group that fsyncs before acknowledging. */
+/** etcd members on loopback, as in Debian's etcd-server package: one Raft group that fsyncs before acknowledging. */
 
 import { execFile } from 'node:child_process';
 import { existsSync } from 'node:fs';
@@ -10,7 +10,6 @@ import { freePorts } from '../../tools/free-ports.ts';
 import { type Cluster, startAll } from './cluster.ts';
 import { responds, ServerProcess } from './server-process.ts';
 
-const members = ['m1', 'm2', 'm3'] as const;
 const host = '127.0.0.1';
 /** A long run would exceed the default of 2 GiB and fail with "database space exceeded". */
 const quotaBytes = 8 * 1024 ** 3;
@@ -33,6 +32,8 @@ export async function etcdVersion(): Promise<string | undefined> {
 export interface EtcdOptions {
   /** The directory for data and logs. If it holds an earlier cluster, the members restart on their previous ports. */
   readonly directory: string;
+  /** Defaults to 3. */
+  readonly members?: number;
   /** Additional command-line flags. */
   readonly flags?: readonly string[];
   /** Returns a program that runs the member with this index, and its arguments. */
@@ -42,6 +43,7 @@ export interface EtcdOptions {
 /** Starts the members and waits until each has a leader. */
 export async function startEtcd(options: EtcdOptions): Promise<Cluster> {
   const { directory, flags = [] } = options;
+  const members = Array.from({ length: options.members ?? 3 }, (_, index) => `m${index + 1}`);
   await mkdir(directory, { recursive: true });
   const portsPath = join(directory, 'ports.json');
   const ports: readonly number[] = existsSync(portsPath)
@@ -94,7 +96,7 @@ export async function moveLeader({ endpoints }: Cluster, member: number): Promis
     if (!response.ok) throw new Error(await response.text());
     return await response.json();
   };
-  await waitFor(`etcd ${members[member]} is the leader`, 60_000, async () => {
+  await waitFor(`etcd m${member + 1} is the leader`, 60_000, async () => {
     const all = (await Promise.all(endpoints.map((each) => post(each, 'status')))) as MemberStatus[];
     const targetID = all[member]?.header.member_id;
     if (all.every(({ leader }) => leader === targetID)) return true;

@@ -1,0 +1,89 @@
+/** Kindred machines on loopback in three zones, each with one or more shards. The members report their peer calls and frames. */
+
+import { mkdir, readdir, writeFile } from 'node:fs/promises';
+import { connect } from 'node:net';
+import { join } from 'node:path';
+import { json } from 'node:stream/consumers';
+import type { EngineKind } from '../../src/storage/engine.ts';
+import { freePortBase } from '../../tools/free-ports.ts';
+import type { LinkCounts } from '../profiling/link-probe.ts';
+import { type Cluster, startAll } from './cluster.ts';
+import { responds, ServerProcess } from './server-process.ts';
+
+export interface MachinesOptions {
+  readonly directory: string;
+  readonly engine: EngineKind;
+  readonly machines: number;
+  readonly shards: number;
+}
+
+/** The only bucket of the cluster. */
+export const machinesBucket = 'lww';
+const host = '127.0.0.1';
+const zones = 3;
+const memberBudgetBytes = 512 * 1024 * 1024;
+const mainPath = join(import.meta.dirname, '../..', 'bin', 'kindred.js');
+
+/** Starts the machines, and waits until each can serve all keys. */
+export async function startMachines({
+  directory,
+  engine,
+  machines,
+  shards,
+}: MachinesOptions): Promise<Cluster> {
+  await mkdir(probesIn(directory), { recursive: true });
+  const base = await freePortBase(machines * (shards + 1));
+  const members = Array.from({ length: machines }, (_, at) => {
+    const port = base + at * (shards + 1);
+    const ports = { client_port: port, peer_port: port + 100, http_port: port + 200 };
+    return { id: `m${at + 1}`, host, zone: `z${at % zones}`, ...ports, ...(shards > 1 && { shards }) };
+  });
+  const configPath = join(directory, 'kindred.yaml');
+  const config = {
+    cluster: { replication: Math.min(zones, machines) },
+    members,
+    buckets: [{ name: machinesBucket, conflict_policy: 'last-write-wins' }],
+    memory: { budget_bytes: shards * memberBudgetBytes },
+    log: { level: 'warn' },
+  };
+  // JSON is valid YAML.
+  await writeFile(configPath, JSON.stringify(config));
+  const probe = new URL('../profiling/link-probe.ts', import.meta.url);
+  probe.searchParams.set('in', probesIn(directory));
+  const processes = members.map(
+    ({ id }) =>
+      new ServerProcess({
+        name: `kindred ${id}`,
+        program: process.execPath,
+        args: [
+          // bin/kindred.js sets this flag too late, because the probe is loaded first.
+          '--gc-memory-reducer-start-delay-ms=2147483647',
+          mainPath,
+          ...['server', '--exit-with-parent', '--config', configPath, '--node', id],
+          ...['--data', join(directory, id), '--engine', engine],
+        ],
+        // Shards inherit the environment of their supervisor.
+        environment: { NODE_OPTIONS: `--import=${probe.href}` },
+        logPath: join(directory, `${id}.log`),
+        ipc: true,
+      }),
+  );
+  return startAll(
+    members.map((member) => `${host}:${member.client_port}`),
+    processes,
+    (at) => responds(`http://${host}:${members[at]?.http_port}/readyz?strict`),
+  );
+}
+
+/** Returns the process IDs of all members. Supervisors aren't members. */
+export async function memberPids(directory: string): Promise<number[]> {
+  return (await readdir(probesIn(directory))).map(Number);
+}
+
+export async function linkCounts(directory: string, pid: number): Promise<LinkCounts> {
+  return (await json(connect(join(probesIn(directory), String(pid))))) as LinkCounts;
+}
+
+function probesIn(directory: string): string {
+  return join(directory, 'probes');
+}
