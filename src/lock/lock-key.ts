@@ -116,7 +116,7 @@ export class LockKey implements LeaseKey<CallFailure> {
   }
 
   #endpoint(failures: number): string {
-    const endpoints = Array.from(this.#client.candidates(), ({ address }) => address);
+    const endpoints = [...this.#client.candidates()];
     return endpoints[failures % endpoints.length] as string;
   }
 }

@@ -6,7 +6,7 @@
 import { isIPv6 } from 'node:net';
 import { EndpointHealth } from '../../../clients/typescript/src/ejection-policy.ts';
 import { EndpointPicker } from '../../../clients/typescript/src/failover.ts';
-import { Monitor, type Monitored } from '../../../clients/typescript/src/monitor.ts';
+import { type Flight, Monitor, type Monitored } from '../../../clients/typescript/src/monitor.ts';
 import { type Progress, type ResendRules, retried } from '../../../clients/typescript/src/retry-loop.ts';
 import { type ParsedUrl, parseUrl } from '../../../clients/typescript/src/url.ts';
 import { hostProblem } from '../../config/host.ts';
@@ -143,10 +143,16 @@ export class ClusterClient {
   }
 
   /** Yields each endpoint once, in the order in which a call should try them. */
-  *candidates(): Generator<Endpoint, void, undefined> {
+  *candidates(): Generator<string, void, undefined> {
     const tried = new Set<Endpoint>();
     for (let endpoint = this.#take(tried); endpoint !== undefined; endpoint = this.#take(tried))
-      yield endpoint;
+      yield endpoint.address;
+  }
+
+  /** Monitors a stream until it is passed to `monitor.end`, and calls `cancel` if its endpoint is unresponsive. */
+  beginStream(address: string, cancel: () => void): Flight | undefined {
+    const endpoint = this.#monitored.find((one) => one.address === address);
+    return endpoint && this.monitor?.begin(endpoint, 'stream', cancel);
   }
 
   /** A {@link read} that consists of one call. */
@@ -181,11 +187,15 @@ export class ClusterClient {
   }
 
   /**
-   * Like {@link read}, but for a write that is safe to retry after it has failed. Once an attempt may have been applied, the write
-   * skips the endpoints that `mayRetryAt` rejects. If no later attempt succeeds, the outcome is unknown.
+   * Like {@link read}, but for a write that is safe to retry after it has failed. `isAgain` is true if another attempt came first.
+   * Once an attempt may have been applied, the write skips the endpoints that `mayRetryAt` rejects. If no later attempt succeeds, the
+   * outcome is unknown.
    */
-  async write<Response>(ask: (node: Node) => Promise<Response>, mayRetryAt?: RetryCheck): Promise<Response> {
-    return this.#retried({ isWrite: true }, ask, mayRetryAt);
+  async write<Response>(
+    ask: (node: Node, isAgain: boolean) => Promise<Response>,
+    mayRetryAt?: RetryCheck,
+  ): Promise<Response> {
+    return this.#retried({ isWrite: true }, (node, { attempt }) => ask(node, attempt > 1), mayRetryAt);
   }
 
   /** Like {@link write}, but for a write without a request ID. Doesn't fail over once a node may have received the write. */

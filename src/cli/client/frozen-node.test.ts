@@ -78,7 +78,7 @@ describe('a command with a frozen node', { tags: 'slow' }, () => {
     onTestFinished(() => clearTimeout(collection));
     await call(client);
     expect(timedOut).toBe(0);
-    expect([...client.candidates()].at(-1)?.address).toBe(address);
+    expect([...client.candidates()].at(-1)).toBe(address);
     client.close();
     await once(frozen.close(), 'close');
   });

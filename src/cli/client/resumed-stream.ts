@@ -44,12 +44,9 @@ export async function* resumedStream<Message>(
     for (const endpoint of client.candidates()) {
       if (stop.aborted) break;
       const abandon = new AbortController();
-      const flight = client.monitor?.begin(endpoint, 'stream', () => abandon.abort());
+      const flight = client.beginStream(endpoint, () => abandon.abort());
       try {
-        for await (const message of open(
-          endpoint.address,
-          flight ? AbortSignal.any([stop, abandon.signal]) : stop,
-        )) {
+        for await (const message of open(endpoint, flight ? AbortSignal.any([stop, abandon.signal]) : stop)) {
           mayRetry = true;
           yield message;
         }
