@@ -128,7 +128,7 @@ export const testGroups: readonly TestGroup[] = [
   { name: 'tls-migration', paths: integration('securing'), gate: ['src/tls/'] },
   {
     name: 'export',
-    paths: [...integration('export', 'restore-limits'), 'src/backup/'],
+    paths: [...integration('export', 'restore-limits', 'backup-repository'), 'src/backup/'],
     gate: ['src/transfer/'],
   },
   {
@@ -192,6 +192,7 @@ const simulations: readonly Omit<Step, 'phase'>[] = [
   { name: 'more-seeds-regions', command: seeds(18, 43, '--profile', 'regions') },
   { name: 'more-seeds-upgrade', command: seeds(9, 32, '--profile', 'upgrade') },
   { name: 'more-seeds-combinations', command: seeds(16, 85, '--profile', 'combinations') },
+  { name: 'seeds-backups', command: seeds(1, 40, '--profile', 'backups') },
   { name: 'node-versions', command: npm('simulate:hashes', '--first', '1', '--seeds', '20') },
 ];
 

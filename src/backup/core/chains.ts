@@ -78,9 +78,15 @@ export function isOpen({ openedMs, closesMs }: Chain, nowMs: number, fullEveryMs
 }
 
 /** Returns true if three newer chains have a successful backup. Until then, the chain is kept however old it is. */
-export function isSuperseded({ openedMs }: Chain, backups: readonly ListedBackup[]): boolean {
+function isSuperseded({ openedMs }: Chain, backups: readonly ListedBackup[]): boolean {
   const newer = backups.filter(({ chain, isProven }) => isProven && chain.openedMs > openedMs);
   return new Set(newer.map(({ chain }) => chain.name)).size >= chainsKept;
+}
+
+/** Returns true if pruning could delete the chain now, given a short enough retention period. */
+export function mayExpire(chain: Chain, backups: readonly ListedBackup[]): boolean {
+  const success = backups.find(({ isProven }) => isProven);
+  return success !== undefined && chain.closesMs < success.begunMs && isSuperseded(chain, backups);
 }
 
 /** The objects of one chain, in the order in which they must be deleted. */

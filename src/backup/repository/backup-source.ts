@@ -45,6 +45,7 @@ export function clusterSource(client: ClusterClient, isLocal: boolean): BackupSo
       const request = {
         range: { bucket, prefix: noBytes, start: noBytes, end: noBytes },
         local: isLocal,
+        omitExpired: true,
         wholeTransactions: true,
         reportTransactions: true,
         resumeToken: noBytes,

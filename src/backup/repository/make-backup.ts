@@ -7,9 +7,9 @@ import {
   clockSkewMsMax,
   dataFolder,
   isOpen,
-  isSuperseded,
   type ListedBackup,
   layersMax,
+  mayExpire,
   newChain,
   plausibleBackups,
 } from '../core/chains.ts';
@@ -198,13 +198,13 @@ class BackupRun {
   }
 
   /**
-   * A very slow run can outlast its chain. Pruning starts only after a chain is superseded, so if it isn't superseded once the
-   * manifest exists, any later pruning deletes that manifest before its data.
+   * A very slow run can outlast its chain. If the chain still can't expire once the manifest exists, any later pruning sees that
+   * manifest, and deletes it before its data.
    */
   async #publish(chain: Chain, manifest: RepositoryManifest): Promise<ListedBackup> {
     const repository = this.#repository;
     const isTooLate = async (): Promise<boolean> =>
-      isSuperseded(chain, plausibleBackups(await repository.backups(), nowMs(this.#env)));
+      mayExpire(chain, plausibleBackups(await repository.backups(), nowMs(this.#env)));
     if (!(await isTooLate())) {
       const listed = await repository.writeManifest(chain, manifest);
       if (!(await isTooLate())) return listed;
