@@ -5,6 +5,7 @@ import { Command, InvalidArgumentError, Option } from 'commander';
 import { budgetBytesMin } from '../src/config/memory-budget.ts';
 import { settings as schema } from '../src/config/settings.ts';
 import { untaggedReleases } from '../tools/releases.ts';
+import { type BackupOptions, backupRowNames, runBackup } from './commands/backup.ts';
 import { runCassandra } from './commands/cassandra.ts';
 import { runEarlier } from './commands/earlier.ts';
 import { runExplain } from './commands/explain.ts';
@@ -291,6 +292,21 @@ common(
     withSession(flags, (session) =>
       runNodes(session, { counts: flags.counts, rounds: flags.rounds, perSecond: flags.rate }),
     ),
+  );
+
+common(
+  program
+    .command('backup')
+    .description('measure the uploads, CPU time and memory of backups to a repository (20 minutes)'),
+)
+  .option('--rows <list>', 'the measurements to run', namesOf(backupRowNames), [...backupRowNames])
+  .option(
+    '--keys <count>',
+    'number of keys (default: 1000000 for "cost", and 10000000 for "memory")',
+    count(100_000_000, 100),
+  )
+  .action((flags: SessionOptions & BackupOptions) =>
+    withSession(flags, (session) => runBackup(session, flags)),
   );
 
 common(
