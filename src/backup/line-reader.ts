@@ -13,6 +13,8 @@ const carriageReturn = 13;
 /** The number of bytes needed to detect the encoding. */
 const encodingBytes = 3;
 const gzipMark = [0x1f, 0x8b];
+/** Each chunk is a round trip to the thread pool. With zlib's default of 16 KiB, those cost more than the decompression. */
+const gunzipChunkBytes = 256 * 1024;
 
 /** Throws UsageError if the file cannot be read. */
 export function fileLines(path: string): AsyncGenerator<string, void, undefined> {
@@ -72,7 +74,8 @@ async function* readLines(input: Readable): AsyncGenerator<string, void, undefin
     for (;;) {
       const end = chunk.indexOf(lineFeed, from);
       if (end < 0) break;
-      const line = text(Buffer.concat([...rest, chunk.subarray(from, end)]));
+      const last = chunk.subarray(from, end);
+      const line = text(rest.length === 0 ? last : Buffer.concat([...rest, last]));
       if (line !== '') yield line;
       rest = [];
       restBytes = 0;
@@ -106,7 +109,7 @@ export async function decompressed(input: Readable): Promise<AsyncIterable<Buffe
   }
   const isCompressed = gzipMark.every((byte, at) => start[at] === byte);
   if (!isCompressed) return all();
-  const gunzip = createGunzip();
+  const gunzip = createGunzip({ chunkSize: gunzipChunkBytes });
   const source = Readable.from(all());
   source.once('error', (error) => gunzip.destroy(error));
   return source.pipe(gunzip);

@@ -4,16 +4,19 @@ import type { NodeContext } from '../context/node-context.ts';
 import type { Membership } from '../membership/build-membership.ts';
 import { SiblingAlarm } from '../observe/sibling-alarm.ts';
 import type { RecordAccess, ReplicaParts } from '../replica/build-replica.ts';
+import { type RecordBatchCalls, recordBatchCalls } from '../replica/record-batches.ts';
 import { Coordinator, type CoordinatorDependencies } from './coordinator.ts';
 import { LocalReplica, type LocalReplicaDependencies } from './local-replica.ts';
 import { RegionRelay } from './region-relay.ts';
 import { RelaySender } from './relay-sender.ts';
+import { replicaBatches } from './replica-batches.ts';
 import { replicaClients } from './replica-clients.ts';
 
 export interface CoordinatorFeature {
   readonly local: LocalReplica;
   readonly coordinator: Coordinator;
   readonly relay: RegionRelay;
+  readonly batchCalls: RecordBatchCalls;
 }
 
 /** What the coordinator needs from the repair feature. */
@@ -29,14 +32,16 @@ export function buildCoordinator(
 ): CoordinatorFeature {
   const { self, env, log, metrics, layout, records, peers } = node;
   const disk = node.store.load;
+  const onUnexpected = (error: unknown): void => log.error({ error }, 'a replica call failed unexpectedly');
   const local = new LocalReplica(self, {
     records,
     layout,
     timers: env.timers,
     disk,
     isSyncing,
-    onUnexpected: (error) => log.error({ error }, 'a replica call failed unexpectedly'),
+    onUnexpected,
   });
+  const batchCalls = recordBatchCalls({ ...node, disk, isSyncing });
   const siblingAlarm = new SiblingAlarm({
     monotonicMs: () => env.clock.monotonicMs(),
     count: (bucket) => metrics.manySiblings(bucket).add(),
@@ -51,6 +56,13 @@ export function buildCoordinator(
       clientOf: replicaClients(layout, local, (peer) => peers.link(peer)),
       replica: node.replica,
       hints,
+      batches: replicaBatches({
+        self,
+        env,
+        local: batchCalls,
+        linkOf: (peer) => peers.link(peer),
+        onUnexpected,
+      }),
       relays: new RelaySender({ env, peers, metrics: metrics.wan }),
       health: peers,
       disks: node.disks,
@@ -66,5 +78,5 @@ export function buildCoordinator(
   );
   const repairLater = coordinator.repairLater.bind(coordinator);
   const relay = new RegionRelay({ clock: env.clock, layout, records, peers, hints, repairLater });
-  return { local, coordinator, relay };
+  return { local, coordinator, relay, batchCalls };
 }

@@ -13,6 +13,7 @@ import { stableClassOf } from '../core/layout/owner-class.ts';
 import { SharedWait } from '../core/shared-wait.ts';
 import { hungMs } from '../core/slowness.ts';
 import { Deadlines } from '../env/deadlines.ts';
+import { type BatchedImport, importBatch } from './batch-import.ts';
 import { CombinedUpdates, isUpdate } from './combined-updates.ts';
 import { groupBeyond, replaceable } from './core/regional-handoff.ts';
 import { DiskBypass, type DiskBypassDependencies } from './disk-bypass.ts';
@@ -33,6 +34,7 @@ import { ReadCoordinator, type ReadCoordinatorOptions } from './read-coordinator
 import { ReadRepair, type ReadRepairDependencies, type ReadRepairOptions } from './read-repair.ts';
 import { type ImportOperation, type ImportResult, importRecord } from './record-import.ts';
 import type { RelaySender } from './relay-sender.ts';
+import type { ReplicaBatches } from './replica-batches.ts';
 import {
   type CoordinatingReplica,
   coordinatorsOf,
@@ -51,6 +53,8 @@ export interface CoordinatorDependencies
     Omit<PreferenceListsDependencies, 'env'> {
   readonly replica: CoordinatingReplica;
   readonly hints: HintedWrites;
+  /** Without it, every record is imported alone. */
+  readonly batches?: ReplicaBatches | undefined;
   readonly relays?: RelaySender | undefined;
 }
 
@@ -227,6 +231,13 @@ export class Coordinator implements Coordination {
   /** Merges an exported record. Rejects with OperationError. */
   import(operation: ImportOperation): Promise<ImportResult> {
     return importRecord({ ...this.#deps, read: (reading) => this.read(reading) }, operation);
+  }
+
+  /** Merges those of the exported records that need no reconciliation. See `importBatch`. */
+  async importBatch(operations: readonly ImportOperation[]): Promise<readonly BatchedImport[]> {
+    const { batches } = this.#deps;
+    if (batches === undefined) return [];
+    return await importBatch({ ...this.#deps, batches, read: (reading) => this.read(reading) }, operations);
   }
 
   findWrite(operation: ReadOperation, requestId: Uint8Array): Promise<WriteOutcomeResult> {

@@ -11,7 +11,7 @@ import { exceedsBounds } from '../core/causality/coordinated-write.ts';
 import type { VersionedRecord } from '../core/causality/record.ts';
 import { encodedLength, encodeRecord } from '../core/causality/record-codec.ts';
 import { growsRecord } from '../core/causality/record-growth.ts';
-import { quorumLevelOf } from '../core/consistency-level.ts';
+import { quorumLevelOf, type Strength } from '../core/consistency-level.ts';
 import { grouped, invalid, OperationError, requireLevel, tooFewUp, unmetLevel } from '../core/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
@@ -21,7 +21,13 @@ import { WriteCore } from './core/write-core.ts';
 import type { ReadOperation, ReadResult } from './operation.ts';
 import type { ReadRepair } from './read-repair.ts';
 import type { RelaySender } from './relay-sender.ts';
-import { type CoordinatorParts, hintable, type MergeResponse, type Placed } from './replica-client.ts';
+import {
+  type CoordinatorParts,
+  hintable,
+  type MergeResponse,
+  type Placed,
+  type ReplicaClient,
+} from './replica-client.ts';
 import type { LeftHints } from './write-plan.ts';
 
 export interface ImportOperation {
@@ -45,35 +51,65 @@ export interface RecordImportDependencies extends CoordinatorParts {
   readonly read: (operation: ReadOperation) => Promise<ReadResult>;
 }
 
-/** Rejects with OperationError. */
+/** Where to send a record. */
+interface Route {
+  readonly placed: Placed;
+  /** Returns the client for a replica in this node's region. */
+  readonly clientOf: (node: NodeId) => Pick<ReplicaClient, 'merge'>;
+}
+
+/**
+ * Rejects with OperationError. `absent` is set if the caller has just read the key from a quorum and found no record. The record is
+ * then sent along that route before this function returns.
+ */
 export async function importRecord(
   dependencies: RecordImportDependencies,
   operation: ImportOperation,
+  absent?: Route,
 ): Promise<ImportResult> {
   const { bucket, recordKey, deadlineMs } = operation;
-  const { lists } = dependencies;
+  const { lists, clientOf } = dependencies;
   let hasSent = false;
   try {
-    for (;;) {
-      // If the replicas already have the record, the import writes nothing. This read's repair then makes the
-      // record as visible as a write at the bucket's level would.
-      const { region } = lists.place(bucket.name, recordKey);
-      const strength = quorumLevelOf({ kind: 'level', level: bucket.writeLevel, region });
-      const reading = { bucket, recordKey, strength, fallback: [], minContext: undefined, deadlineMs };
-      const { record: held } = await dependencies.read(reading);
+    for (let known = absent; ; known = undefined) {
+      const held = known === undefined ? await readHeld(dependencies, operation) : undefined;
       const merged = mergeWith(held, operation);
       if (merged === undefined) return hasSent ? 'merged' : 'contained';
-      const placed = lists.place(bucket.name, recordKey);
-      const replicating = replicate(dependencies, operation, placed, merged);
+      const route = known ?? { placed: lists.place(bucket.name, recordKey), clientOf };
+      const replicating = replicate(dependencies, operation, route, merged);
       hasSent = true;
       if ((await replicating) === 'stored') return 'merged';
       // The replicas have a newer cluster map. Some of them may have stored the record.
-      if (!(await lists.waitForNewerMap(placed, deadlineMs)))
+      if (!(await lists.waitForNewerMap(route.placed, deadlineMs)))
         throw new OperationError({ kind: 'expired', outcome: 'unknown' });
     }
   } catch (error) {
     throw hasSent && error instanceof OperationError ? inDoubt(error) : error;
   }
+}
+
+/**
+ * Returns the level at which an import reads a key. If the replicas already have the record, the import writes nothing. The read's
+ * repair then makes the record as visible as a write at the bucket's level would.
+ */
+export function readStrengthOf({ writeLevel: level }: Bucket, { region }: Placed): Strength {
+  return quorumLevelOf({ kind: 'level', level, region });
+}
+
+async function readHeld(
+  { lists, read }: RecordImportDependencies,
+  { bucket, recordKey, deadlineMs }: ImportOperation,
+): Promise<VersionedRecord | undefined> {
+  const strength = readStrengthOf(bucket, lists.place(bucket.name, recordKey));
+  const { record } = await read({
+    bucket,
+    recordKey,
+    strength,
+    fallback: [],
+    minContext: undefined,
+    deadlineMs,
+  });
+  return record;
 }
 
 /** Returns the error for a record that is too large to send to another node. */
@@ -126,9 +162,9 @@ function mergeWith(
 
 /** Sends the record to all replicas. Resolves once the bucket's write level is met. */
 function replicate(
-  { env, clientOf, lists, hints, repairs, relays }: RecordImportDependencies,
+  { env, clientOf: singleClientOf, lists, hints, repairs, relays }: RecordImportDependencies,
   { bucket, recordKey, deadlineMs }: ImportOperation,
-  placed: Placed,
+  { placed, clientOf: nearClientOf }: Route,
   bytes: Uint8Array,
 ): Promise<'stored' | 'misplaced'> {
   const { replicas, learners, mapVersion } = placed;
@@ -141,6 +177,8 @@ function replicate(
   // Don't send the record after the deadline. It could resurrect a deleted version whose tombstone has been garbage-collected.
   if (leftMs <= 0) throw new OperationError({ kind: 'expired', outcome: 'not-applied' });
 
+  const clientOf = (node: NodeId): Pick<ReplicaClient, 'merge'> =>
+    placed.regionOf?.(node) === placed.region ? nearClientOf(node) : singleClientOf(node);
   const sync = bucket.durability !== 'buffered';
   const core = new WriteCore({ replicas, groups, syncedOnly: sync });
   return new Promise((resolve, reject) => {

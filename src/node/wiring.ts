@@ -185,6 +185,7 @@ function peerCallsOf(node: Omit<NodeParts, 'peerCalls'>): PeerCallHandlers {
   const { env, layout, store, keyValue } = node;
   const calls: Parameters<typeof withRegionCalls>[0] = {
     ...node.watchCalls,
+    ...node.batchCalls,
     ...node.relay.calls(replicaCalls(node.records)),
     keepHint: (call) => node.hintKeeper.keepHint(call),
     ...node.exchangeCalls,

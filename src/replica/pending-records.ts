@@ -249,14 +249,14 @@ export class PendingRecords {
   }
 
   /**
-   * Stores a record, without an fsync, for a key that has no stored or pending record. `bytes` must not change until the call
+   * Stores a record for a key that has no stored or pending record. `bytes` must not change until the call
    * resolves. This is the fast path for bulk copies. Adding each record to the cache would dominate the cost, so the records are
    * added only when a caller looks up the partition's pending changes.
    */
-  writeNew(place: RecordPlace, bytes: Uint8Array): Promise<void> {
+  writeNew(place: RecordPlace, bytes: Uint8Array, sync = false): Promise<void> {
     const { partition, recordKey } = place;
-    this.#changes.changed(place, undefined, bytes, false);
-    const stored = this.#records.write(partition, recordKey, bytes, { sync: false });
+    this.#changes.changed(place, undefined, bytes, sync);
+    const stored = this.#records.write(partition, recordKey, bytes, { sync });
     const last = this.#new.at(-1);
     if (last?.stored === stored && last.partition === partition) {
       last.records.push({ place, bytes });

@@ -299,13 +299,13 @@ export class Replica {
   }
 
   /**
-   * Queues a peer's record as is, without an fsync, for a key that has no local record. Returns `undefined` if a full merge is
+   * Queues a peer's record as is, for a key that has no local record. Returns `undefined` if a full merge is
    * needed because this replica may already have seen some of the writes in the record. Throws MalformedError.
    */
-  queueNew(key: PlacedKey, received: Uint8Array): Promise<void> | undefined {
+  queueNew(key: PlacedKey, received: Uint8Array, sync = false): Promise<void> | undefined {
     const { identity, requests } = this.#deps;
     const known = { replica: identity.replica, ignoresRequests: requests.isFull };
-    return isStoredAsCopied(received, crc32, known) ? this.#pending.writeNew(key, received) : undefined;
+    return isStoredAsCopied(received, crc32, known) ? this.#pending.writeNew(key, received, sync) : undefined;
   }
 
   async #mergeLater(

@@ -1,22 +1,17 @@
 /**
- * An Import stream handles one message at a time, processes its records concurrently, and responds in message order. It pauses
+ * An Import stream handles one message at a time, imports its records as a batch where it can, and responds in message order. It pauses
  * reading while it works, so HTTP/2 flow control blocks the client.
  */
 
 import type { CallerRights } from '../access/core/caller-rights.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
-import { type ImportResult, importTooLarge } from '../coordinator/record-import.ts';
+import { type ImportOperation, type ImportResult, importTooLarge } from '../coordinator/record-import.ts';
 import { hasClosed } from '../core/causality/closed-epochs.ts';
 import { growsRecord } from '../core/causality/record-growth.ts';
 import { type Failure, invalid, OperationError, tooLarge } from '../core/failure.ts';
 import type { Verb } from '../core/permission.ts';
 import { forEachConcurrently } from '../env/async.ts';
-import {
-  ExportedRecord,
-  type ImportFailure,
-  type ImportRequest,
-  type ImportResponse,
-} from '../gen/kindred/v1/export.ts';
+import { ExportedRecord, type ImportRequest, type ImportResponse } from '../gen/kindred/v1/export.ts';
 import type { ItemStatus } from '../gen/kindred/v1/types.ts';
 import type { Admission } from '../grpc-server/admission.ts';
 import { type DeadlineOptions, workMs } from '../grpc-server/deadline.ts';
@@ -34,7 +29,7 @@ import { importLinearizable } from './import-linearizable.ts';
 export interface ImportDependencies extends OperationDependencies {
   readonly admission: Admission;
   readonly revisions: Pick<RevisionAdvance, 'pass'>;
-  readonly coordinator: Pick<Coordinator, 'import'>;
+  readonly coordinator: Pick<Coordinator, 'import' | 'importBatch'>;
   /** Returns the maximum size of a call to another node. */
   readonly peerMessageBytesMax: () => number;
 }
@@ -49,6 +44,14 @@ interface Message {
   readonly heldBytes: number;
 }
 
+interface CheckedRecord extends Pick<ImportOperation, 'bucket' | 'recordKey' | 'record'> {
+  /** The record's position in its message. */
+  readonly index: number;
+  readonly isGrouped: boolean;
+}
+
+type Result = PromiseSettledResult<ImportResult | 'kept'>;
+
 const recordsMax = 1_000;
 /** An exported record can be this many times as large as a stored one, because a CRDT is exported as both value and state. */
 const exportedGrowth = 2;
@@ -58,6 +61,7 @@ const messageBytesMax = 4 * 1024 * 1024;
 /** A smaller piece counts as this many bytes, which limits the number of pieces. */
 const pieceBytesMin = 256;
 const retryAfterMs = 500;
+/** The limit for the records that are imported alone. */
 const concurrency = 64;
 /**
  * An import needs all of these permissions, because it can replace and delete values, and it writes causal history as a repair
@@ -218,66 +222,115 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
   }
 
   async #import(records: readonly ExportedRecord[]): Promise<ImportResponse> {
-    const response = { merged: 0, contained: 0, kept: 0 };
-    const failures: ImportFailure[] = [];
-    const importAt = async ([index, record]: [number, ExportedRecord]): Promise<void> => {
-      const result = await this.#importOne(record, `records[${index}]`);
-      if (typeof result !== 'string') failures.push({ index, status: result });
-      else response[result === 'kept' ? 'kept' : 'merged']++;
-      if (result === 'contained') response.contained++;
+    const startedMs = this.#deps.env.clock.monotonicMs();
+    const response: ImportResponse = { merged: 0, contained: 0, kept: 0, failures: [] };
+    const ended = (index: number, result: Result): void => {
+      const status = this.#count(records[index] as ExportedRecord, index, result, startedMs);
+      if (status !== undefined) response.failures.push({ index, status });
+      if (result.status === 'rejected') return;
+      response[result.value === 'kept' ? 'kept' : 'merged']++;
+      if (result.value === 'contained') response.contained++;
     };
-    await forEachConcurrently(records.entries(), concurrency, importAt, this.#ending.signal);
-    return { ...response, failures: failures.sort((a, b) => a.index - b.index) };
-  }
-
-  /** Imports one record. Never rejects: a failure is returned as a status. */
-  async #importOne(record: ExportedRecord, field: string): Promise<ImportResult | 'kept' | ItemStatus> {
-    const { env, metrics, reportIncident, mapVersion } = this.#deps;
-    const startedMs = env.clock.monotonicMs();
-    const bucketName = record.key?.bucket || 'default';
-    const ended = (known: string, status?: ItemStatus): void => {
-      const seconds = (env.clock.monotonicMs() - startedMs) / 1000;
-      const reason = reasonText(status?.detail?.reason ?? 0);
-      metrics.requestEnded('Import', known, '', codeText(status?.code ?? 0), reason, seconds);
-    };
-    try {
-      const result = await this.#merge(record, bucketName, startedMs);
-      this.#merged.set(bucketName, 1 + (this.#merged.get(bucketName) ?? 0));
-      ended(bucketName);
-      return result;
-    } catch (error) {
-      const reported: Attempt = { ...attempt, mapVersion: mapVersion() };
-      const status = itemStatusOfError(withPath(error, field), reported, reportIncident);
-      ended(this.#deps.buckets.has(bucketName) ? bucketName : '', status);
-      return status;
+    const batched: CheckedRecord[] = [];
+    const single: CheckedRecord[] = [];
+    for (const [index, message] of records.entries()) {
+      try {
+        const checked = this.#check(message, index);
+        const isPlain =
+          checked.bucket.conflictPolicy !== 'linearizable' && this.#closedFormats(checked).length === 0;
+        (isPlain ? batched : single).push(checked);
+      } catch (reason) {
+        ended(index, { status: 'rejected', reason });
+      }
     }
+    const results = batched.length === 0 ? [] : await this.#mergeTogether(batched);
+    for (const [at, checked] of batched.entries()) {
+      const result = results[at];
+      if (result === undefined) single.push(checked);
+      else ended(checked.index, result);
+    }
+    const importAlone = (checked: CheckedRecord): Promise<void> =>
+      this.#merge(checked).then(
+        (value) => ended(checked.index, { status: 'fulfilled', value }),
+        (reason) => ended(checked.index, { status: 'rejected', reason }),
+      );
+    await forEachConcurrently(single, concurrency, importAlone, this.#ending.signal);
+    response.failures.sort((a, b) => a.index - b.index);
+    return response;
   }
 
-  async #merge(message: ExportedRecord, bucketName: string, nowMs: number): Promise<ImportResult | 'kept'> {
-    const { buckets, coordinator, dataTypes, groups, storedBytes } = this.#deps;
+  /** Adds a record's result to the metrics and the audit entry. Returns the status of a failure. */
+  #count({ key }: ExportedRecord, index: number, result: Result, startedMs: number): ItemStatus | undefined {
+    const { env, metrics, reportIncident, mapVersion, buckets } = this.#deps;
+    const bucket = key?.bucket || 'default';
+    let status: ItemStatus | undefined;
+    if (result.status === 'fulfilled') this.#merged.set(bucket, 1 + (this.#merged.get(bucket) ?? 0));
+    else {
+      const reported: Attempt = { ...attempt, mapVersion: mapVersion() };
+      status = itemStatusOfError(withPath(result.reason, `records[${index}]`), reported, reportIncident);
+    }
+    const seconds = (env.clock.monotonicMs() - startedMs) / 1000;
+    const [code, reason] = [codeText(status?.code ?? 0), reasonText(status?.detail?.reason ?? 0)];
+    metrics.requestEnded('Import', buckets.has(bucket) ? bucket : '', '', code, reason, seconds);
+    return status;
+  }
+
+  /** Authorizes and validates a record, and charges it to the caller's quota. Throws OperationError. */
+  #check(message: ExportedRecord, index: number): CheckedRecord {
     const { rights } = this.#call;
+    const bucketName = message.key?.bucket || 'default';
     const rejection = rejectionOf(rights, bucketName) ?? rights?.begin(bucketName);
     if (rejection !== undefined) throw new OperationError(rejection);
-    const { bucket, recordKey } = namedKey(message.key, buckets, storedLimits);
+    const { bucket, recordKey } = namedKey(message.key, this.#deps.buckets, storedLimits);
     const record = recordOfExport(message);
-    const deadlineMs = nowMs + workMs(Number.POSITIVE_INFINITY, this.#options);
     if (rights?.isCounted === true) rights.moved(bucketName, recordKey.length + bytesOf(record.versions));
+    return { index, bucket, recordKey, record, isGrouped: (message.key?.group?.length ?? 0) > 0 };
+  }
+
+  /** Never rejects. A record without a result must be imported alone. */
+  #mergeTogether(records: readonly CheckedRecord[]): Promise<readonly (Result | undefined)[]> {
+    const deadlineMs = this.#deadlineMs();
+    return this.#deps.coordinator
+      .importBatch(records.map((each) => this.#operationOf(each, deadlineMs)))
+      .catch((reason) => records.map((): Result => ({ status: 'rejected', reason })));
+  }
+
+  /** Imports one record alone. */
+  async #merge(checked: CheckedRecord): Promise<ImportResult | 'kept'> {
+    const { bucket, recordKey, record } = checked;
+    const deadlineMs = this.#deadlineMs();
     if (bucket.conflictPolicy === 'linearizable') {
       await this.#deps.revisions.pass(revisionOfContext({ clock: record.clock, dots: [], writtenAt: 0 }));
       const node = forTransfer(this.#deps);
       return await importLinearizable({ bucket, recordKey, record, deadlineMs, node });
     }
-    const mayGrow = !storedBytes.isFull(bucket.name);
-    const isGrouped = (message.key?.group?.length ?? 0) > 0;
+    const operation = this.#operationOf(checked, deadlineMs);
+    const { dataTypes, groups } = this.#deps;
     // A rejected import must not raise the storage format. Nothing is stored in a format that isn't open, so the data would be new.
-    const needsSwitch = (record.state !== undefined && !dataTypes.isOpen) || (isGrouped && !groups.isOpen);
-    if (needsSwitch && !mayGrow && growsRecord(undefined, record))
+    const needsSwitch =
+      (record.state !== undefined && !dataTypes.isOpen) || (checked.isGrouped && !groups.isOpen);
+    if (needsSwitch && !operation.mayGrow && growsRecord(undefined, record))
       throw new OperationError({ kind: 'bucket-full', bucket: bucket.name });
+    for (const format of this.#closedFormats(checked)) await format.open(deadlineMs);
+    return await this.#deps.coordinator.import(operation);
+  }
+
+  /** Returns the storage formats that the record needs but that the cluster doesn't use yet. */
+  #closedFormats({ record, isGrouped }: CheckedRecord): readonly ImportDependencies['groups'][] {
+    const { dataTypes, groups } = this.#deps;
     // Members on an earlier release can't read CRDTs or compacted vector clocks.
-    if (record.state !== undefined || hasClosed(record.clock)) await dataTypes.open(deadlineMs);
-    if (isGrouped) await groups.open(deadlineMs);
-    const recordBytesMax = this.#recordBytesMax;
-    return await coordinator.import({ bucket, recordKey, record, deadlineMs, recordBytesMax, mayGrow });
+    const needed = record.state !== undefined || hasClosed(record.clock) ? [dataTypes] : [];
+    if (isGrouped) needed.push(groups);
+    return needed.filter(({ isOpen }) => !isOpen);
+  }
+
+  #operationOf({ bucket, recordKey, record }: CheckedRecord, deadlineMs: number): ImportOperation {
+    const mayGrow = !this.#deps.storedBytes.isFull(bucket.name);
+    return { bucket, recordKey, record, deadlineMs, recordBytesMax: this.#recordBytesMax, mayGrow };
+  }
+
+  #deadlineMs(): number {
+    return this.#deps.env.clock.monotonicMs() + workMs(Number.POSITIVE_INFINITY, this.#options);
   }
 
   /** Records the import in the audit log, like every other administrative operation. */
