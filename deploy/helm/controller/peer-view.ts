@@ -29,8 +29,10 @@ export async function readPeerView({ host, port, tls }: MetricsAddress): Promise
 }
 
 function parse(metrics: string): PeerView {
-  // A node that is starting or waiting to be added lists no peers. Don't mistake it for a one-node cluster.
-  if (!/^kindred_ready 1$/m.test(metrics)) throw new Error('the node is not ready');
   const states = metrics.matchAll(/^kindred_node_state\{peer="([^"]+)"\} (\d)$/gm);
-  return new Map([...states].map(([, peer, state]) => [peer as string, state === '2']));
+  const view = new Map([...states].map(([, peer, state]) => [peer as string, state === '2']));
+  // A pod stays ready while some keys lack a quorum, but `kindred_ready` is 0. Its view names the members that the rollout must wait for.
+  // A node that is starting or waiting to be added lists no peers. Don't mistake it for a one-node cluster.
+  if (view.size === 0 && !/^kindred_ready 1$/m.test(metrics)) throw new Error('the node is not ready');
+  return view;
 }

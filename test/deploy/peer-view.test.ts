@@ -1,0 +1,25 @@
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { expect, test } from 'vitest';
+import { readPeerView } from '../../deploy/helm/controller/peer-view.ts';
+
+async function viewOf(metrics: string): Promise<unknown> {
+  await using server = createServer((_request, response) => response.end(metrics));
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  return await readPeerView({ host: '127.0.0.1', port: (server.address() as AddressInfo).port });
+}
+
+test('a node that lacks a quorum for some keys still reports which members are down', async () => {
+  const metrics = 'kindred_ready 0\nkindred_node_state{peer="b"} 0\nkindred_node_state{peer="c"} 2\n';
+  expect(await viewOf(metrics)).toEqual(
+    new Map([
+      ['b', false],
+      ['c', true],
+    ]),
+  );
+});
+
+test('a node that is starting has no view', async () => {
+  await expect(viewOf('kindred_ready 0\n')).rejects.toThrow('not ready');
+});
