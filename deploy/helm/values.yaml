@@ -63,5 +63,24 @@ resources:
   limits:
     memory: 2Gi
 
+# The backup scheduler runs if you set repo. See docs/operating/backup.md.
+backup:
+  # s3://BUCKET/PATH, or a folder on a volume that you add below.
+  repo: ''
+  every: 1h
+  keep: 14d
+  # A Secret whose entry backup.key is a file from `kindred backup --new-key`. Keep a copy of that file outside of Kubernetes.
+  keySecret: ''
+  # A service account that your cloud provider maps to a role with access to the repository.
+  serviceAccountName: ''
+  # Further options of `kindred backup`, such as --local or --no-encryption.
+  extraArgs: []
+  # Use these for the AWS_* variables, KINDRED_TOKEN and a client certificate.
+  extraEnv: []
+  extraVolumes: []
+  extraVolumeMounts: []
+  # By default, the pod requests 100m of CPU and 512Mi of memory, and its memory is limited to 1Gi.
+  resources: {}
+
 # Lets nodes share a machine. Use this only for testing, because losing one machine then loses several replicas.
 shareMachines: false

@@ -136,3 +136,64 @@ tests:
         exp_samples:
           - { labels: '{alertname="KindredRegionLags", instance="u1", from="eu"}', value: 1 }
           - { labels: '{alertname="KindredRegionLags", instance="u2", from="eu"}', value: 1 }
+
+  - name: hourly backups succeed, although one is missed and the scheduler restarts
+    interval: 1m
+    input_series:
+      - { series: 'up{job="kindred-backup", instance="s"}', values: '1x30 0x2 1x200' }
+      - { series: 'kindred_backup_interval_seconds{job="kindred-backup", instance="s"}', values: '3600x30 stale _x2 3600x200' }
+      - { series: 'kindred_backup_last_success_timestamp_seconds{job="kindred-backup", instance="s"}', values: '0x30 stale _x2 0x90 7200x60 10800x60' }
+      - { series: 'kindred_backup_check_failed{job="kindred-backup", instance="s"}', values: '0x230' }
+    promql_expr_test:
+      - { expr: 'count_over_time(ALERTS{alertstate="firing"}[230m])', eval_time: 230m, exp_samples: [] }
+
+  - name: hourly backups fail for three hours
+    interval: 1m
+    input_series:
+      - { series: 'up{job="kindred-backup", instance="s"}', values: '1x200' }
+      - { series: 'kindred_backup_interval_seconds{job="kindred-backup", instance="s"}', values: '3600x200' }
+      - { series: 'kindred_backup_last_success_timestamp_seconds{job="kindred-backup", instance="s"}', values: '0x200' }
+    promql_expr_test:
+      - { expr: 'count_over_time(ALERTS{alertstate="firing"}[150m])', eval_time: 150m, exp_samples: [] }
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 3h
+        exp_samples:
+          - { labels: '{alertname="KindredBackupOld", job="kindred-backup"}', value: 1 }
+
+  - name: the scheduler has never started
+    interval: 1m
+    input_series:
+      - { series: 'up{job="kindred-backup", instance="s"}', values: '0x20' }
+    promql_expr_test:
+      - { expr: 'count_over_time(ALERTS{alertstate="firing"}[4m])', eval_time: 4m, exp_samples: [] }
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - { labels: '{alertname="KindredBackupOld", job="kindred-backup"}', value: 1 }
+
+  - name: the scheduler disappears from a job with another name
+    interval: 1m
+    input_series:
+      - { series: 'kindred_backup_interval_seconds{job="shop", instance="s"}', values: '3600x10 stale' }
+      - { series: 'kindred_backup_last_success_timestamp_seconds{job="shop", instance="s"}', values: '0x10 stale' }
+    promql_expr_test:
+      - { expr: 'count_over_time(ALERTS{alertstate="firing"}[15m])', eval_time: 15m, exp_samples: [] }
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 17m
+        exp_samples:
+          - { labels: '{alertname="KindredBackupOld", job="shop"}', value: 1 }
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 6h
+        exp_samples:
+          - { labels: '{alertname="KindredBackupOld", job="shop"}', value: 1 }
+
+  - name: the scheduler finds a corrupt backup
+    interval: 1m
+    input_series:
+      - { series: 'kindred_backup_check_failed{job="kindred-backup", instance="s"}', values: '0x5 1x10' }
+    promql_expr_test:
+      - { expr: 'count_over_time(ALERTS{alertstate="firing"}[5m])', eval_time: 5m, exp_samples: [] }
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - { labels: '{alertname="KindredBackupCheckFails", job="kindred-backup"}', value: 1 }

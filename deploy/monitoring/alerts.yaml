@@ -1,4 +1,4 @@
-# Alerts for Prometheus. The scrape job is called "kindred"; `promtool test rules alerts.test.yaml` tests them.
+# Alerts for Prometheus. The scrape jobs are called "kindred" and "kindred-backup". `promtool test rules alerts.test.yaml` tests them.
 groups:
   - name: kindred
     rules:
@@ -10,8 +10,8 @@ groups:
         annotations:
           summary: No node of {{ $labels.job }} can serve all keys.
           description: >-
-            Some keys lack a quorum of replicas, or no node responds. `kindred status` and /readyz show which nodes are missing. Bring
-            one of them back, and don't restart the others.
+            Some keys lack a quorum of replicas, or no node responds. `kindred status` and /readyz?strict show which nodes are missing.
+            Bring one of them back, and don't restart the others.
 
       - alert: KindredNodeDown
         expr: max by (job, peer) (kindred_node_state) == 0
@@ -234,3 +234,33 @@ groups:
           description: >-
             The node still accepts keys that the provider may have revoked, and cannot verify tokens signed with new keys. Its log shows
             the reason. Avoid restarting nodes until the provider is reachable, because they keep the keys only in memory.
+
+      # The threshold leaves half an interval for the `for` clause, so that the alert fires within three intervals. The metric counts as
+      # missing only if a scheduler is a scrape target, or has run in the last week.
+      - alert: KindredBackupOld
+        expr: >-
+          time() - max by (job) (kindred_backup_last_success_timestamp_seconds)
+            > 2.5 * max by (job) (kindred_backup_interval_seconds)
+          or (
+            max by (job) (up{job="kindred-backup"} or max_over_time(kindred_backup_interval_seconds[7d]))
+            unless max by (job) (kindred_backup_last_success_timestamp_seconds)
+          )
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.job }} has not reported a recent backup."
+          description: >-
+            The backup scheduler has stopped, cannot reach its repository, or its backups fail. Its log shows the reason, and
+            `kindred restore --repo REPOSITORY --list` shows the newest backup. See docs/operating/backup.md.
+
+      - alert: KindredBackupCheckFails
+        expr: max by (job) (kindred_backup_check_failed) == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.job }} could not read back its backups."
+          description: >-
+            Some backups may be impossible to restore. The scheduler's log names the missing or corrupt objects. Verify the newest
+            backup with `kindred restore --repo REPOSITORY --check`.

@@ -10,6 +10,8 @@ import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
 import { parseAllDocuments } from 'yaml';
 import { root, runCommand } from '../../tools/command.ts';
+import { RealCluster } from '../support/clusters/real-cluster.ts';
+import { schedulerMetrics } from './backup-scheduler.ts';
 import { configurationOf, imageSettings, needProgram, type PrintedConfig, parseDeployed } from './tools.ts';
 
 const chart = join(root, 'deploy', 'helm');
@@ -257,4 +259,54 @@ test('the listen address, extra variables and extra volumes reach the nodes', as
   });
   // Server-side apply rejects a variable that appears twice.
   expect(pod?.containers[0].env.filter(({ name }) => name === 'KINDRED_TLS_CA')).toHaveLength(1);
+});
+
+/** Returns the template of the scheduler's pod, if the chart has one. */
+async function schedulerPod(
+  ...values: readonly string[]
+): Promise<StatefulSet['spec']['template'] | undefined> {
+  const deployment = (await render(...values)).find(({ metadata }) => metadata.name === 'shop-backup');
+  return (deployment as StatefulSet | undefined)?.spec.template;
+}
+
+test("the scheduler runs only if there is a repository, and makes a backup with its pod's settings", async (context) => {
+  needProgram('helm', context);
+  expect(await schedulerPod()).toBeUndefined();
+  // An upgrade with --reuse-values from an earlier chart has no backup section.
+  expect(await schedulerPod('backup=null')).toBeUndefined();
+  await using cluster = await RealCluster.start({ nodes: 1 });
+  const pod = await schedulerPod(
+    `backup.repo=${join(directory, 'repository')},backup.keySecret=shop-key,backup.every=30m,backup.keep=null`,
+    `backup.extraEnv[0].name=KINDRED_ENDPOINT,backup.extraEnv[0].value=${cluster.nodes[0]?.address}`,
+  );
+  // The client service, the disruption budget and the controller select the nodes by this label.
+  expect(pod).toMatchObject({
+    metadata: { labels: { 'app.kubernetes.io/name': 'kindred-backup' } },
+    spec: { volumes: [{ secret: { secretName: 'shop-key' } }] },
+  });
+  const [{ args, env }] = (pod as NonNullable<typeof pod>).spec.containers;
+  const variables = env.map(({ name, value = '' }) => [
+    name,
+    value.replace('/etc/kindred-backup', directory),
+  ]);
+  expect(variables.map(([name]) => name)).toEqual(['KINDRED_BACKUP_KEY_FILE', 'KINDRED_ENDPOINT']);
+  const metrics = await schedulerMetrics(
+    args.map((argument) => argument.replace('0.0.0.0:7900', '127.0.0.1:0')),
+    { ...imageSettings().environment, ...Object.fromEntries(variables) },
+  );
+  expect(metrics).toContain('kindred_backup_interval_seconds 1800');
+});
+
+test('the scheduler needs a key unless encryption is off, and gets only the CA of the TLS secret', async (context) => {
+  needProgram('helm', context);
+  const repository = 'backup.repo=s3://acme/shop';
+  await expect(render(repository)).rejects.toThrow('backups need either backup.keySecret');
+  const values = [repository, 'backup.extraArgs={--no-encryption}', 'tls.secret=shop-tls'];
+  const endpoint = { name: 'KINDRED_ENDPOINT', value: 'shop.stores.svc:7400' };
+  expect((await schedulerPod(...values))?.spec).toMatchObject({
+    containers: [{ env: [{ name: 'KINDRED_CA', value: '/etc/kindred-tls/ca.crt' }, endpoint] }],
+    volumes: [{ secret: { secretName: 'shop-tls', items: [{ key: 'ca.crt' }] } }],
+  });
+  const plain = await schedulerPod(...values, 'config.tls.clients=off');
+  expect(plain?.spec.containers[0].env).toEqual([endpoint]);
 });

@@ -1,4 +1,4 @@
-/** Checks that the dashboard and alerts use only metrics that nodes export. */
+/** Checks that the dashboard and alerts use only metrics that nodes and the backup scheduler export. */
 
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -7,6 +7,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { stringify } from 'yaml';
 import { root, runCommand } from '../../tools/command.ts';
 import { RealCluster } from '../support/clusters/real-cluster.ts';
+import { schedulerMetrics } from './backup-scheduler.ts';
 import { needProgram, parseDeployed } from './tools.ts';
 
 interface Alert {
@@ -38,7 +39,20 @@ let measured: ReadonlySet<string>;
 
 beforeAll(async () => {
   await using cluster = await RealCluster.start({ nodes: 1 });
-  const text = await (await fetch(`http://127.0.0.1:${cluster.nodes[0]?.ports.http}/metrics`)).text();
+  const [node] = cluster.nodes;
+  const schedule = [
+    '--repo',
+    join(directory, 'repository'),
+    '--no-encryption',
+    '--every',
+    '1h',
+    '--metrics-port',
+    '0',
+  ];
+  const text = [
+    await (await fetch(`http://127.0.0.1:${node?.ports.http}/metrics`)).text(),
+    await schedulerMetrics(['backup', ...schedule], { KINDRED_ENDPOINT: node?.address ?? '' }),
+  ].join('\n');
   measured = new Set(
     [...text.matchAll(/^# TYPE (\S+) (\S+)$/gm)].flatMap(([, name, type]) =>
       type === 'histogram' ? [`${name}_bucket`, `${name}_sum`, `${name}_count`] : [name as string],
@@ -48,7 +62,7 @@ beforeAll(async () => {
 afterAll(() => rmSync(directory, { recursive: true, force: true }));
 
 test.each([...alerts.map(({ alert, expr }) => [alert, expr] as const), ...queries])(
-  'a node exports the metrics in "%s"',
+  'a node or the scheduler exports the metrics in "%s"',
   (_, expr) => {
     const names = expr.match(/\b(kindred|process|nodejs)_\w+/g) ?? [];
     expect(names.length).toBeGreaterThan(0);

@@ -1,15 +1,19 @@
-/** Checks that the systemd unit matches the server's flags and exit codes. */
+/** Checks that the systemd units match the flags and exit codes of their commands. */
 
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { expect, test } from 'vitest';
-import { SERVER_EXIT } from '../../src/cli/exit-code.ts';
+import { expect, onTestFinished, test } from 'vitest';
+import { CLIENT_EXIT, SERVER_EXIT } from '../../src/cli/exit-code.ts';
 import { root, runCommand } from '../../tools/command.ts';
+import { RealCluster } from '../support/clusters/real-cluster.ts';
+import { schedulerMetrics } from './backup-scheduler.ts';
 import { configurationOf, needProgram, readDeployed } from './tools.ts';
 
 const unit = readDeployed('systemd/kindred@.service');
-const settingOf = (name: string): string => new RegExp(`^${name}=(.*)$`, 'm').exec(unit)?.[1] ?? '';
+const backupUnit = readDeployed('systemd/kindred-backup.service');
+const settingOf = (name: string, text = unit): string =>
+  new RegExp(`^${name}=(.*)$`, 'm').exec(text)?.[1] ?? '';
 
 test("a node accepts the unit's command line, and its data directory is writable", async () => {
   const [program, ...args] = settingOf('ExecStart').split(' ');
@@ -25,15 +29,37 @@ test("a node accepts the unit's command line, and its data directory is writable
 test('does not restart after failures that need an operator', () => {
   const codes = settingOf('RestartPreventExitStatus').split(' ').map(Number);
   expect(codes).toEqual([SERVER_EXIT.usage, SERVER_EXIT.storage]);
+  expect(Number(settingOf('RestartPreventExitStatus', backupUnit))).toBe(CLIENT_EXIT.usage);
 });
 
-test('systemd accepts the unit', async (context) => {
+test("the scheduler makes a backup with the unit's command line and defaults", { tags: 'slow' }, async () => {
+  await using cluster = await RealCluster.start({ nodes: 1 });
+  const directory = mkdtempSync(join(tmpdir(), 'kindred-unit-'));
+  onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
+  const defaults = settingOf('Environment', backupUnit).replace('/etc', directory).split(' ');
+  const environment: Record<string, string> = {
+    ...Object.fromEntries(defaults.map((setting) => setting.split('='))),
+    REPO: join(directory, 'repository'),
+    METRICS_PORT: '127.0.0.1:0',
+    KINDRED_ENDPOINT: cluster.nodes[0]?.address ?? '',
+  };
+  const [program, ...args] = settingOf('ExecStart', backupUnit)
+    .split(' ')
+    .map((word) => word.replace(/\$\{(\w+)\}/, (_, name: string) => environment[name] ?? ''));
+  expect(program).toBe('kindred');
+  expect(await schedulerMetrics(args, environment)).toContain('kindred_backup_interval_seconds 3600');
+});
+
+test.for([
+  ['kindred@n1.service', unit],
+  ['kindred-backup.service', backupUnit],
+] as const)('systemd accepts %s', async ([name, text], context) => {
   needProgram('systemd-analyze', context);
   const directory = mkdtempSync(join(tmpdir(), 'kindred-unit-'));
   try {
     // systemd also checks that the program exists, and `kindred` is not installed here.
-    const file = join(directory, 'kindred@n1.service');
-    writeFileSync(file, unit.replace('ExecStart=kindred', `ExecStart=${join(root, 'bin', 'kindred.js')}`));
+    const file = join(directory, name);
+    writeFileSync(file, text.replace('ExecStart=kindred', `ExecStart=${join(root, 'bin', 'kindred.js')}`));
     const { exitCode, output } = await runCommand('systemd-analyze', ['verify', file]);
     expect(output).toBe('');
     expect(exitCode).toBe(0);
