@@ -11,13 +11,12 @@ const timeout = failure('DEADLINE_EXCEEDED', 'QUORUM_TIMEOUT', 'unknown');
 /** Sends a put to a node that fails with `failures` first. */
 function put(failures: CallFailure[], stop = new AbortController().signal) {
   const sent: PutRequest[] = [];
-  const call = async (_service: unknown, _method: unknown, request: PutRequest): Promise<object> => {
+  const mutate = async (_service: unknown, _method: unknown, request: PutRequest): Promise<object> => {
     sent.push(request);
     if (failures.length > 0) throw failures.shift();
     return {};
   };
-  const client = { write: (ask: (node: object, isAgain: boolean) => unknown) => ask({ call }, false) };
-  const done = clusterCalls(client as unknown as ClusterClient, stop).write('put', PutRequest.create());
+  const done = clusterCalls({ mutate } as unknown as ClusterClient, stop).write('put', PutRequest.create());
   return { sent, done };
 }
 

@@ -34,11 +34,10 @@ export function clusterCalls(client: ClusterClient, stop: AbortSignal): KeyCalls
     get: (request) => retried(() => client.query(service, 'get', request), stop),
     write(name, request) {
       const requestId = randomBytes(16);
-      const send = (isRetry: boolean) =>
-        client.write(({ call }, isAgain) => {
-          const options = { ...(request.options as WriteOptions), requestId, retry: isRetry || isAgain };
-          return call(service, name, { ...request, options } as never) as Promise<never>;
-        });
+      const send = (retry: boolean) => {
+        const options = { ...(request.options as WriteOptions), requestId, retry };
+        return client.mutate(service, name, { ...request, options } as never) as Promise<never>;
+      };
       return retried(send, stop);
     },
     batchGet(request) {
