@@ -9,6 +9,10 @@ imagePullSecrets: []
 # The number of initial nodes. You can't change this number or the zones after the cluster has data.
 nodes: 3
 
+# The number of shards in each pod, usually one per core. Raise the resources to match: each shard needs a core and about 700Mi. You
+# can't change this number after the cluster has data.
+shards: 1
+
 # Nodes that join the running cluster. They store nothing until you add them, and you must remove them from the cluster before you
 # lower this number. See docs/operating/deploying.md.
 addedNodes: 0
@@ -53,7 +57,7 @@ storage:
   # again. If false, the controller deletes it, even if the node was declared lost and its disk holds writes that no other node has.
   keepRemoved: true
 
-# A node uses about one core. A CPU limit would only slow it down. The node's memory budget is 75% of the memory limit, which must be
+# Each shard uses about one core. A CPU limit would only slow it down. The node's memory budget is 75% of the memory limit, which must be
 # at least 256Mi. To choose the budget yourself, set config.memory.budget_bytes. The caches grow with the data, so raise the request
 # to the limit if the pods hold a lot of data. Kubernetes evicts pods that exceed their request first.
 resources:

@@ -116,7 +116,7 @@ groups:
 
       - alert: KindredHintsFillUp
         # 80% of the default hints.bytes_max. Adjust this if you change that setting.
-        expr: sum by (job, instance) (kindred_hints_bytes) > 0.8 * 1073741824
+        expr: sum by (job, instance, shard) (kindred_hints_bytes) > 0.8 * 1073741824
         for: 5m
         labels:
           severity: warning
@@ -138,7 +138,7 @@ groups:
             `kindred access quota {{ $labels.bucket }} --stored-bytes`.
 
       - alert: KindredNotCompared
-        expr: kindred_comparison_age_seconds > 600 and on (job, instance, peer) kindred_node_state == 2
+        expr: kindred_comparison_age_seconds > 600 and on (job, instance, shard, peer) kindred_node_state == 2
         for: 5m
         labels:
           severity: warning

@@ -117,6 +117,16 @@ test('every pod is a member under its own name', async (context) => {
   );
 });
 
+test('initial and added pods run the given number of shards, whose ports the network policy opens', async (context) => {
+  needProgram('helm', context);
+  const manifests = await render('shards=4', 'addedNodes=1');
+  for (const { node, members } of await configurations(manifests))
+    expect(members).toContainEqual(expect.objectContaining({ id: node, shards: 4 }));
+  const policy = JSON.stringify(manifests.find(({ kind }) => kind === 'NetworkPolicy'));
+  expect(policy).toContain('{"port":7501,"endPort":7503}');
+  expect(policy).toContain('{"port":7401,"endPort":7404}');
+});
+
 test('all nodes use the certificate from the TLS secret', async (context) => {
   needProgram('helm', context);
   const manifests = await render('tls.secret=shop-tls', 'config.tls.client_certificates=required');

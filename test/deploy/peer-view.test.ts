@@ -23,3 +23,18 @@ test('a node that lacks a quorum for some keys still reports which members are d
 test('a node that is starting has no view', async () => {
   await expect(viewOf('kindred_ready 0\n')).rejects.toThrow('not ready');
 });
+
+test('a pod with shards is up only if every shard sees all of them up', async () => {
+  const states = [
+    ['a-0-0', 'a-1-0', 2],
+    ['a-0-0', 'a-1-1', 0],
+    ['a-0-1', 'a-1-1', 2],
+    ['a-0-1', 'a-2-0', 2],
+  ].map(([shard, peer, state]) => `kindred_node_state{shard="${shard}",peer="${peer}"} ${state}\n`);
+  expect(await viewOf(states.join(''))).toEqual(
+    new Map([
+      ['a-1', false],
+      ['a-2', true],
+    ]),
+  );
+});

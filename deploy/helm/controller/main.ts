@@ -64,7 +64,8 @@ function stateOf(name: string, pod: Pod | undefined, set: StatefulSet): PodState
     isStable: sinceMs !== undefined && performance.now() - sinceMs >= settings.minReadySeconds * 1000,
     isOutdated: pod.metadata.labels?.['controller-revision-hash'] !== set.status.updateRevision,
     // Exit code 3 also reports a failed disk, whose data must stay.
-    hasRemovedData: exit?.exitCode === 3 && (exit.message ?? '').includes(`${name} was removed from`),
+    hasRemovedData:
+      exit?.exitCode === 3 && new RegExp(`${name}(-\\d+)? was removed from`).test(exit.message ?? ''),
   };
 }
 

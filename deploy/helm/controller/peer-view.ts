@@ -29,8 +29,13 @@ export async function readPeerView({ host, port, tls }: MetricsAddress): Promise
 }
 
 function parse(metrics: string): PeerView {
-  const states = metrics.matchAll(/^kindred_node_state\{peer="([^"]+)"\} (\d)$/gm);
-  const view = new Map([...states].map(([, peer, state]) => [peer as string, state === '2']));
+  const states = metrics.matchAll(/^kindred_node_state\{(shard="[^"]+",)?peer="([^"]+)"\} (\d)$/gm);
+  const view = new Map<string, boolean>();
+  for (const [, shard, peer = '', state] of states) {
+    // Either all pods have shards, or none does. A pod is up only if all its shards are.
+    const pod = shard === undefined ? peer : peer.replace(/-\d+$/, '');
+    view.set(pod, state === '2' && view.get(pod) !== false);
+  }
   // A pod stays ready while some keys lack a quorum, but `kindred_ready` is 0. Its view names the members that the rollout must wait for.
   // A node that is starting or waiting to be added lists no peers. Don't mistake it for a one-node cluster.
   if (view.size === 0 && !/^kindred_ready 1$/m.test(metrics)) throw new Error('the node is not ready');

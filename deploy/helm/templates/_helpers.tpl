@@ -41,8 +41,16 @@ members:
     {{- with $zone }}
     zone: {{ . | quote }}
     {{- end }}
+    {{- with include "kindred.shards" $ }}
+    shards: {{ . }}
+    {{- end }}
 {{- end }}
 {{- end }}
+{{- end }}
+
+{{/* The number of shards in each pod, or nothing if the pods have none. */}}
+{{- define "kindred.shards" -}}
+{{- if gt (int .Values.shards) 1 }}{{ int .Values.shards }}{{ end }}
 {{- end }}
 
 {{/* The name of a StatefulSet. Zone names may contain characters that are invalid in Kubernetes object names. */}}

@@ -14,7 +14,14 @@ spec:
             matchLabels: {{- include "kindred.selector" . | nindent 14 }}
       ports:
         - port: peer
+        {{- with include "kindred.shards" . }}
+        - { port: 7501, endPort: {{ add 7499 . }} }
+        {{- end }}
     # The HTTP API has the same TLS requirements and permissions as the client port.
     - ports:
         - port: grpc
         - port: http
+        {{- with include "kindred.shards" . }}
+        - { port: 7401, endPort: {{ add 7400 . }} }
+        - { port: 7601, endPort: {{ add 7600 . }} }
+        {{- end }}

@@ -87,7 +87,7 @@ spec:
             - {{ include "kindred.host" (list $ $seed) }}
             {{- end }}
             - --member
-            - $(KINDRED_NODE)@{{ include "kindred.host" (list $ "$(KINDRED_NODE)") }}{{ with $zone }}/{{ . }}{{ end }}
+            - $(KINDRED_NODE)@{{ include "kindred.host" (list $ "$(KINDRED_NODE)") }}{{ with $zone }}/{{ . }}{{ end }}{{ with include "kindred.shards" $ }}#{{ . }}{{ end }}
             {{- end }}
           env:
             - name: KINDRED_NODE
