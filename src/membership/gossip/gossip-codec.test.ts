@@ -144,6 +144,14 @@ test('rejects frames with too many members or a long node ID', () => {
   }
 });
 
+test('stops decoding a frame that has too many fields, before it has built every member', () => {
+  const members = Buffer.alloc(2_000_000, Uint8Array.of(10, 0));
+  expect(() => decodeDigests(members)).toThrow('too many fields');
+  const entries = Array.from({ length: 64 }, (_, at) => ({ key: `k${at}`, value: 'v', version: at + 1 }));
+  const deltas = Array.from({ length: 1_024 }, (_, at) => ({ node: `n${at}`, generation: 1, entries }));
+  expect(decodeRequest(encodeRequest({ deltas })).deltas).toHaveLength(deltas.length);
+});
+
 test.for(['N', 'K', 'V'])('rejects invalid UTF-8 in place of %s', (letter) => {
   const entries = [{ key: 'K', value: 'V', version: 1 }];
   const frame = encodeRequest({ deltas: [{ node: 'N', generation: 1, entries }] });

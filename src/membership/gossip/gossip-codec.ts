@@ -37,6 +37,8 @@ export interface ResponseFrame {
 
 /** Frames with more members than this are rejected. No cluster is this large. */
 const membersMax = 16_384;
+/** Enough tags and lengths for 1,024 members with the most entries. It bounds the memory that decoding a frame can take. */
+const readsMax = 1_024 * entriesMax * 8;
 const utf8 = new TextDecoder('utf-8', { fatal: true });
 
 export function encodeDigests(digests: readonly MemberDigest[]): Uint8Array {
@@ -87,9 +89,17 @@ function deltasMessage(deltas: readonly MemberDelta[]): Deltas {
 }
 
 function decode<T>(type: { decode(reader: BinaryReader): T }, bytes: Uint8Array): T {
+  // By default, the reader would replace invalid UTF-8 instead of rejecting it.
+  const reader = new BinaryReader(bytes, textOf);
+  // The generated code builds a whole message before it can be checked, so stop it early.
+  const read = reader.uint32;
+  let reads = 0;
+  reader.uint32 = (): number => {
+    if (++reads > readsMax) throw new MalformedError('too many fields');
+    return read.call(reader);
+  };
   try {
-    // By default, the reader would replace invalid UTF-8 instead of rejecting it.
-    return type.decode(new BinaryReader(bytes, textOf));
+    return type.decode(reader);
   } catch (cause) {
     throw new MalformedError(`a frame that cannot be decoded: ${(cause as Error).message}`, { cause });
   }
