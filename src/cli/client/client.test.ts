@@ -39,6 +39,11 @@ test('reads and writes skip an unreachable endpoint', async () => {
   expect(node.asked.puts).toMatchObject([{ options: { retry: false } }]);
 });
 
+test('an update is flagged as a retry on every later attempt', async () => {
+  await run(['update', 'k', '--count', '1', '-e', '127.0.0.1:1', '-e', node.endpoint]);
+  expect(node.asked.updates).toMatchObject([{ options: { retry: true } }]);
+});
+
 test('the outcome stays unknown if a later attempt is rejected', async () => {
   node.failure = () => {
     node.failure = failureOf(Code.UNAVAILABLE, 'too few', {

@@ -174,8 +174,10 @@ export class ClusterClient {
       keyWriteMethods.includes(method) && options !== undefined && options.requestId.length > 0;
     // The attempts change the options, so they get a copy.
     const keyWrite = isKeyWrite ? { ...request, options: { ...options } } : undefined;
-    const send = (node: Node, { isUncertain }: Progress): Promise<ResponseOf<Methods[Name]>> => {
-      if (keyWrite !== undefined && isUncertain) keyWrite.options.retry = true;
+    const send = (node: Node, { attempt, isUncertain }: Progress): Promise<ResponseOf<Methods[Name]>> => {
+      // The API asks for the flag on every later attempt of an update.
+      if (keyWrite !== undefined && (isUncertain || (method === 'update' && attempt > 1)))
+        keyWrite.options.retry = true;
       return node.call(service, method, keyWrite ?? request);
     };
     return this.#retried({ isWrite: true, keyWrite, isIdempotent: method === 'transact' }, send, mayRetryAt);

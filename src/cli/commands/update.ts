@@ -19,7 +19,7 @@ import { dotJson, keyJson, writeReportJson, writeReportText } from '../output/re
 import { optionName } from '../output/suggested-command.ts';
 import { UsageError } from '../output/terminal.ts';
 import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
-import { beginWrite, ttlOf } from './write.ts';
+import { announcedOptions, ttlOf } from './write.ts';
 
 interface UpdateFlags extends WriteFlags {
   readonly field: readonly string[];
@@ -85,7 +85,7 @@ async function update(run: CommandRun<UpdateFlags>, keyText: string): Promise<vo
   const { value, dot, context, report } = await run.client.mutate(
     KeyValueServiceDefinition,
     'update',
-    { ...request, options: beginWrite(run, options) },
+    { ...request, options: announcedOptions(run, options) },
     isSameRegion,
   );
   const json = {

@@ -129,7 +129,7 @@ async function put(
   });
   const response = await run.client.mutate(KeyValueServiceDefinition, 'put', {
     ...request,
-    options: beginWrite(run, options),
+    options: announcedOptions(run, options),
   });
   return printWritten(run, key, response);
 }
@@ -161,13 +161,13 @@ async function deleteKeys(run: CommandRun<RangeDeletionFlags>, keyText: string |
   const request = { key, causality: causalityOf(flags), ...conditionOf(flags) };
   const response = await run.client.mutate(KeyValueServiceDefinition, 'delete', {
     ...request,
-    options: beginWrite(run, options),
+    options: announcedOptions(run, options),
   });
   return printWritten(run, key, response);
 }
 
 /** Announces a write, and returns the options to send. The write counts as a retry if the user supplied the request ID. */
-export function beginWrite(run: CommandRun<WriteFlags>, options: WriteOptions): WriteOptions {
+export function announcedOptions(run: CommandRun<WriteFlags>, options: WriteOptions): WriteOptions {
   run.beginWrite(options);
   return { ...options, retry: run.flags.requestId !== undefined };
 }
