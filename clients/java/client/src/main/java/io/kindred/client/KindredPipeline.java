@@ -255,6 +255,11 @@ public final class KindredPipeline implements AutoCloseable {
   private final class PermitHolder<T> extends CompletableFuture<T> {
     private final AtomicBoolean released = new AtomicBoolean();
 
+    PermitHolder() {
+      // `completeAsync` and `obtrudeValue` bypass the methods below.
+      whenComplete((value, error) -> release());
+    }
+
     @Override
     public boolean complete(T value) {
       release();

@@ -81,6 +81,10 @@ final class PipelineStream extends CallStream {
   private void sweep() {
     long now = System.nanoTime();
     calls().forEach(call -> call.expireIfDue(now));
+    // A frozen node doesn't end a retired stream, which would keep this timer running.
+    if (isRetired() && calls().isEmpty()) {
+      sweeper.cancel(false);
+    }
   }
 
   private void abandonMovable() {
