@@ -22,6 +22,7 @@ import {
 import type { PeerCallHandlers } from '../peer-link/served-calls.ts';
 import { tracedHandlers } from '../peer-link/traced-calls.ts';
 import { buildReconfiguration, type ReconfigurationParts } from '../reconfiguration/build-reconfiguration.ts';
+import { LateWrites } from '../reconfiguration/rebalance/late-writes.ts';
 import { rangeCalls } from '../reconfiguration/rebalance/range-calls.ts';
 import * as repair from '../repair/build-repair.ts';
 import type { HintReplay } from '../repair/hints/hint-replay.ts';
@@ -65,6 +66,7 @@ export interface NodeParts
     ScanParts,
     WatchParts,
     KeyValueParts {
+  readonly lateWrites: LateWrites;
   readonly replay: HintReplay;
   readonly changeFeed: ChangeFeed;
   readonly witness: Witness;
@@ -103,6 +105,7 @@ export async function wireNode(
     node,
     await repair.buildTracking(node, (key, record) => events.reread(key, record), overrides.epochClosing),
   );
+  add(node, { lateWrites: new LateWrites(node) });
   node.layout.onChange((map, before) => events.layoutChanged(map, before));
   store.records.onCorrupt((recordKey) => events.foundCorrupt(recordKey));
   add(node, buildRecordAccess(node));

@@ -12,7 +12,7 @@ import { DiskSpace } from '../storage/data-directory/disk-space.ts';
 import { WaitingNodes } from './cluster-map/waiting-nodes.ts';
 import { ChangePart } from './rebalance/change-part.ts';
 import { DroppedBuckets } from './rebalance/dropped-buckets.ts';
-import { LateWrites } from './rebalance/late-writes.ts';
+import type { LateWrites } from './rebalance/late-writes.ts';
 import { type CopyPartitions, PartitionCopy } from './rebalance/partition-copy.ts';
 import { UnownedRecords } from './rebalance/unowned-records.ts';
 import { Reconfiguration } from './reconfiguration.ts';
@@ -22,11 +22,11 @@ export interface ReconfigurationParts {
   readonly changePart: ChangePart;
   readonly waitingNodes: WaitingNodes;
   readonly droppedBuckets: DroppedBuckets;
-  readonly lateWrites: LateWrites;
   readonly copyPartitions: CopyPartitions;
 }
 
-type Repaired = Tracking & AntiEntropyParts & { readonly replay: HintReplay };
+type Repaired = Tracking &
+  AntiEntropyParts & { readonly replay: HintReplay; readonly lateWrites: LateWrites };
 
 export function buildReconfiguration(
   node: NodeContext & ReplicaParts & RecordAccess & Membership & Repaired & LinearizableParts,
@@ -37,7 +37,6 @@ export function buildReconfiguration(
   const copying = { ...node, throttle, keysPerSecond: background.keysPerSecond };
   const copyPartitions: CopyPartitions = (request, signal) =>
     new PartitionCopy(copying, request, signal).run();
-  const lateWrites = new LateWrites(node);
   const space = storage.engine === 'memory' ? undefined : new DiskSpace(storage.path);
   const droppedBuckets = new DroppedBuckets({
     ...node,
@@ -47,7 +46,6 @@ export function buildReconfiguration(
   const changePart = new ChangePart({
     ...node,
     copyPartitions,
-    lateWrites,
     droppedBuckets,
     unownedRecords: new UnownedRecords(node),
     hints: new HintTransfer({ ...node, hints: store.hints }),
@@ -58,5 +56,5 @@ export function buildReconfiguration(
   const waitingNodes = new WaitingNodes(node);
   const lastStoreOf = exchanges.lastStoreOf.bind(exchanges);
   const reconfiguration = new Reconfiguration({ ...node, changePart, waitingNodes, lastStoreOf });
-  return { reconfiguration, changePart, waitingNodes, droppedBuckets, lateWrites, copyPartitions };
+  return { reconfiguration, changePart, waitingNodes, droppedBuckets, copyPartitions };
 }
