@@ -131,6 +131,7 @@ export const testGroups: readonly TestGroup[] = [
     paths: [...integration('export', 'restore-limits', 'backup-repository'), 'src/backup/'],
     gate: ['src/transfer/'],
   },
+  { name: 'backup-s3', paths: integration('backup-s3'), needs: ['seaweedfs'], gate: ['src/backup/'] },
   {
     name: 'scenarios',
     paths: [
