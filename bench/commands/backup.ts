@@ -125,7 +125,8 @@ async function measureMemory(session: Session, keyFile: string, keys: number): P
   const chain = newChain(Date.now(), 24 * 3_600_000, '1');
   const writer = new LayerWriter(repository, chain, '1', defaultChunkBytes);
   const layers: Layer[] = [];
-  for (let layer = 0; layer < layersMax - 1; layer++) layers.push(...(await writer.write(entries(layer))));
+  for (let layer = 0; layer < layersMax - 1; layer++)
+    layers.push(...(await writer.write(entries(layer), layer === 0 ? 'first' : 'later')));
   const time = new Date().toISOString();
   const configuration = { cluster: { id: 'bench', partitions }, buckets: [{ name: 'default' }] };
   await repository.writeManifest(chain, {

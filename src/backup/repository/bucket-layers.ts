@@ -45,7 +45,7 @@ export async function saveBucket(
     const sorted = [...corrected.values()].sort((a, b) => (a.key < b.key ? -1 : 1));
     corrected.clear();
     correctedBytes = 0;
-    corrections.push(...(await writer.write([sorted])));
+    corrections.push(...(await writer.write([sorted], 'later')));
   };
   async function* scanned(): AsyncGenerator<readonly Entry[], void, undefined> {
     let lastKey = '';
@@ -75,7 +75,8 @@ export async function saveBucket(
     signal.throwIfAborted();
     if (lastPart?.done !== true) throw new Error('assertion failed: an export ends with its last part');
   }
-  const own = await writer.write(changes(mergedEntries(repository, inherited, 'index'), scanned()));
+  const saved = mergedEntries(repository, inherited, 'index');
+  const own = await writer.write(changes(saved, scanned()), inherited.length === 0 ? 'first' : 'later');
   await writeCorrections();
   const layers = [...inherited, ...own];
   if (corrections.length > 0) {

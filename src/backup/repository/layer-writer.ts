@@ -7,8 +7,10 @@ import { recordsMessage } from '../export-stream.ts';
 import type { Chunk, Layer } from './manifest.ts';
 import type { Repository } from './repository.ts';
 
-/** The size of a chunk's index and records together. A merge of 64 layers holds 64 chunks. */
+/** The size of a chunk's index and records together, in a bucket's first layer. */
 export const defaultChunkBytes: number = 2 * 1024 * 1024;
+/** Later layers have smaller chunks, because a merge holds one chunk of each of up to 64 layers. */
+const laterChunkShare = 1 / 4;
 const uploadsMax = 4;
 export const deletionsMax = 8;
 
@@ -29,7 +31,11 @@ export class LayerWriter {
   }
 
   /** Uploads sorted entries as one layer. Returns no layer if there are none. Settles only when no upload is in flight. */
-  async write(batches: AsyncIterable<readonly Entry[]> | Iterable<readonly Entry[]>): Promise<Layer[]> {
+  async write(
+    batches: AsyncIterable<readonly Entry[]> | Iterable<readonly Entry[]>,
+    position: 'first' | 'later',
+  ): Promise<Layer[]> {
+    const chunkBytes = this.#chunkBytes * (position === 'first' ? 1 : laterChunkShare);
     const uploads: Promise<Chunk>[] = [];
     let index: string[] = [];
     let records: Uint8Array[] = [];
@@ -50,7 +56,7 @@ export class LayerWriter {
           index.push(encoded);
           if (entry.record !== undefined) records.push(new Uint8Array(entry.record));
           bytes += encoded.length + (entry.record?.length ?? 0);
-          if (bytes >= this.#chunkBytes) await flush();
+          if (bytes >= chunkBytes) await flush();
         }
       }
       if (bytes > 0) await flush();

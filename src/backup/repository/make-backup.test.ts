@@ -148,7 +148,8 @@ test.each<[string, (bucket: LayeredBucket) => Partial<LayeredBucket>, string]>([
   const world = filledWorld();
   await world.backUp();
   world.contents = { carts: values(40, 1) };
-  const { listed, manifest } = await world.backUp();
+  // This size gives the chunks of both layers the same keys.
+  const { listed, manifest } = await world.backUp({ chunkBytes: 4096 });
   const buckets = manifest.buckets.map((bucket) => ({ ...bucket, ...edit(bucket) }));
   const broken = await world.repository.writeManifest(listed.chain, { ...manifest, buckets });
   expect(await world.problems(broken)).toEqual([expect.stringContaining(problem)]);
