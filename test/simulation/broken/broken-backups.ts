@@ -20,7 +20,11 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     repeats: 'safety that depends on a lease or a timeout',
     patches: [
       { file: wholeExport, was: 'const reread =', becomes: 'witnesses.pause(); const reread =' },
-      { file: wholeExport, was: 'const decision =', becomes: 'return { proven: true }; const decision =' },
+      {
+        file: wholeExport,
+        was: 'const decision =',
+        becomes: "return { proven: true, reason: '', retryable: false }; const decision =",
+      },
     ],
   },
   {

@@ -138,10 +138,19 @@ test('corrections add and remove keys, but only within the range', async () => {
   expect(values).toEqual({ k: 'added', [second]: 'old' });
 });
 
-test('a bucket without concurrent transactions is not paused', async () => {
-  const pause = holdWitnessStep(AskWitness_Step.STEP_PAUSE);
-  expect(await backUp()).toEqual(provenWith('old'));
-  expect(pause.hasCaught()).toBe(false);
+test('a lock that only the leader has reported is committed by a witness that then dies', async () => {
+  await makeLeaderFarthest();
+  const [writes] = [holdWrites(follower), holdWrites(laggard)];
+  const page = holdPageAfter(second);
+  await cluster.put(leader.id, `bank:${keys[2]}`, 'last');
+  const backup = backUp();
+  await cluster.until(page.hasCaught);
+  const transaction = writeBoth('new');
+  await cluster.advance(20);
+  page.release();
+  await cluster.advance(100);
+  await commitThroughFollower(writes, transaction);
+  expect(await backup).toMatchObject(provenWith('new'));
 });
 
 test('a transaction that ignores the pause commits between two rereads', async () => {
@@ -163,19 +172,10 @@ test('a transaction that ignores the pause commits between two rereads', async (
   expect(await backup).toEqual(provenWith('newer'));
 });
 
-test('a lock that only the leader has reported is committed by a witness that then dies', async () => {
-  await makeLeaderFarthest();
-  const [writes] = [holdWrites(follower), holdWrites(laggard)];
-  const page = holdPageAfter(second);
-  await cluster.put(leader.id, `bank:${keys[2]}`, 'last');
-  const backup = backUp();
-  await cluster.until(page.hasCaught);
-  const transaction = writeBoth('new');
-  await cluster.advance(20);
-  page.release();
-  await cluster.advance(100);
-  await commitThroughFollower(writes, transaction);
-  expect(await backup).toMatchObject(provenWith('new'));
+test('a bucket without concurrent transactions is not paused', async () => {
+  const pause = holdWitnessStep(AskWitness_Step.STEP_PAUSE);
+  expect(await backUp()).toEqual(provenWith('old'));
+  expect(pause.hasCaught()).toBe(false);
 });
 
 test('a lock that reached only the leader before the mark is committed by a witness that then dies', async () => {
