@@ -11,6 +11,7 @@ import type { RealNode } from '../../test/support/clusters/real-cluster.ts';
 import { settled } from '../../test/support/clusters/settled.ts';
 import { retryingClient } from '../../test/support/grpc/retrying-client.ts';
 import { Loops } from '../../test/support/loops.ts';
+import { bank } from '../../test/support/transaction-parts.ts';
 import { untilIdle } from '../profiling/server-usage.ts';
 import { installOrThrow } from '../real-clients/install.ts';
 import { LoadProgram, storedValueBytes, uniformJob } from '../real-clients/load-program.ts';
@@ -22,14 +23,16 @@ import type { Session } from '../session.ts';
 import type { Cluster } from '../targets/cluster.ts';
 import { otherBucketTypes, startKindred } from '../targets/cluster-kindred.ts';
 import { fill } from './load.ts';
+import { backups } from './transaction-backups.ts';
 
-export const transactionRowNames = ['speed', 'expiry', 'lease', 'replay', 'kill'] as const;
+export const transactionRowNames = ['backups', 'speed', 'expiry', 'lease', 'replay', 'kill'] as const;
 
 export interface TransactionsOptions {
   readonly rows: readonly (typeof transactionRowNames)[number][];
   readonly keys: number;
   readonly rounds: number;
   readonly seconds: number;
+  readonly quick?: boolean;
 }
 
 interface Context extends TransactionsOptions {
@@ -54,13 +57,13 @@ const watchMsMax = 90_000;
 export async function runTransactions(session: Session, options: TransactionsOptions): Promise<number> {
   const directory = join(session.directory, 'kindred');
   const cluster = await session.own('kindred', () =>
-    startKindred({ directory, engine: session.engine, buckets: otherBucketTypes }),
+    startKindred({ directory, engine: session.engine, buckets: [...otherBucketTypes, bank] }),
   );
   const nodes = cluster.nodes as Context['nodes'];
   const card = new Scorecard();
-  const rows = { speed, expiry, lease, replay, kill };
+  const rows = { backups, speed, expiry, lease, replay, kill };
   await settled(nodes);
-  // `kill` leaves a node down, so the order is fixed.
+  // `backups` would save the keys of the other rows, and `kill` leaves a node down, so the order is fixed.
   for (const row of transactionRowNames.filter((name) => options.rows.includes(name)))
     await card.measure(row, () => rows[row]({ ...options, session, card, cluster, nodes }));
   return await card.conclude(session, 'transactions', options);
