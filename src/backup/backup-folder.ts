@@ -28,6 +28,8 @@ export interface BackupBucket {
   readonly isLocal?: boolean;
   /** See `ExportResponse.had_transactions`. Absent if it is unknown, as in backups from release 0.4.0 and earlier. */
   readonly hadTransactions?: boolean | undefined;
+  /** True if the files are proven to hold only whole transactions. See `ExportResponse.proof`. */
+  readonly isWhole?: true;
 }
 
 /** A bucket's settings, in the format of the configuration file. */
@@ -96,8 +98,8 @@ export function transactionWarnings(
   { configuration }: BackupManifest,
   buckets: readonly BackupBucket[],
 ): readonly string[] {
-  return buckets.flatMap(({ name, files, isDone, hadTransactions }) => {
-    if (!isDone || hadTransactions === false || files.length === 0) return [];
+  return buckets.flatMap(({ name, files, isDone, hadTransactions, isWhole }) => {
+    if (!isDone || isWhole === true || hadTransactions === false || files.length === 0) return [];
     const risk =
       'the backup may not hold whole transactions, unless the writers were paused while it was made';
     if (hadTransactions === true) return [`bucket ${name} has had transactions, so ${risk}`];

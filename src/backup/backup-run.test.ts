@@ -29,7 +29,7 @@ test.each(['before', 'after'])(
       monitor: {
         async *stream() {
           if (when === 'after')
-            yield { records: [], resumeToken: Uint8Array.of(1), progress: 0, done: false };
+            yield { records: [], corrections: [], resumeToken: Uint8Array.of(1), progress: 0, done: false };
           throw outage;
         },
       },

@@ -1,7 +1,6 @@
-/** Exports all buckets of a cluster to a directory, in size-limited files that are verified after they are written. */
+/** Exports all buckets of a cluster to a directory, and keeps its manifest up to date. */
 
-import { mkdir, readdir, rm } from 'node:fs/promises';
-import { join } from 'node:path';
+import { mkdir, readdir } from 'node:fs/promises';
 import type { ClusterClient } from '../cli/client/client.ts';
 import { CallFailure } from '../cli/client/failure.ts';
 import { UsageError } from '../cli/output/terminal.ts';
@@ -14,23 +13,10 @@ import {
   type BackupFile,
   type BackupManifest,
   backupProblems,
-  fileProblem,
   readManifest,
   writeManifest,
 } from './backup-folder.ts';
-import { exportRange } from './export-stream.ts';
-import { fileOutput } from './record-file.ts';
-import { recordLine } from './record-json.ts';
-import { crcText, endLine, headerLine, noRecords, type RecordSum, withRecord } from './record-lines.ts';
-import { isOutdated, isTransientFailure } from './retry-budget.ts';
-
-export interface BackupOptions {
-  readonly signal: AbortSignal;
-  /** See `ExportRequest.local`. */
-  readonly local?: boolean | undefined;
-  readonly note: (text: string) => void;
-  readonly onProgress: (bucket: string, progress: number, records: number) => void;
-}
+import { type BackupOptions, saveBucket } from './bucket-files.ts';
 
 export interface BackupResult {
   readonly manifest: BackupManifest;
@@ -40,8 +26,6 @@ export interface BackupResult {
 
 /** If the backup of a bucket has to start over, its old files are moved to a directory whose name has this prefix. */
 const earlierPrefix = 'earlier-';
-/** The approximate uncompressed size of a file. */
-const fileBytes = 256 * 1024 * 1024;
 
 /** What a manifest records about the cluster. */
 export type ClusterFacts = Required<Omit<BackupManifest, 'kindredBackup' | 'begun' | 'finished' | 'buckets'>>;
@@ -193,28 +177,26 @@ export async function runBackup(
   begun: BackupManifest,
   options: BackupOptions,
 ): Promise<BackupResult> {
+  const { cluster, mapNumber: mapVersion = 0 } = begun;
   let manifest = begun;
+  const record = (saved: BackupBucket): Promise<void> => {
+    manifest = {
+      ...manifest,
+      buckets: manifest.buckets.map((one) => (one.name === saved.name ? saved : one)),
+    };
+    return writeManifest(work, manifest);
+  };
   const failures = new Map<string, CallFailure>();
   // Wait for an outage only once, no matter how many buckets and passes it affects.
   let mayWait = true;
   const save = async (name: string, waitsForFirst: boolean): Promise<void> => {
     failures.delete(name);
-    for (;;) {
-      const bucket = manifest.buckets.find((one) => one.name === name) as BackupBucket;
-      if (bucket.isDone || options.signal.aborted) return;
-      const { saved, failure, hasWaited } = await writeFile(client, work, manifest, bucket, {
-        ...options,
-        waitsForFirst,
-        mayWait,
-      });
-      if (hasWaited) mayWait = false;
-      manifest = { ...manifest, buckets: manifest.buckets.map((one) => (one === bucket ? saved : one)) };
-      await writeManifest(work, manifest);
-      if (failure !== undefined) {
-        failures.set(name, failure);
-        return;
-      }
-    }
+    const bucket = manifest.buckets.find((one) => one.name === name) as BackupBucket;
+    if (bucket.isDone || options.signal.aborted) return;
+    const backup = { ...options, client, work, cluster, mapVersion, record, waitsForFirst, mayWait };
+    const { failure, hasWaited } = await saveBucket(backup, bucket);
+    if (hasWaited) mayWait = false;
+    if (failure !== undefined) failures.set(name, failure);
   };
   // The first pass skips unavailable buckets, so that they don't delay the others. The second pass waits for them.
   for (const waits of [false, true]) {
@@ -230,107 +212,6 @@ export async function runBackup(
   }
   return { manifest, failures };
 }
-
-/**
- * Writes a bucket's next file. If the backup is interrupted, the file is still a valid export, and the next file continues from it.
- * `hasWaited` is true if the export failed only after it had waited for an outage to end.
- */
-async function writeFile(
-  client: ClusterClient,
-  work: WorkDirectory,
-  { cluster, mapNumber: mapVersion = 0 }: Pick<BackupManifest, 'cluster' | 'mapNumber'>,
-  bucket: BackupBucket,
-  {
-    signal,
-    local,
-    note,
-    onProgress,
-    waitsForFirst,
-    mayWait,
-  }: BackupOptions & { readonly waitsForFirst: boolean; readonly mayWait: boolean },
-): Promise<{
-  readonly saved: BackupBucket;
-  readonly failure: CallFailure | undefined;
-  readonly hasWaited: boolean;
-}> {
-  const name = `${bucket.name}-${String(bucket.files.length + 1).padStart(5, '0')}.jsonl.gz`;
-  const path = join(work.path, name);
-  const output = await fileOutput(path);
-  const before = bucket.files.reduce((sum, { records }) => sum + records, 0);
-  let { resumeToken, isDone, hadTransactions } = bucket;
-  let sum: RecordSum = noRecords;
-  let written = 0;
-  let hasStarted = false;
-  let failure: CallFailure | undefined;
-  await output.write(
-    `${headerLine({ format: 1, cluster, bucket: bucket.name, begun: new Date().toISOString() })}\n`,
-  );
-  try {
-    const range = { bucket: bucket.name, prefix: noBytes, start: noBytes, end: noBytes };
-    const request = {
-      range,
-      local,
-      reportTransactions: true,
-      resumeToken: Buffer.from(resumeToken, 'base64'),
-    };
-    for await (const part of exportRange(client, request, signal, { mapVersion, waitsForFirst, mayWait })) {
-      hasStarted = true;
-      const lines = part.records.map(recordLine);
-      for (const line of lines) sum = withRecord(sum, line);
-      const text = lines.length > 0 ? `${lines.join('\n')}\n` : '';
-      if (text !== '') await output.write(text);
-      written += text.length;
-      resumeToken = Buffer.from(part.resumeToken).toString('base64');
-      isDone = part.done;
-      hadTransactions = part.hadTransactions;
-      onProgress(bucket.name, part.progress, before + sum.records);
-      if (written >= fileBytes) break;
-    }
-  } catch (error) {
-    if (!(error instanceof CallFailure)) throw error;
-    // If the bucket was deleted after the backup started, there are no more keys to save.
-    isDone = error.reason === 'BUCKET_UNKNOWN' && !isOutdated(error, mapVersion);
-    if (isDone)
-      note(
-        `bucket ${bucket.name} was deleted during the backup, so only the keys read before then were saved`,
-      );
-    else failure = error;
-  }
-  const hasWaited =
-    failure !== undefined &&
-    (waitsForFirst || hasStarted) &&
-    (isTransientFailure(failure) || isOutdated(failure, mapVersion));
-  await output.write(`${endLine(sum)}\n`);
-  const file: BackupFile = {
-    name,
-    records: sum.records,
-    crc32: crcText(sum.crc32),
-    bytes: await output.close(),
-  };
-  if (sum.records === 0 && !isDone) {
-    await rm(path);
-    return { saved: bucket, failure, hasWaited };
-  }
-  const problem = await fileProblem(work.path, file);
-  if (problem !== undefined)
-    throw new UsageError(`verification failed right after writing: ${problem}. Check the disk`);
-  await work.publish(name);
-  const files = [...bucket.files, file];
-  return {
-    saved: {
-      ...bucket,
-      files,
-      resumeToken,
-      isDone,
-      hadTransactions,
-      ...(local === true && { isLocal: true }),
-    },
-    failure,
-    hasWaited,
-  };
-}
-
-const noBytes = new Uint8Array(0);
 
 /** Returns null if the caller lacks permission. */
 async function accessOf(client: ClusterClient): Promise<unknown> {

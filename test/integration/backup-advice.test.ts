@@ -182,7 +182,7 @@ test('the advice for quotas and tokens works', async () => {
   await run(empty, ...enforce, '--token', token);
 });
 
-test('only a bucket that has had a transaction gets a warning, whichever node holds its keys', async () => {
+test('only an unproven bucket that has had a transaction gets a warning, whichever node holds its keys', async () => {
   const buckets = ['accounts', 'plain'].map((name) => ({ ...accounts, name, replication: 1 }));
   const cluster = await startLocalNodes(2, { buckets: [{ name: 'default' }, ...buckets] });
   onTestFinished(() => cluster.stop());
@@ -193,12 +193,16 @@ test('only a bucket that has had a transaction gets a warning, whichever node ho
   await first.clients.keyValue.transact({ mutations: [{ op: { $case: 'put', value: put } }] });
   for (const node of cluster.nodes) {
     const directory = newDirectory();
-    for (const args of [
-      ['backup', directory],
+    const restores = [
       ['restore', directory, '--check'],
       ['restore', directory],
-      ['export', 'accounts'],
-    ]) {
+    ];
+    for (const args of [['backup', directory], ...restores])
+      expect((await run(node, ...args)).err).not.toContain('transaction');
+    // The same backup, as it would be without a proof.
+    const manifest = join(directory, 'backup.json');
+    writeFileSync(manifest, readFileSync(manifest, 'utf8').replaceAll(/,\s*"isWhole": true/g, ''));
+    for (const args of [...restores, ['export', 'accounts']]) {
       const { err } = await run(node, ...args);
       expect(err.match(/^.*has had transactions/gm)).toEqual(['bucket accounts has had transactions']);
     }
