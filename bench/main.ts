@@ -271,7 +271,7 @@ measuring('faults', 'chart the rate of Kindred and etcd while one node is slow o
     return withSession(flags, (session) => runFaults(session, { ...flags, ...times }));
   });
 
-measuring('transactions', 'compare transactions with etcd, and time leases and expiry events (2 minutes)')
+measuring('transactions', 'compare transactions with etcd, and time backups, leases and expiry (4 minutes)')
   .option('--rows <list>', 'the measurements to run', namesOf(transactionRowNames), [...transactionRowNames])
   .option('--keys <count>', 'number of keys in "speed"', count(50_000_000, 100), 50_000)
   .action((flags: CommonFlags & TransactionsOptions) => {
