@@ -5,33 +5,20 @@
 
 import { UsageError } from '../cli/output/terminal.ts';
 import { escapeControls } from '../core/control-characters.ts';
-import type { Supervisor } from '../supervisor/supervisor.ts';
-import type { DevRegions } from './dev-regions.ts';
 import type { MemberChanges } from './member-changes.ts';
-import type { NetworkCuts } from './network-cuts.ts';
 import type { Conflicts } from './playground/conflicts.ts';
 import type { LoadGenerator } from './playground/load-generator.ts';
 import type { Action, ActionResult, NodeAction } from './playground/playground-state.ts';
-import type { Timeline } from './playground/timeline.ts';
+import type { SessionContext } from './session-context.ts';
 
 /** How long to wait for a node to stop before killing it. */
 export const STOP_MS = 10_000;
 const SLOW_SYNC_MS = 500;
 
-export interface DevActionParts {
-  readonly cluster: Supervisor;
-  readonly cuts: NetworkCuts;
-  readonly regions: DevRegions;
+interface DevActionParts extends SessionContext {
   readonly memberChanges: MemberChanges;
   readonly load: LoadGenerator;
   readonly conflicts: Conflicts;
-  readonly timeline: Timeline;
-  readonly startNode: (id: string) => Promise<void>;
-  /** Returns true for a node that `cluster` doesn't list, but that can be started. */
-  readonly isStartable: (id: string) => boolean;
-  readonly say: (text: string) => void;
-  readonly errorText: (error: Error) => string;
-  readonly giveUp: AbortSignal;
 }
 
 export class DevActions {
@@ -189,11 +176,11 @@ export class DevActions {
   }
 
   #inBackground(operation: Promise<unknown>): void {
-    const { timeline, say, errorText, giveUp } = this.#parts;
+    const { timeline, say, client, giveUp } = this.#parts;
     operation.catch((error: Error) => {
       if (giveUp.aborted) return;
       timeline.add('error', error.message);
-      say(escapeControls(errorText(error)));
+      say(escapeControls(client.errorText(error)));
     });
   }
 }

@@ -62,14 +62,10 @@ export class DevCertificates {
     return `export KINDRED_CLUSTERS=${shellWord(path)}`;
   }
 
-  get grpcurlFlags(): string {
+  /** Returns the TLS flags of grpcurl, which start with one dash, or those of curl, which start with two. */
+  toolFlags(dashes: '-' | '--'): string {
     const { certificate, key } = pairPaths(this.#folder, clientName);
-    return `-cacert ${shellWord(this.#authority)} -cert ${shellWord(certificate)} -key ${shellWord(key)}`;
-  }
-
-  get curlFlags(): string {
-    const { certificate, key } = pairPaths(this.#folder, clientName);
-    return `--cacert ${shellWord(this.#authority)} --cert ${shellWord(certificate)} --key ${shellWord(key)}`;
+    return `${dashes}cacert ${shellWord(this.#authority)} ${dashes}cert ${shellWord(certificate)} ${dashes}key ${shellWord(key)}`;
   }
 
   get #authority(): string {

@@ -5,13 +5,10 @@ import { expandAlias } from '../cli/aliases.ts';
 import { plainTable } from '../cli/output/table.ts';
 import { type Terminal, UsageError } from '../cli/output/terminal.ts';
 import { escapeControls } from '../core/control-characters.ts';
-import type { Supervisor } from '../supervisor/supervisor.ts';
 import type { DevActions } from './dev-actions.ts';
-import type { DevRegions } from './dev-regions.ts';
-import type { NetworkCuts } from './network-cuts.ts';
 import { type Action, LOAD_RATE_MAX, NODE_ACTIONS } from './playground/playground-state.ts';
-import type { PromptClient } from './prompt-client.ts';
 import { parseDelayMs } from './region-flags.ts';
+import type { SessionContext } from './session-context.ts';
 
 export const COMMAND_HELP =
   'kill n2 (like kill -9), stop n2, start n2, add, remove n2, replace n2, status, quit';
@@ -33,17 +30,9 @@ export function regionHelp([first, second]: readonly string[]): string[] {
   ];
 }
 
-export interface PromptParts {
+interface PromptParts extends SessionContext {
   readonly stdin: Terminal['stdin'];
-  readonly cluster: Supervisor;
-  readonly cuts: NetworkCuts;
-  readonly regions: DevRegions;
   readonly actions: DevActions;
-  readonly client: PromptClient;
-  /** Resolves when the nodes are ready for commands. */
-  readonly ready: Promise<void>;
-  readonly giveUp: AbortSignal;
-  readonly say: (text: string) => void;
   readonly quit: () => void;
 }
 

@@ -35,8 +35,10 @@ import { NetworkCuts } from './network-cuts.ts';
 import { type DevFlags, HOST, serverFlagsOf } from './node-flags.ts';
 import { type ConsoleServer, startConsoleServer } from './playground/console-server.ts';
 import { Playground } from './playground/playground.ts';
+import { Timeline } from './playground/timeline.ts';
 import { PromptClient, type RunCommandLine } from './prompt-client.ts';
 import { readyText } from './ready-text.ts';
+import type { SessionContext } from './session-context.ts';
 import { planStart, readStoredNode, type StartPlan, type StoredNode } from './stored-members.ts';
 
 /** Runs the cluster in `folder` until it is stopped, and returns the exit code. */
@@ -71,15 +73,10 @@ function openOutput(stream: NodeJS.WriteStream & { readonly fd: number }): LogOu
   return output;
 }
 
-interface SessionParts {
-  readonly flags: DevFlags;
+interface SessionParts extends Pick<SessionContext, 'flags' | 'config' | 'folder' | 'certificates'> {
   readonly terminal: Terminal;
   readonly runCommandLine: RunCommandLine;
-  readonly folder: DataFolder;
-  readonly certificates: DevCertificates | undefined;
   readonly plan: StartPlan;
-  /** The settings that all nodes share. */
-  readonly config: Config;
 }
 
 class DevSession {
@@ -90,7 +87,6 @@ class DevSession {
   private readonly notes: LogOutput;
   private readonly plan: StartPlan;
   private readonly config: Config;
-  private readonly client: PromptClient;
   private readonly folder: DataFolder;
   private readonly certificates: DevCertificates | undefined;
   private readonly colors: Colors;
@@ -98,10 +94,10 @@ class DevSession {
   private readonly formatters = new Map<string, LineFormatter>();
   private readonly regions: DevRegions;
   private readonly cuts: NetworkCuts;
+  private readonly context: SessionContext;
   private readonly playground: Playground;
   private readonly ended: PromiseWithResolvers<number> = Promise.withResolvers();
   private readonly givenUp = new AbortController();
-  /** Resolves when the nodes are ready for commands. */
   private readonly ready: PromiseWithResolvers<void> = Promise.withResolvers();
   private console: ConsoleServer | undefined;
   private stopping = false;
@@ -128,7 +124,7 @@ class DevSession {
     );
     this.regions = new DevRegions(folder, flags.portBase);
     this.cuts = new NetworkCuts(this.cluster, this.regions, flags.portBase);
-    this.client = new PromptClient({
+    const client = new PromptClient({
       terminal,
       runCommandLine,
       certificates,
@@ -140,19 +136,23 @@ class DevSession {
       write: (text) => this.notes.write(text),
       drained: () => this.notes.drained(),
     });
-    this.playground = new Playground({
-      cluster: this.cluster,
-      cuts: this.cuts,
-      regions: this.regions,
+    this.context = {
+      flags,
+      config,
       folder,
-      client: this.client,
-      portBase: flags.portBase,
-      logLevel: config.log.level,
+      certificates,
+      cluster: this.cluster,
+      regions: this.regions,
+      cuts: this.cuts,
+      client,
+      timeline: new Timeline(Date.now),
+      ready: this.ready.promise,
       startNode: (id) => this.startNode(id),
       isStartable: (id) => isDevNode(id) && (plan.external.includes(id) || existsSync(join(folder.path, id))),
       say: (text) => this.say(text),
       giveUp: this.givenUp.signal,
-    });
+    };
+    this.playground = new Playground(this.context);
   }
 
   async run(): Promise<number> {
@@ -215,21 +215,13 @@ class DevSession {
         );
       }
     }
-    await this.openConsole();
+    if (this.config.http.console)
+      this.console = await startConsoleServer({ ...this.context, playground: this.playground });
     await Promise.all(started.map((id) => this.cluster.waitUntilReady(id, this.givenUp.signal)));
     if (this.stopping) return;
     for (const note of notes) this.say(note);
     if (this.readyPorts.length > 0) this.announce();
     else this.stop(SERVER_EXIT.failed);
-  }
-
-  private async openConsole(): Promise<void> {
-    const { cluster, cuts, playground, certificates, config } = this;
-    if (!config.http.console) return;
-    const parts = { cluster, cuts, playground, certificates, config, portBase: this.flags.portBase };
-    this.console = await startConsoleServer({ ...parts, ready: this.ready.promise }, (text) =>
-      this.say(text),
-    );
   }
 
   private async startNode(id: string): Promise<void> {
@@ -294,7 +286,7 @@ class DevSession {
     this.say(colors.red(`${id} has ended: ${how}; ${this.afterDeath(id, exitCode)}`));
     // A node that has been removed exits with code 0.
     if (exitCode !== SERVER_EXIT.ok)
-      this.playground.timeline.add('exit', `${id} exited unexpectedly: ${how}`, { node: id });
+      this.context.timeline.add('exit', `${id} exited unexpectedly: ${how}`, { node: id });
     if (this.cluster.ids.every((other) => this.cluster.state(other) === 'stopped')) {
       this.say(colors.red(`all nodes have ended`));
       if (!this.takesCommands || !this.announced) this.stop(unexpectedExitCode(exitCode));
@@ -333,11 +325,8 @@ class DevSession {
     this.announced = true;
     this.ready.resolve();
     const cluster = {
+      ...this.context,
       ports: this.readyPorts,
-      regions: this.regions,
-      folder: this.flags.engine === 'memory' ? undefined : this.folder.path,
-      certificates: this.certificates,
-      hasHttpApi: this.config.http.api,
       consoleUrl: this.console?.url,
       takesCommands: this.takesCommands,
     };
@@ -346,15 +335,9 @@ class DevSession {
 
   private openPrompt(): { close(): void } {
     return readCommands({
+      ...this.context,
       stdin: this.terminal.stdin,
-      cluster: this.cluster,
-      cuts: this.cuts,
-      regions: this.regions,
       actions: this.playground.actions,
-      client: this.client,
-      ready: this.ready.promise,
-      giveUp: this.givenUp.signal,
-      say: (text) => this.say(text),
       quit: () => this.stop(SERVER_EXIT.ok),
     });
   }

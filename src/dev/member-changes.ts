@@ -10,21 +10,7 @@ import {
   MemberState,
   PlanChangeRequest,
 } from '../gen/kindred/v1/cluster.ts';
-import type { Supervisor } from '../supervisor/supervisor.ts';
-import type { DataFolder } from './data-folder.ts';
-import type { Timeline } from './playground/timeline.ts';
-import type { PromptClient } from './prompt-client.ts';
-
-export interface MemberChangeParts {
-  readonly cluster: Supervisor;
-  readonly folder: DataFolder;
-  readonly client: PromptClient;
-  /** Registers a node with `cluster` and starts it. */
-  readonly startNode: (id: string) => Promise<void>;
-  readonly say: (text: string) => void;
-  readonly timeline: Timeline;
-  readonly giveUp: AbortSignal;
-}
+import type { SessionContext } from './session-context.ts';
 
 const pollMs = 200;
 /** The minimum interval between progress lines for the same phase. */
@@ -39,9 +25,9 @@ const phaseTexts: ReadonlyMap<ChangeStep | undefined, string> = new Map([
 ]);
 
 export class MemberChanges {
-  readonly #parts: MemberChangeParts;
+  readonly #parts: SessionContext;
 
-  constructor(parts: MemberChangeParts) {
+  constructor(parts: SessionContext) {
     this.#parts = parts;
   }
 

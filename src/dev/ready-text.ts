@@ -4,30 +4,24 @@ import { join } from 'node:path';
 import type { Colors } from '../cli/output/colors.ts';
 import { plainTable } from '../cli/output/table.ts';
 import type { NodePorts } from '../supervisor/port-plan.ts';
-import type { DevCertificates } from './dev-certificates.ts';
 import { CLIENT_HELP, COMMAND_HELP, EXPERIMENT_HELP, regionHelp } from './dev-prompt.ts';
-import type { DevRegions } from './dev-regions.ts';
 import { HOST } from './node-flags.ts';
+import type { SessionContext } from './session-context.ts';
 
-export interface ReadyCluster {
+interface ReadyCluster extends SessionContext {
   readonly ports: readonly NodePorts[];
-  readonly regions: DevRegions;
-  /** Undefined if the nodes keep their data in memory. */
-  readonly folder: string | undefined;
-  readonly certificates: DevCertificates | undefined;
-  readonly hasHttpApi: boolean;
   readonly consoleUrl: string | undefined;
   readonly takesCommands: boolean;
 }
 
 export function readyText(cluster: ReadyCluster, colors: Colors): string {
-  const { ports, regions, folder, certificates, consoleUrl } = cluster;
+  const { flags, config, ports, regions, folder, certificates, consoleUrl } = cluster;
   const hasRegions = regions.names.length > 0;
   const first = `${HOST}:${ports[0]?.client}`;
   const elsewhere = certificates !== undefined || ports[0]?.client === 7400 ? '' : ` -e ${first}`;
   const firstHttp = `${HOST}:${ports[0]?.http}`;
   const curlTarget =
-    certificates === undefined ? firstHttp : `${certificates.curlFlags} https://${firstHttp}`;
+    certificates === undefined ? firstHttp : `${certificates.toolFlags('--')} https://${firstHttp}`;
   const table = plainTable(
     ['node', ...(hasRegions ? ['region'] : []), 'clients (gRPC)', 'peers', 'HTTP', 'data'],
     ports.map(({ id, client, peer, http }) => [
@@ -36,7 +30,7 @@ export function readyText(cluster: ReadyCluster, colors: Colors): string {
       `${HOST}:${client}`,
       `${HOST}:${peer}`,
       `${certificates === undefined ? 'http' : 'https'}://${HOST}:${http}/metrics`,
-      folder === undefined ? 'in memory' : join(folder, id),
+      flags.engine === 'memory' ? 'in memory' : join(folder.path, id),
     ]),
   );
   // "greeting" and "hello" in base64, which is how grpcurl's JSON represents bytes.
@@ -58,9 +52,9 @@ export function readyText(cluster: ReadyCluster, colors: Colors): string {
       ? []
       : [`  ${certificates.exportLine(ports.map(({ client }) => `${HOST}:${client}`))}`]),
     `  npx kindred put greeting hello${elsewhere} && npx kindred get greeting${elsewhere}`,
-    `  grpcurl ${certificates?.grpcurlFlags ?? '-plaintext'} -d '${request}' ${first} kindred.v1.KeyValueService/Put`,
+    `  grpcurl ${certificates?.toolFlags('-') ?? '-plaintext'} -d '${request}' ${first} kindred.v1.KeyValueService/Put`,
     `  npx kindred status${elsewhere}`,
-    ...(cluster.hasHttpApi ? [`  curl -X PUT -d hello ${curlTarget}/v1/buckets/default/keys/greeting`] : []),
+    ...(config.http.api ? [`  curl -X PUT -d hello ${curlTarget}/v1/buckets/default/keys/greeting`] : []),
     ...(cluster.takesCommands
       ? [
           '',

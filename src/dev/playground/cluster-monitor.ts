@@ -6,30 +6,18 @@
 import { CallFailure } from '../../cli/client/failure.ts';
 import { DiagnosticServiceDefinition, type MemberHealth } from '../../gen/kindred/v1/diagnostic.ts';
 import { NodeState } from '../../gen/kindred/v1/topology.ts';
-import type { Supervisor } from '../../supervisor/supervisor.ts';
-import type { DevRegions } from '../dev-regions.ts';
-import type { NetworkCuts } from '../network-cuts.ts';
+import type { SessionContext } from '../session-context.ts';
 import type { Conflicts } from './conflicts.ts';
 import type { NodeClients } from './node-clients.ts';
 import type { PeerState, PlaygroundNode } from './playground-state.ts';
 import type { RegionLags } from './region-lags.ts';
-import type { Timeline } from './timeline.ts';
 
 const pollMsMin = 400;
 
-export interface MonitorParts {
-  readonly cluster: Supervisor;
-  readonly cuts: NetworkCuts;
-  readonly regions: DevRegions;
+interface MonitorParts extends SessionContext {
   readonly lags: RegionLags;
   readonly clients: NodeClients;
   readonly conflicts: Conflicts;
-  readonly timeline: Timeline;
-  /**
-   * Whether the log level includes all changes in liveness. If it doesn't, the monitor detects those changes
-   * by polling.
-   */
-  readonly logsLiveness: boolean;
 }
 
 /** What one process has reported. */
@@ -45,6 +33,8 @@ export class ClusterMonitor {
   /** The reason that the latest poll failed. It isn't set if the poll failed only because a node is down. */
   problem: string | undefined;
   readonly #parts: MonitorParts;
+  /** Whether the log level includes all changes in liveness. If it doesn't, the monitor detects those changes by polling. */
+  readonly #logsLiveness: boolean;
   readonly #reported = new Map<string, Reported>();
   /** The nodes that have a poll in flight. */
   readonly #polling = new Set<string>();
@@ -53,6 +43,7 @@ export class ClusterMonitor {
 
   constructor(parts: MonitorParts) {
     this.#parts = parts;
+    this.#logsLiveness = ['info', 'debug', 'trace'].includes(parts.config.log.level);
   }
 
   get nodes(): PlaygroundNode[] {
@@ -78,7 +69,7 @@ export class ClusterMonitor {
 
   /** Reads a line of a node's log. `membership/liveness/liveness-log.ts` writes the lines that matter. */
   line(id: string, line: string): void {
-    if (!this.#parts.logsLiveness) return;
+    if (!this.#logsLiveness) return;
     const [, peer, state] = /"msg":"(n\d+) is (up|suspect|failed): /.exec(line) ?? [];
     if (peer === undefined) return;
     const reported = this.#reportedBy(id);
@@ -146,7 +137,7 @@ export class ClusterMonitor {
   #readPeers({ peers }: Reported, sample: MemberHealth): void {
     for (const { nodeId: peer, state: wireState } of sample.peers) {
       const state = peerStates.get(wireState) ?? 'failed';
-      if (!this.#parts.logsLiveness && (peers.get(peer) ?? state) !== state)
+      if (!this.#logsLiveness && (peers.get(peer) ?? state) !== state)
         this.#parts.timeline.peerChanged(sample.nodeId, peer, state);
       peers.set(peer, state);
     }

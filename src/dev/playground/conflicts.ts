@@ -5,7 +5,6 @@ import { UsageError } from '../../cli/output/terminal.ts';
 import { GetResponse_State } from '../../gen/kindred/v1/kv.ts';
 import { ConsistencyLevel } from '../../gen/kindred/v1/types.ts';
 import type { NetworkCuts } from '../network-cuts.ts';
-import { getKey, putKey } from './key-calls.ts';
 import type { NodeClients } from './node-clients.ts';
 import type { Timeline } from './timeline.ts';
 
@@ -43,8 +42,8 @@ export class Conflicts {
       ? ConsistencyLevel.CONSISTENCY_LEVEL_LOCAL_QUORUM
       : ConsistencyLevel.CONSISTENCY_LEVEL_ONE;
     const consistency = other === undefined ? undefined : duringCut;
-    const put = (node: string, items: readonly string[], context?: Uint8Array): ReturnType<typeof putKey> =>
-      putKey(this.#clients, { node, key, consistency }, { items }, context);
+    const put = (node: string, items: readonly string[], context?: Uint8Array) =>
+      this.#clients.put({ node, key, consistency }, { items }, context);
     const { context } = await put(first, ['apples']);
     await Promise.all([put(first, ['apples', 'pears'], context), put(second, ['apples', 'plums'], context)]);
     this.#unseen = [...this.#unseen, { key, checks: 0 }].slice(-keysMax);
@@ -58,7 +57,7 @@ export class Conflicts {
     for (const unseen of this.#unseen) {
       const { key } = unseen;
       unseen.checks++;
-      const { state, versions } = await getKey(this.#clients, { node, key });
+      const { state, versions } = await this.#clients.get({ node, key });
       if (state !== GetResponse_State.STATE_CONFLICT) continue;
       unseen.checks = checksMax;
       this.#timeline.add('siblings', `A read through ${node} found ${versions.length} siblings`, { key });

@@ -2,27 +2,22 @@
 
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { connectionSettings } from '../../cli/client/connection-settings.ts';
-import type { Config } from '../../config/config.ts';
 import { slotOf } from '../../env/connection-slots.ts';
 import { BrowserGuard } from '../../http-api/browser-guard.ts';
 import { ConsoleFiles, isConsoleUrl } from '../../http-api/console-files.ts';
 import { Rejection, sendProblem } from '../../http-api/problem.ts';
 import { portsOf } from '../../supervisor/port-plan.ts';
-import type { DevCertificates } from '../dev-certificates.ts';
 import { HOST } from '../node-flags.ts';
+import type { SessionContext } from '../session-context.ts';
 import { AdminCheck } from './admin-check.ts';
-import { type ProxyParts, proxyRequest } from './api-proxy.ts';
+import { proxyRequest } from './api-proxy.ts';
 import type { BrowserSessions } from './browser-sessions.ts';
 import { serveControl } from './control-api.ts';
 import type { Playground } from './playground.ts';
 import { sendFailure } from './proxy-failure.ts';
 
-export interface RouteParts extends Pick<ProxyParts, 'cluster' | 'cuts' | 'portBase'> {
+export interface RouteParts extends SessionContext {
   readonly playground: Playground;
-  readonly certificates: DevCertificates | undefined;
-  readonly config: Config;
-  /** Resolves when the nodes have started. */
-  readonly ready: Promise<void>;
 }
 
 export type Routes = (request: IncomingMessage, response: ServerResponse) => Promise<void>;
@@ -34,7 +29,8 @@ export async function consoleRoutes(
   parts: RouteParts,
   sessions: BrowserSessions | undefined,
 ): Promise<Routes> {
-  const { cuts, portBase, playground, certificates, config } = parts;
+  const { cuts, playground, certificates, config } = parts;
+  const { portBase } = parts.flags;
   const tls =
     certificates && (await connectionSettings({ endpoint: [] }, certificates.clientEnvironment)).tls;
   const endpoints = (): string[] =>
@@ -66,7 +62,8 @@ export async function consoleRoutes(
     // A page from an earlier run keeps polling while the cluster starts.
     await parts.ready;
     if (path.startsWith('/playground/')) return await serveControl({ playground, admins }, path, response);
-    if (/^\/(kindred\.v1\.|v1\/)/.test(path)) return await proxyRequest({ ...parts, tls }, request, response);
+    if (/^\/(kindred\.v1\.|v1\/)/.test(path))
+      return await proxyRequest({ ...parts, portBase, tls }, request, response);
     sendProblem(
       response,
       new Rejection(404, 'not found; the console is at /console/, and the API is under /v1/'),

@@ -23,14 +23,12 @@ export interface ConsoleServer {
 /** A proxied request uses two descriptors, so the console uses at most half of the process's limit. */
 const connectionsMax = (): number => Math.min(256, descriptorLimit() / 4);
 
-export async function startConsoleServer(
-  parts: RouteParts,
-  say: (text: string) => void,
-): Promise<ConsoleServer> {
+export async function startConsoleServer(parts: RouteParts): Promise<ConsoleServer> {
+  const { flags, say } = parts;
   const server = createServer({ maxHeaderSize: 32 * 1024, headersTimeout: 10_000, requestTimeout: 60_000 });
   const slots = new ConnectionSlots({ timers: systemEnv().timers, connectionsMax });
   server.on('connection', (socket) => slots.admit(socket));
-  const port = await listen(server, consolePortOf(parts.portBase));
+  const port = await listen(server, consolePortOf(flags.portBase));
   const origin = `http://${HOST}:${port}`;
   const sessions =
     parts.certificates &&

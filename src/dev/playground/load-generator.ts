@@ -2,7 +2,6 @@
 
 import { CallFailure } from '../../cli/client/failure.ts';
 import type { NetworkCuts } from '../network-cuts.ts';
-import { getKey, putKey } from './key-calls.ts';
 import type { NodeClients } from './node-clients.ts';
 import type { LoadState } from './playground-state.ts';
 
@@ -70,9 +69,9 @@ export class LoadGenerator {
     if (this.#busyKeys.has(key)) return;
     this.#busyKeys.add(key);
     try {
-      const { context } = await getKey(this.#clients, { node, key });
+      const { context } = await this.#clients.get({ node, key });
       this.#count();
-      await putKey(this.#clients, { node, key }, { update, through: node }, context);
+      await this.#clients.put({ node, key }, { update, through: node }, context);
       this.#count();
     } catch (error) {
       if (error instanceof CallFailure && error.outcome === 'unknown') this.#totals.unknown++;

@@ -1,18 +1,48 @@
 /** Long-lived gRPC connections to the nodes, which use the same identity as the prompt. */
 
 import type { ClusterClient, Node } from '../../cli/client/client.ts';
+import {
+  GetRequest,
+  type GetResponse,
+  KeyValueServiceDefinition,
+  PutRequest,
+  type PutResponse,
+} from '../../gen/kindred/v1/kv.ts';
+import type { ConsistencyLevel } from '../../gen/kindred/v1/types.ts';
 import { portsOf } from '../../supervisor/port-plan.ts';
 import { HOST } from '../node-flags.ts';
-import type { PromptClient } from '../prompt-client.ts';
+import type { SessionContext } from '../session-context.ts';
+
+/** A key in the default bucket, and the node through which to reach it. */
+interface KeyCall {
+  readonly node: string;
+  readonly key: string;
+  /** Default: the bucket's level. */
+  readonly consistency?: ConsistencyLevel | undefined;
+}
 
 export class NodeClients {
-  readonly #prompt: PromptClient;
-  readonly #portBase: number;
+  readonly #context: SessionContext;
   #client: ClusterClient | undefined;
 
-  constructor(prompt: PromptClient, portBase: number) {
-    this.#prompt = prompt;
-    this.#portBase = portBase;
+  constructor(context: SessionContext) {
+    this.#context = context;
+  }
+
+  get({ node, key }: Pick<KeyCall, 'node' | 'key'>): Promise<GetResponse> {
+    const request = GetRequest.fromPartial({ key: { key: Buffer.from(key) }, options: {} });
+    return this.at(node, 'read', ({ call }) => call(KeyValueServiceDefinition, 'get', request));
+  }
+
+  /** Stores `value` as JSON. */
+  put({ node, key, consistency }: KeyCall, value: unknown, context?: Uint8Array): Promise<PutResponse> {
+    const request = PutRequest.fromPartial({
+      key: { key: Buffer.from(key) },
+      value: { data: Buffer.from(JSON.stringify(value)), contentType: 'application/json' },
+      causality: context === undefined ? undefined : { $case: 'context', value: context },
+      options: consistency === undefined ? {} : { strength: { $case: 'consistency', value: consistency } },
+    });
+    return this.at(node, 'write', ({ call }) => call(KeyValueServiceDefinition, 'put', request));
   }
 
   /** Makes a call through one node, without failover. Throws CallFailure. */
@@ -21,9 +51,9 @@ export class NodeClients {
     access: 'read' | 'write',
     ask: (node: Node) => Promise<Response>,
   ): Promise<Response> {
-    const endpoint = `${HOST}:${portsOf(id, this.#portBase).client}`;
+    const endpoint = `${HOST}:${portsOf(id, this.#context.flags.portBase).client}`;
     if (this.#client === undefined) {
-      const client = await this.#prompt.connect();
+      const client = await this.#context.client.connect();
       // If a concurrent call has already created a client, discard this one. It holds no resources, because a
       // client doesn't connect until its first call.
       this.#client ??= client;

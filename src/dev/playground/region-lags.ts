@@ -4,19 +4,11 @@
 
 import { durationMsOf } from '../../cli/output/duration-text.ts';
 import type { RegionStatus } from '../../gen/kindred/v1/topology.ts';
-import type { DevRegions } from '../dev-regions.ts';
-import type { NetworkCuts } from '../network-cuts.ts';
+import type { SessionContext } from '../session-context.ts';
 import type { RegionsState } from './playground-state.ts';
-import type { Timeline } from './timeline.ts';
-
-export interface RegionLagParts {
-  readonly cuts: NetworkCuts;
-  readonly regions: DevRegions;
-  readonly timeline: Timeline;
-}
 
 export class RegionLags {
-  readonly #parts: RegionLagParts;
+  readonly #parts: SessionContext;
   /**
    * For each node, the time up to which the node has received the other regions' writes. The time is infinite
    * if the node shares no keys with other regions.
@@ -25,7 +17,7 @@ export class RegionLags {
   /** The time of the last heal for which the timeline has reported that the regions caught up. */
   #reportedMs: number | undefined;
 
-  constructor(parts: RegionLagParts) {
+  constructor(parts: SessionContext) {
     this.#parts = parts;
   }
 
