@@ -5,27 +5,24 @@ import { replicaId } from '../core/identity.ts';
 import type { Version } from '../gen/kindred/v1/types.ts';
 import { dataOf } from './output/response-text.ts';
 
-export type Pick = 'latest' | 'largest' | 'union';
-
 /**
  * Returns the value with the latest timestamp, as a read with `--on-conflict latest` does. The dot breaks ties, so that all clients
  * agree. Returns a deletion only if there is no value. `versions` must not be empty.
  */
 export function latestOf(versions: readonly Version[]): Version {
-  return greatest(valuesElseAll(versions), (a, b) => compareWritten(a, b) || compareByDot(a, b));
+  return greatest(valuesElseAll(versions), compareWritten);
 }
 
 /** Returns the largest value, breaking ties by timestamp and then by dot. Returns a deletion only if there is no value. */
 export function largestOf(versions: readonly Version[]): Version {
   return greatest(
     valuesElseAll(versions),
-    (a, b) =>
-      (dataOf(a)?.length ?? 0) - (dataOf(b)?.length ?? 0) || compareWritten(a, b) || compareByDot(a, b),
+    (a, b) => (dataOf(a)?.length ?? 0) - (dataOf(b)?.length ?? 0) || compareWritten(a, b),
   );
 }
 
 export function oldestFirst(versions: readonly Version[]): Version[] {
-  return [...versions].sort((a, b) => compareWritten(a, b) || compareByDot(a, b));
+  return [...versions].sort(compareWritten);
 }
 
 function valuesElseAll(versions: readonly Version[]): readonly Version[] {
@@ -39,9 +36,14 @@ function greatest(versions: readonly Version[], compare: (a: Version, b: Version
   return others.reduce((best, version) => (compare(version, best) > 0 ? version : best), first);
 }
 
+/** Compares by timestamp, and then by dot. */
 function compareWritten(a: Version, b: Version): number {
   const [left, right] = [a.writtenAt, b.writtenAt];
-  return (left?.seconds ?? 0) - (right?.seconds ?? 0) || (left?.nanos ?? 0) - (right?.nanos ?? 0);
+  return (
+    (left?.seconds ?? 0) - (right?.seconds ?? 0) ||
+    (left?.nanos ?? 0) - (right?.nanos ?? 0) ||
+    compareByDot(a, b)
+  );
 }
 
 function compareByDot(a: Version, b: Version): number {

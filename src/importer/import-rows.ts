@@ -1,4 +1,3 @@
-import type { ClusterClient } from '../cli/client/client.ts';
 import { CallFailure } from '../cli/client/failure.ts';
 import { CLIENT_EXIT } from '../cli/exit-code.ts';
 import { previewValue } from '../cli/output/bytes-text.ts';
@@ -43,7 +42,7 @@ export async function importRows(command: CommandRun<ImportFlags>, sources: RowS
   const { bucket = 'default', existing, dryRun = false, json = false } = flags;
   const ttlMs = flags.ttl === undefined ? undefined : parseDurationMs(flags.ttl, '--ttl');
   const keyNames = keyNamesOf(flags);
-  const target = dryRun ? undefined : await writeTarget(client, { bucket, existing, ttlMs });
+  const target = dryRun ? undefined : await writeTarget(command, bucket, ttlMs);
   const writer = target && new BulkWriter(client, target);
   tuneGarbageCollection();
   const interrupted = command.catchInterrupt();
@@ -199,17 +198,11 @@ function resumeCommand({ files }: RowSources, flags: ImportFlags, done: number):
   return files.length === 0 ? `${command} (with the same input)` : command;
 }
 
-interface TargetOptions {
-  readonly bucket: string;
-  /** How to handle a key that already has a value. Defaults to the bucket's `blind_write` setting. */
-  readonly existing: 'overwrite' | 'keep' | undefined;
-  readonly ttlMs: number | undefined;
-}
-
 /** Looks up the target bucket, and decides how the import writes to it. Throws CallFailure. */
 async function writeTarget(
-  client: ClusterClient,
-  { bucket: name, existing, ttlMs }: TargetOptions,
+  { client, flags }: CommandRun<ImportFlags>,
+  name: string,
+  ttlMs: number | undefined,
 ): Promise<WriteTarget & { readonly valueBytesMax: number }> {
   const [{ bucket }, { topology }] = await client.read(
     async (node) =>
@@ -220,7 +213,7 @@ async function writeTarget(
   );
   if (bucket === undefined || topology === undefined) throw new Error('the node sent an empty response');
   const chosen = { overwrite: BlindWrite.BLIND_WRITE_OVERWRITE, keep: BlindWrite.BLIND_WRITE_REJECT };
-  const blind = existing === undefined ? bucket.defaultBlindWrite : chosen[existing];
+  const blind = flags.existing === undefined ? bucket.defaultBlindWrite : chosen[flags.existing];
   // Request IDs increase the nodes' CPU time by about a sixth, so omit them when it is safe to. An overwrite needs no ID if the
   // same replica coordinates every attempt. The writer reads the key before it retries, and on that replica the read is guaranteed
   // to see the first attempt.

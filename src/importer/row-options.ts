@@ -9,6 +9,7 @@ export interface ImportFlags extends ConnectionFlags, MappingOptions {
   readonly skip?: number;
   readonly dryRun?: boolean;
   readonly format?: Format;
+  /** How to handle a key that already has a value. Defaults to the bucket's `blind_write` setting. */
   readonly existing?: 'overwrite' | 'keep';
   readonly ttl?: string;
   readonly rowsFrom?: string;

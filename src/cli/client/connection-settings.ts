@@ -36,12 +36,8 @@ export interface ConnectionSettings {
 }
 
 /** An entry of the clusters file. Its paths are relative to the file's directory. */
-interface NamedCluster {
+interface NamedCluster extends Pick<TargetFlags, 'ca' | 'cert' | 'key' | 'token'> {
   readonly endpoints?: readonly string[];
-  readonly ca?: string;
-  readonly cert?: string;
-  readonly key?: string;
-  readonly token?: string;
 }
 
 interface ClustersFile {

@@ -23,6 +23,10 @@ const transientCodes: readonly string[] = [
 /** These reasons can come with a transient code, but waiting doesn't resolve them. */
 const permanentReasons: readonly string[] = ['TOO_LARGE', 'DISK_FULL'];
 
+/** A failure that the CLI detects itself may omit the reason and the endpoint. */
+type FailureFields = Pick<CallFailure, 'message' | 'code' | 'outcome'> &
+  Partial<Pick<CallFailure, 'reason' | 'endpoint' | 'detail' | 'proxyVariable'>>;
+
 /** The fields match the JSON output `{"error": ...}`, which is documented and stable. */
 export class CallFailure extends Error {
   override readonly name = 'CallFailure';
@@ -38,23 +42,12 @@ export class CallFailure extends Error {
   /** True if the node rejected the token and the token file has been rotated since the call began. */
   hasNewToken = false;
 
-  constructor(
-    fields: {
-      readonly message: string;
-      readonly code: string;
-      readonly reason: string;
-      readonly outcome: Outcome;
-      readonly endpoint: string;
-      readonly detail?: ErrorDetail | undefined;
-      readonly proxyVariable?: string | undefined;
-    },
-    options?: ErrorOptions,
-  ) {
+  constructor(fields: FailureFields, options?: ErrorOptions) {
     super(fields.message, options);
     this.code = fields.code;
-    this.reason = fields.reason;
+    this.reason = fields.reason ?? '';
     this.outcome = fields.outcome;
-    this.endpoint = fields.endpoint;
+    this.endpoint = fields.endpoint ?? '';
     this.detail = fields.detail;
     this.proxyVariable = fields.proxyVariable;
   }

@@ -82,13 +82,13 @@ export async function runLoad(client: ClusterClient, plan: LoadPlan): Promise<Lo
   const stop = AbortSignal.timeout(WAIT_MS);
   await Promise.allSettled(client.endpoints.map((endpoint) => client.connect(endpoint, stop)));
   const started = performance.now();
-  const run: LoadRun = { plan, latencies, onFailure, endsAt: started + plan.durationMs };
+  const run: LoadRun = { client, plan, latencies, onFailure, endsAt: started + plan.durationMs };
   const perEndpoint = Math.max(1, Math.floor(plan.concurrency / client.endpoints.length));
   await Promise.all(
     client.endpoints.map((endpoint) =>
       plan.pipeline
-        ? pipelineLoad(run, client, endpoint, perEndpoint)
-        : Promise.all(Array.from({ length: perEndpoint }, () => unaryLoad(run, client))),
+        ? pipelineLoad(run, endpoint, perEndpoint)
+        : Promise.all(Array.from({ length: perEndpoint }, () => unaryLoad(run))),
     ),
   );
   if (latencies.count === 0 && firstFailure !== undefined) throw firstFailure;
@@ -109,6 +109,7 @@ export async function runLoad(client: ClusterClient, plan: LoadPlan): Promise<Lo
 }
 
 interface LoadRun {
+  readonly client: ClusterClient;
   readonly plan: LoadPlan;
   readonly latencies: LatencyHistogram;
   readonly onFailure: (failure: CallFailure) => void;
@@ -119,10 +120,7 @@ interface LoadRun {
 const REST_MS = 10;
 
 /** Sends calls sequentially, each to a random endpoint. */
-async function unaryLoad(
-  { plan, latencies, onFailure, endsAt }: LoadRun,
-  client: ClusterClient,
-): Promise<void> {
+async function unaryLoad({ client, plan, latencies, onFailure, endsAt }: LoadRun): Promise<void> {
   while (performance.now() < endsAt) {
     const start = performance.now();
     const endpoint = client.endpoints[Math.floor(Math.random() * client.endpoints.length)] as string;
@@ -141,13 +139,8 @@ async function unaryLoad(
 }
 
 /** Keeps `inFlight` operations in flight on one stream, by sending a new operation for each one that completes. */
-async function pipelineLoad(
-  run: LoadRun,
-  client: ClusterClient,
-  endpoint: string,
-  inFlight: number,
-): Promise<void> {
-  const { plan, latencies, onFailure, endsAt } = run;
+async function pipelineLoad(run: LoadRun, endpoint: string, inFlight: number): Promise<void> {
+  const { client, plan, latencies, onFailure, endsAt } = run;
   const startedAt = new Map<number, number>();
   const stop = AbortSignal.timeout(plan.durationMs + WAIT_MS);
   const events = new EventEmitter();

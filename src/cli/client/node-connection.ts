@@ -22,14 +22,11 @@ export class CallError extends Error implements CallEnd {
   readonly sent: boolean;
   readonly proxy: HttpProxy | undefined;
 
-  constructor(
-    end: CallEnd,
-    { sent, proxy }: { readonly sent: boolean; readonly proxy: HttpProxy | undefined },
-  ) {
+  constructor(end: CallEnd, proxy: HttpProxy | undefined) {
     super(end.message);
     this.code = end.code;
     this.status = end.status;
-    this.sent = sent;
+    this.sent = end.isRejected !== true;
     this.proxy = proxy;
   }
 }
@@ -158,7 +155,7 @@ export class NodeConnection {
   }
 
   #errorOf(end: CallEnd): CallError {
-    return new CallError(end, { sent: end.isRejected !== true, proxy: this.#proxy });
+    return new CallError(end, this.#proxy);
   }
 
   close(): void {

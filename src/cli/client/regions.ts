@@ -126,8 +126,6 @@ function noEndpoint(region: string, probes: readonly Probe[]): CallFailure {
   return new CallFailure({
     message: `no endpoint in region "${region}" is reachable (${found.join('; ')})${advice}`,
     code: 'UNAVAILABLE',
-    reason: '',
     outcome: 'not-a-write',
-    endpoint: '',
   });
 }

@@ -325,7 +325,6 @@ function checkValueBytes(length: number): void {
     code: 'INVALID_ARGUMENT',
     reason: 'TOO_LARGE',
     outcome: 'not-applied',
-    endpoint: '',
   });
 }
 

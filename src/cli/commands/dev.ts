@@ -9,7 +9,7 @@ import { busyPorts, foundersOf, NODES_MAX, planPorts, portsOf } from '../../supe
 import { childEnvironment } from '../../supervisor/supervisor.ts';
 import { collect, parseCount } from '../client/request-options.ts';
 import { SERVER_EXIT } from '../exit-code.ts';
-import { type Terminal, UsageError } from '../output/terminal.ts';
+import { UsageError } from '../output/terminal.ts';
 import type { CommandContext } from '../run-command.ts';
 import { loadConfig } from '../server/server-settings.ts';
 
@@ -81,13 +81,10 @@ export function addDevCommand(program: Command, context: DevContext): void {
       try {
         context.exit(await runDev(flags, context));
       } catch (error) {
-        if (error instanceof UsageError || error instanceof ConfigError) {
-          context.terminal.err(`error: ${error.message}\n`);
-          context.exit(SERVER_EXIT.usage);
-        } else if (error instanceof FolderError) {
-          context.terminal.err(`error: ${error.message}\n`);
-          context.exit(SERVER_EXIT.storage);
-        } else throw error;
+        const isUsage = error instanceof UsageError || error instanceof ConfigError;
+        if (!isUsage && !(error instanceof FolderError)) throw error;
+        context.terminal.err(`error: ${error.message}\n`);
+        context.exit(isUsage ? SERVER_EXIT.usage : SERVER_EXIT.storage);
       }
     });
 }
@@ -113,10 +110,10 @@ async function runDev(typed: TypedFlags, context: DevContext): Promise<number> {
     throw new UsageError('--ephemeral and --data cannot be used together');
   const ports = planPorts(foundersOf(flags), flags.portBase);
   // Validate the configuration once here, instead of letting every node log the same error.
-  const { config } = loadConfig(
-    serverFlagsOf(flags, portsOf('n1', flags.portBase), '.', []),
-    terminalOfNode(terminal),
-  );
+  const { config } = loadConfig(serverFlagsOf(flags, portsOf('n1', flags.portBase), '.', []), {
+    environment: childEnvironment(terminal.environment),
+    outIsTerminal: false,
+  });
   const busy = await busyPorts(ports, HOST);
   if (busy.length > 0) {
     const list = busy.map(({ port, use }) => `${port} (${use})`).join(', ');
@@ -140,8 +137,4 @@ async function runDev(typed: TypedFlags, context: DevContext): Promise<number> {
   } finally {
     rmSync(folder.path, { recursive: true, force: true });
   }
-}
-
-function terminalOfNode(terminal: Terminal): Pick<Terminal, 'environment' | 'outIsTerminal'> {
-  return { environment: childEnvironment(terminal.environment), outIsTerminal: false };
 }

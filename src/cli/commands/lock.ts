@@ -114,13 +114,7 @@ function waitMsOf({ wait }: LockFlags): number {
 }
 
 function notHeld(message: string): CallFailure {
-  return new CallFailure({
-    message,
-    code: 'FAILED_PRECONDITION',
-    reason: '',
-    outcome: 'not-applied',
-    endpoint: '',
-  });
+  return new CallFailure({ message, code: 'FAILED_PRECONDITION', outcome: 'not-applied' });
 }
 
 /** Replaces an error about the bucket with instructions for creating a suitable one. */

@@ -64,7 +64,7 @@ async function repair(run: CommandRun<RepairFlags>, bucket = ''): Promise<number
   const { client, flags } = run;
   const nodes = await clusterNodes(client, flags.node);
   if (flags.cancel === true) return await cancelAll(run, nodes);
-  const started = await start(client, nodes, bucket, flags);
+  const started = await start(run, nodes, bucket);
   // Always wait for a dry run to finish, because its only purpose is to report the number of differences.
   if (flags.watch !== true && flags.dryRun !== true) return reportStarted(run, started);
   return await watchRepair(run, started, run.catchInterrupt());
@@ -73,17 +73,16 @@ async function repair(run: CommandRun<RepairFlags>, bucket = ''): Promise<number
 /** A repair on one node. `attached` is true if it was already running before this command. */
 export interface NodeRepair {
   readonly node: ClusterNode;
-  readonly operation: LongRunning | undefined;
+  readonly operation?: LongRunning | undefined;
   readonly attached: boolean;
   /** Why the repair could not be started or polled. */
-  readonly error: string | undefined;
+  readonly error?: string | undefined;
 }
 
 async function start(
-  client: ClusterClient,
+  { client, flags }: CommandRun<RepairFlags>,
   nodes: readonly ClusterNode[],
   bucket: string,
-  flags: RepairFlags,
 ): Promise<readonly NodeRepair[]> {
   const request = {
     bucket,
@@ -101,11 +100,10 @@ async function start(
     responses.map(async (one): Promise<NodeRepair> => {
       const { node } = one;
       if (one.kind === 'answer') {
-        return { node, operation: one.response.operation, attached: false, error: undefined };
+        return { node, operation: one.response.operation, attached: false };
       }
-      const error = one.failure.message;
-      if (one.failure.code !== 'FAILED_PRECONDITION')
-        return { node, operation: undefined, attached: false, error };
+      const notStarted = { node, attached: false, error: one.failure.message };
+      if (one.failure.code !== 'FAILED_PRECONDITION') return notStarted;
       const listed = await askNode(client, node, (node) =>
         node.call(OperationServiceDefinition, 'listOperations', { runningOnly: true }),
       );
@@ -115,9 +113,9 @@ async function start(
           : undefined;
       // Attach only to a repair of the same kind: a dry run repairs nothing, and a repair of one bucket skips the other buckets.
       if (already === undefined || already.dryRun !== request.dryRun || already.bucket !== request.bucket) {
-        return { node, operation: undefined, attached: false, error };
+        return notStarted;
       }
-      return { node, operation: already, attached: true, error: undefined };
+      return { node, operation: already, attached: true };
     }),
   );
 }

@@ -38,7 +38,7 @@ import {
 } from '../client/request-options.ts';
 import { editedText } from '../editor.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
-import { largestOf, latestOf, oldestFirst, type Pick } from '../merge-versions.ts';
+import { largestOf, latestOf, oldestFirst } from '../merge-versions.ts';
 import { decodeText, toBase64Url } from '../output/bytes-text.ts';
 import {
   bodyPreview,
@@ -54,16 +54,20 @@ import {
 } from '../output/response-text.ts';
 import { keyCommand } from '../output/suggested-command.ts';
 import { siblingTable } from '../output/table.ts';
-import { type Terminal, UsageError } from '../output/terminal.ts';
+import { UsageError } from '../output/terminal.ts';
 import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
 
+type PickRule = 'latest' | 'largest' | 'union';
+
 interface ResolveFlags extends WriteFlags {
-  readonly pick?: Pick;
+  readonly pick?: PickRule;
   readonly choose?: number;
   readonly merge?: boolean;
   readonly edit?: boolean;
   readonly allowEmpty?: boolean;
 }
+
+type ResolveRun = CommandRun<ResolveFlags>;
 
 type Choice =
   | { readonly kind: 'value'; readonly value: Value }
@@ -111,8 +115,8 @@ export function addResolveCommand(program: Command, context: CommandContext): vo
     .action(clientAction(context, resolveKey));
 }
 
-async function resolveKey(run: CommandRun<ResolveFlags>, keyText: string): Promise<number> {
-  const { client, flags, terminal } = run;
+async function resolveKey(run: ResolveRun, keyText: string): Promise<number> {
+  const { client, flags } = run;
   run.key = keyText;
   if (flags.context !== undefined)
     throw new UsageError(
@@ -129,7 +133,7 @@ async function resolveKey(run: CommandRun<ResolveFlags>, keyText: string): Promi
     run.print(unresolved, () => run.note(why));
     return state === 'found' ? CLIENT_EXIT.ok : CLIENT_EXIT.absent;
   }
-  const choice = await choose(terminal, keyText, flags, before.versions);
+  const choice = await choose(run, keyText, before.versions);
   const context = toBase64Url(before.context);
   if (choice.kind === 'none') {
     run.print({ ...unresolved, versions: before.versions.map(versionJson), context }, () =>
@@ -170,15 +174,11 @@ function latestExpiry(versions: readonly Version[]): PutRequest['expiry'] {
 }
 
 /** The fields that put and delete responses share. */
-interface Written {
-  readonly context: PutResponse['context'];
-  readonly dot: PutResponse['dot'];
-  readonly report: PutResponse['report'];
-}
+type Written = Pick<PutResponse, 'context' | 'dot' | 'report'>;
 
 /** Reads the key again, to detect writes that were concurrent with the resolution. */
 async function reportOutcome(
-  { client, flags, terminal, requestId }: CommandRun<ResolveFlags>,
+  { client, flags, terminal, requestId }: ResolveRun,
   keyText: string,
   done: { key: Key; written: Written; deleted: boolean; superseded: number },
 ): Promise<number> {
@@ -225,24 +225,19 @@ async function reportOutcome(
   return conflict ? CLIENT_EXIT.conflict : CLIENT_EXIT.ok;
 }
 
-async function choose(
-  terminal: Terminal,
-  keyText: string,
-  flags: ResolveFlags,
-  versions: readonly Version[],
-): Promise<Choice> {
+async function choose(run: ResolveRun, keyText: string, versions: readonly Version[]): Promise<Choice> {
+  const { flags, terminal } = run;
   if (flags.pick !== undefined) return pick(flags.pick, versions);
   if (flags.choose !== undefined) return chosen(versions, flags.choose);
-  if (flags.merge === true)
-    return merge(terminal, versions, flags.edit === true ? 'always' : 'never', flags.allowEmpty === true);
-  if (flags.edit === true) return edit(terminal, versions, flags.allowEmpty === true);
+  if (flags.merge === true) return merge(run, versions, flags.edit === true ? 'always' : 'never');
+  if (flags.edit === true) return edit(run, versions);
   if (flags.json === true) return { kind: 'none' };
   terminal.out(siblingTable(versions, terminal));
   if (terminal.stdin.isTTY !== true) return { kind: 'none' };
-  return ask(terminal, keyText, versions, flags.allowEmpty === true);
+  return ask(run, keyText, versions);
 }
 
-function pick(rule: Pick, versions: readonly Version[]): Choice {
+function pick(rule: PickRule, versions: readonly Version[]): Choice {
   switch (rule) {
     case 'latest':
       return valueOfVersion(latestOf(versions));
@@ -294,12 +289,8 @@ function textsOf(versions: readonly Version[]): string[] {
   });
 }
 
-async function ask(
-  terminal: Terminal,
-  keyText: string,
-  versions: readonly Version[],
-  allowEmpty: boolean,
-): Promise<Choice> {
+async function ask(run: ResolveRun, keyText: string, versions: readonly Version[]): Promise<Choice> {
+  const { terminal } = run;
   const lines = createInterface({
     input: terminal.stdin,
     output: process.stderr,
@@ -312,8 +303,8 @@ async function ask(
       );
       const word = response.trim().toLowerCase();
       if (word === 'q' || word === '') return { kind: 'none' };
-      if (word === 'm') return merge(terminal, versions, 'on-conflict', allowEmpty);
-      if (word === 'e') return edit(terminal, versions, allowEmpty);
+      if (word === 'm') return merge(run, versions, 'on-conflict');
+      if (word === 'e') return edit(run, versions);
       if (word === 'u') return pick('union', versions);
       const version = versions[Number(word) - 1];
       if (/^\d+$/.test(word) && version !== undefined) {
@@ -332,11 +323,11 @@ async function ask(
 }
 
 function merge(
-  terminal: Terminal,
+  run: ResolveRun,
   versions: readonly Version[],
   editing: 'always' | 'on-conflict' | 'never',
-  allowEmpty: boolean,
 ): Choice {
+  const { terminal, flags } = run;
   const texts = textsOf(versions);
   if (texts.some(looksBinary)) throw new UsageError(notText);
   const siblings = oldestFirst(versions).flatMap((version): TextSibling[] => {
@@ -354,7 +345,7 @@ function merge(
   }
   const text =
     conflicts.length > 0 || editing === 'always'
-      ? editedText(terminal, draft, allowEmpty, (edited) =>
+      ? editedText(terminal, draft, flags.allowEmpty === true, (edited) =>
           edited.trim() === '' ? undefined : mergeProblem(edited, siblings),
         )
       : draft;
@@ -376,7 +367,7 @@ function shortList(parts: readonly string[]): string {
   return shown.join(', ') + (parts.length > shown.length ? ` and ${parts.length - shown.length} more` : '');
 }
 
-function edit(terminal: Terminal, versions: readonly Version[], allowEmpty: boolean): Choice {
+function edit({ terminal, flags }: ResolveRun, versions: readonly Version[]): Choice {
   const names = new ReplicaNames(dotsOf(versions));
   const texts = textsOf(versions);
   const document = conflictDocument(
@@ -387,7 +378,7 @@ function edit(terminal: Terminal, versions: readonly Version[], allowEmpty: bool
       ),
     ),
   );
-  const text = editedText(terminal, document, allowEmpty, (edited) =>
+  const text = editedText(terminal, document, flags.allowEmpty === true, (edited) =>
     hasConflictMarkers(edited, texts)
       ? 'the result still contains the conflict markers <<<<<<< or >>>>>>>'
       : undefined,

@@ -27,7 +27,7 @@ import {
 import { percentText } from '../output/progress-line.ts';
 import { bodyPreview, keyJson, stateText, versionJson } from '../output/response-text.ts';
 import { bucketWords, clusterCommand, optionWords } from '../output/suggested-command.ts';
-import { lineColumns, type Terminal, UsageError } from '../output/terminal.ts';
+import { lineColumns, UsageError } from '../output/terminal.ts';
 import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
 
 interface ScanFlags extends RangeFlags, StrengthFlags {
@@ -86,7 +86,9 @@ function addRangeOptions(command: Command): Command {
 async function scan(run: CommandRun<ScanFlags>, name: 'scan' | 'count'): Promise<number> {
   const { client, flags, terminal } = run;
   const request = requestOf(name, flags);
-  const lines = new RowLines(terminal, flags);
+  let quoted = 0;
+  const lineOf = (row: ScanRow): string =>
+    flags.json === true ? jsonLine(row) : textLine(run, row, () => quoted++);
   // No progress line is needed if the keys are printed to the terminal.
   const showsProgress = name === 'count' || !terminal.outIsTerminal;
   const interrupted = run.catchInterrupt();
@@ -97,7 +99,7 @@ async function scan(run: CommandRun<ScanFlags>, name: 'scan' | 'count'): Promise
     done = message.done;
     // For a resumed `count`, the server's total already includes the keys that the earlier run counted.
     keys = name === 'count' ? rows : keys + message.rows.length;
-    if (message.rows.length > 0) terminal.out(message.rows.map((row) => `${lines.format(row)}\n`).join(''));
+    if (message.rows.length > 0) terminal.out(message.rows.map((row) => `${lineOf(row)}\n`).join(''));
     if (showsProgress) run.progress.show(() => `${percentText(fraction)}  ${grouped(rows)} keys`);
     await terminal.outTaken?.();
   }
@@ -105,9 +107,9 @@ async function scan(run: CommandRun<ScanFlags>, name: 'scan' | 'count'): Promise
   run.print({ done, keys, resumeToken }, () => {
     if (name === 'count' && done) terminal.out(`${keys}\n`);
     else if (name === 'count') run.note(`${grouped(keys)} keys so far`);
-    if (lines.quoted > 0)
+    if (quoted > 0)
       run.note(
-        `${grouped(lines.quoted)} ${lines.quoted === 1 ? 'key is' : 'keys are'} quoted or shown as 0x... instead of as plain text. Use --hex to print all keys in one format`,
+        `${grouped(quoted)} ${quoted === 1 ? 'key is' : 'keys are'} quoted or shown as 0x... instead of as plain text. Use --hex to print all keys in one format`,
       );
     if (!done && resumeToken !== '') run.note(`To resume: ${resumeCommand(name, flags, resumeToken)}`);
   });
@@ -151,47 +153,36 @@ function resumeCommand(name: string, flags: ScanFlags, token: string): string {
   return clusterCommand(flags, name, ...range, ...others, '--resume', token);
 }
 
-class RowLines {
-  /** The number of keys that had to be quoted. */
-  quoted = 0;
-  readonly #terminal: Terminal;
-  readonly #flags: ScanFlags;
-
-  constructor(terminal: Terminal, flags: ScanFlags) {
-    this.#terminal = terminal;
-    this.#flags = flags;
+/** Calls `onQuoted` if the key had to be quoted. */
+function textLine(
+  { flags, terminal }: CommandRun<ScanFlags>,
+  { key, result }: ScanRow,
+  onQuoted: () => void,
+): string {
+  const { group = noBytes, groupKey = noBytes, key: plainKey = noBytes } = key ?? {};
+  // Without --group, prefix each grouped key with its group, so that it can't be mistaken for an ungrouped key.
+  const names =
+    flags.groups === true
+      ? [group]
+      : group.length === 0
+        ? [plainKey]
+        : flags.group === undefined
+          ? [group, groupKey]
+          : [groupKey];
+  const encoding = encodingOf(flags);
+  if (result !== undefined) {
+    const length = lineColumns(terminal);
+    const values = result.versions.map((version) => bodyPreview(version, length)).join(' | ');
+    const shown = names.map((bytes) =>
+      encoding === 'text' ? previewBytes(bytes) : formatBytes(bytes, encoding),
+    );
+    return `${shown.join(' ')}: ${values}`;
   }
-
-  format(row: ScanRow): string {
-    return this.#flags.json === true ? jsonLine(row) : this.#line(row);
-  }
-
-  #line({ key, result }: ScanRow): string {
-    const { group = noBytes, groupKey = noBytes, key: plainKey = noBytes } = key ?? {};
-    // Without --group, prefix each grouped key with its group, so that it can't be mistaken for an ungrouped key.
-    const names =
-      this.#flags.groups === true
-        ? [group]
-        : group.length === 0
-          ? [plainKey]
-          : this.#flags.group === undefined
-            ? [group, groupKey]
-            : [groupKey];
-    const encoding = encodingOf(this.#flags);
-    if (result !== undefined) {
-      const length = lineColumns(this.#terminal);
-      const values = result.versions.map((version) => bodyPreview(version, length)).join(' | ');
-      const shown = names.map((bytes) =>
-        encoding === 'text' ? previewBytes(bytes) : formatBytes(bytes, encoding),
-      );
-      return `${shown.join(' ')}: ${values}`;
-    }
-    // A tab is a safe separator, because names that contain one are quoted.
-    if (encoding !== 'text') return names.map((bytes) => formatBytes(bytes, encoding)).join('\t');
-    const texts = names.map(plainTextOf);
-    if (texts.includes(undefined)) this.quoted++;
-    return names.map((bytes, at) => texts[at] ?? previewBytes(bytes)).join('\t');
-  }
+  // A tab is a safe separator, because names that contain one are quoted.
+  if (encoding !== 'text') return names.map((bytes) => formatBytes(bytes, encoding)).join('\t');
+  const texts = names.map(plainTextOf);
+  if (texts.includes(undefined)) onQuoted();
+  return names.map((bytes, at) => texts[at] ?? previewBytes(bytes)).join('\t');
 }
 
 /** Returns undefined if the bytes can't be printed as one field of a tab-separated line. */

@@ -133,13 +133,7 @@ function targetOf(keyText: string | undefined, flags: WatchFlags): WatchRequest[
 
 function expiryUnsupported(): CallFailure {
   const message = 'the node cannot report expiry; upgrade it to release 0.4.0 or later';
-  return new CallFailure({
-    message,
-    code: 'UNIMPLEMENTED',
-    reason: '',
-    outcome: 'not-a-write',
-    endpoint: '',
-  });
+  return new CallFailure({ message, code: 'UNIMPLEMENTED', outcome: 'not-a-write' });
 }
 
 function gapText(isCurrentReported: boolean): string {

@@ -1,20 +1,10 @@
 /** Builds the commands that messages suggest. Users paste them, so they are shell-quoted and target the same key and cluster. */
 
+import type { KeyFlags } from '../client/request-options.ts';
 import { isPlainText } from './bytes-text.ts';
 
 /** The flags that a suggested command copies from the original one. */
-export interface RepeatedFlags {
-  readonly endpoint?: readonly string[];
-  readonly cluster?: string;
-  readonly ca?: string;
-  readonly cert?: string;
-  readonly key?: string;
-  readonly token?: string;
-  readonly bucket?: string;
-  readonly group?: string;
-  readonly base64?: boolean;
-  readonly hex?: boolean;
-}
+export type RepeatedFlags = Partial<Omit<KeyFlags, 'timeout' | 'json'>>;
 
 /** Quotes `word` for a POSIX shell, bash, zsh and fish. Control characters need `$'...'`, which only bash and zsh support. */
 export function shellWord(word: string): string {
