@@ -3,14 +3,17 @@
  * a second measurement shows whether the replicas are converging.
  */
 
+import type { ClusterLayout } from '../config/cluster-layout.ts';
 import type { Coordination, ReplicaView } from '../coordinator/operation.ts';
 import { covers, descends, dotText, emptyClock } from '../core/causality/clocks.ts';
 import { mergeRecords, type VersionedRecord } from '../core/causality/record.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
+import { stableClassOf } from '../core/layout/owner-class.ts';
 import { forEachConcurrently } from '../env/async.ts';
 import type { Env } from '../env/env.ts';
-import type { StoredRead } from '../storage/stores/record-store.ts';
+import type { TombstonePolicy } from '../repair/tombstones/tombstone-policy.ts';
+import type { RecordStore, StoredRead } from '../storage/stores/record-store.ts';
 
 export interface SampledStore {
   /** Returns the partitions that this node stores for `bucket`, or for all buckets if `bucket` is undefined. */
@@ -43,6 +46,26 @@ const keysPerPartition = 16;
 /** The maximum number of records to read per partition. */
 const recordsPerPartition = 10_000;
 const inspectConcurrency = 16;
+
+/** Returns the local records that a divergence measurement samples. */
+export function sampledRecords(
+  layout: ClusterLayout,
+  records: RecordStore,
+  tombstones: TombstonePolicy,
+): SampledStore {
+  const owned = (bucket: Bucket): readonly PartitionId[] =>
+    layout.placementFor(stableClassOf(bucket)).ownedPartitions(layout.self.id);
+  return {
+    partitions: (bucket) =>
+      bucket === undefined ? [...new Set([...layout.buckets.values()].flatMap(owned))] : owned(bucket),
+    entries: (partition) => records.entries(partition),
+    bucketOf: (recordKey, read) => {
+      if (read.kind === 'absent') return undefined;
+      if (read.kind === 'found' && tombstones.isAged(recordKey, read.record)) return undefined;
+      return layout.bucketOf(recordKey);
+    },
+  };
+}
 
 /** Samples up to `count` keys, stopping early at the monotonic time `untilMs`. Rejects with EngineError. */
 export async function sampleStoreKeys(

@@ -26,7 +26,7 @@ import type {
   Started,
   UnreachableMembers,
 } from '../repair/operations.ts';
-import { type BarrierDependencies, barrierProblem, runBarrier } from '../repair/regions/barrier.ts';
+import { Barrier, type BarrierDependencies, barrierProblem } from '../repair/regions/barrier.ts';
 import { type RepairDependencies, runRepair } from '../repair/repair-operation.ts';
 import { type DeleteRangeDependencies, deleteRange, deleteRangeOf } from '../scan/api/delete-range.ts';
 
@@ -160,7 +160,12 @@ function startBarrier(
     bucket: undefined,
     visibleTo: { verb: 'operate', target: { kind: 'cluster' } },
   } as const;
-  const started = operations.start('barrier', (run) => runBarrier(barrier, request, run), scope, barriersMax);
+  const started = operations.start(
+    'barrier',
+    (run) => new Barrier(barrier, request, run).run(),
+    scope,
+    barriersMax,
+  );
   return begun(started, () => `the maximum of ${barriersMax} barriers`);
 }
 

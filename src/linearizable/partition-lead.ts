@@ -77,6 +77,7 @@ export class PartitionLead {
   #waiting = 0;
   #waitingSinceMs = 0;
   #isWatched = false;
+  /** The number of requests in flight. */
   #requests = 0;
   #ending: PromiseWithResolvers<void> | undefined;
   #takenMs = 0;
@@ -102,11 +103,6 @@ export class PartitionLead {
     else if (promise.round > lead.round) this.#end('outbid');
     else this.#seen = { lead, map, promise };
     return this.#lead;
-  }
-
-  /** The number of requests in flight. */
-  get requests(): number {
-    return this.#requests;
   }
 
   /** The synchronous fast path of `ready`, for the common case that this node already leads and can accept requests. */

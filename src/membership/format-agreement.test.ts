@@ -58,19 +58,19 @@ beforeEach(() => {
           return others.map((id) => ({ id: nodeId(id) }));
         },
       }),
-      peers: {
+      peers: partial({
         joined: joined.promise,
         get hasJoined() {
           return hasJoined;
         },
         processOf: (node) => (node === 'n2' ? handshake : undefined),
-        onViewChange: () => {},
+        onViewChange: () => () => {},
         recheck: () => {},
-      },
-      gossip: {
+      }),
+      gossip: partial({
         state: { get: (node) => news.get(node), set: (_, value) => void news.set('n1', value) },
         onNews: () => {},
-      },
+      }),
       closing: { isFormatWanted: false, wantFormat: () => {}, onFormatWanted: () => {} },
       onDemand: [],
       foundingFormat: (isLayoutAccepted) => (isLayoutAccepted ? founding : 1),

@@ -5,7 +5,6 @@ import { closedEpochsFormat, firstFormat } from '../core/format-numbers.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
 import { formatOf, newestFormatOf } from '../peer-link/compatibility.ts';
 import type { IdentityStore } from '../storage/stores/identity-store.ts';
-import type { GossipState, MemberNews } from './core/gossip-state.ts';
 import {
   encodeFormatEntry,
   formatIn,
@@ -16,6 +15,8 @@ import {
   writtenIn,
 } from './core/storage-format.ts';
 import type { FormatOnDemand } from './format-on-demand.ts';
+import type { NodeGossip } from './gossip/node-gossip.ts';
+import type { Peers } from './peers.ts';
 
 /** The key of the gossip entry. */
 const formatEntry = 'storage-format';
@@ -27,17 +28,8 @@ export interface FormatAgreementDependencies extends Pick<NodeContext, 'log' | '
     IdentityStore,
     'format' | 'writtenFormat' | 'raiseFormat' | 'noteWrittenFormat' | 'onFormatStored' | 'layoutWitnesses'
   >;
-  readonly peers: {
-    readonly joined: Promise<unknown>;
-    readonly hasJoined: boolean;
-    processOf(node: string): Hello | undefined;
-    onViewChange(listener: () => void): void;
-    recheck(): void;
-  };
-  readonly gossip: {
-    readonly state: Pick<GossipState, 'get' | 'set'>;
-    onNews(listener: (news: readonly MemberNews[]) => void): void;
-  };
+  readonly peers: Peers;
+  readonly gossip: NodeGossip;
   /** Vector clock compaction, which needs `closedEpochsFormat`. */
   readonly closing: {
     readonly isFormatWanted: boolean;

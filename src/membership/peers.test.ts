@@ -102,7 +102,7 @@ test('a peer that only another node can reach stays suspect for a while and then
   env.advance(5_000);
   expect(first.parts.peers.liveness.viewOf(n3)?.state).toBe('suspect');
   expect(first.parts.peers.liveness.viewOf(n3)?.reason).toMatch(/but n2 reaches it$/);
-  expect(first.parts.peers.probes.reached).toBeGreaterThan(0);
+  expect(first.parts.peers.liveness.probes.reached).toBeGreaterThan(0);
   env.advance(5_000);
   expect(first.parts.peers.liveness.state(n3)).toBe('failed');
   expect(seen.map((change) => change.replace(/:.*/, ''))).toEqual(['n3 suspect', 'n3 failed']);

@@ -23,7 +23,6 @@ import {
   storingCalls,
 } from '../peer-link/served-calls.ts';
 import { EngineError } from '../storage/engine.ts';
-import type { ProbeCounts } from './core/failure-detector.ts';
 import { addressEntry, NodeGossip } from './gossip/node-gossip.ts';
 import { Joining, joinWaitMs } from './joining.ts';
 import { Heartbeats, hasSameAddress } from './liveness/heartbeats.ts';
@@ -51,7 +50,10 @@ interface Links {
 }
 
 export class Peers {
-  readonly liveness: Pick<AccrualLiveness, 'state' | 'isUp' | 'onChange' | 'view' | 'viewOf' | 'regions'>;
+  readonly liveness: Pick<
+    AccrualLiveness,
+    'state' | 'isUp' | 'onChange' | 'view' | 'viewOf' | 'regions' | 'probes' | 'healthScore' | 'incarnation'
+  >;
   readonly gossip: NodeGossip;
   readonly slow: SlowNodes;
   readonly #deps: PeersDependencies;
@@ -256,25 +258,10 @@ export class Peers {
     return this.#locator.alarms;
   }
 
-  /** The cumulative results of the indirect probes that this node has requested. */
-  get probes(): ProbeCounts {
-    return this.#detector.probes;
-  }
-
-  /** The local health score, from 0 (healthy) to 7. Higher values lengthen this node's failure detection timeouts. */
-  get healthScore(): number {
-    return this.#detector.healthScore;
-  }
-
   /** Registers a listener for changes to any peer's liveness or connectivity. Returns a function that removes the listener. */
   onViewChange(listener: () => void): () => void {
     this.#onViewChange.add(listener);
     return () => this.#onViewChange.delete(listener);
-  }
-
-  /** The incarnation number that this node last announced to refute a suspicion, or 0 if it has never refuted one. */
-  get incarnation(): number {
-    return this.#detector.incarnation;
   }
 
   /** Returns true if the node is up and connected. Always true for this node. */

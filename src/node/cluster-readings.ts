@@ -36,10 +36,10 @@ function readMembership(metrics: ClusterMetrics, { peers }: NodeParts): void {
       ),
   );
   metrics.probes.readWith(() => {
-    const { reached, unreached, unanswered } = peers.probes;
+    const { reached, unreached, unanswered } = liveness.probes;
     return { reached, unreached, unanswered };
   });
-  metrics.localHealth.readWith(() => peers.healthScore);
+  metrics.localHealth.readWith(() => liveness.healthScore);
   metrics.gossipRounds.readWith(() => gossip.counters.rounds);
   metrics.gossipExchanges.readWith(() => ({
     answered: gossip.counters.exchanges,

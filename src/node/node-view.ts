@@ -25,7 +25,7 @@ export function viewOfNode(parts: NodeParts, node: NodeId): NodeView {
       reason: '',
       phi: 0,
       lastHeartbeatAgoMs: undefined,
-      incarnation: peers.incarnation,
+      incarnation: peers.liveness.incarnation,
       clockAheadMs: 0,
       slowCause: peers.slow.causeOf(node),
       softwareVersion,
@@ -115,7 +115,7 @@ export function snapshotOf(
       ...(chainDaysLeft !== undefined && { certificate_days_left: Math.min(...chainDaysLeft) }),
       tree_partitions_unbuilt: trees.progress.unbuilt,
       event_loop_delay_ms: parts.background.eventLoopDelayMs,
-      local_health: peers.healthScore,
+      local_health: peers.liveness.healthScore,
       cluster_map: layout.version,
       partitions_led: parts.leaders.count,
       // Tombstones accumulate while another region is unreachable.

@@ -1,24 +1,14 @@
 /** Requests between members about the cluster map and about the progress of a change. */
 
 import { type ClusterMap, membersOf } from '../core/cluster-map/cluster-map.ts';
-import type { MemberAddress } from '../core/cluster-map/member-address.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Clock } from '../env/env.ts';
-import type { FrameStream } from '../env/network.ts';
 import type { ChangeProgress } from '../gen/kindred/peer/v1/peer.ts';
+import type { Peers } from '../membership/peers.ts';
 import type { CallOf } from '../peer-link/peer-calls.ts';
-import type { PeerLink } from '../peer-link/peer-link.ts';
 import { type RequestOutcome, request, typedOutcome } from '../peer-link/peer-request.ts';
 import type { PeerCallHandler, PeerCallHandlers } from '../peer-link/served-calls.ts';
 import type { ChangeReports } from './core/change-steps.ts';
-
-/** The connections to the other members. `Peers` implements it. */
-export interface MemberLinks {
-  link(node: NodeId): Pick<PeerLink, 'call' | 'connected' | 'peer'>;
-  joiningStream(node: NodeId, address?: MemberAddress): FrameStream;
-  /** Whether the member is up. Always true for the local node. */
-  isUp(node: NodeId): boolean;
-}
 
 type MapCall = 'tellMap' | 'voteOnMap' | 'readChange';
 
@@ -36,7 +26,7 @@ export const memberTimeoutMs = 3_000;
 
 /** Requests to `self` go directly to `handlers` instead of over the network. */
 export function memberRequests(
-  { clock, peers }: { readonly clock: Clock; readonly peers: MemberLinks },
+  { clock, peers }: { readonly clock: Clock; readonly peers: Peers },
   self: NodeId,
   handlers: MapCallHandlers,
 ): AskMember {

@@ -8,7 +8,6 @@ import { digest64 } from '../env/xxhash.ts';
 import type { Service } from '../grpc-server/service.ts';
 import type { LinearizableParts } from '../linearizable/build-linearizable.ts';
 import type { ClusterState, Membership } from '../membership/build-membership.ts';
-import { noCounts } from '../repair/anti-entropy/exchange-run.ts';
 import type { AntiEntropyParts, LocalRepair } from '../repair/build-repair.ts';
 import type { RecordAccess, ReplicaParts } from '../replica/build-replica.ts';
 import { StreamTokens } from '../scan/core/stream-tokens.ts';
@@ -30,7 +29,10 @@ export interface WatchParts {
 type Watched = NodeContext & ClusterState & ReplicaParts & RecordAccess & LinearizableParts;
 
 /** The feed sets `events.watcher` only while it keeps a log. */
-export function buildChangeFeed(node: Watched, events: { watcher: ChangeFilter['changed'] | undefined }): ChangeFeed {
+export function buildChangeFeed(
+  node: Watched,
+  events: { watcher: ChangeFilter['changed'] | undefined },
+): ChangeFeed {
   const { config, env, layout, clock } = node;
   const reader = { keyOperations: node.keyCoordinator, tokens: node.tokens };
   const filter = new ChangeFilter({
@@ -40,7 +42,9 @@ export function buildChangeFeed(node: Watched, events: { watcher: ChangeFilter['
       const bucket = layout.bucketOf(recordKey);
       if (bucket?.conflictPolicy !== 'linearizable') return true;
       const deadlineMs = env.clock.monotonicMs() + config.timeouts.requestMs;
-      return (await unlessFailed(readFromLeader(reader, { bucket, recordKey }, true, deadlineMs))) !== undefined;
+      return (
+        (await unlessFailed(readFromLeader(reader, { bucket, recordKey }, true, deadlineMs))) !== undefined
+      );
     },
     onError: node.reportIncident,
   });
@@ -70,7 +74,6 @@ export function buildWatches(
   const { self, config, env, layout, store, peers, antiEntropy } = node;
   const isUp = (peer: NodeId): boolean => peers.isUp(peer);
   const shared = { env, self, layout: watchedLayout(layout), feed, isUp };
-  const exchange = { bucket: undefined, dryRun: false, throttle: undefined, mayLeaveKeys: true };
   const settled = new SettledChanges({
     ...shared,
     log: node.log,
@@ -78,7 +81,7 @@ export function buildWatches(
     flush: () => store.flush(),
     compare: (peer, replication, keys) =>
       keys === undefined
-        ? antiEntropy.compare({ ...exchange, peer, replication }, noCounts())
+        ? antiEntropy.compare({ peer, replication, mayLeaveKeys: true })
         : antiEntropy.compareKeys(peer, replication, keys),
   });
   const shares = new FollowedShares(self, shared.layout);

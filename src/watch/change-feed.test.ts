@@ -172,7 +172,7 @@ test('responds to a pending sync when the node stops', async () => {
     layout,
     isUp: () => true,
     flush: () => Promise.resolve(),
-    compare: () => Promise.resolve({ kind: 'failed' }),
+    compare: () => Promise.resolve({ kind: 'failed', why: 'away', message: 'unreachable' }),
     log: silentLogger(),
   });
   const asked = settled.settle(query(), env.clock.monotonicMs() + 5_000);

@@ -5,16 +5,17 @@
 
 import type { ClusterLayout } from '../config/cluster-layout.ts';
 import type { Config } from '../config/config.ts';
-import { type NodeId, type PartitionId, partitionId } from '../core/identity.ts';
+import { type PartitionId, partitionId } from '../core/identity.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
 import { yieldToEventLoop } from '../env/async.ts';
 import type { BackgroundService } from '../env/background-service.ts';
 import type { Env, Timer } from '../env/env.ts';
 import { nameOf } from '../env/key-name.ts';
 import type { RangeEntry } from '../gen/kindred/peer/v1/peer.ts';
+import type { EndedExchange } from '../repair/anti-entropy/anti-entropy.ts';
 import type { StoredRead } from '../storage/stores/record-store.ts';
 import { ChangeLog } from './core/change-log.ts';
-import { type ComparedReplica, ComparedReplicas } from './core/compared-replicas.ts';
+import { ComparedReplicas } from './core/compared-replicas.ts';
 import type { LogPlace } from './core/resume-point.ts';
 import { ChangeWaits, isWatched, type WatchedKeys } from './core/watched-keys.ts';
 import type { FollowedShare, WatchedLayout } from './followed-share.ts';
@@ -42,12 +43,6 @@ export function showRecords(
     if (read.kind === 'corrupt') return 'corrupt';
     return read.kind === 'found' ? read.record : 'forgotten';
   };
-}
-
-/** A successful anti-entropy exchange. */
-export interface EndedExchange extends Pick<ComparedReplica, 'place'> {
-  readonly peer: NodeId;
-  readonly replication: OwnerClass;
 }
 
 export interface ChangeFeedDependencies {

@@ -8,7 +8,7 @@ import { stableOwnerClass } from '../core/layout/owner-class.ts';
 import { silentLogger } from '../observe/log.ts';
 import { ChangeFeed } from './change-feed.ts';
 import type { WatchedKeys } from './core/watched-keys.ts';
-import { SettledChanges } from './settled-changes.ts';
+import { type EqualReplicas, SettledChanges } from './settled-changes.ts';
 
 const [self, other] = [nodeId('n1'), nodeId('n2')];
 const partitions = [partitionId(0), partitionId(1)];
@@ -47,12 +47,13 @@ test('an unrepairable key delays a watch, and then only its partition is skipped
     layout,
     isUp: () => true,
     flush: nothing,
-    compare: async () => ({
-      kind: 'equal',
-      mapVersion: 1,
-      place: { log: 7, position: 3 },
-      left: new Set([partitionId(1)]),
-    }),
+    compare: async () =>
+      partial<EqualReplicas>({
+        kind: 'equal',
+        mapVersion: 1,
+        place: { log: 7, position: 3 },
+        left: new Set([partitionId(1)]),
+      }),
     log: partial({ warn: (fields: unknown) => void leftOut.push(fields) }),
   });
   const { log, position } = feed.mark() ?? { log: 0, position: 0 };
@@ -105,7 +106,7 @@ test('a watch has to retry its sync if the replicas of its bucket change', async
     layout: changing,
     isUp: () => true,
     flush: nothing,
-    compare: async () => ({ kind: 'failed' }),
+    compare: async () => ({ kind: 'failed', why: 'away', message: 'unreachable' }),
     log: silentLogger(),
   });
   const { log, position } = feed.mark() ?? { log: 0, position: 0 };
@@ -156,7 +157,7 @@ function regionalSync(stalled: string) {
       compared.push(node);
       return stalled.includes(node)
         ? new Promise(() => {})
-        : Promise.resolve({ kind: 'equal', mapVersion: 1, place: undefined });
+        : Promise.resolve(partial<EqualReplicas>({ kind: 'equal', mapVersion: 1, place: undefined }));
     },
     log: silentLogger(),
   });

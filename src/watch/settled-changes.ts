@@ -13,11 +13,11 @@
 import type { NodeContext } from '../context/node-context.ts';
 import { countIn, lackingGroup, type ResponseGroup, type Strength } from '../core/consistency-level.ts';
 import { requireLevel } from '../core/failure.ts';
-import type { NodeId, PartitionId } from '../core/identity.ts';
+import type { NodeId } from '../core/identity.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
 import { sleep } from '../env/async.ts';
+import type { ExchangeOutcome } from '../repair/anti-entropy/exchange-run.ts';
 import type { ChangeFeed, ChangesQuery } from './change-feed.ts';
-import type { ComparedReplica } from './core/compared-replicas.ts';
 import { holdersNeeded } from './core/followed-replicas.ts';
 import type { FollowedShare, WatchedLayout } from './followed-share.ts';
 
@@ -34,18 +34,11 @@ export interface SettledChangesDependencies extends Pick<NodeContext, 'self' | '
     node: NodeId,
     ownerClass: OwnerClass,
     keys: readonly Uint8Array[] | undefined,
-  ) => Promise<EqualReplicas | { readonly kind: 'looked' | 'not-ready' | 'stopped' | 'failed' }>;
+  ) => Promise<ExchangeOutcome>;
 }
 
 /** A successful anti-entropy exchange. */
-export interface EqualReplicas {
-  readonly kind: 'equal';
-  readonly mapVersion: number;
-  /** See `ComparedReplica`. */
-  readonly place: ComparedReplica['place'];
-  /** Partitions with keys that cannot be repaired. */
-  readonly left?: ReadonlySet<PartitionId> | undefined;
-}
+export type EqualReplicas = Extract<ExchangeOutcome, { readonly kind: 'equal' }>;
 
 const quorum: Strength = { kind: 'level', level: 'quorum' };
 const retryMs = 250;

@@ -135,11 +135,6 @@ export class NodeGossip {
     return this.#exchange.counters;
   }
 
-  /** The number of open streams in both directions. */
-  get streams(): number {
-    return this.#gossip.streams + this.#server.acceptor.size;
-  }
-
   /** Returns the IDs of all members. The list includes this node even after it has left the cluster. */
   #memberIds(): readonly string[] {
     const { self, others } = this.#deps.layout;

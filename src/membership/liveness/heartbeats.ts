@@ -38,12 +38,12 @@ export interface HeartbeatsDependencies extends Pick<NodeContext, 'env' | 'layou
    */
   readonly onOutdated: (reason: string, peer: Hello) => void;
   /** The watermarks that peers reported before this process started. */
-  readonly knownMarks: Iterable<{
-    readonly nodeId: NodeId;
-    readonly replicaId: number;
-    readonly generation: number;
-    readonly mark: number;
-  }>;
+  readonly knownMarks: Iterable<KnownMark>;
+}
+
+export interface KnownMark extends Pick<Hello, 'replicaId' | 'generation'> {
+  readonly nodeId: NodeId;
+  readonly mark: number;
 }
 
 export interface HeartbeatsEvents {

@@ -124,6 +124,7 @@ export class AccrualLiveness {
     return this.#detector.watched;
   }
 
+  /** The incarnation number that this node last announced to refute a suspicion, or 0 if it has never refuted one. */
   get incarnation(): number {
     return this.#detector.incarnation;
   }

@@ -5,13 +5,8 @@
 
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
+import type { GossipState } from '../../membership/core/gossip-state.ts';
 import type { ChangeRequest } from '../core/change-plan.ts';
-
-/** Shares plans between members. `GossipState` implements it. */
-export interface PlanGossip {
-  set(key: string, value: string): void;
-  get(node: string, key: string): string | undefined;
-}
 
 /** Members gossip a plan as JSON, so the property names must not change. */
 export interface KnownPlan {
@@ -28,10 +23,10 @@ const publishedBytesMax = 4_000;
 
 export class PlannedChanges {
   readonly #layout: Pick<ClusterLayout, 'members' | 'hash64'>;
-  readonly #gossip: PlanGossip;
+  readonly #gossip: GossipState;
   readonly #own = new Map<string, KnownPlan>();
 
-  constructor(layout: Pick<ClusterLayout, 'members' | 'hash64'>, gossip: PlanGossip) {
+  constructor(layout: Pick<ClusterLayout, 'members' | 'hash64'>, gossip: GossipState) {
     this.#layout = layout;
     this.#gossip = gossip;
   }

@@ -7,16 +7,16 @@ import { encodeAddress, type MemberAddress } from '../../core/cluster-map/member
 import type { NodeId } from '../../core/identity.ts';
 import type { FrameStream } from '../../env/network.ts';
 import { WaitRequest, WaitResponse } from '../../gen/kindred/peer/v1/peer.ts';
+import type { Peers } from '../../membership/peers.ts';
 import { request } from '../../peer-link/peer-request.ts';
 import type { IdentityStore } from '../../storage/stores/identity-store.ts';
 import { isFromOtherSideOfSplit } from '../core/recovered-map.ts';
 import { mayAdoptMap } from '../core/stranger-map.ts';
-import type { MemberLinks } from '../member-calls.ts';
 import type { MapKeeper } from './map-keeper.ts';
 
 export interface MapFetcherDependencies extends Pick<NodeContext, 'env' | 'layout'> {
   readonly identity: Pick<IdentityStore, 'replicaId' | 'openedAtMark'>;
-  readonly peers: MemberLinks;
+  readonly peers: Peers;
   readonly keeper: Pick<MapKeeper, 'take'>;
   /** Returns the replica ID of a member's last known store, even if the member is down. */
   readonly lastStoreOf: (node: NodeId) => number | undefined;

@@ -16,7 +16,7 @@ import { chooseVoters, electorateOf, isBetterSpread, survivorsOf } from '../core
 import { recoveredNumber } from '../core/recovered-map.ts';
 import type { AskMember } from '../member-calls.ts';
 import type { MapKeeper } from './map-keeper.ts';
-import { type MapProposalDependencies, proposeMap } from './map-proposal.ts';
+import { type MapProposalDependencies, type ProposalOutcome, proposeMap } from './map-proposal.ts';
 
 export interface NextMapDependencies {
   readonly env: MapProposalDependencies['env'];
@@ -28,14 +28,9 @@ export interface NextMapDependencies {
 }
 
 export type NextMapOutcome =
-  /** `isOwn` is true if the chosen map is the one that this node proposed. For `mayIncludeOwn`, see `ProposalOutcome`. */
-  | {
-      readonly kind: 'decided';
-      readonly map: ClusterMap;
-      readonly isOwn: boolean;
-      readonly mayIncludeOwn: boolean;
-    }
-  | { readonly kind: 'undecided'; readonly reason: string; readonly mayFollow: boolean };
+  /** `isOwn` is true if the chosen map is the one that this node proposed. */
+  | (Extract<ProposalOutcome, { readonly kind: 'decided' }> & { readonly isOwn: boolean })
+  | Extract<ProposalOutcome, { readonly kind: 'undecided' }>;
 
 const decidedMeanwhile: NextMapOutcome = {
   kind: 'undecided',

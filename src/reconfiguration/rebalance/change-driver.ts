@@ -7,16 +7,17 @@ import { type ClusterMap, membersOf } from '../../core/cluster-map/cluster-map.t
 import { hasLinearizableBuckets } from '../../core/cluster-map/voting-stores.ts';
 import type { NodeId } from '../../core/identity.ts';
 import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
+import type { Peers } from '../../membership/peers.ts';
 import { AddressRecorder, type AddressRecorderDependencies } from '../cluster-map/address-recorder.ts';
 import type { NextMap } from '../cluster-map/next-map.ts';
 import { followedBy, nextStepOf } from '../core/change-steps.ts';
 import { hasNamesInUse, mapWithFreeNames } from '../core/deleted-buckets.ts';
 import { electorateOf, mayVote } from '../core/paxos/voters.ts';
-import { type AskMember, type MemberLinks, MemberReports } from '../member-calls.ts';
+import { type AskMember, MemberReports } from '../member-calls.ts';
 
 export interface ChangeDriverDependencies extends AddressRecorderDependencies {
   readonly identity: { readonly replicaId: number };
-  readonly peers: Pick<MemberLinks, 'isUp'>;
+  readonly peers: Peers;
   readonly next: NextMap;
   readonly ask: AskMember;
   /** Called if this node's disk fails or there is a bug. */

@@ -6,9 +6,10 @@ import type { ChangeStep, ClusterMap } from '../../core/cluster-map/cluster-map.
 import { type NodeId, nodeId, partitionId } from '../../core/identity.ts';
 import { ownerClass } from '../../core/layout/owner-class.ts';
 import { silentLogger } from '../../observe/log.ts';
+import type { ExchangeOutcome } from '../../repair/anti-entropy/exchange-run.ts';
 import type { IdentityStore } from '../../storage/stores/identity-store.ts';
 import { copySources } from '../core/copy-sources.ts';
-import { ChangePart, type ChangePartDependencies, type ExchangeEnd } from './change-part.ts';
+import { ChangePart, type ChangePartDependencies } from './change-part.ts';
 
 const nodes = (letters: string) => [...letters].map(nodeId);
 
@@ -17,7 +18,7 @@ function partOf(self: string, replication = 3, [oldNodes, nextNodes] = ['abc', '
   const env = new FakeEnv();
   const listeners: (() => void)[] = [];
   const did: string[] = [];
-  const ends = new Map<string, ExchangeEnd>();
+  const ends = new Map<string, ExchangeOutcome>();
   const lost: ReturnType<typeof nodeId>[] = [];
   const hints: { for: NodeId | undefined } = { for: undefined };
   const partitions = [5];
@@ -70,7 +71,7 @@ function partOf(self: string, replication = 3, [oldNodes, nextNodes] = ['abc', '
     antiEntropy: {
       compare: async ({ peer }) => {
         did.push(`compare ${peer}`);
-        return ends.get(peer) ?? { kind: 'equal' };
+        return ends.get(peer) ?? partial<ExchangeOutcome>({ kind: 'equal' });
       },
     },
     hints: { waitsFor: async () => hints.for },
@@ -154,7 +155,7 @@ test('a remaining replica syncs in the joint phase, and a departing one in the c
 
 test('retries only the failed exchange and reports which peer it is waiting for', async () => {
   const node = partOf('d');
-  node.ends.set('b', { kind: 'failed', message: 'peer is down' });
+  node.ends.set('b', { kind: 'failed', why: 'away', message: 'peer is down' });
   await node.adopt('joint');
   expect(node.part.progress).toMatchObject({
     done: false,
@@ -218,7 +219,7 @@ test('work done under one map does not count under the next', async () => {
   const node = partOf('d');
   await node.adopt('joint');
   expect(node.part.progress.done).toBe(true);
-  node.ends.set('a', { kind: 'failed', message: 'peer is down' });
+  node.ends.set('a', { kind: 'failed', why: 'away', message: 'peer is down' });
   await node.adopt('joint');
   expect(node.part.progress.done).toBe(false);
 });

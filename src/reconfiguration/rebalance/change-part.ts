@@ -15,10 +15,13 @@ import type { NodeId, PartitionId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
 import { partitionOf, tokenOf } from '../../core/layout/token.ts';
-import { type Throttle, unthrottled } from '../../core/rate-limit/throttle.ts';
+import { unthrottled } from '../../core/rate-limit/throttle.ts';
 import { Semaphore } from '../../env/async.ts';
 import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
 import type { ChangeProgress } from '../../gen/kindred/peer/v1/peer.ts';
+import type { AntiEntropy, WantedExchange } from '../../repair/anti-entropy/anti-entropy.ts';
+import type { ExchangeOutcome } from '../../repair/anti-entropy/exchange-run.ts';
+import type { HintTransfer } from '../../repair/hints/hint-transfer.ts';
 import { logFailure } from '../../storage/log-failure.ts';
 import { type CopyPlan, mustCompare, mustRaiseEpochFloor, planCopy } from '../core/change-duties.ts';
 import type { CopyCounts } from '../core/copy-sources.ts';
@@ -33,37 +36,15 @@ import type { LateWrites } from './late-writes.ts';
 import type { CopyPartitions } from './partition-copy.ts';
 import type { UnownedRecords } from './unowned-records.ts';
 
-/** An anti-entropy exchange over all the keys in one owner class that this node shares with a peer. See `WantedExchange`. */
-interface Exchange {
-  readonly peer: NodeId;
-  readonly replication: OwnerClass;
-  readonly scope: 'held';
-  readonly throttle: Throttle;
-  readonly isTransfer: boolean;
-  readonly keys: readonly Uint8Array[] | undefined;
-  readonly copiesToLack: (
-    where: 'here' | 'there',
-    recordKey: Uint8Array,
-  ) => readonly RequiredCopies[] | undefined;
-  readonly signal: AbortSignal;
-}
-
-/** See `ExchangeOutcome`. */
-export type ExchangeEnd =
-  | { readonly kind: 'equal' }
-  | { readonly kind: 'looked' | 'not-ready' | 'stopped' }
-  | { readonly kind: 'failed'; readonly why?: string; readonly message: string };
-
 export interface ChangePartDependencies extends Pick<NodeContext, 'env' | 'log' | 'layout' | 'store'> {
   readonly lateWrites: Pick<LateWrites, 'keysFor' | 'forget'>;
   readonly unownedRecords: Pick<UnownedRecords, 'drop' | 'dropMissed'>;
   readonly droppedBuckets: Pick<DroppedBuckets, 'upTo' | 'prepare'>;
-  /** See `HintTransfer`. */
-  readonly hints: { waitsFor(signal: AbortSignal): Promise<NodeId | undefined> };
+  readonly hints: Pick<HintTransfer, 'waitsFor'>;
   readonly copyPartitions: CopyPartitions;
   /** See `HistoryCopy`. */
   readonly copyHistories: (scope: 'incoming', signal: AbortSignal) => Promise<boolean>;
-  readonly antiEntropy: { compare(exchange: Exchange): Promise<ExchangeEnd> };
+  readonly antiEntropy: Pick<AntiEntropy, 'compare'>;
   /**
    * Returns the newest settled epoch. No hint holds a write that this store coordinated in that epoch or an
    * earlier one. See `SettledStore`.
@@ -264,7 +245,7 @@ export class ChangePart implements BackgroundService {
         if (this.#compared.has(name)) continue;
         this.#waitsFor = `running anti-entropy with ${peer}`;
         const keys = isTransfer ? this.#lateKeysFor(peer, ownerClass) : undefined;
-        const copiesToLack: Exchange['copiesToLack'] = (where, recordKey) => {
+        const copiesToLack: WantedExchange['copiesToLack'] = (where, recordKey) => {
           const [full, holder] = where === 'here' ? [self, peer] : [peer, self];
           return signal.aborted
             ? undefined
@@ -320,7 +301,7 @@ export class ChangePart implements BackgroundService {
   }
 }
 
-function reasonOf(end: Exclude<ExchangeEnd, { readonly kind: 'equal' }>, step: ChangeStep): string {
+function reasonOf(end: Exclude<ExchangeOutcome, { readonly kind: 'equal' }>, step: ChangeStep): string {
   if (end.kind !== 'failed') return incompleteReasons[end.kind];
   return end.why === 'no-space' ? `${end.message}; ${diskSpaceAdvice(step)}` : end.message;
 }

@@ -17,6 +17,7 @@ import { type NodeId, storeOf } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { digest64 } from '../../env/xxhash.ts';
 import type { HandshakeStore } from '../../membership/core/store-process.ts';
+import type { KnownMark } from '../../membership/liveness/heartbeats.ts';
 import type { ExchangeStore, StoredExchangeLog } from '../../storage/stores/exchange-store.ts';
 import type { IdentityStore } from '../../storage/stores/identity-store.ts';
 import {
@@ -144,12 +145,7 @@ export class ExchangeLog {
    * Yields the known watermarks of peers' stores. This node uses the watermarks to detect rollbacks, and also
    * records them in hints.
    */
-  *knownMarks(): Iterable<{
-    readonly nodeId: NodeId;
-    readonly replicaId: number;
-    readonly generation: number;
-    readonly mark: number;
-  }> {
+  *knownMarks(): Iterable<KnownMark> {
     for (const { node, kept } of this.#all()) {
       for (const { process, peerMark } of [...kept.relied, ...kept.maturing]) {
         const { replicaId, generation } = process;

@@ -69,7 +69,7 @@ export class LostRecords {
    * Stops tracking a key whose corrupt record was replaced or removed. If the key becomes corrupt again, the wait must start over,
    * because hints stored in the meantime may be needed.
    */
-  replaced({ recordKey }: Pick<Pick<PlacedKey, 'recordKey'>, 'recordKey'>): void {
+  replaced({ recordKey }: Pick<PlacedKey, 'recordKey'>): void {
     if (this.#found.size > 0) this.#found.delete(mapKeyOf(recordKey));
   }
 }

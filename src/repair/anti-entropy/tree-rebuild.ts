@@ -8,20 +8,14 @@ import type { PartitionId } from '../../core/identity.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
 import type { Hash64 } from '../../core/layout/token.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
+import type { PendingChange } from '../../replica/record-cache.ts';
 import type { RecordStore, StoredRead } from '../../storage/stores/record-store.ts';
 import { corruptDigest, elementHash, leafOf, PartitionTree, type TreeHash } from '../core/merkle-tree.ts';
-
-/** A write that hasn't reached the disk yet. */
-export interface UnstoredChange {
-  readonly place: { readonly recordKey: Uint8Array };
-  /** `undefined` if the record is being removed. */
-  readonly bytes: Uint8Array | undefined;
-}
 
 export interface TreeRebuildDependencies {
   readonly records: Pick<RecordStore, 'isEmpty' | 'entries'>;
   /** Returns the newest pending write of each key in the partition. */
-  readonly changesIn: (partition: PartitionId) => Iterable<UnstoredChange>;
+  readonly changesIn: (partition: PartitionId) => Iterable<PendingChange>;
   readonly throttle: Throttle;
   readonly hash64: Hash64;
   /** Returns the tree of a record, or `undefined` if its bucket doesn't exist. */

@@ -101,16 +101,7 @@ export function barrierProblem(
   return undefined;
 }
 
-/** Rejects with OperationFailedError if the barrier can't be completed. */
-export function runBarrier(
-  deps: BarrierDependencies,
-  barrier: BarrierRequest,
-  run: OperationRun,
-): Promise<void> {
-  return new Barrier(deps, barrier, run).run();
-}
-
-class Barrier {
+export class Barrier {
   readonly #deps: BarrierDependencies;
   readonly #request: BarrierRequest;
   readonly #run: OperationRun;
@@ -142,6 +133,7 @@ class Barrier {
     this.#deadlineMs = deps.env.clock.monotonicMs() + barrier.timeoutMs;
   }
 
+  /** Rejects with OperationFailedError if the barrier can't be completed. */
   async run(): Promise<void> {
     const { env, layout } = this.#deps;
     while (!this.#isOver()) {

@@ -19,11 +19,6 @@ import {
   unproven,
 } from '../core/region-proofs.ts';
 
-export type RegionLayout = Pick<
-  ClusterLayout,
-  'self' | 'region' | 'regionOf' | 'classes' | 'classNumbers' | 'placementFor' | 'onChange'
->;
-
 export interface SourceLag {
   readonly from: string;
   /** Infinite if no bound has been proven. */
@@ -33,7 +28,7 @@ export interface SourceLag {
 const noProofs: Proofs = new Map();
 
 export class RegionProofs {
-  readonly #layout: RegionLayout;
+  readonly #layout: ClusterLayout;
   readonly #clock: Clock;
   #proofs = new Map<OwnerClass, Proofs>();
   #buckets: ReadonlyMap<string, PlacedBucket<OwnerClass>>;
@@ -45,7 +40,7 @@ export class RegionProofs {
    */
   #resetAtMs: number;
 
-  constructor(layout: RegionLayout, clock: Clock) {
+  constructor(layout: ClusterLayout, clock: Clock) {
     this.#layout = layout;
     this.#clock = clock;
     this.#resetAtMs = clock.monotonicMs();

@@ -26,7 +26,7 @@ import { type Service, type StreamingCall, service } from '../../grpc-server/ser
 import { itemStatusOf, StatusError } from '../../grpc-server/status.ts';
 import { type KeyLimits, namedKey } from '../../key-value/named-key.ts';
 import type { OperationDependencies } from '../../key-value/operation.ts';
-import { getResponseOf } from '../../key-value/read-response.ts';
+import { getResponseOf, type ReadView } from '../../key-value/read-response.ts';
 import { levelOf } from '../../key-value/request-options.ts';
 import type { KeyOperations } from '../../linearizable/key-operation.ts';
 import { namedRange } from '../../scan/api/named-range.ts';
@@ -245,12 +245,7 @@ class ClientWatch {
     const key = { bucket: this.#bucket, recordKey };
     const deadlineMs = env.clock.monotonicMs() + this.#options.requestMs;
     if (isLinearizable(key.bucket)) return await readFromLeader(this.#deps, key, true, deadlineMs);
-    const view = {
-      recordKey,
-      nowMicros: env.clock.wallMicros(),
-      onConflict: 'return-all',
-      omitData: true,
-    } as const;
+    const view = this.#viewOf(recordKey, true);
     const { record } = await coordination.read({
       ...key,
       strength,
@@ -326,20 +321,13 @@ class ClientWatch {
   }
 
   #stateOf(recordKey: Uint8Array, record: Uint8Array): GetResponse {
-    const { env, tokens } = this.#deps;
-    const { omitData } = this.#request;
-    const view = {
-      recordKey,
-      nowMicros: env.clock.wallMicros(),
-      onConflict: 'return-all',
-      omitData,
-    } as const;
-    return getResponseOf(
-      record.length === 0 ? undefined : decodeRecord(record, crc32),
-      undefined,
-      view,
-      tokens,
-    );
+    const view = this.#viewOf(recordKey, this.#request.omitData);
+    const decoded = record.length === 0 ? undefined : decodeRecord(record, crc32);
+    return getResponseOf(decoded, undefined, view, this.#deps.tokens);
+  }
+
+  #viewOf(recordKey: Uint8Array, omitData: boolean): ReadView {
+    return { recordKey, nowMicros: this.#deps.env.clock.wallMicros(), onConflict: 'return-all', omitData };
   }
 
   /**

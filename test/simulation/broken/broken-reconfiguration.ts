@@ -71,7 +71,7 @@ export const brokenReconfiguration: readonly BrokenVersion[] = [
       {
         file: part,
         was: 'const end = await antiEntropy.compare({ ...options, peer, replication: ownerClass, keys, copiesToLack });',
-        becomes: "const end: ExchangeEnd = { kind: 'equal' };",
+        becomes: "const end = { kind: 'equal' } as ExchangeOutcome;",
       },
     ],
   },
