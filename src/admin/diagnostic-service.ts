@@ -60,6 +60,7 @@ const sampleKeysMax = 10_000;
 
 export function diagnosticService(dependencies: DiagnosticDependencies, limits: KeyLimits): Service {
   const { self, env, coordination, topology, snapshot, sampledStore, hotSpots } = dependencies;
+  const { layout } = topology;
   return service(
     DiagnosticServiceDefinition,
     {
@@ -70,11 +71,11 @@ export function diagnosticService(dependencies: DiagnosticDependencies, limits: 
         if (rejection !== undefined) throw new OperationError(rejection);
         const mayRead = call.rights?.allows('read', target) !== false;
         const shown = request.includeData ? 'all' : mayRead ? 'metadata' : 'nothing';
-        const { bucket, recordKey } = namedKey(request.key, topology.buckets, limits);
+        const { bucket, recordKey } = namedKey(request.key, layout.buckets, limits);
         const views = await coordination.inspect(recordKey, bucket, call.deadlineMs);
         const nowMicros = env.clock.wallMicros();
-        const placement = topology.placementFor(stableClassOf(bucket));
-        const partition = partitionOf(tokenOf(topology.hash64, recordKey), placement.layout.partitions);
+        const placement = layout.placementFor(stableClassOf(bucket));
+        const partition = partitionOf(tokenOf(layout.hash64, recordKey), placement.layout.partitions);
         const merged = mergeViews(views, bucket);
         return {
           replicas: views.map((view) => ({
@@ -98,7 +99,7 @@ export function diagnosticService(dependencies: DiagnosticDependencies, limits: 
             `must be at most ${grouped(sampleKeysMax)}, got ${grouped(sampleKeys)}`,
           );
         }
-        const bucket = name === '' ? undefined : namedBucket(name, topology.buckets, 'bucket');
+        const bucket = name === '' ? undefined : namedBucket(name, layout.buckets, 'bucket');
         const count = sampleKeys === 0 ? sampleKeysDefault : sampleKeys;
         const nowMs = env.clock.monotonicMs();
         // Spend half of the time sampling keys and the other half querying their replicas.

@@ -1,9 +1,9 @@
 /** TopologyService: reports this node's view of the cluster's nodes and key placement. */
 
+import type { ClusterLayout } from '../config/cluster-layout.ts';
 import type { NodeId } from '../core/identity.ts';
-import type { Bucket } from '../core/layout/bucket.ts';
 import { type Layout, type LayoutMember, ringNameOf } from '../core/layout/layout.ts';
-import { defaultClassOf, type OwnerClass, stableClassOf } from '../core/layout/owner-class.ts';
+import { defaultClassOf, stableClassOf } from '../core/layout/owner-class.ts';
 import type { Placement } from '../core/layout/placement.ts';
 import { virtualNodeCount, virtualNodeName } from '../core/layout/ring.ts';
 import {
@@ -61,12 +61,7 @@ export interface NodeAddresses {
 
 export interface TopologyDependencies {
   readonly clusterId: string;
-  readonly hash64: Hash64;
-  readonly buckets: ReadonlyMap<string, Bucket>;
-  readonly layout: () => Layout;
-  /** Returns this node's region, or `undefined` if the cluster has no regions. */
-  readonly region?: () => string | undefined;
-  readonly placementFor: (ownerClass: OwnerClass) => Placement;
+  readonly layout: Layout & Pick<ClusterLayout, 'hash64' | 'buckets' | 'region' | 'placementFor'>;
   readonly viewOf: (node: NodeId) => NodeView;
   /** Calls the listener whenever the view of a node may have changed. Returns a function that unsubscribes. */
   readonly onViewChange: (listener: () => void) => () => void;
@@ -97,7 +92,8 @@ export function topologyService(
   dependencies: TopologyDependencies & { readonly regionStatus?: () => RegionStatus | undefined },
   limits: KeyLimits,
 ): Service {
-  const { buckets, hash64, placementFor, viewOf } = dependencies;
+  const { layout, viewOf } = dependencies;
+  const { buckets, hash64, placementFor } = layout;
   return service(
     TopologyServiceDefinition,
     {
@@ -126,7 +122,7 @@ export function topologyService(
               state: states[viewOf(node).state],
               region: regions.get(node),
             })),
-          topologyEpoch: dependencies.layout().version,
+          topologyEpoch: layout.version,
         };
       },
       async getPlacement({ bucket: name, allRegions }) {
@@ -134,7 +130,7 @@ export function topologyService(
         // By default, list only this region's replicas. If a client routed a request to another region, local
         // consistency levels would apply to that region instead.
         const isWhole = allRegions === true || bucket.conflictPolicy === 'linearizable';
-        const region = isWhole ? undefined : dependencies.region?.();
+        const region = isWhole ? undefined : layout.region;
         return placementMessage(dependencies, placementFor(stableClassOf(bucket)), region);
       },
     },
@@ -163,7 +159,7 @@ function placementMessage(
     (index) => index >= 0,
   );
   return {
-    topologyEpoch: layout().version,
+    topologyEpoch: layout.version,
     // An empty hash turns off direct routing in every client library.
     hash: homes.length === 0 ? '' : hashName,
     partitionBits: partitionBits(partitions),
@@ -216,7 +212,7 @@ async function watchTopology(
 }
 
 function topologyMessage(dependencies: TopologyDependencies, includeTokens: boolean): Topology {
-  const layout = dependencies.layout();
+  const { layout } = dependencies;
   const nodes = layout.members.map((member) => nodeMessage(member.id, dependencies, includeTokens));
   return {
     clusterId: dependencies.clusterId,
@@ -227,7 +223,7 @@ function topologyMessage(dependencies: TopologyDependencies, includeTokens: bool
 }
 
 export function nodeMessage(id: NodeId, dependencies: TopologyDependencies, includeTokens: boolean): Node {
-  const layout = dependencies.layout();
+  const { layout } = dependencies;
   const member = layout.members.find((each) => each.id === id);
   if (member === undefined) throw new Error(`assertion failed: ${id} is not a member of the layout`);
   const view = dependencies.viewOf(id);
@@ -238,10 +234,8 @@ export function nodeMessage(id: NodeId, dependencies: TopologyDependencies, incl
     datacenter: member.region ?? '',
     zone: member.zone,
     state: states[view.state],
-    tokens: includeTokens ? tokensOf(member, dependencies.hash64) : [],
-    ownedFraction: dependencies
-      .placementFor(defaultClassOf(layout.replication, dependencies.buckets))
-      .ownedFraction(id),
+    tokens: includeTokens ? tokensOf(member, layout.hash64) : [],
+    ownedFraction: layout.placementFor(defaultClassOf(layout.replication, layout.buckets)).ownedFraction(id),
     clockSkew: view.clockAheadMs === undefined ? undefined : durationOfMs(view.clockAheadMs),
     version: view.softwareVersion ?? '',
     upSince: view.upSinceMicros === undefined ? undefined : timestampOf(view.upSinceMicros),

@@ -20,22 +20,17 @@ import type { NodeParts } from './wiring.ts';
 /** Builds the gRPC services of the client port. */
 export function clientServices(
   parts: NodeParts,
-  snapshot: () => NodeSnapshot,
   health: HealthSource,
-  isReady: () => boolean,
+  status: { readonly snapshot: NodeSnapshot; readonly unreadyReason: string | undefined },
 ): readonly Service[] {
   const { env, coordinator, layout, keyValue } = parts;
-  const { buckets, hash64, placementFor } = layout;
   const { config, antiEntropy, background } = parts;
   const { administration } = parts.reconfiguration;
+  const isReady = (): boolean => status.unreadyReason === undefined;
   const revisions = new RevisionAdvance(administration, layout);
   const topology = {
     clusterId: config.cluster.id,
-    hash64,
-    buckets,
-    layout: () => layout,
-    region: () => layout.region,
-    placementFor,
+    layout,
     viewOf: (node: NodeId) => viewOfNode(parts, node),
     onViewChange: (listener: () => void) => parts.peers.onViewChange(listener),
     timers: env.timers,
@@ -50,7 +45,7 @@ export function clientServices(
         ...parts,
         coordination: coordinator,
         topology,
-        snapshot,
+        snapshot: () => status.snapshot,
         health,
         sampledStore: sampledRecords(layout, parts.store.records, parts.tombstones),
         replicaIdOf: (node) =>
@@ -59,7 +54,7 @@ export function clientServices(
       config.limits,
     ),
     probeService(() => parts.peers.offeredMicros),
-    bucketService(buckets),
+    bucketService(layout.buckets),
     clusterService({ administration, sizeLimits: { ...config.limits, ...config.peers }, layout }),
     accessService({ clock: env.clock, administration, layout }),
     operationService({

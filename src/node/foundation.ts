@@ -52,7 +52,7 @@ export async function createFoundation(config: Config, overrides: NodeOverrides)
       hasPeers: () => layout.members.length > 1,
     }),
     access: await buildAccess(base),
-    slots: portSlots(base, config, overrides.descriptorsMax),
+    slots: portSlots(base, overrides.descriptorsMax),
     keyHash64: rememberingLast(hash64),
     tokens: new ContextTokens(new TextEncoder().encode(config.cluster.id), digest64, crc32),
     admission,

@@ -26,7 +26,7 @@ import type { OpenEngine } from '../storage/engine.ts';
 import { openEngine as openOnDisk } from '../storage/engines/open-engine.ts';
 import { hasServed, readClusterMap } from '../storage/stores/identity-format.ts';
 import { loadHttpApi } from './load-http-api.ts';
-import type { OpenHttpPort } from './node-overrides.ts';
+import type { NodeOverrides, OpenHttpPort } from './node-overrides.ts';
 import { securePorts } from './secure-ports.ts';
 import { requireMember, requireShards } from './stored-map.ts';
 
@@ -43,12 +43,9 @@ export interface JoinedCluster {
   readonly joined?: ClusterMap;
 }
 
-export interface JoinClusterOptions {
+export interface JoinClusterOptions
+  extends Pick<NodeOverrides, 'env' | 'network' | 'wrapNetwork' | 'openEngine'> {
   readonly log: Logger;
-  readonly env?: Env;
-  readonly network?: Network;
-  readonly wrapNetwork?: (network: Network) => Network;
-  readonly openEngine?: OpenEngine;
   /** Serves `/healthz` and `/readyz` while the node waits. */
   readonly openHttpPort?: OpenHttpPort;
 }

@@ -47,8 +47,8 @@ export class Node {
   #stopped: Promise<void> | undefined;
 
   /** Use `Node.start`. */
-  private constructor(config: Config, parts: NodeParts) {
-    this.config = config;
+  private constructor(parts: NodeParts) {
+    this.config = parts.config;
     this.#parts = parts;
     this.#services = new ServiceRunner(parts);
     this.#health = new MemberHealthSource(parts, () => this.snapshot);
@@ -112,7 +112,7 @@ export class Node {
       await stopFoundation(foundation);
       throw error;
     }
-    node = new Node(config, parts);
+    node = new Node(parts);
     node.#api = api;
     try {
       node.#http = await http;
@@ -191,27 +191,19 @@ export class Node {
   }
 
   async #open(openClientPort: OpenClientPort): Promise<void> {
-    const { store, env, log } = this.#parts;
+    const { store, log } = this.#parts;
     await this.#services.start();
     const { host, http2 } = this.config.listen;
     const { clientPort } = this.#parts.layout.self;
     const { timeouts, limits } = this.config;
     this.#server = await openClientPort(
       {
-        env,
-        admission: this.#parts.admission,
-        services: clientServices(
-          this.#parts,
-          () => this.snapshot,
-          this.#health,
-          () => this.unreadyReason === undefined,
-        ),
+        ...this.#parts,
+        services: clientServices(this.#parts, this.#health, this),
         descriptors,
         gate: this.#parts.security?.clients,
         slots: this.#parts.slots.client,
         access: this.#parts.access.control,
-        tracer: this.#parts.tracer,
-        reportIncident: this.#parts.reportIncident,
         rejected: (method, code, reason) =>
           this.metrics.requestRejected(method, codeText(code), reasonText(reason)),
       },

@@ -1,6 +1,5 @@
 /** Divides a node's file descriptors among its ports, and reports each connection that a port closes because of its limit. */
 
-import type { Config } from '../config/config.ts';
 import { type ConnectionPlan, planConnections, raiseDescriptorLimit } from '../config/descriptor-budget.ts';
 import type { NodeContext } from '../context/node-context.ts';
 import { grouped } from '../core/failure.ts';
@@ -15,15 +14,13 @@ export interface PortSlots {
   readonly apiConnectionsMax: () => number;
 }
 
-export type PortSlotsDependencies = Pick<NodeContext, 'env' | 'log' | 'metrics' | 'layout'>;
-
 const warningEveryMs = 60_000;
 
 export function portSlots(
-  { env, log, metrics, layout }: PortSlotsDependencies,
-  { limits, http }: Pick<Config, 'limits' | 'http'>,
+  { config, env, log, metrics, layout }: Pick<NodeContext, 'config' | 'env' | 'log' | 'metrics' | 'layout'>,
   descriptorsMax: number = Number.MAX_SAFE_INTEGER,
 ): PortSlots {
+  const { limits, http } = config;
   const wanted = { clients: limits.connectionsMax, api: http.api ? http.connectionsMax : 0 };
   // The plan isn't cached, because the peers' share grows with the cluster.
   const plan = (): ConnectionPlan =>

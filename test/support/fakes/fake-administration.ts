@@ -13,7 +13,6 @@ import type {
 } from '../../../src/core/cluster-map/cluster-map.ts';
 import { type NodeId, nodeId } from '../../../src/core/identity.ts';
 import type { Bucket } from '../../../src/core/layout/bucket.ts';
-import { stableOwnerClass } from '../../../src/core/layout/owner-class.ts';
 import { systemEnv } from '../../../src/env/system-env.ts';
 import { loadHash64 } from '../../../src/env/xxhash.ts';
 import { descriptors } from '../../../src/gen/descriptors.ts';
@@ -202,10 +201,7 @@ function topologyOf(administration: FakeAdministration): TopologyDependencies {
   const { layout } = administration;
   return {
     clusterId: layout.map.clusterId,
-    hash64,
-    buckets: layout.buckets,
-    layout: () => layout.placementFor(stableOwnerClass(3)).layout,
-    placementFor: (replication) => layout.placementFor(replication),
+    layout,
     viewOf: (node) => ({
       state: administration.silent.includes(node) ? 'failed' : 'up',
       reason: '',

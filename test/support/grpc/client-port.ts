@@ -250,16 +250,19 @@ function topologyDependencies(
   const placements = new Map<number, Placement>();
   return {
     clusterId: 'test',
-    hash64,
-    buckets,
-    layout: () => layout,
-    placementFor(replication) {
-      let placement = placements.get(replication);
-      if (placement === undefined) {
-        placement = new Placement(layout, replication, hash64);
-        placements.set(replication, placement);
-      }
-      return placement;
+    layout: {
+      ...layout,
+      hash64,
+      buckets,
+      region: undefined,
+      placementFor(replication) {
+        let placement = placements.get(replication);
+        if (placement === undefined) {
+          placement = new Placement(layout, replication, hash64);
+          placements.set(replication, placement);
+        }
+        return placement;
+      },
     },
     viewOf: (node) => {
       const failed = seen.failed.has(node);
