@@ -4,13 +4,15 @@
  * plain unary calls go straight to their handlers (`unary-call.ts`). All other calls go through grpc-js.
  */
 
+import { once } from 'node:events';
 import { type AddressInfo, createServer, type Server as NetServer, type Socket } from 'node:net';
 import { Server, ServerCredentials } from '@grpc/grpc-js';
-import type { LimitConfig, ListenConfig, TimeoutConfig } from '../config/config.ts';
+import type { LimitConfig, ListenConfig } from '../config/config.ts';
 import { ConnectionSlots } from '../env/connection-slots.ts';
 import type { ServeStream } from '../http2/server-connection.ts';
 import type { Gate } from '../tls/gate.ts';
 import { CallAuthenticator } from './call-authenticator.ts';
+import type { CallRulesOptions } from './call-rules.ts';
 import { failCallSpan, startCallSpan } from './call-span.ts';
 import { failureBlock } from './failure-block.ts';
 import { type HandlerDependencies, type HandlerParts, handlerParts } from './handlers/handler-parts.ts';
@@ -24,21 +26,18 @@ import { authenticatedStreams } from './transports/authenticated-streams.ts';
 import { grpcJsStreams } from './transports/grpc-js-stream.ts';
 import { InProcessTransport } from './transports/in-process.ts';
 import { type NodeHttp2Dependencies, serveNodeHttp2 } from './transports/node-http2.ts';
-import { keepaliveMs, keepaliveTimeoutMs, OwnConnections } from './transports/own-connections.ts';
+import {
+  keepaliveMs,
+  keepaliveTimeoutMs,
+  OwnConnections,
+  type OwnConnectionsOptions,
+} from './transports/own-connections.ts';
 
 /** All options except `host` and `port` come unchanged from the configuration. */
 export interface ServerOptions
-  extends Pick<TimeoutConfig, 'requestMs' | 'requestMsMax' | 'deadlineMarginMs'>,
-    Pick<
-      LimitConfig,
-      | 'messageBytesMax'
-      | 'headerBytesMax'
-      | 'queueMsMax'
-      | 'streamsPerConnectionMax'
-      | 'connectionsMax'
-      | 'connectionIdleMs'
-      | 'connectionAgeMs'
-    >,
+  extends CallRulesOptions,
+    OwnConnectionsOptions,
+    Pick<LimitConfig, 'messageBytesMax' | 'queueMsMax' | 'connectionsMax'>,
     Pick<ListenConfig, 'http2'> {
   readonly host: string;
   /** Use 0 for any free port. */
@@ -273,16 +272,10 @@ function closeListener(listener: NetServer, sockets: ReadonlySet<Socket>): Promi
   ]);
 }
 
-function listen(listener: NetServer, options: ServerOptions): Promise<void> {
-  return new Promise((resolve, reject) => {
-    listener.once('error', reject);
-    listener.listen({ host: options.host, port: options.port }, () => {
-      listener.off('error', reject);
-      // Ignore errors from accept, which mean that memory or file descriptors ran out. The next accept may succeed.
-      listener.on('error', () => {});
-      resolve();
-    });
-  });
+async function listen(listener: NetServer, options: ServerOptions): Promise<void> {
+  await once(listener.listen(options.port, options.host), 'listening');
+  // Ignore errors from accept, which mean that memory or file descriptors ran out. The next accept may succeed.
+  listener.on('error', () => {});
 }
 
 /**

@@ -91,8 +91,8 @@ export interface DuplexListener<Request> {
   shutdown(): void;
 }
 
-type RequestOf<M extends MethodDefinition> = ReturnType<M['requestType']['decode']>;
-type ResponseOf<M extends MethodDefinition> = ReturnType<M['responseType']['decode']>;
+export type RequestOf<M extends MethodDefinition> = ReturnType<M['requestType']['decode']>;
+export type ResponseOf<M extends MethodDefinition> = ReturnType<M['responseType']['decode']>;
 
 type HandlerOf<M extends MethodDefinition> = M['requestStream'] extends true
   ? (call: DuplexCall<RequestOf<M>, ResponseOf<M>>) => void

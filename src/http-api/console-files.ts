@@ -72,31 +72,21 @@ export class ConsoleFiles {
   }
 
   serve({ method, url = '/', headers }: IncomingMessage, response: ServerResponse): void {
+    const reject = (status: 404 | 405 | 503, problem: string): void =>
+      sendProblem(response, new Rejection(status, problem));
     const [requested = ''] = url.split('?', 1);
     // The console routes all other paths in the browser.
     const path = this.#files.has(requested) || requested.startsWith(assets) ? requested : indexPath;
     if (method !== 'GET' && method !== 'HEAD') {
       response.setHeader('Allow', 'GET, HEAD');
-      sendProblem(
-        response,
-        new Rejection(405, 'the console accepts only GET and HEAD. The API is under /v1/'),
-      );
+      reject(405, 'the console accepts only GET and HEAD. The API is under /v1/');
     } else if (path === indexPath && !/^\/console\/[^/]*$/.test(requested)) {
       const location = pageUrlFrom(requested) + url.slice(requested.length);
       response.writeHead(302, { Location: location, 'Content-Length': 0 }).end();
     } else if (!this.#files.has(indexPath)) {
-      sendProblem(
-        response,
-        new Rejection(
-          503,
-          'the console has not been built. Run "npm run build:console", and then restart Kindred',
-        ),
-      );
+      reject(503, 'the console has not been built. Run "npm run build:console", and then restart Kindred');
     } else if (!this.#files.has(path)) {
-      sendProblem(
-        response,
-        new Rejection(404, 'this version of the console has no such file. Reload the page'),
-      );
+      reject(404, 'this version of the console has no such file. Reload the page');
     } else this.#send(path, headers['accept-encoding'] ?? '', response);
   }
 

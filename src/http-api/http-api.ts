@@ -7,7 +7,6 @@ import type { IncomingMessage, Server, ServerOptions, ServerResponse } from 'nod
 import type { Config } from '../config/config.ts';
 import { raiseDescriptorLimit } from '../config/descriptor-budget.ts';
 import { grouped } from '../core/failure.ts';
-import type { Env } from '../env/env.ts';
 import type { InProcessTransport } from '../grpc-server/transports/in-process.ts';
 import type { HttpApplication, Readiness, Stranger } from '../observe/http.ts';
 import type { Logger } from '../observe/log.ts';
@@ -49,10 +48,8 @@ const pipelinedRequestsMax = 16;
 
 export class HttpApi implements HttpApplication {
   readonly serverOptions: ServerOptions;
-  readonly #connectionsMax: () => number;
+  readonly #deps: HttpApiDependencies;
   readonly #config: Config;
-  readonly #env: Env;
-  readonly #tracer: Tracer | undefined;
   readonly #guard: BrowserGuard;
   readonly #connections: Connections;
   readonly #console: ConsoleFiles | undefined;
@@ -62,22 +59,21 @@ export class HttpApi implements HttpApplication {
   #onIdle: (() => void) | undefined;
 
   constructor(dependencies: HttpApiDependencies, config: Config) {
+    const { env } = dependencies;
     const { http, limits } = config;
     this.#config = config;
-    this.#env = dependencies.env;
-    this.#tracer = dependencies.tracer;
+    this.#deps = dependencies;
     this.#guard = new BrowserGuard({
       hosts: () => [...dependencies.ownNames(), ...http.allowedHosts],
       origins: http.allowedOrigins,
     });
     this.#connections = new Connections(
-      { env: this.#env, endStreamsOf: (connection) => this.#context.transport.endStreamsOf(connection) },
+      { env, endStreamsOf: (connection) => this.#context.transport.endStreamsOf(connection) },
       { connectionsMax: dependencies.connectionsMax, ageMs: limits.connectionAgeMs, stalledMsMax },
     );
     this.#console = http.console ? new ConsoleFiles() : undefined;
     const bodies = new BodyReader(dependencies, { ...limits, bodyMsMax: http.bodyMsMax });
-    this.#context = { env: this.#env, bodies, transport: startingTransport(dependencies) };
-    this.#connectionsMax = dependencies.connectionsMax;
+    this.#context = { env, bodies, transport: startingTransport(dependencies) };
     this.serverOptions = {
       maxHeaderSize: limits.headerBytesMax + urlBytesMax,
       headersTimeout: headersMsMax,
@@ -110,7 +106,7 @@ export class HttpApi implements HttpApplication {
   flush(): Promise<void> {
     if (this.#exchanges === 0) return Promise.resolve();
     return new Promise((resolve) => {
-      const bound = this.#env.timers.after(shutdownGraceMs, resolve);
+      const bound = this.#deps.env.timers.after(shutdownGraceMs, resolve);
       this.#onIdle = () => {
         bound.cancel();
         resolve();
@@ -120,7 +116,8 @@ export class HttpApi implements HttpApplication {
 
   serve(request: IncomingMessage, response: ServerResponse, stranger: Stranger | undefined): void {
     const tracer =
-      this.#tracer && traceRequest(this.#tracer, response, this.#env.clock.monotonicMs(), targetOf);
+      this.#deps.tracer &&
+      traceRequest(this.#deps.tracer, response, this.#deps.env.clock.monotonicMs(), targetOf);
     response.setHeader('X-Content-Type-Options', 'nosniff');
     const isStatic = isConsoleUrl(request.url ?? '');
     const rejection =
@@ -154,7 +151,7 @@ export class HttpApi implements HttpApplication {
   }
 
   #rejectConnection(response: ServerResponse): void {
-    const limit = this.#connectionsMax();
+    const limit = this.#deps.connectionsMax();
     const advice =
       limit < this.#config.http.connectionsMax
         ? raiseDescriptorLimit

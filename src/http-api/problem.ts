@@ -111,12 +111,9 @@ export function rpcErrorOf(
   );
 }
 
-/** Describes an error for a request with this method. `httpStatus` overrides the usual status, as for a failed condition. */
-export function problemOf(
-  error: RpcError,
-  method: string | undefined,
-  httpStatus: number = httpStatusOf(error),
-): Problem {
+/** Describes an error for a request with this method. */
+export function problemOf(error: RpcError, method: string | undefined): Problem {
+  const httpStatus = httpStatusOf(error);
   const { code, message, detail } = error;
   const isWrite = method !== 'GET' && method !== 'HEAD' && method !== 'OPTIONS';
   const reason = reasonText(detail?.reason ?? ErrorReason.ERROR_REASON_UNSPECIFIED) || undefined;
@@ -149,14 +146,14 @@ export function problemOf(
 }
 
 /** Responds with a problem document. If the response has already started, closes the connection instead. */
-export function sendProblem(response: ServerResponse, error: RpcError, httpStatus?: number): void {
+export function sendProblem(response: ServerResponse, error: RpcError): void {
   traceError(response, error);
   if (response.headersSent) {
     response.destroy();
     return;
   }
   const { method, url = '', headers } = response.req;
-  const problem = problemOf(error, method, httpStatus);
+  const problem = problemOf(error, method);
   // A person who opens a page gets a sentence. The API ignores Accept, because some HTTP libraries ask for HTML by default.
   const isPerson =
     method === 'GET' &&

@@ -1,12 +1,9 @@
 /** Typed calls to the node's RPCs on behalf of an HTTP request. Every failure is an RpcError. */
 
 import { encodeMessage } from '../grpc-server/encode-message.ts';
-import type { MethodDefinition, ServiceDefinition } from '../grpc-server/service.ts';
+import type { MethodDefinition, RequestOf, ResponseOf, ServiceDefinition } from '../grpc-server/service.ts';
 import type { Exchange } from './exchange.ts';
 import { bufferOf } from './keys/url-bytes.ts';
-
-type RequestOf<M extends MethodDefinition> = ReturnType<M['requestType']['decode']>;
-type ResponseOf<M extends MethodDefinition> = ReturnType<M['responseType']['decode']>;
 
 /** Returns a function that calls a unary method, as in `unaryRpc(KeyValueServiceDefinition, 'get')`. */
 export function unaryRpc<D extends ServiceDefinition, Name extends keyof D['methods'] & string>(

@@ -4,6 +4,7 @@
  * enabled, it receives the requests for all other paths.
  */
 
+import { once } from 'node:events';
 import {
   createServer,
   type IncomingMessage,
@@ -136,7 +137,9 @@ export async function startHttp(
     dependencies.slots ??
     new ConnectionSlots({ timers: systemEnv().timers, connectionsMax: () => httpConnectionsMax });
   listener.on('connection', (socket: Socket) => slots.admit(socket));
-  await listen(listener, options);
+  await once(listener.listen(options.port, options.host), 'listening');
+  // Ignore accept errors, such as running out of memory or file descriptors. The next accept may succeed.
+  listener.on('error', () => {});
   // node:http enforces its timeouts only after this event, which a server behind the gate would never emit.
   if (listener !== server) server.emit('listening');
   return {
@@ -182,18 +185,6 @@ function gatedListener(
     gate.admit(socket, (admitted, problem, report) => {
       if (problem !== undefined) strangers.set(admitted, { problem, report });
       server.emit('connection', admitted);
-    });
-  });
-}
-
-function listen(server: NetServer, { host, port }: { host: string; port: number }): Promise<void> {
-  return new Promise((resolve, reject) => {
-    server.once('error', reject);
-    server.listen(port, host, () => {
-      server.off('error', reject);
-      // Ignore accept errors, such as running out of memory or file descriptors. The next accept may succeed.
-      server.on('error', () => {});
-      resolve();
     });
   });
 }

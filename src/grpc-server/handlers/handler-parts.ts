@@ -1,4 +1,4 @@
-import type { Clock, Env } from '../../env/env.ts';
+import type { Clock } from '../../env/env.ts';
 import type { Tracer } from '../../observe/tracing/span.ts';
 import type { Admission } from '../admission.ts';
 import { CallFailures, type CallFailuresDependencies } from '../call-failures.ts';
@@ -19,7 +19,6 @@ export interface HandlerParts {
 }
 
 export interface HandlerDependencies extends CallFailuresDependencies {
-  readonly env: Env;
   /** Shared with the pipelines, which count their own operations. */
   readonly admission: Admission;
   /** Resolves the rights of callers. If unset, every call is allowed. */

@@ -22,19 +22,15 @@ import type { CallRoutes, RejectUnread } from '../incoming-call.ts';
 import { authenticatedNodeStreams, type ServeNodeStream } from './authenticated-streams.ts';
 import { setDeadline } from './grpc-js-call.ts';
 import { completeStatus, shortenTimeout } from './grpc-js-headers.ts';
-import { ageGraceMs } from './own-connections.ts';
+import {
+  ageGraceMs,
+  type OwnConnectionsDependencies,
+  type OwnConnectionsOptions,
+} from './own-connections.ts';
 
-export interface NodeHttp2Options {
-  readonly connectionAgeMs: number;
-}
-
-export interface NodeHttp2Dependencies {
-  readonly env: Env;
-  readonly uploads: UploadBudget;
+export interface NodeHttp2Dependencies extends OwnConnectionsDependencies {
   readonly routes: CallRoutes;
   readonly authenticator: CallAuthenticator;
-  /** Asks a connection's long-lived streams to finish. */
-  readonly endStreamsOf: (connection: object) => void;
 }
 
 /** A private member of grpc-js. `server.test.ts` fails if it is removed. */
@@ -46,7 +42,7 @@ interface GrpcInternals {
 export function serveNodeHttp2(
   grpc: Server,
   dependencies: NodeHttp2Dependencies,
-  options: NodeHttp2Options,
+  options: OwnConnectionsOptions,
 ): void {
   const internals = grpc as unknown as GrpcInternals;
   for (const http2 of internals.http2Servers.keys()) {
@@ -90,7 +86,7 @@ function widenWindows(session: ServerHttp2Session, uploads: UploadBudget): void 
 function endSessionWhenOld(
   session: ServerHttp2Session,
   { env, endStreamsOf }: NodeHttp2Dependencies,
-  { connectionAgeMs: ageMs }: NodeHttp2Options,
+  { connectionAgeMs: ageMs }: OwnConnectionsOptions,
 ): void {
   const ageing = endWhenOld(
     env,
