@@ -1,4 +1,4 @@
-/** The settings, dependencies and counters of a `PeerLink`. */
+/** The settings and dependencies of a `PeerLink`. */
 
 import type { HybridClock } from '../core/causality/clocks.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
@@ -27,11 +27,6 @@ export interface PeerLinkOptions extends DialTarget, Pick<DialerOptions, 'helloT
   readonly frameBytesMax?: number;
   /** The maximum size of one call. Default 12 MiB. Must stay below the network's frame limit. */
   readonly callBytesMax?: number;
-  /**
-   * The minimum interval between deadline checks. A timeout may be reported up to this much late. Default 10
-   * ms.
-   */
-  readonly deadlineStepMs?: number;
 }
 
 export const linkDefaults: Required<Omit<PeerLinkOptions, keyof DialTarget | 'helloTimeoutMs'>> = {
@@ -44,7 +39,6 @@ export const linkDefaults: Required<Omit<PeerLinkOptions, keyof DialTarget | 'he
   callsInFlightMax: 16_384,
   frameBytesMax: 256 * 1024,
   callBytesMax: 12 * 1024 * 1024,
-  deadlineStepMs: 10,
 };
 
 export interface PeerLinkDependencies extends DialerDependencies {
@@ -60,14 +54,3 @@ export interface PeerLinkDependencies extends DialerDependencies {
   readonly clock?: Pick<HybridClock, 'fence' | 'raiseFence'>;
   readonly wanTrafficOf?: WanTrafficOf;
 }
-
-export type LinkCounter =
-  | 'connects'
-  | 'disconnects'
-  | 'rejections'
-  | 'framesSent'
-  | 'framesReceived'
-  | 'malformedFrames'
-  | 'callsSent'
-  | 'timedOut'
-  | 'unknownReplies';

@@ -23,12 +23,7 @@ import { PeerPace } from './core/peer-pace.ts';
 import { PeerSilence } from './core/peer-silence.ts';
 import { Dialer, type Disconnect, type DisconnectReason } from './dialer.ts';
 import { firstOccurrences } from './hello.ts';
-import {
-  type LinkCounter,
-  linkDefaults,
-  type PeerLinkDependencies,
-  type PeerLinkOptions,
-} from './link-options.ts';
+import { linkDefaults, type PeerLinkDependencies, type PeerLinkOptions } from './link-options.ts';
 import { type CallBody, type CallName, callBytes, peerCalls } from './peer-calls.ts';
 import { type Call, remainingMs } from './pending-call.ts';
 import { type WanTraffic, wanWindowBytes } from './wan-traffic.ts';
@@ -39,12 +34,14 @@ export type LinkState =
 
 /** If the deadline timer fires late by more than this amount, the process is assumed to have stalled. */
 const stallMs = 1_000;
+/** The minimum interval between deadline checks. A timeout may be reported up to this much late. */
+const deadlineStepMs = 10;
 /** While calls are pending, the link checks for silence this many times per `silentMsMax`. */
 const silenceChecks = 25;
 
 export class PeerLink {
   /** Totals since the link was created. `unknownReplies` counts replies to calls that had already ended or never existed. */
-  readonly counters: Record<LinkCounter, number> = {
+  readonly counters = {
     connects: 0,
     disconnects: 0,
     rejections: 0,
@@ -348,7 +345,7 @@ export class PeerLink {
 
   /** Schedules a check for the earliest deadline, or sooner to detect silence. A fixed short period would keep waking the node. */
   #watchDeadlines(nowMs: number): void {
-    const { deadlineStepMs, silentMsMax } = this.#options;
+    const { silentMsMax } = this.#options;
     const leftMs = Math.min(this.#earliestDeadlineMs - nowMs, silentMsMax / silenceChecks);
     if (this.#deadlineTimer !== undefined && this.#checkAtMs <= nowMs + leftMs + deadlineStepMs) return;
     const delayMs = Math.max(deadlineStepMs, Math.ceil(leftMs));

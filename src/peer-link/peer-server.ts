@@ -10,24 +10,15 @@ import { Acceptor, type Rejection } from './acceptor.ts';
 import { incompatibility } from './compatibility.ts';
 import { firstOccurrences } from './hello.ts';
 import { IncomingStream } from './incoming-stream.ts';
-import type {
-  PeerServerCounters,
-  PeerServerDependencies,
-  PeerServerOptions,
-  ServingLimits,
+import {
+  initialCounters,
+  type PeerServerDependencies,
+  type PeerServerOptions,
+  type ServingLimits,
 } from './served-calls.ts';
 
 export class PeerServer {
-  readonly counters: PeerServerCounters = {
-    accepted: 0,
-    superseded: 0,
-    framesReceived: 0,
-    framesSent: 0,
-    calls: 0,
-    overloaded: 0,
-    expired: 0,
-    malformedFrames: 0,
-  };
+  readonly counters = { ...initialCounters };
   readonly #deps: PeerServerDependencies;
   readonly #limits: ServingLimits;
   readonly #acceptor: Acceptor;

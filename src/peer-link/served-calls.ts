@@ -66,16 +66,18 @@ type Handlers = {
 export type PeerCallHandlers = Pick<Handlers, OriginalCallName> & Partial<Omit<Handlers, OriginalCallName>>;
 
 /** Cumulative statistics. Callers must not modify them. */
-export interface PeerServerCounters {
-  accepted: number;
-  superseded: number;
-  framesReceived: number;
-  framesSent: number;
-  calls: number;
-  overloaded: number;
-  expired: number;
-  malformedFrames: number;
-}
+export type PeerServerCounters = typeof initialCounters;
+
+export const initialCounters = {
+  accepted: 0,
+  superseded: 0,
+  framesReceived: 0,
+  framesSent: 0,
+  calls: 0,
+  overloaded: 0,
+  expired: 0,
+  malformedFrames: 0,
+};
 
 export interface PeerServerDependencies extends AcceptorDependencies {
   /** Returns the reason to reject the caller's store, if it is outdated or was rolled back. */

@@ -134,7 +134,7 @@ async function openOnce(
     timers: env.timers,
   });
   try {
-    return await openStores(dependencies, options, engine, env, quarantinedAt);
+    return await openStores(dependencies, options, engine, quarantinedAt);
   } catch (error) {
     // Report the original error, not a follow-on error from closing.
     await engine.close().catch(() => undefined);
@@ -146,11 +146,10 @@ async function openStores(
   dependencies: DataStoreDependencies,
   options: DataStoreOptions,
   engine: StorageEngine,
-  env: Env,
   quarantinedAt: string | undefined,
 ): Promise<DataStore> {
   // All stores share one queue, so that the writes of one tick share an fsync.
-  const { onCommit, onQueued } = dependencies;
+  const { env, onCommit, onQueued } = dependencies;
   const commit = new GroupCommit({ engine, env, observe: onCommit, onQueued }, options.commit);
   const shared = { engine, crc32, env, commit };
   const hasForgotten = (): Promise<boolean> => hasForgottenPromises(engine, crc32);

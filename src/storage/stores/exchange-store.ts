@@ -25,17 +25,10 @@ import {
   type ReliedExchange,
 } from '../../repair/core/peer-exchanges.ts';
 import type { Fence } from '../../repair/core/store-fence.ts';
-import type { StorageEngine } from '../engine.ts';
-import type { GroupCommit } from '../engines/group-commit.ts';
 import { number64, readNumber64, writeNumber64 } from '../number64.ts';
-import { type Crc32, openValue, sealValue } from '../value-envelope.ts';
+import { openValue, sealValue } from '../value-envelope.ts';
 import { classBytes, readClass } from './class-bytes.ts';
-
-export interface ExchangeStoreDependencies {
-  readonly engine: StorageEngine;
-  readonly crc32: Crc32;
-  readonly commit: GroupCommit;
-}
+import type { SharedStorage } from './store-dependencies.ts';
 
 /** The stored history of anti-entropy exchanges with one peer, for one owner class. */
 export interface StoredExchanges {
@@ -65,9 +58,9 @@ const numbersOfRelied = 9;
 const numbersOfFence = 4;
 
 export class ExchangeStore {
-  readonly #deps: ExchangeStoreDependencies;
+  readonly #deps: SharedStorage;
 
-  constructor(deps: ExchangeStoreDependencies) {
+  constructor(deps: SharedStorage) {
     this.#deps = deps;
   }
 

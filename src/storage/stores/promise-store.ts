@@ -15,7 +15,7 @@ import { decodePromise, encodePromise } from '../../linearizable/core/partition-
 import type { StorageEngine } from '../engine.ts';
 import { type Crc32, openValue, sealValue } from '../value-envelope.ts';
 import { classBytes, readClass } from './class-bytes.ts';
-import type { StoreDependencies } from './store-dependencies.ts';
+import type { SharedStorage } from './store-dependencies.ts';
 
 interface Held {
   promise: PartitionPromise;
@@ -40,10 +40,7 @@ export async function hasForgottenPromises(engine: StorageEngine, crc32: Crc32):
  * Loads all promises. Corrupt ones are deleted, which is safe because the store already has a new replica ID. A store whose
  * `format` predates linearizable keys has no promises. Rejects with EngineError.
  */
-export async function openPromiseStore(
-  deps: Required<Omit<StoreDependencies, 'env'>>,
-  format: number,
-): Promise<PromiseStore> {
+export async function openPromiseStore(deps: SharedStorage, format: number): Promise<PromiseStore> {
   const held = new PartitionTable<Held>();
   if (format < linearizableFormat) return new PromiseStore(deps, held);
   for await (const [key, value] of deps.engine.entries(range)) {
@@ -55,11 +52,11 @@ export async function openPromiseStore(
 }
 
 export class PromiseStore {
-  readonly #deps: Required<Omit<StoreDependencies, 'env'>>;
+  readonly #deps: SharedStorage;
   readonly #held: PartitionTable<Held>;
 
   /** Use `openPromiseStore`. */
-  constructor(deps: Required<Omit<StoreDependencies, 'env'>>, held: PartitionTable<Held>) {
+  constructor(deps: SharedStorage, held: PartitionTable<Held>) {
     this.#deps = deps;
     this.#held = held;
   }

@@ -30,9 +30,9 @@ import {
 } from '../../linearizable/core/request-history.ts';
 import type { KeyRange } from '../engine.ts';
 import { openValue, sealValue } from '../value-envelope.ts';
-import type { StoreDependencies } from './store-dependencies.ts';
+import type { SharedStorage } from './store-dependencies.ts';
 
-export interface RequestStoreDependencies extends Required<Omit<StoreDependencies, 'env'>> {
+export interface RequestStoreDependencies extends SharedStorage {
   readonly running: { now(): number };
 }
 

@@ -10,3 +10,6 @@ export interface StoreDependencies {
   /** All stores use one group commit, so that their writes share an fsync. A store that is used alone creates its own. */
   readonly commit?: GroupCommit;
 }
+
+/** The dependencies of a store that never creates its own group commit, and so needs no `Env`. */
+export type SharedStorage = Required<Omit<StoreDependencies, 'env'>>;

@@ -10,16 +10,9 @@
 
 import { type PartitionId, partitionId } from '../../core/identity.ts';
 import { leavesPerPartition, PartitionTree, treeHashBytes } from '../../repair/core/merkle-tree.ts';
-import type { StorageEngine } from '../engine.ts';
-import type { GroupCommit } from '../engines/group-commit.ts';
 import { removeRange } from '../remove-range.ts';
-import { type Crc32, openValue, sealValue } from '../value-envelope.ts';
-
-export interface TreeStoreDependencies {
-  readonly engine: StorageEngine;
-  readonly crc32: Crc32;
-  readonly commit: GroupCommit;
-}
+import { openValue, sealValue } from '../value-envelope.ts';
+import type { SharedStorage } from './store-dependencies.ts';
 
 /** The stored trees of one partition, in ascending order of owner class. */
 export interface StoredTrees {
@@ -37,9 +30,9 @@ const headerBytes = 1 + rulesBytes + 2;
 const allTrees = { from: Uint8Array.of(prefix), to: Uint8Array.of(prefix + 1) };
 
 export class TreeStore {
-  readonly #deps: TreeStoreDependencies;
+  readonly #deps: SharedStorage;
 
-  constructor(deps: TreeStoreDependencies) {
+  constructor(deps: SharedStorage) {
     this.#deps = deps;
   }
 
