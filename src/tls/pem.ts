@@ -24,7 +24,8 @@ export function certificatesIn(text: string, file: string): readonly [X509Certif
   if (blocks.length !== text.split('-----BEGIN CERTIFICATE-----').length - 1) {
     throw new Error(`${file} is corrupt or was not written completely`);
   }
-  if (blocks.length === 0) throw noCertificateError(text, file);
+  if (blocks.length === 0)
+    throw new Error(`${file} contains no certificate in PEM format${binaryAdvice(text, 'x509')}`);
   try {
     return blocks.map((block) => new X509Certificate(block)) as [X509Certificate];
   } catch (cause) {
@@ -63,10 +64,6 @@ function keyIn(text: string, file: string): KeyObject {
   } catch (cause) {
     throw new Error(`${file} contains no private key in PEM format${binaryAdvice(text, 'pkey')}`, { cause });
   }
-}
-
-function noCertificateError(text: string, file: string): Error {
-  return new Error(`${file} contains no certificate in PEM format${binaryAdvice(text, 'x509')}`);
 }
 
 /**

@@ -5,14 +5,10 @@ import type { Target, Verb } from '../../core/permission.ts';
 
 export class Rights {
   /** Keyed by bucket, or by `*` for all buckets. */
-  readonly #grants = new Map<string, Grant[]>();
+  readonly #grants: ReadonlyMap<string, readonly Grant[]>;
 
   constructor(grants: readonly Grant[]) {
-    for (const grant of grants) {
-      const others = this.#grants.get(grant.bucket);
-      if (others === undefined) this.#grants.set(grant.bucket, [grant]);
-      else others.push(grant);
-    }
+    this.#grants = Map.groupBy(grants, ({ bucket }) => bucket);
   }
 
   allow(verb: Verb | 'any', target: Target): boolean {
