@@ -43,7 +43,6 @@ export type TlsConfig = WithDefaults<Settings['tls'], 'clients' | 'metrics' | 'p
 /** `jwt` is `undefined` if the node accepts no JSON Web Tokens. */
 export type AccessConfig = Override<Settings['access'], { jwt: JwtConfig | undefined }>;
 export type JwtConfig = WithDefaults<Settings['access']['jwt'], 'issuer' | 'audience' | 'keys'>;
-export type TimeoutConfig = Settings['timeouts'];
 export type LimitConfig = WithDefaults<Settings['limits'], 'bytesInFlightMax'>;
 export type GossipConfig = Settings['gossip'];
 
