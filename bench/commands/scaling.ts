@@ -18,6 +18,8 @@ import { linkCounts, machinesBucket, memberPids, startMachines } from '../target
 import { CpuQuota } from '../targets/cpu-quota.ts';
 import { cpuMicrosOf } from '../targets/server-process.ts';
 
+type ClientRow = 'three' | 'all' | 'direct' | 'one-fleet' | 'three-fleet' | 'direct-fleet';
+
 /** How each row connects. A fleet has one client for each member, and the other rows have one client for all callers. */
 const clientRows = {
   three: { store: 'kindred', listed: 3, isFleet: false },
@@ -26,8 +28,7 @@ const clientRows = {
   'one-fleet': { store: 'kindred', listed: 1, isFleet: true },
   'three-fleet': { store: 'kindred', listed: 3, isFleet: true },
   'direct-fleet': { store: 'kindred-routed', listed: Number.POSITIVE_INFINITY, isFleet: true },
-} as const;
-type ClientRow = keyof typeof clientRows;
+} as const satisfies Record<ClientRow, object>;
 export const scalingRowNames: readonly ('idle' | ClientRow)[] = [
   'idle',
   ...(Object.keys(clientRows) as ClientRow[]),

@@ -1,9 +1,14 @@
 import { type Config, ownMember } from '../config/config.ts';
-import type { Readiness } from '../observe/http.ts';
+import type { InProcessTransport } from '../grpc-server/transports/in-process.ts';
+import type { HttpApplication, Readiness } from '../observe/http.ts';
 import type { Foundation } from './foundation.ts';
 
-/** The type of `HttpApi`, which only a dynamic import may name. */
-export type NodeHttpApi = Awaited<ReturnType<typeof loadHttpApi>>;
+/** The methods of `HttpApi` that a node calls as it starts and stops. */
+export interface NodeHttpApi extends HttpApplication {
+  open(transport: InProcessTransport): void;
+  startDraining(): void;
+  flush(): Promise<void>;
+}
 
 type Parts = Pick<Foundation, 'env' | 'log' | 'admission' | 'security'> & Partial<Pick<Foundation, 'tracer'>>;
 
@@ -13,7 +18,7 @@ export async function loadHttpApi(
   { env, log, admission, security, tracer }: Parts,
   readiness: () => Readiness,
   connectionsMax: () => number = () => config.http.connectionsMax,
-) {
+): Promise<NodeHttpApi> {
   const { HttpApi } = await import('../http-api/http-api.ts');
   const hosts = [ownMember(config).host, config.listen.host];
   const ownNames = (): readonly string[] => [

@@ -76,7 +76,7 @@ const table = {
   askWitness: { reply: 'witnessReport', background: false, needsJoined: false, unplaced: true },
   barrierStep: { reply: 'barrierProgress', background: false, needsJoined: true },
   readHealth: { reply: 'memberHealth', background: false, needsJoined: false, unplaced: true },
-} as const satisfies Record<CallName, PeerCall>;
+} as const;
 
 export const peerCalls: Readonly<Record<CallName, PeerCall>> = table;
 

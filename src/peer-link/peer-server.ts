@@ -18,7 +18,7 @@ import {
 } from './served-calls.ts';
 
 export class PeerServer {
-  readonly counters = { ...initialCounters };
+  readonly counters: typeof initialCounters = { ...initialCounters };
   readonly #deps: PeerServerDependencies;
   readonly #limits: ServingLimits;
   readonly #acceptor: Acceptor;
