@@ -1,10 +1,10 @@
 /** Clients for the replicas of all members, including this node. The coordinator and hint replay use them. */
 
 import type { ClusterLayout } from '../config/cluster-layout.ts';
-import { PeerReplica } from './peer-replica.ts';
-import type { ReplicaClient } from './replica-client.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { PeerLink } from '../peer-link/peer-link.ts';
+import { PeerReplica } from './peer-replica.ts';
+import type { ReplicaClient } from './replica-client.ts';
 
 /** Caches one client per node. The cache is cleared when the map or a member's address changes, because links may be replaced. */
 export function replicaClients(

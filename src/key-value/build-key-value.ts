@@ -18,7 +18,8 @@ export function buildKeyValue(
   node: NodeContext & ClusterState & ReplicaParts & TransactionParts & ScanParts,
   operations: Pick<KeyValueDependencies, 'coordination' | 'keyOperations' | 'audit'>,
 ): KeyValueParts {
-  const { env, layout, store, background, metrics, admission, tracer, tokens, diskGuard, reportIncident } = node;
+  const { env, layout, store, background, metrics, admission, tracer, tokens, diskGuard, reportIncident } =
+    node;
   const { dataTypes, groups, intents, storedBytes, transactions, scans } = node;
   const { limits, timeouts } = node.config;
   const hotSpots = new HotSpots(env.clock.monotonicMs());

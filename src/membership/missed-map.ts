@@ -8,7 +8,6 @@ import type { NodeId } from '../core/identity.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
 import { EngineError } from '../storage/engine.ts';
 
-
 export type LearnFrom = (node: NodeId, address?: MemberAddress) => Promise<void> | undefined;
 
 /**

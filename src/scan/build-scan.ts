@@ -32,7 +32,13 @@ export function buildScans(
     throttle,
     isSyncing: (ownerClass) => node.emptyStore.rejects(ownerClass),
   });
-  const scanBucket = bucketScan({ ...node, voters: node.owners, store: store.identity.replicaId, pages, throttle });
+  const scanBucket = bucketScan({
+    ...node,
+    voters: node.owners,
+    store: store.identity.replicaId,
+    pages,
+    throttle,
+  });
   const clusterId = new TextEncoder().encode(node.config.cluster.id);
   const resumeTokens = new StreamTokens(scanTokenForm(partitions), clusterId, digest64, crc32);
   return { scans: { scanBucket, resumeTokens, partitions }, scanCalls: pageCalls(pages, layout) };

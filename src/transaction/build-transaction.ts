@@ -21,7 +21,10 @@ export interface TransactionParts {
 }
 
 export function buildTransactions(
-  node: NodeContext & ReplicaParts & Membership & LinearizableParts & { readonly keyOperations: KeyOperations },
+  node: NodeContext &
+    ReplicaParts &
+    Membership &
+    LinearizableParts & { readonly keyOperations: KeyOperations },
   read: QuotaSweepDependencies['read'],
 ): TransactionParts {
   const { log, background, keyCoordinator, partitionRegions: regions } = node;

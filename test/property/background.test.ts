@@ -1,8 +1,8 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
+import { BackgroundGovernor, type NodeLoad } from '../../src/context/core/background-governor.ts';
 import { type BackgroundClass, backgroundClasses } from '../../src/core/rate-limit/throttle.ts';
 import { TokenBucket } from '../../src/core/rate-limit/token-bucket.ts';
-import { BackgroundGovernor, type NodeLoad } from '../../src/context/core/background-governor.ts';
 
 const waiting: fc.Arbitrary<readonly BackgroundClass[]> = fc.subarray([...backgroundClasses]);
 const load: fc.Arbitrary<NodeLoad> = fc.record({
