@@ -19,13 +19,19 @@ function findAll(name: string, pattern: RegExp): string[] {
 }
 
 const serverArguments = /(?<=^kindred )server .*$/gm;
-const [threeNodes = '', sixNodes = ''] = findAll('running.md', /(?<=^```yaml\n).*?(?=^```)/gms);
+const [threeNodes = '', withShards = ''] = findAll('running.md', /(?<=^```yaml\n).*?(?=^```)/gms);
 const [startOne = ''] = findAll('running.md', serverArguments);
+const startMachine = findAll('running.md', serverArguments).find((text) => text.endsWith('--node a')) ?? '';
 const [joinCluster = ''] = findAll('growing.md', serverArguments);
 
 test.each([
   ['three nodes', threeNodes, startOne, { node: 'n1', members: { length: 3 } }],
-  ['two nodes on each machine', sixNodes, startOne, { node: 'n1', members: { length: 6 } }],
+  [
+    'three machines with shards',
+    withShards,
+    startMachine,
+    { members: ['a', 'b', 'c'].map((id) => ({ id, shards: 16 })) },
+  ],
   [
     'a joining node with the same file, as in growing.md',
     threeNodes,
