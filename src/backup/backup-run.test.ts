@@ -26,12 +26,11 @@ test.each(['before', 'after'])(
     });
     const client = {
       candidates: () => ['n1'],
-      monitor: {
-        async *stream() {
-          if (when === 'after')
-            yield { records: [], corrections: [], resumeToken: Uint8Array.of(1), progress: 0, done: false };
-          throw outage;
-        },
+      beginStream: () => undefined,
+      async *stream() {
+        if (when === 'after')
+          yield { records: [], corrections: [], resumeToken: Uint8Array.of(1), progress: 0, done: false };
+        throw outage;
       },
     } as unknown as ClusterClient;
     const buckets = ['a', 'b'].map((name) => ({ name, files: [], resumeToken: '', isDone: false }));

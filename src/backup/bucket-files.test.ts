@@ -62,7 +62,8 @@ async function save(...calls: (readonly Event[])[]) {
   }
   const client = partial<ClusterClient>({
     candidates: () => ['n1'],
-    monitor: { stream } as unknown as ClusterClient['monitor'],
+    beginStream: () => undefined,
+    stream: stream as unknown as ClusterClient['stream'],
   });
   const notes: string[] = [];
   let bucket: BackupBucket = { name: 'bank', files: [], resumeToken: '', isDone: false };
