@@ -24,9 +24,11 @@ test.each(['before', 'after'])(
         },
       },
     });
-    const client = {
+    const client: ClusterClient = {
       candidates: () => ['n1'],
       beginStream: () => undefined,
+      withTimeouts: () => client,
+      close: () => {},
       async *stream() {
         if (when === 'after')
           yield { records: [], corrections: [], resumeToken: Uint8Array.of(1), progress: 0, done: false };

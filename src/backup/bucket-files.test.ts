@@ -63,7 +63,7 @@ async function save(...calls: (readonly Event[])[]) {
   const client = partial<ClusterClient>({
     candidates: () => ['n1'],
     beginStream: () => undefined,
-    stream: stream as unknown as ClusterClient['stream'],
+    withTimeouts: () => ({ stream, close: () => {} }) as unknown as ClusterClient,
   });
   const notes: string[] = [];
   let bucket: BackupBucket = { name: 'bank', files: [], resumeToken: '', isDone: false };
