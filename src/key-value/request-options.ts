@@ -225,7 +225,8 @@ export const blindWrites: Readonly<Record<BlindWrite, WireBlindWrite>> = {
 /** The maximum TTL: 100 years of 365.25 days, in microseconds. */
 export const ttlMicrosMax: number = 100 * 365.25 * 86_400 * 1_000_000;
 
-const withoutExpiry = 'to store a value that does not expire, set `never` in a put or a touch';
+const withoutExpiry =
+  'to store a value that does not expire, omit it from a put in a bucket without a default TTL, or set `never`';
 
 export type WireExpiry =
   | { readonly $case: 'ttl'; readonly value: Duration }
