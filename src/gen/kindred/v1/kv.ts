@@ -5998,7 +5998,7 @@ export const KeyValueServiceDefinition = {
     },
     /**
      * Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
-     * are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and backups show
+     * are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and exports show
      * only committed values, but they can show part of a transaction. A cluster's first transaction with a mutation
      * fails with `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
      */
@@ -6083,7 +6083,7 @@ export interface KeyValueServiceImplementation<CallContextExt = {}> {
   ): Promise<DeepPartial<GetWriteOutcomeResponse>>;
   /**
    * Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
-   * are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and backups show
+   * are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and exports show
    * only committed values, but they can show part of a transaction. A cluster's first transaction with a mutation
    * fails with `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
    */
@@ -6153,7 +6153,7 @@ export interface KeyValueServiceClient<CallOptionsExt = {}> {
   ): Promise<GetWriteOutcomeResponse>;
   /**
    * Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
-   * are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and backups show
+   * are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and exports show
    * only committed values, but they can show part of a transaction. A cluster's first transaction with a mutation
    * fails with `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
    */

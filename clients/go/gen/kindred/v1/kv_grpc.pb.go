@@ -75,7 +75,7 @@ type KeyValueServiceClient interface {
 	// Checks whether the write with a given request ID was applied. Use it when the response to a write was lost.
 	GetWriteOutcome(ctx context.Context, in *GetWriteOutcomeRequest, opts ...grpc.CallOption) (*GetWriteOutcomeResponse, error)
 	// Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
-	// are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and backups show
+	// are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and exports show
 	// only committed values, but they can show part of a transaction. A cluster's first transaction with a mutation
 	// fails with `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
 	Transact(ctx context.Context, in *TransactRequest, opts ...grpc.CallOption) (*TransactResponse, error)
@@ -281,7 +281,7 @@ type KeyValueServiceServer interface {
 	// Checks whether the write with a given request ID was applied. Use it when the response to a write was lost.
 	GetWriteOutcome(context.Context, *GetWriteOutcomeRequest) (*GetWriteOutcomeResponse, error)
 	// Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
-	// are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and backups show
+	// are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and exports show
 	// only committed values, but they can show part of a transaction. A cluster's first transaction with a mutation
 	// fails with `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
 	Transact(context.Context, *TransactRequest) (*TransactResponse, error)

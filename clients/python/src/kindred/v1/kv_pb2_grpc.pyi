@@ -76,7 +76,7 @@ class KeyValueServiceStub:
     """Checks whether the write with a given request ID was applied. Use it when the response to a write was lost."""
     Transact: _grpc.UnaryUnaryMultiCallable[_kv_pb2.TransactRequest, _kv_pb2.TransactResponse]
     """Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
-    are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and backups show
+    are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and exports show
     only committed values, but they can show part of a transaction. A cluster's first transaction with a mutation
     fails with `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
     """
@@ -131,7 +131,7 @@ class KeyValueServiceAsyncStub(KeyValueServiceStub):
     """Checks whether the write with a given request ID was applied. Use it when the response to a write was lost."""
     Transact: _aio.UnaryUnaryMultiCallable[_kv_pb2.TransactRequest, _kv_pb2.TransactResponse]  # type: ignore[assignment]
     """Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
-    are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and backups show
+    are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and exports show
     only committed values, but they can show part of a transaction. A cluster's first transaction with a mutation
     fails with `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
     """
@@ -238,7 +238,7 @@ class KeyValueServiceServicer:
         context: _ServicerContext,
     ) -> _typing.Union[_kv_pb2.TransactResponse, _abc.Awaitable[_kv_pb2.TransactResponse]]:
         """Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
-        are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and backups show
+        are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and exports show
         only committed values, but they can show part of a transaction. A cluster's first transaction with a mutation
         fails with `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
         """
