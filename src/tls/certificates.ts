@@ -252,19 +252,21 @@ function lifeAlarm(what: string, life: Life, nowMs: number): Alarm | undefined {
       remedy: 'Check the clocks of this node and of the machine that issued the certificate.',
     };
   }
-  const remedy = 'Renew the certificate and replace its file. The node loads it without a restart.';
+  const renewal = {
+    remedy: 'Renew the certificate and replace its file. The node loads it without a restart.',
+  };
   if (life.notAfterMs < nowMs) {
     return {
       summary: `${what} has expired: clients and peers will reject it`,
       problem: `${subject} has expired, so clients and other nodes will reject it.`,
-      remedy,
+      ...renewal,
     };
   }
   if (!isOverdue(life, nowMs)) return undefined;
   return {
     summary: `${what} expires on ${dayText(life)}: renew it`,
     problem: `${subject} expires on ${dayText(life)}.`,
-    remedy,
+    ...renewal,
   };
 }
 
