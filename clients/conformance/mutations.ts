@@ -217,9 +217,9 @@ export const mutations: readonly Mutation[] = [
       // Every node must be stale, because the client may fetch the table from a node that it hasn't asked before.
       {
         file: 'src/admin/topology-service.ts',
-        was: 'const { buckets, hash64, placementFor, viewOf } = dependencies;',
+        was: 'const { buckets, hash64, placementFor } = layout;',
         becomes:
-          'const { buckets, hash64, placementFor, viewOf } = dependencies;\n  const first = new Map([...buckets.values()].map((bucket) => [bucket.replication, placementFor(stableClassOf(bucket))]));',
+          'const { buckets, hash64, placementFor } = layout;\n  const first = new Map([...buckets.values()].map((bucket) => [bucket.replication, placementFor(stableClassOf(bucket))]));',
       },
       {
         file: 'src/admin/topology-service.ts',
