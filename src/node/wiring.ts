@@ -84,7 +84,7 @@ export async function wireNode(
   const store = await openStore(foundation, overrides);
   await adoptStoredMap(foundation, store.identity, config, overrides.joined);
   const node = { ...foundation, store };
-  // Callbacks run only once the node is complete, so they may use any part.
+  // `later` is the same object, typed as the finished node. Use it only in callbacks that run after their parts are built.
   const later = node as NodeParts;
   const onCompactionError = logFailure(node.log, 'vector clock compaction');
   const events = new RecordEvents(
