@@ -25,7 +25,7 @@ const services = [
 ];
 
 /** The programs that commands run. They may use the CLI's client and output, but not its commands. */
-const tools = 'dev|supervisor|backup|importer|lock';
+const tools = 'server|dev|supervisor|load|backup|importer|lock';
 
 const core = '^src/(core|[^/]+/core)/';
 /** The features that consist of RPC handlers, and the `api` folders of the others. */

@@ -3,7 +3,7 @@
  * in this process therefore counts against every operation that it delays, which avoids coordinated omission.
  */
 
-import { LatencyHistogram } from '../../src/cli/client/load-run.ts';
+import { LatencyHistogram } from '../../src/load/load-run.ts';
 import { kindChooser, type OperationKind } from '../commands/ycsb.ts';
 import { epochMs, type Window } from '../measurement.ts';
 import type { SlowRequest } from '../profiling/slow-causes.ts';

@@ -7,14 +7,14 @@ import { SERVER_EXIT } from '../cli/exit-code.ts';
 import { mainPath } from '../cli/main-path.ts';
 import { type Colors, colorsOf } from '../cli/output/colors.ts';
 import { type Terminal, UsageError } from '../cli/output/terminal.ts';
-import { serverArguments } from '../cli/server/server-settings.ts';
-import { openServingOutput } from '../cli/server/serving-output.ts';
-import { onStopSignal } from '../cli/server/stop-signals.ts';
-import { surviveBrokenConnections } from '../cli/server/uncaught-errors.ts';
+import { serverArguments } from '../cli/server-settings.ts';
 import type { Config } from '../config/config.ts';
 import { membersOf } from '../core/cluster-map/cluster-map.ts';
 import { systemEnv } from '../env/system-env.ts';
 import type { LogOutput } from '../observe/log-output.ts';
+import { openServingOutput } from '../server/serving-output.ts';
+import { onStopSignal } from '../server/stop-signals.ts';
+import { surviveBrokenConnections } from '../server/uncaught-errors.ts';
 import {
   busyPorts,
   foundersOf,

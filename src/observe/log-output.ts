@@ -20,7 +20,7 @@ export interface LogOutputDependencies {
 
 type Outcome = 'written' | 'reader-is-slow' | 'failed' | 'lost';
 
-/** If `fd` is a pipe or terminal, it must be non-blocking. See `src/cli/server/serving-output.ts`. */
+/** If `fd` is a pipe or terminal, it must be non-blocking. See `src/server/serving-output.ts`. */
 export class LogOutput {
   readonly #stream: sonicBoom.SonicBoom;
   readonly #deps: LogOutputDependencies;

@@ -2,7 +2,7 @@
 
 import { type Command, Option } from 'commander';
 import { ReadOptions, WriteOptions } from '../../gen/kindred/v1/types.ts';
-import { type LoadResult, runLoad } from '../client/load-run.ts';
+import { type LoadResult, runLoad } from '../../load/load-run.ts';
 import {
   addConnectionOptions,
   type ConnectionFlags,

@@ -11,7 +11,7 @@ import { collect, parseCount } from '../client/request-options.ts';
 import { SERVER_EXIT } from '../exit-code.ts';
 import { UsageError } from '../output/terminal.ts';
 import type { CommandContext } from '../run-command.ts';
-import { loadConfig } from '../server/server-settings.ts';
+import { loadConfig } from '../server-settings.ts';
 
 /** Lets the interactive prompt run other commands. */
 export interface DevContext extends CommandContext {

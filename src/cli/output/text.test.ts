@@ -5,10 +5,10 @@ import { parseConfig, parseMemberFlag } from '../../config/parse-config.ts';
 import { conflictDocument, hasConflictMarkers, unionOfLines } from '../../core/merge/text-merge.ts';
 import { lineFormatter } from '../../dev/merged-log.ts';
 import { Version } from '../../gen/kindred/v1/types.ts';
+import { LatencyHistogram } from '../../load/load-run.ts';
+import { startAdvice } from '../../server/run-node.ts';
 import { busyPorts, planPorts } from '../../supervisor/port-plan.ts';
 import { DEFAULT_ENDPOINT, parseEndpoints } from '../client/client.ts';
-import { LatencyHistogram } from '../client/load-run.ts';
-import { startAdvice } from '../commands/server.ts';
 import { exitCodeOf } from '../exit-code.ts';
 import { largestOf, latestOf, oldestFirst } from '../merge-versions.ts';
 import {

@@ -3,8 +3,6 @@
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import { exitCodeOf, SERVER_EXIT } from '../../cli/exit-code.ts';
-import { openServingOutput } from '../../cli/server/serving-output.ts';
-import { surviveBrokenConnections } from '../../cli/server/uncaught-errors.ts';
 import { type ConfigFlag, parseConfig } from '../../config/parse-config.ts';
 import type { Clock } from '../../env/env.ts';
 import { MemoryNetwork } from '../../env/memory-network.ts';
@@ -12,6 +10,8 @@ import { systemEnv } from '../../env/system-env.ts';
 import { startServer } from '../../grpc-server/server.ts';
 import { Node } from '../../node/node.ts';
 import { createLogger } from '../../observe/log.ts';
+import { openServingOutput } from '../../server/serving-output.ts';
+import { surviveBrokenConnections } from '../../server/uncaught-errors.ts';
 
 const host = '127.0.0.1';
 const portAttemptsMax = 10;

@@ -5,7 +5,7 @@
  */
 
 import { setFlagsFromString } from 'node:v8';
-import type { Timers } from '../../env/env.ts';
+import type { Timers } from '../env/env.ts';
 
 /** The Node version whose V8 has these flags and defaults. V8 prints a warning for an unknown flag. */
 const nodeMajor = '24';

@@ -2,19 +2,19 @@
 
 import { readFileSync } from 'node:fs';
 import { type Command, Option } from 'commander';
-import { ConfigError } from '../../config/config-error.ts';
-import { type ConfigFile, decodeConfigFile } from '../../config/config-file.ts';
+import { ConfigError } from '../config/config-error.ts';
+import { type ConfigFile, decodeConfigFile } from '../config/config-file.ts';
 import {
   type ConfigFlag,
   type ParsedConfig,
   parseConfig,
   parseJoinFlag,
   parseMemberFlag,
-} from '../../config/parse-config.ts';
-import { collect } from '../client/request-options.ts';
-import { expandHome, resolveDataPath } from '../home-path.ts';
-import type { Terminal } from '../output/terminal.ts';
-import { availableMemory } from './available-memory.ts';
+} from '../config/parse-config.ts';
+import { availableMemory } from '../server/available-memory.ts';
+import { collect } from './client/request-options.ts';
+import { expandHome, resolveDataPath } from './home-path.ts';
+import type { Terminal } from './output/terminal.ts';
 
 export interface ServerFlags {
   readonly config?: string;

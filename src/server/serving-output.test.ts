@@ -7,7 +7,7 @@ import { expect, test } from 'vitest';
 
 /** Runs a program that imports from `src/`. */
 function run(program: string): ChildProcessByStdio<null, Readable, Readable> {
-  const source = program.replaceAll("from 'src/", `from '${new URL('../../', import.meta.url).href}`);
+  const source = program.replaceAll("from 'src/", `from '${new URL('../', import.meta.url).href}`);
   return spawn(process.execPath, ['--input-type=module', '--eval', source], {
     stdio: ['ignore', 'pipe', 'pipe'],
   });
@@ -26,7 +26,7 @@ test('a slow reader receives the last lines before an exit', async () => {
   const { out, err, code } = await outcomeOf(
     run(`
       import { systemEnv } from 'src/env/system-env.ts';
-      import { openServingOutput } from 'src/cli/server/serving-output.ts';
+      import { openServingOutput } from 'src/server/serving-output.ts';
       const output = openServingOutput(process.stdout, { timers: systemEnv().timers, onRecovered() {} });
       for (let line = 0; line < ${lines}; line++) output.write('x'.repeat(99) + '\\n');
       output.write('the reason\\n');
@@ -42,7 +42,7 @@ test('the process survives an unhandled connection error, but exits on a bug', a
   const { out, err, code } = await outcomeOf(
     run(`
       import { createServer, connect } from 'node:net';
-      import { surviveBrokenConnections } from 'src/cli/server/uncaught-errors.ts';
+      import { surviveBrokenConnections } from 'src/server/uncaught-errors.ts';
       surviveBrokenConnections({
         onBrokenConnection(error) {
           console.log('broken', error.code);

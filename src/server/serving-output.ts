@@ -3,7 +3,7 @@
  * reader is gone, because serving matters more than logging.
  */
 
-import { LogOutput, type LogOutputDependencies } from '../../observe/log-output.ts';
+import { LogOutput, type LogOutputDependencies } from '../observe/log-output.ts';
 
 /** Opens a standard stream for logging. When the process exits, it makes one last attempt to write the buffered lines. */
 export function openServingOutput(

@@ -4,6 +4,8 @@ import { randomBytes } from 'node:crypto';
 import { EventEmitter, once } from 'node:events';
 import { createHistogram } from 'node:perf_hooks';
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { ClusterClient } from '../cli/client/client.ts';
+import { CallFailure, itemFailure } from '../cli/client/failure.ts';
 import {
   type GetRequest,
   KeyValueServiceDefinition,
@@ -11,10 +13,8 @@ import {
   type OperationResult,
   type PipelineRequest,
   PutRequest,
-} from '../../gen/kindred/v1/kv.ts';
-import { Key, type ReadOptions, Value, type WriteOptions } from '../../gen/kindred/v1/types.ts';
-import type { ClusterClient } from './client.ts';
-import { CallFailure, itemFailure } from './failure.ts';
+} from '../gen/kindred/v1/kv.ts';
+import { Key, type ReadOptions, Value, type WriteOptions } from '../gen/kindred/v1/types.ts';
 
 export interface LoadPlan {
   readonly operation: 'put' | 'get';

@@ -5,7 +5,7 @@
 
 import { constants, type NodeGCPerformanceDetail, PerformanceObserver } from 'node:perf_hooks';
 import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
-import { heapGrowthPercent, type MemoryPlan, nextGarbageBytes } from '../../config/memory-budget.ts';
+import { heapGrowthPercent, type MemoryPlan, nextGarbageBytes } from '../config/memory-budget.ts';
 
 /** The newest Node version whose V8 is known to have these flags. V8 prints a warning for an unknown flag. */
 const nodeMajorMax = 24;

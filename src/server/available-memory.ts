@@ -5,7 +5,7 @@
 
 import { readFileSync } from 'node:fs';
 import { totalmem } from 'node:os';
-import { type AvailableMemory, chooseBudget, type MemoryBudget } from '../../config/memory-budget.ts';
+import { type AvailableMemory, chooseBudget, type MemoryBudget } from '../config/memory-budget.ts';
 
 /** Returns a file's text, or an empty string if the file is unavailable. */
 type ReadFile = (path: string) => string;
