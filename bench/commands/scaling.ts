@@ -10,7 +10,7 @@ import { type CommandLine, installOrThrow } from '../real-clients/install.ts';
 import { LoadProgram, type StoreName, storedValueBytes } from '../real-clients/load-program.ts';
 import { whole } from '../report/format.ts';
 import { median } from '../report/median.ts';
-import { alternating } from '../report/rounds.ts';
+import { alternating, pairedRatioOf } from '../report/rounds.ts';
 import { columnTable } from '../report/table.ts';
 import { notify, type Session, say } from '../session.ts';
 import { startEtcd } from '../targets/cluster-etcd.ts';
@@ -64,12 +64,14 @@ interface Figures extends Usage {
   readonly clientMicros: number;
 }
 
-interface Point extends Figures {
+export interface Point extends Figures {
   readonly cluster: ClusterShape;
   readonly row: ClientRow;
   readonly operation: 'get' | 'put';
   /** The rate of each round. */
   readonly rounds: readonly number[];
+  /** The rate relative to the first row of the first cluster, as the median of pairs of rounds. */
+  readonly relative: number;
 }
 
 interface Subject {
@@ -79,6 +81,7 @@ interface Subject {
 }
 
 interface Load {
+  readonly subject: Subject;
   readonly row: ClientRow;
   readonly operation: Point['operation'];
   /** Returns the totals of all clients, and the number of calls of the fastest one. */
@@ -114,6 +117,9 @@ export async function runScaling(session: Session, options: ScalingOptions): Pro
   const command = options.rows.some((row) => row !== 'idle') ? await installOrThrow('go') : undefined;
   const points: Point[] = [];
   const idle: { readonly cluster: string; readonly corePercent: number }[] = [];
+  // The machine's speed drifts, so the first cluster keeps running, and alternates with each of the others.
+  using firstResources = new DisposableStack();
+  let reference: readonly Load[] | undefined;
   for (const shape of options.clusters) {
     if (shape.system === 'etcd' && session.versions.etcd === undefined) {
       notify(`skipping ${shape.name}, because etcd is not on the PATH`);
@@ -125,7 +131,9 @@ export async function runScaling(session: Session, options: ScalingOptions): Pro
       shape.machines * shape.shards * options.quota > coreShareMax * 100 * session.machine.cores
     )
       notify('the quotas leave too little CPU time for the clients, so the rates will be too low');
-    using resources = new DisposableStack();
+    using ownResources = new DisposableStack();
+    const isReference = reference === undefined && command !== undefined;
+    const resources = isReference ? firstResources : ownResources;
     const subject = await start(session, shape, resources);
     if (options.rows.includes('idle'))
       idle.push({ cluster: shape.name, corePercent: await idlePercent(subject, session.quick) });
@@ -133,9 +141,10 @@ export async function runScaling(session: Session, options: ScalingOptions): Pro
       const loads = loadsOf(session, { shape, subject, command, rows: options.rows }, resources);
       await warmUp(subject, loads, session.quick);
       for (const quota of subject.quotas) quota.limit(options.quota);
-      points.push(...(await measure(shape, subject, loads, options)));
+      points.push(...(await measure(shape, loads, reference ?? [], options)));
+      reference ??= loads.slice(0, 2);
     }
-    await session.stop(shape.name);
+    if (!isReference) await session.stop(shape.name);
   }
   for (const { cluster, corePercent } of idle)
     say(`${cluster}: each idle member uses ${corePercent.toFixed(2)}% of a core`);
@@ -217,6 +226,7 @@ function loadsOf(
     });
     const callers = (callersPerMember * quotas.length) / clients.length;
     return (['put', 'get'] as const).map((operation) => ({
+      subject: of.subject,
       row,
       operation,
       async run(seconds) {
@@ -260,11 +270,13 @@ async function warmUp(subject: Subject, loads: readonly Load[], isQuick: boolean
 
 async function measure(
   cluster: ClusterShape,
-  { usage, quotas }: Subject,
   loads: readonly Load[],
+  reference: readonly Load[],
   { rounds, seconds, quota }: ScalingOptions,
 ): Promise<Point[]> {
-  const measured = await alternating(loads, rounds, async (load): Promise<Figures> => {
+  const all = [...reference, ...loads].sort((a, b) => b.operation.localeCompare(a.operation));
+  const measured = await alternating(all, rounds, async (load): Promise<Figures> => {
+    const { usage, quotas } = load.subject;
     // Let the previous load's background work finish, and the clients adapt to this load.
     await load.run(1);
     const before = await usage();
@@ -280,31 +292,37 @@ async function measure(
       clientMicros: clientMicros / calls,
     };
   });
-  return loads.map(({ row, operation }, at) => {
-    const figures = measured[at] as Figures[];
+  return loads.map((load) => {
+    const { row, operation } = load;
+    const figures = measured[all.indexOf(load)] as Figures[];
+    const first = measured[all.findIndex((each) => each.operation === operation)];
+    const relative = pairedRatioOf('perSecond', figures, first).value;
     const names = Object.keys(figures[0] as Figures) as (keyof Figures)[];
     const medians = Object.fromEntries(
       names.map((name) => [name, median(figures.map((each) => each[name]))]),
     );
     const rates = figures.map(({ perSecond }) => perSecond);
-    return { cluster, row, operation, rounds: rates, ...(medians as Record<keyof Figures, number>) };
+    return {
+      cluster,
+      row,
+      operation,
+      rounds: rates,
+      relative,
+      ...(medians as Record<keyof Figures, number>),
+    };
   });
 }
 
-/** Each rate is also shown relative to the first cluster of the same system. */
 function tableOf(points: readonly Point[]): string {
   const fixed = (figure: number): string => (Number.isNaN(figure) ? '' : figure.toFixed(2));
   const rows = points.map((point) => {
     const { cluster, row, operation, perSecond, rounds } = point;
-    const first = points.find(
-      (each) => each.cluster.system === cluster.system && each.row === row && each.operation === operation,
-    ) as Point;
     return [
       cluster.name,
       `${operation}, ${row}`,
       whole(perSecond),
       `${whole(Math.min(...rounds))} to ${whole(Math.max(...rounds))}`,
-      fixed(perSecond / first.perSecond),
+      fixed(point.relative),
       ...[point.cpuMicros, point.quotaPercent, point.clientMicros].map(whole),
       ...[point.peerCalls, point.frames].map(fixed),
     ];

@@ -147,7 +147,11 @@ export const testGroups: readonly TestGroup[] = [
     paths: ['src/cli/commands/lock.test.ts', 'src/lock/'],
     gate: ['src/cli/', 'src/lock/', 'clients/typescript/src/'],
   },
-  { name: 'dev-cluster', paths: integration('dev-restart'), gate: ['src/dev/', 'src/server/', 'src/supervisor/'] },
+  {
+    name: 'dev-cluster',
+    paths: integration('dev-restart'),
+    gate: ['src/dev/', 'src/server/', 'src/supervisor/'],
+  },
   { name: 'core', paths: ['test/model/', 'test/property/'], phase: 'check', gate: coreFolders },
   {
     name: 'test-tools',
