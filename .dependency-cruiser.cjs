@@ -208,7 +208,7 @@ module.exports = {
     {
       name: 'nobody-imports-node',
       severity: 'error',
-      comment: 'node/ is the composition root: only the CLI and the development cluster may create nodes',
+      comment: 'node/ is the composition root: only the server and the development cluster may create nodes',
       from: { path: '^src/', pathNot: ['^src/(node/|cli/|dev/|main[.]ts$)', tests] },
       to: { path: '^src/node/' },
     },
