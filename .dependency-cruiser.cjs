@@ -208,8 +208,9 @@ module.exports = {
     {
       name: 'nobody-imports-node',
       severity: 'error',
-      comment: 'node/ is the composition root: only the server and the development cluster may create nodes',
-      from: { path: '^src/', pathNot: ['^src/(node/|cli/|dev/|main[.]ts$)', tests] },
+      comment:
+        'node/ is the composition root: only the CLI, the server and the development cluster may create nodes',
+      from: { path: '^src/', pathNot: ['^src/(node/|cli/|server/|dev/|main[.]ts$)', tests] },
       to: { path: '^src/node/' },
     },
     {
