@@ -16,6 +16,7 @@ import { runLatency } from './commands/latency.ts';
 import type { LoadSpec } from './commands/load.ts';
 import { runNodes } from './commands/nodes.ts';
 import { runProfile } from './commands/profile.ts';
+import { runPublish } from './commands/publish.ts';
 import { basicLoads, runRatios } from './commands/ratios.ts';
 import { runRegions } from './commands/regions.ts';
 import { type RestoreOptions, runRestore } from './commands/restore.ts';
@@ -33,6 +34,7 @@ import { runTransactions, type TransactionsOptions, transactionRowNames } from '
 import { type YcsbName, ycsb } from './commands/ycsb.ts';
 import { runYcsb, type YcsbOptions, ycsbSystems } from './commands/ycsb-run.ts';
 import { type Fault, faultTitles } from './faults/testbed.ts';
+import { sections } from './publish/sections.ts';
 import { allLanguages, type Language, languages } from './real-clients/install.ts';
 import { chosenRows, workloadNames } from './real-clients/workloads.ts';
 import { type RegionsFlags, regionRowNames } from './regions/options.ts';
@@ -338,6 +340,20 @@ measuring(
     const { rounds, windowMs } = timesOf(flags, { seconds: 5, warmUpMs: 0, rounds: 3 });
     const options = { clusters, rows, quota, rounds, seconds: windowMs / 1000 };
     return withSession(flags, (session) => runScaling(session, options));
+  });
+
+program
+  .command('publish')
+  .description('measure and rewrite the tables and charts of the performance page (about 3 hours)')
+  .option(
+    '--sections <list>',
+    'the headings to rewrite',
+    namesOf(Object.keys(sections)),
+    Object.keys(sections),
+  )
+  .action(async (flags: { sections: string[] }) => {
+    for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => process.exit(130));
+    process.exitCode = await runPublish(flags.sections);
   });
 
 // Options without a command belong to `ratios`, as in `--quick --check`.

@@ -44,7 +44,7 @@ export interface Versions {
   readonly h2load: string | undefined;
 }
 
-const resultsDirectory: string = join(import.meta.dirname, 'results');
+export const resultsDirectory: string = join(import.meta.dirname, 'results');
 
 export class Session {
   readonly directory: string;
@@ -120,7 +120,14 @@ export class Session {
     const at = new Date().toISOString();
     const path = join(resultsDirectory, `${kind}-${at.replaceAll(':', '-')}.json`);
     const { machine, versions, engine } = this;
-    const head = { at, commit: await commit(), machine, versions, engine };
+    const head = {
+      at,
+      commit: await currentCommit(),
+      command: process.argv.slice(2),
+      machine,
+      versions,
+      engine,
+    };
     await writeFile(path, `${JSON.stringify({ ...head, ...results }, null, 2)}\n`);
     say(`saved to ${path}`);
     return path;
@@ -214,13 +221,13 @@ async function h2loadVersion(): Promise<string | undefined> {
   }
 }
 
-/** Returns the current commit, with `-dirty` if there are local changes, or `undefined` outside a repository. */
-async function commit(): Promise<string | undefined> {
+/** Returns the current commit, with `-dirty` if files outside `docs` have changed, or `undefined` outside a repository. */
+export async function currentCommit(): Promise<string | undefined> {
+  const git = async (...args: readonly string[]): Promise<string> =>
+    (await promisify(execFile)('git', args, { cwd: join(import.meta.dirname, '..') })).stdout.trim();
   try {
-    const { stdout } = await promisify(execFile)('git', ['describe', '--always', '--dirty', '--abbrev=12'], {
-      cwd: import.meta.dirname,
-    });
-    return stdout.trim();
+    const changed = await git('diff', '--name-only', 'HEAD', '--', ':!docs');
+    return `${await git('rev-parse', '--short=12', 'HEAD')}${changed === '' ? '' : '-dirty'}`;
   } catch {
     return undefined;
   }

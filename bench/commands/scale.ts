@@ -52,6 +52,12 @@ export interface ScaleOptions extends Pick<Context, 'nodes' | 'rounds' | 'second
   readonly overwrittenKeys: number;
 }
 
+export interface SizeFigures {
+  readonly keys: number;
+  readonly gets: Figures;
+  readonly puts: Figures;
+}
+
 type RowContext = Context & ScaleOptions;
 
 const budgetMiB = 512;
@@ -135,6 +141,8 @@ async function rates(context: RowContext): Promise<void> {
     }
     card.expectNoErrors(kind, all.flat());
   }
+  const [puts = [], gets = []] = medians;
+  card.figures = sizes.map((keys, at) => ({ keys, gets: gets[at], puts: puts[at] }) as SizeFigures);
   card.chart = rateChart(context, medians.toReversed());
 }
 
@@ -214,7 +222,7 @@ async function budget(context: Context): Promise<void> {
   const runs: Figures[] = [];
   const run = async (kind: string, putPercent: number): Promise<void> => {
     const figures = await program.run(job(putPercent, seconds), 0);
-    say(`        ${kind}, ${name}: ${summary(figures)}`);
+    card.add(atLeast(`${name}: ${kind} per second`, figures.perSecond, 1, summary(figures)));
     runs.push(figures);
   };
   await run('gets', 0);

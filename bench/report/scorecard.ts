@@ -6,6 +6,8 @@ import { atMost, isMet, type Result, resultLine } from './results.ts';
 /** Prints each result as soon as it is known, and saves all of them at the end. */
 export class Scorecard {
   chart: Chart | undefined;
+  /** Measurements that have no target, which are saved for the performance page. */
+  figures: object | undefined;
   readonly #results: Result[] = [];
 
   add(...results: readonly Result[]): void {
@@ -29,9 +31,12 @@ export class Scorecard {
 
   /** Returns exit code 1 if a target was missed. */
   async conclude(session: Session, kind: string, options: object): Promise<number> {
-    const [results, chart] = [this.#results, this.chart];
+    const [results, chart, figures] = [this.#results, this.chart, this.figures];
     say(`\n${results.filter(isMet).length} of ${results.length} targets met`);
-    const path = (await session.keepResults(kind, { options, results, chart })).replace(/json$/, 'svg');
+    const path = (await session.keepResults(kind, { options, results, chart, figures })).replace(
+      /json$/,
+      'svg',
+    );
     if (chart !== undefined) {
       await writeFile(path, chartSvg(chart));
       say(`saved the chart to ${path}`);

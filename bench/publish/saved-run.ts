@@ -1,0 +1,60 @@
+/** The results that a benchmark saves in `bench/results`, and the table cells that are made from them. */
+
+import type { Machine } from '../machine.ts';
+import type { Chart } from '../report/chart.ts';
+import { whole } from '../report/format.ts';
+import type { Result } from '../report/results.ts';
+import type { Versions } from '../session.ts';
+import type { Table } from './page.ts';
+
+/** `Details` holds the fields that only some benchmarks save. */
+export type SavedRun<Details = object> = Details & {
+  readonly at: string;
+  readonly commit: string;
+  readonly command: readonly string[];
+  readonly machine: Machine;
+  readonly versions: Versions;
+  readonly results?: readonly Result[];
+  readonly chart?: Chart;
+};
+
+export interface Section {
+  /** Receives one run for each command of the section, in order. */
+  tables(runs: readonly SavedRun[]): Table[];
+  /** The name of the section's image in `docs/images`. */
+  readonly image?: string;
+  /** By default, the image is the chart of the first run. */
+  chart?(runs: readonly SavedRun[]): Chart;
+}
+
+export type Format = (value: number) => string;
+
+export const times: Format = (value) => value.toFixed(2);
+export const percent: Format = (share) => `${whole(100 * share)}%`;
+
+/** Keeps one decimal place of a small figure. */
+export function inUnit(unit: string): Format {
+  return (value) => `${value < 9.95 ? value.toFixed(1) : whole(value)} ${unit}`;
+}
+
+/** Returns the results whose name matches. Throws if there are none, so that a renamed result can't leave a gap in the page. */
+export function resultsOf(runs: readonly SavedRun[], name: RegExp): Result[] {
+  const found = runs.flatMap(({ results = [] }) => results).filter(({ what }) => name.test(what));
+  if (found.length === 0) throw new Error(`the benchmarks saved no result that matches ${name}`);
+  return found;
+}
+
+/** Formats the matching result, or the range of several. */
+export function cellOf(runs: readonly SavedRun[], name: RegExp, format: Format): string {
+  const values = resultsOf(runs, name).map(({ value }) => value);
+  return [...new Set([Math.min(...values), Math.max(...values)].map(format))].join(' to ');
+}
+
+/** Builds a table with one described result in each row. */
+export function testTable(
+  runs: readonly SavedRun[],
+  title: string,
+  rows: readonly (readonly [description: string, name: RegExp, format: Format])[],
+): Table {
+  return [[title, 'Result'], ...rows.map(([text, name, format]) => [text, cellOf(runs, name, format)])];
+}
