@@ -54,6 +54,7 @@ const simulatorCheckers = [
   'readers-change-nothing',
   'disk-never-fills',
   'cache-matches-disk',
+  'one-replica-a-machine',
 ];
 
 test.each([

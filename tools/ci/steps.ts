@@ -56,6 +56,7 @@ const staticChecks: readonly Omit<Step, 'phase'>[] = [
   { name: 'seeds-regions', command: seeds(1, 17, '--profile', 'regions') },
   { name: 'seeds-upgrade', command: seeds(1, 8, '--profile', 'upgrade') },
   { name: 'seeds-combinations', command: seeds(1, 15, '--profile', 'combinations') },
+  { name: 'seeds-machines', command: seeds(1, 7, '--profile', 'machines') },
   { name: 'lint-workflows', command: ['actionlint'], needs: ['conda-packages'] },
 ];
 
@@ -197,6 +198,7 @@ const simulations: readonly Omit<Step, 'phase'>[] = [
   { name: 'more-seeds-regions', command: seeds(18, 43, '--profile', 'regions') },
   { name: 'more-seeds-upgrade', command: seeds(9, 32, '--profile', 'upgrade') },
   { name: 'more-seeds-combinations', command: seeds(16, 85, '--profile', 'combinations') },
+  { name: 'more-seeds-machines', command: seeds(8, 63, '--profile', 'machines') },
   { name: 'seeds-backups', command: seeds(1, 40, '--profile', 'backups') },
   { name: 'node-versions', command: npm('simulate:hashes', '--first', '1', '--seeds', '20') },
 ];

@@ -165,4 +165,31 @@ export const brokenReconfiguration: readonly BrokenVersion[] = [
       },
     ],
   },
+  {
+    name: 'shards-placed-as-machines',
+    bug: 'placement treats every shard as a machine, so only zones keep the replicas apart',
+    repeats: 'replicas on one host: Elasticsearch without cluster.routing.allocation.same_shard.host',
+    profile: 'machines',
+    patches: [
+      {
+        file: 'src/core/layout/placement.ts',
+        was: 'byMachine(layout.members.toSorted(byRingName))',
+        becomes:
+          'byMachine(layout.members.map((each) => ({ ...each, machine: undefined, ringName: each.id })).sort(byRingName))',
+      },
+    ],
+  },
+  {
+    name: 'shards-vote-as-machines',
+    bug: 'several shards of one machine are voters, so the loss of that machine can block every change',
+    repeats: 'a majority in one failure domain: ZooKeeper ensembles on one host',
+    profile: 'machines',
+    patches: [
+      {
+        file: 'src/reconfiguration/core/paxos/voters.ts',
+        was: 'const machines = byMachine(members);',
+        becomes: 'const machines = members.map((member) => [member]);',
+      },
+    ],
+  },
 ];

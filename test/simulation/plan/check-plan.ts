@@ -3,7 +3,7 @@
  * three replicas survives the loss of two disks.
  */
 
-import type { FaultPlan, SeedPlan } from './seed-plan.ts';
+import { type FaultPlan, machineOf, type SeedPlan, shardsOf } from './seed-plan.ts';
 
 /** Returns one message for each problem with the plan. */
 export function checkPlan(plan: SeedPlan): readonly string[] {
@@ -21,11 +21,24 @@ export function checkPlan(plan: SeedPlan): readonly string[] {
   ];
 }
 
-function membersProblems({ nodes, clocks, partitions, network, disk }: SeedPlan): readonly string[] {
+function membersProblems({
+  nodes,
+  machines,
+  clocks,
+  partitions,
+  network,
+  disk,
+}: SeedPlan): readonly string[] {
   const problems = [...duplicates(nodes, 'node')];
-  if (nodes.length < 3)
+  const names = [...new Set(nodes.map(machineOf))];
+  if (names.length < 3)
     problems.push('a plan needs at least three nodes, because each key has three replicas');
-  for (const node of nodes) if (!/^n[1-9]$/.test(node)) problems.push(`node ${node}: must be named n1 to n9`);
+  for (const name of names) {
+    if (!/^n[1-9]$/.test(name)) problems.push(`node ${name}: must be named n1 to n9`);
+    const shards = shardsOf(machines, name).join(', ');
+    if (nodes.filter((node) => machineOf(node) === name).join(', ') !== shards)
+      problems.push(`machine ${name}: its nodes must be ${shards}`);
+  }
   if (partitions < 8 || (partitions & (partitions - 1)) !== 0)
     problems.push(`partitions: must be a power of two and at least 8; found ${partitions}`);
   problems.push(
@@ -89,8 +102,8 @@ function memoryProblems({ faults, regions }: SeedPlan): readonly string[] {
   const victims = new Set<string>();
   const powerless = new Set<string>();
   for (const fault of faults) {
-    if (isForgetful(fault)) victims.add(fault.node);
-    if (fault.kind === 'crash' && fault.power) powerless.add(fault.node);
+    if (isForgetful(fault)) victims.add(machineOf(fault.node));
+    if (fault.kind === 'crash' && fault.power) powerless.add(machineOf(fault.node));
   }
   const [victim] = victims;
   if (victim === undefined) return [];
@@ -120,12 +133,14 @@ function reconfigurationProblems({ nodes, reconfiguration }: SeedPlan): readonly
   if (reconfiguration === undefined) return [];
   const { joining, operators } = reconfiguration;
   const problems: string[] = [];
-  if (nodes.length - joining.length < 3) problems.push('the cluster must start with at least three members');
+  const founders = new Set(nodes.filter((node) => !joining.includes(node)).map(machineOf));
+  if (founders.size < 3) problems.push('the cluster must start with at least three members');
   const named = operators.flatMap(({ acts }) =>
     acts.flatMap((act) => [...('node' in act ? [act.node] : []), ...('by' in act ? [act.by] : [])]),
   );
+  const known = [...nodes, ...nodes.map(machineOf)];
   for (const node of [...joining, ...named])
-    if (!nodes.includes(node)) problems.push(`reconfiguration: ${node} is not in the plan`);
+    if (!known.includes(node)) problems.push(`reconfiguration: ${node} is not in the plan`);
   return problems;
 }
 

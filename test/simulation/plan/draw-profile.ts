@@ -45,6 +45,7 @@ const shares: Readonly<Record<PlanProfile, number>> = {
   backups: 0,
   regions: 0,
   combinations: 0,
+  machines: 0,
 };
 /** The percentage of all seeds that have membership changes. */
 const reconfigurationPercent = 20;

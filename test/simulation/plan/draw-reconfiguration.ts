@@ -1,8 +1,10 @@
 /** Generates the membership changes of a seed and the faults that accompany them. */
 
-import type { SeededRandom } from '../../support/fakes/seeded-random.ts';
+import { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import { type CommonFault, drawTimed, numbered, type Timed } from './draw-faults.ts';
-import type { FaultPlan, OperatorAct, PlanProfile, ReconfigurationPlan } from './seed-plan.ts';
+import type { FaultPlan, OperatorAct, PlanProfile, ReconfigurationPlan, SeedPlan } from './seed-plan.ts';
+
+const aimStream = 0x1_0000_0000 * 0x616d;
 
 export type ReconfigurationProfile = Extract<PlanProfile, 'grow' | 'shrink' | 'replace' | 'churn' | 'copies'>;
 
@@ -44,8 +46,25 @@ export function drawReconfiguration(
   }
 }
 
+/**
+ * Targets faults at membership changes. A map changes within milliseconds, which random faults would miss, so many faults wait for
+ * the next map. Wipes and machine losses don't, because operators must know about them. Writes that only one node syncs are also
+ * favored, because they are easily lost.
+ */
+export function duringChanges(plan: SeedPlan): SeedPlan {
+  const random = new SeededRandom(plan.seed + aimStream);
+  const aimedPercent = random.pick([0, 50, 90]);
+  const faults = plan.faults.map((fault) => {
+    const afterMapMs = random.between(0, random.pick([5, 30, 300, 1_000]));
+    const isAimed = random.percent(aimedPercent) && fault.kind !== 'loss' && fault.kind !== 'wipe';
+    return isAimed ? { ...fault, afterMapMs } : fault;
+  });
+  if (random.percent(60)) return { ...plan, faults };
+  return { ...plan, faults, clients: plan.clients.map((client) => ({ ...client, syncOnePercent: 90 })) };
+}
+
 /** All faults that destroy no synced data. */
-const usual: readonly CommonFault[] = [
+export const usualFaults: readonly CommonFault[] = [
   'crash',
   'crash',
   'restart',
@@ -183,7 +202,9 @@ class ReconfigurationDraw {
   #faults(nodes: readonly string[], powerOf?: readonly string[]): readonly Timed[] {
     const random = this.#random;
     const count = random.pick([1, 4, 8, 14]);
-    const kinds = random.percent(50) ? usual : [random.pick(usual), random.pick(usual), random.pick(usual)];
+    const kinds = random.percent(50)
+      ? usualFaults
+      : Array.from({ length: 3 }, () => random.pick(usualFaults));
     return drawTimed(random, {
       nodes,
       spanMs: this.#spanMs,

@@ -50,6 +50,7 @@ test('every profile gets its share of seeds, without affecting the mixed plans',
             'everything',
             'regions',
             'combinations',
+            'machines',
           ].includes(profile),
       )
       .sort(),

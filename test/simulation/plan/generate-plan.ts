@@ -11,10 +11,16 @@ import { withClockSteps } from './clock-steps.ts';
 import { combinationsPlanOf } from './combinations.ts';
 import { drawFaults, type FaultConstraints } from './draw-faults.ts';
 import { drawProfile, drawRepair, drawTrial, isLong, withClosedEpochs } from './draw-profile.ts';
-import { drawReconfiguration, isReconfiguration, reconfigurationProfiles } from './draw-reconfiguration.ts';
+import {
+  drawReconfiguration,
+  duringChanges,
+  isReconfiguration,
+  reconfigurationProfiles,
+} from './draw-reconfiguration.ts';
 import { withAllClients, withLinearizers, withLockHolders, withUpdaters } from './feature-clients.ts';
 import { storyOf, withStory } from './linearizable-stories.ts';
 import { withLowDisks } from './low-disks.ts';
+import { machinesPlanOf } from './machines.ts';
 import { drawProfileFaults } from './profile-faults.ts';
 import { regionsPlanOf } from './region-stories.ts';
 import type {
@@ -40,7 +46,6 @@ const clockStepsStream = 0x1_0000_0000 * 0x6373;
 const profileStream = 0x1_0000_0000 * 0x7072;
 const changingStream = 0x1_0000_0000 * 0x726d;
 const reconfigurationStream = 0x1_0000_0000 * 0x7263;
-const aimStream = 0x1_0000_0000 * 0x616d;
 const closingStream = 0x1_0000_0000 * 0x636c;
 const updatingStream = 0x1_0000_0000 * 0x7570;
 const linearizableStream = 0x1_0000_0000 * 0x6c69;
@@ -152,6 +157,7 @@ export function planOf(seed: number, about?: PlanProfile): SeedPlan {
 function profilePlanOf(seed: number, about: PlanProfile | undefined): SeedPlan {
   if (about === 'regions') return regionsPlanOf(seed, (base) => planOf(seed, base));
   if (about === 'combinations') return combinationsPlanOf(seed, (base) => planOf(seed, base));
+  if (about === 'machines') return machinesPlanOf(profilePlanOf(seed, 'mixed'));
   if (about === 'slow-nodes') return slowNodesPlanOf(seed, (base) => planOf(seed, base));
   if (about === 'transactions') return transactionsPlanOf(seed, stories, planOf);
   if (about === 'backups') return backupsPlanOf(seed, stories, planOf);
@@ -276,23 +282,6 @@ function withSharedReads(plan: SeedPlan): SeedPlan {
   };
 }
 
-/**
- * Targets faults at membership changes. A map changes within milliseconds, which random faults would miss, so many faults wait for
- * the next map. Wipes and machine losses don't, because operators must know about them. Writes that only one node syncs are also
- * favored, because they are easily lost.
- */
-function duringChanges(plan: SeedPlan): SeedPlan {
-  const random = new SeededRandom(plan.seed + aimStream);
-  const aimedPercent = random.pick([0, 50, 90]);
-  const faults = plan.faults.map((fault) => {
-    const afterMapMs = random.between(0, random.pick([5, 30, 300, 1_000]));
-    const isAimed = random.percent(aimedPercent) && fault.kind !== 'loss' && fault.kind !== 'wipe';
-    return isAimed ? { ...fault, afterMapMs } : fault;
-  });
-  if (random.percent(60)) return { ...plan, faults };
-  return { ...plan, faults, clients: plan.clients.map((client) => ({ ...client, syncOnePercent: 90 })) };
-}
-
 function drawFaultsOf(
   random: SeededRandom,
   profile: PlanProfile,
@@ -304,6 +293,7 @@ function drawFaultsOf(
     case 'slow-nodes':
     case 'regions':
     case 'combinations':
+    case 'machines':
     case 'mixed':
     case 'updates':
     case 'linearizable':

@@ -19,7 +19,8 @@ const count = z.number().int().min(0).max(1_000_000_000);
 const signed = z.number().int().min(-1_000_000_000).max(1_000_000_000);
 const percent = z.number().int().min(0).max(100);
 const name = z.string().min(1).max(64);
-const group = z.array(name).max(9);
+const nodesMax = 16;
+const group = z.array(name).max(nodesMax);
 
 const regionCopies = z.record(name, z.number().int().min(1).max(15));
 const bucketCopies = z.record(name, regionCopies);
@@ -110,6 +111,7 @@ const planProfile = z.enum([
   'transactions',
   'backups',
   'combinations',
+  'machines',
   'regions',
 ]);
 
@@ -132,7 +134,8 @@ const acts = z.discriminatedUnion('kind', [
 
 const plan = z.strictObject({
   seed: z.number().int().min(0),
-  nodes: z.array(name).max(9),
+  nodes: group,
+  machines: z.record(name, z.strictObject({ shards: count.min(1).max(9), zone: name })).optional(),
   partitions: count,
   network: z.strictObject({
     latencyMin: count,
@@ -152,7 +155,7 @@ const plan = z.strictObject({
     stallPercent: percent,
     stallMicros: count,
   }),
-  clocks: z.array(z.strictObject({ node: name, wallOffsetMicros: signed, driftPpm: signed })).max(9),
+  clocks: z.array(z.strictObject({ node: name, wallOffsetMicros: signed, driftPpm: signed })).max(nodesMax),
   clients: z
     .array(
       z.strictObject({

@@ -34,6 +34,7 @@ type Drawn = Exclude<
   | 'slow-nodes'
   | 'regions'
   | 'combinations'
+  | 'machines'
 >;
 
 /** Returns the profile's faults in time order. */

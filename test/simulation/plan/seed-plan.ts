@@ -5,8 +5,10 @@
 
 export interface SeedPlan {
   readonly seed: number;
-  /** The node IDs, `n1` to `n7`. */
+  /** The node IDs, `n1` to `n7`. The shards of the machine `n1` are `n1-0`, `n1-1` and so on. */
   readonly nodes: readonly string[];
+  /** If absent, each node is a machine and a zone of its own. */
+  readonly machines?: MachinesPlan | undefined;
   readonly partitions: number;
   readonly network: NetworkWeather;
   readonly disk: DiskWeather;
@@ -55,6 +57,19 @@ export interface SeedPlan {
   readonly readers?: number | undefined;
   /** If set, the disks are small, and one client keeps filling them. */
   readonly capacity?: CapacityPlan | undefined;
+}
+
+/** The shard count and zone of each machine, including those that join later. Operators name machines, and faults name nodes. */
+export type MachinesPlan = Readonly<Record<string, { readonly shards: number; readonly zone: string }>>;
+
+export function machineOf(node: string): string {
+  return node.replace(/-\d+$/, '');
+}
+
+/** Returns the nodes of a machine. */
+export function shardsOf(machines: MachinesPlan | undefined, machine: string): readonly string[] {
+  const count = machines?.[machine]?.shards ?? 1;
+  return count === 1 ? [machine] : Array.from({ length: count }, (_, index) => `${machine}-${index}`);
 }
 
 export const features = [
@@ -190,6 +205,7 @@ export type PlanProfile =
   | 'transactions'
   | 'backups'
   | 'combinations'
+  | 'machines'
   | 'regions';
 
 export interface RepairPlan {

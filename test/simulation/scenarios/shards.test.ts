@@ -2,28 +2,21 @@
 
 import { expect, test } from 'vitest';
 import { shardsFormat, transactionsFormat } from '../../../src/core/format-numbers.ts';
-import type { Network } from '../../../src/env/network.ts';
-import { clusterId, defaultPorts } from '../world/node-config.ts';
+import { clusterId } from '../world/node-config.ts';
 import { type NodeProgram, thisRelease } from '../world/node-program.ts';
+import { routedToShards } from '../world/shard-routing.ts';
 import { type ClusterOptions, SimulatedCluster } from './harness/simulated-cluster.ts';
 
 type Change = Parameters<SimulatedCluster['change']>[1];
 
-/** A simulated process listens on a host of its own, so this routes each peer port of a machine to that shard's host. */
-function routed(network: Network): Network {
-  return {
-    listen: (address, accept) => network.listen(address, accept),
-    dial: (address, channel) => {
-      const shard = `${address.host}-${address.port - defaultPorts.peerPort}`;
-      return network.dial(/\d$/.test(address.host) ? address : { ...address, host: shard }, channel);
-    },
-  };
-}
-
 function routedCluster(options: ClusterOptions): SimulatedCluster {
   const cluster = new SimulatedCluster(options);
   const intercept = cluster.traffic.intercept.bind(cluster.traffic);
-  cluster.traffic.intercept = (id, network) => intercept(id, routed(network));
+  cluster.traffic.intercept = (id, network) =>
+    intercept(
+      id,
+      routedToShards(network, (host) => !/\d$/.test(host)),
+    );
   return cluster;
 }
 

@@ -316,7 +316,7 @@ export class ReplicaNames {
 
   /** Returns the replicas whose dots appear in a shortened text. */
   knownIn(text: string): ReplicaNames['known'] {
-    const used = new Set(Array.from(text.matchAll(/[(\s](n\d+'*)\/\d+\/\d+/g), (match) => match[1]));
+    const used = new Set(Array.from(text.matchAll(/[(\s](n[\d-]+'*)\/\d+\/\d+/g), (match) => match[1]));
     return this.known.filter(([, name]) => used.has(name));
   }
 

@@ -11,7 +11,13 @@ import { recordKeyOfText, textOfKey } from '../../workload/key-text.ts';
 import { conflictPolicyOf } from '../../workload/workload-buckets.ts';
 import type { EventOwner } from '../kernel/scheduler.ts';
 import { epochMicros, SimulatedClock } from '../kernel/simulated-clock.ts';
-import { isLinearizable, type KeyName, type RegionsPlan, type SeedPlan } from '../plan/seed-plan.ts';
+import {
+  isLinearizable,
+  type KeyName,
+  machineOf,
+  type RegionsPlan,
+  type SeedPlan,
+} from '../plan/seed-plan.ts';
 import { tokenOf as accessTokenOf, type SimulatedIdentity } from './access-tokens.ts';
 import {
   AcknowledgementObserver,
@@ -31,6 +37,7 @@ import { MapObserver } from './map-observer.ts';
 import { type Ports, plannedConfig } from './node-config.ts';
 import { type ProgramOf, thisRelease } from './node-program.ts';
 import { RegionObserver } from './region-observer.ts';
+import { routedToShards } from './shard-routing.ts';
 import { keyPrefix, SimulatedDisk } from './simulated-disk.ts';
 import { SimulatedNetwork } from './simulated-network.ts';
 import { SimulatedProcess } from './simulated-process.ts';
@@ -136,7 +143,9 @@ export class Cluster {
       reserveBytes: plan.capacity?.reserveBytes,
       cacheBytes: plan.cacheBytes,
       regions: plan.regions,
+      machines: plan.machines,
     };
+    const hasShards = (host: string): boolean => (plan.machines?.[host]?.shards ?? 1) > 1;
     for (const id of plan.nodes) {
       const disk = new SimulatedDisk(world, { node: id, weather: plan.disk });
       disks.set(id, disk);
@@ -154,7 +163,10 @@ export class Cluster {
             network: this.#network,
             disk,
             clock,
-            observe: (network) => this.exchanges.watch(id, disk, this.regions?.watch(id, network) ?? network),
+            observe: (network) => {
+              const watched = this.exchanges.watch(id, disk, this.regions?.watch(id, network) ?? network);
+              return routedToShards(watched, hasShards);
+            },
             onBug,
             onQuarantine: (node) => {
               if (!this.faults.quarantine(node))
@@ -186,6 +198,7 @@ export class Cluster {
       members,
       partitions: plan.partitions,
       regions: plan.regions,
+      machines: plan.machines,
       nowMs: () => this.#nowMs,
       onNewer: ({ number, change }) => {
         this.faults.mapChanged();
@@ -310,7 +323,7 @@ export class Cluster {
       for (const alarm of node?.snapshot.alarms ?? []) {
         // In earlier releases, an alarm is only its text.
         const summary = typeof alarm === 'string' ? alarm : alarm.summary;
-        const [, accused, state, reason] = /^(n\d) is (suspect|failed): (.*)$/.exec(summary) ?? [];
+        const [, accused, state, reason] = /^(n[\d-]+) is (suspect|failed): (.*)$/.exec(summary) ?? [];
         if (accused === undefined || reason === undefined) continue;
         assessments.push({ by: id, node: accused, state: state as Assessment['state'], reason });
       }
@@ -332,9 +345,9 @@ export class Cluster {
     return this.#process(node).ports;
   }
 
-  /** Starts a joining node, unless it is already running. */
-  turnOn(node: string): void {
-    this.#process(node).turnOn();
+  /** Starts the nodes of a joining machine, unless they are already running. */
+  turnOn(machine: string): void {
+    for (const process of this.#processes.values()) if (machineOf(process.id) === machine) process.turnOn();
   }
 
   /** A running node that is neither a member nor trying to join, if any. */

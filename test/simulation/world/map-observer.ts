@@ -1,8 +1,9 @@
 /**
- * Tracks the cluster maps that nodes store, derives each key's replicas from them, and checks two guarantees:
+ * Tracks the cluster maps that nodes store, derives each key's replicas from them, and checks three guarantees:
  *
  * `one-map-a-number`: no two maps have the same version.
  * `map-never-falls`: a node never stores or uses an older map than before, even after a crash, unless it lost its disk.
+ * `one-replica-a-machine`: no placement has two replicas of a partition on one machine, and no map has two voters on one machine.
  */
 
 import { isDeepStrictEqual } from 'node:util';
@@ -15,7 +16,8 @@ import {
   type MapMember,
   membersOf,
 } from '../../../src/core/cluster-map/cluster-map.ts';
-import { nodeId } from '../../../src/core/identity.ts';
+import { nodeId, partitionId } from '../../../src/core/identity.ts';
+import { ringNameOf } from '../../../src/core/layout/layout.ts';
 import { Placement } from '../../../src/core/layout/placement.ts';
 import { splitRecordKey } from '../../../src/core/layout/record-key.ts';
 import { replicationOf, replicationText } from '../../../src/core/layout/regions.ts';
@@ -25,7 +27,7 @@ import { put } from '../../../src/storage/stores/identity-format.ts';
 import { openValue } from '../../../src/storage/value-envelope.ts';
 import type { KeyPlacement, Violation } from '../../checkers/history.ts';
 import { byRegion } from '../../checkers/regional-quorums.ts';
-import type { RegionsPlan } from '../plan/seed-plan.ts';
+import { type MachinesPlan, machineOf, type RegionsPlan } from '../plan/seed-plan.ts';
 import type { SimulatedDisk } from './simulated-disk.ts';
 
 const hash64 = await loadHash64();
@@ -39,6 +41,7 @@ export interface MapObserverDependencies {
   readonly members: readonly string[];
   readonly partitions: number;
   readonly regions?: RegionsPlan | undefined;
+  readonly machines?: MachinesPlan | undefined;
   readonly nowMs: () => number;
   /** Called for each new latest map. */
   readonly onNewer: (map: Pick<ClusterMap, 'number' | 'change' | 'present'>) => void;
@@ -74,10 +77,16 @@ export class MapObserver {
 
   constructor(dependencies: MapObserverDependencies) {
     this.#deps = dependencies;
-    const { members, disks, regions } = dependencies;
+    const { members, disks, regions, machines } = dependencies;
     const ofNodes = regions?.copies === undefined ? {} : regions.ofNodes;
     this.#present = this.#know({
-      members: members.map((id) => ({ id: nodeId(id), zone: id, weight: 1, region: ofNodes[id] })),
+      members: members.map((id) => ({
+        id: nodeId(id),
+        machine: machineOf(id) === id ? undefined : machineOf(id),
+        zone: machines?.[machineOf(id)]?.zone ?? id,
+        weight: 1,
+        region: ofNodes[id],
+      })),
       buckets: Object.entries(regions?.copies ?? {}).map(([name, copies]) => ({
         name,
         ...replicationOf(copies),
@@ -211,6 +220,10 @@ export class MapObserver {
     if (isSynced) this.#has(node, map.number, 'has stored');
     if (map.number <= this.number) return;
     this.#newest = map;
+    this.#checkMachines(
+      map.deciders.map(({ node }) => node),
+      `the voters of map ${map.number}`,
+    );
     this.#before = this.#present;
     this.#present = this.#know(map.present);
     const other = map.change && this.#know(map.change.other);
@@ -237,11 +250,12 @@ export class MapObserver {
 
   #know({ members, buckets }: Owned): Owned {
     const owned: Owned = {
-      members: members.map(({ id, zone, weight, ringName = id, region }) => ({
+      members: members.map(({ id, machine, zone, weight, region, ...named }) => ({
         id,
+        machine,
         zone,
         weight,
-        ringName,
+        ringName: ringNameOf({ id, machine, ...named }),
         region,
       })),
       buckets: buckets.map(({ name, replication, copies }) => ({ name, replication, copies })),
@@ -257,9 +271,26 @@ export class MapObserver {
     const { bucket } = splitRecordKey(recordKey);
     const ofBuckets = this.#placements.get(owned) ?? new Map<string, Placement>();
     this.#placements.set(owned, ofBuckets);
-    const placement = ofBuckets.get(bucket) ?? placementOf(owned, bucket, this.#deps.partitions);
+    const placement = ofBuckets.get(bucket) ?? this.#checkedPlacement(owned, bucket);
     ofBuckets.set(bucket, placement);
     return placement.replicas(partition);
+  }
+
+  #checkedPlacement(owned: Owned, bucket: string): Placement {
+    const { partitions } = this.#deps;
+    const placement = placementOf(owned, bucket, partitions);
+    for (let at = 0; at < partitions; at++)
+      this.#checkMachines(
+        placement.replicas(partitionId(at)),
+        `the replicas of partition ${at} in ${bucket}`,
+      );
+    return placement;
+  }
+
+  /** Derives the machines from the names in the plan, because a faulty map could omit them. */
+  #checkMachines(nodes: readonly string[], what: string): void {
+    if (new Set(nodes.map(machineOf)).size < nodes.length)
+      this.#violate('one-replica-a-machine', `${what} share a machine: ${nodes.join(', ')}`);
   }
 
   #violate(checker: string, message: string): void {

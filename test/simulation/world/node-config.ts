@@ -2,7 +2,7 @@
 
 import type { Config } from '../../../src/config/config.ts';
 import { featureBuckets, linearizableBucket, workloadBuckets } from '../../workload/workload-buckets.ts';
-import type { RegionsPlan, RepairPlan } from '../plan/seed-plan.ts';
+import { type MachinesPlan, machineOf, type RegionsPlan, type RepairPlan } from '../plan/seed-plan.ts';
 import type { NodeProgram } from './node-program.ts';
 
 /** The cluster ID, to which context tokens are bound. */
@@ -34,6 +34,7 @@ export interface PlannedNode {
   readonly reserveBytes?: number | undefined;
   readonly cacheBytes?: number | undefined;
   readonly regions?: RegionsPlan | undefined;
+  readonly machines?: MachinesPlan | undefined;
 }
 
 /** The changes that the operator has made to the file during the run. */
@@ -61,13 +62,13 @@ export function plannedConfig(node: PlannedNode, program: NodeProgram, edits: Fi
   return parsedConfig(
     program,
     text + join,
-    ports.size > 0 || node.regions !== undefined ? text + join : text,
+    ports.size > 0 || (node.regions ?? node.machines) !== undefined ? text + join : text,
   );
 }
 
 /** Returns the node-specific configuration. One node in three uses the B-tree engine, which syncs every commit. */
 function ownText({ id, reserveBytes, cacheBytes }: PlannedNode, known: ReadonlySet<string>): string {
-  const engine = Number(id.slice(1)) % 3 === 0 ? 'btree' : 'lsm';
+  const engine = Number(machineOf(id).slice(1)) % 3 === 0 ? 'btree' : 'lsm';
   const reserve = reserveBytes === undefined ? '' : `, reserve_bytes: ${reserveBytes}`;
   const setsCache = cacheBytes !== undefined && known.has('storage.record_cache_bytes');
   const cache = setsCache ? `, record_cache_bytes: ${cacheBytes}` : '';
@@ -75,25 +76,28 @@ function ownText({ id, reserveBytes, cacheBytes }: PlannedNode, known: ReadonlyS
 }
 
 /** Returns the configuration of a joining node, whose seeds are the initial members. */
-function joinText({ id, members }: PlannedNode, ports: ConfiguredPorts): string {
-  // An operator who has moved all nodes lists all of them, because the first members may have left.
-  const seeds = [...new Set([...members, ...ports.keys()])]
-    .filter((seed) => seed !== id || members.includes(id))
+function joinText({ id, members, machines = {} }: PlannedNode, ports: ConfiguredPorts): string {
+  // An operator who has moved or replaced all nodes lists all of them, because the first members may have left.
+  const seeds = [...new Set([...members.map(machineOf), ...ports.keys(), ...Object.keys(machines)])]
+    .filter((seed) => seed !== machineOf(id) || members.includes(id))
     .map((seed) => `{ host: ${seed}, peer_port: ${(ports.get(seed) ?? defaultPorts).peerPort} }`);
   return `listen: { host: ${id} }\njoin: [${seeds.join(', ')}]\n`;
 }
 
 /** `known` lists the tuning settings that the release accepts. Others are omitted. */
 function configText(options: PlannedNode, known: ReadonlySet<string>, ports: ConfiguredPorts): string {
-  const { id: self, members, partitions, repair, rebuildMs, regions } = options;
+  const { id: self, members, partitions, repair, rebuildMs, regions, machines } = options;
   const joins = !members.includes(self);
-  // A joining node needs its own entry to use nondefault ports or to have a region.
-  const listed = joins && (ports.has(self) || regions !== undefined) ? [...members, self] : members;
+  // A joining node needs its own entry to use nondefault ports, or to have a region or shards.
+  const listed =
+    joins && (ports.has(self) || (regions ?? machines) !== undefined) ? [...members, self] : members;
   const hasRegions = regions !== undefined && (joins || regions.copies !== undefined);
-  const lines = listed.map((id) => {
+  const lines = [...new Set(listed.map(machineOf))].map((id) => {
     const { clientPort, peerPort } = ports.get(id) ?? defaultPorts;
     const region = hasRegions ? ` region: ${regions.ofNodes[id]},` : '';
-    return `  - { id: ${id}, host: ${id},${region} client_port: ${clientPort}, peer_port: ${peerPort} }`;
+    const machine = machines?.[id];
+    const shards = machine === undefined ? '' : ` shards: ${machine.shards}, zone: ${machine.zone},`;
+    return `  - { id: ${id}, host: ${id},${region}${shards} client_port: ${clientPort}, peer_port: ${peerPort} }`;
   });
   const { graceMs, comparisonMs: exchangeMs } = repair;
   const settings: [path: string, value: number][] = [

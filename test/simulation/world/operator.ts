@@ -15,7 +15,7 @@ import { ConsistencyLevel } from '../../../src/gen/kindred/v1/types.ts';
 import type { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import type { CallResult } from '../../workload/client-transport.ts';
 import { linearizableBucket } from '../../workload/workload-buckets.ts';
-import type { OperatorAct, OperatorPlan } from '../plan/seed-plan.ts';
+import { machineOf, type OperatorAct, type OperatorPlan } from '../plan/seed-plan.ts';
 import type { ClientConnection } from './client-connection.ts';
 import { clusterId } from './node-config.ts';
 
@@ -24,7 +24,7 @@ export interface OperatorDependencies {
   readonly random: SeededRandom;
   /** One per member, updated as the membership changes. */
   readonly connections: readonly ClientConnection[];
-  /** Starts a joining node. */
+  /** Starts a joining machine. */
   readonly turnOn: (node: string) => void;
   readonly notify: (text: string) => void;
 }
@@ -117,7 +117,7 @@ export class Operator {
         const planned = await connection.planChange(changeRequestOf(act), { timeoutMs });
         if (this.#hasFailed(`plan to ${name}`, planned) || planned.kind === 'failed') {
           // The change in progress may be waiting for the lost node.
-          if (act.kind === 'replace' && act.lost && this.#waitsFor.includes(`${act.node} cannot be reached`))
+          if (act.kind === 'replace' && act.lost && this.#waitsForUnreachable(act.node))
             this.#hasFailed(
               'finish the change without the lost node',
               await connection.abortChange({ lost: [act.node] }, { timeoutMs }),
@@ -131,6 +131,13 @@ export class Operator {
         return false;
       }
     }
+  }
+
+  #waitsForUnreachable(machine: string): boolean {
+    const suffix = ' cannot be reached';
+    return this.#waitsFor.some(
+      (wait) => wait.endsWith(suffix) && machineOf(wait.replace(suffix, '')) === machine,
+    );
   }
 
   #hasFailed(what: string, response: CallResult<object>): boolean {
@@ -210,7 +217,8 @@ function changeRequestOf(act: OperatorAct): PlanChangeRequest {
 function progressOf(act: OperatorAct, { members, change }: ClusterStatus): Progress {
   const isRunning = change?.state === ClusterChange_State.STATE_RUNNING;
   const stateOf = (node: string): MemberState =>
-    members.find(({ id }) => id === node)?.state ?? MemberState.MEMBER_STATE_UNSPECIFIED;
+    members.find(({ id }) => machineOf(id) === machineOf(node))?.state ??
+    MemberState.MEMBER_STATE_UNSPECIFIED;
   const after = (isReached: boolean, isOnItsWay: boolean): Progress =>
     isReached && !isRunning ? 'reached' : isReached || isOnItsWay ? 'under-way' : 'to-do';
   const isIn = (node: string): boolean =>
@@ -236,7 +244,7 @@ function progressOf(act: OperatorAct, { members, change }: ClusterStatus): Progr
     case 'replace':
       return after(!isIn(act.node), stateOf(act.node) === MemberState.MEMBER_STATE_LEAVING);
     case 'weight': {
-      const member = members.find(({ id }) => id === act.node);
+      const member = members.find(({ id }) => machineOf(id) === act.node);
       return after(member === undefined || member.weight === act.weight, isRunning);
     }
     case 'create-bucket':
