@@ -142,7 +142,7 @@ export class Peers {
       {
         opened: (node) => {
           this.#livenessLog.started(node);
-          this.#isThere(node);
+          this.#isThere(node, this.#heartbeats.peer(node));
           this.#joining.answered(node);
         },
         broken: (node, stopping) => {
@@ -339,11 +339,15 @@ export class Peers {
     for (const listener of [...this.#onViewChange]) listener();
   }
 
-  /** Resets the backoff on all channels to a peer once an incoming or outgoing connection shows that the peer is reachable. */
-  #isThere(node: NodeId): void {
-    const links = this.#links.get(node);
-    links?.data.redial();
-    links?.background.redial();
+  /**
+   * Resets the backoff on all channels to a peer once an incoming or outgoing connection shows that the peer is reachable. If the
+   * connection's handshake comes from a new `process`, also replaces the links to the previous process.
+   */
+  #isThere(node: NodeId, process?: Hello): void {
+    for (const link of [this.link(node), this.background(node)]) {
+      if (process !== undefined) link.supersede(process);
+      link.redial();
+    }
     this.#heartbeats.redial(node);
   }
 
@@ -419,7 +423,7 @@ export class Peers {
         onMismatch,
         wanTrafficOf: (node) => this.#deps.wanTrafficOf?.(node),
         responding: (node) => this.#heartbeats.peer(node),
-        onHandshake: (node) => this.#isThere(node as NodeId),
+        onHandshake: (node, caller) => this.#isThere(node as NodeId, caller),
         onRejected: ({ node, reason }) =>
           log.error({ peer: node }, `rejected ${node || 'a caller'}: ${reason}`),
         onMalformed: ({ node, message }) =>

@@ -15,6 +15,7 @@ import {
   type Hello,
   type TraceContext,
 } from '../gen/kindred/peer/v1/peer.ts';
+import { startedBefore } from '../membership/core/store-process.ts';
 import { encodeCalls } from './call-frames.ts';
 import type { CallOutcome, LostReason, NotSentReason } from './call-outcome.ts';
 import { incompatibility, newestFormatOf } from './compatibility.ts';
@@ -129,6 +130,15 @@ export class PeerLink {
   /** Shortens the wait for the next connection attempt, because the peer is known to be reachable. Does nothing while connected. */
   redial(): void {
     this.#dialer.redial();
+  }
+
+  /**
+   * Disconnects if `process` has replaced the connected process. A machine that loses power resets no connections, so this link would
+   * otherwise look connected until it loses its next calls.
+   */
+  supersede(process: Hello): void {
+    if (this.peer !== undefined && startedBefore(this.peer, process))
+      this.#dialer.disconnect({ reason: 'reset', message: `${process.nodeId} has restarted` });
   }
 
   /** Disconnects if a change to this node's handshake has made the peer incompatible. */

@@ -105,7 +105,7 @@ export class PeerServer {
       this.counters.superseded++;
       earlier.close();
     }
-    this.#deps.onHandshake?.(node);
+    this.#deps.onHandshake?.(node, hello as Hello);
     return reply;
   }
 

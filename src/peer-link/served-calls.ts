@@ -85,7 +85,7 @@ export interface PeerServerDependencies extends AcceptorDependencies {
   /** Returns the handshake of the peer process that responds to heartbeats, if known. Its connection may already be broken. */
   readonly responding?: (node: string) => Hello | undefined;
   /** Called for every accepted handshake. */
-  readonly onHandshake?: (node: string) => void;
+  readonly onHandshake?: (node: string, hello: Hello) => void;
   /** Called once for each distinct rejection. */
   readonly onRejected?: (rejection: { readonly node: string; readonly reason: string }) => void;
   /** Returns the earliest monotonic time at which the current frame could have arrived. Defaults to the current time. */

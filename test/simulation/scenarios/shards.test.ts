@@ -92,7 +92,7 @@ test('reads, writes and map changes continue while any one machine has no power'
   ] as const) {
     await cluster.powerOff(down);
     for (const key of keys) {
-      expect(await cluster.eventually(() => cluster.get(via, key))).toEqual([`before ${down}`]);
+      expect(await cluster.get(via, key)).toEqual([`before ${down}`]);
       await cluster.put(via, key, `before ${next}`);
     }
     await cluster.eventually(() => cluster.put(via, 'locks:owner', via));
