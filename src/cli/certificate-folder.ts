@@ -130,8 +130,10 @@ async function writePair(paths: PairPaths, pair: KeyPair, force: boolean): Promi
   mkdirSync(parent, { recursive: true, mode: 0o700 });
   const takenOver = `another command is writing ${certificate} at the same time`;
   await WorkDirectory.use({ parent, subject: basename(certificate), takenOver }, async (work) => {
-    // Another command may have written the files while this one was generating its key.
-    if (!force && isTaken(paths)) throw new UsageError(`${certificate} already exists. --force replaces it`);
+    // Another command may have written the files while this one was generating its key. A key alone doesn't count, because this
+    // command has just fenced the other one, which can no longer add the certificate.
+    if (!force && existsSync(certificate))
+      throw new UsageError(`${certificate} already exists. --force replaces it`);
     writeFileSync(join(work.path, basename(key)), pair.key, { mode: 0o600 });
     writeFileSync(join(work.path, basename(certificate)), pair.certificate, { mode: 0o600 });
     await work.publish(basename(key));

@@ -1,9 +1,10 @@
-import { X509Certificate } from 'node:crypto';
+import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterEach, beforeEach, expect, test } from 'vitest';
+import { afterEach, beforeEach, expect, onTestFinished, test, vi } from 'vitest';
 import { useScriptedNode } from '../../../test/support/fakes/scripted-node.ts';
+import { WorkDirectory } from '../work-directory.ts';
 
 const { run } = useScriptedNode();
 
@@ -87,4 +88,32 @@ test('fails if the directory is not writable', async () => {
 test('of two commands that create a CA at the same time, only one succeeds', async () => {
   const runs = await Promise.all(['shop', 'bank'].map((id) => certs('init', '--cluster-id', id)));
   expect(runs.map(({ code }) => code).sort()).toEqual([0, 2]);
+});
+
+test('a command that fences another between its key and its certificate completes the CA', async () => {
+  const { use } = WorkDirectory;
+  const [keyPublished, secondEnded] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+  const spy = vi.spyOn(WorkDirectory, 'use');
+  onTestFinished(() => spy.mockRestore());
+  const bothStarted = Promise.withResolvers<void>();
+  spy.mockImplementationOnce(async (options, work) => {
+    await bothStarted.promise;
+    return await use(options, (directory) => {
+      const publish = directory.publish.bind(directory);
+      directory.publish = async (name) => {
+        await publish(name);
+        keyPublished.resolve();
+        await secondEnded.promise;
+      };
+      return work(directory);
+    });
+  });
+  spy.mockImplementationOnce(async (options, work) => {
+    bothStarted.resolve();
+    await keyPublished.promise;
+    return await use(options, work).finally(secondEnded.resolve);
+  });
+  const runs = await Promise.all(['shop', 'bank'].map((id) => certs('init', '--cluster-id', id)));
+  expect(runs.map(({ code }) => code).sort()).toEqual([0, 2]);
+  expect(read('ca.crt').checkPrivateKey(createPrivateKey(readFileSync(join(folder, 'ca.key'))))).toBe(true);
 });
