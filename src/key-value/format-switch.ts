@@ -53,22 +53,23 @@ export function enablingGroups<Node extends FormatSwitchDependencies>(node: Node
 /** Rejects with the OperationError that the write would get from its key's current record or from its bucket's quota. */
 export async function checkFirstWrite(node: FormatSwitchDependencies, write: WriteOperation): Promise<void> {
   const { intent, bucket } = write;
-  if ('changes' in intent) await tryUpdate(node, write, intent);
-  // Nothing is stored in the new format yet, so every write except a delete adds data.
-  const addsData = 'changes' in intent || intent.value !== undefined;
-  if (addsData && node.storedBytes.isFull(bucket.name))
-    throw new OperationError({ kind: 'bucket-full', bucket: bucket.name });
+  const isUpdate = 'changes' in intent;
+  const isFull = (isUpdate || intent.value !== undefined) && node.storedBytes.isFull(bucket.name);
+  const read = isUpdate || isFull ? await currentRecord(node, write) : undefined;
+  if (isUpdate && read !== undefined) tryUpdate(node, write, intent, read.record);
+  // Another node may have raised the format and written this key before the gossip reached this node. The key's replica then decides
+  // whether the write adds data. Otherwise, the write creates the value.
+  const isStored = (isUpdate ? read?.record?.state : read?.record) !== undefined;
+  if (isFull && !isStored) throw new OperationError({ kind: 'bucket-full', bucket: bucket.name });
 }
 
-async function tryUpdate(
-  { coordination, env, membersMax }: FormatSwitchDependencies,
+async function currentRecord(
+  { coordination, env }: FormatSwitchDependencies,
   { bucket, recordKey, strength, deadlineMs, span }: WriteOperation,
-  intent: UpdateIntent,
-): Promise<void> {
+): Promise<{ readonly record: VersionedRecord | undefined } | undefined> {
   const nowMs = env.clock.monotonicMs();
-  let record: VersionedRecord | undefined;
   try {
-    ({ record } = await coordination.read({
+    return await coordination.read({
       bucket,
       recordKey,
       strength: quorumLevelOf(strength),
@@ -76,12 +77,20 @@ async function tryUpdate(
       minContext: undefined,
       deadlineMs: nowMs + (deadlineMs - nowMs) / 2,
       span,
-    }));
+    });
   } catch (error) {
     if (!(error instanceof OperationError)) throw error;
     // Members are probably down. Continue with the format switch, whose error names them.
-    return;
+    return undefined;
   }
+}
+
+function tryUpdate(
+  { env, membersMax }: FormatSwitchDependencies,
+  { bucket }: WriteOperation,
+  intent: UpdateIntent,
+  record: VersionedRecord | undefined,
+): void {
   const nowMicros = env.clock.wallMicros();
   const rules = { bucket, own: anyReplica, nowMicros, tick: () => nowMicros, membersMax, hasQuorum: true };
   const decision = decideUpdate(record, intent, rules);
