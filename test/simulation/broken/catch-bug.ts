@@ -21,6 +21,8 @@ export async function catchWithSeeds(
   const sighting = likely || (await hunt({ version, profile, from: 1, to: seedsMax }));
   if (sighting === undefined) throw new Error(`the first ${seedsMax} seeds pass`);
   rejectOutdatedPatch(sighting.message);
+  // A busy machine can make any seed time out.
+  if (sighting.checkers.includes('hang')) throw new Error(`no checker failed, but ${sighting.message}`);
 
   const { seed } = sighting;
   const key = `${profile} ${seed}`;
