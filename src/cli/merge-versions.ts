@@ -10,13 +10,13 @@ import { dataOf } from './output/response-text.ts';
  * agree. Returns a deletion only if there is no value. `versions` must not be empty.
  */
 export function latestOf(versions: readonly Version[]): Version {
-  return greatest(valuesElseAll(versions), compareWritten);
+  return greatestValue(versions, compareWritten);
 }
 
 /** Returns the largest value, breaking ties by timestamp and then by dot. Returns a deletion only if there is no value. */
 export function largestOf(versions: readonly Version[]): Version {
-  return greatest(
-    valuesElseAll(versions),
+  return greatestValue(
+    versions,
     (a, b) => (dataOf(a)?.length ?? 0) - (dataOf(b)?.length ?? 0) || compareWritten(a, b),
   );
 }
@@ -25,13 +25,9 @@ export function oldestFirst(versions: readonly Version[]): Version[] {
   return [...versions].sort(compareWritten);
 }
 
-function valuesElseAll(versions: readonly Version[]): readonly Version[] {
+function greatestValue(versions: readonly Version[], compare: (a: Version, b: Version) => number): Version {
   const values = versions.filter((version) => dataOf(version) !== undefined);
-  return values.length > 0 ? values : versions;
-}
-
-function greatest(versions: readonly Version[], compare: (a: Version, b: Version) => number): Version {
-  const [first, ...others] = versions;
+  const [first, ...others] = values.length > 0 ? values : versions;
   if (first === undefined) throw new Error('assertion failed: no versions to choose from');
   return others.reduce((best, version) => (compare(version, best) > 0 ? version : best), first);
 }

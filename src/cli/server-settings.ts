@@ -12,8 +12,9 @@ import {
   parseMemberFlag,
 } from '../config/parse-config.ts';
 import { availableMemory } from '../server/available-memory.ts';
-import { collect } from './client/request-options.ts';
+import { repeatableOption } from './client/request-options.ts';
 import { expandHome, resolveDataPath } from './home-path.ts';
+import { optionName, optionWords } from './output/suggested-command.ts';
 import type { Terminal } from './output/terminal.ts';
 
 export interface ServerFlags {
@@ -33,6 +34,18 @@ export interface ServerFlags {
   readonly nodesOnHost?: string;
 }
 
+const settingOfFlag = {
+  node: 'node',
+  clusterId: 'cluster.id',
+  replication: 'cluster.replication',
+  listen: 'listen.host',
+  data: 'storage.path',
+  engine: 'storage.engine',
+  logLevel: 'log.level',
+  logFormat: 'log.format',
+} as const;
+const settingFlags = Object.keys(settingOfFlag) as (keyof typeof settingOfFlag)[];
+
 /** `--set` can change any setting. The common settings also have their own options. */
 export function addServerOptions(command: Command): Command {
   return command
@@ -41,20 +54,17 @@ export function addServerOptions(command: Command): Command {
     .option('--cluster-id <id>', 'name of the cluster, which must be the same on all nodes')
     .option('--replication <count>', 'replication factor (N)')
     .addOption(
-      new Option(
+      repeatableOption(
         '-m, --member <member>',
         'a member, as [region/]id@host[:client[:peer[:http]]][/zone][*weight][#shards]; repeat for each member, including this node',
-      )
-        .argParser(collect)
-        .default([], 'this node alone'),
+        'this node alone',
+      ),
     )
     .addOption(
-      new Option(
+      repeatableOption(
         '--join <host:port>',
         'wait to be added to a running cluster, given the peer address of any member (port 7500 if omitted); repeatable, and safe to keep after the node has joined',
-      )
-        .argParser(collect)
-        .default([], 'none'),
+      ),
     )
     .option('--listen <address>', "address to bind to (default: this member's host)")
     .option('-d, --data <directory>', 'data directory of this node')
@@ -62,32 +72,18 @@ export function addServerOptions(command: Command): Command {
     .option('--log-level <level>', 'log level: fatal, error, warn, info, debug, trace or silent')
     .option('--log-format <format>', 'log format: pretty or json')
     .addOption(
-      new Option(
+      repeatableOption(
         '-s, --set <path=value>',
         'override any setting, such as timeouts.request_ms=3000; repeatable',
-      )
-        .argParser(collect)
-        .default([], 'none'),
+      ),
     )
     .addOption(new Option('--nodes-on-host <count>', 'number of nodes that share the memory').hideHelp());
 }
 
 /** Converts the flags back to arguments. */
 export function serverArguments(flags: ServerFlags): string[] {
-  const named: readonly (readonly [name: string, value: string | undefined])[] = [
-    ['--config', flags.config],
-    ['--node', flags.node],
-    ['--cluster-id', flags.clusterId],
-    ['--replication', flags.replication],
-    ['--listen', flags.listen],
-    ['--data', flags.data],
-    ['--engine', flags.engine],
-    ['--log-level', flags.logLevel],
-    ['--log-format', flags.logFormat],
-    ['--nodes-on-host', flags.nodesOnHost],
-  ];
   return [
-    ...named.flatMap(([name, value]) => (value === undefined ? [] : [name, value])),
+    ...optionWords(flags, 'config', ...settingFlags, 'nodesOnHost'),
     ...flags.member.flatMap((member) => ['--member', member]),
     ...(flags.join ?? []).flatMap((seed) => ['--join', seed]),
     ...flags.set.flatMap((setting) => ['--set', setting]),
@@ -126,16 +122,6 @@ function openConfigFile(name: string): ConfigFile {
 }
 
 function configFlags(flags: ServerFlags): ConfigFlag[] {
-  const named: readonly (readonly [path: string, value: string | undefined, name: string])[] = [
-    ['node', flags.node, '--node'],
-    ['cluster.id', flags.clusterId, '--cluster-id'],
-    ['cluster.replication', flags.replication, '--replication'],
-    ['listen.host', flags.listen, '--listen'],
-    ['storage.path', flags.data, '--data'],
-    ['storage.engine', flags.engine, '--engine'],
-    ['log.level', flags.logLevel, '--log-level'],
-    ['log.format', flags.logFormat, '--log-format'],
-  ];
   const result: ConfigFlag[] = [];
   for (const setting of flags.set) {
     const split = setting.indexOf('=');
@@ -144,7 +130,10 @@ function configFlags(flags: ServerFlags): ConfigFlag[] {
     const path = setting.slice(0, split);
     result.push({ path, value: setting.slice(split + 1), name: `--set ${path}` });
   }
-  for (const [path, value, name] of named) if (value !== undefined) result.push({ path, value, name });
+  for (const flag of settingFlags) {
+    const value = flags[flag];
+    if (value !== undefined) result.push({ path: settingOfFlag[flag], value, name: optionName(flag) });
+  }
   if (flags.member.length > 0) {
     result.push({ path: 'members', value: flags.member.map(parseMemberFlag), name: '--member' });
   }

@@ -5,7 +5,7 @@ import { EventEmitter, once } from 'node:events';
 import { createHistogram } from 'node:perf_hooks';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ClusterClient } from '../cli/client/client.ts';
-import { CallFailure, itemFailure } from '../cli/client/failure.ts';
+import { asFailure, CallFailure, itemFailure } from '../cli/client/failure.ts';
 import {
   type GetRequest,
   KeyValueServiceDefinition,
@@ -131,8 +131,7 @@ async function unaryLoad({ client, plan, latencies, onFailure, endsAt }: LoadRun
         await client.at(endpoint, false, (node) => node.call(KeyValueServiceDefinition, 'get', getOf(plan)));
       latencies.add(performance.now() - start);
     } catch (error) {
-      if (!(error instanceof CallFailure)) throw error;
-      onFailure(error);
+      onFailure(asFailure(error));
       await sleep(REST_MS);
     }
   }

@@ -2,7 +2,7 @@
 
 import { randomBytes } from 'node:crypto';
 import type { ClusterClient } from '../cli/client/client.ts';
-import { CallFailure } from '../cli/client/failure.ts';
+import { asFailure, CallFailure } from '../cli/client/failure.ts';
 import { type KeyFlags, keyOf } from '../cli/client/request-options.ts';
 import { type Terminal, UsageError } from '../cli/output/terminal.ts';
 import { KeyValueServiceDefinition, type Lease, PutRequest, TransactRequest } from '../gen/kindred/v1/kv.ts';
@@ -38,15 +38,13 @@ export class AttachedKeys {
 
   /** Reads the keys of a released lock, which makes watches report their deletion immediately. */
   async read(terminal: Terminal): Promise<void> {
-    try {
-      await this.#client.query(KeyValueServiceDefinition, 'transactGet', {
-        keys: this.#puts.flatMap(({ key }) => key ?? []),
-      });
-    } catch (error) {
-      if (!(error instanceof CallFailure)) throw error;
+    const keys = this.#puts.flatMap(({ key }) => key ?? []);
+    const read = await this.#client
+      .query(KeyValueServiceDefinition, 'transactGet', { keys })
+      .catch(asFailure);
+    if (read instanceof CallFailure)
       terminal.err(
-        `warning: watches may not see the attached keys vanish until the TTL ends: ${error.message}\n`,
+        `warning: watches may not see the attached keys vanish until the TTL ends: ${read.message}\n`,
       );
-    }
   }
 }

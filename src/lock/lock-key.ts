@@ -4,7 +4,7 @@ import { randomBytes } from 'node:crypto';
 import { hostname } from 'node:os';
 import type { HolderWrite, LeaseKey } from '../../clients/typescript/src/lease.ts';
 import type { ClusterClient } from '../cli/client/client.ts';
-import { CallFailure } from '../cli/client/failure.ts';
+import { asFailure, CallFailure } from '../cli/client/failure.ts';
 import type { Duration } from '../gen/google/protobuf/duration.ts';
 import {
   GetResponse_State,
@@ -122,12 +122,9 @@ export class LockKey implements LeaseKey<CallFailure> {
 }
 
 async function outcomeOf(write: Promise<{ readonly applied?: boolean | undefined }>): Promise<HolderWrite> {
-  try {
-    return (await write).applied === false ? 'refused' : 'done';
-  } catch (error) {
-    if (!(error instanceof CallFailure)) throw error;
-    return error.reason === 'CONFLICT' ? 'refused' : 'failed';
-  }
+  const response = await write.catch(asFailure);
+  if (response instanceof CallFailure) return response.reason === 'CONFLICT' ? 'refused' : 'failed';
+  return response.applied === false ? 'refused' : 'done';
 }
 
 function newWriteOptions(): WriteOptions {

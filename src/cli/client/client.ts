@@ -13,7 +13,7 @@ import { hostProblem } from '../../config/host.ts';
 import type { WriteOptions } from '../../gen/kindred/v1/types.ts';
 import { UsageError } from '../output/terminal.ts';
 import type { StreamOptions } from './call-response.ts';
-import { CallFailure, callFailure } from './failure.ts';
+import { asFailure, type CallFailure, callFailure } from './failure.ts';
 import { CallError, type ConnectionOptions, NodeConnection } from './node-connection.ts';
 import type { TokenSource } from './token-source.ts';
 
@@ -342,8 +342,7 @@ export class ClusterClient {
             const value = await this.at(address, rules.isWrite, (node) => ask(node, progress), signal);
             return { kind: 'succeeded', value };
           } catch (error) {
-            if (!(error instanceof CallFailure)) throw error;
-            return { kind: 'failed', failure: error };
+            return { kind: 'failed', failure: asFailure(error) };
           }
         },
         isLateWrite: ({ reason }) => reason === 'LATE_WRITE',

@@ -9,9 +9,10 @@ import {
   type Topology,
   TopologyServiceDefinition,
 } from '../../gen/kindred/v1/topology.ts';
+import { enumText } from '../output/enum-text.ts';
 import { UsageError } from '../output/terminal.ts';
 import type { ClusterClient, Node } from './client.ts';
-import { CallFailure } from './failure.ts';
+import { asFailure, CallFailure } from './failure.ts';
 
 export interface ClusterNode {
   readonly id: string;
@@ -24,7 +25,7 @@ export type NodeResponse<Response> =
   | { readonly kind: 'failure'; readonly node: ClusterNode; readonly failure: CallFailure };
 
 /** The maximum number of concurrent calls. */
-const concurrentCallsMax = 16;
+export const concurrentCallsMax = 16;
 
 export function addNodeOption(command: Command): Command {
   return command.option('--node <ids>', 'comma-separated IDs of the nodes to include (default: all)');
@@ -89,18 +90,12 @@ export async function askNode<Response>(
   node: ClusterNode,
   ask: (node: Node) => Promise<Response>,
 ): Promise<NodeResponse<Response>> {
-  try {
-    const response = await client.at(node.address, false, ask);
-    return { kind: 'answer', node, response };
-  } catch (error) {
-    if (error instanceof CallFailure) return { kind: 'failure', node, failure: error };
-    throw error;
-  }
+  const response = await client.at(node.address, false, ask).catch(asFailure);
+  if (response instanceof CallFailure) return { kind: 'failure', node, failure: response };
+  return { kind: 'answer', node, response };
 }
 
 /** Returns `up`, `suspect` or `failed`. */
 export function nodeStateText(state: NodeState): string {
-  return nodeStateToJSON(state)
-    .replace(/^NODE_STATE_/, '')
-    .toLowerCase();
+  return enumText(nodeStateToJSON(state), 'NODE_STATE_');
 }

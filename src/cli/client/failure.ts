@@ -91,6 +91,12 @@ export class CallFailure extends Error {
   }
 }
 
+/** A `catch` handler that turns a failed call into a value. Any other error is a bug, and is rethrown. */
+export function asFailure(error: unknown): CallFailure {
+  if (error instanceof CallFailure) return error;
+  throw error;
+}
+
 export function callFailure(
   error: CallError,
   call: { readonly endpoint: string; readonly writes: boolean },

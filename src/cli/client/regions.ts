@@ -4,7 +4,7 @@ import { unknownRegion, usableRegions } from '../../../clients/typescript/src/fa
 import type { GetTopologyResponse } from '../../gen/kindred/v1/topology.ts';
 import { UsageError } from '../output/terminal.ts';
 import type { ClusterClient } from './client.ts';
-import { CallFailure } from './failure.ts';
+import { asFailure, CallFailure } from './failure.ts';
 
 interface Probe {
   readonly endpoint: string;
@@ -99,15 +99,12 @@ function probeAll(
 async function probe(client: ClusterClient, endpoint: string): Promise<Probe> {
   // Loaded on demand, because most commands don't need it.
   const { TopologyServiceDefinition } = await import('../../gen/kindred/v1/topology.ts');
-  try {
-    const response = await client.at(endpoint, false, (node) =>
+  const response = await client
+    .at(endpoint, false, (node) =>
       node.call(TopologyServiceDefinition, 'getTopology', { includeTokens: false }),
-    );
-    return { endpoint, response };
-  } catch (error) {
-    if (error instanceof CallFailure) return { endpoint, failure: error };
-    throw error;
-  }
+    )
+    .catch(asFailure);
+  return response instanceof CallFailure ? { endpoint, failure: response } : { endpoint, response };
 }
 
 function noEndpoint(region: string, probes: readonly Probe[]): CallFailure {

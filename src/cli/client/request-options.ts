@@ -87,12 +87,11 @@ const VALUE_BYTES_MAX = 1024 * 1024;
 export function addConnectionOptions(command: Command): Command {
   return command
     .addOption(
-      new Option(
+      repeatableOption(
         '-e, --endpoint <host:port>',
         'node to connect to, or a URL such as kindred://a,b (kindreds://a,b for TLS); for failover, repeat the option or separate addresses with commas',
-      )
-        .argParser(collect)
-        .default([], '$KINDRED_ENDPOINT or 127.0.0.1:7400'),
+        '$KINDRED_ENDPOINT or 127.0.0.1:7400',
+      ),
     )
     .option(
       '--ca <file>',
@@ -380,6 +379,11 @@ export function requestIdText(options: WriteOptions): string {
   return Buffer.from(options.requestId).toString('hex');
 }
 
+/** Creates a repeatable option. The help shows `whenEmpty` as its default. */
+export function repeatableOption(name: string, description: string, whenEmpty = 'none'): Option {
+  return new Option(name, description).argParser(collect).default([], whenEmpty);
+}
+
 /** Collects the values of a repeatable option. */
 export function collect(value: string, before: readonly string[]): readonly string[] {
   return [...before, value];
@@ -400,9 +404,7 @@ export function parseCount(text: string): number {
   return count;
 }
 
-export function strengthOf(
-  flags: StrengthFlags,
-): { $case: 'consistency'; value: ConsistencyLevel } | { $case: 'replicas'; value: number } | undefined {
+export function strengthOf(flags: StrengthFlags): ReadOptions['strength'] {
   // The count must fit in a uint32. The node then validates it against the bucket's replication factor.
   if (flags.replicas !== undefined && flags.replicas >= 2 ** 32)
     throw new UsageError(`--replicas is ${flags.replicas}, but must be from 1 to the replication factor`);

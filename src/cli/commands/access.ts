@@ -18,7 +18,7 @@ import {
   updatedIdentity,
 } from '../access-changes.ts';
 import type { ClusterClient } from '../client/client.ts';
-import { CallFailure } from '../client/failure.ts';
+import { asFailure, CallFailure } from '../client/failure.ts';
 import { addConnectionOptions, type ConnectionFlags, collect } from '../client/request-options.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
 import { wholeNumber } from '../number-options.ts';
@@ -268,14 +268,10 @@ function wildcardWarnings(grant: Grant): string[] {
 async function missingBucketWarnings(client: ClusterClient, names: readonly string[]): Promise<string[]> {
   const warnings: string[] = [];
   for (const name of new Set(names.filter(isBucketName))) {
-    try {
-      await client.query(BucketServiceDefinition, 'getBucket', { name });
-    } catch (error) {
-      if (!(error instanceof CallFailure)) throw error;
-      // Other failures can be ignored here, because any serious problem also makes the change itself fail.
-      if (error.reason === 'BUCKET_UNKNOWN')
-        warnings.push(`bucket ${name} does not exist. The setting takes effect once you create the bucket`);
-    }
+    const found = await client.query(BucketServiceDefinition, 'getBucket', { name }).catch(asFailure);
+    // Other failures can be ignored here, because any serious problem also makes the change itself fail.
+    if (found instanceof CallFailure && found.reason === 'BUCKET_UNKNOWN')
+      warnings.push(`bucket ${name} does not exist. The setting takes effect once you create the bucket`);
   }
   return warnings;
 }

@@ -14,6 +14,7 @@ import { CLIENT_EXIT } from '../exit-code.ts';
 import { bytesText } from '../output/bytes-text.ts';
 import { tellMap, watchToEnd } from '../output/change-progress.ts';
 import { durationMsOf, formatDurationMs } from '../output/duration-text.ts';
+import { enumText } from '../output/enum-text.ts';
 import { clusterCommand } from '../output/suggested-command.ts';
 import { plainTable } from '../output/table.ts';
 import { lineColumns, UsageError } from '../output/terminal.ts';
@@ -169,22 +170,17 @@ function bucketJson(bucket: Bucket) {
       copies: replicationOf(bucket.copies).copies,
       leaderRegion: bucket.leaderRegion || null,
     }),
-    read: word(consistencyLevelToJSON(bucket.defaultRead), 'CONSISTENCY_LEVEL_'),
-    write: word(consistencyLevelToJSON(bucket.defaultWrite), 'CONSISTENCY_LEVEL_'),
-    durability: word(durabilityToJSON(bucket.defaultDurability), 'DURABILITY_'),
-    handoff: word(handoffToJSON(bucket.defaultHandoff), 'HANDOFF_'),
-    conflicts: word(conflictPolicyToJSON(bucket.conflictPolicy), 'CONFLICT_POLICY_'),
-    blindWrites: word(blindWriteToJSON(bucket.defaultBlindWrite), 'BLIND_WRITE_'),
+    read: enumText(consistencyLevelToJSON(bucket.defaultRead), 'CONSISTENCY_LEVEL_'),
+    write: enumText(consistencyLevelToJSON(bucket.defaultWrite), 'CONSISTENCY_LEVEL_'),
+    durability: enumText(durabilityToJSON(bucket.defaultDurability), 'DURABILITY_'),
+    handoff: enumText(handoffToJSON(bucket.defaultHandoff), 'HANDOFF_'),
+    conflicts: enumText(conflictPolicyToJSON(bucket.conflictPolicy), 'CONFLICT_POLICY_'),
+    blindWrites: enumText(blindWriteToJSON(bucket.defaultBlindWrite), 'BLIND_WRITE_'),
     ttlMs: durationMsOf(bucket.defaultTtl) ?? null,
     warnSiblings: bucket.warnSiblings,
     maxSiblings: bucket.maxSiblings,
     maxValueBytes: bucket.maxValueBytes,
   };
-}
-
-/** Converts an enum constant to its command-line spelling, such as `local-quorum`. */
-function word(constant: string, prefix: string): string {
-  return constant.replace(prefix, '').replaceAll('_', '-').toLowerCase();
 }
 
 function bucketsText(buckets: readonly BucketReport[], columns: number): string {

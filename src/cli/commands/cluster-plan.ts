@@ -4,7 +4,7 @@ import { type Command, InvalidArgumentError, Option } from 'commander';
 import { parseRegionCopies } from '../../core/layout/regions.ts';
 import { ClusterServiceDefinition, type PlanChangeRequest } from '../../gen/kindred/v1/cluster.ts';
 import { ConsistencyLevel } from '../../gen/kindred/v1/types.ts';
-import { addConnectionOptions, type ConnectionFlags } from '../client/request-options.ts';
+import { addConnectionOptions, type ConnectionFlags, levelOf } from '../client/request-options.ts';
 import { planJson, planText } from '../output/cluster-text.ts';
 import { lostLagNotes } from '../output/region-loss-text.ts';
 import { clusterCommand } from '../output/suggested-command.ts';
@@ -22,16 +22,12 @@ interface PlanFlags extends ConnectionFlags {
   readonly lost: readonly string[];
   readonly nameRegion?: string;
   readonly copies: PlanChangeRequest['copies'];
-  readonly level?: keyof typeof levels;
+  readonly level?: string;
   readonly removeRegion: readonly string[];
   readonly confirm?: string;
 }
 
-const levels = {
-  quorum: ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM,
-  'local-quorum': ConsistencyLevel.CONSISTENCY_LEVEL_LOCAL_QUORUM,
-  'each-quorum': ConsistencyLevel.CONSISTENCY_LEVEL_EACH_QUORUM,
-} as const;
+const levels = ['quorum', 'local-quorum', 'each-quorum'];
 
 /**
  * The placeholder for a `--lost` option without a value. It can't be mistaken for a node ID, because IDs
@@ -72,7 +68,7 @@ export function addPlanCommand(cluster: Command, context: CommandContext): void 
       )
       .addOption(
         new Option('--level <level>', 'default level of the buckets that gain their second region').choices(
-          Object.keys(levels),
+          levels,
         ),
       )
       .addOption(listOption('--remove-region <region>', 'remove a region with its members and copies'))
@@ -150,7 +146,10 @@ function planRequest(flags: PlanFlags): PlanChangeRequest {
     lost: lost.filter((id) => id !== removedRegions),
     nameRegion,
     copies,
-    level: level === undefined ? ConsistencyLevel.CONSISTENCY_LEVEL_UNSPECIFIED : levels[level],
+    level:
+      level === undefined
+        ? ConsistencyLevel.CONSISTENCY_LEVEL_UNSPECIFIED
+        : levelOf(level, levels, '--level'),
     removeRegions: [...removeRegion],
     regionsLost,
     confirm: flags.confirm ?? '',

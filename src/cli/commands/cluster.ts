@@ -35,14 +35,7 @@ export function addClusterCommand(program: Command, context: CommandContext): vo
       '\nTo add a node, start it with "kindred server --join". Then plan the change and apply the plan.',
     );
   addPlanCommand(cluster, context);
-  addApplyCommand(cluster, context);
-  addStatusCommand(cluster, context);
-  addAbortCommand(cluster, context);
-  addRecoverCommand(cluster, context);
-  addExportCommand(cluster, context);
-}
 
-function addApplyCommand(cluster: Command, context: CommandContext): void {
   addConnectionOptions(
     cluster
       .command('apply')
@@ -50,6 +43,41 @@ function addApplyCommand(cluster: Command, context: CommandContext): void {
       .argument('<plan>', 'plan ID from "kindred cluster plan"')
       .option('-w, --watch', 'show progress until the change finishes; Ctrl-C does not stop the change'),
   ).action(clientAction(context, applyChange));
+
+  addConnectionOptions(
+    cluster
+      .command('status')
+      .description('show the members, the nodes waiting to join, and the progress of a change')
+      .option('-w, --watch', 'show progress until the current change finishes'),
+  ).action(clientAction(context, showStatus));
+
+  addConnectionOptions(
+    cluster
+      .command('abort')
+      .description('abort the current membership change and keep the existing replicas')
+      .addOption(listOption('--lost <id>', 'a joining node that is permanently lost; repeatable')),
+  ).action(clientAction(context, abortChange));
+
+  addConnectionOptions(
+    cluster
+      .command('recover')
+      .description('choose new voters after a majority of the voters is permanently lost')
+      .addOption(listOption('--lost <id>', 'a member that is permanently lost; repeatable'))
+      .addOption(listOption('--lost-region <region>', 'a region whose members are all permanently lost'))
+      .option(
+        '--confirm <cluster>',
+        'name of the cluster, to confirm that you are giving up the data of the lost members',
+        '',
+      ),
+  ).action(clientAction(context, recoverCluster));
+
+  addConnectionOptions(
+    cluster
+      .command('export')
+      .description(
+        'print the current members and buckets as a YAML configuration file, or as JSON with --json',
+      ),
+  ).action(clientAction(context, exportConfiguration));
 }
 
 async function applyChange(run: CommandRun<WatchFlags>, planId: string): Promise<number> {
@@ -85,15 +113,6 @@ async function applyPlan({ client }: CommandRun, planId: string): Promise<ApplyC
   }
 }
 
-function addStatusCommand(cluster: Command, context: CommandContext): void {
-  addConnectionOptions(
-    cluster
-      .command('status')
-      .description('show the members, the nodes waiting to join, and the progress of a change')
-      .option('-w, --watch', 'show progress until the current change finishes'),
-  ).action(clientAction(context, showStatus));
-}
-
 async function showStatus(run: CommandRun<WatchFlags>): Promise<number> {
   const { client, flags, terminal } = run;
   if (flags.watch === true) return await watchToEnd(run, 0);
@@ -105,35 +124,11 @@ async function showStatus(run: CommandRun<WatchFlags>): Promise<number> {
   return CLIENT_EXIT.ok;
 }
 
-function addAbortCommand(cluster: Command, context: CommandContext): void {
-  addConnectionOptions(
-    cluster
-      .command('abort')
-      .description('abort the current membership change and keep the existing replicas')
-      .addOption(listOption('--lost <id>', 'a joining node that is permanently lost; repeatable')),
-  ).action(clientAction(context, abortChange));
-}
-
 async function abortChange(run: CommandRun<Omit<RecoverFlags, 'confirm' | 'lostRegion'>>): Promise<void> {
   run.whenUnknown = unknownAdvice(run);
   const request = { lost: [...run.flags.lost] };
   const { mapNumber } = await run.client.mutate(ClusterServiceDefinition, 'abortChange', request);
   tellMap(run, mapNumber, 'aborting the change');
-}
-
-function addRecoverCommand(cluster: Command, context: CommandContext): void {
-  addConnectionOptions(
-    cluster
-      .command('recover')
-      .description('choose new voters after a majority of the voters is permanently lost')
-      .addOption(listOption('--lost <id>', 'a member that is permanently lost; repeatable'))
-      .addOption(listOption('--lost-region <region>', 'a region whose members are all permanently lost'))
-      .option(
-        '--confirm <cluster>',
-        'name of the cluster, to confirm that you are giving up the data of the lost members',
-        '',
-      ),
-  ).action(clientAction(context, recoverCluster));
 }
 
 async function recoverCluster(run: CommandRun<RecoverFlags>): Promise<void> {
@@ -153,16 +148,6 @@ async function recoverCluster(run: CommandRun<RecoverFlags>): Promise<void> {
   }
   if (lost.length > 0)
     run.note(`Next, start new nodes to replace the lost members, and run: ${plan}${replaced}`);
-}
-
-function addExportCommand(cluster: Command, context: CommandContext): void {
-  addConnectionOptions(
-    cluster
-      .command('export')
-      .description(
-        'print the current members and buckets as a YAML configuration file, or as JSON with --json',
-      ),
-  ).action(clientAction(context, exportConfiguration));
 }
 
 async function exportConfiguration({ client, flags, terminal }: CommandRun): Promise<void> {

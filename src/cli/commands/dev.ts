@@ -7,7 +7,7 @@ import type { RunCommandLine } from '../../dev/prompt-client.ts';
 import { parseDelayMs, parseRegions } from '../../dev/region-flags.ts';
 import { busyPorts, foundersOf, NODES_MAX, planPorts, portsOf } from '../../supervisor/port-plan.ts';
 import { childEnvironment } from '../../supervisor/supervisor.ts';
-import { collect, parseCount } from '../client/request-options.ts';
+import { parseCount, repeatableOption } from '../client/request-options.ts';
 import { SERVER_EXIT } from '../exit-code.ts';
 import { UsageError } from '../output/terminal.ts';
 import type { CommandContext } from '../run-command.ts';
@@ -70,12 +70,10 @@ export function addDevCommand(program: Command, context: DevContext): void {
     .option('--json', "print the nodes' JSON log lines unchanged")
     .option('--commands', 'read prompt commands from standard input even if it is not a terminal')
     .addOption(
-      new Option(
+      repeatableOption(
         '-s, --set <path=value>',
         'override a setting on all nodes, such as heartbeat.interval_ms=200; repeatable',
-      )
-        .argParser(collect)
-        .default([], 'none'),
+      ),
     )
     .action(async (flags: TypedFlags) => {
       try {

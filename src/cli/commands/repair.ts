@@ -11,6 +11,7 @@ import { addNodeOption, askNode, askNodes, type ClusterNode, clusterNodes } from
 import { addConnectionOptions, type ConnectionFlags } from '../client/request-options.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
 import { bytesText } from '../output/bytes-text.ts';
+import { enumText } from '../output/enum-text.ts';
 import { percentText } from '../output/progress-line.ts';
 import { timestampText } from '../output/response-text.ts';
 import { clusterCommand } from '../output/suggested-command.ts';
@@ -246,9 +247,7 @@ function progressLine({ node, operation, error }: NodeRepair): string {
 }
 
 function stateText({ state }: LongRunning): string {
-  return longRunning_StateToJSON(state)
-    .replace(/^STATE_/, '')
-    .toLowerCase();
+  return enumText(longRunning_StateToJSON(state), 'STATE_');
 }
 
 /** Formats the final state, such as `done, without n3`. It lists any skipped peers, because their data may still be out of sync. */

@@ -27,7 +27,7 @@ import {
   type PutResponse,
 } from '../../gen/kindred/v1/kv.ts';
 import { type Key, ReadOptions, Value, type Version } from '../../gen/kindred/v1/types.ts';
-import { CallFailure } from '../client/failure.ts';
+import { asFailure, CallFailure } from '../client/failure.ts';
 import {
   addWriteOptions,
   causalityOf,
@@ -185,15 +185,12 @@ async function reportOutcome(
   const { key, written, deleted, superseded } = done;
   const request = GetRequest.create({ key, options: ReadOptions.create({ minContext: written.context }) });
   let raced: readonly Version[] | undefined;
-  try {
-    const after = await client.query(KeyValueServiceDefinition, 'get', request);
-    raced = stateText(after.state) === 'conflict' ? after.versions : [];
-  } catch (error) {
-    if (!(error instanceof CallFailure)) throw error;
+  const after = await client.query(KeyValueServiceDefinition, 'get', request).catch(asFailure);
+  if (after instanceof CallFailure)
     terminal.err(
-      `the ${deleted ? 'deletion' : 'value'} was stored, but the check for concurrent writes failed: ${error.message}\n`,
+      `the ${deleted ? 'deletion' : 'value'} was stored, but the check for concurrent writes failed: ${after.message}\n`,
     );
-  }
+  else raced = stateText(after.state) === 'conflict' ? after.versions : [];
   const conflict = raced !== undefined && raced.length > 0;
   if (flags.json === true) {
     const response = {

@@ -25,7 +25,7 @@ import {
   toBase64Url,
 } from '../output/bytes-text.ts';
 import { percentText } from '../output/progress-line.ts';
-import { bodyPreview, keyJson, stateText, versionJson } from '../output/response-text.ts';
+import { bodyPreview, keyJson, stateJson } from '../output/response-text.ts';
 import { bucketWords, clusterCommand, optionWords } from '../output/suggested-command.ts';
 import { lineColumns, UsageError } from '../output/terminal.ts';
 import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
@@ -192,11 +192,6 @@ function plainTextOf(bytes: Uint8Array): string | undefined {
 }
 
 function jsonLine({ key, result }: ScanRow): string {
-  const state = result && {
-    state: stateText(result.state),
-    versions: result.versions.map(versionJson),
-    context: toBase64Url(result.context),
-    ...(result.revision !== undefined && { revision: result.revision }),
-  };
+  const state = result && stateJson(result);
   return JSON.stringify({ key: key === undefined ? null : keyJson(key), ...state });
 }

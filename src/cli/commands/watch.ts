@@ -1,5 +1,5 @@
 import { type Command, Option } from 'commander';
-import type { GetResponse } from '../../gen/kindred/v1/kv.ts';
+import { GetResponse } from '../../gen/kindred/v1/kv.ts';
 import { Key } from '../../gen/kindred/v1/types.ts';
 import { WatchRequest, type WatchResponse, WatchServiceDefinition } from '../../gen/kindred/v1/watch.ts';
 import { CallFailure } from '../client/failure.ts';
@@ -15,14 +15,7 @@ import {
 } from '../client/request-options.ts';
 import { resumedStream } from '../client/resumed-stream.ts';
 import { parseBase64, previewBytes, toBase64Url } from '../output/bytes-text.ts';
-import {
-  bodyPreview,
-  keyJson,
-  keyText,
-  stateText,
-  timestampText,
-  versionJson,
-} from '../output/response-text.ts';
+import { bodyPreview, keyJson, keyText, stateJson, timestampText } from '../output/response-text.ts';
 import { bucketWords, clusterCommand, optionWords } from '../output/suggested-command.ts';
 import { lineColumns, UsageError } from '../output/terminal.ts';
 import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
@@ -123,8 +116,6 @@ function resumeCommand(key: string | undefined, flags: WatchFlags, token: Uint8A
   return clusterCommand(flags, 'watch', ...target, ...others, '--resume', toBase64Url(token));
 }
 
-const noBytes = new Uint8Array(0);
-
 function targetOf(keyText: string | undefined, flags: WatchFlags): WatchRequest['target'] {
   if (keyText === undefined) return { $case: 'range', value: rangeOf(flags) };
   if (flags.prefix !== undefined) throw new UsageError('KEY and --prefix cannot be used together');
@@ -154,10 +145,7 @@ function messageJson({ changes, gap, synced, completeUntil, resumeToken }: Watch
   return {
     changes: changes.map(({ key, state, replayed }) => ({
       key: key === undefined ? null : keyJson(key),
-      state: state === undefined ? 'unknown' : stateText(state.state),
-      versions: (state?.versions ?? []).map(versionJson),
-      context: toBase64Url(state?.context ?? noBytes),
-      ...(state?.revision !== undefined && { revision: state.revision }),
+      ...stateJson(state ?? GetResponse.create()),
       replayed,
     })),
     gap,

@@ -2,8 +2,13 @@
 
 import { type Command, Option } from 'commander';
 import type { Duration } from '../../gen/google/protobuf/duration.ts';
-import { KeyValueServiceDefinition, PutRequest, type TouchRequest } from '../../gen/kindred/v1/kv.ts';
-import type { Dot, Key, WriteOptions, WriteReport } from '../../gen/kindred/v1/types.ts';
+import {
+  KeyValueServiceDefinition,
+  PutRequest,
+  type PutResponse,
+  type TouchRequest,
+} from '../../gen/kindred/v1/kv.ts';
+import type { Key, WriteOptions } from '../../gen/kindred/v1/types.ts';
 import { durationOfMs } from '../../grpc-server/protobuf-time.ts';
 import type { RangeDeletionFlags } from '../client/range-deletion.ts';
 import {
@@ -12,11 +17,11 @@ import {
   blindOption,
   type ConditionFlags,
   causalityOf,
-  collect,
   conditionOf,
   keyOf,
   localOption,
   parseContext,
+  repeatableOption,
   valueBytesOf,
   type WriteFlags,
   writeOptionsOf,
@@ -57,11 +62,7 @@ export function addWriteCommands(program: Command, context: CommandContext): voi
     .option('--ttl <duration>', 'expire the value after this long, such as 30s, 5m or 1h')
     .option('--keep-ttl', 'keep the expiration time of the value that this write replaces')
     .option('--content-type <type>', 'content type to store with the value')
-    .addOption(
-      new Option('--metadata <name=value>', 'metadata to store with the value; repeatable')
-        .argParser(collect)
-        .default([], 'none'),
-    )
+    .addOption(repeatableOption('--metadata <name=value>', 'metadata to store with the value; repeatable'))
     .action(clientAction(context, put));
 
   addDeleteCommand(program, context);
@@ -212,13 +213,8 @@ function metadataOf(entries: readonly string[]): { [name: string]: string } {
   );
 }
 
-interface Written {
-  readonly context: Uint8Array;
-  readonly report: WriteReport | undefined;
-  readonly dot?: Dot | undefined;
-  readonly applied?: boolean | undefined;
-  readonly revision?: number | undefined;
-}
+/** The response to a put, a delete or a touch. */
+type Written = Pick<PutResponse, 'context' | 'report'> & Partial<PutResponse>;
 
 /**
  * Prints the context on standard output and the rest on standard error. Returns the exit code, which is 1 if a condition failed.

@@ -5,8 +5,8 @@ import { ClusterServiceDefinition } from '../../gen/kindred/v1/cluster.ts';
 import { DiagnosticServiceDefinition } from '../../gen/kindred/v1/diagnostic.ts';
 import { type Node, TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';
 import type { ClusterClient } from '../client/client.ts';
-import { nodeStateText } from '../client/cluster-nodes.ts';
-import { CallFailure } from '../client/failure.ts';
+import { concurrentCallsMax, nodeStateText } from '../client/cluster-nodes.ts';
+import { asFailure, CallFailure } from '../client/failure.ts';
 import { durationMsOf } from './duration-text.ts';
 import { timestampText } from './response-text.ts';
 
@@ -57,8 +57,6 @@ export interface PeerReport {
   readonly incarnation: number;
 }
 
-/** The maximum number of concurrent calls. */
-const concurrentCallsMax = 16;
 /**
  * In clusters with more nodes than this, the report lists only peers that aren't up, because the full matrix grows quadratically.
  */
@@ -127,14 +125,10 @@ async function machinesOf(
       node.id.endsWith('-0') && members.some((other) => other !== node && hostOf(other) === hostOf(node)),
   );
   if (!mayHaveShards) return new Map();
-  try {
-    const { status } = await client.query(ClusterServiceDefinition, 'getClusterStatus', {});
-    return new Map(status?.members.map(({ id, machine }) => [id, machine]));
-  } catch (error) {
-    // The report is still correct without the machines. It then has one row for each shard.
-    if (error instanceof CallFailure) return new Map();
-    throw error;
-  }
+  const response = await client.query(ClusterServiceDefinition, 'getClusterStatus', {}).catch(asFailure);
+  // The report is still correct without the machines. It then has one row for each shard.
+  if (response instanceof CallFailure) return new Map();
+  return new Map(response.status?.members.map(({ id, machine }) => [id, machine]));
 }
 
 async function nodeReport(node: Node, all: boolean, asking: ClusterClient): Promise<NodeReport> {
@@ -175,8 +169,7 @@ async function selfReport(
     const shown = all ? sees : sees.filter(({ state }) => state !== 'up');
     return { alarms, gauges, sees: shown, error: null, ...(lags && { lags }) };
   } catch (error) {
-    if (error instanceof CallFailure) return { alarms: [], gauges: {}, sees: [], error: error.message };
-    throw error;
+    return { alarms: [], gauges: {}, sees: [], error: asFailure(error).message };
   } finally {
     client.close();
   }

@@ -6,7 +6,6 @@ import {
   type BucketCopies,
   type ChangePlan,
   ChangeStep,
-  type ClusterChange,
   ClusterChange_State,
   type ClusterMember,
   type ClusterStatus,
@@ -17,8 +16,9 @@ import {
   type RecoverClusterResponse,
 } from '../../gen/kindred/v1/cluster.ts';
 import { roundBytesText } from './bytes-text.ts';
-import { formatDurationMs } from './duration-text.ts';
-import { machineLiveness, machineMembers } from './machine-rows.ts';
+import { durationMsOf, formatDurationMs } from './duration-text.ts';
+import { enumText } from './enum-text.ts';
+import { machineLiveness, machineMembers, sum } from './machine-rows.ts';
 import { regionLossText } from './region-loss-text.ts';
 import { clusterCommand, type RepeatedFlags } from './suggested-command.ts';
 import { plainTable } from './table.ts';
@@ -110,10 +110,10 @@ export function clusterStatusJson(status: ClusterStatus, liveness?: ReadonlyMap<
       change === undefined
         ? null
         : {
-            state: endingText(change),
+            state: enumText(clusterChange_StateToJSON(change.state), 'STATE_'),
             step: change.step === ChangeStep.CHANGE_STEP_UNSPECIFIED ? null : stepText(change.step),
             mapNumber: change.mapNumber,
-            durationMs: durationMs(change) ?? null,
+            durationMs: durationMsOf(change.duration) ?? null,
             buckets: change.buckets,
           },
     waitsFor,
@@ -192,13 +192,13 @@ function giveUpWords({ id, state }: ClusterMember, { members, change }: ClusterS
 export function progressText(status: ClusterStatus): string {
   const { mapNumber, change, members, waitsFor } = status;
   const own = members.flatMap(({ progress }) => progress ?? []);
-  const partitions = sum(own.map((one) => one.partitions));
-  const done = sum(own.map((one) => one.partitionsDone));
-  const parts = [`map ${mapNumber}: ${activity(change?.step)}`];
+  const partitions = sum(own, (one) => one.partitions);
+  const done = sum(own, (one) => one.partitionsDone);
+  const parts = [`map ${mapNumber}: ${activities.get(change?.step) ?? 'in progress'}`];
   if (partitions > 0) parts.push(`${Math.floor((done / partitions) * 100)}%`);
-  const bytes = sum(own.map((one) => one.bytes));
+  const bytes = sum(own, (one) => one.bytes);
   if (bytes > 0) parts.push(roundBytesText(bytes));
-  const takenMs = change === undefined ? undefined : durationMs(change);
+  const takenMs = durationMsOf(change?.duration);
   // Don't estimate the remaining time until 2% of the partitions are done, because earlier estimates are too noisy.
   if (
     change?.step === ChangeStep.CHANGE_STEP_COPY &&
@@ -218,7 +218,7 @@ export function progressText(status: ClusterStatus): string {
 
 export function endText({ mapNumber, change }: ClusterStatus): string {
   if (change === undefined) return `map version ${mapNumber}: no change is under way`;
-  const takenMs = durationMs(change);
+  const takenMs = durationMsOf(change.duration);
   const after = takenMs === undefined ? '' : ` (took ${formatDurationMs(takenMs)})`;
   const aborted = change.state === ClusterChange_State.STATE_ABORTED;
   return `map version ${mapNumber}: the change ${aborted ? 'was taken back' : 'is done'}${after}`;
@@ -230,10 +230,6 @@ const activities: ReadonlyMap<ChangeStep | undefined, string> = new Map([
   [ChangeStep.CHANGE_STEP_TIDY, 'cleaning up the old replicas'],
 ]);
 
-function activity(step: ChangeStep | undefined): string {
-  return activities.get(step) ?? 'in progress';
-}
-
 function copiedText({ progress }: ClusterMember): string {
   if (progress === undefined || progress.partitions === 0) return '-';
   const { partitions, partitionsDone, bytes } = progress;
@@ -241,27 +237,9 @@ function copiedText({ progress }: ClusterMember): string {
 }
 
 function stateText({ state }: ClusterMember): string {
-  return memberStateToJSON(state)
-    .replace(/^MEMBER_STATE_/, '')
-    .toLowerCase();
-}
-
-function endingText({ state }: ClusterChange): string {
-  return clusterChange_StateToJSON(state)
-    .replace(/^STATE_/, '')
-    .toLowerCase();
+  return enumText(memberStateToJSON(state), 'MEMBER_STATE_');
 }
 
 function stepText(step: ChangeStep): string {
-  return changeStepToJSON(step)
-    .replace(/^CHANGE_STEP_/, '')
-    .toLowerCase();
-}
-
-function durationMs({ duration }: ClusterChange): number | undefined {
-  return duration === undefined ? undefined : duration.seconds * 1000 + duration.nanos / 1e6;
-}
-
-function sum(numbers: readonly number[]): number {
-  return numbers.reduce((total, one) => total + one, 0);
+  return enumText(changeStepToJSON(step), 'CHANGE_STEP_');
 }

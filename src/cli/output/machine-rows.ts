@@ -84,6 +84,6 @@ function machineAddress(shard: NodeReport | ClusterMember): string {
   return shard.address.replace(/\d+$/, (port) => String(Number(port) - 1 - shardIndexOf(shard)));
 }
 
-function sum<Item>(items: readonly Item[], amountOf: (item: Item) => number): number {
+export function sum<Item>(items: readonly Item[], amountOf: (item: Item) => number): number {
   return items.reduce((total, item) => total + amountOf(item), 0);
 }

@@ -106,13 +106,19 @@ export function stateText(state: GetResponse_State): 'found' | 'conflict' | 'abs
   }
 }
 
+export function stateJson({ state, versions, context, revision }: GetResponse): object {
+  return {
+    state: stateText(state),
+    versions: versions.map(versionJson),
+    context: toBase64Url(context),
+    ...(revision !== undefined && { revision }),
+  };
+}
+
 export function getJson(key: Key, response: GetResponse): object {
   return {
     key: keyJson(key),
-    state: stateText(response.state),
-    versions: response.versions.map(versionJson),
-    context: toBase64Url(response.context),
-    ...(response.revision !== undefined && { revision: response.revision }),
+    ...stateJson(response),
     report: response.report === undefined ? null : readReportJson(response.report),
   };
 }
