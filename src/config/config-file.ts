@@ -1,5 +1,6 @@
 /** Decodes and parses the configuration file, and maps its fields to line numbers. */
 
+import { isUtf8 } from 'node:buffer';
 import { isMap, LineCounter, parseDocument, type YAMLParseError, type Node as YamlNode } from 'yaml';
 import { ConfigError } from './config-error.ts';
 import type { Path } from './problem.ts';
@@ -46,16 +47,7 @@ export function decodeConfigFile(name: string, bytes: Uint8Array): ConfigFile {
 
 function firstLineNotUtf8(bytes: Uint8Array): number {
   const lines = Buffer.from(bytes).toString('latin1').split('\n');
-  const strict = new TextDecoder('utf-8', { fatal: true });
-  const index = lines.findIndex((line) => {
-    try {
-      strict.decode(Buffer.from(line, 'latin1'));
-      return false;
-    } catch {
-      return true;
-    }
-  });
-  return index + 1;
+  return lines.findIndex((line) => !isUtf8(Buffer.from(line, 'latin1'))) + 1;
 }
 
 /** Throws ConfigError if the file is empty or isn't valid YAML. */

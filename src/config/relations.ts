@@ -9,7 +9,7 @@ import { checkRegions } from './regions.ts';
 import type { RawBucket } from './schema.ts';
 import type { RawConfig } from './settings.ts';
 import { checkShards, portsOf } from './shards.ts';
-import { tlsProblems } from './tls-config.ts';
+import { checkTls } from './tls-config.ts';
 
 export function checkRelations(config: Config, raw: RawConfig, problems: Problem[]): void {
   const members = machineCount(config.members);
@@ -48,9 +48,7 @@ export function checkRelations(config: Config, raw: RawConfig, problems: Problem
       message: 'is true, but http.api is false: the console uses the HTTP API, so enable both',
     });
   }
-  for (const { fields, message } of tlsProblems(config.tls)) {
-    problems.push({ paths: fields.map((field) => ['tls', field]), message });
-  }
+  checkTls(config.tls, problems);
   checkLowerBounds(config, raw, problems);
 }
 

@@ -2,21 +2,17 @@
 
 import type { Config, TlsConfig } from './config.ts';
 import { isLoopback } from './host.ts';
+import type { Problem } from './problem.ts';
 import type { RawConfig } from './settings.ts';
 
 type TlsField = keyof RawConfig['tls'];
 
-/** A conflict between two settings. The error message describes the first setting. */
-interface TlsProblem {
-  readonly fields: readonly [TlsField, TlsField];
-  readonly message: string;
-}
-
-export function tlsProblems(tls: TlsConfig): readonly TlsProblem[] {
+/** Reports conflicts between two settings. Each message describes the first setting. */
+export function checkTls(tls: TlsConfig, problems: Problem[]): void {
   const { certificate, key, ca, clients, clientCertificates } = tls;
-  const problems: TlsProblem[] = [];
+
   const add = (field: TlsField, other: TlsField, message: string): void => {
-    problems.push({ fields: [field, other], message });
+    problems.push({ paths: [field, other].map((name) => ['tls', name]), message });
   };
   if (certificate === undefined && key !== undefined) {
     add('key', 'certificate', 'is set without tls.certificate: set the matching certificate');
@@ -32,7 +28,7 @@ export function tlsProblems(tls: TlsConfig): readonly TlsProblem[] {
   if (tls.peers !== 'off' && certificate !== undefined && ca === undefined) {
     add('peers', 'ca', `is ${tls.peers}, but tls.ca is not set: a CA is needed to verify other nodes`);
   }
-  if (clientCertificates === 'off') return problems;
+  if (clientCertificates === 'off') return;
   if (ca === undefined) {
     const message = `is ${clientCertificates}, but tls.ca is not set: a CA is needed to verify clients`;
     add('client_certificates', 'ca', message);
@@ -41,7 +37,6 @@ export function tlsProblems(tls: TlsConfig): readonly TlsProblem[] {
     const message = 'is required, but tls.clients is off, so clients cannot present a certificate';
     add('client_certificates', 'clients', message);
   }
-  return problems;
 }
 
 /** Returns the ports that accept unencrypted connections from other machines. */

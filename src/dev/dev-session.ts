@@ -8,7 +8,6 @@ import { mainPath } from '../cli/main-path.ts';
 import { type Colors, colorsOf } from '../cli/output/colors.ts';
 import { type Terminal, UsageError } from '../cli/output/terminal.ts';
 import { serverArguments } from '../cli/server-settings.ts';
-import type { Config } from '../config/config.ts';
 import { membersOf } from '../core/cluster-map/cluster-map.ts';
 import { systemEnv } from '../env/system-env.ts';
 import type { LogOutput } from '../observe/log-output.ts';
@@ -25,14 +24,13 @@ import {
   portsOf,
 } from '../supervisor/port-plan.ts';
 import { type SupervisedNode, Supervisor } from '../supervisor/supervisor.ts';
-import type { DataFolder } from './data-folder.ts';
 import { STOP_MS } from './dev-actions.ts';
 import { DevCertificates } from './dev-certificates.ts';
 import { readCommands } from './dev-prompt.ts';
 import { DevRegions } from './dev-regions.ts';
 import { type LineFormatter, lineFormatter } from './merged-log.ts';
 import { NetworkCuts } from './network-cuts.ts';
-import { type DevFlags, HOST, serverFlagsOf } from './node-flags.ts';
+import { HOST, serverFlagsOf } from './node-flags.ts';
 import { type ConsoleServer, startConsoleServer } from './playground/console-server.ts';
 import { Playground } from './playground/playground.ts';
 import { Timeline } from './playground/timeline.ts';
@@ -80,15 +78,10 @@ interface SessionParts extends Pick<SessionContext, 'flags' | 'config' | 'folder
 }
 
 class DevSession {
-  private readonly flags: DevFlags;
-  private readonly terminal: Terminal;
+  private readonly parts: SessionParts;
   private readonly log: LogOutput;
   /** The session's own messages. With --json they go to standard error, so that the log has only the nodes' lines. */
   private readonly notes: LogOutput;
-  private readonly plan: StartPlan;
-  private readonly config: Config;
-  private readonly folder: DataFolder;
-  private readonly certificates: DevCertificates | undefined;
   private readonly colors: Colors;
   private readonly cluster: Supervisor;
   private readonly formatters = new Map<string, LineFormatter>();
@@ -103,15 +96,11 @@ class DevSession {
   private stopping = false;
   private announced = false;
 
-  constructor({ flags, terminal, runCommandLine, folder, certificates, plan, config }: SessionParts) {
-    this.flags = flags;
-    this.terminal = terminal;
+  constructor(parts: SessionParts) {
+    const { flags, terminal, runCommandLine, folder, certificates, plan, config } = parts;
+    this.parts = parts;
     this.log = openOutput(process.stdout);
     this.notes = flags.json === true ? openOutput(process.stderr) : this.log;
-    this.plan = plan;
-    this.config = config;
-    this.folder = folder;
-    this.certificates = certificates;
     this.colors = colorsOf(terminal);
     this.cluster = new Supervisor(
       {
@@ -167,7 +156,7 @@ class DevSession {
     // Make sure that no node keeps running, no matter how this process exits.
     process.once('exit', () => {
       this.cluster.killAllNow();
-      if (this.flags.ephemeral === true) this.removeFolder();
+      if (this.parts.flags.ephemeral === true) this.removeFolder();
     });
     const commands = this.takesCommands ? this.openPrompt() : undefined;
     try {
@@ -187,11 +176,11 @@ class DevSession {
    * just killed may still be writing.
    */
   private removeFolder(): void {
-    rmSync(this.folder.path, { recursive: true, force: true, maxRetries: 20, retryDelay: 50 });
+    rmSync(this.parts.folder.path, { recursive: true, force: true, maxRetries: 20, retryDelay: 50 });
   }
 
   private async startMembers(): Promise<void> {
-    const { start, lost, external } = this.plan;
+    const { start, lost, external } = this.parts.plan;
     const notes = [
       ...lost.map(
         (id) => `${id} was declared lost and stays stopped. If it is still a member, type: replace ${id}`,
@@ -203,7 +192,7 @@ class DevSession {
     for (const id of [...start, ...external.filter(isDevNode)]) await this.regions.openProxiesTo(id);
     const started: string[] = [];
     for (const id of start) {
-      const [busy] = await busyPorts([portsOf(id, this.flags.portBase)], HOST);
+      const [busy] = await busyPorts([portsOf(id, this.parts.flags.portBase)], HOST);
       if (busy === undefined) {
         await this.startNode(id);
         started.push(id);
@@ -215,7 +204,7 @@ class DevSession {
         );
       }
     }
-    if (this.config.http.console)
+    if (this.parts.config.http.console)
       this.console = await startConsoleServer({ ...this.context, playground: this.playground });
     await Promise.all(started.map((id) => this.cluster.waitUntilReady(id, this.givenUp.signal)));
     if (this.stopping) return;
@@ -225,15 +214,16 @@ class DevSession {
   }
 
   private async startNode(id: string): Promise<void> {
+    const { flags, folder, certificates, config } = this.parts;
     if (this.cluster.state(id) !== 'stopped') throw new UsageError(`${id} is already running`);
-    await this.certificates?.issue(id);
+    await certificates?.issue(id);
     await this.cuts.introduce(id);
     // A founding node warns if its stored cluster map differs from its flags, unless it is started with --join seeds. The warning
     // is useful only if the user set the members, buckets or cluster settings. Otherwise, pass seeds to suppress it.
-    const hasOwnLayout = this.flags.set.some((setting) => /^(buckets|cluster|members)\b/.test(setting));
+    const hasOwnLayout = flags.set.some((setting) => /^(buckets|cluster|members)\b/.test(setting));
     const joins =
-      numberOf(id) > foundersOf(this.flags) ||
-      (!hasOwnLayout && (await readStoredNode(this.folder.path, id, this.config))?.map !== undefined);
+      numberOf(id) > foundersOf(flags) ||
+      (!hasOwnLayout && (await readStoredNode(folder.path, id, config))?.map !== undefined);
     if (this.stopping) return;
     const others = this.cluster.ids.filter((other) => other !== id);
     this.cluster.add(this.nodeOf(id, !joins ? [] : others.length > 0 ? others : [id]));
@@ -242,27 +232,20 @@ class DevSession {
   }
 
   private nodeOf(id: string, seeds: readonly string[]): SupervisedNode {
-    const ports = portsOf(id, this.flags.portBase);
-    const flags = serverFlagsOf(
-      this.flags,
-      { ...ports, region: this.folder.regionOf(id) },
-      this.folder.path,
-      seeds,
-      this.certificates,
-    );
-    return {
-      ...ports,
-      arguments: ['server', '--exit-with-parent', '--dev-links', ...serverArguments(flags)],
-    };
+    const { flags, folder, certificates } = this.parts;
+    const ports = portsOf(id, flags.portBase);
+    const node = { ...ports, region: folder.regionOf(id) };
+    const options = serverArguments(serverFlagsOf(flags, node, folder.path, seeds, certificates));
+    return { ...ports, arguments: ['server', '--exit-with-parent', '--dev-links', ...options] };
   }
 
   private get readyPorts(): readonly NodePorts[] {
-    const { cluster, flags } = this;
+    const { cluster, flags } = this.context;
     return cluster.ids.filter((id) => cluster.state(id) === 'ready').map((id) => portsOf(id, flags.portBase));
   }
 
   private line(id: string, line: string): void {
-    const text = this.flags.json === true ? line : this.formatterOf(id)(line);
+    const text = this.parts.flags.json === true ? line : this.formatterOf(id)(line);
     this.log.write(`${text}\n`);
     this.playground.monitor.line(id, line);
   }
@@ -318,7 +301,7 @@ class DevSession {
   }
 
   private get takesCommands(): boolean {
-    return this.flags.commands === true || this.terminal.stdin.isTTY === true;
+    return this.parts.flags.commands === true || this.parts.terminal.stdin.isTTY === true;
   }
 
   private announce(): void {
@@ -336,7 +319,7 @@ class DevSession {
   private openPrompt(): { close(): void } {
     return readCommands({
       ...this.context,
-      stdin: this.terminal.stdin,
+      stdin: this.parts.terminal.stdin,
       actions: this.playground.actions,
       quit: () => this.stop(SERVER_EXIT.ok),
     });

@@ -8,6 +8,13 @@ export type LineFormatter = (line: string) => string;
 /** Longer lines are truncated, so that one node can't flood the terminal. */
 const LINE_LENGTH_MAX = 4000;
 
+const levelColors: ReadonlyMap<string, 'red' | 'yellow' | 'green'> = new Map([
+  ['fatal', 'red'],
+  ['error', 'red'],
+  ['warn', 'yellow'],
+  ['info', 'green'],
+]);
+
 /** Returns a formatter for a node's lines. `index` selects the color, and `width` is the length of the longest node ID. */
 export function lineFormatter(
   id: string,
@@ -26,7 +33,9 @@ function formatLine(line: string, colors: Colors): string {
   const { time, level, msg, node: _node, error, err, ...fields } = event;
   const clock = typeof time === 'string' ? `${colors.dim(time.slice(11, 23))} ` : '';
   const name =
-    typeof level === 'string' ? `${levelPaint(level, colors)(level.toUpperCase().padEnd(5))} ` : '';
+    typeof level === 'string'
+      ? `${colors[levelColors.get(level) ?? 'dim'](level.toUpperCase().padEnd(5))} `
+      : '';
   const rest = Object.entries(fields)
     .map(
       ([field, value]) =>
@@ -53,18 +62,4 @@ function messageOf(error: unknown): string {
   if (typeof error === 'string') return error;
   if (typeof error !== 'object' || error === null) return '';
   return 'message' in error ? String(error.message) : JSON.stringify(error);
-}
-
-function levelPaint(level: string, colors: Colors): (text: string) => string {
-  switch (level) {
-    case 'fatal':
-    case 'error':
-      return colors.red;
-    case 'warn':
-      return colors.yellow;
-    case 'info':
-      return colors.green;
-    default:
-      return colors.dim;
-  }
 }

@@ -6,6 +6,7 @@
  */
 
 import { randomBytes } from 'node:crypto';
+import { EventEmitter, once } from 'node:events';
 import { ExportNode } from '../backup/export-stream.ts';
 import { isOutdated, isTransientFailure, RetryBudget } from '../backup/retry-budget.ts';
 import type { ClusterClient } from '../cli/client/client.ts';
@@ -75,21 +76,6 @@ const readAll = ReadOptions.create({
   omitData: true,
 });
 
-/** A condition variable: `announce` wakes all callers that are blocked in `wait`. */
-class Change {
-  #next: PromiseWithResolvers<void> | undefined;
-
-  wait(): Promise<void> {
-    this.#next ??= Promise.withResolvers();
-    return this.#next.promise;
-  }
-
-  announce(): void {
-    this.#next?.resolve();
-    this.#next = undefined;
-  }
-}
-
 export class BulkWriter {
   /**
    * The number of writes that may have left a sibling. They were retried without a request ID, and the first attempt may be stored
@@ -100,7 +86,8 @@ export class BulkWriter {
   readonly #target: WriteTarget;
   readonly #stop = new AbortController();
   readonly #retryBudget = new RetryBudget(this.#stop.signal);
-  readonly #change = new Change();
+  /** Emits `change` to wake every loop that is waiting for writes or for room. */
+  readonly #events = new EventEmitter();
   readonly #running: Promise<void>;
   /** The last unfinished write of each key. */
   readonly #lastOfKey = new RenewedMap<string, Write>();
@@ -163,16 +150,16 @@ export class BulkWriter {
 
   /** Starts sending the queued writes, and waits until the queue has room for another full batch. */
   async flush(): Promise<void> {
-    this.#change.announce();
+    this.#events.emit('change');
     const hasRoom = (): boolean =>
       this.#open <= openMax - messageOperationsMax && this.#openBytes < openBytesMax;
-    while (!hasRoom() && !this.stopped.aborted) await this.#change.wait();
+    while (!hasRoom() && !this.stopped.aborted) await once(this.#events, 'change');
   }
 
   /** Waits until all writes have finished or the writer has stopped. Throws CallFailure. */
   async finish(): Promise<void> {
-    this.#change.announce();
-    while (this.#open > 0 && !this.stopped.aborted) await this.#change.wait();
+    this.#events.emit('change');
+    while (this.#open > 0 && !this.stopped.aborted) await once(this.#events, 'change');
     this.stop();
     await this.#running;
     if (this.#failure !== undefined) throw this.#failure;
@@ -186,13 +173,13 @@ export class BulkWriter {
   /** Abandons the unfinished writes. */
   stop(): void {
     this.#stop.abort();
-    this.#change.announce();
+    this.#events.emit('change');
   }
 
   async #run(): Promise<void> {
     const { endpoints } = this.#client;
     for (let attempt = 0; ; attempt++) {
-      while (this.#open === 0 && !this.stopped.aborted) await this.#change.wait();
+      while (this.#open === 0 && !this.stopped.aborted) await once(this.#events, 'change');
       if (this.stopped.aborted) return;
       const failure = await this.#stream(endpoints[attempt % endpoints.length] as string);
       if (failure !== undefined) await this.#retryBudget.pause(failure);
@@ -222,7 +209,7 @@ export class BulkWriter {
         if (failure !== undefined) await this.#retryBudget.pause(failure);
         for (const write of retries.splice(0)) this.#ready.addFirst(write);
         if (!this.#isSending && sent.size === 0) this.stop();
-        this.#change.announce();
+        this.#events.emit('change');
       }
       return undefined;
     } catch (error) {
@@ -234,7 +221,7 @@ export class BulkWriter {
       node.close();
       for (const write of sent.values()) if (!write.isReading) this.#doubt(write);
       for (const write of [...sent.values(), ...retries]) this.#ready.addFirst(write);
-      this.#change.announce();
+      this.#events.emit('change');
     }
   }
 
@@ -257,7 +244,7 @@ export class BulkWriter {
         bytes += key.length + data.length + (metadata === undefined ? 0 : JSON.stringify(metadata).length);
       }
       if (operations.length > 0) yield { operations };
-      else await this.#change.wait();
+      else await once(this.#events, 'change');
     }
   }
 

@@ -3,7 +3,7 @@
  * stays readable.
  */
 
-import type { Action, PeerState, ReportKind, TimelineEvent } from './playground-state.ts';
+import type { Action, PeerState, TimelineEvent } from './playground-state.ts';
 
 export const EVENTS_MAX = 200;
 /**
@@ -40,11 +40,15 @@ export class Timeline {
 
   action(kind: Action['kind'], text: string, about: About = {}): void {
     this.#merged.clear();
-    this.#append(kind, text, about);
+    this.add(kind, text, about);
   }
 
-  add(kind: ReportKind, text: string, about: About = {}): void {
-    this.#append(kind, text, about);
+  /** Returns the ID of the new event. */
+  add(kind: TimelineEvent['kind'], text: string, about: About = {}): number {
+    const id = ++this.#lastId;
+    this.#events.set(id, { id, kind, text, atMs: this.#nowMs(), ...about });
+    this.#events.delete(id - EVENTS_MAX);
+    return id;
   }
 
   /** Records that `reporter` has changed its view of `node`. */
@@ -69,7 +73,7 @@ export class Timeline {
     const updatedMs = this.#nowMs();
     let merged = this.#merged.get(name);
     if (merged === undefined || updatedMs - merged.updatedMs > mergeMs || !this.#events.has(merged.id)) {
-      merged = { id: this.#append(kind, '', { node }), reporters: new Map(), count: 0, updatedMs };
+      merged = { id: this.add(kind, '', { node }), reporters: new Map(), count: 0, updatedMs };
       this.#merged.set(name, merged);
     }
     merged.reporters.set(node, (merged.reporters.get(node) ?? new Set<string>()).add(reporter));
@@ -77,13 +81,6 @@ export class Timeline {
     merged.updatedMs = updatedMs;
     const event = this.#events.get(merged.id) as TimelineEvent;
     this.#events.set(merged.id, { ...event, text: mergedText(kind, merged) });
-  }
-
-  #append(kind: TimelineEvent['kind'], text: string, about: About): number {
-    const id = ++this.#lastId;
-    this.#events.set(id, { id, kind, text, atMs: this.#nowMs(), ...about });
-    this.#events.delete(id - EVENTS_MAX);
-    return id;
   }
 }
 
