@@ -8,15 +8,16 @@ import type { CausalContext } from '../core/causality/record.ts';
 import type { ContextTokens } from '../core/causality/record-codec.ts';
 import {
   type ConsistencyLevel,
+  consistencyLevels,
   quorumOf,
   responsesNeeded,
   type Strength,
 } from '../core/consistency-level.ts';
 import { grouped, invalid, OperationError } from '../core/failure.ts';
 import type { BlindWrite, Bucket, Durability, Handoff } from '../core/layout/bucket.ts';
-import type { Duration } from '../gen/google/protobuf/duration.ts';
-import type { Timestamp } from '../gen/google/protobuf/timestamp.ts';
+import type { PutRequest, TouchRequest } from '../gen/kindred/v1/kv.ts';
 import {
+  type ReadOptions,
   BlindWrite as WireBlindWrite,
   Durability as WireDurability,
   Handoff as WireHandoff,
@@ -26,19 +27,8 @@ import { microsOfDuration, microsOfTimestamp } from '../grpc-server/protobuf-tim
 
 // ---- levels --------------------------------------------------------------------------------
 
-const levels: readonly (ConsistencyLevel | undefined)[] = [
-  undefined,
-  'any',
-  'one',
-  'two',
-  'three',
-  'quorum',
-  'all',
-  'local-one',
-  'local-quorum',
-  'each-quorum',
-  'linearizable',
-];
+/** The index of a level is its number in the API. */
+const levels: readonly (ConsistencyLevel | undefined)[] = [undefined, ...consistencyLevels];
 
 /** Returns `undefined` for UNSPECIFIED. */
 export function levelOf(wire: number, field: string): ConsistencyLevel | undefined {
@@ -59,10 +49,8 @@ export function achievedMessage(strength: Strength): WireLevel {
 
 /** Precomputes a value for each consistency level, to avoid an allocation on every request. */
 function byLevel<Value>(valueFor: (level: ConsistencyLevel) => Value): Record<ConsistencyLevel, Value> {
-  return Object.fromEntries(levels.flatMap((level) => (level ? [[level, valueFor(level)]] : []))) as Record<
-    ConsistencyLevel,
-    Value
-  >;
+  const entries = consistencyLevels.map((level) => [level, valueFor(level)]);
+  return Object.fromEntries(entries) as Record<ConsistencyLevel, Value>;
 }
 
 const levelTexts = byLevel((level) => level.toUpperCase().replace('-', '_'));
@@ -73,13 +61,12 @@ export function strengthText(strength: Strength): string {
   return strength.kind === 'level' ? levelTexts[strength.level] : String(strength.count);
 }
 
-type WireStrength =
-  | { readonly $case: 'consistency'; readonly value: WireLevel }
-  | { readonly $case: 'replicas'; readonly value: number }
-  | undefined;
-
 /** Returns the requested consistency level or replica count. Throws if the bucket has too few replicas for it. */
-export function strengthOf(wire: WireStrength, bucket: Bucket, operation: 'read' | 'write'): Strength {
+export function strengthOf(
+  wire: ReadOptions['strength'],
+  bucket: Bucket,
+  operation: 'read' | 'write',
+): Strength {
   let strength: Strength;
   let field = 'options.consistency';
   if (wire?.$case === 'replicas') {
@@ -166,14 +153,9 @@ export function handoffOf(wire: WireHandoff, bucket: Bucket): Handoff {
 
 // ---- causality -----------------------------------------------------------------------------
 
-type WireCausality =
-  | { readonly $case: 'context'; readonly value: Uint8Array }
-  | { readonly $case: 'blind'; readonly value: WireBlindWrite }
-  | undefined;
-
 /** Determines which versions a put or delete supersedes. An empty context counts as no context. */
 export function causalityOf(
-  wire: WireCausality,
+  wire: PutRequest['causality'],
   bucket: Bucket,
   recordKey: Uint8Array,
   tokens: ContextTokens,
@@ -188,10 +170,7 @@ export function causalityOf(
 }
 
 /** Validates the `keeps_later` option of a put or delete. */
-export function keepsLaterOf(request: {
-  readonly keepsLater?: boolean | undefined;
-  readonly causality: WireCausality;
-}): boolean {
+export function keepsLaterOf(request: Pick<PutRequest, 'keepsLater' | 'causality'>): boolean {
   const { keepsLater = false, causality } = request;
   if (keepsLater && (causality?.$case !== 'context' || causality.value.length === 0))
     throw invalid(
@@ -228,11 +207,7 @@ export const ttlMicrosMax: number = 100 * 365.25 * 86_400 * 1_000_000;
 const withoutExpiry =
   'to store a value that does not expire, omit it from a put in a bucket without a default TTL, or set `never`';
 
-export type WireExpiry =
-  | { readonly $case: 'ttl'; readonly value: Duration }
-  | { readonly $case: 'expireTime'; readonly value: Timestamp }
-  | { readonly $case: 'keepExpiry' | 'never'; readonly value: boolean }
-  | undefined;
+export type WireExpiry = PutRequest['expiry'] | TouchRequest['expiry'];
 
 /** Converts a TTL to an absolute time once, using `nowMicros`, so that all replicas store the same expiration time. */
 export function expiryOf(wire: WireExpiry, bucket: Bucket, nowMicros: number): Expiry {

@@ -33,7 +33,8 @@ export function encodeValue(value: Value): Uint8Array {
   const writer = takeWriter();
   if (value.data.length > 0) writer.uint32(10).bytes(value.data);
   if (value.contentType !== '') writer.uint32(18).string(value.contentType);
-  for (const name of names.sort(compareText)) {
+  // The default order is by UTF-16 code unit, so the result does not depend on the locale.
+  for (const name of names.sort()) {
     writer.uint32(26).fork();
     writer.uint32(10).string(name);
     writer.uint32(18).string(value.metadata[name] as string);
@@ -53,9 +54,4 @@ function encodeData(data: Uint8Array): Uint8Array {
   writer.varint(length);
   writer.raw(data);
   return writer.bytes;
-}
-
-/** Compares by UTF-16 code unit, so the result does not depend on the locale. */
-function compareText(a: string, b: string): number {
-  return a < b ? -1 : a > b ? 1 : 0;
 }

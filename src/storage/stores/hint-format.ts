@@ -5,6 +5,7 @@
  */
 
 import { assert } from '../../core/assert.ts';
+import { successorOf } from '../../core/bytes.ts';
 import { type NodeId, nodeId } from '../../core/identity.ts';
 import { number64 } from '../number64.ts';
 
@@ -73,11 +74,7 @@ export function orderRange(
   const to = start.slice();
   // The last byte is ASCII, so incrementing it can't overflow.
   to[to.length - 1] = (to[to.length - 1] as number) + 1;
-  if (after === undefined) return { from: start, to };
-  const last = orderKeyOf(target, after);
-  const from = new Uint8Array(last.length + 1);
-  from.set(last);
-  return { from, to };
+  return { from: after === undefined ? start : successorOf(orderKeyOf(target, after)), to };
 }
 
 /** Extracts the target from a hint key or an age index key. Returns `undefined` if the key is malformed. */

@@ -143,9 +143,13 @@ export async function readIdentity(
         'Kindred. Start the node with an empty data directory; it will rejoin as a new replica and be rebuilt from its peers',
     );
   }
-  const text = (name: IdentityName): string => new TextDecoder().decode(required(values, name, options));
-  const integer = (name: IdentityName): number => integerOf(required(values, name, options), name, options);
-  const flag = (name: IdentityName): boolean => required(values, name, options)[0] === 1;
+  const corrupt = (name: IdentityName): never => {
+    throw corruptIdentity(name, options);
+  };
+  const required = (name: IdentityName): Uint8Array => values.get(name) ?? corrupt(name);
+  const text = (name: IdentityName): string => new TextDecoder().decode(required(name));
+  const integer = (name: IdentityName): number => readNumber64(required(name)) ?? corrupt(name);
+  const flag = (name: IdentityName): boolean => required(name)[0] === 1;
 
   const format = integer('format');
   const readable = options.newestFormat ?? newestFormat;
@@ -236,16 +240,6 @@ function requireSame(
   );
 }
 
-function required(
-  values: ReadonlyMap<IdentityName, Uint8Array>,
-  name: IdentityName,
-  options: IdentityOptions,
-): Uint8Array {
-  const value = values.get(name);
-  if (value !== undefined) return value;
-  throw corruptIdentity(name, options);
-}
-
 export function corruptIdentity(name: IdentityName, options: IdentityOptions): IdentityError {
   return new IdentityError(
     'damaged',
@@ -289,10 +283,4 @@ export function putEpochs(
     put(crc32, 'epoch-floor', number64(floor)),
     put(crc32, 'epoch-lease', number64(lease)),
   ];
-}
-
-function integerOf(bytes: Uint8Array, name: IdentityName, options: IdentityOptions): number {
-  const value = readNumber64(bytes);
-  if (value === undefined) throw corruptIdentity(name, options);
-  return value;
 }

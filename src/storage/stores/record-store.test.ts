@@ -199,9 +199,10 @@ describe('group commit', () => {
 
   test('the first failure rejects the batch, the queue, later writes and reads', async () => {
     const gate = new GatedEngine();
-    const store = new RecordStore({ engine: gate.engine, crc32, env });
+    const commit = new GroupCommit({ engine: gate.engine, env });
+    const store = new RecordStore({ engine: gate.engine, crc32, env, commit });
     const heard: EngineError[] = [];
-    store.onFailure((error) => heard.push(error));
+    commit.onFailure((error) => heard.push(error));
     const before = store.write(p7, bytes('before'), bytes('x'), synced);
     await gate.next();
     await before;
@@ -217,7 +218,7 @@ describe('group commit', () => {
     expect(store.failure).toBe(error);
     expect(heard).toEqual([error]);
     expect(gate.writes).toHaveLength(2);
-    store.onFailure((late) => heard.push(late));
+    commit.onFailure((late) => heard.push(late));
     expect(heard).toEqual([error, error]);
   });
 });

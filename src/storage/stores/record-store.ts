@@ -86,11 +86,6 @@ export class RecordStore {
     return this.#corruptKeys.size;
   }
 
-  /** Calls `listener` once, when the first write fails. The node must then stop acknowledging writes and should exit. */
-  onFailure(listener: (error: EngineError) => void): void {
-    this.#commit.onFailure(listener);
-  }
-
   /** Calls `listener` with the record key whenever a read finds a corrupt record. */
   onCorrupt(listener: (recordKey: Uint8Array) => void): void {
     this.#corruptionListeners.push(listener);
