@@ -8,7 +8,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -44,8 +43,6 @@ type batcher struct {
 	streamGroup
 	kv      kindredv1.KeyValueServiceClient
 	options *options
-	// inFlight counts first attempts, whether or not they are batched.
-	inFlight atomic.Int32
 
 	// streamGroup.mu guards the remaining fields.
 

@@ -98,7 +98,7 @@ func busyClient(t *testing.T, n *fakeNode, opts ...Option) (*Client, *batcher) {
 	b := c.endpoints.all[0].batcher
 	start := time.Now()
 	b.now = func() time.Time { return start }
-	b.inFlight.Add(batchingCallsMin)
+	c.endpoints.inFlight.Add(batchingCallsMin)
 	b.probe()
 	return c, b
 }
@@ -295,7 +295,7 @@ func TestBusyClientBatchesTheFirstCallsToAnEndpoint(t *testing.T) {
 	for _, e := range c.endpoints.all {
 		e.batcher.probe()
 	}
-	c.endpoints.all[0].batcher.inFlight.Add(batchingCallsMin)
+	c.endpoints.inFlight.Add(batchingCallsMin)
 	for len(idle.batched())+len(requests[*kindredv1.PutRequest](idle.fakeNode)) == 0 {
 		mustPut(t.Context(), t, c, "k", 1)
 	}
@@ -321,7 +321,7 @@ func TestBusyClientRotatesEndpointsInRuns(t *testing.T) {
 	if count, _ := switches(6); count != 6 {
 		t.Errorf("an idle client switched endpoints %d times in 6 calls", count)
 	}
-	c.endpoints.all[0].batcher.inFlight.Add(batchingCallsMin)
+	c.endpoints.inFlight.Add(batchingCallsMin)
 	if count, used := switches(3 * callsPerRun); count != 3 || len(used) != 3 {
 		t.Errorf("a busy client switched %d times among %d endpoints, want 3 and 3", count, len(used))
 	}

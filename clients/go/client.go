@@ -42,7 +42,7 @@ type Client struct {
 
 	linearizable linearizableBuckets
 
-	monitor *monitor // Nil if the client has no other endpoint to use.
+	monitor *monitor
 	regions *regions
 	// hasRegions is true if the options or an update's read have shown that the cluster has regions.
 	hasRegions atomic.Bool
@@ -83,13 +83,12 @@ func NewClient(endpoints []string, opts ...Option) (*Client, error) {
 	if c.regions, err = newRegions(c); err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
-	if o.directRouting || len(endpoints) > 1 {
-		c.monitor = &monitor{client: c, flights: make(map[*flight]struct{})}
-	}
+	c.monitor = &monitor{client: c, flights: make(map[*flight]struct{})}
+	c.monitor.enabled.Store(o.directRouting || len(endpoints) > 1)
 	if o.directRouting {
 		c.routing = newRouting(c)
 		c.routing.refresh(Key{}.bucketName())
-	} else if !o.roundRobin && len(o.dial) == 0 && len(endpoints) > 1 {
+	} else if !o.roundRobin && len(o.dial) == 0 {
 		c.routing = newRouting(c)
 	}
 	return c, nil
@@ -124,16 +123,16 @@ func (c *Client) closedError() error {
 // Calls on this connection have no default timeout and are not retried.
 func (c *Client) Conn() grpc.ClientConnInterface {
 	c.regions.wait(c.ctx)
-	return c.route(Key{}, nil).conn
+	return c.route(operation{}, nil).conn
 }
 
 // route picks the endpoint for the next attempt. It prefers a replica of the key, if it knows one. Otherwise, it
 // picks the next configured endpoint, avoiding the previous attempt's endpoint (last) if possible. If no configured
-// endpoint is reachable, for example because those nodes have left the cluster, it picks any node that direct routing
-// has discovered.
-func (c *Client) route(key Key, last *endpoint) *endpoint {
-	if c.routing != nil && key.Key != "" {
-		if replica := c.routing.replica(key, last); replica != nil {
+// endpoint is reachable, for example because those nodes have left the cluster, it picks any node that the client has
+// discovered.
+func (c *Client) route(op operation, last *endpoint) *endpoint {
+	if c.routing != nil && op.key.Key != "" {
+		if replica := c.routing.replica(op, last); replica != nil {
 			return replica
 		}
 	}
@@ -156,13 +155,13 @@ func (c *Client) routeOperation(op operation, last *endpoint) *endpoint {
 			return e
 		}
 	}
-	return c.route(op.key, last)
+	return c.route(op, last)
 }
 
-// knownEndpoints returns a new slice of the configured endpoints and those that direct routing has discovered.
+// knownEndpoints returns a new slice of the configured endpoints and the discovered ones that are verified.
 func (c *Client) knownEndpoints() []*endpoint {
 	if c.routing != nil {
-		return c.routing.all()
+		return slices.DeleteFunc(c.routing.all(), func(e *endpoint) bool { return !e.verified() })
 	}
 	return slices.Clone(c.endpoints.all)
 }
@@ -267,13 +266,14 @@ func WithResolver(bucket string, resolver Resolver) Option {
 // the placement table from the cluster and connects to every node at its advertised address. If no replica of a key is
 // reachable, the request goes to the configured endpoints as usual.
 //
-// Without this option, the client connects only to the configured endpoints. If each of them is the advertised address
-// of a node, a busy client still prefers those that are replicas of the key.
+// Without this option, the client discovers the other nodes only if the cluster recognizes its endpoints or permits it.
+// It then connects to as many nodes as its load calls for, and routes to replicas only if that keeps its batches large.
 func WithDirectRouting() Option {
 	return func(o *options) { o.directRouting, o.roundRobin = true, false }
 }
 
 // WithoutDirectRouting sends requests to the configured endpoints in round-robin order, whichever nodes store the key.
+// The client connects to no other node.
 func WithoutDirectRouting() Option {
 	return func(o *options) { o.directRouting, o.roundRobin = false, true }
 }

@@ -20,6 +20,8 @@ const (
 	ticksToEject        = 2
 	ticksToReadmit      = 8
 	streamProbeInterval = 250 * time.Millisecond
+	// probesPerTickMax keeps a client of a large, busy cluster from adding much to its load.
+	probesPerTickMax = 8
 )
 
 // endpointHealth holds what the probes have shown about one endpoint. Only its atomic fields may be read concurrently.
@@ -112,5 +114,14 @@ func dueForProbe(now time.Time, all []*endpointHealth, needsOther bool) (due []i
 	if needsOther && other >= 0 {
 		due = append(due, other)
 	}
-	return slices.DeleteFunc(due, func(i int) bool { return all[i].probing })
+	due = slices.DeleteFunc(due, func(i int) bool { return all[i].probing })
+	// Endpoints whose calls are stuck go first, and the others take turns.
+	turn := func(h *endpointHealth) time.Time {
+		if h.hasWaitingCall && now.Sub(h.succeededAt) > silentMargin {
+			return h.sentAt.Add(-time.Hour)
+		}
+		return h.sentAt
+	}
+	slices.SortStableFunc(due, func(i, j int) int { return turn(all[i]).Compare(turn(all[j])) })
+	return due[:min(len(due), probesPerTickMax)]
 }

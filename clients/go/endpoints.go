@@ -1,9 +1,11 @@
 package kindred
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -22,6 +24,9 @@ type endpoint struct {
 	kv      kindredv1.KeyValueServiceClient
 	batcher *batcher // Nil if batching is off.
 	streams streamPool
+	// expected is the identity that a discovered node must report, or zero if the endpoint needs no verification. reported
+	// is zero until the current connection has been probed.
+	expected, reported atomic.Uint64
 
 	health endpointHealth
 	// probedAt is when the last probe ended.
@@ -46,6 +51,9 @@ func dial(address string, o *options) (*endpoint, error) {
 
 func newEndpoint(address string, o *options) (*endpoint, error) {
 	opts := o.dialOptions()
+	if isAddress(address) {
+		opts = append(opts, grpc.WithResolvers(hostResolver{}))
+	}
 	conn, err := grpc.NewClient(address, slices.Concat(fixedWindows, opts)...)
 	if err != nil {
 		return nil, fmt.Errorf("kindred: endpoint %q: %w", address, err)
@@ -83,7 +91,33 @@ func (e *endpoint) state() connectivity.State {
 		// ready channels, so this channel would never be used again unless it is reconnected here.
 		e.conn.Connect()
 	}
-	return state
+	switch {
+	case state != connectivity.Ready || e.verified():
+		return state
+	case e.reported.Load() == 0:
+		return connectivity.Connecting
+	default:
+		return connectivity.TransientFailure
+	}
+}
+
+func (e *endpoint) verified() bool {
+	expected := e.expected.Load()
+	return expected == 0 || expected == e.reported.Load()
+}
+
+// verify asks for the identity behind each new connection, until the channel is closed. An advertised address can lead
+// to another node or cluster, and can start to do so at any reconnection.
+func (e *endpoint) verify(ctx context.Context) {
+	for state := e.conn.GetState(); state != connectivity.Shutdown && ctx.Err() == nil; state = e.conn.GetState() {
+		e.reported.Store(0)
+		if state == connectivity.Ready {
+			// A server that fails the probe has no identity.
+			response, _ := kindredv1.NewProbeServiceClient(e.conn).Probe(ctx, new(kindredv1.ProbeRequest))
+			e.reported.Store(cmp.Or(response.GetIdentity(), math.MaxUint64))
+		}
+		e.conn.WaitForStateChange(ctx, state)
+	}
 }
 
 // endpoints is the set of nodes whose addresses were passed to NewClient.
@@ -93,6 +127,9 @@ type endpoints struct {
 	cursor atomic.Uint32
 	// watchCursor is separate from cursor, so that the calls between two watches don't affect where the watches go.
 	watchCursor atomic.Uint32
+	// inFlight counts the first attempts of unary calls, including those to discovered nodes.
+	inFlight atomic.Int32
+	batches  bool
 }
 
 // active returns the endpoints that calls may use, which are those in the current region if the client has one.
@@ -104,7 +141,7 @@ func (es *endpoints) active() []*endpoint {
 }
 
 func dialAll(addresses []string, o *options) (*endpoints, error) {
-	es := new(endpoints)
+	es := &endpoints{batches: o.batches()}
 	for _, address := range addresses {
 		e, err := dial(address, o)
 		if err != nil {
@@ -122,8 +159,8 @@ func dialAll(addresses []string, o *options) (*endpoints, error) {
 // fail immediately.
 func (es *endpoints) next(last *endpoint) *endpoint {
 	all := es.active()
-	var start int
-	if last == nil {
+	start := slices.Index(all, last) + 1
+	if start == 0 {
 		if slices.ContainsFunc(all, (*endpoint).ejected) {
 			// Otherwise, the endpoint after an ejected one would get all of its calls.
 			if usable := slices.DeleteFunc(slices.Clone(all), func(e *endpoint) bool { return !e.usable() }); len(usable) > 0 {
@@ -131,8 +168,6 @@ func (es *endpoints) next(last *endpoint) *endpoint {
 			}
 		}
 		start = es.position(len(all))
-	} else {
-		start = slices.Index(all, last) + 1
 	}
 	var best *endpoint
 	bestRank := worstRank + retryRank + 1
@@ -168,13 +203,7 @@ func (es *endpoints) position(count int) int {
 
 // busy reports whether the endpoints together have enough calls in flight to batch them.
 func (es *endpoints) busy() bool {
-	var inFlight int32
-	for _, e := range es.all {
-		if e.batcher != nil {
-			inFlight += e.batcher.inFlight.Load()
-		}
-	}
-	return inFlight >= batchingCallsMin
+	return es.batches && es.inFlight.Load() >= batchingCallsMin
 }
 
 // nextForWatch spreads watches evenly, because each node limits their number. Unlike next, it doesn't skip endpoints that

@@ -20,10 +20,13 @@ type fakeNode struct {
 	kindredv1.UnimplementedKeyValueServiceServer
 	kindredv1.UnimplementedTopologyServiceServer
 	kindredv1.UnimplementedWatchServiceServer
+	kindredv1.UnimplementedProbeServiceServer
 
 	address       string
 	server        *grpc.Server
 	serverOptions []grpc.ServerOption
+	// identity is zero for a node that doesn't serve probes.
+	identity uint64
 
 	// Each handler serves one RPC. A nil handler returns an empty response.
 	onGet        func(context.Context, *kindredv1.GetRequest) (*kindredv1.GetResponse, error)
@@ -62,6 +65,9 @@ func (n *fakeNode) listen(t testing.TB, address string) {
 	kindredv1.RegisterKeyValueServiceServer(n.server, n)
 	kindredv1.RegisterTopologyServiceServer(n.server, n)
 	kindredv1.RegisterWatchServiceServer(n.server, n)
+	if n.identity != 0 {
+		kindredv1.RegisterProbeServiceServer(n.server, n)
+	}
 	server := n.server
 	go server.Serve(listener)
 	t.Cleanup(server.Stop)
@@ -153,6 +159,10 @@ func (n *fakeNode) GetPlacement(_ context.Context, r *kindredv1.GetPlacementRequ
 		return nil, status.Error(codes.Unimplemented, "no placement")
 	}
 	return n.onPlacement(r)
+}
+
+func (n *fakeNode) Probe(context.Context, *kindredv1.ProbeRequest) (*kindredv1.ProbeResponse, error) {
+	return &kindredv1.ProbeResponse{Identity: &n.identity}, nil
 }
 
 // testTimeout is the client timeout for tests that don't exercise timeouts. It is long to tolerate busy machines.

@@ -222,10 +222,11 @@ func unaryWrite[Request, Response any](
 		// sent.
 		var to peer.Peer
 		// Retries are never batched, so a problem that affects only streams costs a call at most one attempt.
-		if b := a.endpoint.batcher; b != nil && a.count == 1 {
-			defer b.inFlight.Add(-1)
+		if a.count == 1 {
+			c.endpoints.inFlight.Add(1)
+			defer c.endpoints.inFlight.Add(-1)
 			// A busy client also batches the first calls of a run, when the endpoint has none in flight yet.
-			if b.inFlight.Add(1) >= batchingCallsMin || c.endpoints.busy() {
+			if b := a.endpoint.batcher; b != nil && c.endpoints.busy() {
 				kv := &batchingClient{KeyValueServiceClient: a.endpoint.kv, batcher: b}
 				response, err = method(kv, ctx, request, grpc.Peer(&to))
 				return kv.sent || to.Addr != nil, err

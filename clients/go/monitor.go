@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -33,9 +34,11 @@ type flight struct {
 }
 
 // A monitor probes the endpoints on which calls are waiting, and cancels the flights of an unresponsive one. Its
-// goroutine runs only while the client is in use. A client with a single endpoint has a nil monitor, which does nothing.
+// goroutine runs only while the client is in use. It does nothing until it is enabled.
 type monitor struct {
 	client *Client
+	// enabled is true once the client has more than one endpoint to choose from.
+	enabled atomic.Bool
 
 	// mu also guards the health and the probe state of the endpoints.
 	mu      sync.Mutex
@@ -46,7 +49,7 @@ type monitor struct {
 }
 
 func (m *monitor) begin(f *flight) {
-	if m == nil {
+	if !m.enabled.Load() {
 		return
 	}
 	f.startedAt = time.Now()
@@ -61,7 +64,7 @@ func (m *monitor) begin(f *flight) {
 
 // end returns the flight's error, or errUnresponsive if the monitor caused that error.
 func (m *monitor) end(f *flight, err error) error {
-	if m == nil {
+	if f.startedAt.IsZero() {
 		return err
 	}
 	m.mu.Lock()
@@ -84,7 +87,7 @@ func (m *monitor) end(f *flight, err error) error {
 
 // progressed records when a pipeline last received a result from an endpoint.
 func (m *monitor) progressed(e *endpoint, at time.Time) {
-	if m == nil {
+	if !m.enabled.Load() {
 		return
 	}
 	m.mu.Lock()
@@ -97,7 +100,7 @@ func (m *monitor) progressed(e *endpoint, at time.Time) {
 // rejects probes an endpoint before a write, unless it was probed recently, and reports whether that got it ejected. A
 // write that is sent to a frozen node without the cluster's clock could not be resent.
 func (m *monitor) rejects(ctx context.Context, e *endpoint) bool {
-	if m == nil || e.ejected() {
+	if !m.enabled.Load() || e.ejected() {
 		return false
 	}
 	m.mu.Lock()

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -62,15 +63,26 @@ const (
 	failedLookupPause = time.Minute
 )
 
+// Nodes' identities can change without a new map version, so a table that has identities expires.
+const identitiesLifetime = 30 * time.Second
+
+// A client that has too few calls in flight to route them uses only a few members, which limits the connections to each.
+const (
+	membersWhenQuiet = 4
+	membersWhenBusy  = 16
+)
+
 const partitionBitsMax = 16
 
 // routing maps keys to replicas. It fetches a bucket's placement on first use, and again whenever a response reports a
 // different cluster map version.
 type routing struct {
 	client *Client
-	// listedOnly restricts routing to the configured endpoints.
-	listedOnly bool
-	misses     sync.Map // *atomic.Uint32 by bucket
+	// optional is true without WithDirectRouting. The cluster then decides whether the client connects to other nodes.
+	optional bool
+	misses   sync.Map // *atomic.Uint32 by bucket
+	// offset is random, so that small clients use different members.
+	offset int
 
 	mu        sync.Mutex
 	fetches   map[string]*placementFetch // By bucket.
@@ -94,6 +106,8 @@ type placement struct {
 	replication int
 	nodes       []placedNode
 	table       []uint32
+	// expiresAt is zero unless the cluster has given the nodes' identities.
+	expiresAt time.Time
 	// unroutable is true if routing is restricted to the configured endpoints, and one of them may not be a single node.
 	unroutable bool
 	// region is the client's region when it fetched the table, which lists only the replicas there.
@@ -101,13 +115,14 @@ type placement struct {
 }
 
 type placedNode struct {
-	id       string
-	endpoint *endpoint // Nil if the client must not connect to the node.
+	id, address string
+	// endpoint creates the channel on first use. It returns nil if the client must not connect to the node.
+	endpoint func() *endpoint
 }
 
 func newRouting(c *Client) *routing {
 	r := &routing{client: c, fetches: make(map[string]*placementFetch), endpoints: make(map[string]*endpoint)}
-	r.listedOnly = !c.options.directRouting
+	r.optional, r.offset = !c.options.directRouting, rand.N(1<<20)
 	for _, e := range c.endpoints.all {
 		r.endpoints[e.address] = e
 	}
@@ -116,11 +131,12 @@ func newRouting(c *Client) *routing {
 
 // replica returns the key's first reachable replica, skipping the endpoint of the previous attempt (last). It returns
 // nil if there is no such replica or the placement is not yet known.
-func (r *routing) replica(key Key, last *endpoint) *endpoint {
+func (r *routing) replica(op operation, last *endpoint) *endpoint {
+	key := op.key
 	bucket := key.bucketName()
 	loaded, ok := r.known.Load(bucket)
 	if !ok {
-		if !r.listedOnly || r.countMiss(bucket)%requestsPerLookup == 0 {
+		if !r.optional || r.countMiss(bucket)%requestsPerLookup == 0 {
 			r.refresh(bucket)
 		}
 		return nil
@@ -130,14 +146,14 @@ func (r *routing) replica(key Key, last *endpoint) *endpoint {
 		r.refresh(bucket)
 		return nil
 	}
-	if epoch := r.epoch.Load(); epoch != 0 && epoch != known.epoch {
+	if epoch := r.epoch.Load(); epoch != 0 && epoch != known.epoch || known.discovers() && time.Now().After(known.expiresAt) {
 		r.refresh(bucket)
 	}
-	if r.listedOnly {
-		return r.listedReplica(known, key, last)
+	if r.optional {
+		return r.member(known, op, last)
 	}
 	for _, index := range known.replicas(key.Bucket, key.Key) {
-		if e := known.nodes[index].endpoint; e != last && e.usable() && r.client.regions.allows(e) {
+		if e := known.nodes[index].endpoint(); e != nil && e != last && e.usable() && r.client.regions.allows(e) {
 			return e
 		}
 	}
@@ -153,22 +169,48 @@ func (r *routing) countMiss(bucket string) uint32 {
 	return misses.(*atomic.Uint32).Add(1)
 }
 
-// listedReplica picks among the configured endpoints that are reachable replicas of the key, in round-robin order so
-// that a hot key doesn't load a single node. It returns nil for a retry, which may go to any endpoint.
-func (r *routing) listedReplica(known *placement, key Key, last *endpoint) *endpoint {
+// member picks one of the reachable candidates, in round-robin order so that a hot key doesn't load a single node. It
+// returns nil for a retry, which goes to a configured endpoint.
+func (r *routing) member(known *placement, op operation, last *endpoint) *endpoint {
 	if known.unroutable || last != nil {
 		return nil
 	}
-	usable := make([]*endpoint, 0, 8)
-	for _, index := range known.replicas(key.Bucket, key.Key) {
-		if e := known.nodes[index].endpoint; e != nil && e.usable() && r.client.regions.allows(e) {
+	// With the replicas in a fixed order, a run of calls goes to the shards of one machine, which makes larger batches.
+	candidates := append(make([]uint32, 0, membersWhenBusy), known.replicas(op.key.Bucket, op.key.Key)...)
+	slices.Sort(candidates)
+	if known.discovers() && !op.pipelined {
+		candidates = r.candidates(candidates, len(known.nodes), int(r.client.endpoints.inFlight.Load()))
+	}
+	usable := make([]*endpoint, 0, membersWhenBusy)
+	for _, index := range candidates {
+		if e := known.nodes[index].endpoint(); e != nil && e.usable() && r.client.regions.allows(e) {
 			usable = append(usable, e)
 		}
 	}
-	if len(usable) == 0 || len(usable) == len(r.client.endpoints.active()) {
+	if len(usable) == 0 {
 		return nil
 	}
 	return usable[r.client.endpoints.position(len(usable))]
+}
+
+// candidates returns the key's replicas if the client has enough calls in flight to batch them on all members. Otherwise,
+// it returns a few evenly spaced members. A client that has no batches to lose prefers the replicas among those.
+func (r *routing) candidates(replicas []uint32, members, inFlight int) []uint32 {
+	if 3*inFlight >= batchingCallsMin*members {
+		return replicas
+	}
+	quiet, count := inFlight < batchingCallsMin, membersWhenBusy
+	if quiet {
+		count = max(membersWhenQuiet, len(r.client.endpoints.all))
+	}
+	few := make([]uint32, min(count, members))
+	for i := range few {
+		few[i] = uint32((r.offset + i*members/len(few)) % members)
+	}
+	if near := slices.DeleteFunc(replicas, func(index uint32) bool { return !slices.Contains(few, index) }); quiet && len(near) > 0 {
+		return near
+	}
+	return few
 }
 
 // usable returns any reachable node except the endpoint of the previous attempt (last), or nil if there is none.
@@ -189,6 +231,8 @@ func (r *routing) all() []*endpoint {
 	defer r.mu.Unlock()
 	return slices.Collect(maps.Values(r.endpoints))
 }
+
+func (p *placement) discovers() bool { return !p.expiresAt.IsZero() }
 
 // replicas returns a key's replicas as indexes into p.nodes.
 func (p *placement) replicas(bucket, key string) []uint32 {
@@ -242,7 +286,7 @@ func (r *routing) refresh(bucket string) *placementFetch {
 func (r *routing) pauseAfter(f *placementFetch) time.Duration {
 	select {
 	case <-f.done:
-		if r.listedOnly && f.err != nil {
+		if r.optional && f.err != nil {
 			return failedLookupPause
 		}
 	default:
@@ -257,6 +301,11 @@ func (r *routing) fetch(bucket string) error {
 	err := r.client.attempt(r.client.ctx, op, func(ctx context.Context, a *attempts) (_ bool, err error) {
 		region = r.client.regions.of(a.endpoint)
 		request := &kindredv1.GetPlacementRequest{Bucket: bucket}
+		if r.optional {
+			for _, e := range r.client.endpoints.active() {
+				request.Endpoints = append(request.Endpoints, e.address)
+			}
+		}
 		response, err = kindredv1.NewTopologyServiceClient(a.endpoint.conn).GetPlacement(ctx, request)
 		return true, err
 	})
@@ -268,10 +317,10 @@ func (r *routing) fetch(bucket string) error {
 		return err
 	}
 	known.region = region
-	if !r.listedOnly {
+	if !r.optional {
 		known.waitForChannels(r.client.ctx)
 	}
-	if before, ok := r.known.Swap(bucket, known); ok && !r.listedOnly {
+	if before, ok := r.known.Swap(bucket, known); ok {
 		r.closeDeparted(before.(*placement))
 	}
 	r.observe(known.epoch)
@@ -284,19 +333,19 @@ func (r *routing) fetch(bucket string) error {
 func (r *routing) closeDeparted(before *placement) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	present := make(map[*endpoint]bool)
+	present := make(map[string]bool)
 	for _, e := range r.client.endpoints.all {
-		present[e] = true
+		present[e.address] = true
 	}
 	r.known.Range(func(_, known any) bool {
 		for _, node := range known.(*placement).nodes {
-			present[node.endpoint] = true
+			present[node.address] = true
 		}
 		return true
 	})
 	for _, node := range before.nodes {
-		e := node.endpoint
-		if present[e] || r.endpoints[e.address] != e {
+		e := r.endpoints[node.address]
+		if e == nil || present[e.address] {
 			continue
 		}
 		delete(r.endpoints, e.address)
@@ -311,14 +360,14 @@ func (r *routing) closeDeparted(before *placement) {
 func (p *placement) waitForChannels(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
-	for _, node := range p.nodes {
-		state := node.endpoint.state()
-		for state == connectivity.Idle || state == connectivity.Connecting {
-			if !node.endpoint.conn.WaitForStateChange(ctx, state) {
-				return
+	for connecting := true; connecting; {
+		connecting = false
+		for _, node := range p.nodes {
+			if e := node.endpoint(); e != nil && rankOf(e.state()) == rankOf(connectivity.Connecting) {
+				connecting = true
 			}
-			state = node.endpoint.state()
 		}
+		connecting = connecting && sleep(ctx, 2*time.Millisecond)
 	}
 }
 
@@ -332,34 +381,52 @@ func (r *routing) placementOf(response *kindredv1.GetPlacementResponse) (*placem
 	if err := checkPlacement(response); err != nil {
 		return nil, err
 	}
+	for _, node := range response.GetNodes() {
+		endpoint := sync.OnceValue(func() *endpoint { return r.endpointOf(node) })
+		p.nodes = append(p.nodes, placedNode{id: node.GetId(), address: node.GetAddress(), endpoint: endpoint})
+		if node.GetIdentity() != 0 {
+			p.expiresAt = time.Now().Add(identitiesLifetime)
+			r.client.monitor.enabled.Store(true)
+		}
+	}
+	listed := r.client.endpoints.active()
+	p.unroutable = r.optional && !p.discovers() && (len(listed) == 1 || !p.identifies(listed))
+	return p, nil
+}
+
+// endpointOf returns a node's endpoint, creating it if the client may connect to the node. Otherwise, it returns nil.
+func (r *routing) endpointOf(node *kindredv1.PlacementNode) *endpoint {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if err := r.client.closedError(); err != nil {
-		return nil, err // The client is closed, so nothing would ever close a new channel.
+	e, identity := r.endpoints[node.GetAddress()], node.GetIdentity()
+	if slices.Contains(r.client.endpoints.all, e) {
+		return e
 	}
-	for _, node := range response.GetNodes() {
-		e, ok := r.endpoints[node.GetAddress()]
-		if !ok && !r.listedOnly {
-			var err error
-			if e, err = dial(node.GetAddress(), &r.client.options); err != nil {
-				return nil, err
-			}
-			r.endpoints[node.GetAddress()] = e
+	// If the client is closed, nothing would ever close a new channel.
+	if r.optional && identity == 0 || r.client.closedError() != nil {
+		return nil
+	}
+	if e == nil {
+		var err error
+		if e, err = newEndpoint(node.GetAddress(), &r.client.options); err != nil {
+			return nil // An invalid address is just another unreachable one.
 		}
-		p.nodes = append(p.nodes, placedNode{id: node.GetId(), endpoint: e})
+		r.endpoints[e.address] = e
 	}
-	p.unroutable = r.listedOnly && !p.identifies(r.client.endpoints.active())
-	return p, nil
+	if identity != 0 && e.expected.Swap(identity) == 0 {
+		go e.verify(r.client.ctx)
+	}
+	return e
 }
 
 // identifies reports whether each endpoint is the advertised address of exactly one node. Any other address may belong
 // to a load balancer, which routing would starve of requests.
 func (p *placement) identifies(endpoints []*endpoint) bool {
-	nodes := make(map[*endpoint]int)
+	nodes := make(map[string]int)
 	for _, node := range p.nodes {
-		nodes[node.endpoint]++
+		nodes[node.address]++
 	}
-	return !slices.ContainsFunc(endpoints, func(e *endpoint) bool { return nodes[e] != 1 })
+	return !slices.ContainsFunc(endpoints, func(e *endpoint) bool { return nodes[e.address] != 1 })
 }
 
 // checkPlacement validates a placement so that lookups can't go out of range.

@@ -68,12 +68,66 @@ func TestDefaultRoutingLooksUpEveryBusyBucket(t *testing.T) {
 	nodes := []*fakeNode{startNode(t, func(*fakeNode) {}), startNode(t, func(*fakeNode) {})}
 	r := dialNodes(t, nodes).routing
 	for range requestsPerLookup {
-		r.replica(Key{Bucket: "odd"}, nil)
-		r.replica(Key{Bucket: "even"}, nil)
+		r.replica(operation{key: Key{Bucket: "odd"}}, nil)
+		r.replica(operation{key: Key{Bucket: "even"}}, nil)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.fetches["odd"] == nil || r.fetches["even"] == nil {
 		t.Errorf("the client looked up only %v", r.fetches)
+	}
+}
+
+func TestSmallClientsUseFewMembers(t *testing.T) {
+	r := dialNodes(t, []*fakeNode{startNode(t, func(*fakeNode) {})}).routing
+	r.offset = 1
+	for _, c := range []struct {
+		members, inFlight int
+		replicas, want    []uint32
+	}{
+		{members: 3, inFlight: 0, replicas: []uint32{2}, want: []uint32{2}},
+		{members: 12, inFlight: 7, replicas: []uint32{0, 3, 8}, want: []uint32{1, 4, 7, 10}},
+		{members: 12, inFlight: 7, replicas: []uint32{0, 4, 8}, want: []uint32{4}},
+		{members: 6, inFlight: 15, replicas: []uint32{0, 2}, want: []uint32{1, 2, 3, 4, 5, 0}},
+		{members: 6, inFlight: 16, replicas: []uint32{0, 2}, want: []uint32{0, 2}},
+	} {
+		if got := r.candidates(slices.Clone(c.replicas), c.members, c.inFlight); !slices.Equal(got, c.want) {
+			t.Errorf("%+v: got %v", c, got)
+		}
+	}
+	if got := r.candidates(nil, 256, 100); len(got) != membersWhenBusy {
+		t.Errorf("a busy client uses the members %v", got)
+	}
+}
+
+func TestDiscoveredAddressIsVerifiedAfterEachConnection(t *testing.T) {
+	member := startNode(t, func(n *fakeNode) { n.identity = 7 })
+	listed := startNode(t, func(n *fakeNode) {
+		n.onPlacement = func(*kindredv1.GetPlacementRequest) (*kindredv1.GetPlacementResponse, error) {
+			nodes := []*kindredv1.PlacementNode{{Id: "n1", Address: member.address, Identity: &member.identity}}
+			return &kindredv1.GetPlacementResponse{Hash: "xxh64", Replication: 1, Homes: []uint32{0}, Nodes: nodes}, nil
+		}
+	})
+	c := dialNodes(t, []*fakeNode{listed})
+	waitUntil(t, "the member gets a put", func() bool {
+		mustPut(t.Context(), t, c, "k", 1)
+		return len(requests[*kindredv1.PutRequest](member)) > 0
+	})
+	if got := requests[*kindredv1.GetPlacementRequest](listed)[0].GetEndpoints(); !slices.Equal(got, []string{listed.address}) {
+		t.Errorf("the client sent the endpoints %v", got)
+	}
+
+	e := c.route(operation{key: Key{Bucket: "b", Key: "k"}}, nil)
+	member.server.Stop()
+	waitUntil(t, "the client notices the disconnect", func() bool { return !e.verified() })
+	stranger := &fakeNode{identity: 8}
+	stranger.listen(t, member.address)
+	waitUntil(t, "the client has probed the stranger", func() bool {
+		mustPut(t.Context(), t, c, "k", 1)
+		return e.reported.Load() == stranger.identity
+	})
+	mustPut(t.Context(), t, c, "k", 1)
+	if got := requests[*kindredv1.PutRequest](stranger); len(got) > 0 {
+		t.Errorf("the stranger received %v", got)
 	}
 }

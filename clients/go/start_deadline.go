@@ -55,7 +55,7 @@ type startDeadline struct {
 
 // prepare sets the next attempt's deadline and returns the time until then, or zero if the attempt has no deadline.
 func (d *startDeadline) prepare(m *monitor, last bool) time.Duration {
-	if m == nil || d.options == nil {
+	if !m.enabled.Load() || d.options == nil {
 		return 0
 	}
 	d.options.StartByMicros = nil

@@ -31,6 +31,7 @@ import {
 import { durationOfMs, timestampOf } from '../grpc-server/protobuf-time.ts';
 import { type Service, type StreamingCall, service } from '../grpc-server/service.ts';
 import { type KeyLimits, namedBucket, namedKey } from '../key-value/named-key.ts';
+import { type ClientAddresses, type DiscoveryMode, mayDiscover } from './core/discovery.ts';
 
 /** This node's view of a member. */
 export interface NodeView {
@@ -52,8 +53,7 @@ export interface NodeView {
 }
 
 /** A member's addresses, as `host:port`. */
-export interface NodeAddresses {
-  readonly client: string;
+export interface NodeAddresses extends ClientAddresses {
   readonly peer: string;
   /** See `Node.console_url`. */
   readonly consoleUrl?: string | undefined;
@@ -87,11 +87,14 @@ export function nodeStateMessage(state: NodeView['state']): NodeState {
   return states[state];
 }
 
-/** `regionStatus` returns `undefined` if the cluster has no regions. */
-export function topologyService(
-  dependencies: TopologyDependencies & { readonly regionStatus?: () => RegionStatus | undefined },
-  limits: KeyLimits,
-): Service {
+interface ServiceDependencies extends TopologyDependencies {
+  /** Returns `undefined` if the cluster has no regions. */
+  readonly regionStatus?: () => RegionStatus | undefined;
+  /** Without it, clients keep to their endpoints. */
+  readonly discovery?: { readonly mode: DiscoveryMode; readonly identityOf: (node: NodeId) => number };
+}
+
+export function topologyService(dependencies: ServiceDependencies, limits: KeyLimits): Service {
   const { layout, viewOf } = dependencies;
   const { buckets, hash64, placementFor } = layout;
   return service(
@@ -125,13 +128,13 @@ export function topologyService(
           topologyEpoch: layout.version,
         };
       },
-      async getPlacement({ bucket: name, allRegions }) {
+      async getPlacement({ bucket: name, allRegions, endpoints }) {
         const bucket = namedBucket(name, buckets, 'bucket');
         // By default, list only this region's replicas. If a client routed a request to another region, local
         // consistency levels would apply to that region instead.
         const isWhole = allRegions === true || bucket.conflictPolicy === 'linearizable';
         const region = isWhole ? undefined : layout.region;
-        return placementMessage(dependencies, placementFor(stableClassOf(bucket)), region);
+        return placementMessage(dependencies, placementFor(stableClassOf(bucket)), region, endpoints);
       },
     },
     // Clients need all of these methods to route their requests.
@@ -147,9 +150,10 @@ export function topologyService(
 
 /** Returns the placement table. If `region` is set, the table lists only the nodes and replicas in that region. */
 function placementMessage(
-  { layout, addressesOf }: TopologyDependencies,
+  { layout, addressesOf, discovery }: ServiceDependencies,
   placement: Placement,
   region: string | undefined,
+  endpoints: readonly string[],
 ): GetPlacementResponse {
   const { members, partitions } = placement.layout;
   const regions = new Map(members.map((member) => [member.id, member.region]));
@@ -158,13 +162,22 @@ function placementMessage(
   const homes = Array.from(placement.replicaIndexes, (index) => indexes[index] as number).filter(
     (index) => index >= 0,
   );
+  // A client that was given only this region's nodes must not start to use another region.
+  const local = listed.filter((id) => regions.get(id) === layout.region);
+  const permitted = mayDiscover(discovery?.mode ?? 'never', endpoints, local.map(addressesOf)) ? local : [];
+  const offered = new Set(endpoints.length === 0 ? listed : permitted);
   return {
     topologyEpoch: layout.version,
     // An empty hash turns off direct routing in every client library.
     hash: homes.length === 0 ? '' : hashName,
     partitionBits: partitionBits(partitions),
     replication: homes.length / partitions,
-    nodes: listed.map((id) => ({ id, address: addressesOf(id).client, region: regions.get(id) })),
+    nodes: listed.map((id) => ({
+      id,
+      address: addressesOf(id).client,
+      region: regions.get(id),
+      identity: offered.has(id) ? discovery?.identityOf(id) : undefined,
+    })),
     homes,
   };
 }

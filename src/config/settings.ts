@@ -241,6 +241,12 @@ export const settings = z.strictObject({
      * Node.js, which uses several times as much CPU per call. Try `node` if a client has problems with `own`.
      */
     http2: z.enum(['own', 'node']).default('own'),
+    /**
+     * Whether client libraries [connect to members that they weren't given](docs/develop/clients.md#routing-and-batching). With `auto`,
+     * a client does so if all its endpoints are members' own addresses. With `always`, it also bypasses a load balancer or proxy if it can
+     * reach the members. With `never`, only clients with direct routing do.
+     */
+    discovery: z.enum(['auto', 'always', 'never']).default('auto'),
   }),
 
   /** These settings control what the HTTP port serves in addition to metrics and health checks. */

@@ -3,6 +3,7 @@ import { audited } from '../admin/audited-service.ts';
 import { bucketService } from '../admin/bucket-service.ts';
 import type { HealthSource } from '../admin/cluster-health.ts';
 import { clusterService } from '../admin/cluster-service.ts';
+import { memberIdentity } from '../admin/core/discovery.ts';
 import { diagnosticService, type NodeSnapshot } from '../admin/diagnostic-service.ts';
 import { sampledRecords } from '../admin/divergence.ts';
 import { operationService } from '../admin/operation-service.ts';
@@ -36,10 +37,18 @@ export function clientServices(
     timers: env.timers,
     addressesOf: (node: NodeId) => addressesOfNode(layout, config, node),
   };
+  const replicaIdOf = (node: NodeId): number | undefined =>
+    node === config.node ? parts.store.identity.replicaId : parts.peers.link(node).peer?.replicaId;
+  const identityOf = (node: NodeId): number =>
+    memberIdentity(layout.hash64, config.cluster.id, node, replicaIdOf(node));
+  const discovery = { mode: config.listen.discovery, identityOf };
   const services = [
     keyValue.service,
     parts.watches,
-    topologyService({ ...topology, regionStatus: () => regionStatusOf(parts, isReady) }, config.limits),
+    topologyService(
+      { ...topology, discovery, regionStatus: () => regionStatusOf(parts, isReady) },
+      config.limits,
+    ),
     diagnosticService(
       {
         ...parts,
@@ -48,12 +57,11 @@ export function clientServices(
         snapshot: () => status.snapshot,
         health,
         sampledStore: sampledRecords(layout, parts.store.records, parts.tombstones),
-        replicaIdOf: (node) =>
-          node === config.node ? parts.store.identity.replicaId : parts.peers.link(node).peer?.replicaId,
+        replicaIdOf,
       },
       config.limits,
     ),
-    probeService(() => parts.peers.offeredMicros),
+    probeService(() => parts.peers.offeredMicros, identityOf(config.node)),
     bucketService(layout.buckets),
     clusterService({ administration, sizeLimits: { ...config.limits, ...config.peers }, layout }),
     accessService({ clock: env.clock, administration, layout }),

@@ -6,6 +6,7 @@ import type { ClusterLayout } from '../config/cluster-layout.ts';
 import type { Config } from '../config/config.ts';
 import { softwareVersion } from '../config/software-version.ts';
 import { plainPorts } from '../config/tls-config.ts';
+import { machineEntryOf } from '../core/cluster-map/shards.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { ClientServer } from '../grpc-server/server.ts';
 import type { Metrics } from '../observe/metrics.ts';
@@ -58,11 +59,13 @@ export function shownPhi(phi: number): number {
 }
 
 export function addressesOfNode(layout: ClusterLayout, { http, tls }: Config, node: NodeId): NodeAddresses {
-  const { host, clientPort, peerPort, httpPort } = layout.member(node);
+  const member = layout.member(node);
+  const { host, clientPort, peerPort, httpPort } = member;
   const name = host.includes(':') ? `[${host}]` : host;
   const scheme = tls.clients === 'off' ? 'http' : 'https';
   const consoleUrl = http.console ? `${scheme}://${name}:${httpPort}/console/` : undefined;
-  return { client: `${name}:${clientPort}`, peer: `${name}:${peerPort}`, consoleUrl };
+  const machine = member.machine && `${name}:${machineEntryOf(member).clientPort}`;
+  return { client: `${name}:${clientPort}`, machine, peer: `${name}:${peerPort}`, consoleUrl };
 }
 
 /**

@@ -117,6 +117,17 @@ test('every pod is a member under its own name', async (context) => {
   );
 });
 
+test('clients of the service may discover the pods, unless the values or an old image forbid it', async (context) => {
+  needProgram('helm', context);
+  const discovery = async (...values: string[]): Promise<unknown> =>
+    setsOf(await render(...values))[0]?.spec.template.spec.containers[0].env.find(
+      ({ name }) => name === 'KINDRED_LISTEN_DISCOVERY',
+    )?.value;
+  expect(await discovery()).toBe('always');
+  expect(await discovery('config.listen.discovery=never')).toBe('never');
+  expect(await discovery('image.tag=0.4.0')).toBeUndefined();
+});
+
 test('initial and added pods run the given number of shards, whose ports the network policy opens', async (context) => {
   needProgram('helm', context);
   const manifests = await render('shards=4', 'addedNodes=1');

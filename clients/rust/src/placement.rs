@@ -116,6 +116,7 @@ impl Placement {
                 let mut request = tonic::Request::new(GetPlacementRequest {
                     bucket: bucket.to_owned(),
                     all_regions: None,
+                    endpoints: Vec::new(),
                 });
                 request.set_timeout(remaining);
                 async move {
@@ -353,6 +354,7 @@ mod tests {
     fn table(partition_bits: u32, replication: u32, homes: Vec<u32>) -> GetPlacementResponse {
         let node = |id: &str| proto::PlacementNode {
             region: None,
+            identity: None,
             id: id.to_owned(),
             address: format!("{id}:7400"),
         };

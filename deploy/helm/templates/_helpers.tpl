@@ -118,6 +118,10 @@ members:
 {{- with dig "listen" "host" "" .Values.config }}
 {{- $_ := set $variables "KINDRED_LISTEN_HOST" . }}
 {{- end }}
+{{- /* Clients of the Service may connect to the pods directly. Releases before 0.5.0 would reject this setting. */}}
+{{- if not (regexMatch ":0\\.[1-4]\\.[^/]*$" (include "kindred.image" .)) }}
+{{- $_ := set $variables "KINDRED_LISTEN_DISCOVERY" (dig "listen" "discovery" "always" .Values.config) }}
+{{- end }}
 {{- if .Values.tls.secret }}
 {{- $_ := set $variables "KINDRED_TLS_CERTIFICATE" "/etc/kindred-tls/tls.crt" }}
 {{- $_ := set $variables "KINDRED_TLS_KEY" "/etc/kindred-tls/tls.key" }}

@@ -28,6 +28,7 @@ fn advertise(nodes: &[Node], first_address: &str) {
         .chain(others)
         .map(|address| proto::PlacementNode {
             region: None,
+            identity: None,
             id: address.to_owned(),
             address: address.to_owned(),
         });

@@ -179,7 +179,10 @@ type ProbeResponse struct {
 	// The cluster's logical clock in microseconds, for `WriteOptions.start_by_micros`. It is unset if any member may run
 	// a release before 0.4.0, or if the members' clocks are too far apart. In that case, don't resend a write while an
 	// earlier attempt is in flight.
-	ClockMicros   *uint64 `protobuf:"varint,1,opt,name=clock_micros,json=clockMicros,proto3,oneof" json:"clock_micros,omitempty"`
+	ClockMicros *uint64 `protobuf:"varint,1,opt,name=clock_micros,json=clockMicros,proto3,oneof" json:"clock_micros,omitempty"`
+	// A hash of the cluster ID, the node ID and the random ID of the node's store. It is positive, and differs even between
+	// clusters that have the same configuration. Releases before 0.5.0 don't set it. See `PlacementNode.identity`.
+	Identity      *uint64 `protobuf:"varint,2,opt,name=identity,proto3,oneof" json:"identity,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -217,6 +220,13 @@ func (*ProbeResponse) Descriptor() ([]byte, []int) {
 func (x *ProbeResponse) GetClockMicros() uint64 {
 	if x != nil && x.ClockMicros != nil {
 		return *x.ClockMicros
+	}
+	return 0
+}
+
+func (x *ProbeResponse) GetIdentity() uint64 {
+	if x != nil && x.Identity != nil {
+		return *x.Identity
 	}
 	return 0
 }
@@ -1015,7 +1025,11 @@ type GetPlacementRequest struct {
 	// Whether to list the replicas in all regions. If false, the table lists only the replicas in the responding node's
 	// region. Requests that you route with the table then stay in that region, so local consistency levels keep their
 	// meaning. The table of a linearizable bucket always covers all regions. Default: false.
-	AllRegions    *bool `protobuf:"varint,2,opt,name=all_regions,json=allRegions,proto3,oneof" json:"all_regions,omitempty"`
+	AllRegions *bool `protobuf:"varint,2,opt,name=all_regions,json=allRegions,proto3,oneof" json:"all_regions,omitempty"`
+	// The addresses that the client was given, as `host:port`. The node uses them to decide whether the client should
+	// connect to other nodes, and sets `PlacementNode.identity` accordingly. Leave the list empty if the client can reach
+	// every node.
+	Endpoints     []string `protobuf:"bytes,3,rep,name=endpoints,proto3" json:"endpoints,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1062,6 +1076,13 @@ func (x *GetPlacementRequest) GetAllRegions() bool {
 		return *x.AllRegions
 	}
 	return false
+}
+
+func (x *GetPlacementRequest) GetEndpoints() []string {
+	if x != nil {
+		return x.Endpoints
+	}
+	return nil
 }
 
 // The placement table of one bucket.
@@ -1166,7 +1187,16 @@ type PlacementNode struct {
 	// The gRPC address for clients, as `host:port`.
 	Address string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
 	// The node's region. It is unset if the cluster has no regions.
-	Region        *string `protobuf:"bytes,3,opt,name=region,proto3,oneof" json:"region,omitempty"`
+	Region *string `protobuf:"bytes,3,opt,name=region,proto3,oneof" json:"region,omitempty"`
+	// The value that the node reports in `ProbeResponse.identity`. Probe each new connection to `address`, and use it only
+	// if the two match, because the address may lead somewhere else from the client's network. The value can change
+	// without a new map version, and matches no node while the responding node has no connection to this one. So fetch the
+	// table again every 30 seconds while you use it.
+	//
+	// It is unset if the client should keep to `GetPlacementRequest.endpoints`, for example because one of them is a proxy
+	// or because the node is in another region. The `listen.discovery` setting controls this. Releases before 0.5.0 never
+	// set it.
+	Identity      *uint64 `protobuf:"varint,4,opt,name=identity,proto3,oneof" json:"identity,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1222,16 +1252,25 @@ func (x *PlacementNode) GetRegion() string {
 	return ""
 }
 
+func (x *PlacementNode) GetIdentity() uint64 {
+	if x != nil && x.Identity != nil {
+		return *x.Identity
+	}
+	return 0
+}
+
 var File_kindred_v1_topology_proto protoreflect.FileDescriptor
 
 const file_kindred_v1_topology_proto_rawDesc = "" +
 	"\n" +
 	"\x19kindred/v1/topology.proto\x12\n" +
 	"kindred.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16kindred/v1/types.proto\"\x0e\n" +
-	"\fProbeRequest\"H\n" +
+	"\fProbeRequest\"v\n" +
 	"\rProbeResponse\x12&\n" +
-	"\fclock_micros\x18\x01 \x01(\x04H\x00R\vclockMicros\x88\x01\x01B\x0f\n" +
-	"\r_clock_micros\"\xb6\x05\n" +
+	"\fclock_micros\x18\x01 \x01(\x04H\x00R\vclockMicros\x88\x01\x01\x12\x1f\n" +
+	"\bidentity\x18\x02 \x01(\x04H\x01R\bidentity\x88\x01\x01B\x0f\n" +
+	"\r_clock_microsB\v\n" +
+	"\t_identity\"\xb6\x05\n" +
 	"\x04Node\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x1e\n" +
@@ -1294,11 +1333,12 @@ const file_kindred_v1_topology_proto_rawDesc = "" +
 	"\x04home\x18\x02 \x01(\bR\x04home\x12+\n" +
 	"\x05state\x18\x03 \x01(\x0e2\x15.kindred.v1.NodeStateR\x05state\x12\x1b\n" +
 	"\x06region\x18\x04 \x01(\tH\x00R\x06region\x88\x01\x01B\t\n" +
-	"\a_region\"c\n" +
+	"\a_region\"\x81\x01\n" +
 	"\x13GetPlacementRequest\x12\x16\n" +
 	"\x06bucket\x18\x01 \x01(\tR\x06bucket\x12$\n" +
 	"\vall_regions\x18\x02 \x01(\bH\x00R\n" +
-	"allRegions\x88\x01\x01B\x0e\n" +
+	"allRegions\x88\x01\x01\x12\x1c\n" +
+	"\tendpoints\x18\x03 \x03(\tR\tendpointsB\x0e\n" +
 	"\f_all_regions\"\xe1\x01\n" +
 	"\x14GetPlacementResponse\x12%\n" +
 	"\x0etopology_epoch\x18\x01 \x01(\x04R\rtopologyEpoch\x12\x12\n" +
@@ -1306,12 +1346,14 @@ const file_kindred_v1_topology_proto_rawDesc = "" +
 	"\x0epartition_bits\x18\x03 \x01(\rR\rpartitionBits\x12 \n" +
 	"\vreplication\x18\x04 \x01(\rR\vreplication\x12/\n" +
 	"\x05nodes\x18\x05 \x03(\v2\x19.kindred.v1.PlacementNodeR\x05nodes\x12\x14\n" +
-	"\x05homes\x18\x06 \x03(\rR\x05homes\"a\n" +
+	"\x05homes\x18\x06 \x03(\rR\x05homes\"\x8f\x01\n" +
 	"\rPlacementNode\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x1b\n" +
-	"\x06region\x18\x03 \x01(\tH\x00R\x06region\x88\x01\x01B\t\n" +
-	"\a_region*Y\n" +
+	"\x06region\x18\x03 \x01(\tH\x00R\x06region\x88\x01\x01\x12\x1f\n" +
+	"\bidentity\x18\x04 \x01(\x04H\x01R\bidentity\x88\x01\x01B\t\n" +
+	"\a_regionB\v\n" +
+	"\t_identity*Y\n" +
 	"\tSlowCause\x12\x1a\n" +
 	"\x16SLOW_CAUSE_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fSLOW_CAUSE_DISK\x10\x01\x12\x1b\n" +

@@ -100,23 +100,34 @@ class ProbeResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     CLOCK_MICROS_FIELD_NUMBER: _builtins.int
+    IDENTITY_FIELD_NUMBER: _builtins.int
     clock_micros: _builtins.int
     """The cluster's logical clock in microseconds, for `WriteOptions.start_by_micros`. It is unset if any member may run
     a release before 0.4.0, or if the members' clocks are too far apart. In that case, don't resend a write while an
     earlier attempt is in flight.
     """
+    identity: _builtins.int
+    """A hash of the cluster ID, the node ID and the random ID of the node's store. It is positive, and differs even between
+    clusters that have the same configuration. Releases before 0.5.0 don't set it. See `PlacementNode.identity`.
+    """
     def __init__(
         self,
         *,
         clock_micros: _builtins.int | None = ...,
+        identity: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_clock_micros", b"_clock_micros", "clock_micros", b"clock_micros"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_clock_micros", b"_clock_micros", "_identity", b"_identity", "clock_micros", b"clock_micros", "identity", b"identity"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_clock_micros", b"_clock_micros", "clock_micros", b"clock_micros"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_clock_micros", b"_clock_micros", "_identity", b"_identity", "clock_micros", b"clock_micros", "identity", b"identity"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__clock_micros: _TypeAlias = _typing.Literal["clock_micros"]  # noqa: Y015
     _WhichOneofArgType__clock_micros: _TypeAlias = _typing.Literal["_clock_micros", b"_clock_micros"]  # noqa: Y015
+    _WhichOneofReturnType__identity: _TypeAlias = _typing.Literal["identity"]  # noqa: Y015
+    _WhichOneofArgType__identity: _TypeAlias = _typing.Literal["_identity", b"_identity"]  # noqa: Y015
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__clock_micros) -> _WhichOneofReturnType__clock_micros | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__identity) -> _WhichOneofReturnType__identity | None: ...
 
 Global___ProbeResponse: _TypeAlias = ProbeResponse  # noqa: Y015
 
@@ -551,6 +562,7 @@ class GetPlacementRequest(_message.Message):
 
     BUCKET_FIELD_NUMBER: _builtins.int
     ALL_REGIONS_FIELD_NUMBER: _builtins.int
+    ENDPOINTS_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     """The name of the bucket. In a cluster without regions, buckets with the same replication factor have the same table.
     Default: the `default` bucket.
@@ -560,15 +572,23 @@ class GetPlacementRequest(_message.Message):
     region. Requests that you route with the table then stay in that region, so local consistency levels keep their
     meaning. The table of a linearizable bucket always covers all regions. Default: false.
     """
+    @_builtins.property
+    def endpoints(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The addresses that the client was given, as `host:port`. The node uses them to decide whether the client should
+        connect to other nodes, and sets `PlacementNode.identity` accordingly. Leave the list empty if the client can reach
+        every node.
+        """
+
     def __init__(
         self,
         *,
         bucket: _builtins.str = ...,
         all_regions: _builtins.bool | None = ...,
+        endpoints: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_all_regions", b"_all_regions", "all_regions", b"all_regions"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_all_regions", b"_all_regions", "all_regions", b"all_regions", "bucket", b"bucket"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_all_regions", b"_all_regions", "all_regions", b"all_regions", "bucket", b"bucket", "endpoints", b"endpoints"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__all_regions: _TypeAlias = _typing.Literal["all_regions"]  # noqa: Y015
     _WhichOneofArgType__all_regions: _TypeAlias = _typing.Literal["_all_regions", b"_all_regions"]  # noqa: Y015
@@ -637,25 +657,42 @@ class PlacementNode(_message.Message):
     ID_FIELD_NUMBER: _builtins.int
     ADDRESS_FIELD_NUMBER: _builtins.int
     REGION_FIELD_NUMBER: _builtins.int
+    IDENTITY_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """The node's configured ID."""
     address: _builtins.str
     """The gRPC address for clients, as `host:port`."""
     region: _builtins.str
     """The node's region. It is unset if the cluster has no regions."""
+    identity: _builtins.int
+    """The value that the node reports in `ProbeResponse.identity`. Probe each new connection to `address`, and use it only
+    if the two match, because the address may lead somewhere else from the client's network. The value can change
+    without a new map version, and matches no node while the responding node has no connection to this one. So fetch the
+    table again every 30 seconds while you use it.
+
+    It is unset if the client should keep to `GetPlacementRequest.endpoints`, for example because one of them is a proxy
+    or because the node is in another region. The `listen.discovery` setting controls this. Releases before 0.5.0 never
+    set it.
+    """
     def __init__(
         self,
         *,
         id: _builtins.str = ...,
         address: _builtins.str = ...,
         region: _builtins.str | None = ...,
+        identity: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_region", b"_region", "region", b"region"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_identity", b"_identity", "_region", b"_region", "identity", b"identity", "region", b"region"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_region", b"_region", "address", b"address", "id", b"id", "region", b"region"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_identity", b"_identity", "_region", b"_region", "address", b"address", "id", b"id", "identity", b"identity", "region", b"region"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__identity: _TypeAlias = _typing.Literal["identity"]  # noqa: Y015
+    _WhichOneofArgType__identity: _TypeAlias = _typing.Literal["_identity", b"_identity"]  # noqa: Y015
     _WhichOneofReturnType__region: _TypeAlias = _typing.Literal["region"]  # noqa: Y015
     _WhichOneofArgType__region: _TypeAlias = _typing.Literal["_region", b"_region"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__identity) -> _WhichOneofReturnType__identity | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__region) -> _WhichOneofReturnType__region | None: ...
 
 Global___PlacementNode: _TypeAlias = PlacementNode  # noqa: Y015

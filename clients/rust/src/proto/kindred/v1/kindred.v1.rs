@@ -974,6 +974,10 @@ pub struct ProbeResponse {
     /// earlier attempt is in flight.
     #[prost(uint64, optional, tag="1")]
     pub clock_micros: ::core::option::Option<u64>,
+    /// A hash of the cluster ID, the node ID and the random ID of the node's store. It is positive, and differs even between
+    /// clusters that have the same configuration. Releases before 0.5.0 don't set it. See `PlacementNode.identity`.
+    #[prost(uint64, optional, tag="2")]
+    pub identity: ::core::option::Option<u64>,
 }
 /// One node in the cluster.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1169,6 +1173,11 @@ pub struct GetPlacementRequest {
     /// meaning. The table of a linearizable bucket always covers all regions. Default: false.
     #[prost(bool, optional, tag="2")]
     pub all_regions: ::core::option::Option<bool>,
+    /// The addresses that the client was given, as `host:port`. The node uses them to decide whether the client should
+    /// connect to other nodes, and sets `PlacementNode.identity` accordingly. Leave the list empty if the client can reach
+    /// every node.
+    #[prost(string, repeated, tag="3")]
+    pub endpoints: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The placement table of one bucket.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1207,6 +1216,16 @@ pub struct PlacementNode {
     /// The node's region. It is unset if the cluster has no regions.
     #[prost(string, optional, tag="3")]
     pub region: ::core::option::Option<::prost::alloc::string::String>,
+    /// The value that the node reports in `ProbeResponse.identity`. Probe each new connection to `address`, and use it only
+    /// if the two match, because the address may lead somewhere else from the client's network. The value can change
+    /// without a new map version, and matches no node while the responding node has no connection to this one. So fetch the
+    /// table again every 30 seconds while you use it.
+    ///
+    /// It is unset if the client should keep to `GetPlacementRequest.endpoints`, for example because one of them is a proxy
+    /// or because the node is in another region. The `listen.discovery` setting controls this. Releases before 0.5.0 never
+    /// set it.
+    #[prost(uint64, optional, tag="4")]
+    pub identity: ::core::option::Option<u64>,
 }
 /// Why a node is slow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

@@ -141,7 +141,14 @@ export interface ProbeResponse {
    * a release before 0.4.0, or if the members' clocks are too far apart. In that case, don't resend a write while an
    * earlier attempt is in flight.
    */
-  clockMicros?: number | undefined;
+  clockMicros?:
+    | number
+    | undefined;
+  /**
+   * A hash of the cluster ID, the node ID and the random ID of the node's store. It is positive, and differs even between
+   * clusters that have the same configuration. Releases before 0.5.0 don't set it. See `PlacementNode.identity`.
+   */
+  identity?: number | undefined;
 }
 
 /** One node in the cluster. */
@@ -332,7 +339,15 @@ export interface GetPlacementRequest {
    * region. Requests that you route with the table then stay in that region, so local consistency levels keep their
    * meaning. The table of a linearizable bucket always covers all regions. Default: false.
    */
-  allRegions?: boolean | undefined;
+  allRegions?:
+    | boolean
+    | undefined;
+  /**
+   * The addresses that the client was given, as `host:port`. The node uses them to decide whether the client should
+   * connect to other nodes, and sets `PlacementNode.identity` accordingly. Leave the list empty if the client can reach
+   * every node.
+   */
+  endpoints: string[];
 }
 
 /** The placement table of one bucket. */
@@ -367,7 +382,20 @@ export interface PlacementNode {
   /** The gRPC address for clients, as `host:port`. */
   address: string;
   /** The node's region. It is unset if the cluster has no regions. */
-  region?: string | undefined;
+  region?:
+    | string
+    | undefined;
+  /**
+   * The value that the node reports in `ProbeResponse.identity`. Probe each new connection to `address`, and use it only
+   * if the two match, because the address may lead somewhere else from the client's network. The value can change
+   * without a new map version, and matches no node while the responding node has no connection to this one. So fetch the
+   * table again every 30 seconds while you use it.
+   *
+   * It is unset if the client should keep to `GetPlacementRequest.endpoints`, for example because one of them is a proxy
+   * or because the node is in another region. The `listen.discovery` setting controls this. Releases before 0.5.0 never
+   * set it.
+   */
+  identity?: number | undefined;
 }
 
 function createBaseProbeRequest(): ProbeRequest {
@@ -423,13 +451,16 @@ export const ProbeRequest: MessageFns<ProbeRequest> = {
 };
 
 function createBaseProbeResponse(): ProbeResponse {
-  return { clockMicros: undefined };
+  return { clockMicros: undefined, identity: undefined };
 }
 
 export const ProbeResponse: MessageFns<ProbeResponse> = {
   encode(message: ProbeResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.clockMicros !== undefined) {
       writer.uint32(8).uint64(message.clockMicros);
+    }
+    if (message.identity !== undefined) {
+      writer.uint32(16).uint64(message.identity);
     }
     return writer;
   },
@@ -455,6 +486,14 @@ export const ProbeResponse: MessageFns<ProbeResponse> = {
             message.clockMicros = longToNumber(reader.uint64());
             continue;
           }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.identity = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -474,6 +513,7 @@ export const ProbeResponse: MessageFns<ProbeResponse> = {
         : isSet(object.clock_micros)
         ? globalThis.Number(object.clock_micros)
         : undefined,
+      identity: isSet(object.identity) ? globalThis.Number(object.identity) : undefined,
     };
   },
 
@@ -481,6 +521,9 @@ export const ProbeResponse: MessageFns<ProbeResponse> = {
     const obj: any = {};
     if (message.clockMicros !== undefined) {
       obj.clockMicros = Math.round(message.clockMicros);
+    }
+    if (message.identity !== undefined) {
+      obj.identity = Math.round(message.identity);
     }
     return obj;
   },
@@ -491,6 +534,7 @@ export const ProbeResponse: MessageFns<ProbeResponse> = {
   fromPartial(object: DeepPartial<ProbeResponse>): ProbeResponse {
     const message = createBaseProbeResponse();
     message.clockMicros = object.clockMicros ?? undefined;
+    message.identity = object.identity ?? undefined;
     return message;
   },
 };
@@ -1808,7 +1852,7 @@ export const ReplicaPlace: MessageFns<ReplicaPlace> = {
 };
 
 function createBaseGetPlacementRequest(): GetPlacementRequest {
-  return { bucket: "", allRegions: undefined };
+  return { bucket: "", allRegions: undefined, endpoints: [] };
 }
 
 export const GetPlacementRequest: MessageFns<GetPlacementRequest> = {
@@ -1818,6 +1862,9 @@ export const GetPlacementRequest: MessageFns<GetPlacementRequest> = {
     }
     if (message.allRegions !== undefined) {
       writer.uint32(16).bool(message.allRegions);
+    }
+    for (const v of message.endpoints) {
+      writer.uint32(26).string(v!);
     }
     return writer;
   },
@@ -1851,6 +1898,14 @@ export const GetPlacementRequest: MessageFns<GetPlacementRequest> = {
             message.allRegions = reader.bool();
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.endpoints.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1871,6 +1926,9 @@ export const GetPlacementRequest: MessageFns<GetPlacementRequest> = {
         : isSet(object.all_regions)
         ? globalThis.Boolean(object.all_regions)
         : undefined,
+      endpoints: globalThis.Array.isArray(object?.endpoints)
+        ? object.endpoints.map((e: any) => globalThis.String(e))
+        : [],
     };
   },
 
@@ -1882,6 +1940,9 @@ export const GetPlacementRequest: MessageFns<GetPlacementRequest> = {
     if (message.allRegions !== undefined) {
       obj.allRegions = message.allRegions;
     }
+    if (message.endpoints?.length) {
+      obj.endpoints = message.endpoints;
+    }
     return obj;
   },
 
@@ -1892,6 +1953,7 @@ export const GetPlacementRequest: MessageFns<GetPlacementRequest> = {
     const message = createBaseGetPlacementRequest();
     message.bucket = object.bucket ?? "";
     message.allRegions = object.allRegions ?? undefined;
+    message.endpoints = object.endpoints?.map((e) => e) || [];
     return message;
   },
 };
@@ -2068,7 +2130,7 @@ export const GetPlacementResponse: MessageFns<GetPlacementResponse> = {
 };
 
 function createBasePlacementNode(): PlacementNode {
-  return { id: "", address: "", region: undefined };
+  return { id: "", address: "", region: undefined, identity: undefined };
 }
 
 export const PlacementNode: MessageFns<PlacementNode> = {
@@ -2081,6 +2143,9 @@ export const PlacementNode: MessageFns<PlacementNode> = {
     }
     if (message.region !== undefined) {
       writer.uint32(26).string(message.region);
+    }
+    if (message.identity !== undefined) {
+      writer.uint32(32).uint64(message.identity);
     }
     return writer;
   },
@@ -2122,6 +2187,14 @@ export const PlacementNode: MessageFns<PlacementNode> = {
             message.region = reader.string();
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.identity = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2139,6 +2212,7 @@ export const PlacementNode: MessageFns<PlacementNode> = {
       id: isSet(object.id) ? globalThis.String(object.id) : "",
       address: isSet(object.address) ? globalThis.String(object.address) : "",
       region: isSet(object.region) ? globalThis.String(object.region) : undefined,
+      identity: isSet(object.identity) ? globalThis.Number(object.identity) : undefined,
     };
   },
 
@@ -2153,6 +2227,9 @@ export const PlacementNode: MessageFns<PlacementNode> = {
     if (message.region !== undefined) {
       obj.region = message.region;
     }
+    if (message.identity !== undefined) {
+      obj.identity = Math.round(message.identity);
+    }
     return obj;
   },
 
@@ -2164,6 +2241,7 @@ export const PlacementNode: MessageFns<PlacementNode> = {
     message.id = object.id ?? "";
     message.address = object.address ?? "";
     message.region = object.region ?? undefined;
+    message.identity = object.identity ?? undefined;
     return message;
   },
 };
