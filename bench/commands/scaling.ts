@@ -25,7 +25,7 @@ const clientRows = {
   three: { store: 'kindred', listed: 3, isFleet: false },
   all: { store: 'kindred', listed: Number.POSITIVE_INFINITY, isFleet: false },
   direct: { store: 'kindred-routed', listed: Number.POSITIVE_INFINITY, isFleet: false },
-  'one-fleet': { store: 'kindred', listed: 1, isFleet: true },
+  'one-fleet': { store: 'kindred-unrouted', listed: 1, isFleet: true },
   'three-fleet': { store: 'kindred', listed: 3, isFleet: true },
   'direct-fleet': { store: 'kindred-routed', listed: Number.POSITIVE_INFINITY, isFleet: true },
 } as const satisfies Record<ClientRow, object>;

@@ -90,8 +90,11 @@ func connect(name string, endpoints []string) (store, error) {
 		}, err
 	}
 	var options []kindred.Option
-	if name == "kindred-routed" {
+	switch name {
+	case "kindred-routed":
 		options = append(options, kindred.WithDirectRouting())
+	case "kindred-unrouted":
+		options = append(options, kindred.WithoutDirectRouting())
 	}
 	client, err := kindred.NewClient(endpoints, options...)
 	if err != nil {
