@@ -1,5 +1,5 @@
 import { OperationError } from '../core/failure.ts';
-import type { Rejection } from '../reconfiguration/admin/administration.ts';
+import type { Rejection } from '../reconfiguration/core/rejection.ts';
 import { EngineError } from '../storage/engine.ts';
 
 /** Awaits a cluster map change and throws if it was rejected. If the local disk fails, the change's outcome is unknown. */

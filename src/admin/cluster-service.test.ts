@@ -9,7 +9,7 @@ import type { Bucket } from '../core/layout/bucket.ts';
 import { ChangeProgress } from '../gen/kindred/peer/v1/peer.ts';
 import { type ClusterServiceClient, ClusterServiceDefinition } from '../gen/kindred/v1/cluster.ts';
 import { ErrorReason, WriteOutcome } from '../gen/kindred/v1/types.ts';
-import type { Rejection } from '../reconfiguration/admin/administration.ts';
+import type { Rejection } from '../reconfiguration/core/rejection.ts';
 import { EngineError } from '../storage/engine.ts';
 
 type CallOptions = { readonly onTrailer: (trailer: Metadata) => void };

@@ -1,5 +1,6 @@
 /** ClusterService: membership changes, cluster recovery and bucket administration. */
 
+import type { ClusterLayout } from '../config/cluster-layout.ts';
 import { asWritten, settingsOf } from '../config/config.ts';
 import type { NodeContext } from '../context/node-context.ts';
 import {
@@ -27,22 +28,20 @@ import { durationOfMs } from '../grpc-server/protobuf-time.ts';
 import { type Call, type Service, service } from '../grpc-server/service.ts';
 import { namedBucket } from '../key-value/named-key.ts';
 import { revisionFloor } from '../linearizable/core/revision-floor.ts';
-import type {
-  Administration,
-  MemberStatus,
-  ObservedChange,
-} from '../reconfiguration/admin/administration.ts';
+import type { MemberStatus, ObservedChange } from '../reconfiguration/admin/administration.ts';
+import type { ClusterAdministration } from '../reconfiguration/admin/cluster-administration.ts';
 import { regionLosses } from '../reconfiguration/core/region-loss.ts';
 import { accepted } from './accepted-change.ts';
 import { type MessageSizeLimits, newBucket, newSettings } from './bucket-changes.ts';
 import { bucketCopies, changeSpecOf, planMessage } from './plan-messages.ts';
 
 export interface ClusterDependencies extends Pick<NodeContext, 'layout'> {
-  readonly administration: Administration;
+  readonly administration: ClusterAdministration;
   readonly sizeLimits: MessageSizeLimits;
 }
 
-export function clusterService({ administration, sizeLimits, layout }: ClusterDependencies): Service {
+export function clusterService(dependencies: ClusterDependencies): Service {
+  const { administration, sizeLimits, layout } = dependencies;
   return service(
     ClusterServiceDefinition,
     {
@@ -72,7 +71,7 @@ export function clusterService({ administration, sizeLimits, layout }: ClusterDe
         };
       },
       async getClusterStatus() {
-        return { status: await statusMessage(administration, layout) };
+        return { status: await statusMessage(dependencies) };
       },
       async createBucket({ name, settings }) {
         const bucket = newBucket(layout.map, name, settings, sizeLimits);
@@ -128,10 +127,7 @@ export function clusterService({ administration, sizeLimits, layout }: ClusterDe
   );
 }
 
-async function statusMessage(
-  administration: Pick<Administration, 'status'>,
-  layout: ClusterDependencies['layout'],
-): Promise<ClusterStatus> {
+async function statusMessage({ administration, layout }: ClusterDependencies): Promise<ClusterStatus> {
   const { map, members, waiting, waitsFor, change } = await administration.status();
   const all = [
     // Progress is only reported while a change is running.
@@ -159,7 +155,7 @@ const states: Readonly<Record<MemberStatus['role'], MemberState>> = {
 
 function memberMessage(
   { member, role, isVoter, progress }: MemberStatus,
-  layout: ClusterDependencies['layout'],
+  layout: ClusterLayout,
 ): ClusterMember {
   return {
     ...nodeMessage(member, states[role]),
@@ -179,7 +175,7 @@ function memberMessage(
 function ownedFraction(
   { id }: MapMember,
   role: MemberStatus['role'],
-  { partitions, defaultClass: ownerClass, placementFor, heldPartitions }: ClusterDependencies['layout'],
+  { partitions, defaultClass: ownerClass, placementFor, heldPartitions }: ClusterLayout,
 ): number {
   if (role === 'member') return placementFor(ownerClass).ownedFraction(id);
   return heldPartitions(ownerClass, id).length / partitions;

@@ -14,7 +14,7 @@ import {
   type StartDeleteRequest,
   type StartRepairRequest,
 } from '../gen/kindred/v1/operation.ts';
-import { ErrorReason, type ItemStatus, WriteOutcome } from '../gen/kindred/v1/types.ts';
+import { ErrorDetail, ErrorReason, type ItemStatus } from '../gen/kindred/v1/types.ts';
 import { timestampOf } from '../grpc-server/protobuf-time.ts';
 import { type Service, type StreamingCall, service } from '../grpc-server/service.ts';
 import { namedBucket } from '../key-value/named-key.ts';
@@ -232,18 +232,10 @@ function errorStatus(message: string, unreachable: UnreachableMembers | undefine
   return {
     code: isBlocked ? status.UNAVAILABLE : status.ABORTED,
     message,
-    detail: {
+    detail: ErrorDetail.create({
       reason: unreachable === undefined ? ErrorReason.ERROR_REASON_UNSPECIFIED : reason,
-      writeOutcome: WriteOutcome.WRITE_OUTCOME_UNSPECIFIED,
       safeToRetry: true,
-      retryAfter: undefined,
-      required: 0,
-      alive: 0,
-      answered: 0,
       failures: unreachable?.ids.map((nodeId) => ({ nodeId, reason: failed })) ?? [],
-      topologyEpoch: 0,
-      context: new Uint8Array(0),
-      field: '',
-    },
+    }),
   };
 }

@@ -27,15 +27,3 @@ export function mapKeyOf(bytes: Uint8Array): string {
   for (let i = 0; i < bytes.length; i++) text += String.fromCharCode(bytes[i] as number);
   return text;
 }
-
-const hexDigits = '0123456789abcdef';
-
-/** Returns lowercase hexadecimal. */
-export function toHex(bytes: Uint8Array): string {
-  let text = '';
-  for (let i = 0; i < bytes.length; i++) {
-    const byte = bytes[i] as number;
-    text += (hexDigits[byte >> 4] as string) + (hexDigits[byte & 15] as string);
-  }
-  return text;
-}

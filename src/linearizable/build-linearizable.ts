@@ -51,7 +51,8 @@ export function buildLinearizable(
       ...node,
       copyHistories,
       copyPartitions: (request, signal) => later.copyPartitions(request, signal),
-      comparing: () => ({ storeCatchUp, antiEntropy: later.antiEntropy }),
+      storeCatchUp,
+      compareSoon: (peer) => later.antiEntropy.compareSoon(peer),
     },
     opened,
   );

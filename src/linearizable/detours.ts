@@ -7,12 +7,12 @@
  */
 
 import type { NodeId } from '../core/identity.ts';
+import { LeadKey } from '../gen/kindred/peer/v1/peer.ts';
 import { typedOutcome } from '../peer-link/peer-request.ts';
 import type { AskedKey } from './core/owner-query.ts';
 import type { QuorumReadParts } from './quorum-read.ts';
 
 const timeoutMs = 250;
-const nothing = new Uint8Array(0);
 
 /**
  * Asks the replicas in third regions whether they can reach the leader region. Resolves with the first
@@ -23,14 +23,7 @@ export function findDetour(
   key: AskedKey,
 ): Promise<NodeId | undefined> {
   const bystanders = regions.bystandersOf(key);
-  const value = {
-    operation: nothing,
-    key: key.recordKey,
-    damagedStore: 0,
-    damage: 0,
-    replaces: 0,
-    relay: true,
-  };
+  const value = LeadKey.create({ key: key.recordKey, relay: true });
   return new Promise((resolve) => {
     let pending = bystanders.length;
     if (pending === 0) resolve(undefined);

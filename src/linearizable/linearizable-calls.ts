@@ -7,12 +7,7 @@ import type { PartitionId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { copiesMax, type OwnerClass, stableClassOf } from '../core/layout/owner-class.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
-import {
-  type AskOwner,
-  AskOwner_Step,
-  type OwnerAnswer,
-  OwnerAnswer_Kind,
-} from '../gen/kindred/peer/v1/peer.ts';
+import { type AskOwner, AskOwner_Step, OwnerAnswer, OwnerAnswer_Kind } from '../gen/kindred/peer/v1/peer.ts';
 import type { Span } from '../observe/tracing/span.ts';
 import type { ReplyBody } from '../peer-link/peer-calls.ts';
 import type { PeerCallHandlers } from '../peer-link/served-calls.ts';
@@ -52,16 +47,7 @@ export interface LinearizableCallsDependencies extends Pick<NodeContext, 'env' |
 export type LinearizableCalls = Required<Pick<PeerCallHandlers, 'askOwner' | 'leadKey'>>;
 
 const nothing = new Uint8Array(0);
-const emptyResponse: OwnerAnswer = {
-  kind: OwnerAnswer_Kind.KIND_UNSPECIFIED,
-  stamp: 0,
-  record: nothing,
-  floor: 0,
-  round: 0,
-  leaderStore: 0,
-  leaderProcess: 0,
-  damage: 0,
-};
+const emptyResponse = OwnerAnswer.create();
 
 export function linearizableHandlers(deps: LinearizableCallsDependencies): LinearizableCalls {
   const { env, layout, records, keyCoordinator, keyMaintenance, executeOperation } = deps;

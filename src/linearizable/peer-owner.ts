@@ -1,7 +1,7 @@
 /** Encodes requests to remote acceptors and decodes their responses. */
 
 import {
-  type AskOwner,
+  AskOwner,
   AskOwner_Step,
   type OwnerAnswer,
   OwnerAnswer_Kind,
@@ -11,8 +11,6 @@ import type { PeerLink } from '../peer-link/peer-link.ts';
 import { type RequestOutcome, typedOutcome } from '../peer-link/peer-request.ts';
 import type { AskedOwner, AskedResponse } from './core/owner-query.ts';
 import type { Leader } from './core/partition-promise.ts';
-
-const nothing = new Uint8Array(0);
 
 export function askPeer(
   link: Pick<PeerLink, 'call'>,
@@ -26,21 +24,7 @@ export function askPeer(
 }
 
 /** Defaults for the fields that a step does not use. */
-const unsaid: AskOwner = {
-  step: AskOwner_Step.STEP_UNSPECIFIED,
-  store: 0,
-  key: nothing,
-  round: 0,
-  record: nothing,
-  stampOnly: false,
-  mends: 0,
-  stamp: 0,
-  revision: 0,
-  replication: 0,
-  partition: 0,
-  leaderStore: 0,
-  leaderProcess: 0,
-};
+const unsaid = AskOwner.create();
 
 function callOf({
   key: { recordKey: key, ownerClass: replication, partition },

@@ -33,10 +33,8 @@ function refilling(isEmpty: boolean) {
         seen.copies.push(signal);
         return copied.promise;
       },
-      comparing: () => ({
-        storeCatchUp: { uncompared: [nodeId('n2')] },
-        antiEntropy: { compareSoon: (node) => seen.compared.push(node) },
-      }),
+      storeCatchUp: { uncompared: [nodeId('n2')] },
+      compareSoon: (node) => seen.compared.push(node),
     },
     { replicaId: 7, isEmpty },
   );

@@ -23,11 +23,9 @@ export interface StoreRebuildDependencies extends Pick<NodeContext, 'env' | 'log
   readonly copyPartitions: (request: CopyRequest, signal: AbortSignal) => Promise<boolean>;
   /** See `HistoryCopy`. */
   readonly copyHistories: (scope: 'owned', signal: AbortSignal) => Promise<boolean>;
-  /** Returns the anti-entropy services. This is a function because they depend on this service and are created after it. */
-  readonly comparing: () => {
-    readonly storeCatchUp: { readonly uncompared: readonly NodeId[] };
-    readonly antiEntropy: { compareSoon(node: NodeId): void };
-  };
+  readonly storeCatchUp: { readonly uncompared: readonly NodeId[] };
+  /** See `AntiEntropy.compareSoon`. */
+  readonly compareSoon: (node: NodeId) => void;
 }
 
 /** How often to request the anti-entropy exchanges that are still needed. */
@@ -146,7 +144,7 @@ export class StoreRebuild implements BackgroundService {
 
   #compareSoon(): void {
     if (this.#isCopyDue || !this.#isAwaitingVote) return;
-    const { storeCatchUp, antiEntropy } = this.#deps.comparing();
-    for (const node of storeCatchUp.uncompared) antiEntropy.compareSoon(node);
+    const { storeCatchUp, compareSoon } = this.#deps;
+    for (const node of storeCatchUp.uncompared) compareSoon(node);
   }
 }

@@ -25,6 +25,7 @@ export interface FormatNegotiationView {
 const agreementMsMax = 5_000;
 
 export class FormatOnDemand {
+  readonly format: number;
   readonly #deps: FormatOnDemandDependencies;
   readonly #waiting = new Set<() => void>();
   #outlook: FormatNegotiationView | undefined;
@@ -33,11 +34,8 @@ export class FormatOnDemand {
   #rejectedFor = '';
 
   constructor(dependencies: FormatOnDemandDependencies) {
+    this.format = dependencies.format;
     this.#deps = dependencies;
-  }
-
-  get format(): number {
-    return this.#deps.format;
   }
 
   /**
@@ -50,7 +48,7 @@ export class FormatOnDemand {
 
   /** True if records may be written in this format. */
   get isOpen(): boolean {
-    return this.#deps.writable() >= this.#deps.format;
+    return this.#deps.writable() >= this.format;
   }
 
   /** Attaches this object to the format negotiation. Called once the other members are known. */

@@ -35,10 +35,7 @@ function readMembership(metrics: ClusterMetrics, { peers }: NodeParts): void {
         lastHeartbeatAgoMs === undefined ? [] : [[node, lastHeartbeatAgoMs / 1000] as const],
       ),
   );
-  metrics.probes.readWith(() => {
-    const { reached, unreached, unanswered } = liveness.probes;
-    return { reached, unreached, unanswered };
-  });
+  metrics.probes.readWith(() => ({ ...liveness.probes }));
   metrics.localHealth.readWith(() => liveness.healthScore);
   metrics.gossipRounds.readWith(() => gossip.counters.rounds);
   metrics.gossipExchanges.readWith(() => ({

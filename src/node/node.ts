@@ -7,7 +7,7 @@ import type { NodeSnapshot } from '../admin/diagnostic-service.ts';
 import type { Config } from '../config/config.ts';
 import { plainPorts } from '../config/tls-config.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
-import { hasTransferredAllData } from '../core/cluster-map/removal.ts';
+import { hasTransferredAllData } from '../core/cluster-map/cluster-map.ts';
 import { yieldToEventLoop } from '../env/async.ts';
 import { descriptors } from '../gen/descriptors.ts';
 import { type ClientServer, startServer } from '../grpc-server/server.ts';

@@ -1,11 +1,12 @@
 import { planMemory } from '../config/memory-budget.ts';
 import type { Logger } from '../observe/log.ts';
+import { measureSpace } from '../storage/data-directory/disk-space.ts';
 import { type DataStore, openDataStore } from '../storage/data-store.ts';
 import { stoppedBecause } from '../storage/engines/engine-failure.ts';
 import { openEngine } from '../storage/engines/open-engine.ts';
 import { logFailure } from '../storage/log-failure.ts';
+import { type MigrationProgress, migrateToRocksDb } from '../storage/migration/migration.ts';
 import type { Foundation } from './foundation.ts';
-import { migrateStore } from './migrate-store.ts';
 import type { NodeOverrides } from './node-overrides.ts';
 
 /** Opens the data directory, logs any recovery, and migrates it if configured to. Rejects with EngineError or IdentityError. */
@@ -111,4 +112,46 @@ function logRecovery(store: DataStore, log: Logger, path: string): void {
         'made are missing from it until anti-entropy or QUORUM reads repair them',
     );
   }
+}
+
+const progressEveryMs = 5_000;
+
+/**
+ * Runs the migration that `storage.migrate` asks for. A failed copy is only logged, so that the node can serve from LevelDB. Rejects
+ * with EngineError, or with the signal's reason.
+ */
+async function migrateStore(
+  { config, env, log }: Foundation,
+  signal: AbortSignal | undefined,
+): Promise<void> {
+  const { path, reserveBytes } = config.storage;
+  let loggedMs = 0;
+  const onProgress = (progress: MigrationProgress): void => {
+    const { step, entries, entriesTotal } = progress;
+    if (entries > 0 && env.clock.monotonicMs() < loggedMs + progressEveryMs) return;
+    loggedMs = env.clock.monotonicMs();
+    const done = entriesTotal ? `${Math.floor((100 * entries) / entriesTotal)}%` : `${entries} entries`;
+    log.info({ ...progress }, `migrating to RocksDB: ${step}, ${done} done`);
+  };
+  log.info({ path }, "migrating to RocksDB: checking LevelDB's files");
+  const outcome = await migrateToRocksDb({
+    path,
+    memory: planMemory(config.memory.budgetBytes),
+    measureSpace: () => measureSpace(path),
+    reserveBytes,
+    onProgress,
+    signal,
+  });
+  if (outcome.kind === 'migrated')
+    log.info(
+      { entries: outcome.entries },
+      'migrated to RocksDB; releases before 0.4.0 can no longer open this data directory',
+    );
+  else if (signal?.aborted === true)
+    log.info('the migration was interrupted, so the store still uses LevelDB');
+  signal?.throwIfAborted();
+  if (outcome.kind === 'failed')
+    log.error(
+      `the node keeps using LevelDB, because the migration to RocksDB failed: ${outcome.error.message}`,
+    );
 }

@@ -9,7 +9,6 @@ import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
 import type { Peers } from '../membership/peers.ts';
 import type { Logger } from '../observe/log.ts';
 import { logFailure } from '../storage/log-failure.ts';
-import type { Administration } from './admin/administration.ts';
 import { type AdministrationDependencies, ClusterAdministration } from './admin/cluster-administration.ts';
 import { PlannedChanges } from './admin/planned-changes.ts';
 import { MapFetcher } from './cluster-map/map-fetcher.ts';
@@ -29,7 +28,7 @@ export interface ReconfigurationDependencies
 export class Reconfiguration implements BackgroundService {
   readonly keeper: MapKeeper;
   readonly fetcher: MapFetcher;
-  readonly administration: Administration;
+  readonly administration: ClusterAdministration;
   /** The handlers for peer requests. */
   readonly calls: MapCallHandlers;
   readonly #driver: ChangeDriver;

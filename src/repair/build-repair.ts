@@ -141,7 +141,7 @@ export function buildHints(node: Replicated & Membership): Hints {
   const { peers } = node;
   const deps = { ...node, hints: node.store.hints };
   const writer = new HintedWriter(deps, { ...limits, ...dataTypes });
-  const keeper = new HintKeeper(deps, { bytesWaitingMax: planMemory(memory.budgetBytes).hintQueueBytes });
+  const keeper = new HintKeeper(deps, planMemory(memory.budgetBytes).hintQueueBytes);
   return {
     hintKeeper: keeper,
     hintedWrites: {
@@ -168,27 +168,14 @@ export function buildAntiEntropy(
   hooks: Pick<AntiEntropyDependencies, 'storeRebuild' | 'storeCatchUp' | 'coordinator' | 'onEqual'> &
     Pick<ExchangeCallsDependencies, 'logPlace'>,
 ): AntiEntropyParts {
-  const { env, store, peers, proofs, emptyStore } = node;
+  const { env, store, peers } = node;
   const backlog = new HintBacklog(node);
   peers.liveness.onChange((change) => {
     if (change.to === 'up') backlog.cameUp(change.node);
   });
   const deps = { ...node, ...hooks, history: new HistoryTransfer(node) };
   const antiEntropy = new AntiEntropy(
-    {
-      ...deps,
-      passOn: node.relay.passOn,
-      running: store.identity.running,
-      throttle: node.background.throttle('comparison'),
-      regions: {
-        backlog,
-        flush: () => store.flush(),
-        onProof: (...proof) => {
-          proofs.add(...proof);
-          emptyStore.update();
-        },
-      },
-    },
+    { ...deps, backlog, passOn: node.relay.passOn, throttle: node.background.throttle('comparison') },
     node.config.antiEntropy,
   );
   const process = { replicaId: store.identity.replicaId, generation: node.startedAtMicros };

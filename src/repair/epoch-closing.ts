@@ -10,7 +10,7 @@ import { closedEpochsFormat } from '../core/format-numbers.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { HintStore } from '../storage/stores/hint-store.ts';
 import type { IdentityStore } from '../storage/stores/identity-store.ts';
-import { CompleteHistory, type ReportedStore } from './core/complete-history.ts';
+import { CompleteHistory, type HistoryRules, type ReportedStore } from './core/complete-history.ts';
 
 export interface EpochClosingDependencies {
   readonly layout: Pick<ClusterLayout, 'self' | 'others' | 'step' | 'map' | 'serving' | 'replicasOf'>;
@@ -18,9 +18,7 @@ export interface EpochClosingDependencies {
   readonly hints: Pick<HintStore, 'bytes'>;
 }
 
-export interface EpochClosingOptions {
-  /** The longest time that a message can be in flight. See `tombstones.grace_ms`. */
-  readonly graceMs: number;
+export interface EpochClosingOptions extends HistoryRules {
   /**
    * The number of entries at which a clock counts as long. Compacting shorter clocks isn't worth a new format and an extra write.
    */

@@ -28,14 +28,14 @@ export interface RepairDependencies {
 }
 
 /** The counters of a repair, named as documented in `LongRunning.counters`. */
-interface RepairCounters extends Record<string, number> {
-  partitions_compared: number;
-  keys_differing: number;
-  keys_repaired: number;
-  keys_left: number;
-  bytes_exchanged: number;
-  peers_skipped: number;
-}
+const noCounters = {
+  partitions_compared: 0,
+  keys_differing: 0,
+  keys_repaired: 0,
+  keys_left: 0,
+  bytes_exchanged: 0,
+  peers_skipped: 0,
+};
 
 /** The progress reporting interval. */
 const reportMs = 200;
@@ -60,14 +60,7 @@ export async function runRepair(
   );
   const slowed = slowerThrottle({ env, throttle }, 'bytes', bytesPerSecondMax, signal);
   const skipped = new Set<string>();
-  const done: RepairCounters = {
-    partitions_compared: 0,
-    keys_differing: 0,
-    keys_repaired: 0,
-    keys_left: 0,
-    bytes_exchanged: 0,
-    peers_skipped: 0,
-  };
+  const done = { ...noCounters };
   let before = 0;
   for (const pair of pairs) {
     if (signal.aborted) return;
@@ -100,7 +93,7 @@ export async function runRepair(
   run.report(1, `${keys}${skippedText}`, done);
 }
 
-function sum(done: RepairCounters, counts: ExchangeCounts): RepairCounters {
+function sum(done: typeof noCounters, counts: ExchangeCounts): typeof noCounters {
   return {
     ...done,
     partitions_compared: done.partitions_compared + counts.partitionsCompared,

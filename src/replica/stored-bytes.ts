@@ -9,6 +9,7 @@
  */
 
 import type { NodeContext } from '../context/node-context.ts';
+import type { Death } from '../core/crdt/typed-state.ts';
 import type { PartitionId } from '../core/identity.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
@@ -20,7 +21,7 @@ import {
   isLinearizableRecord,
   mayGo,
 } from '../linearizable/core/linearizable-record-codec.ts';
-import { type Death, deathOfEncoded } from '../repair/core/tombstone.ts';
+import { deathOfEncoded } from '../repair/core/tombstone.ts';
 import { logFailure } from '../storage/log-failure.ts';
 import type { RecordStore } from '../storage/stores/record-store.ts';
 import { isStatusKey } from '../transaction/core/status-key.ts';

@@ -4,7 +4,6 @@
  */
 
 import type { NodeContext } from '../context/node-context.ts';
-import { MalformedError } from '../core/binary.ts';
 import type { PartitionId } from '../core/identity.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
 import { recordKeysOf } from '../core/layout/record-key.ts';
@@ -14,7 +13,7 @@ import type { BucketSample, BucketUsage } from '../gen/kindred/v1/diagnostic.ts'
 import { logFailure } from '../storage/log-failure.ts';
 import type { RecordStore, StoredEntry } from '../storage/stores/record-store.ts';
 import { isStatusKey } from '../transaction/core/status-key.ts';
-import { isLiveRecord } from './core/live-record.ts';
+import { isLiveRead } from './partition-pages.ts';
 
 interface BucketSamplerDependencies extends Pick<NodeContext, 'env' | 'log' | 'layout'> {
   readonly records: Pick<RecordStore, 'blocksWithin'>;
@@ -136,19 +135,10 @@ class Tally {
       const bytes = recordKey.length + (read.kind === 'found' ? read.record.length : 0);
       readBytes += bytes;
       this.cost += Math.max(recordCostMin, bytes);
-      if (read.kind !== 'found' || isStatusKey(recordKey) || !this.#isLive(read.record)) continue;
+      if (isStatusKey(recordKey) || isLiveRead(read, this.#nowMicros) !== true) continue;
       this.keys++;
       this.bytes += bytes;
     }
     return readBytes;
-  }
-
-  #isLive(record: Uint8Array): boolean {
-    try {
-      return isLiveRecord(record, this.#nowMicros);
-    } catch (error) {
-      if (error instanceof MalformedError) return false;
-      throw error;
-    }
   }
 }

@@ -2,6 +2,7 @@
 
 import type { ClusterLayout } from '../config/cluster-layout.ts';
 import { MalformedError } from '../core/binary.ts';
+import { mapKeyOf } from '../core/bytes.ts';
 import type { ReplicaFailureReason } from '../core/failure.ts';
 import type { PartitionId } from '../core/identity.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
@@ -165,7 +166,7 @@ export class PeerPages implements PagesClient {
     // If the node's store was replaced during the call, it is no longer the replica that the scan chose.
     if (this.#link.peer?.replicaId !== store) return failed('lost');
     if (outcome.kind === 'reply') return outcome.value;
-    return failed(outcome.kind === 'error' ? reasonOf(outcome.error.kind) : outcome.kind);
+    return failed(outcome.kind === 'error' ? (reasons[outcome.error.kind] ?? 'rejected') : outcome.kind);
   }
 }
 
@@ -173,22 +174,13 @@ function failed(reason: ReplicaFailureReason): FailedPage {
   return { kind: 'failed', reason };
 }
 
-function reasonOf(kind: ReplicaError_Kind): ReplicaFailureReason {
-  switch (kind) {
-    case ReplicaError_Kind.KIND_WRONG_LAYOUT:
-      return 'wrong-layout';
-    case ReplicaError_Kind.KIND_OVERLOADED:
-      return 'overloaded';
-    case ReplicaError_Kind.KIND_EXPIRED:
-      return 'timed-out';
-    case ReplicaError_Kind.KIND_SYNCING:
-      return 'syncing';
-    case ReplicaError_Kind.KIND_STORAGE_FAILED:
-      return 'storage-failed';
-    default:
-      return 'rejected';
-  }
-}
+const reasons: Partial<Record<ReplicaError_Kind, ReplicaFailureReason>> = {
+  [ReplicaError_Kind.KIND_WRONG_LAYOUT]: 'wrong-layout',
+  [ReplicaError_Kind.KIND_OVERLOADED]: 'overloaded',
+  [ReplicaError_Kind.KIND_EXPIRED]: 'timed-out',
+  [ReplicaError_Kind.KIND_SYNCING]: 'syncing',
+  [ReplicaError_Kind.KIND_STORAGE_FAILED]: 'storage-failed',
+};
 
 function responseOf(reply: ScannedPartition, request: PagesRequest): PagesResponse {
   const pages = [reply, ...reply.further];
@@ -212,7 +204,7 @@ function pageOf({ records, through, hash, hasStatusRecords }: ScannedPartition):
   return {
     records: records.map(pagedRecord),
     through: through.length === 0 ? undefined : through,
-    hash: hash.length === 0 ? undefined : textOf(hash),
+    hash: hash.length === 0 ? undefined : mapKeyOf(hash),
     ...(hasStatusRecords !== false && { statusRecords: hasStatusRecords === true ? 'found' : 'unknown' }),
   };
 }
@@ -220,17 +212,13 @@ function pageOf({ records, through, hash, hasStatusRecords }: ScannedPartition):
 function pagedRecord({ key, record, digest, live, damaged: corrupt }: ScannedRecord): PagedRecord {
   return {
     key,
-    digest: corrupt ? undefined : textOf(digest),
+    digest: corrupt ? undefined : mapKeyOf(digest),
     isLive: live,
     record: record.length === 0 ? undefined : record,
   };
 }
 
 /** Hashes and digests are compared as strings with one character for each byte. */
-function textOf(bytes: Uint8Array): string {
-  return Buffer.from(bytes).toString('latin1');
-}
-
 function bytesOf(text: string | undefined): Uint8Array {
   return text === undefined ? noBytes : Buffer.from(text, 'latin1');
 }

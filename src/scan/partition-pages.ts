@@ -252,7 +252,7 @@ class PagesInProgress {
       this.#statusRecords = 'found';
       if (read.kind === 'found') return;
     }
-    const isLive = this.#isLive(read);
+    const isLive = isLiveRead(read, this.#nowMicros);
     const { content, withDeleted } = this.#request;
     if (isLive === undefined) this.#list({ key, digest: undefined, isLive: false, record: undefined });
     // Only the leader knows the state of a locked or attached key. Omitting the digest makes the scan read the key.
@@ -269,15 +269,15 @@ class PagesInProgress {
     this.#listedRecords++;
     this.#listedBytes += record.key.length + (record.record?.length ?? 0);
   }
+}
 
-  /** Returns `undefined` for a corrupt record, including one that passes its checksum but can't be decoded. */
-  #isLive(read: StoredRead): boolean | undefined {
-    if (read.kind !== 'found') return read.kind === 'absent' ? false : undefined;
-    try {
-      return isLiveRecord(read.record, this.#nowMicros);
-    } catch (error) {
-      if (!(error instanceof MalformedError)) throw error;
-      return undefined;
-    }
+/** Returns `undefined` for a corrupt record, including one that passes its checksum but can't be decoded. */
+export function isLiveRead(read: StoredRead, nowMicros: number): boolean | undefined {
+  if (read.kind !== 'found') return read.kind === 'absent' ? false : undefined;
+  try {
+    return isLiveRecord(read.record, nowMicros);
+  } catch (error) {
+    if (!(error instanceof MalformedError)) throw error;
+    return undefined;
   }
 }

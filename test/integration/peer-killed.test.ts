@@ -6,10 +6,12 @@ import { afterEach, expect, test } from 'vitest';
 import { systemEnv } from '../../src/env/system-env.ts';
 import type { Hello } from '../../src/gen/kindred/peer/v1/peer.ts';
 import { Heartbeat } from '../../src/membership/liveness/heartbeat.ts';
-import { AccrualLiveness } from '../../src/membership/liveness/liveness.ts';
+import type { AccrualLiveness } from '../../src/membership/liveness/liveness.ts';
 import type { CallOutcome } from '../../src/peer-link/call-outcome.ts';
 import { GrpcNetwork } from '../../src/peer-link/grpc-network.ts';
 import { PeerLink } from '../../src/peer-link/peer-link.ts';
+import { heartbeatTimes } from '../support/services/heartbeat-world.ts';
+import { soleLiveness } from '../support/services/liveness-world.ts';
 
 const closers: (() => void | Promise<void>)[] = [];
 afterEach(async () => {
@@ -46,7 +48,7 @@ function watch(port: number): { link: PeerLink; liveness: AccrualLiveness } {
     mapNumber: 0,
   });
   const address = { host: '127.0.0.1', port };
-  const liveness = new AccrualLiveness({ env }, { self: 'n1', peers: ['n2'] });
+  const liveness = soleLiveness(env, ['n2']);
   const link = new PeerLink({ network, env, hello, mapVersion: () => 1 }, { peer: 'n2', address });
   link.onStateChange((state) => {
     if (state.kind === 'connected') liveness.channelOpened('n2', 'data');
@@ -62,7 +64,7 @@ function watch(port: number): { link: PeerLink; liveness: AccrualLiveness } {
       onOpen: () => liveness.channelOpened('n2', 'control'),
       onBroken: (reason) => liveness.channelBroken('n2', 'control', reason),
     },
-    { peer: 'n2', address },
+    { peer: 'n2', address, ...heartbeatTimes },
   );
   liveness.start();
   link.start();

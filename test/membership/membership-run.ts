@@ -6,7 +6,7 @@
 import type { Config } from '../../src/config/config.ts';
 import { parseConfig } from '../../src/config/parse-config.ts';
 import { nodeId } from '../../src/core/identity.ts';
-import type { LivenessChange } from '../../src/membership/liveness/liveness.ts';
+import type { LivenessChange } from '../../src/membership/core/failure-detector.ts';
 import { EventOwner, Scheduler } from '../simulation/kernel/scheduler.ts';
 import { SimulatedClock } from '../simulation/kernel/simulated-clock.ts';
 import { SimulatedNetwork } from '../simulation/world/simulated-network.ts';

@@ -1,5 +1,6 @@
 /** The tombstone rules under test, and planted bugs that each break one rule. The model must find every bug here. */
 
+import type { Death } from '../../src/core/crdt/typed-state.ts';
 import type { HandshakeStore } from '../../src/membership/core/store-process.ts';
 import {
   type MaturingExchange,
@@ -9,7 +10,6 @@ import {
 } from '../../src/repair/core/peer-exchanges.ts';
 import { type Fence, isOutdated } from '../../src/repair/core/store-fence.ts';
 import {
-  type Death,
   isAged,
   isCollectable,
   isDeletable,

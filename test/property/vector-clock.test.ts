@@ -4,7 +4,6 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import {
   compareActors,
-  compareClocks,
   covers,
   type Dot,
   descends,
@@ -15,6 +14,7 @@ import {
   withDot,
 } from '../../src/core/causality/clocks.ts';
 import { replicaId } from '../../src/core/identity.ts';
+import { compareClocks } from '../support/clock-order.ts';
 
 // Few actors and small counters make the clocks overlap often.
 const anyDot = fc

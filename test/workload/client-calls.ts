@@ -1,13 +1,13 @@
 /** Sends a client's requests, records each one and its response in the history, and updates the client's view of the key. */
 
 import { assert } from '../../src/core/assert.ts';
-import { toHex } from '../../src/core/bytes.ts';
 import type { Env } from '../../src/env/env.ts';
 import type { GetResponse, UpdateRequest, UpdateResponse } from '../../src/gen/kindred/v1/kv.ts';
 import type { ItemStatus, WriteOptions } from '../../src/gen/kindred/v1/types.ts';
 import type { HistoryLevel, ReadAttempt, WriteAttempt } from '../checkers/history.ts';
 import type { ClientPlan } from '../simulation/plan/seed-plan.ts';
 import type { SeededRandom } from '../support/fakes/seeded-random.ts';
+import { toHex } from '../support/hex.ts';
 import { ClientRegion } from './client-region.ts';
 import type { CallResult, ClientTransport } from './client-transport.ts';
 import type { CallFailure, HeldContext, HistoryRecorder, ReplicaWriteResponse } from './history-recorder.ts';

@@ -24,12 +24,12 @@ import {
 } from '../../gen/kindred/v1/access.ts';
 import { microsOfTimestamp, timestampOf } from '../../grpc-server/protobuf-time.ts';
 import { type Service, service } from '../../grpc-server/service.ts';
-import type { Administration } from '../../reconfiguration/admin/administration.ts';
+import type { ClusterAdministration } from '../../reconfiguration/admin/cluster-administration.ts';
 import type { AccessChange } from '../core/change-access.ts';
 
 export interface AccessDependencies {
   readonly clock: Clock;
-  readonly administration: Pick<Administration, 'changeAccess'>;
+  readonly administration: Pick<ClusterAdministration, 'changeAccess'>;
   readonly layout: Pick<ClusterLayout, 'map'>;
 }
 

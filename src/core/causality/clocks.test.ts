@@ -1,10 +1,9 @@
 import { describe, expect, test } from 'vitest';
+import { type ClockOrder, compareClocks } from '../../../test/support/clock-order.ts';
 import { replicaId } from '../identity.ts';
 import {
   aheadMicrosMax,
-  type ClockOrder,
   compareActors,
-  compareClocks,
   compareDots,
   coordinatingActor,
   counterOf,

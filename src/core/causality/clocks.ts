@@ -104,16 +104,6 @@ function mixed(hash: number, part: number, multiplier: number): number {
   return product ^ (product >>> 15);
 }
 
-export type ClockOrder = 'equal' | 'before' | 'after' | 'concurrent';
-
-export function compareClocks(a: VectorClock, b: VectorClock): ClockOrder {
-  const after = descends(a, b);
-  const before = descends(b, a);
-  if (after && before) return 'equal';
-  if (after) return 'after';
-  return before ? 'before' : 'concurrent';
-}
-
 /** Returns the least upper bound of two clocks, reusing an argument if possible. */
 export function joinClocks(a: VectorClock, b: VectorClock): VectorClock {
   if (descends(a, b)) return a;

@@ -130,6 +130,20 @@ export function membersOf({ present, change }: Pick<ClusterMap, 'present' | 'cha
   return [...byId.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
 }
 
+export function memberIdsOf(map: Pick<ClusterMap, 'present' | 'change'>): readonly NodeId[] {
+  return membersOf(map).map(({ id }) => id);
+}
+
+/**
+ * Returns true if a removed node is known to have transferred all its data. `map` no longer lists the node,
+ * and `before` is the node's previous map. Every phase waits for a leaving member to finish its work, unless
+ * the member was declared lost. A node that has skipped a map can't tell whether it was declared lost, so the
+ * result is false.
+ */
+export function hasTransferredAllData(node: NodeId, map: ClusterMap, before: ClusterMap): boolean {
+  return map.number === before.number + 1 && before.change?.without?.includes(node) !== true;
+}
+
 /** The nodes that serve a partition, grouped by role. */
 export interface PartitionOwners {
   /** The nodes that count toward quorums: the union of all groups. */

@@ -150,16 +150,20 @@ export function updateOfRequest(
   return state?.updates.find((update) => update.isOf(requestId));
 }
 
-/** When a state was deleted or expires. `Death` in repair/core/tombstone.ts describes the fields. */
-export interface StateDeath {
+/** When a record or its CRDT state was deleted or expires. repair/core/tombstone.ts uses it to collect tombstones. */
+export interface Death {
+  /** The time at which all of the record's versions are deleted or expired. It may be in the future. 0 if there are no versions. */
   readonly deadSinceMicros: number;
+  /** The latest timestamp of any version, on the hybrid clock. */
   readonly writtenAtMicros: number;
+  /** When the last value expires, on the wall clock. 0 if all versions are deletions. */
   readonly expiresAtMicros: number;
+  /** A lower bound on the longest TTL. It can be 0 for a live value that was written while the hybrid clock was ahead. */
   readonly ttlMicros: number;
 }
 
 /** Returns `undefined` if the state hasn't been deleted and has no expiry. */
-export function deathOfState(state: TypedState): StateDeath | undefined {
+export function deathOfState(state: TypedState): Death | undefined {
   return deathOfHead({ ...state, lives: state.fields.some(exists) });
 }
 
@@ -191,7 +195,7 @@ export function decodeState(reader: StateReader): TypedState {
 }
 
 /** Like `deathOfState`, but decodes only the header of an encoded state. Throws MalformedError. */
-export function deathOfEncodedState(reader: Pick<ByteReader, 'varint'>): StateDeath | undefined {
+export function deathOfEncodedState(reader: Pick<ByteReader, 'varint'>): Death | undefined {
   return deathOfHead(readHead(reader));
 }
 
@@ -209,7 +213,7 @@ function readHead(reader: Pick<ByteReader, 'varint'>): Head {
   return { lives: (flags & flagLives) !== 0, changedAt, expiry };
 }
 
-function deathOfHead({ lives, changedAt, expiry: { setAt, expiresAt } }: Head): StateDeath | undefined {
+function deathOfHead({ lives, changedAt, expiry: { setAt, expiresAt } }: Head): Death | undefined {
   if (!lives)
     return { deadSinceMicros: changedAt, writtenAtMicros: changedAt, expiresAtMicros: 0, ttlMicros: 0 };
   if (expiresAt === undefined) return undefined;

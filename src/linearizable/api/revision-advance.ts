@@ -2,16 +2,17 @@
 
 import { accepted } from '../../admin/accepted-change.ts';
 import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
-import type { Administration, DecidedMap } from '../../reconfiguration/admin/administration.ts';
+import type { DecidedMap } from '../../reconfiguration/admin/administration.ts';
+import type { ClusterAdministration } from '../../reconfiguration/admin/cluster-administration.ts';
 import { restorableRevisionMax, revisionFloor } from '../core/revision-floor.ts';
 
 export class RevisionAdvance {
-  readonly #administration: Pick<Administration, 'advanceRevisions'>;
+  readonly #administration: Pick<ClusterAdministration, 'advanceRevisions'>;
   readonly #layout: { readonly map: Pick<ClusterMap, 'roundsFrom'> };
   #advancing: Promise<DecidedMap> | undefined;
 
   constructor(
-    administration: Pick<Administration, 'advanceRevisions'>,
+    administration: Pick<ClusterAdministration, 'advanceRevisions'>,
     layout: { readonly map: Pick<ClusterMap, 'roundsFrom'> },
   ) {
     this.#administration = administration;

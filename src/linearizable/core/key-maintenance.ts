@@ -1,14 +1,7 @@
-/** The leader's background work: collecting tombstones, repairing records, and transferring keys to new acceptors. */
+/** The leader's background work: collecting tombstones and repairing records. */
 
 import { roundOf } from '../../core/cluster-map/stamp.ts';
-import {
-  type Asking,
-  floorOf,
-  latestState,
-  type ReportedCorruption,
-  settle,
-  writeRecord,
-} from './key-agreement.ts';
+import { type Asking, latestState, type ReportedCorruption, writeRecord } from './key-agreement.ts';
 import type { Leadership, LedKey } from './leadership.ts';
 import type { LinearizableRecord } from './linearizable-record.ts';
 
@@ -74,17 +67,4 @@ export function* rewriteRecord(
   const state = yield* latestState(lead, key);
   if (state === undefined) return false;
   return yield* writeRecord(key, { ...state, stamp: lead.nextStamp() }, corruption);
-}
-
-/**
- * Runs in the joint phase of a membership change. Ensures that a majority of the old acceptors and a majority of the new acceptors
- * hold the key and the partition's revision floor. Once that is true for every key, the new acceptors can take over.
- */
-export function* transferKey(lead: Leadership, key: LedKey): Asking<boolean> {
-  const state = yield* latestState(lead, key);
-  if (state === undefined || (yield* settle(lead, key, state)) === undefined) return false;
-  // Read the revision floor last, because an acceptor may have collected tombstones and raised its floor since the key was read.
-  const shown = yield { kind: 'read' };
-  if (shown === undefined) return false;
-  return (yield { kind: 'raise-floor', floor: floorOf(shown) }) !== undefined;
 }

@@ -1,8 +1,8 @@
 import { crc32 } from 'node:zlib';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
+import { toHex } from '../../../test/support/hex.ts';
 import { MalformedError } from '../../core/binary.ts';
-import { toHex } from '../../core/bytes.ts';
 import { decodeRecord } from '../../core/causality/record-codec.ts';
 import { noRequests, withRequest } from './applied-requests.ts';
 import type { LinearizableRecord } from './linearizable-record.ts';

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
+import { toHex } from '../../../test/support/hex.ts';
 import { MalformedError } from '../../core/binary.ts';
-import { toHex } from '../../core/bytes.ts';
 import { noPromise, promiseRound, withFloor, withRound } from './partition-promise.ts';
 import { decodePromise, encodePromise } from './partition-promise-codec.ts';
 

@@ -36,22 +36,23 @@ export interface FailureDetectorOptions extends SuspicionOptions {
 
 /** Secondhand information from gossip. */
 export interface GossipView {
-  /** Returns the latest incarnation that a node has announced, or 0 for none. */
+  /** Returns the latest incarnation that a node's current process has announced, or 0 for none. */
   incarnationOf(node: string): number;
-  /** Returns the verdicts that other nodes have published about a node. */
+  /** Returns the current verdicts that other nodes have published about `node`, which may be this node. */
   verdictsOn(node: string): Iterable<HeardVerdict>;
+}
+
+export interface LivenessChange {
+  readonly node: string;
+  readonly from: PeerState;
+  readonly to: PeerState;
+  /** A human-readable explanation of the change. */
+  readonly reason: string;
 }
 
 /** An action for the caller to perform. Actions must be performed in order. */
 export type DetectorAction =
-  | {
-      readonly kind: 'changed';
-      readonly node: string;
-      readonly from: PeerState;
-      readonly to: PeerState;
-      /** A human-readable explanation of the change. */
-      readonly reason: string;
-    }
+  | ({ readonly kind: 'changed' } & LivenessChange)
   /** Request an indirect probe from each node in `through`, and pass the results to `probeEnded`. */
   | { readonly kind: 'probe'; readonly node: string; readonly through: readonly string[] }
   /** Gossip this node's verdicts, replacing its previous ones. */
@@ -69,7 +70,7 @@ export interface PeerAssessment {
   readonly phi: number;
   /** The time of the last heartbeat response, or `undefined` if there was none or the peer is unmonitored. */
   readonly heardMs: number | undefined;
-  /** The latest incarnation that the peer has announced. */
+  /** The latest incarnation that the peer has announced. It increases whenever the peer refutes a suspicion. */
   readonly incarnation: number;
 }
 

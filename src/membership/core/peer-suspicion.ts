@@ -9,7 +9,7 @@
  *   FAILED   -> UP        consecutive heartbeat responses arrive: one, plus one per recovery in the last minute
  */
 
-import { PhiAccrual } from './phi-accrual.ts';
+import { PhiAccrual, type PhiAccrualOptions } from './phi-accrual.ts';
 
 /** `up`: responding. `suspect`: silent for a while, or hasn't responded yet. `failed`: considered down. */
 export type PeerState = 'up' | 'suspect' | 'failed';
@@ -17,19 +17,13 @@ export type PeerState = 'up' | 'suspect' | 'failed';
 /** The channels that a node keeps open to every peer that it monitors. */
 export type WatchedChannel = 'data' | 'control';
 
-export interface SuspicionOptions {
-  /** The interval between heartbeats. */
-  readonly intervalMs: number;
+export interface SuspicionOptions extends Required<Omit<PhiAccrualOptions, 'deviationMsMax'>> {
   /** The phi at which a peer becomes suspect. */
   readonly suspectPhi: number;
   /** The phi at which a peer is declared failed, if indirect probes can't reach it either. */
   readonly failedPhi: number;
   /** How late a heartbeat response may be without raising suspicion. */
   readonly acceptablePauseMs: number;
-  /** The lower bound on the standard deviation of the intervals between responses. */
-  readonly deviationMsMin: number;
-  /** The number of heartbeat intervals to keep as samples. */
-  readonly samplesMax: number;
   /** The timeout for an indirect probe. */
   readonly probeTimeoutMs: number;
   /**

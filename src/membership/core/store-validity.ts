@@ -1,7 +1,6 @@
 /** The rules that decide whether a node may keep using its data directory. */
 
-import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
-import { hasTransferredAllData } from '../../core/cluster-map/removal.ts';
+import { type ClusterMap, hasTransferredAllData } from '../../core/cluster-map/cluster-map.ts';
 import type { NodeId } from '../../core/identity.ts';
 
 /** A store's current replica ID, and its ID before it was copied or rolled back (0 if the ID has never changed). */

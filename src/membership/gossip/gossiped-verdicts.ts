@@ -7,7 +7,6 @@
 import { utf8Bytes, valueBytesMax } from '../core/gossip-message.ts';
 import type { GossipState, MemberNews } from '../core/gossip-state.ts';
 import { type HeardVerdict, type Verdict, verdictsMax } from '../core/verdict.ts';
-import type { VerdictBoard } from './verdict-board.ts';
 
 /** These keys are part of the protocol. */
 const verdictsKey = 'verdicts';
@@ -18,7 +17,8 @@ interface Said extends HeardVerdict {
   readonly generation: number;
 }
 
-export class GossipedVerdicts implements VerdictBoard {
+/** Distributes verdicts and incarnations. Its information is secondhand and lags by a few gossip rounds. */
+export class GossipedVerdicts {
   readonly #state: GossipState;
   readonly #self: string;
   readonly #incarnations = new Map<string, number>();
@@ -32,6 +32,7 @@ export class GossipedVerdicts implements VerdictBoard {
     this.#self = self;
   }
 
+  /** Replaces this node's published verdicts with at most `verdictsMax` new ones. */
   publish(verdicts: readonly Verdict[]): void {
     this.#published = verdicts;
     // Put `failed` verdicts first in case the list is truncated, because they affect request routing.
@@ -54,6 +55,7 @@ export class GossipedVerdicts implements VerdictBoard {
     this.publish(this.#published);
   }
 
+  /** Announces a new incarnation of this node, refuting all verdicts about older ones. */
   announce(incarnation: number): void {
     this.#state.set(incarnationKey, String(incarnation));
   }
@@ -72,6 +74,10 @@ export class GossipedVerdicts implements VerdictBoard {
     );
   }
 
+  /**
+   * Registers a listener for gossip updates. It receives the nodes whose incarnation or verdicts may have changed. This node is
+   * included if another node suspects it. The listener may call `publish` and `announce`.
+   */
   onNews(listener: (nodes: Iterable<string>) => void): void {
     this.#listeners.push(listener);
   }

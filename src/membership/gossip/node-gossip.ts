@@ -7,8 +7,9 @@ import type { Timer } from '../../env/env.ts';
 import type { FrameStream, Network } from '../../env/network.ts';
 import type { Hello } from '../../gen/kindred/peer/v1/peer.ts';
 import type { Admit } from '../../peer-link/hello.ts';
+import type { LivenessChange } from '../core/failure-detector.ts';
 import { GossipState, type MemberNews } from '../core/gossip-state.ts';
-import type { LivenessChange, LivenessState } from '../liveness/liveness.ts';
+import type { PeerState } from '../core/peer-suspicion.ts';
 import { Gossip, type GossipPeer } from './gossip.ts';
 import { type GossipCounters, GossipExchange } from './gossip-exchange.ts';
 import { GossipServer } from './gossip-server.ts';
@@ -19,7 +20,7 @@ export interface NodeGossipDependencies extends Pick<NodeContext, 'env' | 'layou
   readonly hello: () => Hello;
   /** Returns the digest of the configuration. Gossip sends the digest in its handshakes and also publishes it as an entry. */
   readonly layoutDigest: () => string;
-  readonly stateOf: (node: string) => LivenessState;
+  readonly stateOf: (node: string) => PeerState;
   /** Returns the entries that change at runtime, such as `load` and `hints`. Polled every few seconds. */
   readonly facts?: () => Readonly<Record<string, string>>;
   readonly onRejected?: (node: string, reason: string) => void;

@@ -1,6 +1,11 @@
 import { expect, test } from 'vitest';
 import type { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
-import { heartbeatWorld, helloOf, host } from '../../../test/support/services/heartbeat-world.ts';
+import {
+  heartbeatTimes,
+  heartbeatWorld,
+  helloOf,
+  host,
+} from '../../../test/support/services/heartbeat-world.ts';
 import type { MemoryNetwork } from '../../env/memory-network.ts';
 import { Heartbeat } from './heartbeat.ts';
 import { HeartbeatServer } from './heartbeat-server.ts';
@@ -19,7 +24,7 @@ async function probing(): Promise<{
   await response(7503, 0, helloOf('n3'));
   const listening = new Heartbeat(
     { network, env, hello: () => helloOf('n2'), hybridMicros: () => 0, onResponse: () => {} },
-    { peer: 'n3', address: { host, port: 7503 } },
+    { peer: 'n3', address: { host, port: 7503 }, ...heartbeatTimes },
   );
   listening.start();
   const server = new HeartbeatServer({

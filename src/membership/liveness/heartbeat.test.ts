@@ -1,12 +1,12 @@
 import { expect, test } from 'vitest';
 import { heartbeatWorld, helloOf, host } from '../../../test/support/services/heartbeat-world.ts';
+import { soleLiveness } from '../../../test/support/services/liveness-world.ts';
 import type { FrameStream } from '../../env/network.ts';
 import { HeartbeatRequest, HeartbeatResponse, type Hello } from '../../gen/kindred/peer/v1/peer.ts';
 import { StoreWitness } from '../store-witness.ts';
 import { StoredMarks } from '../stored-watermarks.ts';
 import type { HeartbeatDependencies } from './heartbeat.ts';
 import { HeartbeatServer } from './heartbeat-server.ts';
-import { AccrualLiveness } from './liveness.ts';
 
 test('measures the round-trip time and the clock offset every 500 ms', async () => {
   const { env, samples, events, ask, response } = heartbeatWorld(3);
@@ -236,7 +236,7 @@ test('close leaves nothing running', async () => {
 test('with the failure detector, a killed peer becomes suspect when both channels break, and fails soon after', async () => {
   const { env, network, ask, response } = heartbeatWorld();
   await response(7500);
-  const liveness = new AccrualLiveness({ env }, { self: 'n1', peers: ['n2'] });
+  const liveness = soleLiveness(env, ['n2']);
   liveness.start();
   ask(7500, {
     onResponse: (sample) => liveness.heartbeatResponded('n2', sample),

@@ -54,18 +54,17 @@ export interface HeartbeatDependencies extends DialerDependencies, HeartbeatStat
 }
 
 export interface HeartbeatOptions extends DialTarget {
-  /** The interval between heartbeats. Default 500 ms. A shorter interval detects failures sooner but causes more traffic. */
-  readonly intervalMs?: number;
-  /** The maximum delay before the first attempt to reconnect. Default 100 ms. */
-  readonly backoffMsMin?: number;
-  /** The maximum delay before subsequent reconnection attempts. Default 2 s. */
-  readonly backoffMsMax?: number;
+  /** The interval between heartbeats. A shorter interval detects failures sooner but causes more traffic. */
+  readonly intervalMs: number;
+  /** The maximum delay before the first attempt to reconnect. */
+  readonly backoffMsMin: number;
+  /** The maximum delay before subsequent reconnection attempts. */
+  readonly backoffMsMax: number;
   /**
-   * If a connection gets no heartbeat response for this long, it is replaced. Default 3 s. After a network outage ends, TCP's
-   * exponential backoff can keep the old connection silent for about as long as the outage lasted. A new connection has no such
-   * delay.
+   * If a connection gets no heartbeat response for this long, it is replaced. After a network outage ends, TCP's exponential backoff
+   * can keep the old connection silent for about as long as the outage lasted. A new connection has no such delay.
    */
-  readonly silentMsMax?: number;
+  readonly silentMsMax: number;
 }
 
 /**
@@ -105,7 +104,7 @@ interface Waiting {
 
 export class Heartbeat {
   readonly #deps: HeartbeatDependencies;
-  readonly #options: Required<HeartbeatOptions>;
+  readonly #options: HeartbeatOptions;
   readonly #dialer: Dialer<HeartbeatResponse>;
   readonly #outstanding: (Sent | undefined)[] = new Array<Sent | undefined>(outstandingMax).fill(undefined);
   #sequence = 0;
@@ -116,14 +115,8 @@ export class Heartbeat {
 
   constructor(deps: HeartbeatDependencies, options: HeartbeatOptions) {
     this.#deps = deps;
-    this.#options = {
-      intervalMs: 500,
-      backoffMsMin: 100,
-      backoffMsMax: 2_000,
-      silentMsMax: 3_000,
-      ...options,
-    };
-    const { peer, address, backoffMsMin, backoffMsMax } = this.#options;
+    this.#options = options;
+    const { peer, address, backoffMsMin, backoffMsMax } = options;
     const backoff = new Backoff(deps.env, { msMin: backoffMsMin, msMax: backoffMsMax });
     this.#dialer = new Dialer(
       deps,

@@ -5,7 +5,7 @@ import type { Config, MemberConfig } from '../../config/config.ts';
 import type { NodeContext } from '../../context/node-context.ts';
 import type { HybridClock } from '../../core/causality/clocks.ts';
 import type { NodeId } from '../../core/identity.ts';
-import type { FrameStream, Network } from '../../env/network.ts';
+import type { FrameStream } from '../../env/network.ts';
 import type { Hello } from '../../gen/kindred/peer/v1/peer.ts';
 import type { Admit } from '../../peer-link/hello.ts';
 import { StoreWitness } from '../store-witness.ts';
@@ -14,29 +14,16 @@ import { Heartbeat, type HeartbeatDependencies, type HeartbeatState } from './he
 import { HeartbeatServer } from './heartbeat-server.ts';
 import type { AccrualLiveness } from './liveness.ts';
 
-export interface HeartbeatsDependencies extends Pick<NodeContext, 'env' | 'layout'> {
-  readonly network: Network;
+export interface HeartbeatsDependencies
+  extends Pick<NodeContext, 'env' | 'layout'>,
+    Pick<HeartbeatDependencies, 'network' | 'hello'>,
+    Required<Pick<HeartbeatDependencies, 'storedMark' | 'outdated' | 'onSetBack' | 'onOutdated'>> {
   readonly clock: HybridClock;
-  readonly hello: () => Hello;
   /** Selects the peers to monitor, and evaluates their responses. */
   readonly detector: AccrualLiveness;
-  /** Returns the durable watermark of this node's store. */
-  readonly storedMark: () => number;
   readonly admit: Admit;
-  /** Called when a peer has proof that this node's store was rolled back. */
-  readonly onSetBack: (reason: string) => void;
-  /**
-   * Called for every handshake. Returns a rejection reason if the peer's store is outdated: it missed a
-   * deletion, and the tombstone has since been garbage-collected.
-   */
-  readonly outdated: (peer: Hello) => string | undefined;
   /** Called for every caller whose handshake is incompatible with this node. */
   readonly onMismatch: (caller: Hello) => void;
-  /**
-   * Called when this node's store is outdated: it missed a deletion, and a peer has since garbage-collected
-   * the tombstone.
-   */
-  readonly onOutdated: (reason: string, peer: Hello) => void;
   /** The watermarks that peers reported before this process started. */
   readonly knownMarks: Iterable<KnownMark>;
 }

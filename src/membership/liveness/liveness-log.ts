@@ -2,7 +2,7 @@
 
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import type { Logger } from '../../observe/log.ts';
-import type { LivenessChange } from './liveness.ts';
+import type { LivenessChange } from '../core/failure-detector.ts';
 
 export class LivenessLog {
   readonly #log: Logger;

@@ -3,32 +3,23 @@
  * its state changes to the components that route requests.
  */
 
-import type { Config } from '../../config/config.ts';
 import { assert } from '../../core/assert.ts';
 import type { Env, Timer } from '../../env/env.ts';
-import { type DetectorAction, FailureDetector, type ProbeCounts } from '../core/failure-detector.ts';
+import {
+  type DetectorAction,
+  FailureDetector,
+  type FailureDetectorOptions,
+  type GossipView,
+  type LivenessChange,
+  type PeerAssessment,
+  type ProbeCounts,
+} from '../core/failure-detector.ts';
 import { PeerRegions, type RegionOfNode } from '../core/peer-regions.ts';
 import type { PeerState, WatchedChannel } from '../core/peer-suspicion.ts';
-import { noVerdictBoard, type VerdictBoard } from '../gossip/verdict-board.ts';
+import type { GossipedVerdicts } from '../gossip/gossiped-verdicts.ts';
 
-/** `up`: responding. `suspect`: silent for a while, or hasn't responded yet. `failed`: considered down. */
-export type LivenessState = PeerState;
-
-export interface LivenessChange {
+export interface PeerLiveness extends Omit<PeerAssessment, 'changedMs' | 'heardMs'> {
   readonly node: string;
-  readonly from: LivenessState;
-  readonly to: LivenessState;
-  /** A human-readable explanation of the change. */
-  readonly reason: string;
-}
-
-export interface PeerLiveness {
-  readonly node: string;
-  readonly state: LivenessState;
-  /** A human-readable sentence that explains the state. */
-  readonly reason: string;
-  /** The suspicion level (phi accrual), from 0 to 1,000. Always 0 for an unmonitored peer. */
-  readonly phi: number;
   /** The time since the last heartbeat response, or `undefined` if there was none or the peer is unmonitored. */
   readonly lastHeartbeatAgoMs: number | undefined;
   /** How far the peer's wall clock was ahead of this node's at the last response. Reset to `undefined` when the peer fails. */
@@ -37,8 +28,6 @@ export interface PeerLiveness {
   readonly roundTripMs: number | undefined;
   /** The time since the last state change. */
   readonly sinceMs: number;
-  /** Increases whenever the peer refutes a suspicion. */
-  readonly incarnation: number;
 }
 
 /** The measurements from one heartbeat response. */
@@ -55,26 +44,19 @@ export interface HeartbeatSample {
 
 export interface AccrualLivenessDependencies {
   readonly env: Env;
-  /** By default, verdicts are neither published nor received. */
-  readonly board?: VerdictBoard;
-  /** Asks `probers` to probe `node`. The results must be passed to `probed`. The default does nothing. */
-  readonly askToProbe?: (node: string, probers: readonly string[]) => void;
+  readonly board: GossipView & Pick<GossipedVerdicts, 'publish' | 'announce' | 'onNews'>;
+  /** Asks `probers` to probe `node`. The results must be passed to `probed`. */
+  readonly askToProbe: (node: string, probers: readonly string[]) => void;
   /** By default, the cluster has no regions. */
   readonly regionOf?: RegionOfNode;
 }
 
-/** The defaults are those of the configuration. */
-export interface AccrualLivenessOptions extends Partial<Config['failureDetector']> {
-  readonly self: string;
-  /** All other members. `setPeers` updates the list. */
-  readonly peers: readonly string[];
-  /** The interval between heartbeats. */
-  readonly intervalMs?: number;
-  /** How often peers are checked for silence. Default 100 ms. */
-  readonly lookMs?: number;
-  /** If a check is late by more than this amount, the event loop is assumed to have stalled. Default 1 s. */
-  readonly stallMs?: number;
-}
+export type AccrualLivenessOptions = Omit<FailureDetectorOptions, 'lookMs' | 'stallMs'>;
+
+/** How often peers are checked for silence. */
+const lookMs = 100;
+/** If a check is late by more than this amount, the event loop is assumed to have stalled. */
+const stallMs = 1_000;
 
 interface Measured {
   clockOffsetMicros: number;
@@ -84,36 +66,20 @@ interface Measured {
 /** Detects failures with phi accrual, indirect probes and gossiped verdicts. */
 export class AccrualLiveness {
   readonly regions: PeerRegions;
-  readonly #dependencies: Required<Omit<AccrualLivenessDependencies, 'regionOf'>>;
+  readonly #dependencies: AccrualLivenessDependencies;
   #peers: readonly string[];
-  readonly #pollMs: number;
   readonly #detector: FailureDetector;
   readonly #measured = new Map<string, Measured>();
   readonly #listeners: ((change: LivenessChange) => void)[] = [];
   #timer: Timer | undefined;
 
-  constructor(dependencies: AccrualLivenessDependencies, options: AccrualLivenessOptions) {
-    const deps = { board: noVerdictBoard, askToProbe: () => {}, ...dependencies };
+  constructor(deps: AccrualLivenessDependencies, options: AccrualLivenessOptions) {
     this.#dependencies = deps;
     this.regions = new PeerRegions(options.self, deps.regionOf);
     this.#peers = options.peers;
-    this.#pollMs = options.lookMs ?? 100;
     this.#detector = new FailureDetector(
       { hearsay: deps.board, regions: this.regions },
-      {
-        intervalMs: 500,
-        suspectPhi: 5,
-        failedPhi: 8,
-        acceptablePauseMs: 2_000,
-        deviationMsMin: 100,
-        samplesMax: 1_000,
-        probeTimeoutMs: 500,
-        suspicionMs: 5_000,
-        watchedMax: 32,
-        lookMs: this.#pollMs,
-        stallMs: 1_000,
-        ...options,
-      },
+      { ...options, lookMs, stallMs },
       this.#nowMs,
     );
     deps.board.onNews((nodes) => this.#act(this.#detector.heardOf(nodes, this.#nowMs)));
@@ -142,7 +108,7 @@ export class AccrualLiveness {
   start(): void {
     assert(this.#timer === undefined, 'the failure detector can be started only once');
     this.#detector.start(this.#nowMs);
-    this.#timer = this.#dependencies.env.timers.every(this.#pollMs, () =>
+    this.#timer = this.#dependencies.env.timers.every(lookMs, () =>
       this.#act(this.#detector.look(this.#nowMs)),
     );
   }
@@ -160,7 +126,7 @@ export class AccrualLiveness {
   }
 
   /** This node is always `up`, and a nonmember is always `failed`. */
-  state(node: string): LivenessState {
+  state(node: string): PeerState {
     return this.#detector.state(node);
   }
 

@@ -1,8 +1,25 @@
+/**
+ * The operator's interface to the cluster map. Any member can serve it, whether or not it is a voter.
+ * - `plan` previews a change. A plan's ID is a hash of its content and the map version, so all members compute the same ID.
+ * - `apply` starts a plan and resolves when the first map is chosen. The voters drive the rest. Members gossip their latest plans.
+ * - `abort` resolves when the abort is decided. `status` shows when the cleanup has finished.
+ * - `recover` names new voters after a majority of them is permanently lost.
+ * - `createBucket`, `updateBucket` and `changeAccess` resolve when every available member has adopted the new map. Other members
+ *   adopt it before they serve again. Changing a replication factor starts a membership change, which can be aborted.
+ *
+ * Operator errors are returned as a `Rejection`. A call rejects only if this node's disk fails.
+ */
+
 import type { AccessChange } from '../../access/core/change-access.ts';
 import { mapWithAccess } from '../../access/core/map-with-access.ts';
 import type { NodeContext } from '../../context/node-context.ts';
 import type { AccessPolicy } from '../../core/cluster-map/access-policy.ts';
-import { type ClusterMap, type MapMember, membersOf } from '../../core/cluster-map/cluster-map.ts';
+import {
+  type ClusterMap,
+  type MapMember,
+  memberIdsOf,
+  membersOf,
+} from '../../core/cluster-map/cluster-map.ts';
 import { hasShards, machineEntryOf } from '../../core/cluster-map/shards.ts';
 import { quorumOf } from '../../core/consistency-level.ts';
 import type { DiskLevels } from '../../core/disk-reserve.ts';
@@ -29,18 +46,16 @@ import { lowDiskNotes } from '../core/full-replicas.ts';
 import { formatOfMap } from '../core/map-format.ts';
 import { clusterRecoveryAdvice } from '../core/recovery-advice.ts';
 import { plannedLosses, regionsGivenUp } from '../core/region-loss.ts';
+import { type Rejection, rejected } from '../core/rejection.ts';
 import { type AskMember, MemberReports } from '../member-calls.ts';
-import {
-  type Administration,
-  type ChangePlan,
-  type ChangeSpec,
-  type ClusterStatus,
-  type DecidedMap,
-  type MemberStatus,
-  type RecoveredCluster,
-  type RecoveryRequest,
-  type Rejection,
-  rejected,
+import type {
+  ChangePlan,
+  ChangeSpec,
+  ClusterStatus,
+  DecidedMap,
+  MemberStatus,
+  RecoveredCluster,
+  RecoveryRequest,
 } from './administration.ts';
 import {
   lastStoresOf,
@@ -75,7 +90,7 @@ const featureNames: ReadonlyMap<number, string> = new Map([
   [shardsFormat, 'shards'],
 ]);
 
-export class ClusterAdministration implements Administration {
+export class ClusterAdministration {
   readonly #deps: AdministrationDependencies;
   readonly #reports: MemberReports;
   readonly #observer: ChangeObserver;
@@ -94,7 +109,7 @@ export class ClusterAdministration implements Administration {
     if ('kind' in request) return request;
     const planned = planChange(layout.locatedMap, request, layout.hash64);
     if (planned.kind === 'rejected') return planned;
-    const { present, next, moves } = planned;
+    const { next, moves } = planned;
     const lost = request.lost ?? [];
     // Any member can apply a plan, so don't create one that a member with an older release would misread.
     const needsSupport =
@@ -108,7 +123,7 @@ export class ClusterAdministration implements Administration {
     const { id } = plans.add(map, request);
     const notes = [...planned.notes, ...this.#awayNotes({ ...wish, lost }), ...lowDiskNotes(moves, disks)];
     const regionLosses = plannedLosses(map, next);
-    return { kind: 'planned', id, mapVersion: map.number, present, next, moves, notes, regionLosses };
+    return { ...planned, id, mapVersion: map.number, notes, regionLosses };
   }
 
   /** Warns about departing nodes that are down. The change will wait for them to transfer their data. */
@@ -131,6 +146,7 @@ export class ClusterAdministration implements Administration {
     );
   }
 
+  /** Starts the plan with this `ChangePlan.id`, and resolves with the first cluster map of the membership change. */
   async apply(planId: string): Promise<DecidedMap | Rejection> {
     const { layout, plans } = this.#deps;
     const { map } = layout;
@@ -162,6 +178,11 @@ export class ClusterAdministration implements Administration {
     return this.#decide(startPlan(map, plan.request, planned, { nodes: lost, stores }));
   }
 
+  /**
+   * Aborts the change in progress. `lost` lists nodes that are permanently down, which the change must not wait for. A change in
+   * the cleanup phase can't be aborted, but it can still finish without those nodes. A lost node that remains a member can then be
+   * replaced.
+   */
   async abort(wish: { readonly lost?: readonly NodeId[] } = {}): Promise<DecidedMap | Rejection> {
     const { map } = this.#deps.layout;
     const lost = withMembersOf(map, [], wish.lost ?? []);
@@ -182,6 +203,7 @@ export class ClusterAdministration implements Administration {
     return this.#alive(lost) ?? this.#decide(abortChange(map, { nodes: lost, stores }));
   }
 
+  /** Chooses new voters. Every member that is not declared lost must be up. */
   recover(wish: RecoveryRequest): Promise<RecoveredCluster | Rejection> {
     return recoverCluster(this.#deps, wish);
   }
@@ -217,6 +239,7 @@ export class ClusterAdministration implements Administration {
     };
   }
 
+  /** `bucket` must have all defaults filled in. */
   async createBucket(bucket: Bucket): Promise<DecidedMap | Rejection> {
     const outcome = await this.#changeMap((map, mayBeApplied) =>
       // Either an earlier attempt or an identical request created the bucket, and both count as success.
@@ -234,22 +257,26 @@ export class ClusterAdministration implements Administration {
     return this.#changeMap((map) => changeBucket(map, name, settings));
   }
 
+  /** Permanently deletes a bucket. The bucket's name can be reused once all members have dropped the bucket's data. */
   deleteBucket(name: string): Promise<DecidedMap | Rejection> {
     return this.#changeMap((map) =>
       deleteBucket(map, name, this.recentRevision(), this.#deps.env.clock.wallMicros()),
     );
   }
 
+  /** Returns a revision greater than any that this node's partitions have issued. */
   recentRevision(): number {
     const { layout, promises } = this.#deps;
     return revisionFloor(Math.max(layout.map.roundsFrom ?? 0, promises.highestRound));
   }
 
+  /** Makes all later revisions of linearizable keys greater than `revision`. */
   advanceRevisions(revision: number): Promise<DecidedMap | Rejection> {
     const nowMicros = this.#deps.env.clock.wallMicros();
     return this.#changeMap((map) => advanceRevisions(map, revision, nowMicros));
   }
 
+  /** Changes the access policy. See access/core/map-with-access.ts for `keepsAdministering`. */
   changeAccess(
     changes: readonly AccessChange[],
     keepsAdministering: (policy: AccessPolicy) => boolean,
@@ -287,10 +314,7 @@ export class ClusterAdministration implements Administration {
   async #distribute(map: ClusterMap): Promise<void> {
     // Each member builds the first map from its own configuration.
     if (map.number === 1) return;
-    await this.#deps.next.notify(
-      map,
-      membersOf(map).map(({ id }) => id),
-    );
+    await this.#deps.next.notify(map, memberIdsOf(map));
   }
 
   async #decide(draft: MapDraft): Promise<DecidedMap | Rejection> {
@@ -323,7 +347,7 @@ export class ClusterAdministration implements Administration {
     const { change } = draft;
     const { layout, handshakeOf, identity } = this.#deps;
     const { map, self } = layout;
-    const members = membersOf(map).map(({ id }) => id);
+    const members = memberIdsOf(map);
     if (!members.includes(self.id))
       return rejected('state', `${self.id} is no longer a member; send the request to another node`);
     const needed = members.filter((id) => id !== self.id && !change?.without?.includes(id));

@@ -4,7 +4,8 @@ import { nodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { ReplicaError_Kind } from '../../gen/kindred/peer/v1/peer.ts';
 import { replicaError } from '../../peer-link/peer-calls.ts';
-import type { DecidedMap, RecoveredCluster, Rejection } from './administration.ts';
+import type { Rejection } from '../core/rejection.ts';
+import type { DecidedMap, RecoveredCluster } from './administration.ts';
 
 /** Starts a cluster at map 2. */
 async function start(ids: string): Promise<ReconfiguringCluster> {

@@ -1,7 +1,7 @@
-/** Implements `Administration.recover`: the survivors agree on a map with new voters (reconfiguration/core/recovered-map.ts). */
+/** Recovers a cluster: the survivors agree on a map with new voters (reconfiguration/core/recovered-map.ts). */
 
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
-import { type ClusterMap, hasRegions, membersOf } from '../../core/cluster-map/cluster-map.ts';
+import { type ClusterMap, hasRegions, memberIdsOf, membersOf } from '../../core/cluster-map/cluster-map.ts';
 import { shardsNamed } from '../../core/cluster-map/shards.ts';
 import { closedEpochsFormat } from '../../core/format-numbers.ts';
 import type { NodeId } from '../../core/identity.ts';
@@ -15,13 +15,8 @@ import { copiesLeft } from '../core/copies-left.ts';
 import { electorateOf } from '../core/paxos/voters.ts';
 import { recoveredMap } from '../core/recovered-map.ts';
 import { regionsGivenUp } from '../core/region-loss.ts';
-import {
-  type ChangeSpec,
-  type RecoveredCluster,
-  type RecoveryRequest,
-  type Rejection,
-  rejected,
-} from './administration.ts';
+import { type Rejection, rejected } from '../core/rejection.ts';
+import type { ChangeSpec, RecoveredCluster, RecoveryRequest } from './administration.ts';
 
 export interface RecoveryDependencies {
   readonly layout: ClusterLayout;
@@ -141,9 +136,7 @@ async function syncSurvivors(
     const responding = await Promise.all(lost.map((node) => deps.fetcher.responds(node)));
     const alive = lost.find((_, at) => responding[at]);
     if (alive !== undefined) return notLost(alive);
-    const survivors = membersOf(map)
-      .map(({ id }) => id)
-      .filter((id) => !lost.includes(id));
+    const survivors = memberIdsOf(map).filter((id) => !lost.includes(id));
     const level = [layout.self.id, ...(await next.notify(map, survivors))];
     // A survivor had a newer map, which may have different members.
     if (layout.map !== map) continue;
@@ -159,7 +152,7 @@ function lostProblem(
   map: ClusterMap,
   lost: readonly NodeId[],
 ): Rejection | undefined {
-  const members = membersOf(map).map(({ id }) => id);
+  const members = memberIdsOf(map);
   if (!members.includes(self.id))
     return rejected('state', `${self.id} is no longer a member; send the request to another node`);
   const stranger = lost.find((id) => !members.includes(id));

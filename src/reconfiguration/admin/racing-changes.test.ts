@@ -1,9 +1,9 @@
 import { expect, test, vi } from 'vitest';
 import { ReconfiguringCluster } from '../../../test/support/clusters/reconfiguring-cluster.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
-import type { Administration } from './administration.ts';
+import type { ClusterAdministration } from './cluster-administration.ts';
 
-const adminOf = (cluster: ReconfiguringCluster, id: string): Administration =>
+const adminOf = (cluster: ReconfiguringCluster, id: string): ClusterAdministration =>
   cluster.member(id).reconfiguration.administration;
 
 function bucketOf(cluster: ReconfiguringCluster, name: string): Bucket {

@@ -6,6 +6,7 @@ import {
   decodeMap,
   encodeMap,
   type MapMember,
+  memberIdsOf,
   membersOf,
   type VoterEntry,
 } from '../../core/cluster-map/cluster-map.ts';
@@ -79,7 +80,7 @@ export class NextMap {
     // It's safe to abandon the recovery, because no other node can complete it without this node's vote.
     if (lost !== undefined && layout.map !== present) return decidedMeanwhile;
     const { map } = outcome;
-    const [were, now] = [idsOf(present), idsOf(map)];
+    const [were, now] = [memberIdsOf(present), memberIdsOf(map)];
     // Notify removed nodes before this node closes its links to them. They exit when they receive the map.
     await this.notify(map, without(were, now));
     // Notify the existing members concurrently, because a request between two members blocks until both have the map. New members
@@ -156,10 +157,6 @@ export class NextMap {
     // never advance.
     return chosen.length > 0 ? chosen : chosenFrom(membersOf(draft));
   }
-}
-
-function idsOf(map: ClusterMap): readonly NodeId[] {
-  return membersOf(map).map(({ id }) => id);
 }
 
 function without(nodes: readonly NodeId[], others: readonly NodeId[]): readonly NodeId[] {

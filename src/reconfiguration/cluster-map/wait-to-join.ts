@@ -9,6 +9,7 @@ import type { Env } from '../../env/env.ts';
 import type { FrameStream, Network } from '../../env/network.ts';
 import { WaitRequest, WaitResponse } from '../../gen/kindred/peer/v1/peer.ts';
 import { identify } from '../../peer-link/identify.ts';
+import type { PeerAddress } from '../../peer-link/peer-sockets.ts';
 
 /** Thrown if the node can't join with its current configuration or data. */
 export class JoinError extends Error {
@@ -18,11 +19,6 @@ export class JoinError extends Error {
 /** Thrown if the node is stopped while it is waiting. */
 export class JoinAbortedError extends Error {
   override readonly name = 'JoinAbortedError';
-}
-
-export interface PeerAddress {
-  readonly host: string;
-  readonly port: number;
 }
 
 export interface WaitToJoinOptions {

@@ -14,16 +14,14 @@ export interface WaitingNode extends MapMember {
   readonly softwareVersion: string;
 }
 
-export type WaitingNodesDependencies = Pick<NodeContext, 'layout'>;
-
 /** The maximum number of waiting nodes. This is far more than an operator would add at once. */
 const waitingMax = 256;
 
 export class WaitingNodes implements BackgroundService {
-  readonly #layout: WaitingNodesDependencies['layout'];
+  readonly #layout: NodeContext['layout'];
   readonly #waiting = new Map<FrameStream, WaitingNode | undefined>();
 
-  constructor({ layout }: WaitingNodesDependencies) {
+  constructor({ layout }: Pick<NodeContext, 'layout'>) {
     this.#layout = layout;
     layout.onChange(() => {
       for (const [stream, node] of this.#waiting) if (node !== undefined) this.#tellMap(stream);

@@ -19,18 +19,13 @@ import { hasSameOwners } from '../../core/layout/same-owners.ts';
 import { ballotBound } from '../../linearizable/core/revision-floor.ts';
 import { beginChange, followedBy, type MapDraft } from './change-steps.ts';
 import { gainsSecondRegion, regionCopiesProblem, withCopies, withSplitClasses } from './region-copies.ts';
+import { type Rejection, rejected } from './rejection.ts';
 
 export type BucketChange =
   | { readonly kind: 'changed'; readonly map: MapDraft }
   /** The bucket already has these settings. No new map is proposed, because that would delay any membership change in progress. */
   | { readonly kind: 'unchanged' }
-  | BucketRejection;
-
-interface BucketRejection {
-  readonly kind: 'rejected';
-  readonly cause: 'request' | 'state';
-  readonly reason: string;
-}
+  | Rejection;
 
 export type BucketSettings = Partial<Omit<Bucket, 'name' | 'conflictPolicy' | 'ownerClass'>>;
 
@@ -211,8 +206,4 @@ function withBuckets(
       change: change && { ...change, other: withNew(change.other) },
     }),
   };
-}
-
-function rejected(cause: BucketRejection['cause'], reason: string): BucketRejection {
-  return { kind: 'rejected', cause, reason };
 }

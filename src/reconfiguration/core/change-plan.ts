@@ -16,9 +16,8 @@ import { layoutProblems, ringNameOf, weightMax, weightMin, zoneLengthMax } from 
 import { machineCount, machineOf, shortNames } from '../../core/layout/machines.ts';
 import { hasSameOwners } from '../../core/layout/same-owners.ts';
 import type { Hash64 } from '../../core/layout/token.ts';
-import { beginChange, followedBy, type MapDraft } from './change-steps.ts';
+import { beginChange, followedBy, type LostMembers, type MapDraft } from './change-steps.ts';
 import { copiesLeft } from './copies-left.ts';
-import { PlanRejected, type PlanRejection } from './plan-rejected.ts';
 import { movesTo, type PlannedMoves, replicationPairs } from './planned-moves.ts';
 import { regionsGivenUp } from './region-loss.ts';
 import {
@@ -28,6 +27,7 @@ import {
   planRegions,
   type RegionRequest,
 } from './region-plan.ts';
+import { PlanRejected, type Rejection } from './rejection.ts';
 
 /** A request names machines, not their shards, except in `lost`. That keeps a plan small enough to gossip. */
 export interface ChangeRequest extends RegionRequest {
@@ -37,11 +37,11 @@ export interface ChangeRequest extends RegionRequest {
   readonly replace?: readonly (readonly [member: NodeId, by: MapMember])[];
   readonly weights?: Readonly<Record<string, number>>;
   readonly zones?: Readonly<Record<string, string>>;
-  /** Departing nodes that are permanently down. */
+  /** The removed or replaced nodes that are permanently down. Any data stored only on them is lost. */
   readonly lost?: readonly NodeId[];
 }
 
-export type PlannedChange = PlanRejection | Plan;
+export type PlannedChange = Rejection | Plan;
 
 export interface Plan {
   readonly kind: 'planned';
@@ -64,7 +64,7 @@ export function startPlan(
   map: ClusterMap,
   { nameRegion }: ChangeRequest,
   { present, next }: Plan,
-  lost: Parameters<typeof beginChange>[2],
+  lost: LostMembers,
 ): MapDraft {
   if (nameRegion !== undefined) return { ...followedBy(map, { present: next }), firstRegion: nameRegion };
   return beginChange({ ...map, present: { ...map.present, buckets: present.buckets } }, next, lost);

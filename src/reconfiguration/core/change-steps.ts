@@ -13,7 +13,7 @@ import {
   type ClusterMap,
   hasRegions,
   type LayoutChange,
-  membersOf,
+  memberIdsOf,
 } from '../../core/cluster-map/cluster-map.ts';
 import { settledAfter } from '../../core/cluster-map/settled-stores.ts';
 import type { NodeId } from '../../core/identity.ts';
@@ -40,15 +40,17 @@ export interface MemberReport {
   readonly isLevel?: boolean | undefined;
 }
 
+/** Members that are declared lost, and the replica IDs of their stores. */
+export interface LostMembers {
+  readonly nodes: readonly NodeId[];
+  readonly stores: readonly number[];
+}
+
 /** How long a member may be unreachable in the joint phase before the change returns to the copy phase. */
 const awayMsMax = 10_000;
 
 /** Starts a change, or replaces one that is in the copy phase. Data that was already copied is kept. */
-export function beginChange(
-  map: ClusterMap,
-  next: Arrangement,
-  lost: { readonly nodes: readonly NodeId[]; readonly stores: readonly number[] },
-): MapDraft {
+export function beginChange(map: ClusterMap, next: Arrangement, lost: LostMembers): MapDraft {
   const { step, without = [] } = map.change ?? {};
   assert(
     step === undefined || step === 'copy',
@@ -67,10 +69,7 @@ export function beginChange(
  * Aborts the change in progress. If the change has reached the cleanup phase, it is too late to abort, and
  * the new map only records `lost`.
  */
-export function abortChange(
-  map: ClusterMap,
-  lost: { readonly nodes: readonly NodeId[]; readonly stores: readonly number[] },
-): MapDraft {
+export function abortChange(map: ClusterMap, lost: LostMembers): MapDraft {
   const { present, change } = map;
   assert(change !== undefined, 'a change must be in progress');
   const unneeded = withoutField([...(change.without ?? []), ...lost.nodes]);
@@ -148,9 +147,9 @@ export function neededMembers(
   reports: ReadonlyMap<NodeId, Pick<MemberReport, 'store'>>,
 ): readonly NodeId[] {
   const { without = [] } = map.change ?? {};
-  return membersOf(map)
-    .map(({ id }) => id)
-    .filter((id) => !without.includes(id) && !map.lost.includes(reports.get(id)?.store ?? 0));
+  return memberIdsOf(map).filter(
+    (id) => !without.includes(id) && !map.lost.includes(reports.get(id)?.store ?? 0),
+  );
 }
 
 /** Returns a draft of the next map with the given fields replaced. */

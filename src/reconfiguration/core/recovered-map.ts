@@ -13,7 +13,7 @@
 
 import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
 import type { NodeId } from '../../core/identity.ts';
-import { followedBy, lostWith, type MapDraft, withoutField } from './change-steps.ts';
+import { followedBy, type LostMembers, lostWith, type MapDraft, withoutField } from './change-steps.ts';
 
 /** An upper bound on the number of maps between two recoveries. */
 const mapsMax = 1_000_000;
@@ -29,9 +29,7 @@ export function recoveredNumber(number: number): number {
 /** Any change in progress continues without the lost members. */
 export function recoveredMap(
   map: ClusterMap,
-  lost: {
-    readonly nodes: readonly NodeId[];
-    readonly stores: readonly number[];
+  lost: LostMembers & {
     /** The survivors whose voting store for linearizable keys was lost. Any data that only those stores held is abandoned. */
     readonly forgetful?: readonly NodeId[];
   },

@@ -14,8 +14,8 @@ import {
   regionNameRule,
   regionsOf,
 } from '../../core/layout/regions.ts';
-import { PlanRejected } from './plan-rejected.ts';
 import { gainsSecondRegion, regionCopiesProblem, withCopies, withSplitClasses } from './region-copies.ts';
+import { PlanRejected } from './rejection.ts';
 
 export const majorityLevels = ['quorum', 'local-quorum', 'each-quorum'] as const;
 

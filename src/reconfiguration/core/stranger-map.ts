@@ -4,7 +4,7 @@
  * clone of this cluster. Adopting that cluster's map would overwrite this cluster's members, buckets and permissions.
  */
 
-import { type ClusterMap, membersOf } from '../../core/cluster-map/cluster-map.ts';
+import { type ClusterMap, memberIdsOf } from '../../core/cluster-map/cluster-map.ts';
 import type { NodeId } from '../../core/identity.ts';
 
 type KnownMap = Pick<ClusterMap, 'number' | 'origin' | 'partitions' | 'present' | 'change'>;
@@ -20,7 +20,7 @@ export interface NodeSituation {
 }
 
 export function mayAdoptMap(node: NodeSituation, stranger: NodeId, offered: KnownMap): boolean {
-  const members = membersOf(offered).map(({ id }) => id);
+  const members = memberIdsOf(offered);
   if (offered.partitions !== node.map.partitions || !members.includes(stranger)) return false;
   const isFresh = node.isNewStore && node.map.number === 1;
   // If any member is reachable, ignore the nonmember and get new maps from that member. A node with a new store is an exception,

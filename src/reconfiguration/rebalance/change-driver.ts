@@ -3,7 +3,7 @@
  * others poll less often as a fallback. Concurrent drivers are safe, because Paxos chooses only one map per version.
  */
 
-import { type ClusterMap, membersOf } from '../../core/cluster-map/cluster-map.ts';
+import { type ClusterMap, memberIdsOf, membersOf } from '../../core/cluster-map/cluster-map.ts';
 import { hasLinearizableBuckets } from '../../core/cluster-map/voting-stores.ts';
 import type { NodeId } from '../../core/identity.ts';
 import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
@@ -113,9 +113,9 @@ export class ChangeDriver implements BackgroundService {
     if (this.#taken.number !== map.number) this.#taken = { number: map.number, nodes: new Set() };
     const { nodes } = this.#taken;
     const { self } = this.#deps.layout;
-    const missing = membersOf(map)
-      .map(({ id }) => id)
-      .filter((id) => id !== self.id && !nodes.has(id) && this.#deps.peers.isUp(id));
+    const missing = memberIdsOf(map).filter(
+      (id) => id !== self.id && !nodes.has(id) && this.#deps.peers.isUp(id),
+    );
     for (const node of await this.#deps.next.notify(map, missing)) nodes.add(node);
   }
 }

@@ -1,6 +1,7 @@
 /** Serves a partition's records to a new replica. This is the server side of partition-copy.ts. */
 
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
+import { successorOf } from '../../core/bytes.ts';
 import { isAwaitingVote } from '../../core/cluster-map/voting-stores.ts';
 import type { NodeId, PartitionId } from '../../core/identity.ts';
 import { keyRanges } from '../../core/layout/bucket-ranges.ts';
@@ -61,10 +62,8 @@ export function rangeCalls({ layout, records }: RangeCallsDependencies): RangeCa
   return {
     readRange: async ({ partition, after, bytesMax: wanted }, { node }) => {
       const limit = Math.min(bytesMax, Math.max(1, wanted));
-      // Append a zero byte to get the next possible key. Copy the key, because the request's buffer may be
-      // reused during the disk read.
-      const from = new Uint8Array(after.length === 0 ? 0 : after.length + 1);
-      from.set(after);
+      // `successorOf` copies the key, which matters because the request's buffer may be reused during the disk read.
+      const from = after.length === 0 ? new Uint8Array(0) : successorOf(after);
       const value = await reads.run(() => read(node as NodeId, partition as PartitionId, from, limit));
       return { $case: 'recordRange', value };
     },

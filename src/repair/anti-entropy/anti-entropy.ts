@@ -7,6 +7,7 @@
  * comes back up. Each queue (exchange-queues.ts) runs one exchange at a time, most overdue peer first, so that no peer starves.
  */
 
+import type { Config } from '../../config/config.ts';
 import type { NodeContext } from '../../context/node-context.ts';
 import { type NodeId, nodeId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
@@ -19,6 +20,9 @@ import type { Peers } from '../../membership/peers.ts';
 import { logFailure } from '../../storage/log-failure.ts';
 import type { ReportedStore } from '../core/complete-history.ts';
 import type { EpochClosing } from '../epoch-closing.ts';
+import type { EmptyStore } from '../regions/empty-store.ts';
+import type { HintBacklog } from '../regions/hint-backlog.ts';
+import type { RegionProofs } from '../regions/region-proofs.ts';
 import type { TombstonePolicy } from '../tombstones/tombstone-policy.ts';
 import type { ExchangeLog } from './exchange-log.ts';
 import type { PeerPlace } from './exchange-peer.ts';
@@ -47,18 +51,9 @@ export interface EndedExchange {
   readonly place: PeerPlace | undefined;
 }
 
-/** The additional dependencies of anti-entropy in a cluster with regions. */
-export interface RegionExchanges {
-  readonly backlog: { isReplayingTo(peer: NodeId): boolean };
-  /** Flushes this node's store. */
-  flush(): Promise<void>;
-  /** Reports that this node durably holds everything in the class that the peer held at the monotonic time `startedMs`. */
-  onProof(peer: NodeId, ownerClass: OwnerClass, startedMs: number, isPeerSyncing: boolean): void;
-}
-
 export interface AntiEntropyDependencies
   extends ExchangeRunDependencies,
-    Pick<NodeContext, 'log' | 'metrics' | 'layout'> {
+    Pick<NodeContext, 'log' | 'metrics' | 'layout' | 'store'> {
   readonly peers: Peers;
   /** No exchanges are scheduled while this node's store is being rebuilt. */
   readonly storeRebuild: { readonly isCopying: boolean };
@@ -67,17 +62,14 @@ export interface AntiEntropyDependencies
   readonly throttle: Throttle;
   readonly exchanges: Pick<ExchangeLog, 'told'>;
   readonly storeCatchUp: { compared(peer: NodeId, ownerClass: OwnerClass, mapVersion: number): void };
-  readonly running: { now(): number };
-  readonly regions: RegionExchanges;
+  readonly backlog: Pick<HintBacklog, 'isReplayingTo'>;
+  readonly proofs: Pick<RegionProofs, 'add'>;
+  readonly emptyStore: Pick<EmptyStore, 'update'>;
   /** Called after each scheduled exchange that succeeds. */
   readonly onEqual: (ended: EndedExchange, begunAgoMs: number) => void;
 }
 
-export interface AntiEntropyOptions {
-  readonly enabled: boolean;
-  /** See `anti_entropy.interval_ms`. */
-  readonly intervalMs: number;
-}
+type AntiEntropyOptions = Pick<Config['antiEntropy'], 'enabled' | 'intervalMs'>;
 
 /** Totals since the node started. Callers must not modify them. */
 export interface AntiEntropyCounters {
@@ -256,7 +248,7 @@ export class AntiEntropy implements BackgroundService {
     for (const peer of this.#peers) {
       if (peer.dueMs > nowMs || this.#queues.of(peer.node) !== queue || !this.#mayCompare(peer.node))
         continue;
-      if (this.#deps.regions.backlog.isReplayingTo(peer.node)) continue;
+      if (this.#deps.backlog.isReplayingTo(peer.node)) continue;
       if (next === undefined || peer.dueMs < next.dueMs) next = peer;
     }
     return next;
@@ -303,11 +295,11 @@ export class AntiEntropy implements BackgroundService {
   }
 
   #succeeded(ended: EndedExchange): void {
-    const { exchanges, storeCatchUp, running, onEqual } = this.#deps;
+    const { exchanges, storeCatchUp, store, onEqual } = this.#deps;
     const { peer, replication, startedAtMs, process, peerMark, mapVersion } = ended;
     exchanges.told(peer, replication, { startedAtMs, process, peerMark });
     storeCatchUp.compared(peer, replication, mapVersion);
-    onEqual(ended, running.now() - startedAtMs);
+    onEqual(ended, store.identity.running.now() - startedAtMs);
   }
 
   /**
@@ -346,18 +338,19 @@ export class AntiEntropy implements BackgroundService {
   }
 
   async #prove(wanted: WantedExchange, outcome: ExchangeOutcome, startedMs: number): Promise<void> {
-    const { layout, trees, regions } = this.#deps;
+    const { layout, trees, store, proofs, emptyStore } = this.#deps;
     const { peer, replication, keys, isTransfer = false, scope = 'owned' } = wanted;
     if (outcome.kind !== 'equal' || outcome.left !== undefined) return;
     if (keys !== undefined || isTransfer || scope !== 'owned') return;
     // The trees include writes that haven't reached the disk yet.
-    await regions.flush();
+    await store.flush();
     if (
       outcome.mapVersion !== layout.version ||
       trees.sharedPartitions(peer, replication, scope).length === 0
     )
       return;
-    regions.onProof(peer, replication, startedMs, outcome.isPeerSyncing === true);
+    proofs.add(peer, replication, startedMs, outcome.isPeerSyncing === true);
+    emptyStore.update();
   }
 
   #report(

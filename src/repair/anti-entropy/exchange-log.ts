@@ -41,6 +41,7 @@ import {
   newestOpenFence,
   stricterFence,
 } from '../core/store-fence.ts';
+import type { TombstoneTimes } from '../core/tombstone.ts';
 
 export interface ExchangeLogDependencies {
   readonly store: ExchangeStore;
@@ -71,16 +72,7 @@ interface Peer {
  * `undefined` until this node has completed a qualifying exchange with each of those replicas. If there are
  * no other replicas, the cutoff is infinite.
  */
-export interface ReplicasCompared {
-  /** Records that arrived before this time are on every other replica. */
-  readonly confirmedBeforeMs: number | undefined;
-  /**
-   * Like `confirmedBeforeMs`, but counts an exchange only once it is a grace period old and its fence is on
-   * disk.
-   */
-  readonly collectableBeforeMs: number | undefined;
-  /** Like `collectableBeforeMs`, but delayed so that the other replicas have time to consider the same records collectable. */
-  readonly deletableBeforeMs: number | undefined;
+export interface ReplicasCompared extends Omit<TombstoneTimes, 'arrivedAtMs'> {
   /** Before the store removes a tombstone based on these cutoffs, it must start rejecting hints older than this watermark. */
   readonly collectedMark: number;
 }

@@ -3,6 +3,7 @@
  * that remain on this node keep their trees, because rebuilding the trees would block anti-entropy.
  */
 
+import { isDeepStrictEqual } from 'node:util';
 import type { NodeContext } from '../../context/node-context.ts';
 import type { NodeId, PartitionId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
@@ -175,7 +176,8 @@ export class HeldPartitions {
     this.#shared.clear();
     const doubted = this.#buckets.differingFrom(buckets);
     // Fast path: most new maps only advance the phase of a membership change, and client requests are blocked while this runs.
-    if (doubted.length === 0 && areEqual(this.#lists, lists)) return { gone: [], areRulesNew: false };
+    if (doubted.length === 0 && isDeepStrictEqual(this.#lists, lists))
+      return { gone: [], areRulesNew: false };
     this.#byId = this.#heldNow(byId);
     this.#all = this.#byId.filter((held) => held !== undefined);
     const gone = all.filter(({ id }) => this.#byId[id] === undefined);
@@ -245,19 +247,6 @@ function copyRuns(
     }
     from = to;
   }
-}
-
-function areEqual(
-  lists: readonly (readonly PartitionId[])[],
-  others: readonly (readonly PartitionId[])[],
-): boolean {
-  return (
-    lists.length === others.length &&
-    lists.every((list, at) => {
-      const other = others[at] as readonly PartitionId[];
-      return list.length === other.length && list.every((partition, place) => partition === other[place]);
-    })
-  );
 }
 
 function emptyPartition(id: PartitionId): HeldPartition {

@@ -3,6 +3,7 @@
  * one leaf needs a pass over the partition's keys. It doesn't need the other leaves' values, which may be much larger.
  */
 
+import { successorOf } from '../../core/bytes.ts';
 import type { PartitionId } from '../../core/identity.ts';
 import type { RecordStore, StoredEntry } from '../../storage/stores/record-store.ts';
 
@@ -30,8 +31,6 @@ export async function* leafRecords(
     for await (const entry of records.entries(partition, after)) if (includes(entry[0])) yield entry;
     return;
   }
-  const from = new Uint8Array(after.length + 1);
-  from.set(after);
-  for await (const key of records.keysIn(partition, { from, to: afterAllKeys }))
+  for await (const key of records.keysIn(partition, { from: successorOf(after), to: afterAllKeys }))
     if (includes(key)) yield [key, records.read(partition, key)];
 }

@@ -91,9 +91,7 @@ export class ReplicaTrees implements BackgroundService {
   readonly #stopping = new AbortController();
   #polls = 0;
   #nextRound = 0;
-  #rebuilt = 0;
-  #keysRead = 0;
-  #repaired = 0;
+  readonly #totals = { rebuilt: 0, keysRead: 0, repaired: 0 };
 
   constructor(dependencies: ReplicaTreesDependencies, options: ReplicaTreesOptions) {
     this.#deps = dependencies;
@@ -114,9 +112,7 @@ export class ReplicaTrees implements BackgroundService {
       unbuilt: all.filter((held) => !isComplete(held)).length,
       waiting: this.#queue.size + (this.#reading ? 1 : 0),
       stored: all.filter(({ stored }) => stored).length,
-      rebuilt: this.#rebuilt,
-      keysRead: this.#keysRead,
-      repaired: this.#repaired,
+      ...this.#totals,
     };
   }
 
@@ -381,12 +377,12 @@ export class ReplicaTrees implements BackgroundService {
 
   async #work(): Promise<void> {
     const { env, onError } = this.#deps;
-    for (let done = 0, keysRead = this.#keysRead; ; done++) {
+    for (let done = 0, keysRead = this.#totals.keysRead; ; done++) {
       // Yield before the first partition so that the caller can continue. Also yield after each nonempty
       // partition. Empty partitions are read in batches, because a joining node must read thousands of them
       // before anti-entropy can start.
-      if (done % emptyPerTick === 0 || this.#keysRead > keysRead) {
-        keysRead = this.#keysRead;
+      if (done % emptyPerTick === 0 || this.#totals.keysRead > keysRead) {
+        keysRead = this.#totals.keysRead;
         await yieldToEventLoop(env.timers);
       }
       const [next] = this.#queue;
@@ -426,8 +422,8 @@ export class ReplicaTrees implements BackgroundService {
     } finally {
       held.rebuild = undefined;
     }
-    this.#rebuilt++;
-    this.#keysRead += rebuild.keys;
+    this.#totals.rebuilt++;
+    this.#totals.keysRead += rebuild.keys;
     held.corrupt = rebuild.corrupt;
     const { trees } = rebuild;
     if (!held.built) {
@@ -437,7 +433,7 @@ export class ReplicaTrees implements BackgroundService {
     if (held.trees.every((tree, at) => tree.equals(trees[at] as PartitionTree))) return;
     if (held.stored) this.#forget(held);
     assignAll(held.trees, trees);
-    this.#repaired++;
+    this.#totals.repaired++;
     this.#deps.onRepaired(held.id);
   }
 

@@ -28,7 +28,7 @@ export interface ReportedStore {
 }
 
 export interface HistoryRules {
-  /** The longest time that a message can be in flight. */
+  /** The longest time that a message can be in flight. See `tombstones.grace_ms`. */
   readonly graceMs: number;
 }
 

@@ -21,19 +21,8 @@ import { ByteReader } from '../../core/binary.ts';
 import { readClosedClock } from '../../core/causality/clock-codec.ts';
 import { type Actor, allWrites } from '../../core/causality/clocks.ts';
 import type { VersionedRecord } from '../../core/causality/record.ts';
-import { deathOfEncodedState, deathOfState } from '../../core/crdt/typed-state.ts';
+import { type Death, deathOfEncodedState, deathOfState } from '../../core/crdt/typed-state.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
-
-export interface Death {
-  /** The time at which all of the record's versions are deleted or expired. It may be in the future. 0 if there are no versions. */
-  readonly deadSinceMicros: number;
-  /** The latest timestamp of any version, on the hybrid clock. */
-  readonly writtenAtMicros: number;
-  /** When the last value expires, on the wall clock. 0 if all versions are deletions. */
-  readonly expiresAtMicros: number;
-  /** A lower bound on the longest TTL. It can be 0 for a live value that was written while the hybrid clock was ahead. */
-  readonly ttlMicros: number;
-}
 
 /** Returns when all of a record's versions will be deleted or expired, or `undefined` if one of them never expires. */
 export function deathOf({ versions, state }: Pick<VersionedRecord, 'versions' | 'state'>): Death | undefined {

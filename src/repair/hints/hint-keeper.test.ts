@@ -23,7 +23,7 @@ test('stores missed writes in the background, and limits the bytes that wait for
       layout: hintLayout(),
       peers: partial({ storedMarkOf: () => 5 }),
     },
-    { bytesWaitingMax: 2 * encodeRecord(record, crc32).length },
+    2 * encodeRecord(record, crc32).length,
   );
   store.engine.hold();
   for (const name of ['k1', 'k2', 'k3'])
@@ -46,7 +46,7 @@ test('stores missed writes in the background, and limits the bytes that wait for
       layout: hintLayout(),
       peers: partial({ storedMarkOf: () => 0 }),
     },
-    { bytesWaitingMax: 100 },
+    100,
   );
   another.missed(b, { recordKey: keyOf('k5'), bucket }, encodeRecord(record, crc32), true);
   await new Promise((resolve) => setImmediate(resolve));
@@ -61,7 +61,7 @@ test('keepHint reports whether the hint was stored, and rejects invalid requests
   const layout = hintLayout({ bucket, members: ['self', 'a', 'b'], isLeaving: () => isLeaving });
   const keeper = new HintKeeper(
     partial({ ...new HintReports(), hints: store.hints, layout, peers: { storedMarkOf: () => 0 } }),
-    { bytesWaitingMax: 100 },
+    100,
   );
   const ask = (call: Partial<KeepHint>): Promise<ReplyBody> =>
     keeper.keepHint({ target: 'a', key: keyOf('k'), record: bytes, targetMark: 9, ...call });
@@ -92,7 +92,7 @@ test('hints for other regions may use half of the bytes that wait for the disk, 
   const keep = vi.spyOn(store.hints, 'keep');
   const keeper = new HintKeeper(
     { hints: store.hints, log, metrics: partial(metrics), layout, peers: partial({ storedMarkOf: () => 5 }) },
-    { bytesWaitingMax: 4 * bytes.length },
+    4 * bytes.length,
   );
   for (const [at, target] of [b, b, b, a, a, a].entries())
     keeper.missed(target, { recordKey: keyOf(`k${at}`), bucket }, bytes, true);

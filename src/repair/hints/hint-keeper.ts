@@ -46,22 +46,18 @@ export interface HintKeeperDependencies extends Pick<NodeContext, 'log' | 'metri
   readonly peers: Peers;
 }
 
-export interface HintKeeperOptions {
-  /** The maximum total size of background hints that are waiting for the disk. */
-  readonly bytesWaitingMax: number;
-}
-
 export class HintKeeper {
   readonly #deps: HintKeeperDependencies;
-  readonly #options: HintKeeperOptions;
+  /** The maximum total size of background hints that are waiting for the disk. */
+  readonly #bytesWaitingMax: number;
   #bytesWaiting = 0;
   /** The portion of `#bytesWaiting` that belongs to hints for other regions. */
   #remoteBytesWaiting = 0;
   readonly #isRemote = (target: NodeId): boolean => isRemoteTarget(this.#deps.layout, target);
 
-  constructor(dependencies: HintKeeperDependencies, options: HintKeeperOptions) {
+  constructor(dependencies: HintKeeperDependencies, bytesWaitingMax: number) {
     this.#deps = dependencies;
-    this.#options = options;
+    this.#bytesWaitingMax = bytesWaitingMax;
   }
 
   /**
@@ -74,7 +70,7 @@ export class HintKeeper {
       this.#dropped(target, 'no-copies');
       return;
     }
-    const { bytesWaitingMax } = this.#options;
+    const bytesWaitingMax = this.#bytesWaitingMax;
     const isRemote = this.#isRemote(target);
     const remoteBytes = isRemote ? record.length : 0;
     if (

@@ -4,14 +4,13 @@
  */
 
 import type { NodeId } from '../../core/identity.ts';
-import { Backoff } from '../../env/backoff.ts';
 import type { Env } from '../../env/env.ts';
 import type { Peers } from '../../membership/peers.ts';
 import type { HintStore } from '../../storage/stores/hint-store.ts';
 
 export interface RejectingTargetsDependencies {
   readonly hints: Pick<HintStore, 'targets'>;
-  readonly env: Pick<Env, 'clock' | 'random'>;
+  readonly env: Pick<Env, 'clock'>;
   readonly peers: Peers;
 }
 
@@ -27,15 +26,15 @@ const pauseMsMax = 30_000;
 
 export class RejectingTargets {
   readonly #deps: RejectingTargetsDependencies;
-  readonly #firstPauseMs: number;
-  readonly #pauses = new Map<NodeId, { readonly backoff: Backoff; readonly untilMs: number }>();
+  readonly #intervalMs: number;
+  readonly #pauses = new Map<NodeId, { readonly pauseMs: number; readonly untilMs: number }>();
   /** When each target started rejecting all hints, and whether it was up during the last replay. */
   readonly #rejected = new Map<NodeId, { readonly sinceMs: number; readonly wasUp: boolean }>();
 
   /** The backoff for a target starts at twice `intervalMs`. */
   constructor(dependencies: RejectingTargetsDependencies, intervalMs: number) {
     this.#deps = dependencies;
-    this.#firstPauseMs = 2 * intervalMs;
+    this.#intervalMs = intervalMs;
   }
 
   isPaused(target: NodeId): boolean {
@@ -71,11 +70,8 @@ export class RejectingTargets {
       const nowMs = this.#deps.env.clock.monotonicMs();
       this.#rejected.set(target, { sinceMs: this.#rejected.get(target)?.sinceMs ?? nowMs, wasUp: isUp });
       // Don't add jitter. Nodes already retry at different times, because their replay timers aren't synchronized.
-      const random = { ...this.#deps.env.random, fraction: () => 1 };
-      const backoff =
-        this.#pauses.get(target)?.backoff ??
-        new Backoff({ random }, { msMin: this.#firstPauseMs, msMax: pauseMsMax });
-      this.#pauses.set(target, { backoff, untilMs: nowMs + backoff.next() });
+      const pauseMs = Math.min(pauseMsMax, 2 * (this.#pauses.get(target)?.pauseMs ?? this.#intervalMs));
+      this.#pauses.set(target, { pauseMs, untilMs: nowMs + pauseMs });
     }
   }
 }

@@ -37,16 +37,6 @@ export interface BarrierRequest {
   readonly timeoutMs: number;
 }
 
-/** The counters of a barrier, named as documented in `LongRunning.counters`. */
-interface BarrierCounters extends Record<string, number> {
-  members_total: number;
-  members_drained: number;
-  nodes_total: number;
-  nodes_synced: number;
-  keys_repaired: number;
-  restarts: number;
-}
-
 /** One pass through the steps. */
 interface Attempt {
   readonly mapVersion: number;
@@ -106,7 +96,8 @@ export class Barrier {
   readonly #request: BarrierRequest;
   readonly #run: OperationRun;
   readonly #deadlineMs: number;
-  readonly #counters: BarrierCounters = {
+  /** The names are documented in `LongRunning.counters`. */
+  readonly #counters = {
     members_total: 0,
     members_drained: 0,
     nodes_total: 0,

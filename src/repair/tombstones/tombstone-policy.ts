@@ -25,7 +25,7 @@ import {
 } from '../../linearizable/core/linearizable-record-codec.ts';
 import type { IdentityStore } from '../../storage/stores/identity-store.ts';
 import type { Collected, TombstoneStore } from '../../storage/stores/tombstone-store.ts';
-import type { ExchangeLog, ReplicasCompared } from '../anti-entropy/exchange-log.ts';
+import type { ExchangeLog, ExchangeLogDependencies, ReplicasCompared } from '../anti-entropy/exchange-log.ts';
 import { isHintOutdated } from '../core/hint.ts';
 import { SteadyClock } from '../core/steady-clock.ts';
 import {
@@ -39,20 +39,15 @@ import {
   type TombstoneTimes,
 } from '../core/tombstone.ts';
 
-export interface TombstonePolicyDependencies extends Pick<NodeContext, 'layout'> {
+export interface TombstonePolicyDependencies
+  extends Pick<NodeContext, 'layout'>,
+    Pick<ExchangeLogDependencies, 'runningMs' | 'onError'> {
   readonly identity: Pick<IdentityStore, 'replicaId' | 'bornMark'>;
   readonly index: Pick<TombstoneStore, 'put' | 'remove' | 'arrivedAtMs' | 'collected'>;
   readonly exchanges: Pick<ExchangeLog, 'of' | 'mayBeElsewhere' | 'isElsewhere' | 'ownersChanged'>;
   readonly replica: { isPending(recordKey: Uint8Array): boolean };
   readonly clock: Pick<HybridClock, 'now'>;
   readonly wallMicros: () => number;
-  /** Returns the running time of this node's store: its total uptime across restarts. */
-  readonly runningMs: () => number;
-  /**
-   * Called with background storage errors. The callback doesn't need to stop the node, because the store's
-   * error listeners do that.
-   */
-  readonly onError: (error: unknown) => void;
 }
 
 export interface CheckedPlace {

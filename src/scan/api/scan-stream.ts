@@ -11,7 +11,7 @@ import type { OperationDependencies } from '../../key-value/operation.ts';
 import { strengthText } from '../../key-value/request-options.ts';
 import { endOfGroup, endOfRange, fractionDone } from '../core/key-range.ts';
 import type { ScanPosition, ScanTokens } from '../core/resume-token.ts';
-import type { FoundKey, ScanWitnesses } from '../partition-scan.ts';
+import type { FoundKey, ScannedContent } from '../partition-scan.ts';
 import { type ScanBucket, scanStart } from '../range-scan.ts';
 import type { NamedRange } from './named-range.ts';
 
@@ -40,7 +40,8 @@ export interface FoundMessage<Row> {
   readonly done: boolean;
 }
 
-export interface ScanStreamOptions<Read, Row, Response> {
+export interface ScanStreamOptions<Read, Row, Response>
+  extends Pick<ScannedContent<Read>, 'records' | 'withDeleted' | 'groups' | 'witnesses' | 'read'> {
   readonly named: NamedRange;
   readonly strength: Strength;
   /** The token from an earlier response, or empty to start from the beginning. */
@@ -51,12 +52,6 @@ export interface ScanStreamOptions<Read, Row, Response> {
   readonly limit?: number | undefined;
   /** True if `rowOf` skips most keys, so `limit` says nothing about how many keys to read. */
   readonly isFiltered?: boolean;
-  /** See `ScannedContent`. */
-  readonly records: boolean;
-  readonly withDeleted: boolean;
-  readonly groups?: boolean;
-  readonly witnesses?: ScanWitnesses | undefined;
-  readonly read: (recordKey: Uint8Array) => Promise<Read | undefined>;
   /** Converts a key to a row, or returns `undefined` to skip the key. */
   readonly rowOf: (found: FoundKey<Read>) => MaybePromise<FoundRow<Row> | undefined>;
   /** Called before the first key is read. */

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
+import { toHex } from '../../../test/support/hex.ts';
 import { MalformedError } from '../../core/binary.ts';
-import { toHex } from '../../core/bytes.ts';
 import { groupedRecordKeyOf, recordKeyOf } from '../../core/layout/record-key.ts';
 import { decodeStatus, encodeStatus } from './status-codec.ts';
 import { isStatusKey, statusKeyOf } from './status-key.ts';

@@ -1,12 +1,12 @@
 import { allOwners } from '../../../src/core/cluster-map/owner-groups.ts';
+import { type Asking, floorOf, latestState, settle } from '../../../src/linearizable/core/key-agreement.ts';
 import {
   collectDeletion,
   isCollectable,
   repairRecord,
   rewriteRecord,
-  transferKey,
 } from '../../../src/linearizable/core/key-maintenance.ts';
-import type { Leadership } from '../../../src/linearizable/core/leadership.ts';
+import type { Leadership, LedKey } from '../../../src/linearizable/core/leadership.ts';
 import type { LinearizableRecord } from '../../../src/linearizable/core/linearizable-record.ts';
 import type { Clients } from './clients.ts';
 import { lead } from './leader.ts';
@@ -88,4 +88,17 @@ export function mend(
     (present, key) => rewriteRecord(present, key, { owner, corruptionId }),
     () => undefined,
   );
+}
+
+/**
+ * Runs in the joint phase of a membership change. Ensures that a majority of the old acceptors and a majority of the new acceptors
+ * hold the key and the partition's revision floor. Once that is true for every key, the new acceptors can take over.
+ */
+function* transferKey(lead: Leadership, key: LedKey): Asking<boolean> {
+  const state = yield* latestState(lead, key);
+  if (state === undefined || (yield* settle(lead, key, state)) === undefined) return false;
+  // Read the revision floor last, because an acceptor may have collected tombstones and raised its floor since the key was read.
+  const shown = yield { kind: 'read' };
+  if (shown === undefined) return false;
+  return (yield { kind: 'raise-floor', floor: floorOf(shown) }) !== undefined;
 }

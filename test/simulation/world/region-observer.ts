@@ -5,7 +5,6 @@
  * the newer map, past the fence that membership changes rely on. Anti-entropy almost always hides the effect from clients.
  */
 
-import { toHex } from '../../../src/core/bytes.ts';
 import { splitRecordKey } from '../../../src/core/layout/record-key.ts';
 import type { FrameStream, Network, PeerChannel } from '../../../src/env/network.ts';
 import {
@@ -17,6 +16,7 @@ import {
 import type { Violation } from '../../checkers/history.ts';
 import type { WanCopy } from '../../checkers/one-wan-copy.ts';
 import { residency } from '../../checkers/residency.ts';
+import { toHex } from '../../support/hex.ts';
 import { textOfKey } from '../../workload/key-text.ts';
 import type { RegionsPlan } from '../plan/seed-plan.ts';
 import { keyPrefix, type SimulatedDisk } from './simulated-disk.ts';

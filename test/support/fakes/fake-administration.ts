@@ -20,7 +20,6 @@ import type { ChangeProgress } from '../../../src/gen/kindred/peer/v1/peer.ts';
 import { Admission } from '../../../src/grpc-server/admission.ts';
 import { startServer } from '../../../src/grpc-server/server.ts';
 import type {
-  Administration,
   ChangePlan,
   ChangeSpec,
   ClusterStatus,
@@ -28,8 +27,8 @@ import type {
   ObservedChange,
   RecoveredCluster,
   RecoveryRequest,
-  Rejection,
 } from '../../../src/reconfiguration/admin/administration.ts';
+import type { ClusterAdministration } from '../../../src/reconfiguration/admin/cluster-administration.ts';
 import {
   addBucket,
   type BucketChange,
@@ -40,6 +39,8 @@ import {
 import { planChange } from '../../../src/reconfiguration/core/change-plan.ts';
 import { copiesLeft } from '../../../src/reconfiguration/core/copies-left.ts';
 import { recoveredMap } from '../../../src/reconfiguration/core/recovered-map.ts';
+import type { Rejection } from '../../../src/reconfiguration/core/rejection.ts';
+import { partial } from './partial.ts';
 
 const mebibyte = 1024 * 1024;
 const sizeLimits = { frameBytesMax: 40 * mebibyte, recordBytesMax: 8 * mebibyte };
@@ -52,7 +53,7 @@ const portsOf = (index: number) => ({
 });
 
 /** Has members n1, n2 and n3, with 64 partitions and three replicas. Nodes n4 and n5 are waiting to join. */
-export class FakeAdministration implements Administration {
+export class FakeAdministration implements Pick<ClusterAdministration, keyof ClusterAdministration> {
   readonly layout: ClusterLayout;
   readonly wishes: ChangeSpec[] = [];
   /** The rejection to return from the next call. */
@@ -171,7 +172,9 @@ export class FakeAdministration implements Administration {
     return { kind: 'decided', map: this.layout.map };
   }
 
-  async changeAccess(...change: Parameters<Administration['changeAccess']>): Promise<DecidedMap | Rejection> {
+  async changeAccess(
+    ...change: Parameters<ClusterAdministration['changeAccess']>
+  ): Promise<DecidedMap | Rejection> {
     const changed = mapWithAccess(this.layout.map, ...change);
     if (changed.kind === 'changed') this.layout.adopt({ ...changed.map, deciders: [] });
     return changed.kind === 'rejected' ? changed : { kind: 'decided', map: this.layout.map };
@@ -228,7 +231,11 @@ export async function startClusterPort(
       env,
       admission: new Admission({ env }, { requestsInFlightMax: 100, bytesInFlightMax: 1024 * 1024 * 1024 }),
       services: [
-        clusterService({ administration, sizeLimits, layout: administration.layout }),
+        clusterService({
+          administration: partial(administration),
+          sizeLimits,
+          layout: administration.layout,
+        }),
         topologyService(topologyOf(administration), parseConfig({}).config.limits),
       ],
       descriptors,

@@ -8,6 +8,8 @@ import type { HeartbeatSample } from '../../../src/membership/liveness/liveness.
 import { StoreWitness } from '../../../src/membership/store-witness.ts';
 import { FakeEnv } from '../fakes/fake-env.ts';
 
+export const heartbeatTimes = { intervalMs: 500, backoffMsMin: 100, backoffMsMax: 2_000, silentMsMax: 3_000 };
+
 export const host = '127.0.0.1';
 
 export function helloOf(nodeId: string, change: Partial<Hello> = {}): Hello {
@@ -66,7 +68,7 @@ export function heartbeatWorld(latencyMs = 3): HeartbeatWorld {
           onBroken: (reason) => events.push(`broken ${reason}`),
           ...change,
         },
-        { peer: 'n2', address: { host, port } },
+        { peer: 'n2', address: { host, port }, ...heartbeatTimes },
       );
       heartbeat.start();
       return heartbeat;

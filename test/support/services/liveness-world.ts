@@ -1,18 +1,19 @@
 /** A failure detector with scripted peers and a suspicion board that the test controls. */
 
+import { parseConfig } from '../../../src/config/parse-config.ts';
+import type { Env } from '../../../src/env/env.ts';
+import type { LivenessChange } from '../../../src/membership/core/failure-detector.ts';
 import type { RegionOfNode } from '../../../src/membership/core/peer-regions.ts';
 import type { HeardVerdict, Verdict } from '../../../src/membership/core/verdict.ts';
-import type { VerdictBoard } from '../../../src/membership/gossip/verdict-board.ts';
-import {
-  AccrualLiveness,
-  type AccrualLivenessOptions,
-  type LivenessChange,
-} from '../../../src/membership/liveness/liveness.ts';
+import { AccrualLiveness, type AccrualLivenessOptions } from '../../../src/membership/liveness/liveness.ts';
 import { FakeEnv } from '../fakes/fake-env.ts';
 
 export const sample = { roundTripMs: 2, clockOffsetMicros: 100, regular: true };
 
-class TestBoard implements VerdictBoard {
+const { heartbeat, failureDetector } = parseConfig({}).config;
+const defaults = { self: 'n1', intervalMs: heartbeat.intervalMs, ...failureDetector };
+
+class TestBoard {
   published: readonly Verdict[] = [];
   announced = 0;
   readonly incarnations: Map<string, number> = new Map();
@@ -39,6 +40,11 @@ class TestBoard implements VerdictBoard {
   }
 }
 
+/** Returns the failure detector of a node n1 that has no gossip and no indirect probes. */
+export function soleLiveness(env: Env, peers: readonly string[]): AccrualLiveness {
+  return new AccrualLiveness({ env, board: new TestBoard(), askToProbe: () => {} }, { ...defaults, peers });
+}
+
 export interface LivenessWorld {
   readonly env: FakeEnv;
   readonly liveness: AccrualLiveness;
@@ -60,7 +66,7 @@ export function livenessWorld(
   const probes: string[] = [];
   const liveness = new AccrualLiveness(
     { env, board, regionOf, askToProbe: (node, probers) => probes.push(`${node} through ${probers.join()}`) },
-    { self: 'n1', peers, ...options },
+    { ...defaults, peers, ...options },
   );
   const changes: LivenessChange[] = [];
   liveness.onChange((change) => changes.push(change));

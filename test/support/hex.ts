@@ -1,0 +1,4 @@
+/** Returns lowercase hexadecimal. */
+export function toHex(bytes: Uint8Array): string {
+  return Buffer.from(bytes).toString('hex');
+}
