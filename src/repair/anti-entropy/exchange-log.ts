@@ -211,6 +211,7 @@ export class ExchangeLog {
 
   /** Adopts another node's fences, and resolves once they are durable. Rejects with EngineError. */
   async takeFences(reported: readonly FencedStore[]): Promise<void> {
+    if (reported.length === 0) return;
     const stored: Promise<void>[] = [];
     for (const { id: node } of this.#deps.layout.others) {
       const fences = reported.filter((fence) => fence.node === node);
