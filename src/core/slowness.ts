@@ -53,10 +53,15 @@ export class SlowPeriod {
     return this.#reported;
   }
 
+  /** Returns true if the last slow sample is too old to matter. */
+  isOver(nowMs: number): boolean {
+    return nowMs - this.#lastMs > recoveredAfterMs;
+  }
+
   /** Takes a sample, and returns true if `cause` has changed. */
   observe(cause: SlowCause | undefined, nowMs: number): boolean {
     const before = this.#reported;
-    if (nowMs - this.#lastMs > recoveredAfterMs) {
+    if (this.isOver(nowMs)) {
       this.#sinceMs = nowMs;
       this.#reported = undefined;
     }

@@ -118,6 +118,10 @@ export class FormatAgreement {
   /** Upgrades the storage format if the other members are ready for it. */
   consider(): void {
     const { identity, layout } = this.#deps;
+    // Every new connection leads here, so visiting all members each time would take quadratic time in a large cluster.
+    const wanted = this.#optional.map(({ format, isWanted }) => (isWanted ? format : firstFormat));
+    if (this.writable >= Math.max(identity.format, this.#options.forcedFormat ?? firstFormat, ...wanted))
+      return;
     const reads = this.#target();
     // Once any member is allowed to write a format, this node is allowed to write it too. A new store therefore doesn't have to
     // wait to hear from all members, some of which may be unreachable.
@@ -137,10 +141,14 @@ export class FormatAgreement {
 
   /** The newest format that this node is willing to switch to now. */
   #target(): number {
-    const { identity, layout, closing, onDemand } = this.#deps;
-    const optional = [{ format: closedEpochsFormat, isWanted: closing.isFormatWanted }, ...onDemand];
+    const { identity, layout } = this.#deps;
     const othersRead = layout.others.map(({ id }) => this.#readBy(id));
-    return this.#options.forcedFormat ?? targetFormat(identity.format, optional, othersRead);
+    return this.#options.forcedFormat ?? targetFormat(identity.format, this.#optional, othersRead);
+  }
+
+  get #optional(): Parameters<typeof targetFormat>[1] {
+    const { closing, onDemand } = this.#deps;
+    return [{ format: closedEpochsFormat, isWanted: closing.isFormatWanted }, ...onDemand];
   }
 
   /** If the given member's store already uses an optional format, requests that format for this node too. */

@@ -8,11 +8,11 @@ import { PeerLink } from '../peer-link/peer-link.ts';
 import type { PeersDependencies } from './peers-dependencies.ts';
 
 export function memberLink(
-  deps: PeersDependencies & Required<Pick<PeerLinkDependencies, 'checkStore'>>,
+  deps: PeersDependencies & Required<Pick<PeerLinkDependencies, 'checkStore' | 'onBusy'>>,
   target: Pick<PeerLinkOptions, 'peer' | 'address' | 'channel'>,
   limits: LinkLimits & Pick<Config['peers'], 'reconnectMs' | 'reconnectMsMax'>,
 ): PeerLink {
-  const { env, network, hello, clock, layout, log, checkStore } = deps;
+  const { env, network, hello, clock, layout, log, checkStore, onBusy } = deps;
   const { peer } = target;
   const dependencies: Required<PeerLinkDependencies> = {
     network,
@@ -20,6 +20,7 @@ export function memberLink(
     hello,
     clock,
     checkStore,
+    onBusy,
     mapVersion: () => layout.version,
     onNewerMap: () => deps.onNewerMap(peer as NodeId),
     onRejected: (reason) => log.error({ peer }, `handshake with ${peer} was rejected: ${reason}`),

@@ -434,7 +434,8 @@ export class Peers {
   }
 
   #newLink(peer: string, address: DialTarget['address'], channel: 'data' | 'background'): PeerLink {
-    const dependencies = { ...this.#deps, checkStore: this.#heartbeats.checkStore };
+    const onBusy = (): void => this.slow.called(peer as NodeId);
+    const dependencies = { ...this.#deps, checkStore: this.#heartbeats.checkStore, onBusy };
     return memberLink(dependencies, { peer, address, channel }, { ...this.#config.peers, ...this.#limits });
   }
 

@@ -48,6 +48,8 @@ export class SlowNodes implements Slowness {
   readonly #waiters = new RenewedSet<{ readonly node: NodeId; readonly onStalled: () => void }>();
   /** The peers that were stalled at the last sample. */
   readonly #stalled = new WeakSet<PeerLinks>();
+  /** The peers that have recent calls or were recently slow. Sampling all others would waste CPU time in a large cluster. */
+  readonly #active = new Set<NodeId>();
   #sampledMs = 0;
   #wasPaused = false;
 
@@ -108,6 +110,11 @@ export class SlowNodes implements Slowness {
     return (node === this.#deps.self ? this.#own : links && this.#periods.get(links))?.cause;
   }
 
+  /** Must be called when an idle link to the peer gets a call. */
+  called(node: NodeId): void {
+    this.#active.add(node);
+  }
+
   /** Must be called every 100 ms. */
   sample(nowMs: number): void {
     const { disk, links, isRemote, onChange } = this.#deps;
@@ -117,8 +124,11 @@ export class SlowNodes implements Slowness {
     const awaited = new Set<NodeId>();
     for (const { node } of this.#waiters) awaited.add(node);
     let hasChanged = this.#own.observe(this.#isSlowDisk(disk.delayMs) ? 'disk' : undefined, nowMs);
-    for (const [node, peer] of links)
-      if (!isRemote(node) && this.#samplePeer(peer, awaited.has(node), nowMs)) hasChanged = true;
+    for (const node of this.#active) {
+      const peer = isRemote(node) ? undefined : links.get(node);
+      if (peer !== undefined && this.#samplePeer(peer, awaited.has(node), nowMs)) hasChanged = true;
+      if (peer === undefined || this.#isAtRest(peer, nowMs)) this.#active.delete(node);
+    }
     for (const { node, onStalled } of this.#waiters) if (this.isStalled(node)) onStalled();
     if (hasChanged) onChange();
   }
@@ -141,6 +151,13 @@ export class SlowNodes implements Slowness {
     const period = this.#periods.get(peer) ?? new SlowPeriod();
     this.#periods.set(peer, period);
     return period.observe(hasSlowDisk ? 'disk' : isUnresponsive ? 'unresponsive' : undefined, nowMs);
+  }
+
+  /** Returns true if further samples would find nothing until the next call. */
+  #isAtRest(peer: PeerLinks, nowMs: number): boolean {
+    const { data, background } = peer;
+    if (data.callsInFlight + background.callsInFlight > 0 || data.pace.hasRecentCall(nowMs)) return false;
+    return this.#periods.get(peer)?.isOver(nowMs) === true;
   }
 
   #isSlowDisk(delayMs: number): boolean {

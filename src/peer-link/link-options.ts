@@ -46,6 +46,8 @@ export interface PeerLinkDependencies extends DialerDependencies {
   readonly mapVersion: () => number;
   /** Called whenever the peer reports a newer cluster map than this node's. */
   readonly onNewerMap?: (version: number) => void;
+  /** Called when a call is queued while no other call is pending. */
+  readonly onBusy?: () => void;
   /** Called when either node rejects the other's handshake, once per distinct reason. */
   readonly onRejected?: (reason: string) => void;
   /** Returns the reason to reject the peer's store, if it is outdated or was rolled back. */

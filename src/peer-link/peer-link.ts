@@ -221,6 +221,7 @@ export class PeerLink {
       callback,
       state: 'queued',
     };
+    if (this.#calls.size === 0) this.#deps.onBusy?.();
     this.#calls.set(call.id, call);
     this.#queue.push(call);
     this.#queuedBytes += bytes;
@@ -355,8 +356,7 @@ export class PeerLink {
 
   /** Schedules a check for the earliest deadline, or sooner to detect silence. A fixed short period would keep waking the node. */
   #watchDeadlines(nowMs: number): void {
-    const { silentMsMax } = this.#options;
-    const leftMs = Math.min(this.#earliestDeadlineMs - nowMs, silentMsMax / silenceChecks);
+    const leftMs = Math.min(this.#earliestDeadlineMs - nowMs, this.#options.silentMsMax / silenceChecks);
     if (this.#deadlineTimer !== undefined && this.#checkAtMs <= nowMs + leftMs + deadlineStepMs) return;
     const delayMs = Math.max(deadlineStepMs, Math.ceil(leftMs));
     this.#deadlineTimer?.cancel();

@@ -33,7 +33,7 @@ export interface GossipOptions {
   readonly seeds: readonly string[];
   /** The interval between rounds. Default 1 s. A shorter interval spreads updates faster but causes more traffic. */
   readonly intervalMs?: number;
-  /** The maximum number of outgoing streams. Default 16. */
+  /** The maximum number of outgoing streams. Default 32. With more peers than this, many rounds need a new connection. */
   readonly streamsMax?: number;
   /** How long an idle stream stays open. Default 60 s. */
   readonly idleMsMax?: number;
@@ -67,7 +67,7 @@ export class Gossip {
     this.#deps = dependencies;
     this.#options = {
       intervalMs: 1_000,
-      streamsMax: 16,
+      streamsMax: 32,
       idleMsMax: 60_000,
       ...options,
     };
