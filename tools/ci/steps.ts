@@ -143,6 +143,7 @@ export const testGroups: readonly TestGroup[] = [
     phase: 'check',
     gate: 'always',
   },
+  { name: 'largest-cluster', paths: ['test/simulation/256-members.test.ts'] },
   {
     name: 'lock-command',
     paths: ['src/cli/commands/lock.test.ts', 'src/lock/'],

@@ -1,0 +1,30 @@
+/** The largest supported cluster. This takes minutes, so only the release run includes it. */
+
+import { expect, test } from 'vitest';
+import { SimulatedCluster } from './scenarios/harness/simulated-cluster.ts';
+import { clusterId } from './world/node-config.ts';
+
+const nodes = 256;
+
+test('256 members raise no alarm in five minutes', { tags: 'slow', timeout: 3_600_000 }, async () => {
+  // Few partitions, heartbeats and gossip rounds keep the run short. Anti-entropy schedules every peer at its default interval.
+  const settings = {
+    cluster: { id: clusterId, partitions: 256 },
+    failure_detector: { watched_max: 4 },
+    heartbeat: { interval_ms: 1_000 },
+    gossip: { interval_ms: 10_000 },
+    anti_entropy: {},
+  };
+  const cluster = new SimulatedCluster({ nodes, settings });
+  for (const node of cluster.nodes) node.start();
+  for (let step = 0; step < 15; step++) {
+    await cluster.advance(20_000);
+    // The harness records every call, which would fill the heap.
+    cluster.traffic.calls.length = 0;
+    expect(cluster.nodes.flatMap(({ id, alarms }) => (alarms === '' ? [] : `${id}: ${alarms}`))).toEqual([]);
+  }
+  // Every node has several peers that share its partitions, and each is due about 30 times.
+  expect(Math.min(...cluster.nodes.map((node) => node.gauge('comparisons')))).toBeGreaterThan(25);
+  const { members } = await cluster.anyNode.diagnostic.getClusterHealth({});
+  expect(members.filter(({ error }) => error === undefined)).toHaveLength(nodes);
+});
