@@ -21,6 +21,7 @@ import { TopologyServiceDefinition } from '../../src/gen/kindred/v1/topology.ts'
 import { encodedRecord } from '../../test/support/fakes/backup-world.ts';
 import { ScriptedServer } from '../../test/support/grpc/scripted-server.ts';
 import { root } from '../../tools/command.ts';
+import { untilIdle } from '../profiling/server-usage.ts';
 import { columnTable } from '../report/table.ts';
 import { notify, type Session, say } from '../session.ts';
 import { startKindred } from '../targets/cluster-kindred.ts';
@@ -45,6 +46,7 @@ type Kindred = (...words: readonly string[]) => Promise<{ out: string; micros: n
 /** One in this many keys changes between backups. */
 const changeStride = 100;
 const batchKeys = 500;
+const idleSecondsMax = 60;
 /** Makes the command print its own resource usage when it exits. */
 const reportUsage = `data:text/javascript,process.on('exit',()=>console.error(JSON.stringify(process.resourceUsage())))`;
 
@@ -87,6 +89,8 @@ async function measureCost(session: Session, keyFile: string, keys: number): Pro
       );
     await kindred('import', file);
     await kindred('repair', '--watch');
+    // The compactions that follow the import are not part of a backup's cost.
+    await untilIdle(cluster, idleSecondsMax);
     const before = nodesMicros();
     const { micros } = await kindred('backup', '--repo', repo);
     const subject = `${keys.toLocaleString('en')} keys, ${name}`;

@@ -15,7 +15,7 @@ import { add, bank } from '../../test/support/transaction-parts.ts';
 import { whole } from '../report/format.ts';
 import { atLeast, atMost } from '../report/results.ts';
 import type { Scorecard } from '../report/scorecard.ts';
-import type { Session } from '../session.ts';
+import { notify, type Session } from '../session.ts';
 
 interface BackupsContext {
   readonly session: Session;
@@ -26,17 +26,24 @@ interface BackupsContext {
 
 /** Transfers per second. */
 const rate = 300;
+/** Further transfers are skipped, so that a slow machine misses the rate instead of building up a backlog. This is 667 ms of transfers. */
+const runningMax = 200;
 const accounts = 1_000;
 const balance = 1_000;
+/** The first transfers cost several times as much, because each partition must elect a leader. A cold cluster can't sustain the rate. */
+const warmUpTransfers = 8_000;
 
 export async function backups({ session, card, nodes, quick }: BackupsContext): Promise<void> {
-  const [count, warmUpMs] = quick === true ? [10, 3_000] : [100, 10_000];
+  const count = quick === true ? 10 : 100;
   const nodeAt = (number: number): RealNode => nodes[number % nodes.length] as RealNode;
+  notify(`opening ${accounts} accounts`);
   await forEachConcurrently(Array(accounts).keys(), 16, (account) =>
     nodeAt(account).keyValue.transact({ mutations: [add(`${account}`, balance)] }),
   );
+  notify('warming up');
+  await forEachConcurrently(Array(warmUpTransfers).keys(), 32, (number) => randomTransfer(nodeAt(number)));
   await using transfers = new Transfers(nodeAt);
-  await sleep(warmUpMs);
+  await sleep(3_000);
   await transfers.takeSlowestMs();
   await sleep(1_000);
   const usualMs = await transfers.takeSlowestMs();
@@ -45,9 +52,13 @@ export async function backups({ session, card, nodes, quick }: BackupsContext): 
   const [startedMs, before] = [performance.now(), transfers.applied];
   let correct = 0;
   for (let number = 0; number < count; number++) {
+    const begunMs = performance.now();
     const { code, err } = await runCommandLine(nodeAt(number).address, ['backup', directory]);
     if (code !== 0) throw new Error(`the backup failed: ${err}`);
-    delaysMs.push(await transfers.takeSlowestMs());
+    const tookMs = performance.now() - begunMs;
+    const delayMs = await transfers.takeSlowestMs();
+    delaysMs.push(delayMs);
+    notify(`backup ${number + 1} took ${whole(tookMs)} ms, and the slowest transfer ${whole(delayMs)} ms`);
     if ((await provenTotal(directory)) === accounts * balance) correct++;
     await rm(directory, { recursive: true });
   }
@@ -77,7 +88,10 @@ class Transfers {
     const startedMs = performance.now();
     let started = 0;
     this.#loop = new Loops(1, async () => {
-      for (; started < ((performance.now() - startedMs) * rate) / 1_000; started++) {
+      // Read the clock only once. On a busy machine, this loop might otherwise never catch up and never yield.
+      const due = ((performance.now() - startedMs) * rate) / 1_000;
+      for (; started < due; started++) {
+        if (this.#running.size >= runningMax) continue;
         const transfer: Promise<void> = this.#transfer(nodeAt(started)).then(
           () => void this.#running.delete(transfer),
         );
@@ -100,13 +114,10 @@ class Transfers {
     await Promise.all(this.#running);
   }
 
-  async #transfer({ keyValue }: RealNode): Promise<void> {
-    const below = (bound: number): number => Math.floor(Math.random() * bound);
-    const [from, amount] = [below(accounts), 1 + below(100)];
-    const to = (from + 1 + below(accounts - 1)) % accounts;
+  async #transfer(node: RealNode): Promise<void> {
     const sentMs = performance.now();
     try {
-      await keyValue.transact({ mutations: [add(`${from}`, -amount), add(`${to}`, amount)] });
+      await randomTransfer(node);
       this.applied++;
     } catch (error) {
       this.failures++;
@@ -114,6 +125,13 @@ class Transfers {
     }
     this.#slowestMs = Math.max(this.#slowestMs, performance.now() - sentMs);
   }
+}
+
+async function randomTransfer({ keyValue }: RealNode): Promise<void> {
+  const below = (bound: number): number => Math.floor(Math.random() * bound);
+  const [from, amount] = [below(accounts), 1 + below(100)];
+  const to = (from + 1 + below(accounts - 1)) % accounts;
+  await keyValue.transact({ mutations: [add(`${from}`, -amount), add(`${to}`, amount)] });
 }
 
 /** Returns `undefined` if the backup is unproven. */
