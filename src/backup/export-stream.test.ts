@@ -5,7 +5,7 @@ import { createServer, ServerError, Status } from 'nice-grpc';
 import { afterEach, expect, test, vi } from 'vitest';
 import { ClusterClient } from '../cli/client/client.ts';
 import { ExportProof, ExportRequest, ExportServiceDefinition } from '../gen/kindred/v1/export.ts';
-import { ExportNode, proofOf } from './export-stream.ts';
+import { ExportNode, exportRange, proofOf } from './export-stream.ts';
 import { isTransientFailure } from './retry-budget.ts';
 
 const ends: (() => unknown)[] = [];
@@ -71,6 +71,44 @@ test('abandons a machine that vanishes during an export, with a retryable error'
   expect(failure).toMatchObject({ code: 'UNAVAILABLE', endpoint: address });
   expect(isTransientFailure(failure as never)).toBe(true);
 });
+
+test.for([
+  [false, 2],
+  [true, 1],
+] as const)(
+  'an export (whole transactions: %s) whose node stalls briefly makes %i calls',
+  async ([wholeTransactions, expectedCalls]) => {
+    const stall = Promise.withResolvers<void>();
+    let calls = 0;
+    const server = createServer();
+    server.add(ExportServiceDefinition, {
+      async *export() {
+        calls++;
+        yield { progress: 0.5 };
+        await stall.promise;
+        yield { done: true };
+      },
+      // biome-ignore lint/correctness/useYield: never called
+      async *import() {
+        throw new ServerError(Status.UNIMPLEMENTED, '');
+      },
+    });
+    const port = await server.listen('127.0.0.1:0');
+    ends.push(() => server.forceShutdown());
+    const client = new ClusterClient([`127.0.0.1:${port}`, (await machine(port)).address], {
+      timeoutMs: 5_000,
+    });
+    ends.push(() => client.close());
+    const beginStream = vi.spyOn(client, 'beginStream');
+    const request = ExportRequest.create({ wholeTransactions });
+    for await (const _ of exportRange(client, request, new AbortController().signal)) {
+      const [, onUnresponsive] = beginStream.mock.calls[0] ?? [];
+      onUnresponsive?.();
+      stall.resolve();
+    }
+    expect(calls).toBe(expectedCalls);
+  },
+);
 
 test('abandons a machine that vanished before the export', async () => {
   const { address } = await machine();

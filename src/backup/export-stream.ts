@@ -31,7 +31,8 @@ export type Proof =
   | { readonly kind: 'whole' }
   | { readonly kind: 'unproven'; readonly reason: string; readonly mayRetry: boolean };
 
-const recordsTag = 10;
+/** The tag of `ExportResponse.records` and `ImportRequest.records`. */
+export const recordsTag = 10;
 const correctionsTag = 50;
 const pieceTag = 18;
 const continuesTag = 24;
@@ -87,6 +88,8 @@ export async function* exportRange(
     isTransient: (failure) => isTransientFailure(failure) || isOutdated(failure, mapVersion),
     waitsForFirst,
     mayWait,
+    // A resumed export is unproven, so a brief stall must not move it to another node.
+    toleratesStalls: wanted.wholeTransactions === true,
   });
   for await (const part of parts) {
     request.resumeToken = part.resumeToken;

@@ -20,6 +20,8 @@ interface ResumeOptions<Message> {
   readonly waitsForFirst?: boolean;
   /** False to fail once every endpoint has been tried, even after the first message. */
   readonly mayWait?: boolean;
+  /** True to stay with a node that stalls after its first message. `open` must then detect a dead node. */
+  readonly toleratesStalls?: boolean;
 }
 
 /**
@@ -34,6 +36,7 @@ export async function* resumedStream<Message>(
     isTransient = (failure) => failure.isTransient,
     waitsForFirst = false,
     mayWait = true,
+    toleratesStalls = false,
   }: ResumeOptions<Message>,
 ): AsyncGenerator<Message, void, undefined> {
   let mayRetry = waitsForFirst;
@@ -44,10 +47,14 @@ export async function* resumedStream<Message>(
     for (const endpoint of client.candidates()) {
       if (stop.aborted) break;
       const abandon = new AbortController();
-      const flight = client.beginStream(endpoint, () => abandon.abort());
+      let mayAbandon = true;
+      const flight = client.beginStream(endpoint, () => {
+        if (mayAbandon) abandon.abort();
+      });
       try {
         for await (const message of open(endpoint, flight ? AbortSignal.any([stop, abandon.signal]) : stop)) {
           mayRetry = true;
+          mayAbandon = !toleratesStalls;
           yield message;
         }
       } catch (error) {
