@@ -10,8 +10,12 @@ import { type FoundKeys, scanRange, scanStart } from './range-scan.ts';
 const partitions = 256;
 const replica = nodeId('n1');
 
-/** Scans one record of the given size per partition. `asked` lists the requested partitions in order. */
-function scanOf(bytesOf: (partition: number) => number): {
+/** Scans `count` records of the given size per partition. `asked` lists the requested partitions in order. */
+function scanOf(
+  bytesOf: (partition: number) => number,
+  count = 1,
+  limit?: number,
+): {
   readonly asked: number[];
   readonly parts: AsyncGenerator<FoundKeys<never>, void, undefined>;
 } {
@@ -22,7 +26,12 @@ function scanOf(bytesOf: (partition: number) => number): {
       read: async ({ partition }) => {
         asked.push(partition);
         const record = new Uint8Array(bytesOf(partition));
-        const records = [{ key: Uint8Array.of(partition), digest: '', isLive: true, record }];
+        const records = Array.from({ length: count }, (_, at) => ({
+          key: Uint8Array.of(partition, at),
+          digest: '',
+          isLive: true,
+          record,
+        }));
         return { kind: 'page', page: { records, through: undefined, hash: 'same' } };
       },
     }),
@@ -38,6 +47,7 @@ function scanOf(bytesOf: (partition: number) => number): {
     }),
     range: { from: Uint8Array.of(0), to: Uint8Array.of(255, 255) },
     from: scanStart,
+    limit,
     records: true,
     withDeleted: false,
     read: async () => undefined,
@@ -63,8 +73,15 @@ test('reads ahead at most a megabyte of large records, but many partitions of sm
   expect(small.asked.length - 60).toBeGreaterThan(20);
 });
 
+test('only a scan without a limit reads several partitions with hundreds of keys ahead', async () => {
+  const [unlimited, limited] = [scanOf(() => 100, 200), scanOf(() => 100, 200, 10_000)];
+  for (const { parts } of [unlimited, limited]) await take(parts, 4);
+  expect(unlimited.asked.length - 4).toBeGreaterThanOrEqual(4);
+  expect(limited.asked.length - 4).toBe(1);
+});
+
 test('discards read-ahead that exceeds the buffer and reads it again later', async () => {
-  const { asked, parts } = scanOf((partition) => (partition < 100 ? 10 : 100_000));
+  const { asked, parts } = scanOf((partition) => (partition < 100 ? 10 : 100_000), 1, 10_000);
   const keys = await take(parts, partitions);
   expect(keys).toEqual(Array.from({ length: partitions }, (_, partition) => partition));
   const again = asked.length - partitions;

@@ -41,7 +41,9 @@ export const scanStart: ScanPosition = { partition: partitionId(0), after: undef
 /** The initial and maximum number of partitions that are read concurrently. */
 const aheadMin = 2;
 const aheadMax = 128;
-/** The scan doubles the number of partitions that it reads ahead after each partition with at most this many keys. */
+/** The maximum for a scan without a limit. On a busy cluster, round trips dominate the time that a small bucket takes. */
+const unlimitedAheadMax = 512;
+/** A scan with a limit doubles its read-ahead only after a partition with at most this many keys, because it may stop soon. */
 const fewKeys = 128;
 
 /** The page size for listing key groups. It is big enough to span many small groups, but limits wasted reads in a large group. */
@@ -122,6 +124,8 @@ export async function* scanRange<Read>(
   const held: HeldBytes = { bytes: 0 };
   /** The number and total size of the first batches read from each partition. Used to estimate how far to read ahead. */
   const seen = { parts: 0, bytes: 0 };
+  const isUnlimited = options.limit === undefined;
+  const widthMax = isUnlimited ? unlimitedAheadMax : aheadMax;
   let width = aheadMin;
   let following: number = from.partition;
   const begin = (): void => {
@@ -153,8 +157,8 @@ export async function* scanRange<Read>(
     // Read ahead only enough partitions to fill half of the buffer. Partitions are similar in size, so the results nearly always
     // fit.
     const fitting = Math.floor((aheadBytesMax / 2) * (seen.parts / Math.max(1, seen.bytes)));
-    const wanted = keys <= fewKeys ? width * 2 : width >> 1;
-    width = Math.max(aheadMin, Math.min(aheadMax, fitting, wanted));
+    const wanted = keys <= fewKeys || isUnlimited ? width * 2 : width >> 1;
+    width = Math.max(aheadMin, Math.min(widthMax, fitting, wanted));
     const isLast = partition === last;
     const next = isLast ? undefined : { partition: partitionId(partition + 1), after: undefined };
     yield { partition, found: part.found, next };
