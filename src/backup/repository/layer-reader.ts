@@ -4,11 +4,11 @@ import { BinaryReader } from '@bufbuild/protobuf/wire';
 import { MalformedError } from '../../core/binary.ts';
 import { decodeEntries, type Entry } from '../core/index-entries.ts';
 import { LayerMerge } from '../core/layer-merge.ts';
+import { recordsTag } from '../export-stream.ts';
 import type { Chunk, Layer } from './manifest.ts';
 import { CorruptBackup, type Repository } from './repository.ts';
 
 const batchEntriesMax = 500;
-const recordsTag = 10;
 
 /** Yields the keys that exist, in order. `content` says whether the entries get their records. Throws CorruptBackup. */
 export async function* mergedEntries(

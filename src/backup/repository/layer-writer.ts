@@ -1,9 +1,10 @@
 /** Splits a backup's layers into chunks, and uploads them while the scan continues. */
 
+import { BinaryWriter } from '@bufbuild/protobuf/wire';
 import { forEachConcurrently } from '../../env/async.ts';
 import { type Chain, dataFolder } from '../core/chains.ts';
 import { type Entry, encodeEntry } from '../core/index-entries.ts';
-import { recordsMessage } from '../export-stream.ts';
+import { recordsTag } from '../export-stream.ts';
 import type { Chunk, Layer } from './manifest.ts';
 import type { Repository } from './repository.ts';
 
@@ -37,24 +38,23 @@ export class LayerWriter {
   ): Promise<Layer[]> {
     const chunkBytes = this.#chunkBytes * (position === 'first' ? 1 : laterChunkShare);
     const uploads: Promise<Chunk>[] = [];
-    let index: string[] = [];
-    let records: Uint8Array[] = [];
+    const [index, records] = [new BinaryWriter(), new BinaryWriter()];
     let bytes = 0;
     const flush = async (): Promise<void> => {
-      const upload = this.#upload(Buffer.from(index.join(''), 'latin1'), recordsMessage(records));
+      const upload = this.#upload(index.finish(), records.finish());
       // The failure is thrown when a later chunk waits for this one.
       upload.catch(() => undefined);
       uploads.push(upload);
-      [index, records, bytes] = [[], [], 0];
+      bytes = 0;
       await uploads.at(-uploadsMax);
     };
     try {
       for await (const entries of batches) {
         // Copy the entries, because each one is a view that keeps a much larger buffer alive.
         for (const entry of entries) {
-          const encoded = Buffer.from(encodeEntry(entry), 'latin1').toString('latin1');
-          index.push(encoded);
-          if (entry.record !== undefined) records.push(new Uint8Array(entry.record));
+          const encoded = Buffer.from(encodeEntry(entry), 'latin1');
+          index.raw(encoded);
+          if (entry.record !== undefined) records.uint32(recordsTag).bytes(entry.record);
           bytes += encoded.length + (entry.record?.length ?? 0);
           if (bytes >= chunkBytes) await flush();
         }
