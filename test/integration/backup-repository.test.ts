@@ -146,6 +146,15 @@ test('a key file is private, and is never overwritten', async () => {
   });
 });
 
+test('a key file works after Windows has saved it as UTF-16', async () => {
+  const repo = join(directory, 'windows');
+  await succeed(address, `backup --repo ${repo}`);
+  const text = readFileSync(keyFile, 'utf8').replaceAll('\n', '\r\n');
+  writeFileSync(`${keyFile}.txt`, `\ufeff${text}`, 'utf16le');
+  const variables = { KINDRED_BACKUP_KEY_FILE: `${keyFile}.txt` };
+  expect(await run(noCluster, `restore --repo ${repo} --check`, variables)).toMatchObject({ code: 0 });
+});
+
 test('storage that cannot be used is a failure, not a usage error', async () => {
   const { code, json } = await run(address, `backup --repo ${keyFile} --json`);
   expect([code, json()]).toMatchObject([

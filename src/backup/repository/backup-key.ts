@@ -1,7 +1,8 @@
 /** Encrypts objects in the age format (https://age-encryption.org/v1). The library is loaded on demand. */
 
-import { readFile, writeFile } from 'node:fs/promises';
+import { writeFile } from 'node:fs/promises';
 import { UsageError } from '../../cli/output/terminal.ts';
+import { readTextFile } from '../../config/text-file.ts';
 
 export const keyFileVariable = 'KINDRED_BACKUP_KEY_FILE';
 
@@ -36,9 +37,14 @@ export async function readKeyFile(path: string): Promise<BackupKey> {
   // Never echo a secret, whether it is in the file or was put in the variable by mistake.
   if (path.includes('AGE-SECRET-KEY-'))
     throw new UsageError(`${keyFileVariable} must be the path of the key file, not the key itself`);
-  const text = await readFile(path, 'utf8').catch((cause: Error) => {
-    throw new UsageError(`${keyFileVariable}: cannot read the key file: ${cause.message}`, { cause });
-  });
+  let text: string;
+  try {
+    text = readTextFile(path);
+  } catch (cause) {
+    throw new UsageError(`${keyFileVariable}: cannot read the key file: ${(cause as Error).message}`, {
+      cause,
+    });
+  }
   const lines = text.split('\n').map((line) => line.trim());
   return await backupKey(lines.filter((line) => line !== '' && !line.startsWith('#'))).catch(() => {
     throw new UsageError(
