@@ -3,12 +3,12 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { idleDisk } from '../../test/support/fakes/healthy-nodes.ts';
+import { MemoryNetwork } from '../../test/support/fakes/memory-network.ts';
 import { ClusterLayout } from '../config/cluster-layout.ts';
 import type { Config } from '../config/config.ts';
 import { parseConfig } from '../config/parse-config.ts';
 import { HybridClock } from '../core/causality/clocks.ts';
 import { type NodeId, nodeId } from '../core/identity.ts';
-import { MemoryNetwork } from '../env/memory-network.ts';
 import type { Network } from '../env/network.ts';
 import { loadHash64 } from '../env/xxhash.ts';
 import { Hello, Origin, ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';

@@ -2,9 +2,9 @@
 
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
+import { MemoryNetwork } from '../../test/support/fakes/memory-network.ts';
 import { parseConfig } from '../config/parse-config.ts';
 import { nodeId } from '../core/identity.ts';
-import { MemoryNetwork } from '../env/memory-network.ts';
 import type { FrameStream, Network, PeerChannel } from '../env/network.ts';
 import { type NodeParts, wireNode } from '../node/wiring.ts';
 import { silentLogger } from '../observe/log.ts';

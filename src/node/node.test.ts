@@ -1,8 +1,8 @@
 import { devNull } from 'node:os';
 import { expect, onTestFinished, test, vi } from 'vitest';
+import { MemoryNetwork } from '../../test/support/fakes/memory-network.ts';
 import { AuditLog } from '../access/audit-log.ts';
 import { parseConfig } from '../config/parse-config.ts';
-import { MemoryNetwork } from '../env/memory-network.ts';
 import { systemEnv } from '../env/system-env.ts';
 import type { ClientServer } from '../grpc-server/server.ts';
 import { createLogger } from '../observe/log.ts';

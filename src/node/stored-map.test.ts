@@ -2,11 +2,11 @@
 
 import { beforeEach, expect, onTestFinished, test } from 'vitest';
 import { ControlledEngine } from '../../test/support/fakes/controlled-engine.ts';
+import { MemoryNetwork } from '../../test/support/fakes/memory-network.ts';
 import type { Config } from '../config/config.ts';
 import { parseConfig } from '../config/parse-config.ts';
 import { type ClusterMap, encodeMap } from '../core/cluster-map/cluster-map.ts';
 import { nodeId } from '../core/identity.ts';
-import { MemoryNetwork } from '../env/memory-network.ts';
 import { systemEnv } from '../env/system-env.ts';
 import { silentLogger } from '../observe/log.ts';
 import { EngineError } from '../storage/engine.ts';

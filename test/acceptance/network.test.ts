@@ -2,11 +2,11 @@
 
 import { connect, createServer, type Server, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { MemoryNetwork } from '../../src/env/memory-network.ts';
 import { systemEnv } from '../../src/env/system-env.ts';
 import { GrpcNetwork } from '../../src/peer-link/grpc-network.ts';
 import type { PeerSockets } from '../../src/peer-link/peer-sockets.ts';
 import { FakeEnv } from '../support/fakes/fake-env.ts';
+import { MemoryNetwork } from '../support/fakes/memory-network.ts';
 import { secureTestSockets } from '../support/tls/secure-test-sockets.ts';
 import { TestAuthority } from '../support/tls/test-authority.ts';
 import type { NetworkHarness, Route } from './network/network-bed.ts';

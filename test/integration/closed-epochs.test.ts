@@ -6,11 +6,11 @@ import { contextOf } from '../../src/core/causality/record.ts';
 import { contextBytesMax, contextLength } from '../../src/core/causality/record-codec.ts';
 import { type ClusterMap, encodeMap } from '../../src/core/cluster-map/cluster-map.ts';
 import { closedEpochsFormat } from '../../src/core/format-numbers.ts';
-import { MemoryNetwork } from '../../src/env/memory-network.ts';
 import { systemEnv } from '../../src/env/system-env.ts';
 import { type NodeParts, wireNode } from '../../src/node/wiring.ts';
 import { formatOfMap } from '../../src/reconfiguration/core/map-format.ts';
 import { openMemoryEngine } from '../../src/storage/engines/memory.ts';
+import { MemoryNetwork } from '../support/fakes/memory-network.ts';
 import { keyOf } from '../support/services/comparable-replica.ts';
 
 const network = new MemoryNetwork({ env: systemEnv() });

@@ -6,7 +6,6 @@ import { parseConfig } from '../../src/config/parse-config.ts';
 import { PeerReplica } from '../../src/coordinator/peer-replica.ts';
 import type { ForwardResponse } from '../../src/coordinator/replica-client.ts';
 import { nodeId } from '../../src/core/identity.ts';
-import { MemoryNetwork } from '../../src/env/memory-network.ts';
 import { systemEnv } from '../../src/env/system-env.ts';
 import { Operation } from '../../src/gen/kindred/v1/kv.ts';
 import { Node } from '../../src/node/node.ts';
@@ -14,6 +13,7 @@ import { type NodeParts, wireNode } from '../../src/node/wiring.ts';
 import { silentLogger } from '../../src/observe/log.ts';
 import { freePorts } from '../../tools/free-ports.ts';
 import { ControlledEngine } from '../support/fakes/controlled-engine.ts';
+import { MemoryNetwork } from '../support/fakes/memory-network.ts';
 
 let network: MemoryNetwork;
 let nodes: NodeParts[];

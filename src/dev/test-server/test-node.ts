@@ -5,13 +5,13 @@ import { type AddressInfo, createServer } from 'node:net';
 import { exitCodeOf, SERVER_EXIT } from '../../cli/exit-code.ts';
 import { type ConfigFlag, parseConfig } from '../../config/parse-config.ts';
 import type { Clock } from '../../env/env.ts';
-import { MemoryNetwork } from '../../env/memory-network.ts';
 import { systemEnv } from '../../env/system-env.ts';
 import { startServer } from '../../grpc-server/server.ts';
 import { Node } from '../../node/node.ts';
 import { createLogger } from '../../observe/log.ts';
 import { openServingOutput } from '../../server/serving-output.ts';
 import { surviveBrokenConnections } from '../../server/uncaught-errors.ts';
+import { isolatedNetwork } from './isolated-network.ts';
 
 const host = '127.0.0.1';
 const portAttemptsMax = 10;
@@ -36,7 +36,7 @@ export async function startTestNode(clock: Clock): Promise<string> {
       await Node.start(parseConfig({ flags: settings(port) }).config, {
         env,
         log,
-        network: new MemoryNetwork({ env }),
+        network: isolatedNetwork(env.timers),
         openHttpPort: async () => ({ port: 0, close: async () => {} }),
         // The client port compares deadlines with the wall clock, so it must use the real one.
         openClientPort: (dependencies, options) => startServer({ ...dependencies, env: realEnv }, options),

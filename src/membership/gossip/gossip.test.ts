@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
-import { MemoryNetwork } from '../../env/memory-network.ts';
+import { MemoryNetwork } from '../../../test/support/fakes/memory-network.ts';
 import type { FrameStream } from '../../env/network.ts';
 import { Hello } from '../../gen/kindred/peer/v1/peer.ts';
 import type { AcceptorOptions } from '../../peer-link/acceptor.ts';

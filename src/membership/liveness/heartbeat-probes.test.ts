@@ -1,12 +1,12 @@
 import { expect, test } from 'vitest';
 import type { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
+import type { MemoryNetwork } from '../../../test/support/fakes/memory-network.ts';
 import {
   heartbeatTimes,
   heartbeatWorld,
   helloOf,
   host,
 } from '../../../test/support/services/heartbeat-world.ts';
-import type { MemoryNetwork } from '../../env/memory-network.ts';
 import { Heartbeat } from './heartbeat.ts';
 import { HeartbeatServer } from './heartbeat-server.ts';
 import type { HeartbeatSample } from './liveness.ts';

@@ -1,12 +1,12 @@
 /** Two nodes that exchange heartbeats over an in-memory network with a manual clock. */
 
-import { MemoryNetwork } from '../../../src/env/memory-network.ts';
 import type { Hello } from '../../../src/gen/kindred/peer/v1/peer.ts';
 import { Heartbeat, type HeartbeatDependencies } from '../../../src/membership/liveness/heartbeat.ts';
 import { HeartbeatServer } from '../../../src/membership/liveness/heartbeat-server.ts';
 import type { HeartbeatSample } from '../../../src/membership/liveness/liveness.ts';
 import { StoreWitness } from '../../../src/membership/store-witness.ts';
 import { FakeEnv } from '../fakes/fake-env.ts';
+import { MemoryNetwork } from '../fakes/memory-network.ts';
 
 export const heartbeatTimes = { intervalMs: 500, backoffMsMin: 100, backoffMsMax: 2_000, silentMsMax: 3_000 };
 

@@ -1,7 +1,7 @@
 /** An in-process network, built on an `Env`'s timers. It is deterministic with a fake or simulated env. */
 
-import { assert } from '../core/assert.ts';
-import type { Env } from './env.ts';
+import { assert } from '../../../src/core/assert.ts';
+import type { Env } from '../../../src/env/env.ts';
 import {
   type FrameStream,
   type Listener,
@@ -9,7 +9,7 @@ import {
   NetworkError,
   type NetworkErrorCode,
   type PeerChannel,
-} from './network.ts';
+} from '../../../src/env/network.ts';
 
 export interface MemoryNetworkOptions {
   /** The one-way delay of each frame. The default, 0, delivers at the end of the tick. */
