@@ -27,18 +27,16 @@ export type BackgroundShares = Readonly<Record<BackgroundClass, number>>;
 export interface BackgroundGovernorOptions {
   /** The minimum share, above 0. Defaults to 0.05, because starving background work is worse than slowing requests. */
   readonly shareMin?: number;
-  /**
-   * The fraction of the admission limit that counts as full load. Defaults to 0.25, because a node saturates long before it reaches
-   * that limit.
-   */
-  readonly requestsFullLoad?: number;
-  /** The largest event-loop delay that counts as idle. Defaults to 3 ms, so that background work itself doesn't count as load. */
-  readonly delayMsIdle?: number;
-  /** The event-loop delay that counts as full load. Defaults to 25 ms, because each request incurs this delay several times. */
-  readonly delayMsFull?: number;
-  /** How long the load estimate takes to decay by half. Defaults to 1,000 ms. */
-  readonly halfLifeMs?: number;
 }
+
+/** The fraction of the admission limit that counts as full load. A node saturates long before it reaches that limit. */
+const requestsFullLoad = 0.25;
+/** The largest event-loop delay that counts as idle, so that background work itself doesn't count as load. */
+const delayMsIdle = 3;
+/** The event-loop delay that counts as full load. It's low because each request incurs this delay several times. */
+const delayMsFull = 25;
+/** How long the load estimate takes to decay by half. */
+const halfLifeMs = 1_000;
 
 /** The load range over which each class drops from its full rate to the minimum. */
 const yields: Readonly<Record<BackgroundClass, { readonly from: number; readonly to: number }>> = {
@@ -52,22 +50,14 @@ const yields: Readonly<Record<BackgroundClass, { readonly from: number; readonly
 const loadOfWaiting = 0.3;
 
 export class BackgroundGovernor {
-  readonly #options: Required<BackgroundGovernorOptions>;
+  readonly #shareMin: number;
   #load = 0;
   #waiting: readonly BackgroundClass[] = [];
   #atMs: number;
 
-  constructor(options: BackgroundGovernorOptions, nowMs: number) {
-    this.#options = {
-      shareMin: options.shareMin ?? 0.05,
-      requestsFullLoad: options.requestsFullLoad ?? 0.25,
-      delayMsIdle: options.delayMsIdle ?? 3,
-      delayMsFull: options.delayMsFull ?? 25,
-      halfLifeMs: options.halfLifeMs ?? 1_000,
-    };
-    const { shareMin, delayMsIdle, delayMsFull } = this.#options;
+  constructor({ shareMin = 0.05 }: BackgroundGovernorOptions, nowMs: number) {
     assert(shareMin > 0 && shareMin <= 1, 'shareMin must be in (0, 1]');
-    assert(delayMsFull > delayMsIdle, 'delayMsFull must exceed delayMsIdle');
+    this.#shareMin = shareMin;
     this.#atMs = nowMs;
   }
 
@@ -78,7 +68,7 @@ export class BackgroundGovernor {
 
   /** Records a load sample at the monotonic time `nowMs`, and returns the new shares. */
   observe(load: NodeLoad, nowMs: number): BackgroundShares {
-    const faded = this.#load * 0.5 ** (Math.max(0, nowMs - this.#atMs) / this.#options.halfLifeMs);
+    const faded = this.#load * 0.5 ** (Math.max(0, nowMs - this.#atMs) / halfLifeMs);
     this.#atMs = nowMs;
     this.#load = Math.max(faded, this.#measure(load));
     this.#waiting = load.waiting;
@@ -96,7 +86,6 @@ export class BackgroundGovernor {
   }
 
   #measure({ requestsInFlight, requestsInFlightMax, eventLoopDelayMs }: NodeLoad): number {
-    const { requestsFullLoad, delayMsIdle, delayMsFull } = this.#options;
     const requests = requestsInFlight / (requestsInFlightMax * requestsFullLoad);
     const delay = (eventLoopDelayMs - delayMsIdle) / (delayMsFull - delayMsIdle);
     return clamp(Math.max(requests, delay), 0, 1);
@@ -104,9 +93,8 @@ export class BackgroundGovernor {
 
   #share(kind: BackgroundClass, load: number): number {
     const { from, to } = yields[kind];
-    const { shareMin } = this.#options;
     const yielded = clamp((load - from) / (to - from), 0, 1);
-    return 1 - (1 - shareMin) * yielded;
+    return 1 - (1 - this.#shareMin) * yielded;
   }
 }
 
