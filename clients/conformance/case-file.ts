@@ -52,7 +52,9 @@ export interface NodeStep {
 /** Injects or clears a network fault. See fault-proxy.ts. */
 export interface ProxyStep {
   readonly proxy: NodeName | 'scripted' | 'all';
-  readonly do: 'reset' | 'refuse' | 'stall' | 'delay' | 'heal';
+  readonly do: 'reset' | 'refuse' | 'stall' | 'delay' | 'redirect' | 'heal';
+  /** For `redirect`: the node that the proxy leads to from now on. */
+  readonly to?: NodeName | undefined;
   /** For `stall` and `delay`. Defaults to `answers`. */
   readonly direction?: Direction | undefined;
   /** For `delay`. */
@@ -66,6 +68,8 @@ export interface ScriptStep {
   readonly script: readonly ScriptedReply[];
   /** Makes the node report a clock. By default, it doesn't serve probes, like a 0.3.0 node. */
   readonly clock?: true | undefined;
+  /** Makes the node advertise these members as the replicas of every key. Each has an endpoint's address and a node's identity. */
+  readonly members?: readonly { readonly at: string; readonly identity: NodeName | 'foreign' }[] | undefined;
 }
 
 /** Checks the requests that the scripted node has received since its script was set. */
@@ -75,7 +79,10 @@ export interface ReceivedStep {
   readonly until?: true | undefined;
 }
 
-/** Looks up where keys are stored. The result has `ok.homes` (each key's replica node IDs), `ok.tokens` and `ok.topologyEpoch`. */
+/**
+ * Looks up where keys are stored. The result has `ok.homes` (each key's replica node IDs), `ok.tokens`, `ok.topologyEpoch` and
+ * `ok.keyOn` (by node, one of the keys whose first replica it is).
+ */
 export interface LocateStep {
   readonly locate: Json;
   readonly save: Readonly<Record<string, string>>;
@@ -202,12 +209,19 @@ const step: z.ZodType<Step> = z.union([
   z.strictObject({ node: nodeName, do: z.enum(['kill', 'start', 'pause', 'resume', 'drain']) }),
   z.strictObject({
     proxy: z.union([nodeName, z.enum(['scripted', 'all'])]),
-    do: z.enum(['reset', 'refuse', 'stall', 'delay', 'heal']),
+    do: z.enum(['reset', 'refuse', 'stall', 'delay', 'redirect', 'heal']),
+    to: nodeName.optional(),
     direction: z.enum(['requests', 'answers']).optional(),
     ms: z.number().int().positive().optional(),
     afterBytes: z.number().int().positive().optional(),
   }),
-  z.strictObject({ script: z.array(reply), clock: z.literal(true).optional() }),
+  z.strictObject({
+    script: z.array(reply),
+    clock: z.literal(true).optional(),
+    members: z
+      .array(z.strictObject({ at: z.string(), identity: z.union([nodeName, z.literal('foreign')]) }))
+      .optional(),
+  }),
   z.strictObject({ received: json, until: z.literal(true).optional() }),
   z.strictObject({ locate: json, save: z.record(z.string(), z.string()) }),
   z.strictObject({
@@ -279,6 +293,7 @@ const order: readonly string[] = [
   'pipelining',
   'cancellation',
   'direct routing',
+  'discovery',
   'changing owners',
   'levels',
   'sessions',

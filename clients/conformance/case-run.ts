@@ -82,11 +82,17 @@ class CaseRun {
 
   async #control(step: NodeStep | ProxyStep | ScriptStep): Promise<void> {
     if ('node' in step) return await this.#bed.change(step.node, step.do);
-    if ('script' in step) return this.#bed.scripted.follow(step.script, step.clock);
+    if ('script' in step)
+      return this.#bed.scripted.follow(
+        step.script,
+        step.clock,
+        step.members && (await this.#bed.placed(step.members)),
+      );
     for (const name of step.proxy === 'all' ? this.#bed.names : [step.proxy]) {
       const proxy = this.#bed.proxy(name);
       if (step.do === 'stall') proxy.stall(step.direction ?? 'answers', step.afterBytes);
       else if (step.do === 'delay') proxy.delay(step.direction ?? 'answers', step.ms ?? 0);
+      else if (step.do === 'redirect') proxy.redirect(this.#bed.proxy(step.to ?? name));
       else await proxy[step.do]();
     }
   }

@@ -121,7 +121,8 @@ export class ClientRun {
     );
     const tokens = places.map(({ token }) => token);
     const topologyEpoch = String(places[0]?.topologyEpoch);
-    return this.#check({ save }, { ok: { homes: primaries, tokens, topologyEpoch } });
+    const keyOn = Object.fromEntries(keys.map(({ key }, index) => [primaries[index]?.[0], key]));
+    return this.#check({ save }, { ok: { homes: primaries, tokens, topologyEpoch, keyOn } });
   }
 
   async #contend(step: ContendStep): Promise<string | undefined> {

@@ -13,6 +13,7 @@ export type Direction = 'requests' | 'answers';
 export class FaultProxy extends TcpProxy {
   readonly port: number;
   readonly #links: Readonly<Record<Direction, StallingLink>>;
+  #leadsTo: FaultProxy = this;
 
   private constructor(port: number, target: number) {
     const links = { requests: new StallingLink(), answers: new StallingLink() };
@@ -54,8 +55,15 @@ export class FaultProxy extends TcpProxy {
     this.#links[direction].delayMs = ms;
   }
 
+  /** Resets all connections, and passes new ones to another proxy's node until `heal` is called. */
+  redirect(other: FaultProxy): void {
+    this.#leadsTo = other;
+    this.reset();
+  }
+
   /** Clears all faults and delivers any stalled bytes. */
   async heal(): Promise<void> {
+    this.#leadsTo = this;
     for (const link of Object.values(this.#links)) link.heal();
     if (!this.server.listening) await this.listen(this.port);
   }
@@ -66,7 +74,7 @@ export class FaultProxy extends TcpProxy {
 
   /** A stall holds back only data. New connections and resets still get through. */
   protected override accept(client: Socket): void {
-    const node = this.forward(client);
+    const node = this.#leadsTo.forward(client);
     client.on('error', () => node.resetAndDestroy());
     node.on('error', () => client.resetAndDestroy());
   }

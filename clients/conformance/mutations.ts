@@ -223,8 +223,8 @@ export const mutations: readonly Mutation[] = [
       },
       {
         file: 'src/admin/topology-service.ts',
-        was: 'placementMessage(dependencies, placementFor(stableClassOf(bucket)), region)',
-        becomes: 'placementMessage(dependencies, first.get(bucket.replication), region)',
+        was: 'placementMessage(dependencies, placementFor(stableClassOf(bucket)), region, endpoints)',
+        becomes: 'placementMessage(dependencies, first.get(bucket.replication), region, endpoints)',
       },
     ],
   },

@@ -14,7 +14,11 @@ import {
   KeyValueServiceDefinition,
   type PutRequest,
 } from '../../src/gen/kindred/v1/kv.ts';
-import { ProbeServiceDefinition } from '../../src/gen/kindred/v1/topology.ts';
+import {
+  type PlacementNode,
+  ProbeServiceDefinition,
+  TopologyServiceDefinition,
+} from '../../src/gen/kindred/v1/topology.ts';
 import { ErrorDetail, ErrorReason, WriteOptions, WriteOutcome } from '../../src/gen/kindred/v1/types.ts';
 import { durationOfMs } from '../../src/grpc-server/protobuf-time.ts';
 import { reject, ScriptedServer } from '../../test/support/grpc/scripted-server.ts';
@@ -78,6 +82,7 @@ const services = [
   BucketServiceDefinition,
   ClusterServiceDefinition,
   ProbeServiceDefinition,
+  TopologyServiceDefinition,
 ];
 
 export class ScriptedNode {
@@ -90,6 +95,10 @@ export class ScriptedNode {
       this.#hasClock
         ? { clockMicros: Math.floor(performance.now() * 1000) }
         : reject(call, Code.UNIMPLEMENTED, 'unknown method', undefined),
+    getPlacement: (_: unknown, call: CallContext): object => {
+      const nodes = this.#members ?? reject(call, Code.UNIMPLEMENTED, 'unknown method', undefined);
+      return { topologyEpoch: 1, hash: 'xxh64', replication: nodes.length, nodes, homes: [...nodes.keys()] };
+    },
     getBucket: this.#handler('GetBucket', (bucket) => ({ bucket })),
     createBucket: this.#handler('CreateBucket', () => ({ mapNumber: 2 })),
   });
@@ -97,6 +106,7 @@ export class ScriptedNode {
   #received: Received[] = [];
   #lastMs = 0;
   #hasClock = false;
+  #members: readonly PlacementNode[] | undefined;
 
   static async listen(credentials?: ServerCredentials): Promise<ScriptedNode> {
     const node = new ScriptedNode();
@@ -113,7 +123,8 @@ export class ScriptedNode {
   }
 
   /** Sets the next responses, and clears the recorded requests. */
-  follow(replies: readonly ScriptedReply[], hasClock = false): void {
+  follow(replies: readonly ScriptedReply[], hasClock = false, members?: readonly PlacementNode[]): void {
+    this.#members = members;
     this.#hasClock = hasClock;
     this.#replies = [...replies];
     this.#received = [];

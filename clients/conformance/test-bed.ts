@@ -10,6 +10,7 @@ import {
   AccessServiceDefinition,
   Verb,
 } from '../../src/gen/kindred/v1/access.ts';
+import type { PlacementNode } from '../../src/gen/kindred/v1/topology.ts';
 import { RealCluster, type RealNode, until } from '../../test/support/clusters/real-cluster.ts';
 import { tolerantFlags } from '../../test/support/clusters/tolerant-settings.ts';
 import { freePorts } from '../../tools/free-ports.ts';
@@ -20,7 +21,7 @@ import {
   plainEnvironment,
   type TesteeEnvironment,
 } from './bed-certificates.ts';
-import type { ExtraVerb, NodeName } from './case-file.ts';
+import type { ExtraVerb, NodeName, ScriptStep } from './case-file.ts';
 import { FaultProxy } from './fault-proxy.ts';
 import { type Change, MemberChanges } from './member-changes.ts';
 import { ScriptedNode } from './scripted-node.ts';
@@ -163,6 +164,16 @@ export class TestBed {
     const name = names.find((each) => each === (second ?? first));
     if (name === undefined) throw new Error(`unknown endpoint "${text}"`);
     return first === 'direct' ? `127.0.0.1:${this.node(name).ports.client}` : this.proxy(name).address;
+  }
+
+  /** Resolves the addresses and identities of the members that the scripted node should advertise. */
+  async placed(members: NonNullable<ScriptStep['members']>): Promise<PlacementNode[]> {
+    const { nodes } = await this.node('n1').topology.getPlacement({});
+    return members.map(({ at, identity }, index) => ({
+      id: `m${index}`,
+      address: this.endpoint(at),
+      identity: identity === 'foreign' ? 1 : nodes.find(({ id }) => id === identity)?.identity,
+    }));
   }
 
   proxy(name: NodeName | 'scripted'): FaultProxy {

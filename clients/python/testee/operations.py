@@ -111,7 +111,7 @@ class Testee:
         return {"language": self._language, "version": kindred.__version__, "features": []}
 
     async def _connect(self, request: Json, _: object) -> Json:
-        options: Json = {"resolvers": {}, "direct_routing": request.get("directRouting") or None}
+        options: Json = {"resolvers": {}, "direct_routing": request.get("directRouting")}
         if "timeoutMs" in request:
             options["timeout"] = int(request["timeoutMs"]) / 1_000
         if "attempts" in request:

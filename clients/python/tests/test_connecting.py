@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import importlib
 import os
 import subprocess
 import sys
+import threading
 from pathlib import Path
 from typing import Any
 
@@ -160,6 +162,30 @@ def test_async_client_works_in_successive_event_loops(node: ScriptedNode) -> Non
         assert isinstance(asyncio.run(client.get("carts", "ann")), Absent)
         assert len(client._connections._loops) == 1
     asyncio.run(client.close())
+
+
+def test_closing_never_races_with_a_polling_thread(
+    node: ScriptedNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    internals: Any = importlib.import_module("grpc._channel")
+    poll, closed, errors = internals._poll_connectivity, threading.Event(), []
+    threads = []
+
+    def poll_after_close(*arguments: Any) -> None:
+        threads.append(threading.current_thread())
+        closed.wait()
+        try:
+            poll(*arguments)
+        except ValueError as error:
+            errors.append(error)
+
+    monkeypatch.setattr(internals, "_poll_connectivity", poll_after_close)
+    with Client(node.address) as client:
+        client.get("carts", "ann")
+    closed.set()
+    for thread in threads:
+        thread.join()
+    assert errors == []
 
 
 def test_reports_a_swapped_certificate_and_key() -> None:

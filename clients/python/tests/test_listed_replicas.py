@@ -10,7 +10,7 @@ from test_placement import FOUR_PARTITIONS
 
 from kindred._batching import CALLS_MIN
 from kindred._endpoints import RUN_CALLS
-from kindred._placement import REQUESTS_PER_FETCH, ListedReplicas, token_of
+from kindred._placement import REQUESTS_PER_FETCH, ListedReplicas, candidates_of, token_of
 from kindred.v1 import kv_pb2, topology_pb2, types_pb2
 
 # The replicas of this key are b:2 and x:9.
@@ -97,3 +97,24 @@ def test_busy_client_rotates_in_runs(routed: bool) -> None:
     runs = [cluster.read(RUN_CALLS) for _ in range(3)]
     assert [len(run) for run in runs] == [1, 1, 1]
     assert set().union(*runs) == ({"b:2", "x:9"} if routed else {"a:1", "b:2", "x:9"})
+
+
+def test_small_clients_use_few_members() -> None:
+    assert candidates_of([0, 3, 8], 12, 7, 3, 1) == [1, 4, 7, 10]
+    assert candidates_of([0, 4, 8], 12, 7, 3, 1) == [4]
+    assert candidates_of([0, 2], 6, 15, 3, 1) == [1, 2, 3, 4, 5, 0]
+    assert candidates_of([0, 2], 6, 16, 3, 1) == [0, 2]
+    assert len(candidates_of([], 256, 100, 3, 1)) == 16
+
+
+def test_fetches_identities_again_and_uses_a_node_once_it_matches() -> None:
+    table = topology_pb2.GetPlacementResponse()
+    table.CopyFrom(FOUR_PARTITIONS)
+    table.nodes[2].identity = 1
+    cluster = Cluster("a:1", table=table)
+    cluster.endpoints.verify = lambda index: cluster.endpoints.reported.update({index: 2})
+    assert cluster.read(2 * REQUESTS_PER_FETCH) == {"a:1"}
+    table.nodes[2].identity = 2
+    cluster.now += 30
+    cluster.read(1)
+    assert cluster.read(6) == {"x:9"}

@@ -210,8 +210,9 @@ impl ClientBuilder {
     /// Sends each operation directly to a replica of its key, even if that node is not a configured endpoint. This
     /// saves one network hop.
     ///
-    /// If you don't set this option, the client prefers replicas among the configured endpoints and connects to no
-    /// other node. With `false`, it uses the configured endpoints in round-robin order, whichever nodes store the key.
+    /// If you don't set this option, the client discovers the other nodes only if the cluster recognizes its endpoints
+    /// or permits it, and routes to replicas only if that keeps its batches large. With `false`, it uses only the
+    /// configured endpoints, in round-robin order.
     pub fn direct_routing(mut self, on: bool) -> Self {
         self.direct_routing = Some(on);
         self
@@ -274,7 +275,6 @@ impl ClientBuilder {
             }
         }
         regions.check().map_err(invalid)?;
-        let has_several = addresses.len() > 1;
         if addresses.is_empty() {
             return Err(invalid("a client needs at least one endpoint".to_owned()));
         }
@@ -313,7 +313,7 @@ impl ClientBuilder {
             })?;
         let router = match self.direct_routing {
             Some(on) => on.then(Router::default),
-            None => has_several.then(Router::among_listed),
+            None => Some(Router::optional()),
         };
         Ok(Client {
             inner: Arc::new(Inner {

@@ -328,7 +328,13 @@ impl Client {
     /// groups.
     pub async fn placement(&self, bucket: &str) -> Result<Arc<Placement>, Error> {
         let (bucket, _) = request::split_place(bucket.to_owned());
-        Placement::fetch(&self.inner.endpoints, self.inner.budget(), &bucket).await
+        Placement::fetch(
+            &self.inner.endpoints,
+            self.inner.budget(),
+            &bucket,
+            Vec::new(),
+        )
+        .await
     }
 
     /// Returns a connection to a node. Use it with the [generated stubs](crate::proto) to call RPCs that this client

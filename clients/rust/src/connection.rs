@@ -1,6 +1,8 @@
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, watch};
@@ -14,7 +16,9 @@ use tonic::{Request, Status};
 use crate::backoff::Backoff;
 use crate::batcher::Batcher;
 use crate::ejection_policy::Health;
+use crate::proto::ProbeRequest;
 use crate::proto::key_value_service_client::KeyValueServiceClient;
+use crate::proto::probe_service_client::ProbeServiceClient;
 use crate::stream_pool::StreamPool;
 
 /// A connection to one endpoint that sends the client's token with each call. It works with any generated stub.
@@ -127,6 +131,8 @@ pub(crate) struct Endpoint {
     pub(crate) address: String,
     pub(crate) pool: StreamPool,
     pub(crate) batcher: Batcher,
+    /// The identity that a discovered node must report, or 0 if the endpoint needs no verification.
+    pub(crate) expected: Arc<AtomicU64>,
     health: Mutex<Health>,
     state: Mutex<State>,
     /// Signals that an operation is waiting for this endpoint, which cuts the backoff short.
@@ -150,11 +156,13 @@ impl Endpoint {
         pool: StreamPool,
         batcher: Batcher,
         changed: Arc<watch::Sender<()>>,
+        identity: u64,
     ) -> Self {
         Self {
             address,
             pool,
             batcher,
+            expected: Arc::new(AtomicU64::new(identity)),
             health: Mutex::default(),
             state: Mutex::default(),
             wanted: Notify::new(),
@@ -176,7 +184,9 @@ impl Endpoint {
             let connected = if has_broken && serves_http1(&target).await {
                 Err(HTTP_PORT.to_owned())
             } else {
-                target.connect().await.map_err(|error| innermost(&error))
+                self.connect(&target)
+                    .await
+                    .map_err(|error| innermost(&error))
             };
             match connected {
                 Ok(channel) => {
@@ -207,6 +217,34 @@ impl Endpoint {
                 () = self.wanted.notified() => {}
             }
         }
+    }
+
+    /// An advertised address can lead to another node or cluster. A channel reconnects silently, so the check must be
+    /// part of its connector.
+    async fn connect(
+        &self,
+        target: &tonic::transport::Endpoint,
+    ) -> Result<Channel, tonic::transport::Error> {
+        if self.expected.load(Ordering::Relaxed) == 0 {
+            return target.connect().await;
+        }
+        let (probed, address, expected) = (
+            target.clone(),
+            self.address.clone(),
+            Arc::clone(&self.expected),
+        );
+        let connector = tower::service_fn(move |_| {
+            verified_socket(
+                probed.clone(),
+                address.clone(),
+                expected.load(Ordering::Relaxed),
+            )
+        });
+        target.connect_with_connector(connector).await
+    }
+
+    pub(crate) fn is_verified(&self) -> bool {
+        self.expected.load(Ordering::Relaxed) == 0 || self.state().transport.is_some()
     }
 
     pub(crate) fn connection(self: &Arc<Self>) -> Option<Connection> {
@@ -262,6 +300,20 @@ impl Endpoint {
         // No code can panic partway through updating the state, so it is safe to ignore a poisoned mutex.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+async fn verified_socket(
+    target: tonic::transport::Endpoint,
+    address: String,
+    expected: u64,
+) -> Result<TokioIo<TcpStream>, tonic::codegen::StdError> {
+    let mut stub = ProbeServiceClient::new(target.connect().await?);
+    if stub.probe(ProbeRequest {}).await?.into_inner().identity != Some(expected) {
+        return Err("the address leads to another node or cluster".into());
+    }
+    let socket = TcpStream::connect(address).await?;
+    socket.set_nodelay(true)?;
+    Ok(TokioIo::new(socket))
 }
 
 /// Returns true if a plaintext endpoint responds to the HTTP/2 preface in HTTP/1.

@@ -15,6 +15,8 @@ const SILENT_MARGIN: Duration = Duration::from_millis(300);
 const TICKS_TO_EJECT: u32 = 2;
 const TICKS_TO_READMIT: u32 = 8;
 const STREAM_PROBE_INTERVAL: Duration = Duration::from_millis(250);
+/// This limit keeps a client of a large, busy cluster from adding much to its load.
+const PROBES_PER_TICK_MAX: usize = 8;
 
 /// What is in flight on an endpoint, in order of urgency.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -130,5 +132,12 @@ pub(crate) fn due_for_probe(
         due.extend(others.into_iter().min_by_key(|&index| all[index].sent_at));
     }
     due.retain(|&index| !all[index].is_probing);
+    // Endpoints whose calls are stuck go first, and the others take turns.
+    due.sort_by_key(|&index| {
+        let one = &all[index];
+        let has_progress = one.succeeded_at.is_some_and(|at| now - at <= SILENT_MARGIN);
+        (one.load != Load::WaitingCall || has_progress, one.sent_at)
+    });
+    due.truncate(PROBES_PER_TICK_MAX);
     due
 }

@@ -23,7 +23,7 @@ const RUN_CALLS: usize = 128;
 pub(crate) type Connector =
     Box<dyn Fn(&str) -> Result<tonic::transport::Endpoint, tonic::transport::Error> + Send + Sync>;
 
-/// A client's endpoints: the configured ones, used in round-robin order, and the ones that direct routing discovered.
+/// A client's endpoints: the configured ones, used in round-robin order, and the discovered ones.
 pub(crate) struct Endpoints {
     given: Vec<Arc<Endpoint>>,
     pub(crate) regions: Arc<Regions>,
@@ -68,7 +68,7 @@ impl Endpoints {
         };
         endpoints.given = addresses
             .into_iter()
-            .map(|address| Ok(endpoints.open(address)?.endpoint))
+            .map(|address| Ok(endpoints.open(address, 0)?.endpoint))
             .collect::<Result<_, _>>()?;
         endpoints.regions = Regions::new(endpoints.given.clone(), changed, &options);
         let tasks = endpoints
@@ -101,14 +101,18 @@ impl Endpoints {
         &self.authorization
     }
 
-    /// Returns the endpoint for an address, and starts connecting to it if it is new.
-    pub(crate) fn at(&self, address: &str) -> Option<Arc<Endpoint>> {
+    /// Returns the endpoint for an address, and starts connecting to it if it is new. A discovered endpoint
+    /// must report `identity`, if that is given.
+    pub(crate) fn at(&self, address: &str, identity: Option<u64>) -> Option<Arc<Endpoint>> {
         let known = |endpoint: &&Arc<Endpoint>| endpoint.address == address;
         if let Some(endpoint) = self.given.iter().find(known) {
             return Some(Arc::clone(endpoint));
         }
         let read = self.learned.read().unwrap_or_else(PoisonError::into_inner);
         if let Some(learned) = read.get(address) {
+            if let Some(identity) = identity {
+                learned.endpoint.expected.store(identity, Ordering::Relaxed);
+            }
             return Some(Arc::clone(&learned.endpoint));
         }
         drop(read);
@@ -116,7 +120,7 @@ impl Endpoints {
         if let Some(learned) = learned.get(address) {
             return Some(Arc::clone(&learned.endpoint));
         }
-        let opened = self.open(address.to_owned()).ok()?;
+        let opened = self.open(address.to_owned(), identity.unwrap_or(0)).ok()?;
         let endpoint = Arc::clone(&opened.endpoint);
         learned.insert(address.to_owned(), opened);
         Some(endpoint)
@@ -137,10 +141,8 @@ impl Endpoints {
         while tasks.try_join_next().is_some() {}
     }
 
-    /// Connects to the addresses and waits until every attempt has succeeded or failed, or until the `within` timeout
-    /// expires.
-    pub(crate) async fn connect_to(&self, addresses: impl Iterator<Item = &str>, within: Duration) {
-        let wanted: Vec<_> = addresses.filter_map(|address| self.at(address)).collect();
+    /// Waits until each endpoint's connection attempt has succeeded or failed, or until the `within` timeout expires.
+    pub(crate) async fn connect_to(&self, wanted: &[Arc<Endpoint>], within: Duration) {
         let attempted =
             |one: &Arc<Endpoint>| one.connection().is_some() || one.last_failure().is_some();
         let mut changed = self.changed.subscribe();
@@ -194,20 +196,27 @@ impl Endpoints {
         in_flight.sum::<usize>() + 1 >= CALLS_MIN
     }
 
-    /// Returns one of the connected, configured endpoints whose address is `wanted`, in round-robin order. A busy client
-    /// gets the same endpoint for a run of calls.
-    pub(crate) fn next_among(&self, wanted: impl Fn(&str) -> bool) -> Option<Arc<Endpoint>> {
-        let usable = |one: &&Arc<Endpoint>| wanted(&one.address) && one.is_usable();
-        let usable: Vec<_> = self.allowed().filter(usable).collect();
+    pub(crate) fn next_listed(&self) -> Option<Arc<Endpoint>> {
+        self.next_among(self.allowed().cloned(), true)
+    }
+
+    /// Returns one of the usable candidates, in round-robin order. A busy client gets the same endpoint for a run of
+    /// calls.
+    pub(crate) fn next_among(
+        &self,
+        candidates: impl Iterator<Item = Arc<Endpoint>>,
+        is_busy: bool,
+    ) -> Option<Arc<Endpoint>> {
+        let usable: Vec<_> = candidates.filter(|one| one.is_usable()).collect();
         if usable.is_empty() {
             return None;
         }
-        let next = if self.are_busy() {
+        let next = if is_busy {
             self.next_in_runs.fetch_add(1, Ordering::Relaxed) / RUN_CALLS
         } else {
             self.next.fetch_add(1, Ordering::Relaxed)
         };
-        Some(Arc::clone(usable[next % usable.len()]))
+        Some(Arc::clone(&usable[next % usable.len()]))
     }
 
     /// Returns the connected endpoint with the fewest streams, other than those in `avoided`. Ties are broken randomly.
@@ -220,8 +229,7 @@ impl Endpoints {
 
     /// Returns a connection to each configured endpoint that can be reached before the `within` timeout expires.
     pub(crate) async fn reachable(&self, within: Duration) -> Vec<Connection> {
-        let addresses: Vec<&str> = self.listed().collect();
-        self.connect_to(addresses.into_iter(), within).await;
+        self.connect_to(&self.active(), within).await;
         self.allowed().filter_map(Endpoint::connection).collect()
     }
 
@@ -272,7 +280,7 @@ impl Endpoints {
             .find_map(|one| one.endpoint.connection())
     }
 
-    fn open(&self, address: String) -> Result<Maintained, tonic::transport::Error> {
+    fn open(&self, address: String, identity: u64) -> Result<Maintained, tonic::transport::Error> {
         let target = (self.connector)(&address)?;
         let pool = StreamPool::new(target.clone(), self.authorization.clone());
         let batcher = Batcher::new(self.authorization.clone());
@@ -281,6 +289,7 @@ impl Endpoints {
             pool,
             batcher,
             Arc::clone(&self.changed),
+            identity,
         ));
         self.monitor.add(&endpoint);
         let maintained = Arc::clone(&endpoint);
@@ -323,13 +332,13 @@ mod tests {
         .unwrap();
         let before: Vec<_> = addresses
             .iter()
-            .map(|one| endpoints.at(one).unwrap())
+            .map(|one| endpoints.at(one, None).unwrap())
             .collect();
         endpoints.retain(&HashSet::from([addresses[1].clone()]));
         let is_kept: Vec<_> = addresses
             .iter()
             .zip(&before)
-            .map(|(address, one)| Arc::ptr_eq(&endpoints.at(address).unwrap(), one))
+            .map(|(address, one)| Arc::ptr_eq(&endpoints.at(address, None).unwrap(), one))
             .collect();
         assert_eq!(is_kept, [true, true, false]);
     }

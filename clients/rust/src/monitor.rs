@@ -211,7 +211,9 @@ impl Monitor {
     fn tick(self: &Arc<Self>, regions: &Regions) {
         let (mut state, now) = (self.state(), Instant::now());
         let known = state.endpoints.iter().filter_map(Weak::upgrade);
-        let endpoints: Vec<_> = known.filter(|one| regions.allows(&one.address)).collect();
+        let endpoints: Vec<_> = known
+            .filter(|one| one.is_verified() && regions.allows(&one.address))
+            .collect();
         let lock_all = || endpoints.iter().map(|one| one.health()).collect::<Vec<_>>();
         judge(now, &mut lock_all());
         state.ticks_left -= u32::from(state.flights.is_empty());

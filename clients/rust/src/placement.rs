@@ -8,6 +8,7 @@ use tokio::time::{Instant, timeout};
 use tonic::Code;
 use twox_hash::XxHash64;
 
+use crate::batcher::CALLS_MIN;
 use crate::connection::Endpoint;
 use crate::endpoints::Endpoints;
 use crate::error::{Error, Kind};
@@ -23,6 +24,13 @@ const REFRESH_MIN: Duration = Duration::from_secs(1);
 /// program never does. After a failed fetch, it waits for `FAILED_FETCH_PAUSE`.
 const REQUESTS_PER_FETCH: usize = 256;
 const FAILED_FETCH_PAUSE: Duration = Duration::from_secs(60);
+
+/// Nodes' identities can change without a new map version, so a table that has identities expires.
+const IDENTITIES_LIFETIME: Duration = Duration::from_secs(30);
+
+/// A client that has too few calls in flight to route them uses only a few members, which limits the connections to each.
+const MEMBERS_WHEN_QUIET: usize = 4;
+const MEMBERS_WHEN_BUSY: usize = 16;
 
 /// How long an operation may wait for its bucket's placement table to be fetched for the first time. The wait is also
 /// capped at half of the operation's remaining time.
@@ -46,6 +54,8 @@ pub struct Placement {
     homes: Vec<u32>,
     /// Caches the result of `identifies` for the router.
     is_routable: OnceLock<bool>,
+    /// `None` unless the cluster has given the nodes' identities.
+    expires_at: Option<Instant>,
 }
 
 impl Placement {
@@ -92,20 +102,25 @@ impl Placement {
     /// belong to a load balancer, which routing would starve of requests.
     fn identifies(&self, endpoints: &Endpoints) -> bool {
         let nodes_at = |listed: &str| self.addresses().filter(|&one| one == listed).count();
-        endpoints.listed().all(|listed| nodes_at(listed) == 1)
+        endpoints.listed().count() > 1 && endpoints.listed().all(|listed| nodes_at(listed) == 1)
     }
 
     fn replica_nodes(&self, token: u64) -> impl Iterator<Item = &proto::PlacementNode> {
+        self.replicas(token).map(|node| &self.nodes[node])
+    }
+
+    fn replicas(&self, token: u64) -> impl Iterator<Item = usize> {
         let first = partition(token, self.partition_bits) * self.replication;
         self.homes[first..first + self.replication]
             .iter()
-            .map(|&node| &self.nodes[node as usize])
+            .map(|&node| node as usize)
     }
 
     pub(crate) async fn fetch(
         endpoints: &Endpoints,
         budget: Budget,
         bucket: &str,
+        listed: Vec<String>,
     ) -> Result<Arc<Self>, Error> {
         let response = retry::run(
             Kind::Read,
@@ -116,7 +131,7 @@ impl Placement {
                 let mut request = tonic::Request::new(GetPlacementRequest {
                     bucket: bucket.to_owned(),
                     all_regions: None,
-                    endpoints: Vec::new(),
+                    endpoints: listed.clone(),
                 });
                 request.set_timeout(remaining);
                 async move {
@@ -167,7 +182,9 @@ impl TryFrom<GetPlacementResponse> for Placement {
         if !response.homes.iter().all(known) {
             return Err("the placement table refers to an unknown node");
         }
+        let discovers = response.nodes.iter().any(|node| node.identity.is_some());
         Ok(Self {
+            expires_at: discovers.then(|| Instant::now() + IDENTITIES_LIFETIME),
             topology_epoch: response.topology_epoch,
             partition_bits: response.partition_bits,
             replication,
@@ -184,13 +201,40 @@ fn partition(token: u64, bits: u32) -> usize {
     usize::try_from(number).expect("a partition has at most 16 bits")
 }
 
+/// Returns a key's replicas if the client has enough calls in flight to batch them on all members. Otherwise, returns a
+/// few evenly spaced members, starting at `offset`. A client that has no batches to lose prefers the replicas among those.
+fn candidates(
+    mut replicas: Vec<usize>,
+    members: usize,
+    in_flight: usize,
+    listed: usize,
+    offset: usize,
+) -> Vec<usize> {
+    if 3 * in_flight >= CALLS_MIN * members {
+        return replicas;
+    }
+    let is_quiet = in_flight < CALLS_MIN;
+    let count = members.min(if is_quiet {
+        MEMBERS_WHEN_QUIET.max(listed)
+    } else {
+        MEMBERS_WHEN_BUSY
+    });
+    let few: Vec<_> = (0..count)
+        .map(|at| (offset + at * members / count) % members)
+        .collect();
+    replicas.retain(|node| is_quiet && few.contains(node));
+    if replicas.is_empty() { few } else { replicas }
+}
+
 /// Routes each key to one of its replicas. Fetches a bucket's table on first use, and again when a response reports a
 /// different map version.
 #[derive(Default)]
 pub(crate) struct Router {
     tables: Mutex<HashMap<String, Arc<Table>>>,
-    /// Restricts routing to the configured endpoints.
-    is_listed_only: bool,
+    /// True without direct routing. The cluster then decides whether the client connects to other nodes.
+    is_optional: bool,
+    /// Random, so that small clients use different members.
+    offset: usize,
     /// The number of requests that found no table.
     misses: AtomicUsize,
 }
@@ -203,10 +247,11 @@ struct Table {
 }
 
 impl Router {
-    /// Returns a router that never connects to other nodes and never delays a request.
-    pub(crate) fn among_listed() -> Self {
+    /// Returns a router that connects to other nodes only if the cluster permits it, and never delays a request.
+    pub(crate) fn optional() -> Self {
         Self {
-            is_listed_only: true,
+            is_optional: true,
+            offset: rand::random_range(0..1 << 20),
             ..Self::default()
         }
     }
@@ -226,8 +271,8 @@ impl Router {
                 .unwrap_or_else(PoisonError::into_inner)
                 .clear();
         }
-        if self.is_listed_only {
-            return self.listed_replica(client, key);
+        if self.is_optional {
+            return self.member(client, key);
         }
         let table = self.table(&key.bucket);
         if table.placement().is_none() {
@@ -242,12 +287,12 @@ impl Router {
         placement
             .replica_nodes(Placement::token_of(key))
             .filter(|node| regions.allows(&node.address))
-            .filter_map(|node| endpoints.at(&node.address))
+            .filter_map(|node| endpoints.at(&node.address, node.identity))
             .find(|endpoint| endpoint.is_usable())
     }
 
-    /// Picks among the configured replicas of the key in round-robin order, so that a hot key doesn't load one node.
-    fn listed_replica(&self, client: &Client, key: &proto::Key) -> Option<Arc<Endpoint>> {
+    /// Picks among the connected candidates in round-robin order, so that a hot key doesn't load one node.
+    fn member(&self, client: &Client, key: &proto::Key) -> Option<Arc<Endpoint>> {
         let Some(placement) = self.known(&key.bucket).and_then(|table| table.placement()) else {
             let misses = self.misses.fetch_add(1, Ordering::Relaxed).wrapping_add(1);
             if misses.is_multiple_of(REQUESTS_PER_FETCH) {
@@ -256,27 +301,47 @@ impl Router {
             return None;
         };
         let endpoints = &client.inner.endpoints;
-        if !*placement
-            .is_routable
-            .get_or_init(|| placement.identifies(endpoints))
+        let discovers = placement.expires_at.is_some();
+        if !discovers
+            && !*placement
+                .is_routable
+                .get_or_init(|| placement.identifies(endpoints))
         {
             return None;
         }
-        let token = Placement::token_of(key);
-        endpoints.next_among(|address| {
-            placement
-                .replica_nodes(token)
-                .any(|node| node.address == address)
-        })
+        // With the replicas in a fixed order, a run of calls goes to the shards of one machine, which makes larger batches.
+        let mut nodes: Vec<_> = placement.replicas(Placement::token_of(key)).collect();
+        nodes.sort_unstable();
+        let mut is_busy = endpoints.are_busy();
+        if discovers {
+            let (in_flight, listed) = (
+                endpoints.monitor.clock().calls as usize,
+                endpoints.listed().count(),
+            );
+            nodes = candidates(nodes, placement.nodes.len(), in_flight, listed, self.offset);
+            is_busy |= client.inner.batching && in_flight + 1 >= CALLS_MIN;
+        }
+        let permitted = nodes
+            .into_iter()
+            .map(|index| &placement.nodes[index])
+            .filter(|node| {
+                node.identity.is_some() || endpoints.listed().any(|one| one == node.address)
+            })
+            .filter(|node| endpoints.regions.allows(&node.address))
+            .filter_map(|node| endpoints.at(&node.address, node.identity));
+        endpoints.next_among(permitted, is_busy)
     }
 
-    /// Fetches the bucket's table again if a response reports a different map version.
+    /// Fetches the bucket's table again if a response reports a different map version, or if the table has expired.
     pub(crate) fn layout_seen(&self, client: &Client, bucket: &str, topology_epoch: u64) {
-        let is_other = |placement: Arc<Placement>| placement.topology_epoch != topology_epoch;
+        let is_other = |placement: Arc<Placement>| {
+            placement.topology_epoch != topology_epoch
+                || placement.expires_at.is_some_and(|at| at < Instant::now())
+        };
         if let Some(table) = self.known(bucket)
             && table.placement().is_some_and(is_other)
         {
-            table.fetch(client, bucket, self.is_listed_only);
+            table.fetch(client, bucket, self.is_optional);
         }
     }
 
@@ -311,7 +376,7 @@ impl Table {
 
     /// Fetches the table in the background, unless a fetch is in progress or was tried recently. Failures are ignored,
     /// because a missing or stale table only costs an extra hop.
-    fn fetch(self: &Arc<Self>, client: &Client, bucket: &str, is_listed_only: bool) {
+    fn fetch(self: &Arc<Self>, client: &Client, bucket: &str, is_optional: bool) {
         let Ok(mut next_fetch_at) = Arc::clone(&self.next_fetch_at).try_lock_owned() else {
             return;
         };
@@ -325,18 +390,27 @@ impl Table {
         let bucket = bucket.to_owned();
         tokio::spawn(async move {
             let endpoints = &inner.endpoints;
-            if let Ok(placement) = Placement::fetch(endpoints, inner.budget(), &bucket).await {
-                if !is_listed_only {
-                    endpoints
-                        .connect_to(placement.addresses(), CONNECT_WITHIN)
-                        .await;
+            let listed = endpoints
+                .listed()
+                .filter(|_| is_optional)
+                .map(str::to_owned)
+                .collect();
+            if let Ok(placement) =
+                Placement::fetch(endpoints, inner.budget(), &bucket, listed).await
+            {
+                if !is_optional {
+                    let nodes = placement.nodes.iter();
+                    let all: Vec<_> = nodes
+                        .filter_map(|node| endpoints.at(&node.address, node.identity))
+                        .collect();
+                    endpoints.connect_to(&all, CONNECT_WITHIN).await;
                 }
                 let place = table.placement.write();
                 *place.unwrap_or_else(PoisonError::into_inner) = Some(placement);
                 if let Some(router) = &inner.router {
                     endpoints.retain(&router.addresses());
                 }
-            } else if is_listed_only {
+            } else if is_optional {
                 *next_fetch_at = Some(now + FAILED_FETCH_PAUSE);
             }
             drop(next_fetch_at);
@@ -395,6 +469,18 @@ mod tests {
         assert_eq!(homes(1 << 63), ["n3", "n1"]);
         let whole = Placement::try_from(table(0, 1, vec![1])).unwrap();
         assert_eq!(whole.homes(u64::MAX).collect::<Vec<_>>(), ["n2"]);
+    }
+
+    #[test]
+    fn small_clients_use_few_members() {
+        let of = |replicas: &[usize], members, in_flight| {
+            candidates(replicas.to_vec(), members, in_flight, 3, 1)
+        };
+        assert_eq!(of(&[0, 3, 8], 12, 7), [1, 4, 7, 10]);
+        assert_eq!(of(&[0, 4, 8], 12, 7), [4]);
+        assert_eq!(of(&[0, 2], 6, 15), [1, 2, 3, 4, 5, 0]);
+        assert_eq!(of(&[0, 2], 6, 16), [0, 2]);
+        assert_eq!(of(&[], 256, 100).len(), 16);
     }
 
     #[test]

@@ -239,7 +239,7 @@ where
     let mut may_batch = client.inner.batching;
     let endpoints = &client.inner.endpoints;
     if replica.is_none() && endpoints.are_busy() {
-        replica = endpoints.next_among(|_| true);
+        replica = endpoints.next_listed();
     }
     run_attempts(
         kind,

@@ -130,6 +130,11 @@ export class Attempts {
       : Math.floor(this.#callsInRuns++ / RUN_CALLS);
   }
 
+  /** The number of calls in flight. The monitor also sees those that can't be batched, but only once they have been sent. */
+  get inFlight(): number {
+    return Math.max(this.#shared.batchableInFlight, this.#shared.endpoints.monitor?.clock.calls ?? 0);
+  }
+
   get defaults(): AttemptDefaults {
     return this.#defaults;
   }

@@ -105,8 +105,8 @@ export interface ClientOptions extends RegionOptions {
   readonly resolvers?: Readonly<Record<string, Resolver>> | undefined;
   /**
    * Sends each request straight to a replica of its key, which saves a network hop. The client then also connects to the node
-   * addresses in the cluster's configuration. By default, the client connects only to its endpoints, and a busy client prefers those
-   * that are replicas of the key. With `false`, it ignores where keys are stored.
+   * addresses in the cluster's configuration. By default, the client discovers the other nodes only if the cluster recognizes its
+   * endpoints or permits it, and routes to replicas only if that keeps its batches large. With `false`, it uses only its endpoints.
    */
   readonly directRouting?: boolean | undefined;
   /**
@@ -183,7 +183,7 @@ export class Client {
       directRouting = isInstrumented ? false : undefined,
       batching = isInstrumented ? false : undefined,
     } = options;
-    const mode = directRouting === undefined ? 'listed' : directRouting ? 'direct' : 'round-robin';
+    const mode = directRouting === undefined ? 'auto' : directRouting ? 'direct' : 'round-robin';
     this.#routing = new Routing(this.#endpoints, this.#attempts, mode);
     this.#keyCalls = new KeyCalls({ ...this.#streamCalls, routing: this.#routing }, batching);
     this.#resolvers = new Map(Object.entries(options.resolvers ?? {}));

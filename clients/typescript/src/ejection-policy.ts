@@ -9,6 +9,8 @@ const SILENT_MARGIN_MS = 300;
 const TICKS_TO_EJECT = 2;
 const TICKS_TO_READMIT = 8;
 const STREAM_PROBE_INTERVAL_MS = 250;
+/** This limit keeps a client of a large, busy cluster from adding much to its load. */
+const PROBES_PER_TICK_MAX = 8;
 
 /** What the probes have shown about one endpoint. */
 export class EndpointHealth {
@@ -82,7 +84,13 @@ export function dueForProbe(
   const others = all.filter((one) => !due.includes(one));
   if (others.length > 0 && (needsOther || all.some((one) => isSuspect(one) && !staysDown(one))))
     due.push(others.reduce((oldest, one) => (one.sentMs < oldest.sentMs ? one : oldest)));
-  return due.filter(({ isProbing }) => !isProbing);
+  // Endpoints whose calls are stuck go first, and the others take turns.
+  const stuck = (one: EndpointHealth): number =>
+    Number(one.hasWaitingCall && nowMs - one.succeededMs > SILENT_MARGIN_MS);
+  return due
+    .filter(({ isProbing }) => !isProbing)
+    .sort((a, b) => stuck(b) - stuck(a) || Number(a.sentMs > b.sentMs) - Number(a.sentMs < b.sentMs))
+    .slice(0, PROBES_PER_TICK_MAX);
 }
 
 function fastestOf(some: readonly EndpointHealth[]): number | undefined {

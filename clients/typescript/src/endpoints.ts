@@ -55,6 +55,10 @@ export class Endpoint {
   readonly #onChange: () => void;
   /** The time at which a caller first started waiting for the current connection attempt. */
   #connectingSinceMs: number | undefined;
+  /** The identity that a discovered node must report. Undefined if the endpoint needs no verification. */
+  #expected: number | undefined;
+  /** The result of probing the current connection. */
+  #reported: { result?: ProbeResult } = {};
 
   constructor(address: string, credentials: ChannelCredentials, onChange: () => void, options: object = {}) {
     this.address = address;
@@ -67,6 +71,8 @@ export class Endpoint {
       'grpc.keepalive_timeout_ms': 5000,
       'grpc.initial_reconnect_backoff_ms': 100,
       'grpc.max_reconnect_backoff_ms': 2000,
+      // By default, gRPC would keep trying the old address of a name for 30 seconds.
+      'grpc.dns_min_time_between_resolutions_ms': 1000,
       // This is the size of the largest protobuf message. Replicas never reject a merge, so a lower limit could make a key unreadable.
       'grpc.max_receive_message_length': 2 ** 31 - 1,
       // The default window limits a response to 64 KiB per round trip, which is slow over long distances.
@@ -89,7 +95,18 @@ export class Endpoint {
   }
 
   get isConnected(): boolean {
-    return this.channel.getConnectivityState(false) === connectivityState.READY;
+    return this.isVerified && this.channel.getConnectivityState(false) === connectivityState.READY;
+  }
+
+  get isVerified(): boolean {
+    return this.#expected === undefined || this.#expected === this.#reported.result?.identity;
+  }
+
+  /** From now on, a connection counts only after it has reported this identity. An advertised address can lead to another cluster. */
+  expect(identity: number): void {
+    const isFirst = this.#expected === undefined;
+    this.#expected = identity;
+    if (isFirst) this.#verify();
   }
 
   /** True if the endpoint is connected and not ejected. */
@@ -97,17 +114,18 @@ export class Endpoint {
     return !this.health.isEjected && this.isConnected;
   }
 
-  async probe(signal: AbortSignal): Promise<ProbeResult> {
+  async probe(signal?: AbortSignal): Promise<ProbeResult> {
     try {
-      return { code: 'OK', ...(await this.#probes.probe({}, { signal })) };
+      return { code: 'OK', ...(await this.#probes.probe({}, signal && { signal })) };
     } catch (error) {
       return { code: Status[error instanceof ClientError ? error.code : Status.CANCELLED] };
     }
   }
 
-  /** Starts connecting if necessary. Returns false if the last attempt failed or the channel is closed. */
+  /** Starts connecting if necessary. Returns false if the last attempt failed or reached the wrong node, or if the channel is closed. */
   connect(): boolean {
     const state = this.channel.getConnectivityState(true);
+    if (!this.isVerified && this.#reported.result !== undefined) return false;
     return state !== connectivityState.TRANSIENT_FAILURE && state !== connectivityState.SHUTDOWN;
   }
 
@@ -142,10 +160,22 @@ export class Endpoint {
     this.streams.close();
   }
 
+  #verify(): void {
+    const reported: { result?: ProbeResult } = {};
+    this.#reported = reported;
+    if (this.#expected === undefined || this.channel.getConnectivityState(false) !== connectivityState.READY)
+      return;
+    void this.probe().then((result) => {
+      reported.result = result;
+      this.#onChange();
+    });
+  }
+
   #watch(): void {
     const state = this.channel.getConnectivityState(false);
     if (state === connectivityState.SHUTDOWN) return;
     if (state === connectivityState.READY) this.#connectingSinceMs = undefined;
+    this.#verify();
     this.channel.watchConnectivityState(state, Number.POSITIVE_INFINITY, () => {
       this.#onChange();
       this.#watch();
@@ -183,7 +213,7 @@ export class Endpoints {
   #rotation: readonly Endpoint[];
   /** Undefined unless the client is restricted to a region. */
   #regions: Regions | undefined;
-  /** All endpoints by address, including those discovered by direct routing. Round-robin skips the discovered endpoints. */
+  /** All endpoints by address, including the discovered ones. Round-robin skips the discovered endpoints. */
   readonly #byAddress = new Map<string, Endpoint>();
   readonly #picker = new EndpointPicker<Endpoint>('round-robin', ({ health }) => health.isEjected);
   #monitor: Monitor | undefined;
@@ -256,10 +286,15 @@ export class Endpoints {
 
   /**
    * Returns the endpoint for an address, creating it if necessary. Round-robin uses only the addresses passed to the constructor.
+   * Any other endpoint must report `identity`, if that is given.
    */
-  at(address: string): Endpoint {
-    const known = this.#byAddress.get(address);
-    if (known !== undefined) return known;
+  at(address: string, identity?: number): Endpoint {
+    const endpoint = this.#byAddress.get(address) ?? this.#add(address);
+    if (identity !== undefined && !this.listed.includes(endpoint)) endpoint.expect(identity);
+    return endpoint;
+  }
+
+  #add(address: string): Endpoint {
     // Bypass any HTTP proxy, because it could forward the plaintext token to another machine.
     const options = this.#isLoopbackOnly ? { 'grpc.enable_http_proxy': 0 } : {};
     const { credentials, tlsOptions } = securityOf(address, this.#tls);
@@ -267,12 +302,12 @@ export class Endpoints {
     this.#byAddress.set(address, endpoint);
     if (this.#byAddress.size > 1)
       this.#monitor ??= new Monitor(() =>
-        [...this.#byAddress.values()].filter((one) => this.isInRegion(one)),
+        [...this.#byAddress.values()].filter((one) => one.isVerified && this.isInRegion(one)),
       );
     return endpoint;
   }
 
-  /** Closes the endpoints discovered by direct routing, except those in `addresses`. In-flight calls are allowed to finish. */
+  /** Closes the discovered endpoints, except those in `addresses`. In-flight calls are allowed to finish. */
   retain(addresses: ReadonlySet<string>): void {
     for (const [address, endpoint] of this.#byAddress) {
       if (addresses.has(address) || this.listed.includes(endpoint)) continue;
@@ -283,7 +318,7 @@ export class Endpoints {
 
   /**
    * Returns the next connected endpoint in round-robin order, avoiding `last` if possible. If all configured endpoints are down,
-   * for example because those nodes left the cluster, falls back to an endpoint that direct routing discovered. Returns undefined
+   * for example because those nodes left the cluster, falls back to a discovered endpoint. Returns undefined
    * if no endpoint is connected.
    */
   next(last?: Endpoint): Endpoint | undefined {

@@ -20,6 +20,7 @@ export interface ProbeResult {
   /** The name of the gRPC status code. */
   readonly code: string;
   readonly clockMicros?: number | undefined;
+  readonly identity?: number | undefined;
 }
 
 export interface Monitored {

@@ -1,12 +1,13 @@
 /**
  * Direct routing sends each request straight to a replica of its key, which saves a network hop. It is only an optimization,
- * because any node can serve any key. By default, the client routes only among the endpoints that the program listed.
+ * because any node can serve any key. By default, the cluster decides whether the client may use nodes that the program didn't list.
  */
 
 import xxhash from 'xxhash-wasm';
 import type { Attempts } from './attempts.ts';
+import { CALLS_MIN } from './batcher.ts';
 import type { Endpoint, Endpoints } from './endpoints.ts';
-import type { GetPlacementResponse } from './gen/kindred/v1/topology.ts';
+import type { GetPlacementResponse, PlacementNode } from './gen/kindred/v1/topology.ts';
 import { bucketOf, placingPartOf } from './group.ts';
 import { type Key, keyBytes } from './options.ts';
 
@@ -28,18 +29,46 @@ const REFRESH_MS_MIN = 1000;
 const REQUESTS_PER_LOOKUP = 256;
 /** Without direct routing, the client waits this long after a fetch that didn't produce a table. */
 const FAILED_LOOKUP_PAUSE_MS = 60_000;
+/** Nodes' identities can change without a new map version, so a table that has identities expires. */
+const IDENTITIES_LIFETIME_MS = 30_000;
+/** A client that has too few calls in flight to route them uses only a few members, which limits the connections to each. */
+const MEMBERS_WHEN_QUIET = 4;
+const MEMBERS_WHEN_BUSY = 16;
 
-/** Where requests go: to any replica, to the replicas among the listed endpoints, or to each listed endpoint in turn. */
-export type RoutingMode = 'direct' | 'listed' | 'round-robin';
+/** Where requests go: to the first replica, to the nodes that the cluster permits, or to each listed endpoint in turn. */
+export type RoutingMode = 'direct' | 'auto' | 'round-robin';
+
+/**
+ * Returns a key's replicas if the client has enough calls in flight to batch them on all members. Otherwise, returns a few evenly
+ * spaced members, starting at `offset`. A client that has no batches to lose prefers the replicas among those.
+ */
+export function candidatesOf(
+  replicas: readonly number[],
+  members: number,
+  client: { readonly inFlight: number; readonly listed: number; readonly offset: number },
+): readonly number[] {
+  if (3 * client.inFlight >= CALLS_MIN * members) return replicas;
+  const isQuiet = client.inFlight < CALLS_MIN;
+  const length = Math.min(members, isQuiet ? Math.max(MEMBERS_WHEN_QUIET, client.listed) : MEMBERS_WHEN_BUSY);
+  const few = Array.from(
+    { length },
+    (_, at) => (client.offset + Math.floor((at * members) / length)) % members,
+  );
+  const near = replicas.filter((index) => isQuiet && few.includes(index));
+  return near.length > 0 ? near : few;
+}
 
 /** Maps the keys of one bucket to their replicas. */
 export class PlacementTable {
   readonly topologyEpoch: number;
+  /** True if the cluster has given the nodes' identities. */
+  readonly discovers: boolean;
   readonly #response: GetPlacementResponse;
   readonly #hash64: Hash64;
 
   private constructor(response: GetPlacementResponse, hash64: Hash64) {
     this.topologyEpoch = response.topologyEpoch;
+    this.discovers = response.nodes.some(({ identity }) => identity !== undefined);
     this.#response = response;
     this.#hash64 = hash64;
   }
@@ -55,19 +84,18 @@ export class PlacementTable {
     return new PlacementTable(response, await loadHash64());
   }
 
-  /** The addresses of all nodes. */
-  get nodes(): readonly string[] {
-    return this.#response.nodes.map(({ address }) => address);
+  get nodes(): readonly PlacementNode[] {
+    return this.#response.nodes;
   }
 
   place(bucket: string, key: Key): KeyPlacement {
     const token = this.#token(bucket, key);
-    return { token: tokenText(token), homes: this.#replicas(token).map((index) => this.#node(index).id) };
+    return { token: tokenText(token), homes: this.#replicas(token).map((index) => this.node(index).id) };
   }
 
-  /** Returns the addresses of a key's replicas, in order of preference. */
-  addresses(bucket: string, key: Key): readonly string[] {
-    return this.#replicas(this.#token(bucket, key)).map((index) => this.#node(index).address);
+  /** Returns a key's replicas as indexes into `nodes`, in order of preference. */
+  replicas(bucket: string, key: Key): readonly number[] {
+    return this.#replicas(this.#token(bucket, key));
   }
 
   /**
@@ -78,7 +106,7 @@ export class PlacementTable {
     const { nodes } = this;
     return (
       nodes.length > this.#response.replication &&
-      addresses.every((address) => nodes.filter((node) => node === address).length === 1)
+      addresses.every((address) => nodes.filter((node) => node.address === address).length === 1)
     );
   }
 
@@ -92,8 +120,8 @@ export class PlacementTable {
     return homes.slice(first, first + replication);
   }
 
-  #node(index: number): GetPlacementResponse['nodes'][number] {
-    return this.#response.nodes[index] as GetPlacementResponse['nodes'][number];
+  node(index: number): PlacementNode {
+    return this.#response.nodes[index] as PlacementNode;
   }
 }
 
@@ -107,16 +135,18 @@ export class Routing {
   #switched: AbortSignal | undefined;
   #misses = 0;
   #cursor = 0;
+  /** Random, so that small clients use different members. */
+  readonly #offset = Math.floor(Math.random() * 2 ** 20);
 
   constructor(endpoints: Endpoints, attempts: Attempts, mode: RoutingMode) {
     this.#endpoints = endpoints;
     this.#attempts = attempts;
-    this.mode = mode === 'listed' && endpoints.configured.length === 1 ? 'round-robin' : mode;
+    this.mode = mode;
   }
 
   /**
-   * Returns a replica of the key that is connected or connecting. Returns undefined if there is no table yet, or no replica is
-   * reachable. `position` overrides the round-robin position among the listed replicas.
+   * Returns the node for a first attempt, which is connected or connecting. Returns undefined if there is no table yet, or no suitable
+   * node is reachable. `position` overrides the round-robin position among those nodes.
    */
   preferred(bucket: string, key: Key, position?: number): Endpoint | undefined {
     if (this.mode === 'round-robin') return undefined;
@@ -124,24 +154,27 @@ export class Routing {
       this.#switched = this.#endpoints.switched;
       this.#buckets.clear();
     }
-    if (this.mode === 'listed') return this.#listedReplica(bucket, key, position);
+    if (this.mode === 'auto') return this.#member(bucket, key, position);
     const known = this.#bucket(bucket);
     if (known.table === undefined) {
       this.#refresh(known);
       return undefined;
     }
-    for (const address of known.table.addresses(bucket, key)) {
+    for (const index of known.table.replicas(bucket, key)) {
+      const { address, identity } = known.table.node(index);
       if (!this.#endpoints.mayUse(address)) continue;
-      const endpoint = this.#endpoints.at(address);
+      const endpoint = this.#endpoints.at(address, identity);
       if (endpoint.isUsable || endpoint.worthWaitingMs > 0) return endpoint;
     }
     return undefined;
   }
 
-  /** Refreshes the bucket's table if a response reports a different cluster map version. */
+  /** Refreshes the bucket's table if a response reports a different cluster map version, or if the table has expired. */
   seen(bucket: string, topologyEpoch: number): void {
     const known = this.#buckets.get(bucketOf(bucket));
-    if (known?.table !== undefined && known.table.topologyEpoch !== topologyEpoch) this.#refresh(known);
+    if (known?.table === undefined) return;
+    const isExpired = known.table.discovers && performance.now() > known.refreshMs + IDENTITIES_LIFETIME_MS;
+    if (isExpired || known.table.topologyEpoch !== topologyEpoch) this.#refresh(known);
   }
 
   /** Returns a key's placement, fetching the table if necessary. Throws KindredError, or Error for an unknown hash function. */
@@ -153,21 +186,28 @@ export class Routing {
     return known.table.place(bucket, key);
   }
 
-  /** Picks among the listed endpoints that are connected replicas, in round-robin order so that a hot key doesn't load one node. */
-  #listedReplica(bucket: string, key: Key, position: number | undefined): Endpoint | undefined {
+  /** Picks among the connected candidates, in round-robin order so that a hot key doesn't load one node. */
+  #member(bucket: string, key: Key, position: number | undefined): Endpoint | undefined {
     const known = this.#buckets.get(bucketOf(bucket));
     if (known?.table === undefined) {
       if (++this.#misses % REQUESTS_PER_LOOKUP === 0) this.#refresh(this.#bucket(bucket));
       return undefined;
     }
-    if (!known.canRouteAmongListed) return undefined;
-    const addresses = known.table.addresses(bucket, key);
-    const usable = this.#endpoints.configured.filter((endpoint) => {
-      if (!addresses.includes(endpoint.address)) return false;
-      if (endpoint.isUsable) return true;
-      endpoint.connect();
-      return false;
-    });
+    const { table } = known;
+    if (!table.discovers && !known.canRouteAmongListed) return undefined;
+    const { configured } = this.#endpoints;
+    // With the replicas in a fixed order, a run of calls goes to the shards of one machine, which makes larger batches.
+    const replicas = [...table.replicas(bucket, key)].sort((a, b) => a - b);
+    const client = { inFlight: this.#attempts.inFlight, listed: configured.length, offset: this.#offset };
+    const usable: Endpoint[] = [];
+    for (const index of table.discovers ? candidatesOf(replicas, table.nodes.length, client) : replicas) {
+      const { address, identity } = table.node(index);
+      const isPermitted = identity !== undefined || configured.some((one) => one.address === address);
+      if (!isPermitted || !this.#endpoints.mayUse(address)) continue;
+      const endpoint = this.#endpoints.at(address, identity);
+      if (endpoint.isUsable) usable.push(endpoint);
+      else endpoint.connect();
+    }
     return usable.length === 0 ? undefined : usable[(position ?? this.#cursor++) % usable.length];
   }
 
@@ -195,19 +235,19 @@ export class Routing {
   #fetch(known: BucketTable): Promise<void> {
     const { bucket } = known;
     const startMs = performance.now();
-    known.refreshMs = startMs + (this.mode === 'listed' ? FAILED_LOOKUP_PAUSE_MS : REFRESH_MS_MIN);
+    const listed = this.#endpoints.configured.map(({ address }) => address);
+    const request = { bucket, endpoints: this.mode === 'auto' ? listed : [] };
+    known.refreshMs = startMs + (this.mode === 'auto' ? FAILED_LOOKUP_PAUSE_MS : REFRESH_MS_MIN);
     known.fetching ??= this.#attempts
-      .run({ isWrite: false, send: ({ topology }, call) => topology.getPlacement({ bucket }, call) }, {})
+      .run({ isWrite: false, send: ({ topology }, call) => topology.getPlacement(request, call) }, {})
       .then(async (response) => {
         const fetched = await PlacementTable.of(response);
         if (fetched === undefined) return;
         known.table = fetched;
-        known.canRouteAmongListed = fetched.canRouteAmong(
-          this.#endpoints.configured.map(({ address }) => address),
-        );
+        known.canRouteAmongListed = listed.length > 1 && fetched.canRouteAmong(listed);
         known.refreshMs = startMs + REFRESH_MS_MIN;
         const tables = [...this.#buckets.values()].flatMap(({ table }) => table ?? []);
-        this.#endpoints.retain(new Set(tables.flatMap(({ nodes }) => nodes)));
+        this.#endpoints.retain(new Set(tables.flatMap(({ nodes }) => nodes.map(({ address }) => address))));
       })
       .finally(() => {
         known.fetching = undefined;

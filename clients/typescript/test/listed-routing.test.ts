@@ -1,5 +1,8 @@
-import { expect, test } from 'vitest';
+import dns from 'node:dns';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { GetPlacementResponse } from '../src/gen/kindred/v1/topology.ts';
+import { Client } from '../src/index.ts';
+import { candidatesOf } from '../src/routing.ts';
 import { deferred } from '../src/waiting.ts';
 import { type FakeNode, found, stored } from './support/fake-node.ts';
 import { clientOf, node } from './support/fixtures.ts';
@@ -94,3 +97,34 @@ test.for([
     expect(await nodesOfPuts(used.length)).toEqual(used);
   },
 );
+
+test.for([
+  { replicas: [0, 3, 8], members: 12, inFlight: 7, expected: [1, 4, 7, 10] },
+  { replicas: [0, 4, 8], members: 12, inFlight: 7, expected: [4] },
+  { replicas: [0, 2], members: 6, inFlight: 15, expected: [1, 2, 3, 4, 5, 0] },
+  { replicas: [0, 2], members: 6, inFlight: 16, expected: [0, 2] },
+  { replicas: [0, 2], members: 32, inFlight: 8, expected: Array.from({ length: 16 }, (_, at) => 2 * at + 1) },
+])(
+  'with $inFlight calls in flight and $members members, a client uses $expected',
+  ({ replicas, members, inFlight, expected }) => {
+    expect(candidatesOf(replicas, members, { inFlight, listed: 3, offset: 1 })).toEqual(expected);
+  },
+);
+
+test('a client follows a name to its new address', async () => {
+  const { address } = await node({ get: () => found('value') });
+  const lookup = vi
+    .spyOn(dns.promises, 'lookup')
+    .mockResolvedValueOnce([{ address: '::1', family: 6 }] as never)
+    .mockResolvedValue([{ address: '127.0.0.1', family: 4 }] as never);
+  const records = vi.spyOn(dns.promises.Resolver.prototype, 'resolveTxt').mockResolvedValue([]);
+  const client = new Client([address.replace('127.0.0.1', 'localhost')]);
+  onTestFinished(() => {
+    client.close();
+    lookup.mockRestore();
+    records.mockRestore();
+  });
+  // gRPC's own default is to look up the name again after 30 seconds.
+  await expect.poll(() => client.get('b', 'k'), { timeout: 25_000 }).toBeDefined();
+  expect(lookup.mock.calls.length).toBeGreaterThan(1);
+});

@@ -52,7 +52,7 @@ test('a key has the replicas of its partition, in order of preference', async ()
     const upper = partition >= golden.partitions / 2;
     const place = table.place(bucket, Buffer.from(key, 'base64'));
     expect(place).toEqual({ token, homes: upper ? ['n3', 'n1'] : ['n1', 'n2'] });
-    expect(table.addresses(bucket, Buffer.from(key, 'base64'))).toHaveLength(2);
+    expect(table.replicas(bucket, Buffer.from(key, 'base64'))).toHaveLength(2);
   }
 });
 

@@ -199,8 +199,10 @@ func (t *testee) connect(r *request) (work, error) {
 	if r.Attempts > 0 {
 		opts = append(opts, kindred.WithAttempts(r.Attempts))
 	}
-	if r.DirectRouting {
+	if r.DirectRouting != nil && *r.DirectRouting {
 		opts = append(opts, kindred.WithDirectRouting())
+	} else if r.DirectRouting != nil {
+		opts = append(opts, kindred.WithoutDirectRouting())
 	}
 	read, readErr := r.Read.options()
 	write, writeErr := r.Write.options()

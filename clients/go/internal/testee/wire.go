@@ -27,7 +27,7 @@ type request struct {
 	URL           *string  `json:"url"`
 	TimeoutMs     int      `json:"timeoutMs"`
 	Attempts      int      `json:"attempts"`
-	DirectRouting bool     `json:"directRouting"`
+	DirectRouting *bool    `json:"directRouting"`
 	InFlight      int      `json:"inFlight"`
 
 	arguments

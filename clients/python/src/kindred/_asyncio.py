@@ -77,7 +77,7 @@ class _LoopChannels:
     def watch(self, endpoint: int) -> None:
         """Monitors a connection until it is ready."""
         channel = self._channels.get(endpoint)
-        if channel is not None and endpoint not in self._watches:
+        if channel and endpoint not in self._watches and not self._endpoints.needs_verification(endpoint):
             self._watches[endpoint] = asyncio.create_task(self._until_ready(endpoint, channel.raw))
 
     async def _until_ready(self, endpoint: int, channel: aio.Channel) -> None:
@@ -108,6 +108,7 @@ class Connections:
         self.unawaited: set[asyncio.Task[Any]] = set()
         """The batch writes that no caller is waiting for."""
         endpoints.on_unreachable = self._watch
+        endpoints.verify = self._verify
 
     @property
     def metadata(self) -> Metadata:
@@ -356,6 +357,10 @@ class Connections:
 
     def _load(self, address: str) -> int:
         return sum(channels.streams.load(address) for channels in list(self._loops.values()))
+
+    def _verify(self, endpoint: int) -> None:
+        if not self._closed:
+            self._current().monitor.verify(endpoint)
 
     def _watch(self, endpoint: int) -> None:
         channels = self._loops.get(asyncio.get_running_loop())

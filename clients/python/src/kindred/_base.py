@@ -68,8 +68,9 @@ class BaseClient(ABC):
         a function, which the client calls for every request. Pipelines also pick up the new token.
     :param allow_plaintext_token: turns off the warning about sending the token to another host without TLS.
     :param direct_routing: sends each request straight to a replica of its key, which saves a network hop.
-        The client must be able to reach every node's address. By default, a busy client prefers the
-        replicas among `endpoints`, and connects to no other node. False ignores where keys are stored.
+        The client must be able to reach every node's address. By default, the client discovers the
+        other nodes only if the cluster recognizes its `endpoints` or permits it, and routes to replicas only
+        if that keeps its batches large. With False, it uses only its `endpoints`.
     :param batching: whether concurrent calls share a stream to each node, which saves CPU time. By default,
         they do unless `attempts` is 1 or a tracing library has instrumented gRPC.
     :param resolvers: a mapping from bucket names to the functions that merge siblings in `update`.
@@ -129,7 +130,7 @@ class BaseClient(ABC):
             transport.warn_if_exposed(address)
         placements = Placements(known.index_of) if direct_routing else None
         self._operations = Operations(settings, known, placements, time.monotonic, random.random)
-        if direct_routing is None and known.configured > 1:
+        if direct_routing is None:
             self._operations.listed = ListedReplicas(known)
         known.regions.restrict(
             url_region if region is None else region,

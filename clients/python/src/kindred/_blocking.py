@@ -26,9 +26,9 @@ from kindred._steps import Background, Call, Probe, Sleep, Step, Steps, T
 from kindred._streams import ResumedStream
 from kindred._trace import Trace, current_trace, with_trace
 from kindred.errors import ClientClosedError, ForkError
+from kindred.v1.topology_pb2 import ProbeRequest
 
 _CANCELLED = "canceled by the caller"
-_CONNECTING_WITHIN_S = 1.0
 _CLEANUP_WAIT_S = 0.25
 
 
@@ -95,9 +95,10 @@ class Connections:
         self._batchers: dict[int, BlockingBatcher] = {}
         self._wakeups = Wakeups()
         self._streams = StreamChannels(transport, grpc)
-        self._watches: dict[int, threading.Event] = {}
+        self._watches: set[int] = set()
         self._monitor = BlockingMonitor(endpoints, self.methods)
         endpoints.on_unreachable = self._watch
+        endpoints.verify = self._verify
 
     @property
     def metadata(self) -> Metadata:
@@ -147,14 +148,10 @@ class Connections:
         with self._lock:
             self._closed = True
             channels = [*self._channels.values(), *self._streams.drain()]
-            watches = list(self._watches.values())
             self._channels.clear()
         self._monitor.close()
         for batcher in self._batchers.values():
             batcher.closed = True
-        for connecting in watches:
-            # gRPC's polling thread prints an error if a channel closes while a connect request is pending.
-            connecting.wait(_CONNECTING_WITHIN_S)
         for channel in channels:
             channel.raw.close()
 
@@ -345,38 +342,42 @@ class Connections:
         self._watch(endpoint, connect=True)
         return channel
 
-    def _watch(self, endpoint: int, *, connect: bool = False) -> None:
-        """Monitors a connection until it is ready.
+    def _verify(self, endpoint: int) -> None:
+        try:
+            self._monitor.verify(endpoint)
+        except (ClientClosedError, ValueError) as error:
+            self._when_closed(error)
 
-        Monitoring stops at that point, because gRPC keeps polling a channel for as long as it has a
-        subscriber.
+    def _watch(self, endpoint: int, *, connect: bool = False) -> None:
+        """Monitors a connection until it is ready, with a probe that waits for it.
+
+        Don't subscribe to the channel instead. gRPC's polling thread crashes if the channel is closed at the
+        wrong moment, and there is no way to wait for that thread.
         """
         with self._lock:
-            if endpoint not in self._channels or endpoint in self._watches:
+            channel = self._channels.get(endpoint)
+            if not channel or endpoint in self._watches or self._endpoints.needs_verification(endpoint):
                 return
-            channel = self._channels[endpoint].raw
-            connecting = self._watches[endpoint] = threading.Event()
-        connect_requested = connect
+            self._watches.add(endpoint)
+        probe = channel.methods["Probe"]
 
-        def changed(state: grpc.ChannelConnectivity) -> None:
-            nonlocal connect_requested
-            if state is grpc.ChannelConnectivity.IDLE:
-                if not connect_requested:
-                    connect_requested = True
-                    connecting.clear()
-                    channel.unsubscribe(changed)
-                    channel.subscribe(changed, try_to_connect=True)
-                return
-            connect_requested = False
-            connecting.set()
-            if state is grpc.ChannelConnectivity.READY:
-                channel.unsubscribe(changed)
-                self._watches.pop(endpoint, None)
-                self._endpoints.ready(endpoint)
-            elif state is grpc.ChannelConnectivity.TRANSIENT_FAILURE:
+        def send(waits: bool) -> None:
+            try:
+                call = probe.future(ProbeRequest(), wait_for_ready=waits)
+            except ValueError as error:
+                self._when_closed(error)
+            else:
+                call.add_done_callback(lambda _: ended(call.code(), waits))
+
+        def ended(code: grpc.StatusCode, waited: bool) -> None:
+            if code is grpc.StatusCode.UNAVAILABLE and not waited:
                 self._endpoints.broke(endpoint)
+                send(True)
+            else:
+                self._watches.discard(endpoint)
+                self._endpoints.ready(endpoint)
 
-        channel.subscribe(changed, try_to_connect=connect)
+        send(not connect)
 
 
 def _call(

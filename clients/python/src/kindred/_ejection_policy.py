@@ -15,6 +15,8 @@ _SILENT_MARGIN_S = 0.3
 _TICKS_TO_EJECT = 2
 _TICKS_TO_READMIT = 8
 _STREAM_PROBE_INTERVAL_S = 0.25
+# This limit keeps a client of a large, busy cluster from adding much to its load.
+_PROBES_PER_TICK_MAX = 8
 
 
 @dataclass(slots=True, eq=False)
@@ -94,4 +96,9 @@ def due_for_probe(
             others.append(health)
     if needs_other and others:
         due.append(min(others, key=lambda each: each.sent_at))
-    return [each for each in due if not each.probing]
+
+    def turn(health: EndpointHealth) -> tuple[bool, float]:
+        # Endpoints whose calls are stuck go first, and the others take turns.
+        return not (health.has_waiting_call and now - health.succeeded_at > _SILENT_MARGIN_S), health.sent_at
+
+    return sorted((each for each in due if not each.probing), key=turn)[:_PROBES_PER_TICK_MAX]

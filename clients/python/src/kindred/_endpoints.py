@@ -11,6 +11,7 @@ from kindred._ejection_policy import EndpointHealth
 from kindred._regions import Regions
 from kindred._start_deadline import ClusterClock
 from kindred.errors import InvalidRequestError
+from kindred.v1.topology_pb2 import PlacementNode
 
 # A busy client sends this many consecutive calls to one endpoint, which makes its batches larger.
 RUN_CALLS = 128
@@ -53,6 +54,25 @@ class Endpoints:
         """One item for each call that could be batched. Unlike a number, a list can change without a lock."""
         self.on_unreachable: Callable[[int], None] = lambda _index: None
         """Called when an endpoint becomes unreachable, so that the client can monitor it for recovery."""
+        self.expected: dict[str, int] = {}
+        """The identity that each discovered address must report, because it may lead to another cluster."""
+        self.reported: dict[int, int] = {}
+        """The identity that each endpoint has reported on its current connection."""
+        self.verify: Callable[[int], None] = lambda _index: None
+        """Called before a discovered endpoint is used, to connect to it and to update `reported`."""
+
+    def expect(self, nodes: Iterable[PlacementNode]) -> None:
+        """Records the identities of discovered nodes. Call it before adding their addresses."""
+        listed = self.addresses[: self.configured]
+        self.expected |= {
+            each.address: each.identity for each in nodes if each.identity and each.address not in listed
+        }
+
+    def needs_verification(self, index: int) -> bool:
+        return self.addresses[index] in self.expected
+
+    def is_verified(self, index: int) -> bool:
+        return self.expected.get(self.addresses[index]) in (None, self.reported.get(index))
 
     def index_of(self, address: str) -> int:
         """Returns the index of an address, adding the address if it is new."""
@@ -62,16 +82,21 @@ class Endpoints:
             self._states.append(Reachability.CONNECTING)
             self.health.append(EndpointHealth())
             self.addresses.append(address)
-            return len(self.addresses) - 1
+            return self.addresses.index(address)
 
     def is_ready(self, index: int) -> bool:
+        if self.needs_verification(index):
+            self.verify(index)
+            return self.is_verified(index) and not self.health[index].ejected
         return self._states[index] is Reachability.READY and not self.health[index].ejected
 
     def ready(self, index: int) -> None:
         self._states[index] = Reachability.READY
 
     def broke(self, index: int) -> None:
-        if self._states[index] is not Reachability.BROKEN:
+        if self.needs_verification(index):
+            self.reported.pop(index, None)
+        elif self._states[index] is not Reachability.BROKEN:
             self._states[index] = Reachability.BROKEN
             self.on_unreachable(index)
 
@@ -84,7 +109,7 @@ class Endpoints:
         broken, for example because their nodes left the cluster, uses any working discovered endpoint.
         """
         for replica in replicas:
-            if self._works(replica) and replica not in tried and self.regions.allows(replica):
+            if replica not in tried and self.regions.allows(replica) and self._works(replica):
                 return replica
         active = self.active
         position = self.position(batchable)
@@ -123,6 +148,8 @@ class Endpoints:
         )
 
     def _works(self, index: int) -> bool:
+        if self.needs_verification(index):
+            return self.is_ready(index)
         return self._states[index] is not Reachability.BROKEN and not self.health[index].ejected
 
     def _recent(self, tried: Sequence[int]) -> Sequence[int]:

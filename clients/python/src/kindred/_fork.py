@@ -15,7 +15,7 @@ from collections.abc import Callable
 
 from kindred.errors import ForkError
 
-# The thread that monitors a new connection lingers for 0.2 seconds after the connection is ready.
+# How long a fork waits for probes and other background work to end.
 _IDLE_WITHIN_S = 0.5
 
 _used = False

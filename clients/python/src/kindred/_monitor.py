@@ -7,13 +7,14 @@ import threading
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import grpc
 
 from kindred._ejection_policy import LATE_MARGIN_S, due_for_probe, judge
 from kindred._failure import Failure
 from kindred._steps import T
+from kindred.v1.topology_pb2 import ProbeResponse
 
 if TYPE_CHECKING:
     from kindred._endpoints import Endpoints
@@ -21,6 +22,7 @@ if TYPE_CHECKING:
 PROBE_TIMEOUT_S = 1.0
 _TICK_S = 0.1
 _IDLE_TICKS_MAX = 10
+_READY = grpc.ChannelConnectivity.READY.value[0]
 # Any other status comes from the node. Before 0.4.0, it is UNIMPLEMENTED.
 _SILENT_CODES = frozenset({"UNAVAILABLE", "DEADLINE_EXCEEDED", "CANCELLED", "UNKNOWN"})
 
@@ -49,8 +51,9 @@ class Flight:
 class Monitor(ABC):
     """Ticks only while the client is in use. A subclass provides the timer and sends the probes."""
 
-    def __init__(self, endpoints: Endpoints) -> None:
+    def __init__(self, endpoints: Endpoints, methods: Callable[[int], dict[str, Any]]) -> None:
         self.endpoints = endpoints
+        self._methods = methods
         self.flights: set[Flight] = set()
         self._lock = threading.RLock()
         self._running = False
@@ -88,6 +91,22 @@ class Monitor(ABC):
                 return
             yield max(0.001, waited / 4)
 
+    def verify(self, endpoint: int) -> None:
+        """Connects to a discovered endpoint if necessary, and asks each new connection for its identity.
+
+        gRPC reconnects silently, and its public way to notice that is a polling thread for each channel. To
+        avoid that cost, this method asks the stub method's private channel, if the method has one.
+        """
+        state_of = getattr(
+            getattr(self._methods(endpoint)["Probe"], "_channel", None), "check_connectivity_state", None
+        )
+        if state_of is not None and state_of(True) != _READY:
+            self.endpoints.reported.pop(endpoint, None)
+        elif endpoint not in self.endpoints.reported:
+            with self._lock:
+                if not self.endpoints.health[endpoint].probing:
+                    self._probe(endpoint)
+
     @abstractmethod
     def _start(self) -> bool:
         """Calls `_tick` after each `_pause` until it returns False. Returns False if that is impossible."""
@@ -105,7 +124,7 @@ class Monitor(ABC):
         with self._lock:
             now = time.monotonic()
             allowed = filter(endpoints.regions.allows, range(len(endpoints.addresses)))
-            indexes = {endpoints.health[index]: index for index in allowed}
+            indexes = {endpoints.health[index]: index for index in allowed if endpoints.is_verified(index)}
             judge(now, [*indexes])
             for health in indexes:
                 health.has_waiting_call = health.has_stream = False
@@ -136,10 +155,13 @@ class Monitor(ABC):
         self.endpoints.health[endpoint].probe_sent(time.monotonic())
         self._send(endpoint)
 
-    def _probed(self, endpoint: int, code: grpc.StatusCode, clock_micros: int = 0) -> None:
+    def _probed(self, endpoint: int, code: grpc.StatusCode, response: ProbeResponse | None = None) -> None:
         health, responded = self.endpoints.health[endpoint], code.name not in _SILENT_CODES
         with self._lock:
             now = time.monotonic()
-            if responded and not health.ejected:
-                self.endpoints.clock.set(now, clock_micros, now - health.sent_at)
+            response = response or ProbeResponse()
+            if responded:
+                self.endpoints.reported[endpoint] = response.identity
+            if responded and not health.ejected and self.endpoints.is_verified(endpoint):
+                self.endpoints.clock.set(now, response.clock_micros, now - health.sent_at)
             health.probe_ended(now, responded=responded)

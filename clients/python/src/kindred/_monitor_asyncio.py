@@ -16,8 +16,7 @@ from kindred.v1.topology_pb2 import ProbeRequest
 
 class AsyncMonitor(Monitor):
     def __init__(self, endpoints: Endpoints, methods: Callable[[int], dict[str, Any]], spawn: Spawn) -> None:
-        super().__init__(endpoints)
-        self._methods = methods
+        super().__init__(endpoints, methods)
         self._spawn = spawn
         self._probing: set[int] = set()
         self._closed = False
@@ -41,12 +40,12 @@ class AsyncMonitor(Monitor):
         self._spawn(self._call(endpoint))
 
     async def _call(self, endpoint: int) -> None:
-        code, micros = grpc.StatusCode.CANCELLED, 0
+        code, response = grpc.StatusCode.CANCELLED, None
         try:
             response = await self._methods(endpoint)["Probe"](ProbeRequest(), timeout=PROBE_TIMEOUT_S)
-            code, micros = grpc.StatusCode.OK, response.clock_micros
+            code = grpc.StatusCode.OK
         except grpc.RpcError as error:
             code = error.code()
         finally:
             self._probing.discard(endpoint)
-            self._probed(endpoint, code, micros)
+            self._probed(endpoint, code, response)

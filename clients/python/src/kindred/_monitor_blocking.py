@@ -20,8 +20,7 @@ _thread = threading.local()
 
 class BlockingMonitor(Monitor):
     def __init__(self, endpoints: Endpoints, methods: Callable[[int], dict[str, Any]]) -> None:
-        super().__init__(endpoints)
-        self._methods = methods
+        super().__init__(endpoints, methods)
         self._probes: dict[int, Any] = {}
         self._hurry = threading.Event()
 
@@ -48,7 +47,7 @@ class BlockingMonitor(Monitor):
         def ended(call: Any) -> None:
             self._probes.pop(endpoint, None)
             code = call.code()
-            self._probed(endpoint, code, call.result().clock_micros if code is grpc.StatusCode.OK else 0)
+            self._probed(endpoint, code, call.result() if code is grpc.StatusCode.OK else None)
 
         try:
             probe = self._methods(endpoint)["Probe"].future(ProbeRequest(), timeout=PROBE_TIMEOUT_S)

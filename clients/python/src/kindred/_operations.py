@@ -369,7 +369,7 @@ class Operations:
             now = self.clock()
 
     def _fetch_listed(self, listed: ListedReplicas, bucket: str) -> Steps[None]:
-        request = topology_pb2.GetPlacementRequest(bucket=bucket)
+        request = topology_pb2.GetPlacementRequest(bucket=bucket, endpoints=listed.addresses)
         reply = yield Call("GetPlacement", request, self.endpoints.pick(), self.settings.timeout, window=0.0)
         if not isinstance(reply, Failure):
             listed.store(bucket, reply, self.clock())
@@ -379,4 +379,5 @@ class Operations:
         request = topology_pb2.GetPlacementRequest(bucket=_wire.bucket_name(bucket))
         reply = yield Call("GetPlacement", request, self.endpoints.pick(), timeout, window=0.0)
         if self.placements is not None and not isinstance(reply, Failure):
-            self.placements.store(bucket, reply)
+            self.endpoints.expect(reply.nodes)
+            self.placements.store(bucket, reply, self.clock())

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import itertools
+import math
+import random
 from collections.abc import Callable, Sequence
 
 import xxhash
 
+from kindred._batching import CALLS_MIN
 from kindred._endpoints import Endpoints
 from kindred._wire import bucket_name, split_place
 from kindred.v1 import topology_pb2
@@ -18,6 +21,12 @@ _REFRESH_S = 1.0
 # short-lived program never does.
 REQUESTS_PER_FETCH = 256
 _FAILED_FETCH_PAUSE_S = 60.0
+# Nodes' identities can change without a new map version, so a table that has identities expires.
+_IDENTITIES_LIFETIME_S = 30.0
+# A client that has too few calls in flight to route them uses only a few members, which limits the
+# connections to each.
+_MEMBERS_WHEN_QUIET = 4
+_MEMBERS_WHEN_BUSY = 16
 _PARTITION_BITS_MAX = 16
 
 
@@ -30,28 +39,56 @@ def token_of(bucket: str, key: bytes) -> int:
     return xxhash.xxh64_intdigest(bucket_name(bucket).encode() + rest, seed=0)
 
 
+def candidates_of(replicas: list[int], members: int, in_flight: int, listed: int, offset: int) -> list[int]:
+    """Returns a key's replicas if the client has enough calls in flight to batch them on all members.
+
+    Otherwise, returns a few evenly spaced members, starting at `offset`. A client that has no batches to lose
+    prefers the replicas among those.
+    """
+    if 3 * in_flight >= CALLS_MIN * members:
+        return replicas
+    quiet = in_flight < CALLS_MIN
+    count = min(members, max(_MEMBERS_WHEN_QUIET, listed) if quiet else _MEMBERS_WHEN_BUSY)
+    few = [(offset + at * members // count) % members for at in range(count)]
+    return [node for node in replicas if quiet and node in few] or few
+
+
 class Placement:
     """The replicas of every partition of one bucket, for one version of the cluster map."""
 
-    __slots__ = ("_addresses", "_replicas", "_replication", "_shift", "epoch", "node_ids")
+    __slots__ = (
+        "_replicas",
+        "_replication",
+        "_shift",
+        "discovers",
+        "endpoints",
+        "epoch",
+        "expires_at",
+        "node_ids",
+    )
 
-    def __init__(self, response: topology_pb2.GetPlacementResponse, index_of: Callable[[str], int]) -> None:
+    def __init__(
+        self, response: topology_pb2.GetPlacementResponse, index_of: Callable[[str], int], now: float = 0.0
+    ) -> None:
         self.epoch = response.topology_epoch
+        self.discovers = any(node.identity for node in response.nodes)
+        self.expires_at = now + _IDENTITIES_LIFETIME_S if self.discovers else math.inf
         self.node_ids = [node.id for node in response.nodes]
-        self._addresses = [index_of(node.address) for node in response.nodes]
+        self.endpoints = [index_of(node.address) for node in response.nodes]
         self._replicas = list(response.homes)
         self._replication = response.replication
         self._shift = _TOKEN_BITS - response.partition_bits
 
     def replicas(self, token: int) -> list[int]:
         """Returns the endpoints of the key's replicas, in preference order."""
-        return [self._addresses[node] for node in self._nodes(token)]
+        return [self.endpoints[node] for node in self.nodes(token)]
 
     def replica_ids(self, token: int) -> list[str]:
         """Returns the node IDs of the key's replicas, in preference order."""
-        return [self.node_ids[node] for node in self._nodes(token)]
+        return [self.node_ids[node] for node in self.nodes(token)]
 
-    def _nodes(self, token: int) -> list[int]:
+    def nodes(self, token: int) -> list[int]:
+        """Returns the positions of the key's replicas in the table, in preference order."""
         start = (token >> self._shift) * self._replication
         return self._replicas[start : start + self._replication]
 
@@ -82,7 +119,8 @@ class Placements:
         After returning True for a bucket, this method returns False for that bucket for the next second.
         """
         bucket = bucket_name(bucket)
-        if bucket in self._placements and bucket not in self._stale:
+        placement = self._placements.get(bucket)
+        if placement is not None and bucket not in self._stale and now < placement.expires_at:
             return False
         fetched_at = self._fetched_at.get(bucket)
         if fetched_at is not None and now - fetched_at < _REFRESH_S:
@@ -90,10 +128,10 @@ class Placements:
         self._fetched_at[bucket] = now
         return True
 
-    def store(self, bucket: str, response: topology_pb2.GetPlacementResponse) -> None:
+    def store(self, bucket: str, response: topology_pb2.GetPlacementResponse, now: float = 0.0) -> None:
         # If the hash function is unknown, the client continues without direct routing.
         if response.hash == HASH:
-            self._placements[bucket_name(bucket)] = Placement(response, self._index_of)
+            self._placements[bucket_name(bucket)] = Placement(response, self._index_of, now)
             self._stale.discard(bucket_name(bucket))
 
     def saw(self, bucket: str, epoch: int) -> None:
@@ -104,7 +142,7 @@ class Placements:
 
 
 class ListedReplicas:
-    """Prefers the configured endpoints that are replicas of a key. It never adds an endpoint.
+    """The default routing, among the configured endpoints and the nodes that the cluster lets the client add.
 
     The class is thread-safe without a lock, because a race can at worst cause an extra fetch.
     """
@@ -115,13 +153,22 @@ class ListedReplicas:
         """Each bucket's map version and placement. The placement is None if routing can't use it."""
         self._next_fetch: dict[str, float] = {}
         self._misses = itertools.count(1)
+        self._offset = random.randrange(1 << 20)
+
+    @property
+    def addresses(self) -> list[str]:
+        return [self._endpoints.addresses[index] for index in self._endpoints.active]
 
     def clear(self) -> None:
         self._tables.clear()
 
     def should_fetch(self, name: str, now: float) -> bool:
         """Returns True if the caller should fetch the bucket's placement in the background."""
-        if name in self._tables or next(self._misses) % REQUESTS_PER_FETCH:
+        if name in self._tables:
+            _, placement = self._tables.get(name, (0, None))
+            if placement is None or now < placement.expires_at:
+                return False
+        elif next(self._misses) % REQUESTS_PER_FETCH:
             return False
         if now < self._next_fetch.get(name, now):
             return False
@@ -131,28 +178,42 @@ class ListedReplicas:
     def store(self, name: str, response: topology_pb2.GetPlacementResponse, now: float) -> None:
         if not _is_valid(response):
             return
-        listed = {self._endpoints.addresses[index]: index for index in self._endpoints.active}
-        advertised = [node.address for node in response.nodes]
+        listed, advertised = self.addresses, [node.address for node in response.nodes]
+        offered = {node.address for node in response.nodes if node.identity}
         # Any other address may belong to a load balancer, which routing would starve of requests.
-        identified = all(advertised.count(address) == 1 for address in listed)
-        useful = identified and response.replication < len(advertised)
-        placement = Placement(response, lambda address: listed.get(address, -1)) if useful else None
+        identified = len(listed) > 1 and all(advertised.count(address) == 1 for address in listed)
+        useful = bool(offered) or (identified and response.replication < len(advertised))
+        self._endpoints.expect(response.nodes)
+        indexes = {address: self._endpoints.index_of(address) for address in {*listed, *offered}}
+        self._endpoints.monitored |= bool(offered)
+        placement = Placement(response, lambda address: indexes.get(address, -1), now) if useful else None
         self._tables[name] = (response.topology_epoch, placement)
         self._next_fetch[name] = now + _REFRESH_S
 
     def saw(self, name: str, epoch: int) -> None:
-        """Discards the table if a response came from a different map version."""
+        """Makes the table due for a fetch if a response came from a different map version."""
         table = self._tables.get(name)
         if table is not None and epoch not in (0, table[0]):
-            self._tables.pop(name, None)
+            if table[1] is None:
+                self._tables.pop(name, None)
+            else:
+                table[1].expires_at = -math.inf
 
     def replicas(self, name: str, place: str, key: bytes, batchable: bool) -> Sequence[int]:
-        """Returns one connected replica, in round-robin order so that a hot key doesn't load one node."""
+        """Returns one connected candidate, in round-robin order so that a hot key doesn't load one node."""
         _, placement = self._tables.get(name, (0, None))
         if placement is None:
             return ()
-        replicas = placement.replicas(token_of(place, key))
-        usable = [index for index in replicas if index >= 0 and self._endpoints.is_ready(index)]
+        endpoints = self._endpoints
+        # With the replicas in a fixed order, a run of calls goes to the shards of one machine.
+        nodes = sorted(placement.nodes(token_of(place, key)))
+        if placement.discovers:
+            in_flight = len(endpoints.clock.calls)
+            nodes = candidates_of(
+                nodes, len(placement.endpoints), in_flight, len(endpoints.active), self._offset
+            )
+        indexes = (placement.endpoints[node] for node in nodes)
+        usable = [at for at in indexes if at >= 0 and endpoints.regions.allows(at) and endpoints.is_ready(at)]
         return (usable[self._endpoints.position(batchable) % len(usable)],) if usable else ()
 
 

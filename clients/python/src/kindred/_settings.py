@@ -31,6 +31,8 @@ CHANNEL_OPTIONS: tuple[tuple[str, int], ...] = (
     ("grpc.initial_reconnect_backoff_ms", 100),
     ("grpc.min_reconnect_backoff_ms", 2_000),
     ("grpc.max_reconnect_backoff_ms", 2_000),
+    # By default, gRPC would keep trying the old address of a name for 30 seconds.
+    ("grpc.dns_min_time_between_resolutions_ms", 1_000),
     # Don't share connections or reconnect backoff with other clients.
     ("grpc.use_local_subchannel_pool", 1),
 )

@@ -98,7 +98,7 @@ pub(super) async fn start<F: IntoFuture>(operation: F) -> Pin<Box<F::IntoFuture>
 }
 
 fn set_timing(client: &Client, node: &Node, timing: Timing) {
-    let endpoint = client.inner.endpoints.at(&node.address).unwrap();
+    let endpoint = client.inner.endpoints.at(&node.address, None).unwrap();
     endpoint.batcher.set_timing(timing);
 }
 

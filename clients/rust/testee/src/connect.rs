@@ -17,8 +17,8 @@ pub(crate) fn client(request: &Json) -> Result<Client> {
     }
     .read_options(json::read_options(&request["read"])?)
     .write_options(json::write_options(&request["write"])?);
-    if request["directRouting"] == true {
-        builder = builder.direct_routing(true);
+    if let Some(on) = request["directRouting"].as_bool() {
+        builder = builder.direct_routing(on);
     }
     if let Some(ms) = request["timeoutMs"].as_u64() {
         builder = builder.timeout(Duration::from_millis(ms));

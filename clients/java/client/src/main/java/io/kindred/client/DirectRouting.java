@@ -3,6 +3,7 @@ package io.kindred.client;
 import io.grpc.Context;
 import io.kindred.v1.GetPlacementRequest;
 import io.kindred.v1.GetPlacementResponse;
+import io.kindred.v1.PlacementNode;
 import io.kindred.v1.TopologyServiceGrpc;
 import java.util.List;
 import java.util.Map;
@@ -10,8 +11,10 @@ import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.stream.Collectors;
+import java.util.stream.IntStream;
 
 /**
  * Routes each request to a replica of its key, which saves a hop. Fetches a bucket's placement
@@ -22,27 +25,36 @@ final class DirectRouting {
 
   private static final long REFRESH_NANOS = 1_000_000_000L;
 
-  /** Among listed endpoints, routing only starts under load, so a short program does no lookup. */
+  /** By default, routing only starts under load, so a short program does no lookup. */
   static final int REQUESTS_PER_LOOKUP = 256;
 
   private static final long FAILED_LOOKUP_NANOS = 60_000_000_000L;
 
+  /** Nodes' identities can change without a new map version, so a table that has them expires. */
+  private static final long IDENTITIES_LIFETIME_NANOS = 30_000_000_000L;
+
+  // A client that has too few calls in flight to route them uses only a few members, which limits
+  // the connections to each.
+  private static final int MEMBERS_WHEN_QUIET = 4;
+  private static final int MEMBERS_WHEN_BUSY = 16;
+
   /** The nodes that requests can be routed to. */
   enum Mode {
     OFF,
-    /** Only the endpoints that the program listed. */
-    LISTED,
+    /** The listed endpoints, and the other nodes if the cluster permits it. */
+    AUTO,
     ALL_NODES
   }
 
   private final Engine engine;
   private final Mode mode;
   private final AtomicInteger misses = new AtomicInteger();
+  private final int offset = ThreadLocalRandom.current().nextInt(1 << 20);
   private final Map<String, Table> tables = new ConcurrentHashMap<>();
 
   DirectRouting(Engine engine, Mode mode) {
     this.engine = engine;
-    this.mode = mode == Mode.LISTED && engine.pool().seeds().size() < 2 ? Mode.OFF : mode;
+    this.mode = mode;
     // A table lists only the replicas in one region.
     engine.pool().regions().onSwitch().add(tables::clear);
   }
@@ -51,13 +63,13 @@ final class DirectRouting {
   Optional<Endpoint> replica(Key key, boolean busy) {
     return switch (mode) {
       case OFF -> Optional.empty();
-      case LISTED -> listedReplica(key, busy);
+      case AUTO -> member(key, busy);
       case ALL_NODES -> firstReplica(key);
     };
   }
 
-  /** Picks a connected replica in round-robin order, so that a hot key doesn't load one node. */
-  private Optional<Endpoint> listedReplica(Key key, boolean busy) {
+  /** Picks a connected candidate in round-robin order, so that a hot key doesn't load one node. */
+  private Optional<Endpoint> member(Key key, boolean busy) {
     String bucket = key.place().bucket();
     Table table = tables.get(bucket);
     Placement placement = table == null ? null : table.placement;
@@ -67,13 +79,24 @@ final class DirectRouting {
       }
       return Optional.empty();
     }
-    if (!table.identifiesSeeds || placement.isEveryNodeAReplica()) {
+    if (!placement.discovers() && (!table.identifiesSeeds || placement.isEveryNodeAReplica())) {
       return Optional.empty();
     }
-    List<String> replicas = placement.replicaAddresses(key);
+    EndpointPool pool = engine.pool();
+    List<Endpoint> seeds = pool.seeds();
+    // With the replicas in a fixed order, a run of calls goes to the shards of one machine, which
+    // makes larger batches.
+    List<Integer> candidates = placement.replicas(key).sorted().toList();
+    if (placement.discovers()) {
+      int inFlight = pool.monitor().clock().calls().intValue();
+      candidates = candidates(candidates, placement.nodes().size(), inFlight, seeds.size(), offset);
+    }
     List<Endpoint> usable =
-        engine.pool().seeds().stream()
-            .filter(seed -> replicas.contains(seed.address()))
+        candidates.stream()
+            .map(placement.nodes()::get)
+            .filter(node -> node.hasIdentity() || isSeed(node, seeds))
+            .filter(node -> pool.regions().allows(node.getAddress()))
+            .map(pool::of)
             .filter(Endpoint::isReady)
             .toList();
     return usable.isEmpty()
@@ -81,13 +104,40 @@ final class DirectRouting {
         : Optional.of(usable.get(Math.floorMod(engine.pool().position(busy), usable.size())));
   }
 
+  private static boolean isSeed(PlacementNode node, List<Endpoint> seeds) {
+    return seeds.stream().anyMatch(seed -> seed.address().equals(node.getAddress()));
+  }
+
+  /**
+   * Returns a key's replicas if the client has enough calls in flight to batch them on all members.
+   * Otherwise, returns a few evenly spaced members, starting at {@code offset}. A client that has
+   * no batches to lose prefers the replicas among those.
+   */
+  static List<Integer> candidates(
+      List<Integer> replicas, int members, int inFlight, int listed, int offset) {
+    if (3 * inFlight >= Batcher.CALLS_MIN * members) {
+      return replicas;
+    }
+    boolean quiet = inFlight < Batcher.CALLS_MIN;
+    int count = Math.min(members, quiet ? Math.max(MEMBERS_WHEN_QUIET, listed) : MEMBERS_WHEN_BUSY);
+    List<Integer> few =
+        IntStream.range(0, count)
+            .mapToObj(at -> (offset + at * members / count) % members)
+            .toList();
+    List<Integer> near = replicas.stream().filter(node -> quiet && few.contains(node)).toList();
+    return near.isEmpty() ? few : near;
+  }
+
   /**
    * Returns true if each listed endpoint is the advertised address of exactly one node. Any other
    * address may belong to a load balancer, which routing would starve of requests.
    */
   private boolean identifiesSeeds(Placement placement) {
-    return engine.pool().seeds().stream()
-        .allMatch(seed -> placement.nodeAddresses().filter(seed.address()::equals).count() == 1);
+    List<Endpoint> seeds = engine.pool().seeds();
+    return seeds.size() > 1
+        && seeds.stream()
+            .allMatch(
+                seed -> placement.nodeAddresses().filter(seed.address()::equals).count() == 1);
   }
 
   /** Returns the key's first replica whose channel is connected or has just started connecting. */
@@ -96,14 +146,20 @@ final class DirectRouting {
     if (placement == null) {
       return Optional.empty();
     }
-    return placement.replicaAddresses(key).stream()
-        .filter(engine.pool().regions()::allows)
-        .map(address -> engine.pool().at(address))
-        .filter(endpoint -> endpoint.isUsable(System.nanoTime()) && !endpoint.health().isEjected())
+    return placement
+        .replicas(key)
+        .map(placement.nodes()::get)
+        .filter(node -> engine.pool().regions().allows(node.getAddress()))
+        .map(engine.pool()::of)
+        .filter(
+            endpoint ->
+                endpoint.isUsable(System.nanoTime())
+                    && endpoint.isVerified()
+                    && !endpoint.health().isEjected())
         .findFirst();
   }
 
-  /** Refreshes the table if a response reports a different map version. */
+  /** Refreshes the table if a response reports a different map version, or if it has expired. */
   void observe(Key key, long topologyEpoch) {
     Table table = mode == Mode.OFF ? null : tables.get(key.place().bucket());
     if (table == null) {
@@ -111,7 +167,11 @@ final class DirectRouting {
     }
     Placement placement = table.placement;
     boolean differs = placement == null || placement.topologyEpoch() != topologyEpoch;
-    if (topologyEpoch != 0 && differs) {
+    boolean expired =
+        placement != null
+            && placement.discovers()
+            && System.nanoTime() - table.fetchedNanos > IDENTITIES_LIFETIME_NANOS;
+    if (expired || topologyEpoch != 0 && differs) {
       table.refresh();
     }
   }
@@ -155,7 +215,7 @@ final class DirectRouting {
     private volatile boolean identifiesSeeds;
     private CompletableFuture<Placement> fetching = new CompletableFuture<>();
     private boolean started;
-    private long fetchedNanos;
+    private volatile long fetchedNanos;
 
     Table(String bucket) {
       this.bucket = bucket;
@@ -163,7 +223,7 @@ final class DirectRouting {
 
     /** Fetches the table unless the previous fetch started too recently. */
     synchronized void refresh() {
-      boolean backsOff = mode == Mode.LISTED && fetching.isCompletedExceptionally();
+      boolean backsOff = mode == Mode.AUTO && fetching.isCompletedExceptionally();
       if (System.nanoTime() - fetchedNanos >= (backsOff ? FAILED_LOOKUP_NANOS : REFRESH_NANOS)) {
         fetch();
       }
@@ -179,6 +239,10 @@ final class DirectRouting {
         fetchedNanos = System.nanoTime();
         fetching = new CompletableFuture<>();
         CompletableFuture<Placement> future = fetching;
+        GetPlacementRequest.Builder request = GetPlacementRequest.newBuilder().setBucket(bucket);
+        if (mode == Mode.AUTO) {
+          engine.pool().seeds().forEach(seed -> request.addEndpoints(seed.address()));
+        }
         // Use the root gRPC context, because the caller's context may be canceled before the
         // response arrives.
         Context.ROOT.run(
@@ -186,7 +250,7 @@ final class DirectRouting {
                 engine
                     .<GetPlacementRequest, GetPlacementResponse, Placement>read(
                         TopologyServiceGrpc.getGetPlacementMethod(),
-                        GetPlacementRequest.newBuilder().setBucket(bucket).build(),
+                        request.build(),
                         Optional.empty(),
                         Placement::of)
                     .whenComplete((table, error) -> fetched(future, table, error)));

@@ -1,7 +1,14 @@
 package io.kindred.client;
 
+import com.google.common.util.concurrent.Uninterruptibles;
 import io.grpc.ConnectivityState;
+import io.grpc.Context;
 import io.grpc.ManagedChannel;
+import io.kindred.v1.ProbeRequest;
+import io.kindred.v1.ProbeResponse;
+import io.kindred.v1.ProbeServiceGrpc;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.Future;
 import java.util.concurrent.RejectedExecutionException;
 import java.util.concurrent.ScheduledExecutorService;
 import java.util.concurrent.TimeUnit;
@@ -30,6 +37,12 @@ final class Endpoint {
 
   private final EndpointHealth health = new EndpointHealth(System.nanoTime());
   private volatile long probedNanos = System.nanoTime() - ClusterClock.LIFETIME;
+
+  /** The identity that a discovered node must report, or 0 if it needs no verification. */
+  private volatile long expected;
+
+  /** The probe of the current connection, or null. */
+  private volatile Future<ProbeResponse> reported;
 
   private Batcher batcher;
 
@@ -90,9 +103,46 @@ final class Endpoint {
     streams.close(shutDown);
   }
 
+  /**
+   * From now on, a connection counts only after it has reported this identity. An advertised
+   * address can lead to another node or cluster.
+   */
+  void expect(long identity) {
+    boolean first = expected == 0;
+    expected = identity;
+    if (first) {
+      verify();
+    }
+  }
+
+  boolean isVerified() {
+    Future<ProbeResponse> probe = reported;
+    try {
+      return expected == 0
+          || probe != null
+              && probe.isDone()
+              && Uninterruptibles.getUninterruptibly(probe).getIdentity() == expected;
+    } catch (ExecutionException noIdentity) {
+      return false;
+    }
+  }
+
+  private synchronized void verify() {
+    reported = null;
+    if (expected != 0 && channel.getState(false) == ConnectivityState.READY) {
+      Context.ROOT.run(
+          () ->
+              reported =
+                  ProbeServiceGrpc.newFutureStub(channel).probe(ProbeRequest.getDefaultInstance()));
+    }
+  }
+
   /** Returns the connection state, and starts connecting if the channel is idle. */
   ConnectivityState connect() {
     ConnectivityState state = channel.getState(false);
+    if (state == ConnectivityState.READY && !isVerified()) {
+      return ConnectivityState.TRANSIENT_FAILURE;
+    }
     if (state != ConnectivityState.IDLE) {
       return state;
     }
@@ -125,6 +175,7 @@ final class Endpoint {
             reconnectLater();
           }
           watch(next);
+          verify();
         });
   }
 

@@ -27,6 +27,9 @@ final class EndpointHealth {
   private static final int TICKS_TO_READMIT = 8;
   private static final long STREAM_PROBE_INTERVAL = 250_000_000;
 
+  /** This limit keeps a client of a large, busy cluster from adding much to its load. */
+  private static final int PROBES_PER_TICK_MAX = 8;
+
   private volatile boolean ejected;
   private boolean unresponsive;
   private boolean hasWaitingCall;
@@ -103,7 +106,13 @@ final class EndpointHealth {
       due.add(other);
     }
     due.removeIf(one -> one.probing);
-    return due;
+    // Endpoints whose calls are stuck go first, and the others take turns.
+    due.sort(
+        Comparator.comparing(
+                (EndpointHealth one) ->
+                    !one.hasWaitingCall || now - one.succeededAt <= SILENT_MARGIN)
+            .thenComparingLong(one -> one.sentAt - now));
+    return due.subList(0, Math.min(due.size(), PROBES_PER_TICK_MAX));
   }
 
   /** Returns true if the endpoint is a last resort. */

@@ -3,6 +3,7 @@ package io.kindred.client;
 import io.grpc.ConnectivityState;
 import io.grpc.ManagedChannel;
 import io.grpc.Status;
+import io.kindred.v1.PlacementNode;
 import java.util.Comparator;
 import java.util.List;
 import java.util.Map;
@@ -26,7 +27,7 @@ final class EndpointPool {
   private final Regions regions;
   private final Monitor monitor;
 
-  /** The seeds and the nodes that direct routing has discovered. */
+  /** The seeds and the discovered nodes. */
   private final Map<String, Endpoint> byAddress = new ConcurrentHashMap<>();
 
   private final Connector connector;
@@ -62,6 +63,15 @@ final class EndpointPool {
             new Endpoint(name, connector.forCalls(name), () -> connector.forStreams(name), timer));
   }
 
+  /** Returns the endpoint of a node in a placement table, which must prove its identity. */
+  Endpoint of(PlacementNode node) {
+    Endpoint endpoint = at(node.getAddress());
+    if (node.hasIdentity() && !listed.contains(endpoint)) {
+      endpoint.expect(node.getIdentity());
+    }
+    return endpoint;
+  }
+
   /**
    * Closes discovered endpoints that are not in the given set. In-flight calls can still finish.
    */
@@ -76,7 +86,7 @@ final class EndpointPool {
 
   /**
    * Returns the next seed in round-robin order. If no seed is connected (for example, because the
-   * seeds left the cluster), returns any node that direct routing has discovered.
+   * seeds left the cluster), returns any discovered node.
    *
    * @param last the previous attempt's endpoint, which is reused only as a last resort, or null
    */
@@ -163,7 +173,9 @@ final class EndpointPool {
   }
 
   List<Endpoint> all() {
-    return byAddress.values().stream().filter(one -> regions.allows(one.address())).toList();
+    return byAddress.values().stream()
+        .filter(one -> one.isVerified() && regions.allows(one.address()))
+        .toList();
   }
 
   void close() {

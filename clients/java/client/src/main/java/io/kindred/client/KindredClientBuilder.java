@@ -289,8 +289,9 @@ public final class KindredClientBuilder {
    * Sends each request directly to a replica of its key, which saves a hop. When enabled, the
    * client connects to every node at its advertised address.
    *
-   * <p>By default, the client connects only to the listed endpoints. If each of them is the
-   * advertised address of a node, a busy client prefers those that are replicas of the key.
+   * <p>By default, the client discovers the other nodes only if the cluster recognizes its
+   * endpoints or permits it. It then connects to as many nodes as its load calls for, and routes to
+   * replicas only if that keeps its batches large.
    *
    * @param enabled true to route among all nodes, or false to use the endpoints round-robin
    * @return this builder
@@ -419,7 +420,7 @@ public final class KindredClientBuilder {
     DirectRouting.Mode routing =
         directRouting
             .map(enabled -> enabled ? DirectRouting.Mode.ALL_NODES : DirectRouting.Mode.OFF)
-            .orElse(plain ? DirectRouting.Mode.LISTED : DirectRouting.Mode.OFF);
+            .orElse(plain ? DirectRouting.Mode.AUTO : DirectRouting.Mode.OFF);
     Optional<Batcher.Settings> batches =
         batching.orElse(plain && attempts > 1)
             ? Optional.of(

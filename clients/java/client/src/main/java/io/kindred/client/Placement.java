@@ -24,12 +24,14 @@ final class Placement {
   private final int replication;
   private final List<PlacementNode> nodes;
   private final int[] replicas;
+  private final boolean discovers;
 
   private Placement(GetPlacementResponse table) {
     topologyEpoch = table.getTopologyEpoch();
     partitionBits = table.getPartitionBits();
     replication = table.getReplication();
     nodes = table.getNodesList();
+    discovers = nodes.stream().anyMatch(PlacementNode::hasIdentity);
     replicas = table.getHomesList().stream().mapToInt(Integer::intValue).toArray();
   }
 
@@ -96,9 +98,13 @@ final class Placement {
     return nodes.stream().map(PlacementNode::getAddress);
   }
 
-  /** Returns the addresses of a key's replicas, in preference order. */
-  List<String> replicaAddresses(Key key) {
-    return replicas(key).map(node -> nodes.get(node).getAddress()).toList();
+  /** Returns true if the cluster has given the nodes' identities. */
+  boolean discovers() {
+    return discovers;
+  }
+
+  List<PlacementNode> nodes() {
+    return nodes;
   }
 
   KeyLocation locate(Key key) {
@@ -109,7 +115,8 @@ final class Placement {
         replicas(key).map(node -> nodes.get(node).getId()).toList());
   }
 
-  private Stream<Integer> replicas(Key key) {
+  /** Returns a key's replicas as indexes into {@link #nodes}, in preference order. */
+  Stream<Integer> replicas(Key key) {
     int first = partition(token(key), partitionBits) * replication;
     return IntStream.range(first, first + replication).map(i -> replicas[i]).boxed();
   }

@@ -116,6 +116,15 @@ class ListedRoutingTest {
   }
 
   @Test
+  void smallClientsUseFewMembers() {
+    assertEquals(List.of(1, 4, 7, 10), DirectRouting.candidates(List.of(0, 3, 8), 12, 7, 3, 1));
+    assertEquals(List.of(4), DirectRouting.candidates(List.of(0, 4, 8), 12, 7, 3, 1));
+    assertEquals(List.of(1, 2, 3, 4, 5, 0), DirectRouting.candidates(List.of(0, 2), 6, 15, 3, 1));
+    assertEquals(List.of(0, 2), DirectRouting.candidates(List.of(0, 2), 6, 16, 3, 1));
+    assertEquals(16, DirectRouting.candidates(List.of(), 256, 100, 3, 1).size());
+  }
+
+  @Test
   void canBeTurnedOff() {
     advertise("0123");
     try (KindredClient client = builder().directRouting(false).build()) {

@@ -73,7 +73,9 @@ class PlacementTest {
     assertEquals("afb1d32abab98040", placement.locate(upper).tokenHex());
     assertEquals(1, placement.locate(upper).partition());
     assertEquals(List.of("n3", "n1"), placement.locate(upper).homes());
-    assertEquals(List.of("127.0.0.1:3", "127.0.0.1:1"), placement.replicaAddresses(upper));
+    assertEquals(
+        List.of("127.0.0.1:3", "127.0.0.1:1"),
+        placement.replicas(upper).map(node -> placement.nodes().get(node).getAddress()).toList());
     Key lower = Key.of("default", "user:2");
     assertEquals(List.of("n1", "n2"), placement.locate(lower).homes());
   }
