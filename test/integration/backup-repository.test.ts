@@ -4,6 +4,7 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { root, runCommand } from '../../tools/command.ts';
 import { type LocalNode, type LocalNodes, startLocalNodes } from '../support/clusters/local-nodes.ts';
 import { type CommandResult, runCommandLine } from '../support/fakes/scripted-node.ts';
 
@@ -153,6 +154,17 @@ test('a key file works after Windows has saved it as UTF-16', async () => {
   writeFileSync(`${keyFile}.txt`, `\ufeff${text}`, 'utf16le');
   const variables = { KINDRED_BACKUP_KEY_FILE: `${keyFile}.txt` };
   expect(await run(noCluster, `restore --repo ${repo} --check`, variables)).toMatchObject({ code: 0 });
+});
+
+test('a repository in a folder does not load the S3 library', async () => {
+  const hook = `import { registerHooks } from 'node:module';
+    registerHooks({ load(url, context, next) { console.error(url); return next(url, context); } });`;
+  const { output } = await runCommand(process.execPath, [
+    ...['--import', `data:text/javascript,${encodeURIComponent(hook)}`, join(root, 'src/main.ts')],
+    ...['restore', '--repo', join(directory, 'none'), '--list'],
+  ]);
+  expect(output).toContain('open-repository.ts');
+  expect(output).not.toContain('@aws-sdk');
 });
 
 test('storage that cannot be used is a failure, not a usage error', async () => {
