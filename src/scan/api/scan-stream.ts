@@ -3,6 +3,7 @@
 import type { Strength } from '../../core/consistency-level.ts';
 import { OperationError } from '../../core/failure.ts';
 import { partitionId } from '../../core/identity.ts';
+import { sleep } from '../../env/async.ts';
 import type { Env } from '../../env/env.ts';
 import type { StreamingCall } from '../../grpc-server/service.ts';
 import { itemStatusOfError, reasonText, StatusError } from '../../grpc-server/status.ts';
@@ -218,13 +219,17 @@ class FoundStream<Read, Row, Response> {
 
   /** Sends a message and waits for flow control. Throws OperationError if a quota is exhausted. */
   async #send(done: boolean): Promise<void> {
-    const { named, messageOf } = this.#options;
+    const { named, messageOf, witnesses } = this.#options;
     const { bucket, range } = named;
     const position = this.#position;
     const { rows, bytes } = this.#total;
     const { rights } = this.#call;
-    const wait = rights?.begin(bucket.name);
-    if (wait !== undefined) throw new OperationError(wait);
+    for (let wait = rights?.begin(bucket.name); wait !== undefined; wait = rights?.begin(bucket.name)) {
+      // An export with witnesses would lose its proof if it were resumed, so it waits for the quota.
+      if (witnesses === undefined || wait.kind !== 'overloaded') throw new OperationError(wait);
+      await sleep(this.#env.timers, Math.min(wait.retryAfterMs, progressMs));
+      if (this.#call.cancelled) return;
+    }
     const fraction = done ? 1 : fractionDone(range, position.partition, this.#scans.partitions);
     const resumeToken = this.#scans.resumeTokens.encode({ position, rows, bytes }, this.#scope);
     const message = { rows: this.#rows, resumeToken, progress: { fraction, rows, bytes }, done };

@@ -263,6 +263,14 @@ test('a new cluster map with the same replicas does not affect the proof', async
   expect(backup).toEqual(provenWith('new'));
 });
 
+test('a backup waits for a rate quota, instead of failing and losing its proof', async () => {
+  const quota = { bucket: bank.name, quota: { bytesPerSecond: 400 } };
+  await exporter.access.changeAccess({ changes: [{ change: { $case: 'bucketQuota', value: quota } }] });
+  await cluster.advance(1_000);
+  await cluster.put(exporter.id, `bank:${keys[2]}`, 'x'.repeat(1_000));
+  expect(await backUp()).toMatchObject(provenWith('old'));
+});
+
 test('a resumed export is complete, but unproven', async () => {
   const [{ resumeToken } = {}] = await collect(exporter.exports.export({ range: { bucket: bank.name } }));
   const { proof } = await backUp({ resumeToken: resumeToken as Uint8Array });
@@ -339,6 +347,15 @@ test("a pause ends after two seconds if its exporter doesn't end it, and single 
   await writeBoth('newer', {}, leader);
   expect(cluster.nowMs - pausedMs).toBeGreaterThan(1_800);
   expect(cluster.nowMs - pausedMs).toBeLessThan(2_100);
+});
+
+test('a node of release 0.4.0 that is down at the mark leaves a backup unproven', { tags: 'slow' }, async () => {
+  cluster.program = await releasedProgram(releaseCommits['0.4.0']);
+  await cluster.restart(laggard.id);
+  await cluster.advance(1_000);
+  laggard.kill();
+  await cluster.advance(1_000);
+  expect((await backUp()).proof).toMatchObject({ proven: false, reason: expect.stringContaining('0.4.0') });
 });
 
 test('a node of release 0.4.0 leaves a backup complete, but unproven', { tags: 'slow' }, async () => {
