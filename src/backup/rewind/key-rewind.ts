@@ -77,6 +77,7 @@ export class KeyRewind {
 
   /** Throws CallFailure if a failure would also affect other keys, or if the outcome of a write is unknown. */
   async run({ key, record }: SavedKey): Promise<KeyOutcome> {
+    let deletesFirst = false;
     try {
       const live = await this.#calls.get({ key, options: this.readOptions });
       const saved = savedStateOf(record, this.#options.nowMicros());
@@ -85,7 +86,7 @@ export class KeyRewind {
         return { kind: 'failed', problem: 'the backup has both a CRDT and a plain value for this key' };
       if (this.#options.dryRun) return { kind: step.kind };
       if (step.kind !== 'deleted' && !('deletesFirst' in step)) return { kind: step.kind };
-      const deletesFirst = step.kind === 'deleted' || step.deletesFirst;
+      deletesFirst = step.kind === 'deleted' || step.deletesFirst;
       const isDone = await this.#write(key, saved, record?.state, live, deletesFirst).catch(unlessRaced);
       if (isDone) return { kind: step.kind };
       const after = await this.#calls.get({ key, options: this.readOptions });
@@ -97,7 +98,8 @@ export class KeyRewind {
         !keyReasons.includes(error.reason)
       )
         throw error;
-      return { kind: 'failed', problem: error.message };
+      const loss = '. The key may now be absent or incomplete, because it is deleted first. To read its saved value, use "kindred restore --into"';
+      return { kind: 'failed', problem: error.message + (deletesFirst ? loss : '') };
     }
   }
 

@@ -7,7 +7,7 @@ import { itemFailure } from '../../../src/cli/client/failure.ts';
 import { Bucket, conflictPolicyFromJSON } from '../../../src/gen/kindred/v1/bucket.ts';
 import { ExportedRecord } from '../../../src/gen/kindred/v1/export.ts';
 import type { Change } from '../../../src/gen/kindred/v1/kv.ts';
-import { BlindWrite, ItemStatus, KeyRange, Version } from '../../../src/gen/kindred/v1/types.ts';
+import { BlindWrite, ErrorReason, ItemStatus, KeyRange, Version } from '../../../src/gen/kindred/v1/types.ts';
 import { at, collect, increment, keyOf, names, textOf, ttl } from './harness/requests.ts';
 import { SimulatedCluster } from './harness/simulated-cluster.ts';
 
@@ -257,6 +257,18 @@ test.for([
   const [version] = (await store.read('map')).versions;
   const { name, visits } = version?.body?.$case === 'merged' ? version.body.value.fields : {};
   expect([textOf(name?.assign?.data), visits?.count]).toEqual(['racing', '5']);
+});
+
+test('a rewind that cannot write a CRDT back says that it has deleted the key', async () => {
+  const store = await start('siblings');
+  await store.update('counter', [count(5)]);
+  await store.backUp();
+  await store.update('counter', [count(1)]);
+  const status = ItemStatus.create({ code: 3, detail: { reason: ErrorReason.ERROR_REASON_TOO_LARGE } });
+  const reject: BeforeWrite = (number) => (number === 0 ? undefined : Promise.reject(itemFailure(status, 'n1')));
+  const reports: unknown[] = [];
+  await store.rewind({ onKey: (...report) => void reports.push(report) }, reject);
+  expect(JSON.stringify(reports)).toContain('may now be absent or incomplete');
 });
 
 test('a linearizable key with a TTL is left alone, because it may be a lock', async () => {
