@@ -54,6 +54,10 @@ export interface CheckOptions {
 const batchRecordsMax = 500;
 const batchBytes = 512 * 1024;
 
+export function localWarnings({ name, isLocal }: Pick<BackupBucket, 'name' | 'isLocal'>): string[] {
+  return isLocal === true ? [`bucket ${name} was read with --local, so it may lack writes from other regions`] : [];
+}
+
 /** Throws UsageError if the directory has no usable manifest. */
 export async function folderBackup(directory: string): Promise<SavedBackup> {
   const manifest = await readManifest(directory);
@@ -67,7 +71,7 @@ export async function folderBackup(directory: string): Promise<SavedBackup> {
       name: bucket.name,
       records: bucket.files.reduce((sum, file) => sum + file.records, 0),
       isDone: bucket.isDone,
-      warnings: transactionWarnings(manifest, [bucket]),
+      warnings: [...transactionWarnings(manifest, [bucket]), ...localWarnings(bucket)],
       // Restoring a directory has never required a flag, so it only gets a warning.
       isUnproven: false,
     })),

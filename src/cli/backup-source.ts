@@ -1,7 +1,7 @@
 /** The arguments that select a backup, for the commands that read one. */
 
 import { type Command, InvalidArgumentError } from 'commander';
-import type { ListedBackup } from '../backup/core/chains.ts';
+import { type ListedBackup, plausibleBackups } from '../backup/core/chains.ts';
 import { openRepository } from '../backup/repository/open-repository.ts';
 import type { Repository } from '../backup/repository/repository.ts';
 import { repositoryBackup } from '../backup/repository/repository-backup.ts';
@@ -113,7 +113,7 @@ async function select(
   const all = await repository.backups();
   const oldest = all.at(-1);
   if (oldest === undefined) throw new UsageError(`${repo} has no backups, or is not a repository`);
-  const backups = all.filter(({ finishedMs }) => at === undefined || finishedMs <= at);
+  const backups = at === undefined ? withoutMisdated(run, all) : all.filter(({ finishedMs }) => finishedMs <= at);
   // If two backups overlapped, a time from --list must still select the backup that it belongs to.
   const listed = backups.find(({ finishedMs }) => finishedMs === at) ?? backups[0];
   if (listed === undefined)
@@ -122,6 +122,15 @@ async function select(
     );
   const provenBefore = backups.find(({ isProven }) => isProven);
   return { backup: await repositoryBackup(repository, listed), provenBefore };
+}
+
+/** A backup that a wrong clock has dated in the future would otherwise hide every later one. */
+function withoutMisdated(run: CommandRun<SourceFlags>, all: readonly ListedBackup[]): readonly ListedBackup[] {
+  const plausible = plausibleBackups(all, Date.now());
+  const misdated = all.find((backup) => !plausible.includes(backup));
+  if (misdated === undefined || plausible.length === 0) return all;
+  run.note(`ignoring backups that are dated in the future. If this machine's clock is wrong, add --at ${finishedText(misdated)}`);
+  return plausible;
 }
 
 /** Requires a time zone, because a guess could select a backup from after the mistake. */

@@ -40,6 +40,8 @@ export interface BackupOptions {
 export interface MadeBackup {
   readonly listed: ListedBackup;
   readonly manifest: RepositoryManifest;
+  /** True if the cluster reported no time at the start, so the backup may be misdated. */
+  readonly isTimeUnchecked?: boolean;
 }
 
 /** Throws the signal's reason if it is aborted, and otherwise UsageError, CommandError or CallFailure. */
@@ -79,7 +81,7 @@ class BackupRun {
   async run(mayInherit: boolean): Promise<MadeBackup> {
     const repository = this.#repository;
     const { fullEveryMs, chunkBytes = defaultChunkBytes, signal } = this.#options;
-    const begunMs = await this.#checkedTime();
+    const { ownMs: begunMs, isTimeUnchecked } = await this.#checkedTime();
     const description = await this.#source.describe();
     const newest = await this.#newest(description, begunMs);
     const parent =
@@ -95,7 +97,7 @@ class BackupRun {
         const bucket = await this.#save(writer, name, description, parent?.manifest);
         if (bucket !== undefined) buckets.push(bucket);
       }
-      finishedMs = Math.max(begunMs, await this.#checkedTime());
+      finishedMs = Math.max(begunMs, (await this.#checkedTime()).ownMs);
       signal.throwIfAborted();
     } catch (error) {
       await writer.discard().catch((failure) => {
@@ -118,14 +120,14 @@ class BackupRun {
       uploadedBytes: writer.uploadedBytes,
       buckets,
     };
-    return { manifest, listed: await this.#publish(chain, manifest) };
+    return { manifest, isTimeUnchecked, listed: await this.#publish(chain, manifest) };
   }
 
   /** Returns the current time. Pruning trusts the times in a repository, so a wrong clock must not add any. */
-  async #checkedTime(): Promise<number> {
+  async #checkedTime(): Promise<{ readonly ownMs: number; readonly isTimeUnchecked: boolean }> {
     const clusterMs = await this.#source.clockMs();
     const ownMs = nowMs(this.#env);
-    if (clusterMs === undefined || Math.abs(ownMs - clusterMs) <= clockSkewMsMax) return ownMs;
+    if (clusterMs === undefined || Math.abs(ownMs - clusterMs) <= clockSkewMsMax) return { ownMs, isTimeUnchecked: clusterMs === undefined };
     const offset = `${formatDurationMs(Math.abs(ownMs - clusterMs))} ${ownMs > clusterMs ? 'ahead of' : 'behind'}`;
     throw new CommandError(
       `this machine's clock is ${offset} the cluster's, so no backup was made. Correct the clock`,

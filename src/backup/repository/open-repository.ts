@@ -1,5 +1,6 @@
 /** Opens the repository that `--repo` names. */
 
+import { statSync } from 'node:fs';
 import { expandHome } from '../../cli/home-path.ts';
 import { type Terminal, UsageError } from '../../cli/output/terminal.ts';
 import { systemEnv } from '../../env/system-env.ts';
@@ -33,9 +34,11 @@ export async function openRepository(location: string, options: OpenOptions): Pr
     throw new UsageError(
       '--repo must be a folder or s3://BUCKET/PATH. For a server other than Amazon S3, also set AWS_ENDPOINT_URL',
     );
-  const keyFile = environment[keyFileVariable];
-  const key = keyFile ? await readKeyFile(expandHome(keyFile)) : undefined;
-  if (bucket === undefined) return new Repository(location, folderStore(expandHome(location)), key);
+  const keyFile = expandHome(environment[keyFileVariable] ?? '');
+  const key = keyFile ? await readKeyFile(keyFile) : undefined;
+  // A pipe can be read only once.
+  const readKey = key && statSync(keyFile).isFile() ? () => readKeyFile(keyFile) : undefined;
+  if (bucket === undefined) return new Repository(location, folderStore(expandHome(location)), key, readKey);
   for (const name of ['AWS_ENDPOINT_URL', 'AWS_ENDPOINT_URL_S3']) {
     const url = environment[name];
     if (url && !(/^https?:\/\//.test(url) && URL.canParse(url)))
@@ -43,5 +46,5 @@ export async function openRepository(location: string, options: OpenOptions): Pr
   }
   const { S3Store } = await import('./s3-store.ts');
   const store = new S3Store(repositoryEnv, { ...options, bucket, prefix: path === '' ? '' : `${path}/` });
-  return new Repository(location, store, key);
+  return new Repository(location, store, key, readKey);
 }

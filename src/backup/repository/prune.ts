@@ -1,7 +1,20 @@
 import { forEachConcurrently } from '../../env/async.ts';
 import { dataFolder, expiredChains, type ListedBackup, manifestsFolder } from '../core/chains.ts';
 import { deletionsMax } from './layer-writer.ts';
+import type { BackupOptions, MadeBackup } from './make-backup.ts';
 import type { ObjectStore } from './object-store.ts';
+
+/** Prunes and reports the result. A backup that may be dated in the future expires nothing. */
+export async function pruneAfter(
+  store: ObjectStore,
+  { listed, isTimeUnchecked }: MadeBackup,
+  keepMs: number,
+  { signal, note }: Pick<BackupOptions, 'signal' | 'note'>,
+): Promise<void> {
+  if (isTimeUnchecked === true)
+    note('nothing was pruned, because the cluster did not confirm the time. Check that all nodes are up, and that their clocks agree');
+  else for (const name of await prune(store, listed, keepMs, signal)) note(`pruned the chain ${name}`);
+}
 
 /**
  * Deletes the chains that have expired now that `backup` has finished, and returns their names. An unproven backup expires nothing.

@@ -5,7 +5,7 @@ import { forEachConcurrently } from '../../env/async.ts';
 import { ExportedRecord } from '../../gen/kindred/v1/export.ts';
 import type { ListedBackup } from '../core/chains.ts';
 import { type Entry, encodeEntry } from '../core/index-entries.ts';
-import type { CheckOptions, SavedBackup, SavedRecord } from '../saved-backup.ts';
+import { type CheckOptions, localWarnings, type SavedBackup, type SavedRecord } from '../saved-backup.ts';
 import { mergedEntries } from './layer-reader.ts';
 import { allLayers, type LayeredBucket, objectsOf, type RepositoryManifest } from './manifest.ts';
 import { entryOf, findKey, inBucket } from './record-entry.ts';
@@ -29,7 +29,7 @@ export async function repositoryBackup(
       name: bucket.name,
       records: bucket.records,
       isDone: true,
-      warnings: unprovenWarnings([bucket]),
+      warnings: [...unprovenWarnings([bucket]), ...localWarnings(bucket)],
       isUnproven: bucket.unproven !== null,
     })),
     async *records(bucket, into = bucket) {

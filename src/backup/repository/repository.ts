@@ -19,12 +19,19 @@ export class Repository {
   /** The value of `--repo`. */
   readonly location: string;
   readonly store: ObjectStore;
-  readonly key: BackupKey | undefined;
+  key: BackupKey | undefined;
+  readonly #readKey: (() => Promise<BackupKey>) | undefined;
 
-  constructor(location: string, store: ObjectStore, key: BackupKey | undefined) {
+  constructor(location: string, store: ObjectStore, key: BackupKey | undefined, readKey?: () => Promise<BackupKey>) {
     this.location = location;
     this.store = store;
     this.key = key;
+    this.#readKey = readKey;
+  }
+
+  /** Reads the key file again. Don't call this during a backup. Throws UsageError. */
+  async reloadKey(): Promise<void> {
+    if (this.#readKey !== undefined) this.key = await this.#readKey();
   }
 
   /** Lists the backups, newest first. */

@@ -1,15 +1,20 @@
 /** Schedules and pruning in virtual time. */
 
+import { mkdtemp, appendFile, readFile, rename, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { setImmediate } from 'node:timers/promises';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { BackupWorld, type Contents, hourMs, sourcePart } from '../../../test/support/fakes/backup-world.ts';
 import { SeededRandom } from '../../../test/support/fakes/seeded-random.ts';
 import { CommandError } from '../../cli/output/terminal.ts';
 import { sleep } from '../../env/async.ts';
 import { backupsIn, type ListedBackup } from '../core/chains.ts';
+import { createKeyFile, keyFileVariable } from './backup-key.ts';
 import { makeBackup, nowMs } from './make-backup.ts';
 import { objectsOf } from './manifest.ts';
 import type { ObjectStore } from './object-store.ts';
+import { openRepository } from './open-repository.ts';
 import { prune } from './prune.ts';
 import { Repository } from './repository.ts';
 import { type ScheduleOptions, Scheduler } from './scheduler.ts';
@@ -78,6 +83,41 @@ test('a backup that is dated in the future neither stops the schedule nor counts
   const { status } = start(world);
   await pass(world, 61 * minuteMs);
   expect(status.lastSuccessMs).toBe(listed.begunMs + hourMs);
+});
+
+test('a clock that jumps ahead while the cluster reports no time prunes nothing, and does not stop the schedule', async () => {
+  const world = smallWorld();
+  start(world, { fullEveryMs: hourMs, keepMs: 24 * hourMs });
+  await pass(world, 5 * hourMs);
+  const { wallMicros } = world.env.clock;
+  const clockMs = vi.spyOn(world.source, 'clockMs').mockResolvedValue(undefined);
+  const clock = vi.spyOn(world.env.clock, 'wallMicros').mockImplementation(() => wallMicros() + 720 * hourMs * 1000);
+  await pass(world, 10 * minuteMs);
+  expect(await world.repository.backups()).toHaveLength(7);
+  expect(world.notes).toContainEqual(expect.stringContaining('nothing was pruned'));
+  for (const mock of [clock, clockMs]) mock.mockRestore();
+  await pass(world, hourMs);
+  expect(await world.repository.backups()).toHaveLength(8);
+});
+
+test('a running scheduler uses a new key for its next backup', async () => {
+  const folder = await mkdtemp(join(tmpdir(), 'kindred-keys-'));
+  onTestFinished(() => rm(folder, { recursive: true }));
+  const [keyFile, nextFile] = [join(folder, 'key'), join(folder, 'next')];
+  const keys = [await createKeyFile(keyFile), await createKeyFile(nextFile)];
+  const world = smallWorld();
+  const environment = { [keyFileVariable]: keyFile };
+  world.repository = await openRepository(join(folder, 'repository'), { ...world.options(), environment });
+  const used: unknown[] = [];
+  start(world, { onBackup: ({ manifest }) => used.push(manifest.recipient) });
+  await expect.poll(() => world.env.timersPending, { timeout: 20_000 }).toBe(1);
+  await appendFile(nextFile, await readFile(keyFile));
+  await rename(nextFile, keyFile);
+  const advanced = (): unknown[] => {
+    if (world.env.timersPending > 0 && used.length < 2) world.env.advance(hourMs);
+    return used;
+  };
+  await expect.poll(advanced, { timeout: 20_000 }).toEqual(keys);
 });
 
 test('a chain is kept until --keep has passed since it closed', async () => {
@@ -171,6 +211,18 @@ test('a chain is checked when it closes', async () => {
     false,
     expect.stringContaining('passed its check'),
   ]);
+});
+
+test('a closed chain is checked after a restart, and again if the storage interrupts the check', async () => {
+  const world = smallWorld();
+  await world.backUp({ fullEveryMs: 1 });
+  const { objects } = world.store;
+  objects.get([...objects.keys()].find((name) => name.includes('.records.')) as string)?.fill(0);
+  await world.backUp({ fullEveryMs: 1 });
+  vi.spyOn(world.store, 'get').mockRejectedValueOnce(new CommandError('the storage is down'));
+  const { status } = start(world);
+  await pass(world, 30 * minuteMs);
+  expect([status.hasCheckFailed, status.failures, world.notes.length]).toEqual([true, 1, 2]);
 });
 
 /**

@@ -12,8 +12,7 @@ import {
   makeBackup,
   nowMs,
 } from './make-backup.ts';
-import { prune } from './prune.ts';
-import { CorruptBackup } from './repository.ts';
+import { pruneAfter } from './prune.ts';
 import { repositoryBackup } from './repository-backup.ts';
 
 export interface ScheduleOptions extends BackupOptions {
@@ -42,6 +41,8 @@ export class Scheduler {
   readonly #options: ScheduleOptions;
   /** The start of this scheduler's last backup, which a stale listing may lack. */
   #lastBegunMs = Number.NEGATIVE_INFINITY;
+  /** The start of the newest backup that this scheduler has checked. */
+  #checkedMs = Number.NEGATIVE_INFINITY;
 
   constructor(dependencies: BackupDependencies, options: ScheduleOptions) {
     this.#dependencies = dependencies;
@@ -69,25 +70,33 @@ export class Scheduler {
     }
   }
 
-  /** Makes a backup if one is due, and returns how long to wait. */
+  /** Makes a backup if one is due, checks the most recently closed chain once, and returns how long to wait. */
   async #step(): Promise<number> {
     const { env, repository } = this.#dependencies;
-    const { everyMs, keepMs, signal, note, onBackup } = this.#options;
     const backups = plausibleBackups(await repository.backups(), nowMs(env));
     this.status.lastSuccessMs = backups.find(({ isProven }) => isProven)?.finishedMs ?? 0;
-    const [newest] = backups;
-    const dueMs = Math.max(newest?.begunMs ?? Number.NEGATIVE_INFINITY, this.#lastBegunMs) + everyMs;
-    if (nowMs(env) < dueMs) return Math.min(dueMs - nowMs(env), pollMs);
+    // The clock may have been set back since the last backup.
+    if (this.#lastBegunMs > nowMs(env)) this.#lastBegunMs = Number.NEGATIVE_INFINITY;
+    const begunMs = Math.max(backups[0]?.begunMs ?? Number.NEGATIVE_INFINITY, this.#lastBegunMs);
+    const dueMs = begunMs + this.#options.everyMs;
+    if (nowMs(env) >= dueMs) backups.unshift(await this.#backUp());
+    const closed = backups.find(({ chain }) => chain.name !== backups[0]?.chain.name);
+    if (closed !== undefined && closed.begunMs > this.#checkedMs) await this.#check(closed);
+    return Math.max(0, Math.min(dueMs - nowMs(env), pollMs));
+  }
+
+  async #backUp(): Promise<ListedBackup> {
+    const { repository } = this.#dependencies;
+    const { keepMs, onBackup } = this.#options;
+    // After a rotation, the operator eventually discards the old key, so new backups must not use it.
+    await repository.reloadKey();
     const made = await makeBackup(this.#dependencies, this.#options);
     const { listed } = made;
     this.#lastBegunMs = listed.begunMs;
     if (listed.isProven) this.status.lastSuccessMs = listed.finishedMs;
     onBackup(made);
-    if (newest !== undefined && newest.chain.name !== listed.chain.name) await this.#check(newest);
-    if (keepMs === undefined) return 0;
-    for (const name of await prune(repository.store, listed, keepMs, signal))
-      note(`pruned the chain ${name}`);
-    return 0;
+    if (keepMs !== undefined) await pruneAfter(repository.store, made, keepMs, this.#options);
+    return listed;
   }
 
   /** Reads back the last backup of a closed chain, which covers the layers of the backups that it builds on. */
@@ -99,9 +108,10 @@ export class Scheduler {
       const names = backup.buckets.map(({ name }) => name);
       problems = await backup.problems(names, { isThorough: true, onProgress: () => {} });
     } catch (error) {
-      if (!(error instanceof CorruptBackup)) throw error;
+      if (!(error instanceof UsageError)) throw error;
       problems = [error.message];
     }
+    this.#checkedMs = listed.begunMs;
     this.status.hasCheckFailed = problems.length > 0;
     const subject = `the backup that finished at ${new Date(listed.finishedMs).toISOString()}`;
     note(

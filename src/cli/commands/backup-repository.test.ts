@@ -4,9 +4,10 @@ import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type CallContext, Status } from 'nice-grpc';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { runCommandLine } from '../../../test/support/fakes/scripted-node.ts';
 import { reject, ScriptedServer } from '../../../test/support/grpc/scripted-server.ts';
+import { repositoryEnv } from '../../backup/repository/open-repository.ts';
 import { AccessServiceDefinition } from '../../gen/kindred/v1/access.ts';
 import { ClusterServiceDefinition } from '../../gen/kindred/v1/cluster.ts';
 import { ExportServiceDefinition } from '../../gen/kindred/v1/export.ts';
@@ -98,6 +99,28 @@ test('a bucket that is deleted during the scan is reported and left out', async 
     out: expect.stringMatching(/^full backup of 0 records/),
     err: expect.stringContaining('bucket ledger was deleted during the backup'),
   });
+});
+
+async function* provenExport() {
+  yield { records, done: true, proof: { proven: true } };
+}
+
+test('a backup that is dated in the future does not hide later ones', async () => {
+  const { run, backUp } = await scripted({ export: provenExport });
+  const wallMicros = (Date.now() + 30 * 86_400_000) * 1000;
+  const clock = vi.spyOn(repositoryEnv.clock, 'wallMicros').mockReturnValue(wallMicros);
+  await backUp().finally(() => clock.mockRestore());
+  const { begun } = (await run('backup', '--no-encryption', '--json')).json();
+  expect(await run('restore', '--check')).toMatchObject({
+    out: expect.stringContaining(String(begun)),
+    err: expect.stringContaining('dated in the future'),
+  });
+});
+
+test('the reader of a backup that was made with --local gets a warning', async () => {
+  const { run } = await scripted({ export: provenExport });
+  await run('backup', '--no-encryption', '--local');
+  expect((await run('restore', '--check')).err).toContain('bucket ledger was read with --local');
 });
 
 test("the clock is compared with the node's", async () => {

@@ -6,7 +6,7 @@ import { createKeyFile, keyFileVariable } from '../../backup/repository/backup-k
 import { clusterSource } from '../../backup/repository/backup-source.ts';
 import { type BackupDependencies, type MadeBackup, makeBackup } from '../../backup/repository/make-backup.ts';
 import { openRepository, repositoryEnv } from '../../backup/repository/open-repository.ts';
-import { prune } from '../../backup/repository/prune.ts';
+import { pruneAfter } from '../../backup/repository/prune.ts';
 import { unprovenWarnings } from '../../backup/repository/repository-backup.ts';
 import { Scheduler } from '../../backup/repository/scheduler.ts';
 import { serveMetrics } from '../../backup/repository/scheduler-metrics.ts';
@@ -140,8 +140,7 @@ async function once(run: CommandRun, dependencies: BackupDependencies, settings:
   const lines = made.manifest.buckets.map(({ name, records }) => `${name}: ${recordsText(records)}\n`);
   if (run.flags.json !== true) run.print(result, `${lines.join('')}${summaryOf(made)}\n`);
   if (keepMs !== undefined)
-    for (const name of await prune(dependencies.repository.store, made.listed, keepMs, signal))
-      note(`pruned the chain ${name}`);
+    await pruneAfter(dependencies.repository.store, made, keepMs, options);
   if (run.flags.json === true) run.print(result, '');
   return made.listed.isProven ? CLIENT_EXIT.ok : CLIENT_EXIT.failed;
 }
