@@ -55,7 +55,9 @@ const batchRecordsMax = 500;
 const batchBytes = 512 * 1024;
 
 export function localWarnings({ name, isLocal }: Pick<BackupBucket, 'name' | 'isLocal'>): string[] {
-  return isLocal === true ? [`bucket ${name} was read with --local, so it may lack writes from other regions`] : [];
+  return isLocal === true
+    ? [`bucket ${name} was read with --local, so it may lack writes from other regions`]
+    : [];
 }
 
 /** Throws UsageError if the directory has no usable manifest. */

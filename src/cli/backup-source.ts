@@ -113,7 +113,8 @@ async function select(
   const all = await repository.backups();
   const oldest = all.at(-1);
   if (oldest === undefined) throw new UsageError(`${repo} has no backups, or is not a repository`);
-  const backups = at === undefined ? withoutMisdated(run, all) : all.filter(({ finishedMs }) => finishedMs <= at);
+  const backups =
+    at === undefined ? withoutMisdated(run, all) : all.filter(({ finishedMs }) => finishedMs <= at);
   // If two backups overlapped, a time from --list must still select the backup that it belongs to.
   const listed = backups.find(({ finishedMs }) => finishedMs === at) ?? backups[0];
   if (listed === undefined)
@@ -125,11 +126,16 @@ async function select(
 }
 
 /** A backup that a wrong clock has dated in the future would otherwise hide every later one. */
-function withoutMisdated(run: CommandRun<SourceFlags>, all: readonly ListedBackup[]): readonly ListedBackup[] {
+function withoutMisdated(
+  run: CommandRun<SourceFlags>,
+  all: readonly ListedBackup[],
+): readonly ListedBackup[] {
   const plausible = plausibleBackups(all, Date.now());
   const misdated = all.find((backup) => !plausible.includes(backup));
   if (misdated === undefined || plausible.length === 0) return all;
-  run.note(`ignoring backups that are dated in the future. If this machine's clock is wrong, add --at ${finishedText(misdated)}`);
+  run.note(
+    `ignoring backups that are dated in the future. If this machine's clock is wrong, add --at ${finishedText(misdated)}`,
+  );
   return plausible;
 }
 

@@ -127,7 +127,8 @@ class BackupRun {
   async #checkedTime(): Promise<{ readonly ownMs: number; readonly isTimeUnchecked: boolean }> {
     const clusterMs = await this.#source.clockMs();
     const ownMs = nowMs(this.#env);
-    if (clusterMs === undefined || Math.abs(ownMs - clusterMs) <= clockSkewMsMax) return { ownMs, isTimeUnchecked: clusterMs === undefined };
+    if (clusterMs === undefined || Math.abs(ownMs - clusterMs) <= clockSkewMsMax)
+      return { ownMs, isTimeUnchecked: clusterMs === undefined };
     const offset = `${formatDurationMs(Math.abs(ownMs - clusterMs))} ${ownMs > clusterMs ? 'ahead of' : 'behind'}`;
     throw new CommandError(
       `this machine's clock is ${offset} the cluster's, so no backup was made. Correct the clock`,

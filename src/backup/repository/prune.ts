@@ -12,7 +12,9 @@ export async function pruneAfter(
   { signal, note }: Pick<BackupOptions, 'signal' | 'note'>,
 ): Promise<void> {
   if (isTimeUnchecked === true)
-    note('nothing was pruned, because the cluster did not confirm the time. Check that all nodes are up, and that their clocks agree');
+    note(
+      'nothing was pruned, because the cluster did not confirm the time. Check that all nodes are up, and that their clocks agree',
+    );
   else for (const name of await prune(store, listed, keepMs, signal)) note(`pruned the chain ${name}`);
 }
 

@@ -22,7 +22,12 @@ export class Repository {
   key: BackupKey | undefined;
   readonly #readKey: (() => Promise<BackupKey>) | undefined;
 
-  constructor(location: string, store: ObjectStore, key: BackupKey | undefined, readKey?: () => Promise<BackupKey>) {
+  constructor(
+    location: string,
+    store: ObjectStore,
+    key: BackupKey | undefined,
+    readKey?: () => Promise<BackupKey>,
+  ) {
     this.location = location;
     this.store = store;
     this.key = key;

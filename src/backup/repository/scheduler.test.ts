@@ -1,6 +1,6 @@
 /** Schedules and pruning in virtual time. */
 
-import { mkdtemp, appendFile, readFile, rename, rm } from 'node:fs/promises';
+import { appendFile, mkdtemp, readFile, rename, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setImmediate } from 'node:timers/promises';
@@ -91,7 +91,9 @@ test('a clock that jumps ahead while the cluster reports no time prunes nothing,
   await pass(world, 5 * hourMs);
   const { wallMicros } = world.env.clock;
   const clockMs = vi.spyOn(world.source, 'clockMs').mockResolvedValue(undefined);
-  const clock = vi.spyOn(world.env.clock, 'wallMicros').mockImplementation(() => wallMicros() + 720 * hourMs * 1000);
+  const clock = vi
+    .spyOn(world.env.clock, 'wallMicros')
+    .mockImplementation(() => wallMicros() + 720 * hourMs * 1000);
   await pass(world, 10 * minuteMs);
   expect(await world.repository.backups()).toHaveLength(7);
   expect(world.notes).toContainEqual(expect.stringContaining('nothing was pruned'));

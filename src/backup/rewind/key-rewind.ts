@@ -98,7 +98,8 @@ export class KeyRewind {
         !keyReasons.includes(error.reason)
       )
         throw error;
-      const loss = '. The key may now be absent or incomplete, because it is deleted first. To read its saved value, use "kindred restore --into"';
+      const loss =
+        '. The key may now be absent or incomplete, because it is deleted first. To read its saved value, use "kindred restore --into"';
       return { kind: 'failed', problem: error.message + (deletesFirst ? loss : '') };
     }
   }

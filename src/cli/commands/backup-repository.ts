@@ -139,8 +139,7 @@ async function once(run: CommandRun, dependencies: BackupDependencies, settings:
   run.soFar = () => result;
   const lines = made.manifest.buckets.map(({ name, records }) => `${name}: ${recordsText(records)}\n`);
   if (run.flags.json !== true) run.print(result, `${lines.join('')}${summaryOf(made)}\n`);
-  if (keepMs !== undefined)
-    await pruneAfter(dependencies.repository.store, made, keepMs, options);
+  if (keepMs !== undefined) await pruneAfter(dependencies.repository.store, made, keepMs, options);
   if (run.flags.json === true) run.print(result, '');
   return made.listed.isProven ? CLIENT_EXIT.ok : CLIENT_EXIT.failed;
 }

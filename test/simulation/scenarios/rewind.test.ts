@@ -265,7 +265,8 @@ test('a rewind that cannot write a CRDT back says that it has deleted the key', 
   await store.backUp();
   await store.update('counter', [count(1)]);
   const status = ItemStatus.create({ code: 3, detail: { reason: ErrorReason.ERROR_REASON_TOO_LARGE } });
-  const reject: BeforeWrite = (number) => (number === 0 ? undefined : Promise.reject(itemFailure(status, 'n1')));
+  const reject: BeforeWrite = (number) =>
+    number === 0 ? undefined : Promise.reject(itemFailure(status, 'n1'));
   const reports: unknown[] = [];
   await store.rewind({ onKey: (...report) => void reports.push(report) }, reject);
   expect(JSON.stringify(reports)).toContain('may now be absent or incomplete');

@@ -349,7 +349,9 @@ test("a pause ends after two seconds if its exporter doesn't end it, and single 
   expect(cluster.nowMs - pausedMs).toBeLessThan(2_100);
 });
 
-test('a node of release 0.4.0 that is down at the mark leaves a backup unproven', { tags: 'slow' }, async () => {
+test('a node of release 0.4.0 that is down at the mark leaves a backup unproven', {
+  tags: 'slow',
+}, async () => {
   cluster.program = await releasedProgram(releaseCommits['0.4.0']);
   await cluster.restart(laggard.id);
   await cluster.advance(1_000);
