@@ -22,6 +22,7 @@ import { surviveBrokenConnections } from '../server/uncaught-errors.ts';
 import { MachinePorts } from './machine-ports.ts';
 import type { ShardMessage } from './shard-channel.ts';
 import { hasStore, storeShards } from './shard-count.ts';
+import { checkIntervalMs, checksUntilRestart, type Hang } from './shard-watchdog.ts';
 import { Supervisor } from './supervisor.ts';
 
 /** The delay before restarting a node that exited. It doubles with each restart. */
@@ -142,8 +143,10 @@ export class HostNodes {
     const [first] = nodes as [HostNode];
     if (ownMember(first.config).machine !== undefined) {
       const ids = nodes.map(({ id }) => id);
-      this.#ports = new MachinePorts(ids, (id, message, socket) =>
-        this.#supervisor.notify(id, message, socket),
+      this.#ports = new MachinePorts(
+        ids,
+        (id, message, socket) => this.#supervisor.notify(id, message, socket),
+        (id, hang) => this.#hangs(id, hang),
       );
     }
     this.#supervisor = new Supervisor(
@@ -235,6 +238,19 @@ export class HostNodes {
     const before = this.#restarts.get(id);
     this.#restarts.set(id, { pauseMs: before?.pauseMs ?? RESTART_MS_MIN, startedMs: performance.now() });
     this.#supervisor.start(id);
+  }
+
+  /** A process that is stuck on its disk exits only when the disk responds, so two processes never use the same store. */
+  #hangs(id: string, hang: Hang): void {
+    if (this.#stopping) return;
+    const limit = `${(checksUntilRestart * checkIntervalMs) / 1000} s`;
+    if (hang === 'began') {
+      const msg = `${id} is not responding, so it gets no new connections; it will be restarted if this lasts for ${limit}`;
+      this.#say('warn', msg, { node: id });
+      return;
+    }
+    this.#say('error', `${id} has not responded for ${limit}; killing it`, { node: id });
+    void this.#supervisor.kill(id).then((how) => this.#died(id, how, undefined));
   }
 
   #died(id: string, how: string, exitCode: number | undefined): void {

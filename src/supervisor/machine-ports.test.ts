@@ -1,21 +1,28 @@
 import { once } from 'node:events';
 import { connect } from 'node:net';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import type { Readiness } from '../observe/http.ts';
 import { MachinePorts } from './machine-ports.ts';
 import { ShardChannel } from './shard-channel.ts';
 
-/** A machine with three scripted shards. A shard in `stalled` acknowledges no connections. */
+/** A machine with three scripted shards. A shard in `stalled` responds to nothing. */
 function machine() {
   const ids = ['a-0', 'a-1', 'a-2'];
   const [stalled, unready] = [new Set<string>(), new Set<string>()];
   const stateOf = async (id: string): Promise<Readiness> =>
     unready.has(id) ? { kind: 'unready', reason: 'it is starting' } : { kind: 'ready' };
-  const ports: MachinePorts = new MachinePorts(ids, (id, message, socket) => {
-    if (socket === undefined) return shards.get(id)?.receive(message);
-    socket.end(id);
-    if (!stalled.has(id)) ports.receive(id, { kind: 'adopted' });
-  });
+  const hangs: string[] = [];
+  const ports: MachinePorts = new MachinePorts(
+    ids,
+    (id, message, socket) => {
+      socket?.end(id);
+      if (stalled.has(id)) return;
+      if (message.kind === 'ping') ports.receive(id, { kind: 'pong' });
+      else if (message.kind === 'connection') ports.receive(id, { kind: 'adopted' });
+      else shards.get(id)?.receive(message);
+    },
+    (id, hang) => hangs.push(`${id} ${hang}`),
+  );
   const shards = new Map(
     ids.map((id) => [
       id,
@@ -31,7 +38,7 @@ function machine() {
     for (const id of ids) ports.exited(id);
     ports.close();
   });
-  return { ports, stalled, unready, first: shards.get('a-0') as ShardChannel };
+  return { ports, stalled, unready, hangs, first: shards.get('a-0') as ShardChannel };
 }
 
 async function shardsReached(port: number, connections: number): Promise<string> {
@@ -45,12 +52,44 @@ test('passes connections to the shards in turn, and skips those that have stalle
   const port = await ports.listen('client', '127.0.0.1', 0);
   expect(await shardsReached(port, 3)).toBe('a-0 a-1 a-2');
   stalled.add('a-0');
-  expect(await shardsReached(port, 5)).toBe('a-0 a-1 a-2 a-1 a-2');
+  expect(await shardsReached(port, 5)).toBe('a-1 a-2 a-1 a-2 a-1');
   ports.receive('a-1', { kind: 'port', port: 'client', isOpen: false });
   expect(await shardsReached(port, 2)).toBe('a-2 a-2');
   ports.exited('a-0');
   ports.exited('a-2');
   await expect(shardsReached(port, 1)).rejects.toThrow('ECONNRESET');
+});
+
+test('if all shards have stalled, a connection goes to the first one that recovers', async () => {
+  const { ports, stalled, hangs } = machine();
+  const port = await ports.listen('client', '127.0.0.1', 0);
+  stalled.add('a-0').add('a-1').add('a-2');
+  const reached = shardsReached(port, 1);
+  await expect.poll(() => hangs, { timeout: 30_000 }).toHaveLength(3);
+  stalled.delete('a-1');
+  ports.receive('a-1', { kind: 'pong' });
+  expect(await reached).toBe('a-1');
+});
+
+test('reports a shard that hangs for a minute, unless it is still starting, and stops waiting for its reports', async () => {
+  vi.useFakeTimers();
+  onTestFinished(() => void vi.useRealTimers());
+  const { ports, stalled, hangs, first } = machine();
+  ports.receive('a-2', { kind: 'port', port: 'client', isOpen: false });
+  stalled.add('a-1').add('a-2');
+  await vi.advanceTimersByTimeAsync(59_000);
+  expect(hangs).toEqual(['a-1 began']);
+  expect(await first.request('strict-readiness', 60_000)).toEqual({
+    kind: 'unready',
+    reason: 'a-1: the shard is not responding; a-2: the shard is not responding',
+  });
+
+  // A single response starts the minute over.
+  ports.receive('a-1', { kind: 'pong' });
+  await vi.advanceTimersByTimeAsync(59_000);
+  expect(hangs).toEqual(['a-1 began', 'a-1 began']);
+  await vi.advanceTimersByTimeAsync(120_000);
+  expect(hangs).toEqual(['a-1 began', 'a-1 began', 'a-1 too-long']);
 });
 
 test('a machine becomes ready with all its shards, and stays ready with one unless the check is strict', async () => {

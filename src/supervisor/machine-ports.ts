@@ -9,19 +9,21 @@ import { createServer, type Server, type Socket } from 'node:net';
 import type { Readiness } from '../observe/http.ts';
 import { mergedMetrics } from './merged-metrics.ts';
 import { type PortName, ShardChannel, type ShardMessage, type Topic } from './shard-channel.ts';
+import { checkIntervalMs, type Hang, ShardWatchdog } from './shard-watchdog.ts';
 
 type Send = (shard: string, message: ShardMessage, socket?: Socket) => void;
 
 interface Shard {
   readonly id: string;
   readonly channel: ShardChannel;
+  readonly watchdog: ShardWatchdog;
   readonly open: Set<PortName>;
   /** The connections that the shard hasn't acknowledged, oldest first. */
   readonly passed: Socket[];
   hasBeenReady: boolean;
 }
 
-const passedMax = 1024;
+const waitingPerShardMax = 1024;
 const reportMsMax = 3_000;
 
 export class MachinePorts {
@@ -30,8 +32,14 @@ export class MachinePorts {
   readonly #listeners: Server[] = [];
   /** For each port, the shards in the order in which they get the next connections. */
   readonly #queues: Record<PortName, Set<Shard>>;
+  readonly #checks: NodeJS.Timeout;
+  /** The number of connections that are waiting for a shard to respond. */
+  #waiting = 0;
+  /** Resolves when a shard responds to a ping, opens or closes a port, or exits. */
+  #changed = Promise.withResolvers<void>();
 
-  constructor(ids: readonly string[], send: Send) {
+  /** `onHang` is called only for a shard that serves clients. One that is starting may be busy with a long recovery. */
+  constructor(ids: readonly string[], send: Send, onHang: (id: string, hang: Hang) => void) {
     this.#send = send;
     this.#shards = ids.map((id) => ({
       id,
@@ -39,16 +47,23 @@ export class MachinePorts {
         (message) => send(id, message),
         (topic) => this.#report(topic),
       ),
+      watchdog: new ShardWatchdog(() => send(id, { kind: 'ping' })),
       open: new Set(),
       passed: [],
       hasBeenReady: false,
     }));
     this.#queues = { client: new Set(this.#shards), http: new Set(this.#shards) };
+    this.#checks = setInterval(() => {
+      for (const { id, open, watchdog } of this.#shards) {
+        const hang = open.size === 0 ? undefined : watchdog.check();
+        if (hang !== undefined && open.has('client')) onHang(id, hang);
+      }
+    }, checkIntervalMs).unref();
   }
 
   /** Resolves with the bound port. Rejects with the system error if the address can't be bound. */
   async listen(name: PortName, host: string, port: number): Promise<number> {
-    const listener = createServer({ pauseOnConnect: true }, (socket) => this.#pass(name, socket));
+    const listener = createServer({ pauseOnConnect: true }, (socket) => void this.#pass(name, socket));
     this.#listeners.push(listener);
     await once(listener.listen(port, host), 'listening');
     // Ignore accept errors, such as running out of memory or file descriptors. The next accept may succeed.
@@ -57,47 +72,72 @@ export class MachinePorts {
   }
 
   close(): void {
+    clearInterval(this.#checks);
     for (const listener of this.#listeners) listener.close();
   }
 
   receive(id: string, message: ShardMessage): void {
     const shard = this.#shard(id);
     if (message.kind === 'adopted') shard.passed.shift();
+    else if (message.kind === 'pong') shard.watchdog.reset(true);
     else if (message.kind !== 'port') shard.channel.receive(message);
     else if (message.isOpen) shard.open.add(message.port);
     else shard.open.delete(message.port);
+    if (message.kind === 'pong' || message.kind === 'port') this.#wakeWaiting();
   }
 
   exited(id: string): void {
-    const { open, passed } = this.#shard(id);
+    const { open, passed, watchdog } = this.#shard(id);
     open.clear();
+    watchdog.reset(false);
     for (const socket of passed.splice(0)) socket.destroy();
+    this.#wakeWaiting();
+  }
+
+  #wakeWaiting(): void {
+    this.#changed.resolve();
+    this.#changed = Promise.withResolvers();
   }
 
   #shard(id: string): Shard {
     return this.#shards.find((shard) => shard.id === id) as Shard;
   }
 
-  /** The shards take turns. One that has stalled acknowledges nothing, so it gets no more connections while the others keep up. */
-  #pass(port: PortName, socket: Socket): void {
+  async #pass(port: PortName, socket: Socket): Promise<void> {
     socket.on('error', () => socket.destroy());
-    const queue = this.#queues[port];
-    const [shard] = [...queue]
-      .filter(({ open }) => open.has(port))
-      .sort((a, b) => a.passed.length - b.passed.length);
-    if (shard === undefined || shard.passed.length >= passedMax) {
+    const isFull = ++this.#waiting > waitingPerShardMax * this.#shards.length;
+    const shard = isFull ? undefined : await this.#nextShard(port);
+    this.#waiting--;
+    if (socket.destroyed) return;
+    if (shard === undefined) {
       socket.resetAndDestroy();
       return;
     }
-    queue.delete(shard);
-    queue.add(shard);
     shard.passed.push(socket);
     this.#send(shard.id, { kind: 'connection', port }, socket);
   }
 
+  /**
+   * The shards take turns. A connection can't be taken back once it has been passed, so the shard must first respond to a ping. If
+   * none does, this waits for the first one that recovers. Returns `undefined` if no shard serves the port.
+   */
+  async #nextShard(port: PortName): Promise<Shard | undefined> {
+    const queue = this.#queues[port];
+    while (this.#shards.some(({ open }) => open.has(port))) {
+      const changed = this.#changed.promise;
+      for (const shard of [...queue].filter(({ open }) => open.has(port))) {
+        queue.delete(shard);
+        queue.add(shard);
+        if ((await shard.watchdog.responds()) && shard.open.has(port)) return shard;
+      }
+      await changed;
+    }
+    return undefined;
+  }
+
   async #report(topic: Topic): Promise<string | Readiness> {
     if (topic !== 'metrics') return await this.#readiness(topic);
-    const serving = this.#shards.filter(({ open }) => open.has('http'));
+    const serving = this.#shards.filter(({ open, watchdog }) => open.has('http') && !watchdog.isHung);
     const texts = await Promise.all(serving.map(({ channel }) => channel.request('metrics', reportMsMax)));
     return mergedMetrics(serving.map(({ id }, index) => [id, texts[index] ?? '']));
   }
@@ -111,7 +151,7 @@ export class MachinePorts {
     const early = Promise.withResolvers<readonly string[]>();
     const problemsOf = async (shard: Shard): Promise<readonly string[]> => {
       if (!shard.open.has('http')) return [`${shard.id}: the shard is not running`];
-      const state = await shard.channel.request(topic, reportMsMax);
+      const state = shard.watchdog.isHung ? undefined : await shard.channel.request(topic, reportMsMax);
       if (state?.kind !== 'ready') return [`${shard.id}: ${state?.reason ?? 'the shard is not responding'}`];
       shard.hasBeenReady = true;
       if (!needsAll) early.resolve([]);

@@ -10,6 +10,8 @@ export type ShardMessage =
   /** Comes with a connection that the supervisor accepted. The shard acknowledges it with `adopted`. */
   | { readonly kind: 'connection'; readonly port: PortName }
   | { readonly kind: 'adopted' }
+  /** The shard responds to a ping with a pong, which shows that its event loop is running. */
+  | { readonly kind: 'ping' | 'pong' }
   /** The cluster has removed the node, which is about to exit. */
   | { readonly kind: 'removed' }
   | { readonly kind: 'request'; readonly id: number; readonly topic: Topic }

@@ -23,6 +23,7 @@ export class ShardPorts {
     process.on('message', (received, socket) => {
       const message = received as ShardMessage;
       if (message.kind === 'connection') this.#adopt(message.port, socket as Socket | undefined);
+      else if (message.kind === 'ping') send({ kind: 'pong' });
       else this.#channel.receive(message);
     });
   }

@@ -60,7 +60,7 @@ class Machine {
   }
 }
 
-test('an operator starts, monitors, restarts and replaces machines', { timeout: 300_000 }, async () => {
+test('an operator starts, monitors, restarts and replaces machines', { timeout: 420_000 }, async () => {
   const folder = mkdtempSync(join(tmpdir(), 'kindred-shards-'));
   onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
   const [portA, portB, portC] = [await freePortBase(3), await freePortBase(3), await freePortBase(3)];
@@ -126,6 +126,25 @@ test('an operator starts, monitors, restarts and replaces machines', { timeout: 
     channel.close();
   }
   await Promise.all([a.ready(), b.ready()]);
+
+  // A shard that hangs gets no connections, and is restarted after a minute.
+  const [hung] = await a.shards();
+  process.kill(hung as number, 'SIGSTOP');
+  const resume = (): unknown => execFile('kill', ['-CONT', `${hung}`], () => {});
+  onTestFinished(() => void resume());
+  for (let count = 0; count < 4; count++) {
+    expect(await a.page('/healthz')).toBe('alive\n');
+    // With only two machines, the other shard also becomes unready once it notices that half of the partitions have no quorum.
+    expect(await a.page('/readyz')).toMatch(/^ready\n$|lack a quorum/);
+    expect((await a.page('/metrics')).match(/^kindred_ready\{/gm)).toHaveLength(1);
+    const { topology, channel } = clientsOf(`127.0.0.1:${portA}`);
+    expect((await topology.getTopology({})).topology?.nodes).toHaveLength(4);
+    channel.close();
+  }
+  expect(await a.page('/readyz?strict')).toContain('the shard is not responding');
+  await expect.poll(() => a.output, poll).toContain('has not responded for 60 s; killing it');
+  await Promise.all([a.ready(), b.ready()]);
+  expect(await a.shards()).not.toContain(hung);
 
   // A machine that has been replaced exits instead of restarting its shards.
   const joining = [
