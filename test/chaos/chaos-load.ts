@@ -64,7 +64,7 @@ const inspectionFailuresMax = 8;
 
 export class ChaosLoad {
   readonly #env = systemEnv();
-  readonly #nodes: readonly RealNode[];
+  readonly #machines: readonly RealNode[];
   readonly #options: ChaosLoadOptions;
   /** The IDs of all current and former members. */
   readonly #members = new Set<string>();
@@ -79,8 +79,13 @@ export class ChaosLoad {
   #running: Promise<unknown> = Promise.resolve();
 
   constructor(nodes: readonly RealNode[], options: ChaosLoadOptions) {
-    this.#nodes = nodes;
+    this.#machines = nodes;
     this.#options = options;
+  }
+
+  /** The checkers need to know which member served a call, so the clients connect to each shard's own port. */
+  get #nodes(): readonly RealNode[] {
+    return this.#machines.flatMap(({ members }) => members);
   }
 
   /** Counts of the operations completed so far, excluding the final reads. */
@@ -130,7 +135,7 @@ export class ChaosLoad {
 
   /** Adds a node to the endpoints of this round's clients. */
   reach(node: RealNode): void {
-    for (const set of this.#sets) set.push(this.#connection(node));
+    for (const set of this.#sets) set.push(...node.members.map((member) => this.#connection(member)));
   }
 
   /** Stops all clients after their current operations. */
@@ -149,12 +154,14 @@ export class ChaosLoad {
 
   /** Records that a node lost power, along with any writes that it had not fsynced. */
   lostUnsynced(node: RealNode): void {
-    this.#memoryLosses.push({ node: node.id, atMs: this.#nowMs(), lost: 'unsynced' });
+    for (const { id } of node.members)
+      this.#memoryLosses.push({ node: id, atMs: this.#nowMs(), lost: 'unsynced' });
   }
 
   /** Records that a node and its disk are permanently lost. */
   lostDisk(node: RealNode): void {
-    this.#memoryLosses.push({ node: node.id, atMs: this.#nowMs(), lost: 'everything' });
+    for (const { id } of node.members)
+      this.#memoryLosses.push({ node: id, atMs: this.#nowMs(), lost: 'everything' });
   }
 
   /** Stops the load, waits for hints, reads every key at ALL through every node, and runs the checkers. All faults must have ended. */

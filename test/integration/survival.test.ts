@@ -24,6 +24,7 @@ import { crash } from '../survival/crash.ts';
 import { emptiedDisk } from '../survival/empty-disk.ts';
 import { histories } from '../survival/histories.ts';
 import { lock } from '../survival/lock.ts';
+import { toShards } from '../survival/machines.ts';
 import { oneKey } from '../survival/one-key.ts';
 import { partition } from '../survival/partition.ts';
 import { upgrade } from '../survival/upgrade.ts';
@@ -37,6 +38,7 @@ const small: readonly (readonly [Campaign, { readonly seconds: number; readonly 
   [oneKey, { seconds: 0, keys: 1_000 }],
   [histories, { seconds: 1, keys: 3 }],
   [emptiedDisk, { seconds: 3, keys: 500 }],
+  [toShards, { seconds: 1, keys: 0 }],
   [lock, { seconds: 1, keys: 1 }],
 ];
 

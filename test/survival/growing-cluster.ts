@@ -58,7 +58,7 @@ export class GrowingCluster {
 
   async add(): Promise<ChangeSeen> {
     const touchedMs = epochMs();
-    const node = await this.#startWaiting();
+    const node = await this.startWaiting();
     return await this.#change(`${node.id} joins`, ['--add', node.id], { node, comes: node, touchedMs });
   }
 
@@ -69,8 +69,19 @@ export class GrowingCluster {
       goes: node,
       touchedMs,
     });
-    const code = await Promise.race([node.exited, sleep(processMsMax)]);
-    if (code !== 0) throw new Error(`${node.id} was removed and exited with ${code}:\n${node.log}`);
+    await removedExit(node);
+    return seen;
+  }
+
+  /** Replaces a running node with one that `startWaiting` has started. */
+  async replace(old: RealNode, node: RealNode): Promise<ChangeSeen> {
+    const of = { node: old, comes: node, goes: old, touchedMs: epochMs() };
+    const seen = await this.#change(
+      `${node.id} replaces ${old.id}`,
+      ['--replace', `${old.id}=${node.id}`],
+      of,
+    );
+    await removedExit(old);
     return seen;
   }
 
@@ -81,19 +92,23 @@ export class GrowingCluster {
     rmSync(lost.data, { recursive: true });
     this.#leave(lost);
     onLost();
-    const node = await this.#startWaiting();
+    const node = await this.startWaiting();
     const name = `${lost.id} is killed, ${node.id} replaces it`;
     const flags = ['--replace', `${lost.id}=${node.id}`, '--lost', lost.id];
     return await this.#change(name, flags, { node, comes: node, touchedMs });
   }
 
   /** Starts a node and waits until all members list it as waiting to join. */
-  async #startWaiting(): Promise<RealNode> {
-    const node = await this.#cluster.join(this.members[0] as RealNode);
+  async startWaiting(shards?: number): Promise<RealNode> {
+    const node = await this.#cluster.join(this.members[0] as RealNode, undefined, undefined, shards);
     await waitFor(`all members list ${node.id} as waiting`, processMsMax, async () => {
-      const all = await Promise.all(this.members.map((member) => member.clusterStatus()));
+      const all = await Promise.all(
+        this.members.flatMap(({ members }) => members).map((member) => member.clusterStatus()),
+      );
       return all.every(({ members }) =>
-        members.some(({ id, state }) => id === node.id && state === MemberState.MEMBER_STATE_WAITING),
+        node.members.every((own) =>
+          members.some(({ id, state }) => id === own.id && state === MemberState.MEMBER_STATE_WAITING),
+        ),
       );
     });
     return node;
@@ -155,6 +170,11 @@ export class GrowingCluster {
     this.members.splice(this.members.indexOf(node), 1);
     this.#onMembers(undefined);
   }
+}
+
+async function removedExit(node: RealNode): Promise<void> {
+  const code = await Promise.race([node.exited, sleep(processMsMax, undefined, { ref: false })]);
+  if (code !== 0) throw new Error(`${node.id} was removed and exited with ${code}:\n${node.log}`);
 }
 
 /** Rejects with a node's log if that node exits. */

@@ -17,7 +17,8 @@ import { retryingClient } from '../support/grpc/retrying-client.ts';
 
 interface ClientOptions {
   readonly endpoints: readonly string[];
-  readonly timeoutMs: number;
+  /** Makes the clients retry for this long. Without it, they use their default settings. */
+  readonly timeoutMs?: number;
   readonly environment?: Parameters<typeof Testee.start>[3];
 }
 
@@ -53,7 +54,11 @@ export async function startClients(
       testee.ask({ client: 'campaign', ...operation }, responseWithinMs);
     const client = { language, pid: testee.pid, ask };
     const endpoints = [...all.slice(index % all.length), ...all.slice(0, index % all.length)];
-    await resultOf(client, { op: 'connect', endpoints, timeoutMs, attempts });
+    await resultOf(client, {
+      op: 'connect',
+      endpoints,
+      ...(timeoutMs !== undefined && { timeoutMs, attempts }),
+    });
     clients.push(client);
   });
   say(`${count} client processes: ${chosen.join(', ')}`);

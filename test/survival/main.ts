@@ -15,6 +15,7 @@ import { grow, growResize, growUpgraded } from './grow.ts';
 import { histories } from './histories.ts';
 import { linearizable } from './linearizable.ts';
 import { lock } from './lock.ts';
+import { machines, toShards } from './machines.ts';
 import { oneKey } from './one-key.ts';
 import { partition } from './partition.ts';
 import { regionCut } from './regions/region-cut.ts';
@@ -46,6 +47,8 @@ const campaigns: readonly Campaign[] = [
   grow,
   growResize,
   growUpgraded,
+  machines,
+  toShards,
   exportAndImport,
   scan,
   watch,
@@ -61,9 +64,9 @@ ${campaigns.map(({ name, describes }) => `  ${name.padEnd(15)} ${describes}`).jo
   --keys N       number of keys
   --rounds N     number of rounds
   --increments N number of increments (count)
-  --clients N    number of clients (count, exact, linearizable, lock, transfers)
+  --clients N    number of clients (count, exact, linearizable, lock, machines, transfers)
   --from VERSION the release to upgrade from: ${releases.join(' or ')} (default: all for upgrade, the newest for grow --upgrade)
-  --nodes N      cluster size, from 3 to 9 (default: 5, or 3 for grow); nodes per region in region-* (default: 3)
+  --nodes N      cluster size, from 3 to 9 (default: 5, or 3 for grow, machines and to-shards); nodes per region in region-* (default: 3)
   --engine KIND  lsm or btree (default: lsm)
   --seed N       random seed (default: 1)
 `;

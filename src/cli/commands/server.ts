@@ -56,14 +56,14 @@ export function addServerCommand(program: Command, context: CommandContext): voi
         if (nodes !== undefined) {
           if (shards !== undefined) throw new ConfigError(['--shards and --nodes cannot be used together']);
           const ids = nodes.split(',').map((id) => id.trim());
-          context.exit(await runHost(planHostNodes(ids, flags, terminal)));
+          context.exit(await runHost(planHostNodes(ids, flags, terminal), flags));
           return;
         }
         if (shards !== undefined) flags = withShards(flags, shards, terminal);
         loaded = loadConfig(flags, terminal);
         if (!isPrinting) requireStoredShards(loaded.config);
         if (!isPrinting && loaded.machine !== undefined) {
-          context.exit(await runHost(planShards(loaded.config, flags, terminal)));
+          context.exit(await runHost(planShards(loaded.config, flags, terminal), flags));
           return;
         }
         if (flags.devLinks === true && (process.send === undefined || loaded.config.cluster.id !== 'dev'))
@@ -104,7 +104,10 @@ export function addServerCommand(program: Command, context: CommandContext): voi
 }
 
 /** Starts the nodes of this host, and waits until all have stopped. Returns the exit code. */
-async function runHost(nodes: readonly HostNode[]): Promise<number> {
+async function runHost(
+  nodes: readonly HostNode[],
+  flags: { readonly exitWithParent?: boolean },
+): Promise<number> {
   const host = new HostNodes(nodes);
   let signals = 0;
   onStopSignal(() => {
@@ -112,5 +115,6 @@ async function runHost(nodes: readonly HostNode[]): Promise<number> {
     if (signals > 1) process.exit(SERVER_EXIT.killed);
     host.stop();
   });
+  if (flags.exitWithParent === true) process.once('disconnect', () => host.stop());
   return await host.run();
 }

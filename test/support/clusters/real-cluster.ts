@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { ChannelCredentials } from 'nice-grpc';
 import { Wan } from '../../../src/dev/wan.ts';
-import { freePorts } from '../../../tools/free-ports.ts';
+import { freePortBase } from '../../../tools/free-ports.ts';
 import { program } from './program.ts';
 import { RealNode } from './real-node.ts';
 import { settled } from './settled.ts';
@@ -27,6 +27,8 @@ export interface RealClusterOptions {
   readonly nodes?: number;
   /** Replaces `nodes` with the number of nodes in each region. The nodes of `eu` are `eu1`, `eu2` and so on. */
   readonly regions?: Readonly<Record<string, number>>;
+  /** Makes each node a machine with this many shards. Defaults to 1. Proxies and regions don't support shards. */
+  readonly shards?: number;
   /** The round trip between regions. Defaults to 0. */
   readonly roundTripMs?: number;
   readonly network?: ClusterNetwork;
@@ -80,6 +82,7 @@ export interface ClusterNetwork {
 
 interface Member extends Pick<RealNode, 'id' | 'host' | 'ports'> {
   readonly index: number;
+  readonly shards: number;
   readonly region: string | undefined;
 }
 
@@ -145,8 +148,13 @@ export class RealCluster {
   }
 
   /** Starts a node that waits to be added to the cluster. */
-  async join(seed: RealNode, id = `n${this.#nodes.length + 1}`, region?: string): Promise<RealNode> {
-    const member = await this.#addMember(id, region);
+  async join(
+    seed: RealNode,
+    id = `n${this.#nodes.length + 1}`,
+    region?: string,
+    shards?: number,
+  ): Promise<RealNode> {
+    const member = await this.#addMember(id, region, shards);
     const node = await this.#addNode(member, [
       ...memberFlag(member),
       '--join',
@@ -160,22 +168,37 @@ export class RealCluster {
   async ready(withinMs: number | undefined = this.#options.readyWithinMs): Promise<void> {
     // A node that fails to start reports its log here.
     await Promise.all(this.#founders.map((node) => node.ready(withinMs)));
-    await settled(this.#founders, withinMs);
+    const members = this.#founders.flatMap((node) =>
+      node.members.map(({ id, channel, httpOrigin }) => ({
+        id,
+        channel,
+        httpOrigin,
+        get isRunning() {
+          return node.isRunning;
+        },
+      })),
+    );
+    await settled(members, withinMs);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    for (const node of this.nodes) node.channel.close();
+    for (const node of this.nodes)
+      for (const { channel } of new Set([node, ...node.members])) channel.close();
     await Promise.all(this.nodes.map((node) => node.kill('SIGKILL')));
     await this.wan.close();
     if (this.#options.directory === undefined) rmSync(this.directory, { recursive: true, force: true });
   }
 
-  async #addMember(id: string, region: string | undefined): Promise<Member> {
+  async #addMember(
+    id: string,
+    region: string | undefined,
+    shards = this.#options.shards ?? 1,
+  ): Promise<Member> {
     const { network, of } = this.#options;
-    const [client, peer, http] = (await freePorts(3)) as [number, number, number];
-    const ports = of?.(id).ports ?? { client, peer, http };
+    const client = await freePortBase(shards === 1 ? 1 : 1 + shards);
+    const ports = of?.(id).ports ?? { client, peer: client + 100, http: client + 200 };
     const index = this.#members.length;
-    const member = { id, index, region, host: network?.hostOf?.(index) ?? '127.0.0.1', ports };
+    const member = { id, index, shards, region, host: network?.hostOf?.(index) ?? '127.0.0.1', ports };
     this.#members.push(member);
     return member;
   }
@@ -186,8 +209,16 @@ export class RealCluster {
       const settings = buckets === undefined ? [] : [`buckets=${JSON.stringify(buckets)}`];
       return [...this.#members.flatMap(memberFlag), ...setFlags(settings)];
     }
-    const members = this.#members.map(({ id, region, host, ports }) => {
-      return { id, region, host, client_port: ports.client, peer_port: ports.peer, http_port: ports.http };
+    const members = this.#members.map(({ id, region, host, ports, shards }) => {
+      const entry = {
+        id,
+        region,
+        host,
+        client_port: ports.client,
+        peer_port: ports.peer,
+        http_port: ports.http,
+      };
+      return shards === 1 ? entry : { ...entry, shards };
     });
     const path = join(this.directory, 'kindred.yaml');
     // JSON is valid YAML.
@@ -214,6 +245,7 @@ export class RealCluster {
       own.flags ?? [],
     ].flat();
     const node = new RealNode(id, ports, data, command, host, options.credentials);
+    if (member.shards > 1) node.members = shardsOf(node, member.shards, options.credentials);
     node.environment = own.environment;
     node.onStart = options.onStart;
     this.#nodes.push(node);
@@ -238,9 +270,23 @@ function setFlags(settings: readonly string[]): readonly string[] {
   return settings.flatMap((setting) => ['--set', setting]);
 }
 
-function memberFlag({ id, region, host, ports }: Member): readonly string[] {
+function shardsOf(
+  { id, host, ports, data }: RealNode,
+  count: number,
+  credentials?: ChannelCredentials,
+): RealNode[] {
+  return Array.from({ length: count }, (_, index) => {
+    const own = { client: ports.client + 1 + index, peer: ports.peer + index, http: ports.http + 1 + index };
+    return new RealNode(`${id}-${index}`, own, join(data, `${id}-${index}`), [], host, credentials);
+  });
+}
+
+function memberFlag({ id, region, host, ports, shards }: Member): readonly string[] {
   const name = region === undefined ? id : `${region}/${id}`;
-  return ['--member', `${name}@${host}:${ports.client}:${ports.peer}:${ports.http}`];
+  return [
+    '--member',
+    `${name}@${host}:${ports.client}:${ports.peer}:${ports.http}${shards === 1 ? '' : `#${shards}`}`,
+  ];
 }
 
 function regionalBucket(regions: Readonly<Record<string, number>>): object {

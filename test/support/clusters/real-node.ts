@@ -1,6 +1,6 @@
-/** One `kindred server` process, with clients for its API. */
+/** One `kindred server` process, with clients for its API. It may be the supervisor of a machine with shards. */
 
-import { type ChildProcess, spawn } from 'node:child_process';
+import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import { type Channel, type ChannelCredentials, createChannel, createClient } from 'nice-grpc';
 import {
@@ -37,6 +37,8 @@ export class RealNode {
   readonly diagnostics: DiagnosticServiceClient;
   readonly topology: TopologyServiceClient;
   readonly channel: Channel;
+  /** The cluster members that this process runs: its shards, or else itself. Use a shard only to send it requests. */
+  members: readonly RealNode[] = [this];
   /** Additional environment variables for later starts. */
   environment: NodeJS.ProcessEnv | undefined;
   onStart: ((pid: number | undefined) => void) | undefined;
@@ -118,11 +120,20 @@ export class RealNode {
   }
 
   async kill(signal: NodeJS.Signals): Promise<number | string> {
-    this.#child?.kill(signal);
+    this.signal(signal);
     return await this.#exited;
   }
 
+  /** SIGKILL, SIGSTOP and SIGCONT simulate faults, so they affect a whole machine. Other signals go only to its supervisor. */
   signal(signal: NodeJS.Signals): void {
+    if (this.members.length > 1 && this.isRunning && /^SIG(KILL|STOP|CONT)$/.test(signal)) {
+      const { stdout, error } = spawnSync('pgrep', ['-P', `${this.pid}`], { encoding: 'utf8' });
+      if (error !== undefined) throw error;
+      const shards = stdout.match(/\d+/g) ?? [];
+      // A frozen shard can't exit with its supervisor, so whatever cleans up after this run must know about it.
+      for (const pid of shards) this.onStart?.(Number(pid));
+      for (const pid of shards) signalIfRunning(Number(pid), signal);
+    }
     this.#child?.kill(signal);
   }
 
@@ -151,5 +162,13 @@ export class RealNode {
   async metrics(): Promise<MetricSamples> {
     const response = await fetch(`${this.httpOrigin}/metrics`, { signal: AbortSignal.timeout(askMs) });
     return MetricSamples.parse(await response.text());
+  }
+}
+
+function signalIfRunning(pid: number, signal: NodeJS.Signals): void {
+  try {
+    process.kill(pid, signal);
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== 'ESRCH') throw error;
   }
 }
