@@ -2,6 +2,7 @@
 
 import type { ReactElement } from 'react';
 import { NodeState } from '../gen/kindred/v1/topology_pb.ts';
+import type { MachineState } from '../text/machines.ts';
 import { Badge } from './badge.tsx';
 
 const colors = 12;
@@ -23,7 +24,8 @@ export function NodeName({ id }: { readonly id: string }): ReactElement {
   );
 }
 
-export function NodeStateBadge({ state }: { readonly state: NodeState }): ReactElement {
+export function NodeStateBadge({ state }: { readonly state: MachineState }): ReactElement {
+  if (state === 'degraded') return <Badge tone="warning">Degraded</Badge>;
   if (state === NodeState.UP) return <Badge tone="success">Up</Badge>;
   if (state === NodeState.SUSPECT) return <Badge tone="warning">Suspect</Badge>;
   if (state === NodeState.FAILED) return <Badge tone="danger">Failed</Badge>;

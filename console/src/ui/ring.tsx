@@ -11,6 +11,8 @@ interface RingProps {
   readonly label: string;
   /** The IDs of the nodes to fade, such as the failed ones. */
   readonly dimmed?: readonly string[];
+  /** Returns the ID whose color a node gets. Defaults to the node's own ID. */
+  readonly colorIdOf?: (id: string) => string;
   /** The ring token of a key to mark, as `Locate` returns it. */
   readonly token?: string | undefined;
   /** The content of the center. */
@@ -41,7 +43,7 @@ function pathsOf(slices: readonly (readonly string[])[], tracks: readonly Track[
   return paths;
 }
 
-export function Ring({ placement, label, dimmed = [], token, children }: RingProps): ReactElement {
+export function Ring({ placement, label, dimmed = [], colorIdOf, token, children }: RingProps): ReactElement {
   const slices = useMemo(() => slicesOf(placement, token), [placement, token]);
   const paths = useMemo(() => [...pathsOf(slices, tracksOf(placement))], [slices, placement]);
   const position = token === undefined ? undefined : positionOf(token);
@@ -51,7 +53,11 @@ export function Ring({ placement, label, dimmed = [], token, children }: RingPro
     <div className="ring">
       <svg viewBox="-104 -104 208 208" role="img" aria-label={label}>
         {paths.map(([id, path]) => (
-          <path key={id} d={path} style={{ fill: nodeColor(id), opacity: dimmed.includes(id) ? 0.15 : 1 }} />
+          <path
+            key={id}
+            d={path}
+            style={{ fill: nodeColor(colorIdOf?.(id) ?? id), opacity: dimmed.includes(id) ? 0.15 : 1 }}
+          />
         ))}
         {position !== undefined && (
           <g className="ring-marker">

@@ -1,6 +1,7 @@
 /** Combines the shards of each machine into one member, because a membership change applies to whole machines. */
 
 import type { ClusterMember, MemberProgress } from '../../gen/kindred/v1/cluster_pb.ts';
+import { machineAddress } from '../../text/machines.ts';
 
 export interface Machine extends ClusterMember {
   /** The IDs of the machine's shards, or of the node itself if it has none. */
@@ -20,14 +21,12 @@ export function machinesOf(members: readonly ClusterMember[]): Machine[] {
     const [first] = shards;
     const nodes = shards.map(({ id }) => id);
     if (first.machine === undefined) return { ...first, nodes };
-    // The client ports of the shards follow that of their machine.
-    const offset = 1 + Number(first.id.slice(first.machine.length + 1));
     const reports = shards.flatMap(({ progress }) => progress ?? []);
     return {
       ...first,
       nodes,
       id: first.machine,
-      address: first.address.replace(/\d+$/, (port) => String(Number(port) - offset)),
+      address: machineAddress(first, first.machine),
       ownedFraction: shards.reduce((sum, { ownedFraction }) => sum + ownedFraction, 0),
       decides: shards.some(({ decides }) => decides),
       progress: reports.length === 0 ? undefined : reports.reduce(combined),

@@ -102,9 +102,7 @@ function MemberTable({ status, members, failed, onAdd }: TableProps): ReactEleme
             const isDown = failedNodes.length === member.nodes.length;
             return (
               <tr key={id}>
-                <th scope="row">
-                  {isWaiting || member.machine !== undefined ? <NodeName id={id} /> : <NodeLink id={id} />}
-                </th>
+                <th scope="row">{isWaiting ? <NodeName id={id} /> : <NodeLink id={id} />}</th>
                 <td>
                   <Role member={member} /> {isDown && <NodeStateBadge state={NodeState.FAILED} />}
                   {member.machine !== undefined && <Badge>{member.nodes.length} shards</Badge>}

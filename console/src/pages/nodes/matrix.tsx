@@ -1,8 +1,9 @@
-/** Shows how each member sees every other member. */
+/** Shows how each member sees every other member. A machine's cell combines the views of its shards. */
 
 import type { ReactElement } from 'react';
 import type { MemberHealth, PeerView } from '../../gen/kindred/v1/diagnostic_pb.ts';
 import { NodeState } from '../../gen/kindred/v1/topology_pb.ts';
+import { type MachineNode, machineState, reportsOf } from '../../text/machines.ts';
 import { Badge } from '../../ui/badge.tsx';
 import { NodeLink } from '../../ui/node-link.tsx';
 import { Card, ScrollArea } from '../../ui/page.tsx';
@@ -12,10 +13,11 @@ import { phiText } from './peer-views.ts';
 const detailedMax = 12;
 
 interface MatrixProps {
-  readonly regions: readonly (readonly [name: string, members: readonly MemberHealth[]])[];
+  readonly regions: readonly (readonly [name: string, members: readonly MachineNode[]])[];
+  readonly reports: readonly MemberHealth[];
 }
 
-export function Matrix({ regions }: MatrixProps): ReactElement {
+export function Matrix({ regions, reports }: MatrixProps): ReactElement {
   const members = regions.flatMap(([, inRegion]) => inRegion);
   if (members.length < 2) {
     return (
@@ -48,16 +50,22 @@ export function Matrix({ regions }: MatrixProps): ReactElement {
               <th>
                 <span className="visually-hidden">Observer</span>
               </th>
-              {members.map(({ nodeId }) => (
-                <th key={nodeId} title={nodeId}>
-                  {isDense ? <span>{nodeId}</span> : <NodeLink id={nodeId} />}
+              {members.map(({ id }) => (
+                <th key={id} title={id}>
+                  {isDense ? <span>{id}</span> : <NodeLink id={id} />}
                 </th>
               ))}
             </tr>
           </thead>
           <tbody>
             {members.map((observer) => (
-              <Row key={observer.nodeId} observer={observer} members={members} isDense={isDense} />
+              <Row
+                key={observer.id}
+                observer={observer.id}
+                reports={reportsOf(observer, reports)}
+                members={members}
+                isDense={isDense}
+              />
             ))}
           </tbody>
         </table>
@@ -74,22 +82,28 @@ export function Matrix({ regions }: MatrixProps): ReactElement {
 }
 
 interface RowProps {
-  readonly observer: MemberHealth;
-  readonly members: readonly MemberHealth[];
+  readonly observer: string;
+  /** The reports of the observer's shards, or its own. */
+  readonly reports: readonly MemberHealth[];
+  readonly members: readonly MachineNode[];
   readonly isDense: boolean;
 }
 
-function Row({ observer, members, isDense }: RowProps): ReactElement {
-  const views = new Map(observer.peers.map((view) => [view.nodeId, view]));
+function Row({ observer, reports, members, isDense }: RowProps): ReactElement {
+  const peers = reports.map(({ peers }) => new Map(peers.map((view) => [view.nodeId, view])));
+  const viewsOf = (machine: MachineNode): PeerView[] =>
+    machine.id === observer
+      ? []
+      : machine.members.flatMap(({ id }) => peers.flatMap((views) => views.get(id) ?? []));
   return (
     <tr>
       <th scope="row">
-        <NodeLink id={observer.nodeId} />
+        <NodeLink id={observer} />
       </th>
-      {observer.error === undefined ? (
-        members.map(({ nodeId }) => cell(observer.nodeId, nodeId, views.get(nodeId), isDense))
+      {reports.some(({ error }) => error === undefined) ? (
+        members.map((machine) => cell(observer, machine.id, viewsOf(machine), isDense))
       ) : (
-        <td colSpan={members.length} data-tone="neutral" title={observer.error.message}>
+        <td colSpan={members.length} data-tone="neutral" title={reports[0]?.error?.message}>
           No report
         </td>
       )}
@@ -97,19 +111,20 @@ function Row({ observer, members, isDense }: RowProps): ReactElement {
   );
 }
 
-function cell(observer: string, id: string, view: PeerView | undefined, isDense: boolean): ReactElement {
-  if (view === undefined) return <td key={id} />;
+function cell(observer: string, id: string, views: readonly PeerView[], isDense: boolean): ReactElement {
+  if (views.length === 0) return <td key={id} />;
+  const seen = machineState(views.map(({ state }) => state));
   const [tone, state] =
-    view.state === NodeState.UP
+    seen === NodeState.UP
       ? ['success', 'Up']
-      : view.state === NodeState.FAILED
+      : seen === NodeState.FAILED
         ? ['danger', 'Failed']
-        : ['warning', 'Suspect'];
-  const phi = phiText(view.phi);
+        : ['warning', seen === 'degraded' ? 'Degraded' : 'Suspect'];
+  const phi = phiText(Math.max(...views.map((view) => view.phi)));
   return (
     <td key={id} data-tone={tone} title={`${observer} sees ${id} as ${state.toLowerCase()}, with phi ${phi}`}>
       {isDense ? (
-        view.state !== NodeState.UP && state[0]
+        seen !== NodeState.UP && state[0]
       ) : (
         <>
           {phi} <small>{state}</small>

@@ -1,21 +1,24 @@
 import { durationMs } from '@bufbuild/protobuf/wkt';
-import { type ReactElement, useEffect, useRef, useState } from 'react';
+import { type ReactElement, useEffect, useMemo, useRef, useState } from 'react';
 import { sentence } from '../../api/failure.ts';
 import type { MemberHealth } from '../../gen/kindred/v1/diagnostic_pb.ts';
-import { type Node, NodeState } from '../../gen/kindred/v1/topology_pb.ts';
+import { NodeState } from '../../gen/kindred/v1/topology_pb.ts';
 import { countText, durationText, percentText, sizeText } from '../../text/format.ts';
+import { hasShards, type MachineNode, machineHealth, reportsOf } from '../../text/machines.ts';
 import { lagsOf, lagText } from '../../text/regions.ts';
 import { NodeStateBadge } from '../../ui/node.tsx';
+import { NodeLink } from '../../ui/node-link.tsx';
 import { Card } from '../../ui/page.tsx';
 import { Notice } from '../../ui/states.tsx';
 import { type CacheSample, type CacheUsage, cacheUsageOf, withReport } from './cache-usage.ts';
 
 interface DetailsProps {
-  readonly node: Node;
-  readonly health: MemberHealth | undefined;
+  readonly node: MachineNode;
+  readonly reports: readonly MemberHealth[];
 }
 
-export function NodeDetails({ node, health }: DetailsProps): ReactElement {
+export function NodeDetails({ node, reports }: DetailsProps): ReactElement {
+  const health = useMemo(() => machineHealth(node, reports), [node, reports]);
   const element = useRef<HTMLDivElement>(null);
   const shownId = useRef(node.id);
   // On a small screen or below a long table, the details would change out of sight.
@@ -24,12 +27,15 @@ export function NodeDetails({ node, health }: DetailsProps): ReactElement {
     shownId.current = node.id;
   }, [node.id]);
   const cache = useCacheUsage(node.id, health);
+  const absent = node.members.find(({ state }) => state !== NodeState.UP);
   const problem =
-    health?.error?.message ??
-    (node.state === NodeState.UP ? '' : `${node.id} may be down: ${node.stateReason}`);
+    health?.error?.message ?? (absent === undefined ? '' : `${absent.id} may be down: ${absent.stateReason}`);
   return (
     <div ref={element} className="nodes-details">
-      <Card title={`Node ${node.id}`} actions={<NodeStateBadge state={node.state} />}>
+      <Card
+        title={`${hasShards(node) ? 'Machine' : 'Node'} ${node.id}`}
+        actions={<NodeStateBadge state={node.state} />}
+      >
         {problem !== '' && (
           <Notice tone={node.state === NodeState.FAILED ? 'danger' : 'warning'}>{sentence(problem)}</Notice>
         )}
@@ -47,7 +53,7 @@ export function NodeDetails({ node, health }: DetailsProps): ReactElement {
           </Notice>
         )}
         <dl>
-          {factsOf(node, health, cache).map(
+          {factsOf(node, reportsOf(node, reports), health, cache).map(
             ([label, value]) =>
               value !== undefined && (
                 <div key={label}>
@@ -57,6 +63,14 @@ export function NodeDetails({ node, health }: DetailsProps): ReactElement {
               ),
           )}
         </dl>
+        {hasShards(node) && (
+          <div className="row">
+            <span className="muted">Shards</span>
+            {node.members.map(({ id }) => (
+              <NodeLink key={id} id={id} />
+            ))}
+          </div>
+        )}
       </Card>
     </div>
   );
@@ -76,7 +90,12 @@ function useCacheUsage(nodeId: string, health: MemberHealth | undefined): CacheU
 
 type Fact = [label: string, value: string | bigint | undefined];
 
-function factsOf(node: Node, health: MemberHealth | undefined, cache: CacheUsage | undefined): Fact[] {
+function factsOf(
+  node: MachineNode,
+  reports: readonly MemberHealth[],
+  health: MemberHealth | undefined,
+  cache: CacheUsage | undefined,
+): Fact[] {
   const { gauges = {}, counters, uptime } = health ?? {};
   const skewMs = node.clockSkew && durationMs(node.clockSkew);
   const delayMs = gauges['event_loop_delay_ms'];
@@ -84,7 +103,7 @@ function factsOf(node: Node, health: MemberHealth | undefined, cache: CacheUsage
     ['Client address', node.address],
     ['Peer address', node.peerAddress],
     ['Region', node.datacenter || undefined],
-    ...lagsOf([health?.regionStatus]).map(([from, ms]): [string, string] => [
+    ...lagsOf(reports.map(({ regionStatus }) => regionStatus)).map(([from, ms]): [string, string] => [
       `Lag behind ${from}`,
       lagText(ms),
     ]),

@@ -2,10 +2,12 @@
 
 import type { ReactElement } from 'react';
 import { useSearchParams } from 'wouter';
+import { useMachines } from '../../api/cluster-status.ts';
 import { useHealth, useTopology } from '../../api/queries.ts';
 import type { GetClusterHealthResponse, MemberHealth } from '../../gen/kindred/v1/diagnostic_pb.ts';
 import { NodeState, type Topology } from '../../gen/kindred/v1/topology_pb.ts';
 import { countText, listText, plural, sizeText } from '../../text/format.ts';
+import { hasShards, type MachineNode, machineIdOf, shortNames } from '../../text/machines.ts';
 import { Card, Page } from '../../ui/page.tsx';
 import { Loaded } from '../../ui/states.tsx';
 import { alarmsOf, type ClusterAlarm } from './alarms.ts';
@@ -51,15 +53,21 @@ const charts: readonly ChartSpec[] = [
 
 export function OverviewPage(): ReactElement {
   const topology = useTopology();
+  const machines = useMachines();
   const health = useHealth();
   return (
     <Page title="Overview">
       <Loaded query={health}>
         {(report) =>
-          topology.data === undefined ? (
+          topology.data === undefined || machines === undefined ? (
             <Loaded query={topology}>{() => null}</Loaded>
           ) : (
-            <Overview topology={topology.data} health={report} isStale={health.isError || topology.isError} />
+            <Overview
+              topology={topology.data}
+              machines={machines}
+              health={report}
+              isStale={health.isError || topology.isError}
+            />
           )
         }
       </Loaded>
@@ -69,37 +77,50 @@ export function OverviewPage(): ReactElement {
 
 interface OverviewProps {
   readonly topology: Topology;
+  readonly machines: readonly MachineNode[];
   readonly health: GetClusterHealthResponse;
   readonly isStale: boolean;
 }
 
-function Overview({ topology, health, isStale }: OverviewProps): ReactElement {
-  const alarms = alarmsOf(health.members);
+function Overview({ topology, machines, health, isStale }: OverviewProps): ReactElement {
+  // A machine that is down as a whole gets the alarms of only its first shard.
+  const repeated = machines.flatMap(({ state, members }) =>
+    state === NodeState.FAILED ? members.slice(1) : [],
+  );
+  const reports = health.members.map((report) => ({
+    ...report,
+    alarms: report.alarms.filter(({ peerId }) => !repeated.some(({ id }) => id === peerId)),
+  }));
+  const alarms = alarmsOf(reports).map((alarm) => ({
+    ...alarm,
+    reporters: shortNames(alarm.reporters, machines),
+  }));
   const unreported = health.members.filter(({ error }) => error !== undefined).map(({ nodeId }) => nodeId);
   const points = useTraffic();
   return (
     <>
       <VerdictBanner
         topology={topology}
-        observer={health.nodeId}
+        machines={machines}
+        observer={machineIdOf(health.nodeId, machines)}
         alarms={alarms.length}
         unreported={unreported}
         isStale={isStale}
       />
       {alarms.length > 0 && <Alarms alarms={alarms} />}
-      <Numbers topology={topology} members={health.members} points={points} />
-      <RegionsCard nodes={topology.nodes} members={health.members} />
+      <Numbers machines={machines} members={health.members} points={points} />
+      <RegionsCard nodes={machines} members={health.members} />
       <div className="overview-main">
-        <RingCard topology={topology} />
-        <TrafficCard members={health.members} />
+        <RingCard machines={machines} />
+        <TrafficCard machines={machines} members={health.members} />
       </div>
     </>
   );
 }
 
-function TrafficCard({ members }: { readonly members: readonly MemberHealth[] }): ReactElement {
+function TrafficCard({ machines, members }: Omit<NumbersProps, 'points'>): ReactElement {
   const [parameters, setParameters] = useSearchParams();
-  const selected = members.find(({ nodeId }) => nodeId === parameters.get('node'))?.nodeId;
+  const selected = machines.find(({ id }) => id === parameters.get('node'));
   const points = useTraffic(selected);
   useTrafficHistory(members);
   return (
@@ -108,12 +129,12 @@ function TrafficCard({ members }: { readonly members: readonly MemberHealth[] })
       actions={
         <select
           aria-label="Node that received the requests"
-          value={selected ?? ''}
+          value={selected?.id ?? ''}
           onChange={({ target: { value } }) => setParameters(value === '' ? {} : { node: value })}
         >
-          <option value="">All nodes</option>
-          {members.map(({ nodeId }) => (
-            <option key={nodeId}>{nodeId}</option>
+          <option value="">All {machines.some(hasShards) ? 'machines' : 'nodes'}</option>
+          {machines.map(({ id }) => (
+            <option key={id}>{id}</option>
           ))}
         </select>
       }
@@ -144,18 +165,21 @@ function Alarms({ alarms }: { readonly alarms: readonly ClusterAlarm[] }): React
 }
 
 interface NumbersProps {
-  readonly topology: Topology;
+  readonly machines: readonly MachineNode[];
   readonly members: readonly MemberHealth[];
   readonly points: readonly Point[];
 }
 
-function Numbers({ topology: { nodes }, members, points }: NumbersProps): ReactElement {
+function Numbers({ machines, members, points }: NumbersProps): ReactElement {
   const { reads = null, writes = null, p99 = null } = points.at(-1) ?? {};
   const total = (of: (member: MemberHealth) => bigint): bigint =>
     members.reduce((sum, member) => sum + of(member), 0n);
-  const isPartial = members.filter(({ error }) => error === undefined).length < nodes.length;
+  const isPartial =
+    members.filter(({ error }) => error === undefined).length <
+    machines.flatMap((machine) => machine.members).length;
+  const up = machines.filter(({ state }) => state === NodeState.UP).length;
   const numbers = [
-    ['Nodes up', `${nodes.filter(({ state }) => state === NodeState.UP).length} of ${nodes.length}`],
+    [machines.some(hasShards) ? 'Machines up' : 'Nodes up', `${up} of ${machines.length}`],
     ['Requests per second', reads === null || writes === null ? '–' : countText(reads + writes)],
     ['p99 latency', p99 === null ? '–' : latencyText(p99)],
     [

@@ -1,6 +1,7 @@
 import type { ReactElement } from 'react';
 import type { MemberHealth } from '../../gen/kindred/v1/diagnostic_pb.ts';
-import { type Node, NodeState } from '../../gen/kindred/v1/topology_pb.ts';
+import { NodeState } from '../../gen/kindred/v1/topology_pb.ts';
+import type { MachineNode } from '../../text/machines.ts';
 import { byRegion, lagsOf, lagText, lagWarningMs } from '../../text/regions.ts';
 import { Badge } from '../../ui/badge.tsx';
 import { NodeLink } from '../../ui/node-link.tsx';
@@ -8,7 +9,7 @@ import { Card } from '../../ui/page.tsx';
 import { RegionName } from '../../ui/region-rows.tsx';
 
 interface RegionsProps {
-  readonly nodes: readonly Node[];
+  readonly nodes: readonly MachineNode[];
   readonly members: readonly MemberHealth[];
 }
 
@@ -55,7 +56,7 @@ function Region({ name, nodes, members }: RegionsProps & { readonly name: string
             <div key={from}>
               <dt className="muted">
                 Lag behind {from}
-                {statuses.length < nodes.length && ' on reporting nodes'}
+                {statuses.length < nodes.flatMap((node) => node.members).length && ' on reporting nodes'}
               </dt>
               <dd {...(ms >= lagWarningMs && { 'data-tone': 'warning' })}>{lagText(ms)}</dd>
             </div>

@@ -1,7 +1,8 @@
 import type { ReactElement } from 'react';
 import { usePlacement } from '../../api/queries.ts';
-import { NodeState, type Topology } from '../../gen/kindred/v1/topology_pb.ts';
+import { NodeState } from '../../gen/kindred/v1/topology_pb.ts';
 import { countText, listText, percentText } from '../../text/format.ts';
+import type { MachineNode } from '../../text/machines.ts';
 import { byRegion } from '../../text/regions.ts';
 import { NodeStateBadge } from '../../ui/node.tsx';
 import { NodeLink } from '../../ui/node-link.tsx';
@@ -11,9 +12,13 @@ import { Ring } from '../../ui/ring.tsx';
 import { type PlacementTable, regionsByRank, slicesMax } from '../../ui/ring-slices.ts';
 import { Loaded } from '../../ui/states.tsx';
 
-export function RingCard({ topology: { nodes } }: { readonly topology: Topology }): ReactElement {
+export function RingCard({ machines }: { readonly machines: readonly MachineNode[] }): ReactElement {
   const placement = usePlacement('default');
-  const failed = nodes.filter(({ state }) => state === NodeState.FAILED).map(({ id }) => id);
+  const machineOf = new Map(machines.flatMap(({ id, members }) => members.map((member) => [member.id, id])));
+  const failed = machines
+    .flatMap(({ members }) => members)
+    .filter(({ state }) => state === NodeState.FAILED)
+    .map(({ id }) => id);
   return (
     <Card title="Hash ring">
       <Loaded query={placement}>
@@ -22,12 +27,13 @@ export function RingCard({ topology: { nodes } }: { readonly topology: Topology 
             <Ring
               placement={table}
               dimmed={failed}
+              colorIdOf={(id) => machineOf.get(id) ?? id}
               label="The partitions of the default bucket, colored by node"
             >
               <strong className="overview-partitions">{countText(2 ** table.partitionBits)}</strong>
               <span className="muted">partitions</span>
             </Ring>
-            {byRegion(nodes, ({ datacenter }) => datacenter).map(([region, members]) => (
+            {byRegion(machines, ({ datacenter }) => datacenter).map(([region, members]) => (
               <ul key={region} className="overview-legend">
                 {region !== '' && (
                   <li>

@@ -64,9 +64,9 @@ function samplesOf({ startTime, uptime, counters, latency, history }: MemberHeal
   });
 }
 
-/** Returns a point for every five seconds and one for the present, for one member or for all of them. */
-export function pointsOf({ nowMs, members }: Traffic, nodeId?: string): readonly Point[] {
-  const series = nodeId === undefined ? [...members.values()] : [members.get(nodeId) ?? []];
+/** Returns a point for every five seconds and one for the present, for the given members or for all of them. */
+export function pointsOf({ nowMs, members }: Traffic, ...nodeIds: readonly string[]): readonly Point[] {
+  const series = nodeIds.length === 0 ? [...members.values()] : nodeIds.map((id) => members.get(id) ?? []);
   const firstMs = Math.max(nowMs - historyMs, Math.min(...series.map(([first]) => first?.atMs ?? nowMs)));
   const times: number[] = [];
   for (let atMs = firstMs - (firstMs % stepMs) + stepMs; atMs < nowMs; atMs += stepMs) times.push(atMs);

@@ -9,6 +9,7 @@ import { diagnostics } from '../../api/clients.ts';
 import { timeoutMs } from '../../api/queries.ts';
 import { queryClient } from '../../api/query-client.ts';
 import type { GetClusterHealthResponse, MemberHealth } from '../../gen/kindred/v1/diagnostic_pb.ts';
+import type { MachineNode } from '../../text/machines.ts';
 import { noTraffic, type Point, pointsOf, withReports } from './traffic.ts';
 
 const cache = queryClient.getQueryCache();
@@ -34,8 +35,11 @@ export function useTrafficHistory(members: readonly MemberHealth[]): void {
   });
 }
 
-/** Returns the traffic of one member, or of the whole cluster. */
-export function useTraffic(nodeId?: string): readonly Point[] {
+/** Returns the traffic of one node or machine, or of the whole cluster. */
+export function useTraffic(machine?: MachineNode): readonly Point[] {
   const current = useSyncExternalStore(cache.subscribe, () => traffic);
-  return useMemo(() => pointsOf(current, nodeId), [current, nodeId]);
+  return useMemo(
+    () => pointsOf(current, ...(machine?.members ?? []).map(({ id }) => id)),
+    [current, machine],
+  );
 }

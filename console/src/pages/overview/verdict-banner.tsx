@@ -7,6 +7,7 @@ import { timeoutMs, useBuckets } from '../../api/queries.ts';
 import type { Bucket } from '../../gen/kindred/v1/bucket_pb.ts';
 import { ChangeStep } from '../../gen/kindred/v1/cluster_pb.ts';
 import type { Topology } from '../../gen/kindred/v1/topology_pb.ts';
+import type { MachineNode } from '../../text/machines.ts';
 import { copiesText } from '../../text/regions.ts';
 import { type Observations, verdictOf } from './verdict.ts';
 
@@ -20,6 +21,7 @@ const icons = {
 
 interface VerdictProps {
   readonly topology: Topology;
+  readonly machines: readonly MachineNode[];
   /** The ID of the node that serves the console. */
   readonly observer: string;
   readonly alarms: number;
@@ -29,6 +31,7 @@ interface VerdictProps {
 
 export function VerdictBanner({
   topology,
+  machines,
   observer,
   alarms,
   unreported,
@@ -38,7 +41,7 @@ export function VerdictBanner({
   const step = useClusterStatus().data?.change?.step ?? ChangeStep.UNSPECIFIED;
   const { tone, sentence } = isStale
     ? { tone: 'neutral' as const, sentence: 'The current state of the cluster is unknown.' }
-    : verdictOf({ nodes: topology.nodes, ...placed, alarms, unreported, step });
+    : verdictOf({ nodes: topology.nodes, machines, ...placed, alarms, unreported, step });
   const Icon = icons[tone];
   return (
     <div className="overview-verdict" data-tone={tone}>

@@ -3,12 +3,15 @@
 import { ChangeStep } from '../../gen/kindred/v1/cluster_pb.ts';
 import { NodeState } from '../../gen/kindred/v1/topology_pb.ts';
 import { listText, percentText, plural } from '../../text/format.ts';
+import { hasShards, type MachineNode, shortNames } from '../../text/machines.ts';
 import { byRegion } from '../../text/regions.ts';
 import type { PlacementTable } from '../../ui/ring-slices.ts';
 import { type PlacedBucket, shortBuckets } from './regional-outage.ts';
 
 export interface Observations {
   readonly nodes: readonly { readonly id: string; readonly state: NodeState; readonly datacenter?: string }[];
+  /** Needed only if the cluster has shards. */
+  readonly machines?: readonly MachineNode[];
   /** One table for each replication factor in use. Undefined while any of them is unknown. */
   readonly placements: readonly PlacementTable[] | undefined;
   /** Needed only if the cluster has several regions. Undefined while any table is unknown. */
@@ -25,28 +28,28 @@ export interface Verdict {
 }
 
 export function verdictOf(observations: Observations): Verdict {
-  const { nodes, alarms, unreported, step } = observations;
+  const { nodes, machines = [], alarms, unreported, step } = observations;
   const isChanging = step !== ChangeStep.UNSPECIFIED;
   if (nodes.some(({ state }) => state !== NodeState.UP)) {
     const { tone, sentence } = outageVerdict(observations);
     return { tone, sentence: `${sentence}${isChanging ? ', and a membership change is in progress' : ''}.` };
   }
-  const up =
-    ['The only node is up', 'Both nodes are up'][nodes.length - 1] ?? `All ${nodes.length} nodes are up`;
+  const [count, unit] = machines.some(hasShards) ? [machines.length, 'machine'] : [nodes.length, 'node'];
+  const up = [`The only ${unit} is up`, `Both ${unit}s are up`][count - 1] ?? `All ${count} ${unit}s are up`;
   const change = isChanging ? ' and a membership change is in progress' : '';
   if (alarms > 0) {
     const problems = plural(alarms, 'alarm needs', 'alarms need');
     return { tone: 'warning', sentence: `${up}${change}, but ${problems} attention.` };
   }
   if (unreported.length > 0) {
-    const problem = `${subject(unreported)} did not send a health report`;
+    const problem = `${subject(unreported, machines)} did not send a health report`;
     return { tone: 'warning', sentence: `${up}${change}, but ${problem}.` };
   }
   if (isChanging) return { tone: 'accent', sentence: `${up},${change}.` };
   return { tone: 'success', sentence: `${up}, and the cluster is healthy.` };
 }
 
-function outageVerdict({ nodes, placements, buckets, step }: Observations): Verdict {
+function outageVerdict({ nodes, machines = [], placements, buckets, step }: Observations): Verdict {
   const regions = byRegion(nodes, ({ datacenter }) => datacenter);
   // The observer can't tell whether a region is down or only cut off, in which case it still serves its own clients.
   const silent = regions
@@ -67,8 +70,12 @@ function outageVerdict({ nodes, placements, buckets, step }: Observations): Verd
             : `Regions ${listText(silent)} are unreachable`,
         ]
       : []),
-    ...(scattered.length > 0 ? [`${subject(scattered)} ${scattered.length === 1 ? 'is' : 'are'} down`] : []),
-    ...(suspect.length > 0 ? [`${subject(suspect)} may be down`] : []),
+    ...(scattered.length > 0
+      ? [
+          `${subject(scattered, machines)} ${shortNames(scattered, machines).length === 1 ? 'is' : 'are'} down`,
+        ]
+      : []),
+    ...(suspect.length > 0 ? [`${subject(suspect, machines)} may be down`] : []),
   ].join(' and ');
   if (placements === undefined) return { tone: 'warning', sentence: outage };
   if (regions.length > 1 && buckets !== undefined) {
@@ -112,8 +119,12 @@ function shortageText(
   return clauses.length === 0 ? undefined : clauses.join(', and ');
 }
 
-function subject(ids: readonly string[]): string {
-  return ids.length > 3 ? `${ids.length} nodes` : listText(ids);
+function subject(ids: readonly string[], machines: readonly MachineNode[]): string {
+  const names = shortNames(ids, machines);
+  if (names.length <= 3) return listText(names);
+  if (!machines.some(hasShards)) return `${ids.length} nodes`;
+  const areWhole = names.every((name) => machines.some(({ id }) => id === name));
+  return areWhole ? `${names.length} machines` : `${ids.length} shards`;
 }
 
 /** Describes the keys without a quorum. If the buckets differ, it describes those that are affected most. */
