@@ -154,6 +154,7 @@ export const testGroups: readonly TestGroup[] = [
     paths: integration('dev-restart'),
     gate: ['src/dev/', 'src/server/', 'src/supervisor/'],
   },
+  { name: 'released-clients', paths: integration('released-clients'), needs: ['go', 'python'] },
   { name: 'core', paths: ['test/model/', 'test/property/'], phase: 'check', gate: coreFolders },
   {
     name: 'test-tools',
@@ -260,4 +261,11 @@ export const steps: readonly Step[] = [
   ...simulations.map((step): Step => ({ ...step, phase: 'clusters', isBackground: true })),
   // The benchmark compares the cost of each call, relative to a no-op, with bench/ratios.json.
   { name: 'benchmark', phase: 'benchmark', command: npm('bench', '--quick', '--check') },
+  // This campaign compares rates, so it runs alone.
+  {
+    name: 'machines',
+    phase: 'benchmark',
+    command: npm('survive', 'machines'),
+    needs: ['system-packages', ...otherClients],
+  },
 ];
