@@ -98,6 +98,23 @@ export function planMemory(budgetBytes: number): MemoryPlan {
   return { ...plan, digestTableBytes };
 }
 
+/** The memory that an open watch may take, including its call. */
+const watchBytes = 20 * 1024;
+/** Earlier releases served this many watches on any budget. */
+const watchesMin = 1_000;
+
+/** Returns the limits of watches. The plan reserves nothing for them, because most nodes serve few watches. */
+export function planWatches(budgetBytes: number): {
+  readonly watchesMax: number;
+  readonly batchBytesMax: number;
+} {
+  const sharedBytes = budgetBytes - fixedBytes;
+  return {
+    watchesMax: Math.max(watchesMin, Math.floor(sharedBytes / 4 / watchBytes)),
+    batchBytesMax: Math.min(64 * mib, Math.floor(sharedBytes / 16)),
+  };
+}
+
 function plannedBytes(plan: MemoryPlan): number {
   const cacheBytes = plan.recordCacheBytes + plan.digestTableBytes + plan.blockCacheBytes;
   const queueBytes = plan.bytesInFlight + plan.hintQueueBytes + plan.watchLogBytes;

@@ -18,7 +18,7 @@ export interface LongStream {
   shutdown(): void;
 }
 
-/** The maximum number of open watches across all clients. Each watch costs memory and CPU. */
+/** The maximum number of open watches across all clients, except for self-limited ones. Each watch costs memory and CPU. */
 const watchesMax = 1_000;
 
 export class CallRules {
@@ -27,6 +27,7 @@ export class CallRules {
   #isDraining = false;
   readonly #duplexes = new Set<LongStream>();
   readonly #watches = new Set<LongStream>();
+  readonly #selfLimited = new Set<LongStream>();
 
   constructor({ clock }: { readonly clock: Clock }, options: CallRulesOptions) {
     this.#clock = clock;
@@ -46,7 +47,7 @@ export class CallRules {
 
   /** Returns a snapshot of the open long-lived streams. It is safe to iterate over while streams end and unregister. */
   #longStreams(): readonly LongStream[] {
-    return [...this.#duplexes, ...this.#watches];
+    return [...this.#duplexes, ...this.#watches, ...this.#selfLimited];
   }
 
   /** Returns the reason to reject the call, or undefined if it may start. */
@@ -89,15 +90,16 @@ export class CallRules {
   }
 
   /** Registers a watch, or returns an error message if too many are open. */
-  openWatch(watch: LongStream): string | undefined {
-    if (this.#watches.size >= watchesMax) {
+  openWatch(watch: LongStream, { selfLimited = false }: Method): string | undefined {
+    if (!selfLimited && this.#watches.size >= watchesMax) {
       return `too many streams: the node has reached its limit of ${grouped(watchesMax)} long-lived streams`;
     }
-    this.#watches.add(watch);
+    (selfLimited ? this.#selfLimited : this.#watches).add(watch);
     return undefined;
   }
 
   closeWatch(watch: LongStream): void {
     this.#watches.delete(watch);
+    this.#selfLimited.delete(watch);
   }
 }

@@ -88,6 +88,8 @@ export type RejectUnread = (request: UnreadRequest) => StatusObject;
 
 export interface CallRoutes {
   readonly unary: ReadonlyMap<string, TakeUnaryCall>;
+  /** The server-streaming methods that can bypass grpc-js. */
+  readonly streams?: ReadonlyMap<string, TakeStreamCall>;
   readonly rejectUnread: RejectUnread;
 }
 

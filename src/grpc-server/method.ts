@@ -10,6 +10,8 @@ export interface Method {
   readonly writes: boolean;
   /** True if the response stream stays open until the client ends it. */
   readonly watches: boolean;
+  /** See `Service.selfLimited`. */
+  readonly selfLimited?: boolean;
   readonly alwaysOn: boolean;
   // biome-ignore lint/suspicious/noExplicitAny: checked by `service`
   readonly permission: Permission<any>;

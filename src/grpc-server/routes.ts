@@ -32,7 +32,7 @@ export interface Route {
 
 export function routesOf(
   parts: HandlerParts,
-  { definition, handlers, permissions, writes, watches, alwaysOn }: Service,
+  { definition, handlers, permissions, writes, watches, selfLimited, alwaysOn }: Service,
 ): readonly Route[] {
   return Object.entries(definition.methods).map(([key, described]) => {
     const handler = handlers[key];
@@ -41,6 +41,7 @@ export function routesOf(
       fullName: `${definition.fullName}/${described.name}`,
       writes: writes.has(described.name),
       watches: watches.has(described.name),
+      selfLimited: selfLimited.has(described.name),
       alwaysOn,
       permission: permissions[key] as Permission<unknown>,
       requestType: described.requestType,

@@ -1,7 +1,7 @@
 /**
  * The client port, including health and reflection. Kindred runs its own listener, because grpc-js can't limit the number of
  * connections or time out a connection that never sends a byte. HTTP/2 is handled by `src/http2` or node:http2. With `src/http2`,
- * plain unary calls go straight to their handlers (`unary-call.ts`). All other calls go through grpc-js.
+ * plain unary calls and watches go straight to their handlers (`unary-call.ts`). All other calls go through grpc-js.
  */
 
 import { once } from 'node:events';
@@ -18,7 +18,12 @@ import { failureBlock } from './failure-block.ts';
 import { type HandlerDependencies, type HandlerParts, handlerParts } from './handlers/handler-parts.ts';
 import { unaryCalls } from './handlers/unary-call.ts';
 import { Health } from './health.ts';
-import { type CallRoutes, previousAttemptsHeader, type TakeUnaryCall } from './incoming-call.ts';
+import {
+  type CallRoutes,
+  previousAttemptsHeader,
+  type TakeStreamCall,
+  type TakeUnaryCall,
+} from './incoming-call.ts';
 import { reflectionServices } from './reflection.ts';
 import { type Route, routesOf } from './routes.ts';
 import type { Service } from './service.ts';
@@ -102,18 +107,16 @@ export async function startServer(
   const healthService = health.service();
   const listed = [healthService.definition.fullName, ...names];
   const reflection = reflectionServices(dependencies.descriptors, listed);
-  const unary = new Map<string, TakeUnaryCall>();
   const byPath = new Map<string, Route>();
   for (const each of [...services, healthService, ...reflection]) {
     for (const route of routesOf(parts, each)) {
-      const { path, type, handle, take } = route;
+      const { path, type, handle } = route;
       grpc.register(path, handle, passThrough, passThrough, type);
       byPath.set(path, route);
-      if (take !== undefined) unary.set(path, take);
     }
   }
   const routes: CallRoutes = {
-    unary,
+    ...plainRoutes(byPath),
     rejectUnread(request) {
       const method = byPath.get(request.path)?.method;
       const rejection = parts.failures.rejectUnread(method, request);
@@ -209,6 +212,17 @@ export async function startServer(
       await closed;
     },
   };
+}
+
+/** Returns the methods that can bypass grpc-js. */
+function plainRoutes(byPath: ReadonlyMap<string, Route>): Pick<CallRoutes, 'unary' | 'streams'> {
+  const unary = new Map<string, TakeUnaryCall>();
+  const streams = new Map<string, TakeStreamCall>();
+  for (const [path, { method, take, takeStream }] of byPath) {
+    if (take !== undefined) unary.set(path, take);
+    if (takeStream !== undefined && method.selfLimited === true) streams.set(path, takeStream);
+  }
+  return { unary, streams };
 }
 
 /** Fails every call on a rejected connection with the reason for the rejection. */

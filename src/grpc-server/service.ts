@@ -64,6 +64,10 @@ export interface StreamingCall<Response> extends Call {
   hasRoomFor(pending: number): boolean;
   /** Calls back once when the client disconnects, its deadline passes, or the node ends a watch. */
   onCancel(cancelled: () => void): void;
+  /** The monotonic time at which the client last read part of a response, or 0 if that is unknown. */
+  readonly movedMs: number;
+  /** Ends the call at once and discards its unread responses. gRPC libraries report UNAVAILABLE. */
+  reset(): void;
 }
 
 /** A bidirectional streaming call. No messages are read until `listen` is called. */
@@ -122,6 +126,11 @@ export interface Service {
    * They end with UNAVAILABLE when the node drains or their connection reaches its maximum age.
    */
   readonly watches: ReadonlySet<string>;
+  /**
+   * The methods in `watches` whose handlers limit their own number and memory. Their unread responses don't count toward admission
+   * control, and `send` applies backpressure until the response has been written.
+   */
+  readonly selfLimited: ReadonlySet<string>;
   /** True if the service bypasses admission control and keeps responding while the node drains. */
   readonly alwaysOn: boolean;
 }
@@ -134,6 +143,7 @@ export function service<D extends ServiceDefinition>(
   options: {
     readonly writes?: readonly string[];
     readonly watches?: readonly string[];
+    readonly selfLimited?: readonly string[];
     readonly alwaysOn?: boolean;
   } = {},
 ): Service {
@@ -143,6 +153,7 @@ export function service<D extends ServiceDefinition>(
     permissions,
     writes: new Set(options.writes),
     watches: new Set(options.watches),
+    selfLimited: new Set(options.selfLimited),
     alwaysOn: options.alwaysOn ?? false,
   };
 }

@@ -102,6 +102,11 @@ export class Metrics extends MetricSet {
     'kindred_watch_gaps_total',
     'Gaps reported to watches. A gap means that the watch may have missed changes.',
   );
+  readonly watches = this.gauge('kindred_watches', 'Open watches that this node serves.');
+  readonly stalledWatches = this.count(
+    'kindred_watch_stalls_total',
+    'Watches that the node disconnected because their clients had stopped reading while other watches needed the memory.',
+  );
   readonly #shedTotal = this.counter(
     'kindred_shed_total',
     'Requests that the node rejected to protect itself from overload.',

@@ -1,5 +1,6 @@
 /** Builds the change feed that other nodes follow, and the watch service for clients. */
 
+import { planWatches } from '../config/memory-budget.ts';
 import type { NodeContext } from '../context/node-context.ts';
 import type { CoordinatorFeature } from '../coordinator/build-coordinator.ts';
 import type { NodeId } from '../core/identity.ts';
@@ -18,7 +19,9 @@ import { ChangeFilter } from './change-filter.ts';
 import { watchTokenForm } from './core/resume-point.ts';
 import { askReplica, type FollowCalls, followCalls } from './follow-calls.ts';
 import { FollowedShares, watchedLayout } from './followed-share.ts';
+import { KeyDirectories } from './key-directories.ts';
 import { SettledChanges } from './settled-changes.ts';
+import { WatchHub } from './watch-hub.ts';
 import type { WatchDependencies } from './watcher.ts';
 
 export interface WatchParts {
@@ -87,7 +90,9 @@ export function buildWatches(
   const shares = new FollowedShares(self, shared.layout);
   const shown = showRecords(layout, node.records);
   const isSyncing = node.emptyStore.rejectsKey;
-  const follow = { ...shared, peers, settled, shares, shown, isSyncing, records: store.records };
+  const { records } = store;
+  const directories = new KeyDirectories({ env, records, written: () => store.written() });
+  const follow = { ...shared, peers, settled, shares, shown, isSyncing, records, directories };
   const watch: WatchDependencies = {
     ...shared,
     ask: (peer, query) => askReplica(follow, peer, query),
@@ -97,9 +102,14 @@ export function buildWatches(
   const clusterId = new TextEncoder().encode(config.cluster.id);
   const watchTokens = new StreamTokens(watchTokenForm, clusterId, digest64, crc32);
   const readers = { keyOperations: node.keyCoordinator, coordination: node.coordinator };
+  const hub = new WatchHub(watch);
+  layout.onChange(() => hub.poll());
+  const open = { count: 0 };
+  node.metrics.watches.readWith(() => open.count);
+  const onStalled = (): void => node.metrics.stalledWatches.add();
   const watches = watchService(
-    { ...node, ...readers, watch, watchTokens, buckets: layout.buckets },
-    { ...config.limits, ...config.timeouts },
+    { ...node, ...readers, hub, watchTokens, buckets: layout.buckets, open, onStalled },
+    { ...config.limits, ...config.timeouts, ...planWatches(config.memory.budgetBytes) },
   );
   return { watches, watchCalls: followCalls(follow) };
 }

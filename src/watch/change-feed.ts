@@ -14,10 +14,10 @@ import { nameOf } from '../env/key-name.ts';
 import type { RangeEntry } from '../gen/kindred/peer/v1/peer.ts';
 import type { EndedExchange } from '../repair/anti-entropy/anti-entropy.ts';
 import type { StoredRead } from '../storage/stores/record-store.ts';
-import { ChangeLog } from './core/change-log.ts';
+import { ChangeLog, type ShowChange } from './core/change-log.ts';
 import { ComparedReplicas } from './core/compared-replicas.ts';
 import type { LogPlace } from './core/resume-point.ts';
-import { ChangeWaits, isWatched, type WatchedKeys } from './core/watched-keys.ts';
+import { ChangeWaits, isWatched, prefixOf, type WatchedKeys } from './core/watched-keys.ts';
 import type { FollowedShare, WatchedLayout } from './followed-share.ts';
 
 export interface ChangedPlace {
@@ -66,6 +66,8 @@ export interface ChangesQuery {
   readonly share: FollowedShare;
   readonly log: number;
   readonly position: number;
+  /** True to return only the keys. */
+  readonly omitsRecords?: boolean | undefined;
 }
 
 export type LogPlaceHere = Pick<LogPlace, 'log' | 'position'>;
@@ -76,19 +78,26 @@ export interface FoundChanges {
   /** The end of the log when the records were read. */
   readonly end: number;
   readonly entries: readonly RangeEntry[];
+  /** The position before the first entry's change. Set only if the records are omitted. */
+  readonly unchangedTo?: number;
 }
 
-/** The approximate size of a batch. A larger record is sent alone. The node buffers a few batches for each stalled client. */
+/** The approximate size of a batch. A larger record is sent alone.  */
 export const pieceBytes: number = 32 * 1024;
 const keysPerPiece = 1_000;
 /** The number of changes to check before yielding to the event loop. */
-const changesPerTick = 5_000;
-const entryBytes = 64;
+const changesPerTick = 20_000;
+export const entryBytes = 64;
 const pollMs = 1_000;
 /** The partition and key of the log entry that marks the start of a watch. No real record has an empty key. */
 const noPartition = partitionId(0);
 const noKey = new Uint8Array(0);
 const noRecord = new Uint8Array(0);
+
+/** Returns the approximate memory that a batch takes. */
+export function batchBytesOf({ entries }: Pick<FoundChanges, 'entries'>): number {
+  return entries.reduce((sum, { key, record }) => sum + entryBytes + key.length + record.length, 0);
+}
 
 export class ChangeFeed implements BackgroundService {
   readonly #deps: ChangeFeedDependencies;
@@ -221,6 +230,7 @@ export class ChangeFeed implements BackgroundService {
       // Fault injection point. This is safe because followers request the next batch, just as they do after a full one.
       const keysMax = env.rarePath('watch-piece-of-one') ? 1 : keysPerPiece;
       const found = findChanges(log, position, query, keysMax);
+      if (found.places.size > 0 && query.omitsRecords === true) return keysOf(found, log.end);
       if (found.places.size > 0) {
         const read = await this.#reported(log, found);
         // If the cluster map has changed, this node may have dropped the requested records.
@@ -231,6 +241,7 @@ export class ChangeFeed implements BackgroundService {
         await yieldToEventLoop(env.timers);
         continue;
       }
+      if (env.clock.monotonicMs() >= untilMs) return { position, end: position, entries: [] };
       const waited = await this.#nextChange(log, query, untilMs);
       position = waited.position;
       if (!waited.isChanged) return { position, end: position, entries: [] };
@@ -335,6 +346,12 @@ interface ChangesFound {
   readonly places: ReadonlyMap<string, ChangedPlace & { readonly position: number }>;
 }
 
+function keysOf({ places, position }: ChangesFound, end: number): FoundChanges {
+  const changes = [...places.values()];
+  const entries = changes.map(({ recordKey }) => ({ key: recordKey, record: noRecord }));
+  return { position, end, entries, unchangedTo: (changes[0]?.position ?? 1) - 1 };
+}
+
 /** Reads part of the log. Returns each key once, however often it changed. */
 function findChanges(
   log: ChangeLog,
@@ -343,14 +360,14 @@ function findChanges(
   keysMax: number,
 ): ChangesFound {
   const places = new Map<string, ChangedPlace & { readonly position: number }>();
-  let through: number | undefined;
-  const end = log.readAfter(after, changesPerTick, (partition, recordKey, position) => {
-    if (through !== undefined || !share.has(partition) || !isWatched(keys, recordKey)) return;
+  const show: ShowChange = (partition, recordKey, position) => {
+    if (!share.has(partition) || !isWatched(keys, recordKey)) return undefined;
     const name = nameOf(recordKey);
-    if (places.has(name)) return;
+    if (places.has(name)) return undefined;
     // The next batch continues from here.
-    if (places.size === keysMax) through = position - 1;
-    else places.set(name, { partition, recordKey: recordKey.slice(), position });
-  });
-  return { position: through ?? end, places };
+    if (places.size === keysMax) return 'stop';
+    places.set(name, { partition, recordKey: recordKey.slice(), position });
+    return undefined;
+  };
+  return { position: log.readAfter(after, changesPerTick, show, prefixOf(keys)), places };
 }

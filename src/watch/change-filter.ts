@@ -4,6 +4,7 @@
  */
 
 import type { Timers } from '../env/env.ts';
+import { nameOf } from '../env/key-name.ts';
 import type { ChangedPlace } from './change-feed.ts';
 import { hasStagedWrite, isVisibleChange } from './core/visible-change.ts';
 import { KeyTimers } from './key-timers.ts';
@@ -36,10 +37,10 @@ export class ChangeFilter {
     if (isVisibleChange(place.recordKey, before, after)) log(place);
     if (hasStagedWrite(after)) {
       const recordKey = new Uint8Array(place.recordKey);
-      this.#locked.set(recordKey, lockedMsMax, async () =>
+      this.#locked.set(nameOf(recordKey), lockedMsMax, async () =>
         (await read(recordKey)) ? undefined : lockedMsMax,
       );
-    } else this.#locked.delete(place.recordKey);
+    } else if (!this.#locked.isEmpty) this.#locked.delete(nameOf(place.recordKey));
   };
 
   /** Call this when the change log stops. */

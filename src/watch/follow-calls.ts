@@ -3,7 +3,7 @@
 import type { NodeContext } from '../context/node-context.ts';
 import { MalformedError } from '../core/binary.ts';
 import type { ConsistencyLevel, Strength } from '../core/consistency-level.ts';
-import type { NodeId } from '../core/identity.ts';
+import type { NodeId, PartitionId } from '../core/identity.ts';
 import {
   type FollowChanges,
   FollowChanges_Quorum,
@@ -15,13 +15,21 @@ import {
 import type { Peers } from '../membership/peers.ts';
 import { request } from '../peer-link/peer-request.ts';
 import type { PeerCallHandlers } from '../peer-link/served-calls.ts';
-import { type RecordRange, rangeAfter } from '../scan/core/key-range.ts';
+import { isWithinKeyGroup, type RecordRange, rangeAfter } from '../scan/core/key-range.ts';
 import { EngineError } from '../storage/engine.ts';
 import type { RecordStore } from '../storage/stores/record-store.ts';
 import { isStatusKey } from '../transaction/core/status-key.ts';
-import { type ChangeFeed, type ChangesQuery, pieceBytes, type ShowRecord } from './change-feed.ts';
+import {
+  type ChangeFeed,
+  type ChangesQuery,
+  entryBytes,
+  pieceBytes,
+  type ShowRecord,
+} from './change-feed.ts';
+import { isTombstone } from './core/visible-change.ts';
 import type { WatchedKeys } from './core/watched-keys.ts';
 import type { FollowedShares } from './followed-share.ts';
+import type { KeyDirectories } from './key-directories.ts';
 import type { SettledChanges } from './settled-changes.ts';
 import type { ReplicaResponse } from './watcher.ts';
 
@@ -30,7 +38,8 @@ export interface FollowCallsDependencies extends Pick<NodeContext, 'self' | 'env
   readonly shares: FollowedShares;
   readonly settled: SettledChanges;
   readonly peers: Peers;
-  readonly records: Pick<RecordStore, 'keysIn'>;
+  readonly records: Pick<RecordStore, 'blocksWithin'>;
+  readonly directories: KeyDirectories;
   readonly shown: ShowRecord;
   /** Returns true if this node started with an empty store and can't serve the key yet. */
   readonly isSyncing: (recordKey: Uint8Array) => boolean;
@@ -98,7 +107,7 @@ async function serveFollower(deps: FollowCallsDependencies, call: FollowChanges)
     const begun = feed.mark();
     return begun === undefined ? lost : { ...response, ...begun, end: begun.position };
   }
-  const query: ChangesQuery = { keys, share, log, position };
+  const query: ChangesQuery = { keys, share, log, position, omitsRecords: call.omitsRecords };
   const untilMs = env.clock.monotonicMs() + Math.min(waitMs, waitMsMax);
   switch (step) {
     case FollowChanges_Step.STEP_READ: {
@@ -115,7 +124,7 @@ async function serveFollower(deps: FollowCallsDependencies, call: FollowChanges)
       return kept === undefined ? lost : { ...response, log, done, end: kept.end };
     }
     case FollowChanges_Step.STEP_LIST: {
-      const page = await listRecords(deps, query, call);
+      const page = (await listFromDirectory(deps, query, call)) ?? (await listRecords(deps, query, call));
       const kept = feed.logOf(query);
       return kept === undefined ? lost : { ...response, ...page, log, end: kept.end };
     }
@@ -163,13 +172,42 @@ interface RecordPage extends ListPosition {
  * The maximum number of partitions per page. Even if all partitions are empty, this limit ensures that the follower sends requests
  * often enough to keep the change log from being discarded.
  */
-const partitionsPerPage = 256;
+const partitionsPerPage = 4_096;
+/** A page opens its partitions in groups that grow from this size, because a large range fills the page from the first few. */
+const partitionsFirst = 16;
+const entriesExpected = 64;
+const skippedBytes = 4;
+
+/** Lists a whole range without searching the partitions. Resolves with `undefined` if that isn't possible. Rejects with EngineError. */
+async function listFromDirectory(
+  { feed, directories, shown }: FollowCallsDependencies,
+  query: ChangesQuery,
+  { partition, after, omitsDeleted }: FollowChanges,
+): Promise<RecordPage | undefined> {
+  const { keys, share } = query;
+  const log = feed.logOf(query);
+  const isFirstPage = partition === 0 && after.length === 0;
+  if (log === undefined || omitsDeleted !== true || !isFirstPage) return undefined;
+  if (keys.kind === 'key' || isWithinKeyGroup(keys.range)) return undefined;
+  const recordKeys = await directories.keysIn(keys.range, share, log, pieceBytes / entryBytes);
+  if (recordKeys === undefined) return undefined;
+  const entries: RangeEntry[] = [];
+  let bytes = 0;
+  for (const key of recordKeys) {
+    const record = shown(key);
+    if (typeof record === 'string') continue;
+    entries.push({ key, record });
+    bytes += key.length + record.length;
+    if (bytes > pieceBytes) return undefined;
+  }
+  return { entries, done: true, partition: 0, after: nothing };
+}
 
 /** Lists a page of the watched records on this node, when a watch begins and after a gap. Rejects with EngineError. */
 async function listRecords(
   { records, shown }: FollowCallsDependencies,
   { keys, share }: ChangesQuery,
-  { partition: from, after }: ListPosition,
+  { partition: from, after, omitsDeleted }: FollowChanges,
 ): Promise<RecordPage> {
   if (keys.kind === 'key') {
     const { recordKey } = keys;
@@ -179,21 +217,31 @@ async function listRecords(
   }
   const entries: RangeEntry[] = [];
   let bytes = 0;
-  let left = partitionsPerPage;
-  for (const partition of share.partitions) {
-    if (partition < from) continue;
-    if (left-- === 0) return { entries, done: false, partition, after: nothing };
-    const isBegun = partition === from && after.length > 0;
+  const partitions = share.partitions.filter((partition) => partition >= from);
+  let next = 0;
+  while (next < partitions.length && next < partitionsPerPage) {
+    const isBegun = partitions[next] === from && after.length > 0;
+    const count = isBegun ? 1 : Math.min(partitionsPerPage - next, Math.max(partitionsFirst, 7 * next));
+    const group = partitions.slice(next, next + count);
+    next += group.length;
     const range = isBegun ? rangeAfter(keys.range, after) : keys.range;
-    for await (const recordKey of records.keysIn(partition, range)) {
-      if (isStatusKey(recordKey)) continue;
-      // Read the record again, because it may have changed since the iteration started.
-      const record = shown(recordKey);
-      if (typeof record === 'string') continue;
-      entries.push({ key: recordKey, record });
-      bytes += recordKey.length + record.length;
-      if (bytes >= pieceBytes) return { entries, done: false, partition, after: recordKey };
-    }
+    for await (const blocks of records.blocksWithin(group, range, entriesExpected))
+      for (const block of blocks)
+        for (const [recordKey, read] of block.entries) {
+          const isDeleted = omitsDeleted === true && read.kind === 'found' && isTombstone(read.record);
+          // Read the record again, because it may have changed since the iteration started.
+          const record = isDeleted || isStatusKey(recordKey) ? 'skipped' : shown(recordKey);
+          // A skipped key counts a little, which bounds the time that a page takes.
+          if (typeof record === 'string') bytes += skippedBytes;
+          else {
+            // The copy keeps the entry from holding on to a whole page of the engine.
+            entries.push({ key: new Uint8Array(recordKey), record });
+            bytes += entryBytes + recordKey.length + record.length;
+          }
+          if (bytes < pieceBytes) continue;
+          const partition = group[block.at] as PartitionId;
+          return { entries, done: false, partition, after: new Uint8Array(recordKey) };
+        }
   }
-  return { entries, done: true, partition: 0, after: nothing };
+  return { entries, done: next === partitions.length, partition: partitions[next] ?? 0, after: nothing };
 }

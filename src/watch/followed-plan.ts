@@ -1,12 +1,13 @@
 /** The replica that a watch follows for each partition, under one cluster map. */
 
 import type { NodeId, PartitionId } from '../core/identity.ts';
+import type { OwnerClass } from '../core/layout/owner-class.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
 import { crc32 } from '../env/crc32.ts';
 import { chooseReplicas, planOf, planSum } from './core/followed-replicas.ts';
 import { moveWatch } from './core/moved-watch.ts';
 import type { LogPlace, ResumePoint } from './core/resume-point.ts';
-import type { WatchedKeys } from './core/watched-keys.ts';
+import { firstKeyOf, type WatchedKeys } from './core/watched-keys.ts';
 import { onlyPartitionOf } from './followed-share.ts';
 import type { WatchDependencies } from './watcher.ts';
 
@@ -32,17 +33,45 @@ export interface MovedPlan {
 
 type FollowedPlansDependencies = Pick<WatchDependencies, 'self' | 'layout'>;
 
-export class FollowedPlans {
-  readonly #deps: FollowedPlansDependencies;
-  readonly #keys: WatchedKeys;
+/** The maximum number of cached results. Resume tokens can name any list of replicas. */
+const keptMax = 1_000;
 
-  constructor(dependencies: FollowedPlansDependencies, keys: WatchedKeys) {
-    this.#deps = dependencies;
-    this.#keys = keys;
+/** Lets watches share the results that take a pass over all partitions. It is valid for one cluster map at a time. */
+export class PlanCache {
+  readonly plans: Map<string, FollowedPlan | undefined> = new Map();
+  readonly renewals: Map<FollowedPlan, Map<FollowedPlan, boolean>> = new Map();
+  readonly distinct: Map<OwnerClass | undefined, readonly PartitionId[]> = new Map();
+  #version = 0;
+
+  under(version: number): PlanCache {
+    if (version !== this.#version || this.plans.size >= keptMax)
+      for (const map of [this.plans, this.renewals, this.distinct]) map.clear();
+    this.#version = version;
+    return this;
   }
+}
 
-  get bucket(): string {
-    return bucketNameOf(this.#keys.kind === 'key' ? this.#keys.recordKey : this.#keys.range.from);
+function cached<Key, Value>(map: Map<Key, Value>, key: Key, compute: () => Value): Value {
+  if (!map.has(key)) map.set(key, compute());
+  return map.get(key) as Value;
+}
+
+export class FollowedPlans {
+  readonly bucket: string;
+  readonly #deps: FollowedPlansDependencies;
+  readonly #cache: PlanCache;
+  /** The partition of a single key or key group. */
+  readonly #only: PartitionId | undefined;
+
+  constructor(
+    dependencies: FollowedPlansDependencies,
+    keys: WatchedKeys,
+    cache: PlanCache = new PlanCache(),
+  ) {
+    this.#deps = dependencies;
+    this.#cache = cache;
+    this.bucket = bucketNameOf(firstKeyOf(keys));
+    this.#only = onlyPartitionOf(keys, dependencies.layout);
   }
 
   get hasBucket(): boolean {
@@ -52,18 +81,31 @@ export class FollowedPlans {
   /** Chooses replicas to follow, preferring this node and its region. Returns `undefined` if some partition has no usable replica. */
   choose(canFollow: (node: NodeId) => boolean): FollowedPlan | undefined {
     const { self } = this.#deps;
-    const list = chooseReplicas(this.#partitions, this.#replicasOf, self, canFollow, this.#isLocal);
+    const list = chooseReplicas(this.#distinctPartitions, this.#replicasOf, self, canFollow, this.#isLocal);
     return list && this.withList(list);
   }
 
   /** Returns the plan for a list of replicas under the current map, or `undefined` if the list doesn't cover every partition. */
   withList(list: readonly NodeId[]): FollowedPlan | undefined {
     const { layout } = this.#deps;
-    if (!this.hasBucket) return undefined;
+    const ownerClass = layout.ownerClassOf(this.bucket);
+    if (ownerClass === undefined) return undefined;
+    if (this.#only !== undefined) return this.#planOf(list);
+    const { plans } = this.#cache.under(layout.version);
+    return cached(plans, `${ownerClass} ${list.join()}`, () => this.#planOf(list));
+  }
+
+  /** Returns the replica from which the plan reads a watched key. */
+  replicaOf({ list, places }: FollowedPlan, recordKey: Uint8Array): NodeId | undefined {
+    if (list.length === 1) return list[0];
+    return list[places[this.#only === undefined ? this.#deps.layout.partitionOf(recordKey) : 0] as number];
+  }
+
+  #planOf(list: readonly NodeId[]): FollowedPlan | undefined {
     const places = planOf(list, this.#partitions, this.#replicasOf);
     if (places === undefined) return undefined;
     const sharing = this.#sharing(list, places);
-    return { list, places, sum: planSum(places, crc32), version: layout.version, sharing };
+    return { list, places, sum: planSum(places, crc32), version: this.#deps.layout.version, sharing };
   }
 
   #sharing(list: readonly NodeId[], places: Uint16Array): FollowedPlan['sharing'] {
@@ -87,7 +129,7 @@ export class FollowedPlans {
     if (this.withList(point.places.map(({ node }) => node))?.sum !== point.plan) return undefined;
     const known = point.map === this.#deps.layout.version ? point : { ...point, others: [] };
     const watched = {
-      partitions: this.#partitions,
+      partitions: this.#distinctPartitions,
       replicasOf: this.#replicasOf,
       self: this.#deps.self,
       isLocal: this.#isLocal,
@@ -106,7 +148,11 @@ export class FollowedPlans {
     if (plan.version === this.#deps.layout.version) return plan;
     if (this.#wasDeletedAfter(plan.version)) return undefined;
     const now = this.withList(plan.list);
-    return now?.places.every((place, at) => place === plan.places[at]) === true ? now : undefined;
+    if (now === undefined) return undefined;
+    const isSame = (): boolean => now.places.every((place, at) => place === plan.places[at]);
+    if (this.#only !== undefined) return isSame() ? now : undefined;
+    const compared = cached(this.#cache.renewals, now, () => new Map<FollowedPlan, boolean>());
+    return cached(compared, plan, isSame) ? now : undefined;
   }
 
   /**
@@ -118,10 +164,20 @@ export class FollowedPlans {
   }
 
   get #partitions(): readonly PartitionId[] {
+    if (this.#only !== undefined) return [this.#only];
+    return Array.from({ length: this.#deps.layout.partitions }, (_, partition) => partition as PartitionId);
+  }
+
+  /** The first partition with each list of replicas. The others would not change which replicas are chosen. */
+  get #distinctPartitions(): readonly PartitionId[] {
+    if (this.#only !== undefined) return [this.#only];
     const { layout } = this.#deps;
-    const only = onlyPartitionOf(this.#keys, layout);
-    if (only !== undefined) return [only];
-    return Array.from({ length: layout.partitions }, (_, partition) => partition as PartitionId);
+    return cached(this.#cache.under(layout.version).distinct, layout.ownerClassOf(this.bucket), () => {
+      const first = new Map<string, PartitionId>();
+      for (const partition of this.#partitions)
+        cached(first, this.#replicasOf(partition).join(), () => partition);
+      return [...first.values()];
+    });
   }
 
   /** True for every node if the cluster has no regions. */

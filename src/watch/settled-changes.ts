@@ -54,6 +54,8 @@ export class SettledChanges {
   readonly #runs = new Map<string, Promise<void>>();
   /** The time at which this node first found keys that it couldn't repair, for each owner class and peer. */
   readonly #leftSinceMs = new Map<string, number>();
+  /** The distinct replica sets of each share. Thousands of watches can start with the same share. */
+  readonly #owners = new WeakMap<FollowedShare, (readonly NodeId[])[]>();
 
   constructor(dependencies: SettledChangesDependencies) {
     this.#deps = dependencies;
@@ -92,10 +94,13 @@ export class SettledChanges {
    * Returns the quorum requirements for each distinct replica set in the share. They say how many replicas
    * must hold this node's data.
    */
-  #groupsOf({ ownerClass, partitions }: FollowedShare, strength: Strength): readonly ResponseGroup[] {
+  #groupsOf(share: FollowedShare, strength: Strength): readonly ResponseGroup[] {
     const { layout } = this.#deps;
-    const placement = layout.placementFor(ownerClass);
-    const owners = [...new Set(partitions.map((partition) => placement.replicas(partition)))];
+    const placement = layout.placementFor(share.ownerClass);
+    const owners = this.#owners.get(share) ?? [
+      ...new Set(share.partitions.map((partition) => placement.replicas(partition))),
+    ];
+    this.#owners.set(share, owners);
     const { region } = strength;
     const regionOf = region === undefined ? undefined : layout.regionOf;
     return requireLevel(strength, { owners, regionOf, region }, 'read').groups.map(holdersNeeded);

@@ -4,19 +4,27 @@
  * Each replica starts by syncing with its peers (settled-changes.ts). Until that sync finishes, the client isn't guaranteed to
  * receive, or be able to read, all existing data. Changes are normally sent without waiting for the sync. If the client requested
  * the existing keys, however, the replica lists its records first.
+ *
+ * A watch that has read all of its changes waits in the node's subscription to that replica (subscription.ts).
  */
 
 import type { NodeId } from '../core/identity.ts';
 import { Semaphore, sleep } from '../env/async.ts';
-import type { Timer } from '../env/env.ts';
 import { type FollowChanges, FollowChanges_Step, type FollowedChanges } from '../gen/kindred/peer/v1/peer.ts';
+import { batchBytesOf } from './change-feed.ts';
 import { laterPlaces, placesOfOthers, stillAhead } from './core/moved-watch.ts';
-import type { FollowedPlace, LogPlace, ResumePoint } from './core/resume-point.ts';
+import type { LogPlace, ResumePoint } from './core/resume-point.ts';
+import type { WatchedKeys } from './core/watched-keys.ts';
 import { quorumMessage } from './follow-calls.ts';
 import type { FollowedPlan, FollowedPlans } from './followed-plan.ts';
-import type { WatchDependencies, Watcher, WatchMessage, WatchRequest } from './watcher.ts';
+import { FollowedReplica, type FollowingRound } from './followed-replica.ts';
+import { askUntilAnswered, followQuery, type RoundEnd, waitMs } from './replica-queries.ts';
+import { progressOf } from './subscription.ts';
+import type { CallKind, PolledWatch, WatchHub } from './watch-hub.ts';
+import type { Watcher, WatchMessage, WatchRequest } from './watcher.ts';
 
-export interface WatchRoundDependencies extends WatchDependencies {
+export interface WatchRoundDependencies {
+  readonly hub: WatchHub;
   readonly plans: FollowedPlans;
   /** Returns true if the watch should move away from this replica. */
   readonly isAvoided: (node: NodeId) => boolean;
@@ -29,47 +37,24 @@ export interface RoundStart {
   readonly isGap: boolean;
 }
 
-/** The reason that a `WatchRound` ended, if a replica caused it. */
-export interface RoundEnd {
-  /** A node whose release doesn't support watches. */
-  readonly unable?: NodeId;
-  /** A node whose store started empty. */
-  readonly syncing?: NodeId;
-  /** A position that the log no longer covers. */
-  readonly lost?: LogPlace;
-}
-
-/** A replica, and the position in its log that the client has reached. */
-interface FollowedReplica extends FollowedPlace {
-  log: number;
-  position: number;
-  readTo: number;
-  /** See `FollowedChanges`. */
-  knownUntil: number;
-  others: readonly LogPlace[];
-  isSettled: boolean;
-}
-
 /** The client gets a heartbeat if nothing has been sent for this long. */
 const silentMsMax = 10_000;
-const pollMs = 1_000;
 /** How often to ask the other replicas to keep their change logs. A replica drops its log if no watch is using it. */
 const keepEveryMs = 60_000;
-/** A replica responds at least this often, so that the watch detects failures and the client learns of anti-entropy progress. */
-const waitMs = 5_000;
-/** The first nonzero long-poll timeout. The initial request returns immediately, and later timeouts grow up to `waitMs`. */
-const waitMsFirst = 250;
-/** A replica that is unreachable for this long is replaced. */
-const unreachableMsMax = 1_000;
-const retryMs = 50;
+/** The bounds of the delay between attempts to sync a single key. */
+const retryMsMin = 250;
+const retryMsMax = 2_000;
+/** A watch that is further behind than this reads its changes with those of the watches that are resuming. */
+const backlogChangesMin = 1_000;
 /**
  * The listing of existing keys pauses to send pending changes once this many have accumulated. This is well below the capacity of
  * the smallest log, which holds 1,000 changes even with keys of the maximum length.
  */
 const changesBehindMax = 100;
 const nothing = new Uint8Array(0);
+const noPlace = { log: 0, position: 0 };
 
-export class WatchRound {
+export class WatchRound implements FollowingRound, PolledWatch {
   readonly #deps: WatchRoundDependencies;
   readonly #request: WatchRequest;
   readonly #watcher: Watcher;
@@ -89,7 +74,6 @@ export class WatchRound {
   #waiting = 0;
   #reportedAtMs: number;
   #keptAtMs = Number.NEGATIVE_INFINITY;
-  #signs: Timer | undefined;
 
   constructor(
     dependencies: WatchRoundDependencies,
@@ -106,11 +90,24 @@ export class WatchRound {
     this.#others = point?.others ?? [];
     this.#ahead = point?.ahead ?? [];
     this.#isSynced = point?.isSynced === true;
-    this.#reportedAtMs = dependencies.env.clock.monotonicMs();
-    this.#replicas = plan.list.map((node, at) => {
-      const place = point?.places[at] ?? { node, log: 0, position: 0, readTo: 0 };
-      return { ...place, knownUntil: 0, others: [], isSettled: this.#isSynced };
-    });
+    this.#reportedAtMs = dependencies.hub.dependencies.env.clock.monotonicMs();
+    this.#replicas = plan.list.map(
+      (node, at) =>
+        new FollowedReplica(this, point?.places[at] ?? { node, ...noPlace, readTo: 0 }, this.#isSynced),
+    );
+  }
+
+  get keys(): WatchedKeys {
+    return this.#request.keys;
+  }
+
+  get version(): number | undefined {
+    const { version } = this.#plan;
+    return version === this.#deps.hub.dependencies.layout.version ? version : undefined;
+  }
+
+  replicaOf(recordKey: Uint8Array): NodeId | undefined {
+    return this.#deps.plans.replicaOf(this.#plan, recordKey);
   }
 
   /** True once the client has received its starting position. */
@@ -125,6 +122,7 @@ export class WatchRound {
 
   /** The resume point after everything that has been sent to the client. */
   get point(): ResumePoint {
+    for (const { member } of this.#replicas) member?.advance();
     this.#others = laterPlaces(this.#others, placesOfOthers(this.#replicas, this.#plan.sharing));
     this.#ahead = stillAhead(this.#ahead, this.#others);
     return {
@@ -146,21 +144,49 @@ export class WatchRound {
     this.#hasBegun = true;
     // The client may have disconnected while the first message was being sent.
     if (this.#isOver) return await this.#over.promise;
-    this.#signs = this.#deps.env.timers.every(pollMs, () => this.#poll());
-    this.#poll();
-    for (const replica of this.#replicas)
-      this.#follow(replica).catch((error: unknown) => this.#over.reject(error));
+    const { hub } = this.#deps;
+    hub.startPolling(this);
+    this.poll(hub.dependencies.env.clock.monotonicMs());
+    for (const replica of this.#replicas) this.#follow(replica).catch((error: unknown) => this.fail(error));
     return await this.#over.promise;
   }
 
   end(why: RoundEnd): void {
     this.#isOver = true;
-    this.#signs?.cancel();
+    this.#deps.hub.stopPolling(this);
+    for (const { member } of this.#replicas) member?.dismiss();
     this.#over.resolve(why);
   }
 
+  fail(error: unknown): void {
+    this.#over.reject(error);
+  }
+
+  poll(nowMs: number): void {
+    const { hub, isAvoided } = this.#deps;
+    this.#renewPlan();
+    if (this.#plan.list.some(isAvoided)) this.end({});
+    if (this.#isOver) return;
+    if (nowMs - this.#keptAtMs >= keepEveryMs) {
+      this.#keptAtMs = nowMs;
+      const { list, sharing } = this.#plan;
+      const query = followQuery(FollowChanges_Step.STEP_BEGIN, this.keys, list, noPlace);
+      // A failed request is retried at the next interval. Until then, the watch can't fail over to that node.
+      for (const node of sharing.keys()) if (!list.includes(node)) hub.keepLog(node, query);
+    }
+    // A client that still has messages queued needs no heartbeat.
+    if (nowMs - this.#reportedAtMs < silentMsMax || this.#waiting > 0) return;
+    this.#reportedAtMs = nowMs;
+    this.#sendHeartbeat().catch((error: unknown) => this.fail(error));
+  }
+
+  async #sendHeartbeat(): Promise<void> {
+    await this.#deps.hub.deliveries.enter();
+    await this.#notify(() => this.#message({}));
+  }
+
   async #begin(replica: FollowedReplica): Promise<void> {
-    const response = await this.#ask(replica, FollowChanges_Step.STEP_BEGIN);
+    const response = await this.#ask(replica, 'start', FollowChanges_Step.STEP_BEGIN);
     if (response === undefined) return;
     const { log, position } = response;
     Object.assign(replica, { log, position, readTo: position });
@@ -173,63 +199,83 @@ export class WatchRound {
       await this.#settled(replica);
     } else if (!replica.isSettled) {
       const settled = this.#settle(replica, false).then(() => this.#settled(replica));
-      settled.catch((error: unknown) => this.#over.reject(error));
+      settled.catch((error: unknown) => this.fail(error));
     }
-    // Start with short polls, so that the client quickly gets a resume token that also works on other replicas.
-    let withinMs = 0;
-    while (await this.#readOn(replica, withinMs)) withinMs = Math.min(waitMs, 2 * withinMs + waitMsFirst);
+    while ((await this.#readOn(replica)) && !this.#isOver) {
+      const { node, log, logEnd, member } = replica;
+      if (member === undefined || member.hasLeft)
+        replica.member = this.#deps.hub.subscribe({ node, log, position: logEnd }, replica);
+      await replica.member?.nextChange();
+    }
   }
 
   /** Sends the next batch of changes. Returns false once this `WatchRound` has ended. */
-  async #readOn(replica: FollowedReplica, withinMs: number): Promise<boolean> {
-    const response = await this.#ask(replica, FollowChanges_Step.STEP_READ, { waitMs: withinMs });
-    if (response === undefined) return false;
-    const { entries, position, knownUntil, others, end: readTo } = response;
-    const move = (): void => {
-      Object.assign(replica, { position, knownUntil, others, readTo: Math.max(replica.readTo, position) });
-    };
-    if (entries.length === 0) move();
-    else
-      await this.#notify(() => {
-        move();
-        replica.readTo = readTo;
-        return this.#message({ entries });
-      });
+  async #readOn(replica: FollowedReplica): Promise<boolean> {
+    const kind = replica.logEnd - replica.position < backlogChangesMin ? 'changes' : 'backlog';
+    const version = this.#plan.version;
+    await this.#watcher.transfer<FollowedChanges>({
+      read: () => this.#ask(replica, kind, FollowChanges_Step.STEP_READ),
+      bytesOf: batchBytesOf,
+      send: async (response) => {
+        const { entries, end } = response;
+        const progress = progressOf(response, version);
+        replica.logEnd = end;
+        if (entries.length === 0) replica.skipTo(progress);
+        else
+          await this.#notify(() => {
+            replica.skipTo(progress);
+            replica.readTo = end;
+            return this.#message({ entries });
+          });
+      },
+    });
     return !this.#isOver;
   }
 
-  /** Sends the changes up to `end`, so that the log doesn't evict them during a long listing. */
-  async #catchUp(replica: FollowedReplica, end: number): Promise<void> {
-    if (end - replica.position < changesBehindMax) return;
-    while (replica.position < end && (await this.#readOn(replica, 0)));
+  /** Sends the changes up to `end` if there are at least `changesMin`, so that the log doesn't evict them during a long listing. */
+  async #catchUp(replica: FollowedReplica, end: number, changesMin: number): Promise<void> {
+    if (end - replica.position < changesMin) return;
+    while (replica.position < end && (await this.#readOn(replica)));
   }
 
   /** Waits until the replica has synced with its peers. If `isAlone` is true, also sends the replica's changes while waiting. */
   async #settle(replica: FollowedReplica, isAlone: boolean): Promise<void> {
-    const start = { ...replica };
-    while (!this.#isOver) {
+    const { node, log, position } = replica;
+    // Each key needs a sync of its own. Only a few run at once, so a key that can't be synced must not wait in its call.
+    const isKey = this.keys.kind === 'key';
+    const details = { ...quorumMessage(this.#request.strength), waitMs: isKey ? 0 : waitMs };
+    for (let retryMs = retryMsMin; !this.#isOver; retryMs = Math.min(retryMsMax, 2 * retryMs)) {
+      const kind = isKey ? 'key-sync' : 'start';
       const response = await this.#ask(
-        start,
+        { node, log, position },
+        kind,
         FollowChanges_Step.STEP_SETTLE,
-        quorumMessage(this.#request.strength),
+        details,
       );
       if (response === undefined) return;
-      if (isAlone) await this.#catchUp(replica, response.end);
+      if (isAlone) await this.#catchUp(replica, response.end, changesBehindMax);
       if (response.done) return;
+      if (isKey) await sleep(this.#deps.hub.dependencies.env.timers, retryMs, this.#watcher.signal);
     }
   }
 
   async #list(replica: FollowedReplica): Promise<void> {
-    let next = { partition: 0, after: nothing as Uint8Array };
-    while (!this.#isOver) {
-      const response = await this.#ask(replica, FollowChanges_Step.STEP_LIST, next);
-      if (response === undefined) return;
-      const { entries, done, partition, after, end } = response;
-      replica.readTo = end;
-      if (entries.length > 0) await this.#notify(() => this.#message({ entries, isListed: true }));
-      if (done) return;
-      await this.#catchUp(replica, end);
-      next = { partition, after };
+    const kind = this.keys.kind === 'key' ? 'backlog' : 'listing';
+    let page = { partition: 0, after: nothing as Uint8Array, done: false, end: 0 };
+    while (!this.#isOver && !page.done) {
+      const details = { partition: page.partition, after: page.after, omitsDeleted: true };
+      await this.#watcher.transfer<FollowedChanges>({
+        read: () => this.#ask(replica, kind, FollowChanges_Step.STEP_LIST, details),
+        bytesOf: batchBytesOf,
+        send: async ({ entries, done, partition, after, end }) => {
+          page = { partition, after, done, end };
+          replica.readTo = end;
+          if (entries.length > 0) await this.#notify(() => this.#message({ entries, isListed: true }));
+        },
+      });
+      // Catch up fully before `synced`. The listing omits a linearizable key whose deletion is in progress, and that deletion can
+      // still fail. The key's change then delivers its value.
+      await this.#catchUp(replica, page.end, page.done ? 1 : changesBehindMax);
     }
   }
 
@@ -246,47 +292,34 @@ export class WatchRound {
   /** Calls a replica, with retries. Resolves with `undefined` once this `WatchRound` has ended. */
   async #ask(
     { node, log, position }: LogPlace,
+    kind: CallKind,
     step: FollowChanges_Step,
-    details: Partial<Pick<FollowChanges, 'partition' | 'after' | 'waitMs' | 'region' | 'quorum'>> = {},
+    details: Partial<FollowChanges> = {},
   ): Promise<FollowedChanges | undefined> {
-    const { env, ask, isUp, plans } = this.#deps;
-    let reachedMs = env.clock.monotonicMs();
-    while (!this.#isOver) {
-      const plan = plans.renewed(this.#plan);
-      if (plan === undefined) {
-        this.end({});
-        break;
-      }
-      if (plan !== this.#plan) {
-        this.#others = [];
-        for (const replica of this.#replicas) replica.others = [];
-      }
-      this.#plan = plan;
-      const response = await ask(node, { ...this.#query(step), log, position, ...details });
-      if (response.kind === 'answer') {
-        const { value } = response;
-        if (value.lost) this.end({ lost: { node, log, position } });
-        else if (this.#isOver) return undefined;
-        // The response includes positions in other replicas' logs, for use in a failover. Drop them if the cluster map has changed,
-        // because the replicas may have different partitions in common.
-        else return plans.renewed(plan) === plan ? value : { ...value, others: [] };
-      } else if (response.kind === 'unable') this.end({ unable: node });
-      else if (response.kind === 'syncing') this.end({ syncing: node });
-      else {
-        const nowMs = env.clock.monotonicMs();
-        if (isUp(node)) reachedMs = nowMs;
-        else if (nowMs - reachedMs >= unreachableMsMax) this.end({});
-        await sleep(env.timers, retryMs);
-      }
-    }
-    return undefined;
+    const { hub } = this.#deps;
+    const place = { node, log, position };
+    const isOver = (): boolean => {
+      this.#renewPlan();
+      return this.#isOver;
+    };
+    const query = { ...followQuery(step, this.keys, this.#plan.list, place), ...details };
+    const outcome = await askUntilAnswered(hub.dependencies, place, isOver, () =>
+      hub.ask(node, kind, query, () => !isOver()),
+    );
+    if (outcome?.kind === 'ended') this.end(outcome.why);
+    return outcome?.kind === 'answered' && !this.#isOver ? outcome.value : undefined;
   }
 
-  #query(step: FollowChanges_Step): FollowChanges {
-    const { keys } = this.#request;
-    const range = keys.kind === 'key' ? { from: keys.recordKey, to: nothing } : keys.range;
-    const replicas = [...this.#plan.list];
-    return { step, ...range, homes: replicas, log: 0, position: 0, waitMs, partition: 0, after: nothing };
+  /** Adopts a new cluster map, or ends this `WatchRound` if that map moves a partition. */
+  #renewPlan(): void {
+    if (this.#isOver) return;
+    const plan = this.#deps.plans.renewed(this.#plan);
+    if (plan === undefined) this.end({});
+    else if (plan !== this.#plan) {
+      this.#plan = plan;
+      this.#others = [];
+      for (const replica of this.#replicas) replica.others = [];
+    }
   }
 
   #message(what: Partial<Pick<WatchMessage, 'entries' | 'isListed' | 'isGap' | 'isSynced'>>): WatchMessage {
@@ -309,25 +342,10 @@ export class WatchRound {
     const send = async (): Promise<void> => {
       if (this.#isOver || this.#watcher.signal.aborted) return;
       const message = make();
-      this.#reportedAtMs = this.#deps.env.clock.monotonicMs();
+      this.#reportedAtMs = this.#deps.hub.dependencies.env.clock.monotonicMs();
       this.#telling = this.#watcher.notify(message);
       await this.#telling;
     };
     return this.#sending.run(send).finally(() => this.#waiting--);
-  }
-
-  #poll(): void {
-    const { env, ask, isAvoided } = this.#deps;
-    if (this.#plan.list.some(isAvoided)) this.end({});
-    const nowMs = env.clock.monotonicMs();
-    if (nowMs - this.#keptAtMs >= keepEveryMs) {
-      this.#keptAtMs = nowMs;
-      const others = [...this.#plan.sharing.keys()].filter((node) => !this.#plan.list.includes(node));
-      // A failed request is retried at the next interval. Until then, the watch can't fail over to that node.
-      for (const node of others) void ask(node, this.#query(FollowChanges_Step.STEP_BEGIN));
-    }
-    // A client that still has messages queued needs no heartbeat.
-    if (nowMs - this.#reportedAtMs < silentMsMax || this.#waiting > 0) return;
-    this.#notify(() => this.#message({})).catch((error: unknown) => this.#over.reject(error));
   }
 }

@@ -8,6 +8,8 @@ import {
 import { FollowChanges_Step as Step } from '../gen/kindred/peer/v1/peer.ts';
 import { allKeys, recordRangeOf } from '../scan/core/key-range.ts';
 import type { ResumePoint } from './core/resume-point.ts';
+import { WatchHub } from './watch-hub.ts';
+import { type Transfer, WatchMemory } from './watch-memory.ts';
 import { runWatch } from './watch-run.ts';
 import type { WatchMessage } from './watcher.ts';
 
@@ -23,6 +25,7 @@ function watching(
 ) {
   const env = new FakeEnv();
   const reported: WatchMessage[] = [];
+  const memory = new WatchMemory(env, 2 ** 20);
   const client = new AbortController();
   const watcher = {
     signal: client.signal,
@@ -30,9 +33,15 @@ function watching(
       reported.push(message);
       return take(message);
     },
+    transfer: <Batch>(transfer: Transfer<Batch>) =>
+      memory.transfer({ blockedSinceMs: undefined, disconnect: () => undefined }, transfer),
   };
   const keys = { kind: 'range', range: recordRangeOf('b', allKeys) } as const;
-  const run = runWatch(scriptedReplicas(env, script), { keys, isCurrentWanted, resume }, watcher);
+  const run = runWatch(
+    new WatchHub(scriptedReplicas(env, script)),
+    { keys, isCurrentWanted, resume },
+    watcher,
+  );
   const leave = async (): Promise<void> => {
     client.abort();
     await run;
@@ -169,5 +178,46 @@ test('keeps sending changes during a listing that outlasts the log', async () =>
   await passUntil(env, () => reported.some(({ isSynced }) => isSynced));
   expect(reported.some(({ isGap }) => isGap)).toBe(false);
   expect(reported.filter(({ isListed }) => isListed)).toHaveLength(pages + 1);
+  await leave();
+});
+
+test('sends a change that happened during the listing before it reports that it is synced', async () => {
+  const { env, told, leave } = watching(
+    {
+      replicas: [['n1']],
+      response: (_, { step, position }) => {
+        // The listing omits the key, because the replica holds a deletion that will never commit.
+        if (step === Step.STEP_LIST) return { end: 1 };
+        if (step !== Step.STEP_READ || position > 0) return undefined;
+        return { position: 1, end: 1, entries: [entry('a')] };
+      },
+    },
+    true,
+  );
+  await passUntil(env, () => told.some(({ isSynced }) => isSynced));
+  expect(told.map(({ entries, isSynced }) => (isSynced ? 'synced' : entries.length))).toEqual([
+    0,
+    1,
+    'synced',
+  ]);
+  await leave();
+});
+
+test('reports no gap if only the subscription has lost its position', async () => {
+  let polls = 0;
+  const { env, told, leave } = watching(
+    {
+      replicas: [['n1']],
+      response: (_, { step, position, omitsRecords }) => {
+        if (step !== Step.STEP_READ) return undefined;
+        // Release 0.4.0 does this if it has collected the tombstone of any key in the subscription's range.
+        if (omitsRecords === true) return polls++ === 0 ? { lost: true } : undefined;
+        return polls > 0 && position === 0 ? { position: 1, end: 1, entries: [entry('a')] } : { position };
+      },
+    },
+    false,
+  );
+  await passUntil(env, () => told.some(({ entries }) => entries.length > 0));
+  expect(told.some(({ isGap }) => isGap)).toBe(false);
   await leave();
 });

@@ -8,19 +8,17 @@ import type { NodeId } from '../core/identity.ts';
 import { sleep } from '../env/async.ts';
 import { isLater, type LogPlace, type ResumePoint } from './core/resume-point.ts';
 import { FollowedPlans } from './followed-plan.ts';
+import type { WatchHub } from './watch-hub.ts';
 import { WatchRound } from './watch-round.ts';
-import type { WatchDependencies, Watcher, WatchRequest } from './watcher.ts';
+import type { Watcher, WatchRequest } from './watcher.ts';
 
 const pauseMs = 100;
 
 /** Resolves when the client disconnects. Rejects with OperationError if the bucket is deleted or a partition is unavailable. */
-export async function runWatch(
-  dependencies: WatchDependencies,
-  request: WatchRequest,
-  watcher: Watcher,
-): Promise<void> {
+export async function runWatch(hub: WatchHub, request: WatchRequest, watcher: Watcher): Promise<void> {
+  const { dependencies } = hub;
   const { env, onGap, isHung = () => false } = dependencies;
-  const plans = new FollowedPlans(dependencies, request.keys);
+  const plans = new FollowedPlans(dependencies, request.keys, hub.plans);
   const { signal } = watcher;
   const gone = new Promise<void>((resolve) => signal.addEventListener('abort', () => resolve()));
   const unable = new Set<NodeId>();
@@ -40,7 +38,9 @@ export async function runWatch(
   };
   let point: ResumePoint | undefined = request.resume;
   let isGap = false;
-  while (!signal.aborted) {
+  for (;;) {
+    await hub.starts.enter();
+    if (signal.aborted) return;
     if (!plans.hasBucket) throw new OperationError({ kind: 'bucket-unknown', bucket: plans.bucket });
     // A client that requested the existing keys must start over if it has not received all of them.
     const isWhole = point?.isSynced === true || !request.isCurrentWanted;
@@ -56,7 +56,7 @@ export async function runWatch(
       continue;
     }
     if (plan === undefined) throw new OperationError({ kind: 'not-enough-replicas', required: 1, alive: 0 });
-    const round = new WatchRound({ ...dependencies, plans, isAvoided }, request, watcher, {
+    const round = new WatchRound({ hub, plans, isAvoided }, request, watcher, {
       plan,
       point,
       isGap,
@@ -77,5 +77,6 @@ export async function runWatch(
       point = round.point;
     }
     await sleep(env.timers, pauseMs, signal);
+    if (signal.aborted) return;
   }
 }

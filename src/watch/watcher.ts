@@ -5,6 +5,7 @@ import type { FollowChanges, FollowedChanges, RangeEntry } from '../gen/kindred/
 import type { ResumePoint } from './core/resume-point.ts';
 import type { WatchedKeys } from './core/watched-keys.ts';
 import type { WatchedLayout } from './followed-share.ts';
+import type { Transfer } from './watch-memory.ts';
 
 export interface WatchMessage {
   readonly entries: readonly RangeEntry[];
@@ -26,6 +27,8 @@ export interface Watcher {
   readonly signal: AbortSignal;
   /** Resolves when there is room for the next message. Rejects when nothing more can be sent. */
   notify(message: WatchMessage): Promise<void>;
+  /** Reads and sends a batch within the node's memory for watches. See `WatchMemory`. */
+  transfer<Batch>(transfer: Transfer<Batch>): Promise<void>;
 }
 
 export type ReplicaResponse =

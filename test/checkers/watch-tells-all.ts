@@ -5,6 +5,7 @@
  *   starts over from the events up to `synced` or from its own reads.
  * - Between gaps, a key's states are in causal order: a version disappears only when superseded, and a superseded version never
  *   returns. Corrupt records are exempt, because they are restored from other replicas.
+ * - A watch sends only the keys that it watches, even if it shares a subscription with other watches.
  *
  * Not checked: versions with a TTL, because expiry is not a change and each node uses its own clock.
  */
@@ -28,8 +29,8 @@ export interface WatcherMemory {
   readonly told: ReadonlyMap<string, ToldState>;
 }
 
-/** The most messages that `MessageSender` queues for a stalled client, plus the one being sent. */
-const waitingMax = 17;
+/** A node holds only one message for a stalled client. */
+const waitingMax = 1;
 
 /** Tracks one watcher's view of the keys. */
 export class WatchedKeys {
@@ -111,6 +112,10 @@ export class WatchedKeys {
     if (known.every(isIn(there)) && there.every(isIn(known))) return undefined;
     const textsOf = (all: readonly SeenVersion[]): string => all.map(textOf).sort().join(', ') || 'absent';
     return `${this.#watcher} sees ${pathOf(key)} as ${textsOf(known)}, but it is ${textsOf(there)}`;
+  }
+
+  unwatched(key: KeyName, atMs: number): void {
+    this.#violate(key, `${this.#watcher} received a key that it does not watch`, atMs);
   }
 
   missed(key: KeyName, difference: string, atMs: number): void {

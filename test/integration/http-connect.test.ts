@@ -180,13 +180,13 @@ test('timeouts reach the node, for calls and for streams', async () => {
 
 test('a canceled watch frees its place', async () => {
   const client = clientsOf(createConnectTransport({ baseUrl }));
-  // A node serves at most 100 range watches at a time.
-  for (let count = 0; count < 110; count++) {
-    const abort = new AbortController();
-    const watch = client.watch({ target: { case: 'range', value: {} } }, abort);
-    expect(await watch[Symbol.asyncIterator]().next()).toMatchObject({ done: false });
-    abort.abort();
-  }
+  const metrics = async (): Promise<string> => (await fetch(`${baseUrl}/metrics`)).text();
+  const abort = new AbortController();
+  const watch = client.watch({ target: { case: 'range', value: {} } }, abort);
+  expect(await watch[Symbol.asyncIterator]().next()).toMatchObject({ done: false });
+  expect(await metrics()).toMatch(/^kindred_watches [1-9]/m);
+  abort.abort();
+  await expect.poll(metrics).toMatch(/^kindred_watches 0$/m);
 });
 
 test('permissions, quotas, the audit log and metrics apply as they do to gRPC', async () => {

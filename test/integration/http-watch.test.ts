@@ -14,7 +14,12 @@ beforeAll(async () => {
   const settings = [{ name: 'default' }, { name: 'strict', conflict_policy: 'linearizable' }];
   // A node disconnects a reader that stalls for longer than this.
   const timeouts = { request_ms_max: 120_000 };
-  cluster = await startLocalNodes(1, { buckets: settings, timeouts, http: { api: true } });
+  cluster = await startLocalNodes(1, {
+    buckets: settings,
+    timeouts,
+    memory: { budget_bytes: 192 * 2 ** 20 },
+    http: { api: true, connections_max: 2_000 },
+  });
   buckets = `${(cluster.nodes[0] as LocalNode).httpOrigin}/v1/buckets`;
 });
 afterAll(() => cluster.stop());
@@ -78,8 +83,13 @@ test('a temporary failure lets EventSource reconnect, and a closed stream frees 
   const url = `${buckets}/default/watch?prefix=crowd`;
   const leaving = new AbortController();
   onTestFinished(() => leaving.abort());
-  // A node serves 100 range watches. Keep the responses, because fetch closes a stream when it is garbage-collected.
-  const crowd = await Promise.all(Array.from({ length: 101 }, () => fetch(url, { signal: leaving.signal })));
+  // This node serves 1,000 watches. Keep the responses, because fetch closes a stream when it is garbage-collected.
+  const crowd: Response[] = [];
+  while (crowd.length < 1_000)
+    crowd.push(
+      ...(await Promise.all(Array.from({ length: 50 }, () => fetch(url, { signal: leaving.signal })))),
+    );
+  crowd.push(await fetch(url, { signal: leaving.signal }));
   const rejected = crowd.find(({ ok }) => !ok);
   expect(rejected?.headers.get('retry-after')).toBe('1');
   const read = await watch(url, { Accept: 'text/event-stream' });

@@ -30,7 +30,9 @@ const laterProfiles = ['updates', 'linearizable', 'scans', 'grow', 'regions'] as
 
 test.each([
   ...laterProfiles.map((profile) => ['0.3.0', profile] as const),
-  ...[...laterProfiles, 'transactions' as const].map((profile) => ['0.4.0', profile] as const),
+  ...[...laterProfiles, 'transactions' as const, 'watches' as const].map(
+    (profile) => ['0.4.0', profile] as const,
+  ),
 ])(
   'a cluster that mixes release %s with this one passes the %s profile',
   needsHistory,

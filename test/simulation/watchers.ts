@@ -1,8 +1,12 @@
 /** Runs the watchers, and checks at the end that each one knows the final state. */
 
+import { KeyRange } from '../../src/gen/kindred/v1/types.ts';
+import type { WatchRequest } from '../../src/gen/kindred/v1/watch.ts';
 import type { RunHistory, Violation } from '../checkers/history.ts';
+import type { SeededRandom } from '../support/fakes/seeded-random.ts';
 import type { HistoryRecorder } from '../workload/history-recorder.ts';
-import { Watcher } from '../workload/watcher.ts';
+import { groupOfText, keyFields } from '../workload/key-text.ts';
+import { Watcher, type WatcherOptions } from '../workload/watcher.ts';
 import type { EventOwner, Scheduler } from './kernel/scheduler.ts';
 import type { SimulatedEnv } from './kernel/simulated-env.ts';
 import type { KeyName, SeedPlan } from './plan/seed-plan.ts';
@@ -40,17 +44,32 @@ export class Watchers {
   constructor(dependencies: WatchersDependencies) {
     this.#deps = dependencies;
     const { plan, cluster, recorder, env, owner, randomFor, keys } = dependencies;
-    const watcherOf = (name: string, bucket: string, isCurrentWanted: boolean): Watcher =>
+    const watcherOf = (
+      name: string,
+      bucket: string,
+      isCurrentWanted: boolean,
+      shared?: WatcherOptions['shared'],
+    ): Watcher =>
       new Watcher(
         { env, recorder, random: randomFor(`watcher ${name}`), transports: cluster.connections(name, owner) },
-        { name, bucket, isCurrentWanted, keys: keys.filter((key) => key.bucket === bucket) },
+        {
+          name,
+          bucket,
+          isCurrentWanted,
+          shared,
+          keys: keys.filter((key) => key.bucket === bucket && shared?.isWatched(key.key) !== false),
+        },
       );
     const first = Array.from({ length: plan.watchers ?? 0 }, (_, index) =>
       watcherOf(`w${index + 1}`, index % 3 === 2 ? 'lww' : 'default', index % 3 !== 1),
     );
     for (const [index, atMs] of (plan.lateWatchersMs ?? []).entries())
       this.#laterMs.set(watcherOf(`v${index + 1}`, 'default', false), atMs);
-    this.#watchers = [...first, ...this.#laterMs.keys()];
+    const overlapping = first.length === 0 ? [] : overlappingTargets(randomFor('shared watchers'), keys);
+    const sharing = overlapping.map((shared, index) =>
+      watcherOf(`x${index + 1}`, 'default', index !== 1, shared),
+    );
+    this.#watchers = [...first, ...sharing, ...this.#laterMs.keys()];
   }
 
   start(isLast = false): void {
@@ -98,4 +117,35 @@ export class Watchers {
       this.#watchers.reduce((total, watcher) => total + pick(watcher), 0);
     return { changes: sum(({ changes }) => changes), gaps: sum(({ gaps }) => gaps) };
   }
+}
+
+/** Returns a prefix, a key and a range in the default bucket, which all include the same key. */
+function overlappingTargets(
+  random: SeededRandom,
+  keys: readonly KeyName[],
+): readonly WatcherOptions['shared'][] {
+  const isPlain = (key: string): boolean => groupOfText(key) === undefined;
+  const names = keys.flatMap(({ bucket, key }) => (bucket === 'default' && isPlain(key) ? [key] : []));
+  if (names.length === 0) return [];
+  const name = random.pick(names);
+  const prefix = name.slice(0, random.between(1, name.length));
+  const [start = '', , last = ''] = [name, random.pick(names), random.pick(names)].sort();
+  const range = (bounds: Partial<KeyRange>): WatchRequest['target'] => ({
+    $case: 'range',
+    value: KeyRange.create({ bucket: 'default', ...bounds }),
+  });
+  return [
+    {
+      target: range({ prefix: Buffer.from(prefix) }),
+      isWatched: (key) => isPlain(key) && key.startsWith(prefix),
+    },
+    {
+      target: { $case: 'key', value: { bucket: 'default', ...keyFields(name) } },
+      isWatched: (key) => key === name,
+    },
+    {
+      target: range({ start: Buffer.from(start), end: Buffer.from(`${last}\0`) }),
+      isWatched: (key) => isPlain(key) && start <= key && key <= last,
+    },
+  ];
 }

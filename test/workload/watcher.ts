@@ -44,6 +44,10 @@ export interface WatcherOptions {
   readonly isCurrentWanted: boolean;
   /** The keys to check. */
   readonly keys: readonly KeyName[];
+  /** Set for a watcher that shares its node with others. It watches only part of the bucket, and never rolls back or starts over. */
+  readonly shared?:
+    | { readonly target: WatchRequest['target']; readonly isWatched: (key: string) => boolean }
+    | undefined;
 }
 
 const noBytes = new Uint8Array(0);
@@ -53,6 +57,9 @@ const sleepPercent = 15;
 const storeAgainPercent = 10;
 const goBackPercent = 10;
 const forgetPercent = 8;
+/** Watchers that share a node all move to the next one after this long. A few calls go elsewhere, to mix their tokens. */
+const sharedNodeMs = 9_000;
+const sharedNodePercent = 85;
 
 export class Watcher {
   readonly name: string;
@@ -88,13 +95,14 @@ export class Watcher {
     const { random, transports, env } = this.#deps;
     this.#isStopped = false;
     this.#isUnderWay = true;
+    const { shared } = this.#options;
     if (isLast && random.percent(50)) this.#goBack();
     while (!this.#isStopped) {
-      if (!isLast) this.#lapse();
+      if (!isLast && shared === undefined) this.#lapse();
       const sleep = !isLast && random.percent(sleepPercent) ? this.#drawSleep() : undefined;
       const timeoutMs = (sleep?.forMs ?? 0) + random.pick([200, 2_000, 6_000, 12_000]);
       const request: WatchRequest = {
-        target: {
+        target: shared?.target ?? {
           $case: 'range',
           value: { bucket: this.#options.bucket, prefix: noBytes, start: noBytes, end: noBytes },
         },
@@ -102,7 +110,13 @@ export class Watcher {
         includeCurrent: this.#options.isCurrentWanted,
         omitData: false,
       };
-      await random.pick(transports).watch(request, { timeoutMs, sleep }, (message) => this.#hear(message));
+      const sharedNode = transports[Math.floor(env.clock.monotonicMs() / sharedNodeMs) % transports.length];
+      const isShared = shared !== undefined && sharedNode !== undefined && random.percent(sharedNodePercent);
+      await (isShared ? sharedNode : random.pick(transports)).watch(
+        request,
+        { timeoutMs, sleep },
+        (message) => this.#hear(message),
+      );
       await new Promise<void>((resolve) => env.timers.after(random.between(1, 400), resolve));
     }
     this.#isUnderWay = false;
@@ -166,6 +180,8 @@ export class Watcher {
         bucket: this.#options.bucket,
         key: wireKey === undefined ? '' : textOfKey(wireKey),
       };
+      if (this.#options.shared?.isWatched(key.key) === false)
+        this.watched.unwatched(key, this.#deps.env.clock.monotonicMs());
       if (state === undefined || !this.#keys.has(key.key)) continue;
       this.changes++;
       this.watched.told(key, this.#toldState(key, state), this.#deps.env.clock.monotonicMs(), replayed);

@@ -22,12 +22,13 @@ export interface MessageSenderDependencies {
 
 /** The number of queued messages that triggers backpressure. */
 const waitingMax = 16;
-/** The number of bytes that triggers backpressure, including the message being written. */
-const heldBytesMax = 1024 * 1024;
+/** By default, this many bytes trigger backpressure, including the message being written. */
+const heldBytesMaxDefault = 1024 * 1024;
 
 export class MessageSender {
   readonly #sink: MessageSink;
   readonly #dependencies: MessageSenderDependencies;
+  readonly #heldBytesMax: number;
   #waiting: Uint8Array[] = [];
   #heldBytes = 0;
   #writingBytes = 0;
@@ -36,7 +37,12 @@ export class MessageSender {
   #ending: { readonly status: StatusObject | undefined } | undefined;
   #closed = false;
 
-  constructor(sink: MessageSink, dependencies: MessageSenderDependencies) {
+  constructor(
+    sink: MessageSink,
+    dependencies: MessageSenderDependencies,
+    heldBytesMax: number = heldBytesMaxDefault,
+  ) {
+    this.#heldBytesMax = heldBytesMax;
     this.#sink = sink;
     this.#dependencies = dependencies;
   }
@@ -48,7 +54,7 @@ export class MessageSender {
     this.#heldBytes += message.length;
     this.#dependencies.hold(message.length);
     this.#flush();
-    if (this.#waiting.length >= waitingMax || this.#heldBytes >= heldBytesMax) this.#full = true;
+    if (this.#waiting.length >= waitingMax || this.#heldBytes >= this.#heldBytesMax) this.#full = true;
     return !this.#full;
   }
 
@@ -111,6 +117,14 @@ export class MessageSender {
       this.#dependencies.drained();
     }
   }
+}
+
+const ignore = (): void => {};
+
+/** Creates a sender that holds one message at a time, for a handler that accounts for that memory itself. */
+export function unbufferedSender(call: MessageSink, drained: () => void): MessageSender {
+  const hasEnded = (): boolean => call.stream.writableEnded;
+  return new MessageSender(call, { hasEnded, drained, hold: ignore, release: ignore }, 1);
 }
 
 /** Creates the sender for a call, and charges its unread responses to admission control. */

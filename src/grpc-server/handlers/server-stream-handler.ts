@@ -1,5 +1,6 @@
 /** Handles one server-streaming call, such as a batch or a watch. */
 
+import { constants } from 'node:http2';
 import { type StatusObject, status } from '@grpc/grpc-js';
 import type { Failure } from '../../core/failure.ts';
 import type { QueuedCall } from '../call-queue.ts';
@@ -11,7 +12,7 @@ import { decodeRequest, encodeResponse, isFailure, type Method } from '../method
 import type { StreamingCall } from '../service.ts';
 import { RequestHandler } from './call-handler.ts';
 import type { HandlerParts } from './handler-parts.ts';
-import { type MessageSender, responseSender } from './message-sender.ts';
+import { type MessageSender, responseSender, unbufferedSender } from './message-sender.ts';
 
 /** The limit on one batch's buffered and pending response bytes. */
 const streamBytesMax = 4 * 1024 * 1024;
@@ -39,7 +40,9 @@ export class ServerStreamHandler<Q, A>
   ) {
     super(parts, method, call);
     this.#handle = handle;
-    this.#sender = responseSender(parts, call, () => this.#makeRoom());
+    const drained = (): void => this.#makeRoom();
+    this.#sender =
+      method.selfLimited === true ? unbufferedSender(call, drained) : responseSender(parts, call, drained);
     call.onceOver(() => {
       // The span has already ended, unless the client left before the call finished.
       endCallSpan(this.span, status.CANCELLED);
@@ -55,6 +58,18 @@ export class ServerStreamHandler<Q, A>
   /** Ends a watch. The client can resume it on another connection or node. */
   shutdown(): void {
     this.#stop({ kind: 'draining' });
+  }
+
+  get movedMs(): number {
+    return this.incoming.stream.movedMs ?? 0;
+  }
+
+  reset(): void {
+    this.#stopped = true;
+    this.#sender.close();
+    // A status would have to wait behind the unread data. This is the only code that gRPC maps to UNAVAILABLE, so that clients resume.
+    this.incoming.stream.close(constants.NGHTTP2_REFUSED_STREAM);
+    this.#over();
   }
 
   #stop(failure: Failure): void {
@@ -132,7 +147,7 @@ export class ServerStreamHandler<Q, A>
       this.reject(failures.full());
       return;
     }
-    const tooMany = method.watches ? rules.openWatch(this) : undefined;
+    const tooMany = method.watches ? rules.openWatch(this, method) : undefined;
     if (tooMany !== undefined) {
       this.reject(failures.overloaded(tooMany));
       return;

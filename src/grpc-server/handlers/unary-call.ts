@@ -1,6 +1,6 @@
 /**
  * Plain unary calls on the built-in HTTP/2 server: POST, `application/grpc` or `application/grpc+proto`, no compression, and one
- * message. Error messages match those of grpc-js, which serves all other calls.
+ * message. Error messages match those of grpc-js, which serves all other calls except those of stream-call.ts.
  *
  * There is no deadline timer. The node responds before the deadline, and a client that stops waiting resets the stream.
  */
@@ -8,12 +8,11 @@
 import type { StatusObject, status } from '@grpc/grpc-js';
 import type { Clock } from '../../env/env.ts';
 import { frameMessage } from '../../http2/grpc-framing.ts';
-import { RepeatedFields } from '../../http2/hpack-encoder.ts';
 import type { RequestHead } from '../../http2/request-head.ts';
 import type { ServeStream } from '../../http2/server-connection.ts';
 import type { Http2Stream, Session, StreamReceiver } from '../../http2/stream.ts';
 import { credentialsOf } from '../caller-access.ts';
-import { failureBlock, responseFields } from '../failure-block.ts';
+import { failureBlock, okTrailers, responseHeading } from '../failure-block.ts';
 import { isPlainType, ownHeaders, PlainCall, timeoutMsOf } from '../grpc-protocol.ts';
 import {
   type CallRoutes,
@@ -21,14 +20,15 @@ import {
   type IncomingUnaryCall,
   type PresentedCredentials,
   previousAttemptsHeader,
-  type RejectUnread,
+  type TakeStreamCall,
   type TakeUnaryCall,
 } from '../incoming-call.ts';
+import { type PlainHeaders, StreamCall } from './stream-call.ts';
 
 export interface UnaryCallsDependencies {
   readonly clock: Clock;
   readonly routes: CallRoutes;
-  /** Serves every stream that is not a plain unary call. */
+  /** Serves every stream that is not a plain call. */
   readonly others: ServeStream;
 }
 
@@ -37,33 +37,35 @@ export function unaryCalls(
   { messageBytesMax }: { readonly messageBytesMax: number },
 ): ServeStream {
   return (stream, head, session) => {
-    head.plan ??= unaryPlan(head, routes, session) ?? 'none';
-    if (head.plan === 'none') others(stream, head, session);
-    else stream.receiver = new UnaryCall({ stream, session, clock }, head.plan as UnaryPlan, messageBytesMax);
+    head.plan ??= planOf(head, routes, session) ?? 'none';
+    const plan = head.plan as UnaryPlan | StreamPlan | 'none';
+    if (plan === 'none') others(stream, head, session);
+    else if (plan.kind === 'unary')
+      stream.receiver = new UnaryCall({ stream, session, clock }, plan, messageBytesMax);
+    else stream.receiver = new StreamCall({ stream, session, take: plan.take }, plan, messageBytesMax);
   };
 }
 
-/** The parsed headers of a plain unary call. Calls with the same headers share this object. */
-interface UnaryPlan {
-  readonly path: string;
+interface UnaryPlan extends PlainHeaders {
+  readonly kind: 'unary';
   readonly take: TakeUnaryCall;
-  readonly rejectUnread: RejectUnread;
   readonly timeoutMs: number;
-  readonly headerBytes: number;
-  readonly isRetry: boolean;
-  readonly shown: PresentedCredentials;
-  readonly traceparent: string | undefined;
-  readonly tracestate: string | undefined;
+}
+
+interface StreamPlan extends PlainHeaders {
+  readonly kind: 'stream';
+  readonly take: TakeStreamCall;
 }
 
 /** Returns undefined if the request is not a plain call. */
-function unaryPlan(
+function planOf(
   { method, path, fields }: RequestHead,
-  { unary, rejectUnread }: CallRoutes,
+  { unary, streams, rejectUnread }: CallRoutes,
   session: Session,
-): UnaryPlan | undefined {
+): UnaryPlan | StreamPlan | undefined {
   const take = unary.get(path);
-  if (take === undefined || method !== 'POST') return undefined;
+  const takeStream = take === undefined ? streams?.get(path) : undefined;
+  if ((take ?? takeStream) === undefined || method !== 'POST') return undefined;
   let isGrpc = false;
   let timeoutMs = Number.POSITIVE_INFINITY;
   let headerBytes = 0;
@@ -106,19 +108,38 @@ function unaryPlan(
   }
   if (!isGrpc) return undefined;
   const shown = credentialsOf(session, authorization);
-  return { path, take, rejectUnread, timeoutMs, headerBytes, isRetry, shown, traceparent, tracestate };
+  if (take !== undefined)
+    return {
+      kind: 'unary',
+      path,
+      take,
+      rejectUnread,
+      timeoutMs,
+      headerBytes,
+      isRetry,
+      shown,
+      traceparent,
+      tracestate,
+    };
+  // A stream with a deadline needs grpc-js to end it.
+  if (takeStream === undefined || timeoutMs !== Number.POSITIVE_INFINITY) return undefined;
+  return {
+    kind: 'stream',
+    path,
+    take: takeStream,
+    rejectUnread,
+    headerBytes,
+    isRetry,
+    shown,
+    traceparent,
+    tracestate,
+  };
 }
 
 /** Joins repeated headers with commas, as HTTP does. */
 function joined(earlier: string | undefined, value: string): string {
   return earlier === undefined ? value : `${earlier},${value}`;
 }
-
-const responseHeading = new RepeatedFields(responseFields);
-const okTrailers = new RepeatedFields([
-  ['grpc-status', '0'],
-  ['grpc-message', 'OK'],
-]);
 
 interface UnaryCallDependencies {
   readonly stream: Http2Stream;

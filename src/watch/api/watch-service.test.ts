@@ -17,6 +17,7 @@ import type { StreamingCall } from '../../grpc-server/service.ts';
 import type { KeyOperations } from '../../linearizable/key-operation.ts';
 import { StreamTokens } from '../../scan/core/stream-tokens.ts';
 import { watchTokenForm } from '../core/resume-point.ts';
+import { WatchHub } from '../watch-hub.ts';
 import { watchService } from './watch-service.ts';
 
 const exact: Bucket = { ...testBucket, conflictPolicy: 'linearizable' };
@@ -63,13 +64,17 @@ function watching(execute: KeyOperations['execute']) {
       coordination: { read: () => Promise.reject(new Error('the bucket is linearizable')) },
       tokens: contextTokens('test'),
       watchTokens: new StreamTokens(watchTokenForm, Buffer.from('test'), digest64, crc32),
-      watch: scriptedReplicas(env, {
-        replicas: [['n1']],
-        response: (_, { step, position }) =>
-          step === Step.STEP_READ && position === 0 ? { position: 12, end: 12, entries } : undefined,
-      }),
+      open: { count: 0 },
+      onStalled: () => undefined,
+      hub: new WatchHub(
+        scriptedReplicas(env, {
+          replicas: [['n1']],
+          response: (_, { step, position }) =>
+            step === Step.STEP_READ && position === 0 ? { position: 12, end: 12, entries } : undefined,
+        }),
+      ),
     },
-    { keyBytesMax: 1_024, requestMs: 5_000 },
+    { keyBytesMax: 1_024, requestMs: 5_000, watchesMax: 1, batchBytesMax: 2 ** 20 },
   );
   const end: (() => void)[] = [];
   const call: Partial<StreamingCall<WatchResponse>> & { cancelled: boolean } = {
@@ -94,9 +99,10 @@ test('splits large linearizable values across messages and advances the token on
   const { env, told: reported, leave } = watching(async () => response);
   await passUntil(env, () => changesOf(reported) === keys.length);
   const parts = reported.filter(({ changes }) => changes.length > 0);
-  expect(parts.map(({ changes }) => changes.length)).toEqual([2, 2, 2, 2, 2, 2]);
+  expect(parts.map(({ changes }) => changes.length)).toEqual([2, 2, 2, 1, 2, 1, 2]);
   const before = reported[reported.indexOf(parts[0] as WatchResponse) - 1]?.resumeToken;
   expect(parts.map(({ resumeToken }) => Buffer.compare(resumeToken, before ?? Buffer.of()) === 0)).toEqual([
+    true,
     true,
     true,
     true,

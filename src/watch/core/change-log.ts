@@ -27,8 +27,10 @@ const segments = 64;
 const segmentBytesMin = 4 * 1024;
 const segmentBytesMax = 1024 * 1024;
 
-/** `recordKey` is a view that is valid only until the callback returns. */
-export type ShowChange = (partition: PartitionId, recordKey: Uint8Array, position: number) => void;
+const noPrefix = new Uint8Array(0);
+
+/** `recordKey` is a view that is valid only until the callback returns. Return `stop` to end the read before this change. */
+export type ShowChange = (partition: PartitionId, recordKey: Uint8Array, position: number) => unknown;
 
 export class ChangeLog {
   /** A number that identifies the log within this store. Newer logs have higher numbers. */
@@ -84,9 +86,9 @@ export class ChangeLog {
 
   /**
    * Visits up to `changesMax` changes after `position`, and returns the position of the last one visited. The log must still hold
-   * all changes after `position`.
+   * all changes after `position`. Keys without the prefix are skipped, which is many times faster than showing them.
    */
-  readAfter(position: number, changesMax: number, show: ShowChange): number {
+  readAfter(position: number, changesMax: number, show: ShowChange, prefix: Uint8Array = noPrefix): number {
     assert(this.reachesBackTo(position), 'the log covers the read position');
     const last = Math.min(this.#end, position + changesMax);
     let next = position + 1;
@@ -94,7 +96,9 @@ export class ChangeLog {
       if (next > last) break;
       const behind = segment.first + segment.changes;
       if (next >= behind) continue;
-      next = showSegment(segment, next, Math.min(last + 1, behind), show);
+      const to = Math.min(last + 1, behind);
+      next = showSegment(segment, next, to, show, prefix);
+      if (next < to) return next - 1;
     }
     return last;
   }
@@ -110,18 +114,30 @@ export class ChangeLog {
   }
 }
 
-/** Visits the changes from `from` (inclusive) to `to` (exclusive), and returns `to`. */
-function showSegment({ first, bytes, marks }: Segment, from: number, to: number, show: ShowChange): number {
+/** Visits the changes from `from` (inclusive) to `to` (exclusive), and returns the position at which it stopped. */
+function showSegment(
+  { first, bytes, marks }: Segment,
+  from: number,
+  to: number,
+  show: ShowChange,
+  prefix: Uint8Array,
+): number {
   const mark = Math.floor((from - first) / changesPerMark);
   let at = marks[mark] as number;
   for (let position = first + mark * changesPerMark; position < to; position++) {
     const length = (bytes[at + 2] as number) | ((bytes[at + 3] as number) << 8);
     const key = at + headerLength;
-    if (position >= from) {
+    if (position >= from && length >= prefix.length && hasPrefix(bytes, key, prefix)) {
       const partition = partitionId((bytes[at] as number) | ((bytes[at + 1] as number) << 8));
-      show(partition, bytes.subarray(key, key + length), position);
+      if (show(partition, bytes.subarray(key, key + length), position) === 'stop') return position;
     }
     at = key + length;
   }
   return to;
+}
+
+/** Compares backward, because most keys begin with the same bucket name. */
+function hasPrefix(bytes: Uint8Array, start: number, prefix: Uint8Array): boolean {
+  for (let at = prefix.length - 1; at >= 0; at--) if (bytes[start + at] !== prefix[at]) return false;
+  return true;
 }

@@ -1,5 +1,6 @@
 /** Hides the bookkeeping of transactions from watches. Locking and unlocking a key rewrite its record without changing its value. */
 
+import { decodeRecord } from '../../core/causality/record-codec.ts';
 import { roundOf } from '../../core/cluster-map/stamp.ts';
 import {
   decodeLinearizableRecord,
@@ -24,6 +25,14 @@ export function isVisibleChange(
   // A new leader can commit a write that had timed out, after watches have read the key without finding that write.
   if (roundOf(previous.stamp) !== roundOf(next.stamp)) return true;
   return previous.revision !== next.revision || previous.expiresAt !== next.expiresAt;
+}
+
+/** Returns true if the record holds only deletions, and no transaction has locked it. */
+export function isTombstone(record: Uint8Array): boolean {
+  if (isLinearizableRecord(record))
+    return !isDependentRecord(record) && decodeLinearizableRecord(record).value === undefined;
+  const { versions, state } = decodeRecord(record);
+  return state === undefined && versions.every(({ value }) => value === undefined);
 }
 
 /** Returns true if a transaction has locked the record in order to write it. */

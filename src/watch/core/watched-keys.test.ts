@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest';
-import { mapKeyOf } from '../../core/bytes.ts';
+import { equalBytes, mapKeyOf } from '../../core/bytes.ts';
 import { partitionId } from '../../core/identity.ts';
-import { recordKeyOf } from '../../core/layout/record-key.ts';
-import { allKeys, recordRangeOf } from '../../scan/core/key-range.ts';
-import { ChangeWaits, type WatchedKeys } from './watched-keys.ts';
+import { groupedRecordKeyOf, placingPart, recordKeyOf } from '../../core/layout/record-key.ts';
+import { allKeys, type KeyRange, recordRangeOf } from '../../scan/core/key-range.ts';
+import { ChangeWaits, firstKeyOf, isWatched, prefixOf, type WatchedKeys, widened } from './watched-keys.ts';
 
 const text = (from: string): Uint8Array => new TextEncoder().encode(from);
 const partition = partitionId(3);
@@ -40,7 +40,7 @@ test('notifies key and range waiters of a change once', () => {
   waits.changed(partition, b, 1);
   expect(reported).toEqual([]);
   waits.changed(partition, a, 2);
-  expect(reported).toEqual(['key a1 at 2', 'the same key at 2', 'range a at 2']);
+  expect(reported).toEqual(['range a at 2', 'key a1 at 2', 'the same key at 2']);
   waits.changed(partition, a, 3);
   expect(reported).toHaveLength(3);
 });
@@ -56,4 +56,38 @@ test('keeps a waiter that declines a change, and does not notify a removed waite
   waits.changed(partition, keys.recordKey, 1);
   waits.changed(partition, keys.recordKey, 2);
   expect(reported).toEqual(['waits on at 1', 'waits on at 2']);
+});
+
+test('widened keys include both arguments, and start in a key group only if they stay in it', () => {
+  const range = (bounds: Partial<KeyRange>): WatchedKeys => ({
+    kind: 'range',
+    range: recordRangeOf('x', { ...allKeys, ...bounds }),
+  });
+  const texts = ['', 'a', 'ab', 'ac', 'b'].map(text).concat([Uint8Array.of(97, 255), Uint8Array.of(255)]);
+  const groups = [text('g'), text('h'), Uint8Array.of(255)];
+  const recordKeys = texts.flatMap((key) => [
+    recordKeyOf('x', key),
+    ...groups.map((group) => groupedRecordKeyOf('x', group, key)),
+  ]);
+  const all = [
+    ...recordKeys.map((recordKey): WatchedKeys => ({ kind: 'key', recordKey })),
+    ...texts.flatMap((prefix) => [undefined, ...groups].map((group) => range({ prefix, group }))),
+    range({ start: text('ab'), end: text('b') }),
+    range({ start: text('ac') }),
+  ];
+  for (const keys of all)
+    for (const added of all) {
+      const both = widened(keys, added);
+      const prefix = mapKeyOf(prefixOf(both));
+      const first = firstKeyOf(both);
+      const missed = recordKeys.filter((key) => {
+        if (!isWatched(keys, key) && !isWatched(added, key)) return false;
+        const isPlaced = placingPart(first) === first || equalBytes(placingPart(first), placingPart(key));
+        return !(isWatched(both, key) && mapKeyOf(key).startsWith(prefix) && isPlaced);
+      });
+      expect(missed).toEqual([]);
+    }
+  expect(widened(range({ prefix: text('ab') }), range({ prefix: text('ac') }))).toEqual(
+    range({ prefix: text('a') }),
+  );
 });

@@ -1,13 +1,65 @@
-import { equalBytes } from '../../core/bytes.ts';
+import { compareBytes, equalBytes } from '../../core/bytes.ts';
 import type { PartitionId } from '../../core/identity.ts';
-import { isInRange, type RecordRange } from '../../scan/core/key-range.ts';
+import { bucketNameOf, placingPart, recordKeysOf } from '../../core/layout/record-key.ts';
+import { allKeys, isInRange, type RecordRange, recordRangeOf } from '../../scan/core/key-range.ts';
+import { type NameRange, RangeIndex } from './range-index.ts';
 
 export type WatchedKeys =
   | { readonly kind: 'key'; readonly recordKey: Uint8Array }
   | { readonly kind: 'range'; readonly range: RecordRange };
 
+/** Must return a string with one character per byte. */
+type NameOf = (bytes: Uint8Array) => string;
+
 export function isWatched(keys: WatchedKeys, recordKey: Uint8Array): boolean {
   return keys.kind === 'key' ? equalBytes(keys.recordKey, recordKey) : isInRange(keys.range, recordKey);
+}
+
+export function firstKeyOf(keys: WatchedKeys): Uint8Array {
+  return keys.kind === 'key' ? keys.recordKey : keys.range.from;
+}
+
+export function nameRangeOf(keys: WatchedKeys, nameOf: NameOf): NameRange {
+  const from = nameOf(firstKeyOf(keys));
+  return { from, to: keys.kind === 'key' ? `${from}\0` : nameOf(keys.range.to) };
+}
+
+/** Returns bytes with which every watched record key begins. */
+export function prefixOf(keys: WatchedKeys): Uint8Array {
+  if (keys.kind === 'key') return keys.recordKey;
+  const { from, to } = keys.range;
+  const length = sharedLength(from, to);
+  // The range of a prefix ends at that prefix with its last byte incremented.
+  const isNext = to.length === length + 1 && to[length] === (from[length] as number) + 1;
+  return from.subarray(0, isNext ? length + 1 : length);
+}
+
+/**
+ * Returns keys that include both arguments, which must be in the same bucket. Returns `keys` itself if it includes `added`. Otherwise,
+ * the result is a prefix, so that a series of calls widens it only a few times.
+ */
+export function widened(keys: WatchedKeys, added: WatchedKeys): WatchedKeys {
+  if (includes(keys, added)) return keys;
+  const prefix = prefixOf(keys);
+  const bucket = bucketNameOf(firstKeyOf(keys));
+  const shared = prefix.subarray(0, sharedLength(prefix, prefixOf(added)));
+  // A range that starts in a key group is read from that group's partition alone, so it can't cover several groups.
+  if (shared.length <= bucket.length + 1 || placingPart(shared) !== shared)
+    return { kind: 'range', range: recordKeysOf(bucket) };
+  const range = recordRangeOf(bucket, { ...allKeys, prefix: shared.subarray(bucket.length + 1) });
+  return { kind: 'range', range };
+}
+
+function includes(keys: WatchedKeys, other: WatchedKeys): boolean {
+  if (other.kind === 'key') return isWatched(keys, other.recordKey);
+  if (keys.kind === 'key') return false;
+  return isInRange(keys.range, other.range.from) && compareBytes(other.range.to, keys.range.to) <= 0;
+}
+
+function sharedLength(a: Uint8Array, b: Uint8Array): number {
+  let length = 0;
+  while (length < a.length && a[length] === b[length]) length++;
+  return length;
 }
 
 export interface ChangeWait {
@@ -16,49 +68,26 @@ export interface ChangeWait {
   changed(partition: PartitionId, position: number): boolean;
 }
 
-/**
- * The readers that are waiting for a change. Single-key readers are found with one map lookup. Range readers must all be checked on
- * every change, so their number must stay small.
- */
+/** The readers that are waiting for a change. */
 export class ChangeWaits {
-  readonly #byKey = new Map<string, Set<ChangeWait>>();
-  readonly #ranges = new Set<ChangeWait>();
-  readonly #nameOf: (bytes: Uint8Array) => string;
+  readonly #index = new RangeIndex<ChangeWait>();
+  readonly #nameOf: NameOf;
 
-  /** `nameOf` must map equal bytes to equal strings. */
-  constructor(nameOf: (bytes: Uint8Array) => string) {
+  constructor(nameOf: NameOf) {
     this.#nameOf = nameOf;
   }
 
   add(wait: ChangeWait): void {
-    const { keys } = wait;
-    if (keys.kind === 'range') {
-      this.#ranges.add(wait);
-      return;
-    }
-    const name = this.#nameOf(keys.recordKey);
-    const waits = this.#byKey.get(name);
-    if (waits === undefined) this.#byKey.set(name, new Set([wait]));
-    else waits.add(wait);
+    this.#index.add(nameRangeOf(wait.keys, this.#nameOf), wait);
   }
 
   delete(wait: ChangeWait): void {
-    const { keys } = wait;
-    if (keys.kind === 'range') {
-      this.#ranges.delete(wait);
-      return;
-    }
-    const name = this.#nameOf(keys.recordKey);
-    const waits = this.#byKey.get(name);
-    waits?.delete(wait);
-    if (waits?.size === 0) this.#byKey.delete(name);
+    this.#index.delete(nameRangeOf(wait.keys, this.#nameOf), wait);
   }
 
   changed(partition: PartitionId, recordKey: Uint8Array, position: number): void {
-    const waits = this.#byKey.size === 0 ? undefined : this.#byKey.get(this.#nameOf(recordKey));
-    if (waits !== undefined)
-      for (const wait of [...waits]) if (wait.changed(partition, position)) this.delete(wait);
-    for (const wait of this.#ranges)
-      if (isWatched(wait.keys, recordKey) && wait.changed(partition, position)) this.#ranges.delete(wait);
+    if (this.#index.isEmpty) return;
+    for (const wait of this.#index.itemsAt(this.#nameOf(recordKey)))
+      if (wait.changed(partition, position)) this.delete(wait);
   }
 }

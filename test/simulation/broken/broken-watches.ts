@@ -89,6 +89,36 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     patches: [{ file: 'src/watch/watch-round.ts', was: 'await this.#telling;', becomes: '' }],
   },
   {
+    name: 'shared-event-dropped-for-one-watch',
+    bug: 'a change that concerns several watches of one subscription does not wake the first of them',
+    repeats: 'watcher groups that skip a member',
+    patches: [
+      {
+        file: 'src/watch/subscription.ts',
+        was: 'of this.#index.itemsAt(nameOf(key)))',
+        becomes: 'of this.#index.itemsAt(nameOf(key)).filter((_, at, all) => at > 0 || all.length === 1))',
+      },
+    ],
+  },
+  {
+    name: 'subscription-not-widened',
+    bug: 'a subscription keeps reading only the keys of its first watch',
+    repeats: 'shared subscriptions whose filter ignores a later subscriber',
+    patches: [
+      {
+        file: 'src/watch/subscription.ts',
+        was: 'widened(this.#keys, subscriber.keys)',
+        becomes: 'this.#keys',
+      },
+    ],
+  },
+  {
+    name: 'listing-from-a-stale-directory',
+    bug: 'a listing omits the keys that were written after the directory of its bucket was read',
+    repeats: 'list requests that are served from an outdated cache',
+    patches: [{ file: 'src/watch/key-directories.ts', was: 'found.add(nameOf(recordKey));', becomes: ';' }],
+  },
+  {
     name: 'watch-begins-unsettled',
     bug: 'a watch reports that it is synced before the other replicas have the writes of the followed one',
     repeats: 'a gap between a list and a watch: writes in between appear in neither',
@@ -107,9 +137,9 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     caughtBy: expiryScenarios,
     patches: [
       {
-        file: 'src/watch/api/expiry-events.ts',
-        was: 'await unlessFailed(read(recordKey));',
-        becomes: 'GetResponse.create({ state: GetResponse_State.STATE_ABSENT });',
+        file: 'src/watch/api/expiring-keys.ts',
+        was: 'await unlessFailed(read(new Uint8Array(bytesOfName(state.name))));',
+        becomes: '{ state: GetResponse_State.STATE_ABSENT, versions: [] };',
       },
     ],
   },

@@ -220,6 +220,8 @@ export class InProcessTransport implements ClientTransport {
         },
         hasRoomFor: () => true,
         onCancel: () => {},
+        movedMs: 0,
+        reset: () => {},
       };
       await this.#store.handlers[method](this.#passed(method, 'requestType', request), call);
       return undefined;

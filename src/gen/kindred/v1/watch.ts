@@ -26,8 +26,8 @@ export interface WatchRequest {
     { $case: "key"; value: Key }
     | //
     /**
-     * Watches all keys in a range, including keys that are created later. A node serves up to 100 range watches at a
-     * time. Additional range watches fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
+     * Watches all keys in a range, including keys that are created later. A node's memory budget limits its number
+     * of watches. Additional watches fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
      */
     { $case: "range"; value: KeyRange }
     | undefined;
@@ -66,7 +66,7 @@ export interface WatchRequest {
 /** A group of changes, or a heartbeat. */
 export interface WatchResponse {
   /**
-   * The keys that changed. The list is empty in the first message, which the server sends immediately. It is also empty
+   * The keys that changed. The list is empty in the first message, which is sent when the watch starts. It is also empty
    * in heartbeats, which the server sends when the stream has been idle for 10 seconds.
    */
   changes: KeyChange[];

@@ -158,8 +158,8 @@ type WatchRequest_Key struct {
 }
 
 type WatchRequest_Range struct {
-	// Watches all keys in a range, including keys that are created later. A node serves up to 100 range watches at a
-	// time. Additional range watches fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
+	// Watches all keys in a range, including keys that are created later. A node's memory budget limits its number
+	// of watches. Additional watches fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
 	Range *KeyRange `protobuf:"bytes,2,opt,name=range,proto3,oneof"`
 }
 
@@ -170,7 +170,7 @@ func (*WatchRequest_Range) isWatchRequest_Target() {}
 // A group of changes, or a heartbeat.
 type WatchResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The keys that changed. The list is empty in the first message, which the server sends immediately. It is also empty
+	// The keys that changed. The list is empty in the first message, which is sent when the watch starts. It is also empty
 	// in heartbeats, which the server sends when the stream has been idle for 10 seconds.
 	Changes []*KeyChange `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
 	// Whether the watch may have missed changes before this message. If you set `include_current`, the server then

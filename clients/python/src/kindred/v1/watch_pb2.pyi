@@ -64,8 +64,8 @@ class WatchRequest(_message.Message):
 
     @_builtins.property
     def range(self) -> _types_pb2.KeyRange:
-        """Watches all keys in a range, including keys that are created later. A node serves up to 100 range watches at a
-        time. Additional range watches fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
+        """Watches all keys in a range, including keys that are created later. A node's memory budget limits its number
+        of watches. Additional watches fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
         """
 
     def __init__(
@@ -132,7 +132,7 @@ class WatchResponse(_message.Message):
     """
     @_builtins.property
     def changes(self) -> _containers.RepeatedCompositeFieldContainer[Global___KeyChange]:
-        """The keys that changed. The list is empty in the first message, which the server sends immediately. It is also empty
+        """The keys that changed. The list is empty in the first message, which is sent when the watch starts. It is also empty
         in heartbeats, which the server sends when the stream has been idle for 10 seconds.
         """
 

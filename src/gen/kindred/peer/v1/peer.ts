@@ -773,7 +773,15 @@ export interface FollowChanges {
     | string
     | undefined;
   /** For SETTLE, the level of the reads that must return the changes. */
-  quorum?: FollowChanges_Quorum | undefined;
+  quorum?:
+    | FollowChanges_Quorum
+    | undefined;
+  /** For READ, true to return only the keys. Release 0.4.0 ignores this field. */
+  omitsRecords?:
+    | boolean
+    | undefined;
+  /** For LIST, true to leave out tombstones. Release 0.4.0 ignores this field. */
+  omitsDeleted?: boolean | undefined;
 }
 
 /** The step that the replica executes. */
@@ -933,6 +941,8 @@ export interface FollowedChanges {
   others: LogPlace[];
   /** The log's end position when the records were read. The records may include changes up to this position. */
   end: number;
+  /** For READ with `omits_records`, the position just before the change of the first entry. Unset without entries. */
+  unchangedTo?: number | undefined;
 }
 
 /** A position in a node's change log. */
@@ -6383,6 +6393,8 @@ function createBaseFollowChanges(): FollowChanges {
     after: noBytes,
     region: undefined,
     quorum: undefined,
+    omitsRecords: undefined,
+    omitsDeleted: undefined,
   };
 }
 
@@ -6420,6 +6432,12 @@ export const FollowChanges: MessageFns<FollowChanges> = {
     }
     if (message.quorum !== undefined) {
       writer.uint32(88).int32(message.quorum);
+    }
+    if (message.omitsRecords !== undefined) {
+      writer.uint32(96).bool(message.omitsRecords);
+    }
+    if (message.omitsDeleted !== undefined) {
+      writer.uint32(104).bool(message.omitsDeleted);
     }
     return writer;
   },
@@ -6525,6 +6543,22 @@ export const FollowChanges: MessageFns<FollowChanges> = {
             message.quorum = reader.int32() as any;
             continue;
           }
+          case 12: {
+            if (tag !== 96) {
+              break;
+            }
+
+            message.omitsRecords = reader.bool();
+            continue;
+          }
+          case 13: {
+            if (tag !== 104) {
+              break;
+            }
+
+            message.omitsDeleted = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6554,6 +6588,16 @@ export const FollowChanges: MessageFns<FollowChanges> = {
       after: isSet(object.after) ? bytesFromBase64(object.after) : noBytes,
       region: isSet(object.region) ? globalThis.String(object.region) : undefined,
       quorum: isSet(object.quorum) ? followChanges_QuorumFromJSON(object.quorum) : undefined,
+      omitsRecords: isSet(object.omitsRecords)
+        ? globalThis.Boolean(object.omitsRecords)
+        : isSet(object.omits_records)
+        ? globalThis.Boolean(object.omits_records)
+        : undefined,
+      omitsDeleted: isSet(object.omitsDeleted)
+        ? globalThis.Boolean(object.omitsDeleted)
+        : isSet(object.omits_deleted)
+        ? globalThis.Boolean(object.omits_deleted)
+        : undefined,
     };
   },
 
@@ -6592,6 +6636,12 @@ export const FollowChanges: MessageFns<FollowChanges> = {
     if (message.quorum !== undefined) {
       obj.quorum = followChanges_QuorumToJSON(message.quorum);
     }
+    if (message.omitsRecords !== undefined) {
+      obj.omitsRecords = message.omitsRecords;
+    }
+    if (message.omitsDeleted !== undefined) {
+      obj.omitsDeleted = message.omitsDeleted;
+    }
     return obj;
   },
 
@@ -6611,6 +6661,8 @@ export const FollowChanges: MessageFns<FollowChanges> = {
     message.after = object.after ?? noBytes;
     message.region = object.region ?? undefined;
     message.quorum = object.quorum ?? undefined;
+    message.omitsRecords = object.omitsRecords ?? undefined;
+    message.omitsDeleted = object.omitsDeleted ?? undefined;
     return message;
   },
 };
@@ -6627,6 +6679,7 @@ function createBaseFollowedChanges(): FollowedChanges {
     after: noBytes,
     others: [],
     end: 0,
+    unchangedTo: undefined,
   };
 }
 
@@ -6661,6 +6714,9 @@ export const FollowedChanges: MessageFns<FollowedChanges> = {
     }
     if (message.end !== 0) {
       write_uint64(writer.uint32(80), message.end);
+    }
+    if (message.unchangedTo !== undefined) {
+      write_uint64(writer.uint32(88), message.unchangedTo);
     }
     return writer;
   },
@@ -6758,6 +6814,14 @@ export const FollowedChanges: MessageFns<FollowedChanges> = {
             message.end = longToNumber(reader.uint64());
             continue;
           }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.unchangedTo = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6786,6 +6850,11 @@ export const FollowedChanges: MessageFns<FollowedChanges> = {
       after: isSet(object.after) ? bytesFromBase64(object.after) : noBytes,
       others: globalThis.Array.isArray(object?.others) ? object.others.map((e: any) => LogPlace.fromJSON(e)) : [],
       end: isSet(object.end) ? globalThis.Number(object.end) : 0,
+      unchangedTo: isSet(object.unchangedTo)
+        ? globalThis.Number(object.unchangedTo)
+        : isSet(object.unchanged_to)
+        ? globalThis.Number(object.unchanged_to)
+        : undefined,
     };
   },
 
@@ -6821,6 +6890,9 @@ export const FollowedChanges: MessageFns<FollowedChanges> = {
     if (message.end !== 0) {
       obj.end = Math.round(message.end);
     }
+    if (message.unchangedTo !== undefined) {
+      obj.unchangedTo = Math.round(message.unchangedTo);
+    }
     return obj;
   },
 
@@ -6839,6 +6911,7 @@ export const FollowedChanges: MessageFns<FollowedChanges> = {
     message.after = object.after ?? noBytes;
     message.others = object.others?.map((e) => LogPlace.fromPartial(e)) || [];
     message.end = object.end ?? 0;
+    message.unchangedTo = object.unchangedTo ?? undefined;
     return message;
   },
 };

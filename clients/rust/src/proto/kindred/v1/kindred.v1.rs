@@ -2907,8 +2907,8 @@ pub mod watch_request {
         /// Watches one key.
         #[prost(message, tag="1")]
         Key(super::Key),
-        /// Watches all keys in a range, including keys that are created later. A node serves up to 100 range watches at a
-        /// time. Additional range watches fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
+        /// Watches all keys in a range, including keys that are created later. A node's memory budget limits its number
+        /// of watches. Additional watches fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
         #[prost(message, tag="2")]
         Range(super::KeyRange),
     }
@@ -2916,7 +2916,7 @@ pub mod watch_request {
 /// A group of changes, or a heartbeat.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WatchResponse {
-    /// The keys that changed. The list is empty in the first message, which the server sends immediately. It is also empty
+    /// The keys that changed. The list is empty in the first message, which is sent when the watch starts. It is also empty
     /// in heartbeats, which the server sends when the stream has been idle for 10 seconds.
     #[prost(message, repeated, tag="1")]
     pub changes: ::prost::alloc::vec::Vec<KeyChange>,

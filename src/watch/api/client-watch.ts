@@ -1,0 +1,230 @@
+/** One client's watch. It turns the records that `runWatch` delivers into messages. */
+
+import type { NodeContext } from '../../context/node-context.ts';
+import { decodeRecord } from '../../core/causality/record-codec.ts';
+import type { Strength } from '../../core/consistency-level.ts';
+import type { Bucket } from '../../core/layout/bucket.ts';
+import { splitRecordKey } from '../../core/layout/record-key.ts';
+import { Semaphore } from '../../env/async.ts';
+import { crc32 } from '../../env/crc32.ts';
+import { bytesOfName } from '../../env/key-name.ts';
+import type { RangeEntry } from '../../gen/kindred/peer/v1/peer.ts';
+import { GetResponse, GetResponse_State } from '../../gen/kindred/v1/kv.ts';
+import type { KeyChange, WatchResponse } from '../../gen/kindred/v1/watch.ts';
+import { encodeMessage } from '../../grpc-server/encode-message.ts';
+import { timestampOf } from '../../grpc-server/protobuf-time.ts';
+import type { StreamingCall } from '../../grpc-server/service.ts';
+import { getResponseOf } from '../../key-value/read-response.ts';
+import type { ResumePoint, WatchTokens } from '../core/resume-point.ts';
+import type { WatchHub } from '../watch-hub.ts';
+import type { MemoryHolder, Transfer, WatchMemory } from '../watch-memory.ts';
+import { runWatch } from '../watch-run.ts';
+import type { Watcher, WatchMessage, WatchRequest } from '../watcher.ts';
+import type { ExpiringState } from './expiring-keys.ts';
+import { ExpiryEvents } from './expiry-events.ts';
+import { isLinearizable, type KeyReader, type SharedReads } from './shared-reads.ts';
+
+export interface ClientWatchDependencies extends Pick<NodeContext, 'env' | 'tokens'> {
+  readonly hub: WatchHub;
+  readonly watchTokens: WatchTokens;
+  readonly reads: SharedReads;
+  /** The memory for the batches that replicas return. */
+  readonly batches: WatchMemory;
+  /** The memory for the values that leaders return. */
+  readonly values: WatchMemory;
+  readonly onStalled: () => void;
+}
+
+export interface ClientWatchOptions {
+  readonly bucket: Bucket;
+  /** The scope of the resume tokens. */
+  readonly scope: Uint8Array;
+  readonly omitData: boolean;
+  readonly reportExpiry: boolean | undefined;
+}
+
+interface KeyState {
+  readonly key: Uint8Array;
+  readonly state: GetResponse;
+  readonly bytes: number;
+}
+
+/** The initial and maximum number of concurrent linearizable reads per watch. */
+const readsFirst = 4;
+const readsMax = 32;
+/** The target size of a message. A larger change is sent on its own. */
+const partBytes = 256 * 1024;
+const noToken = new Uint8Array(0);
+
+export class ClientWatch implements Watcher, KeyReader, MemoryHolder {
+  readonly bucket: Bucket;
+  readonly omitData: boolean;
+  readonly #deps: ClientWatchDependencies;
+  readonly #options: ClientWatchOptions;
+  readonly #call: StreamingCall<WatchResponse>;
+  readonly #client = new AbortController();
+  /** The watch's position as of the last message sent. */
+  #point: ResumePoint | undefined;
+  #knownUntil = 0;
+  /** The monotonic time at which the message that is waiting for the client was sent. */
+  #sentAtMs: number | undefined;
+  #expiry: { readonly events: ExpiryEvents; readonly sending: Semaphore } | undefined;
+
+  constructor(
+    dependencies: ClientWatchDependencies,
+    options: ClientWatchOptions,
+    call: StreamingCall<WatchResponse>,
+  ) {
+    this.#deps = dependencies;
+    this.#options = options;
+    this.#call = call;
+    this.bucket = options.bucket;
+    this.omitData = options.omitData;
+  }
+
+  get signal(): AbortSignal {
+    return this.#client.signal;
+  }
+
+  readonly isOpen = (): boolean => !this.#call.cancelled && !this.signal.aborted;
+
+  get blockedSinceMs(): number | undefined {
+    return this.#sentAtMs === undefined ? undefined : Math.max(this.#sentAtMs, this.#call.movedMs);
+  }
+
+  disconnect(): void {
+    this.#sentAtMs = undefined;
+    this.#deps.onStalled();
+    this.#call.reset();
+  }
+
+  run(request: WatchRequest & { readonly strength: Strength }): Promise<void> {
+    const { hub, reads } = this.#deps;
+    if (this.#call.cancelled) this.#client.abort();
+    this.#call.onCancel(() => this.#client.abort());
+    if (this.#options.reportExpiry !== true) return runWatch(hub, request, this);
+    const failed = Promise.withResolvers<never>();
+    const sending = new Semaphore(1);
+    const events = new ExpiryEvents({
+      keys: reads.expiringKeys(this.bucket, request.strength),
+      send: async (take) => {
+        await hub.deliveries.enter();
+        await sending.run(() => this.#sendExpired(take()));
+      },
+      onError: failed.reject,
+    });
+    this.#expiry = { events, sending };
+    // The timers of the previous stream are gone, so a resumed watch must list the keys again.
+    const resume = request.resume && { ...request.resume, isSynced: false };
+    return Promise.race([runWatch(hub, { ...request, resume }, this), failed.promise]).finally(() => {
+      events.stop();
+      this.#client.abort();
+    });
+  }
+
+  transfer<Batch>(transfer: Transfer<Batch>): Promise<void> {
+    return this.#deps.batches.transfer(this, transfer);
+  }
+
+  notify(message: WatchMessage): Promise<void> {
+    return this.#expiry?.sending.run(() => this.#notify(message)) ?? this.#notify(message);
+  }
+
+  async #notify(message: WatchMessage): Promise<void> {
+    const { entries, isGap } = message;
+    if (isGap) this.#expiry?.events.clear();
+    if (isLinearizable(this.#deps.reads.current(this.bucket)) && entries.length > 0)
+      return await this.#sendFromLeaders(message);
+    const states = entries.map((entry) => this.#stateOf(entry));
+    await this.#sendStates(states, message, true);
+  }
+
+  /** Reads large linearizable values a few at a time, because they stay in memory until the client receives them. */
+  async #sendFromLeaders(message: WatchMessage): Promise<void> {
+    const { reads, values } = this.#deps;
+    const { entries, isListed } = message;
+    let width = readsFirst;
+    for (let from = 0; from < entries.length && this.isOpen(); ) {
+      const keys = entries.slice(from, from + width).map(({ key }) => key);
+      from += keys.length;
+      await values.transfer<readonly KeyState[]>(this, {
+        read: async () => {
+          const states = await Promise.all(keys.map((key) => reads.fromLeader(this, key, isListed)));
+          // A state is missing only if the watch has ended.
+          if (!states.every((state) => state !== undefined)) return undefined;
+          return states.map((state, at) => {
+            const key = keys[at] as Uint8Array;
+            return { key, state, bytes: key.length + encodeMessage(GetResponse, state).length };
+          });
+        },
+        bytesOf: totalBytes,
+        send: (states) => {
+          width =
+            totalBytes(states) < partBytes / 2 ? Math.min(readsMax, width * 2) : Math.max(1, width >> 1);
+          return this.#sendStates(states, message, from === entries.length);
+        },
+      });
+    }
+  }
+
+  /** Only the last message of a batch has the new token, so that a client that resumes earlier gets the whole batch again. */
+  async #sendStates(states: readonly KeyState[], message: WatchMessage, isLast: boolean): Promise<void> {
+    const { isListed, isReplayed: replayed } = message;
+    let changes: KeyChange[] = [];
+    let length = 0;
+    for (const { key, state, bytes } of states) {
+      if (isListed && state.state === GetResponse_State.STATE_ABSENT) continue;
+      this.#expiry?.events.sent(key, state);
+      if (length > 0 && length + bytes > partBytes) {
+        await this.#send(changes);
+        changes = [];
+        length = 0;
+      }
+      changes.push({ key: splitRecordKey(key), state: { ...state, report: undefined }, replayed });
+      length += bytes;
+    }
+    if (isLast) {
+      this.#point = message.point;
+      this.#knownUntil = message.knownUntil;
+      await this.#send(changes, message.isGap, message.isSynced);
+    } else if (changes.length > 0) await this.#send(changes);
+  }
+
+  async #sendExpired(states: readonly ExpiringState[]): Promise<void> {
+    const changes = states.map(({ name, context }) => ({
+      key: splitRecordKey(bytesOfName(name)),
+      // The context of the read that found the expiry could cover versions that the watch has yet to send.
+      state: GetResponse.create({ state: GetResponse_State.STATE_ABSENT, context: bytesOfName(context) }),
+      replayed: false,
+    }));
+    if (changes.length > 0) await this.#send(changes);
+  }
+
+  async #send(changes: KeyChange[], gap = false, synced = false): Promise<void> {
+    const { env, watchTokens } = this.#deps;
+    const { scope, reportExpiry } = this.#options;
+    const completeUntil = this.#knownUntil === 0 ? undefined : timestampOf(this.#knownUntil);
+    // A watch's first message has no changes, so it sets the point before any other message needs it.
+    const resumeToken = this.#point === undefined ? noToken : watchTokens.encode(this.#point, scope);
+    this.#sentAtMs = env.clock.monotonicMs();
+    await this.#call.send({ changes, gap, synced, reportExpiry, completeUntil, resumeToken });
+    this.#sentAtMs = undefined;
+  }
+
+  #stateOf({ key, record }: RangeEntry): KeyState {
+    const { env, tokens } = this.#deps;
+    const { omitData } = this;
+    const view = {
+      recordKey: key,
+      nowMicros: env.clock.wallMicros(),
+      onConflict: 'return-all',
+      omitData,
+    } as const;
+    const decoded = record.length === 0 ? undefined : decodeRecord(record, crc32);
+    return { key, state: getResponseOf(decoded, undefined, view, tokens), bytes: key.length + record.length };
+  }
+}
+
+function totalBytes(states: readonly KeyState[]): number {
+  return states.reduce((sum, { bytes }) => sum + bytes, 0);
+}

@@ -1,0 +1,60 @@
+import { expect, test } from 'vitest';
+import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
+import { passUntil } from '../../test/support/fakes/scripted-replicas.ts';
+import { WatchMemory } from './watch-memory.ts';
+
+/** Starts a transfer to a client that reads only when the test calls `receive`. */
+function sending(memory: WatchMemory, env: FakeEnv, bytes: number) {
+  const received = Promise.withResolvers<void>();
+  const client = {
+    reads: 0,
+    isDisconnected: false,
+    blockedSinceMs: undefined as number | undefined,
+    receive: received.resolve,
+    disconnect() {
+      client.isDisconnected = true;
+      received.resolve();
+    },
+  };
+  void memory.transfer(client, {
+    read: async () => ++client.reads,
+    bytesOf: () => bytes,
+    send: () => {
+      client.blockedSinceMs = env.clock.monotonicMs();
+      return received.promise;
+    },
+  });
+  return client;
+}
+
+const pass = (env: FakeEnv, ms: number): Promise<void> => {
+  const untilMs = env.clock.monotonicMs() + ms;
+  return passUntil(env, () => env.clock.monotonicMs() >= untilMs);
+};
+
+test('a large batch waits for room and is read again, while a small one never waits', async () => {
+  const env = new FakeEnv();
+  const memory = new WatchMemory(env, 100_000);
+  const [first, second, small] = [150_000, 60_000, 1_000].map((bytes) => sending(memory, env, bytes));
+  await pass(env, 100);
+  expect([first, second, small].map((client) => client?.blockedSinceMs !== undefined)).toEqual([
+    true,
+    false,
+    true,
+  ]);
+  first?.receive();
+  await pass(env, 100);
+  expect(second).toMatchObject({ reads: 2, blockedSinceMs: expect.any(Number) });
+});
+
+test('disconnects a stalled client only when another watch needs its memory, and never one that is reading', async () => {
+  const env = new FakeEnv();
+  const memory = new WatchMemory(env, 100_000);
+  const [stalled, reading] = [sending(memory, env, 50_000), sending(memory, env, 50_000)];
+  await pass(env, 5_000);
+  expect(stalled.isDisconnected).toBe(false);
+  reading.blockedSinceMs = env.clock.monotonicMs();
+  const waiting = sending(memory, env, 50_000);
+  await pass(env, 200);
+  expect([stalled.isDisconnected, reading.isDisconnected, waiting.reads]).toEqual([true, false, 2]);
+});
