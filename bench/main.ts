@@ -31,6 +31,7 @@ import {
 import { runSoak } from './commands/soak.ts';
 import { runTracing } from './commands/tracing.ts';
 import { runTransactions, type TransactionsOptions, transactionRowNames } from './commands/transactions.ts';
+import { runWatches, type WatchesOptions, watchRowNames } from './commands/watches.ts';
 import { type YcsbName, ycsb } from './commands/ycsb.ts';
 import { runYcsb, type YcsbOptions, ycsbSystems } from './commands/ycsb-run.ts';
 import { type Fault, faultTitles } from './faults/testbed.ts';
@@ -273,13 +274,22 @@ measuring('faults', 'chart the rate of Kindred and etcd while one node is slow o
     return withSession(flags, (session) => runFaults(session, { ...flags, ...times }));
   });
 
-measuring('transactions', 'compare transactions with etcd, and time backups, leases and expiry (4 minutes)')
+measuring('transactions', 'compare transactions with etcd, and time backups, leases and expiry (10 minutes)')
   .option('--rows <list>', 'the measurements to run', namesOf(transactionRowNames), [...transactionRowNames])
   .option('--keys <count>', 'number of keys in "speed"', count(50_000_000, 100), 50_000)
   .action((flags: CommonFlags & TransactionsOptions) => {
     const { rounds, windowMs } = timesOf(flags, { seconds: 2, warmUpMs: 0, rounds: 3 });
     return withSession(flags, (session) =>
       runTransactions(session, { ...flags, rounds, seconds: windowMs / 1000 }),
+    );
+  });
+
+measuring('watches', 'compare thousands of watches with etcd (30 minutes, or 7 with --quick)')
+  .option('--rows <list>', 'the measurements to run', namesOf(watchRowNames), [...watchRowNames])
+  .action((flags: CommonFlags & WatchesOptions) => {
+    const { rounds, windowMs } = timesOf(flags, { seconds: 11, warmUpMs: 0, rounds: 3 });
+    return withSession(flags, (session) =>
+      runWatches(session, { ...flags, rounds, seconds: windowMs / 1000 }),
     );
   });
 

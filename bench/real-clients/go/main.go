@@ -56,6 +56,10 @@ type store struct {
 var ctx = context.Background()
 
 func main() {
+	if len(os.Args) > 3 && os.Args[3] == "watches" {
+		serveWatchJobs(os.Args[1], strings.Split(os.Args[2], ","))
+		return
+	}
 	s, err := connect(os.Args[1], strings.Split(os.Args[2], ","))
 	if err != nil {
 		log.Fatal(err)
