@@ -284,6 +284,7 @@ export class KeyCoordinator implements KeyOperations {
     };
     let served: ServedRequest | BlockedRequest;
     try {
+      if (operation.keepsState === true) partition.keep(lead, key, deadlineMs);
       served = await run(request);
       if (served.kind === 'blocked') {
         // The term can end while the request waits.

@@ -39,6 +39,8 @@ export interface KeyOperation {
   readonly isLeaderNeeded?: boolean;
   /** For a read step, true if the leader must delay the key's writers afterward. See `ReadHolds`. */
   readonly holdsKey?: boolean;
+  /** True if the leader should remember the key's state until the deadline, so that a later write needn't read it first. */
+  readonly keepsState?: boolean;
   /** The operation's span, if the request is sampled. */
   readonly span?: Span | undefined;
 }

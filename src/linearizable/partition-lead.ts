@@ -224,6 +224,14 @@ export class PartitionLead {
     });
   }
 
+  /** Keeps a key in use, as a slow request would, so that the term remembers what it has read. */
+  keep(lead: Leadership, key: AskedKey, untilMs: number): void {
+    const { clock, timers, records } = this.#parts;
+    const name = nameOf(key.recordKey);
+    lead.use(name, () => records.own(key));
+    timers.after(Math.max(0, untilMs - clock.monotonicMs()), () => lead.release(name));
+  }
+
   /** Steps down if queries have waited too long for a majority. Returns true if any query is still waiting. */
   watch(): boolean {
     this.#isWatched = this.#waiting > 0;

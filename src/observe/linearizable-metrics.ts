@@ -31,7 +31,7 @@ export class LinearizableMetrics extends MetricSet {
   );
   readonly #locksRecoveredTotal = this.counter(
     'kindred_transaction_locks_recovered_total',
-    'Keys that this node unlocked because their transaction took too long or blocked an older one. `outcome` is `committed` or `aborted`.',
+    'Keys that this node unlocked for a transaction, usually because its coordinator stopped responding. `outcome` is `committed` or `aborted`.',
     'outcome',
   );
 

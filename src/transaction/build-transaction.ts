@@ -5,13 +5,15 @@ import { stableClassOf } from '../core/layout/owner-class.ts';
 import type { LinearizableParts } from '../linearizable/build-linearizable.ts';
 import type { KeyOperations } from '../linearizable/key-operation.ts';
 import { hasFloor } from '../linearizable/revision-floors.ts';
-import type { Membership } from '../membership/build-membership.ts';
+import type { ClusterState, Membership } from '../membership/build-membership.ts';
 import type { ReplicaParts } from '../replica/build-replica.ts';
 import { logFailure } from '../storage/log-failure.ts';
 import { BlockedRequests } from './blocked-requests.ts';
 import { KeySteps } from './key-steps.ts';
 import { QuotaSweep, type QuotaSweepDependencies } from './quota-sweep.ts';
+import { RunningAttempts } from './running-attempts.ts';
 import { TransactionCoordinator } from './transaction-coordinator.ts';
+import { TransactionQueue } from './transaction-queue.ts';
 
 export interface TransactionParts {
   readonly steps: KeySteps;
@@ -23,21 +25,25 @@ export interface TransactionParts {
 export function buildTransactions(
   node: NodeContext &
     ReplicaParts &
+    ClusterState &
     Membership &
     LinearizableParts & { readonly keyOperations: KeyOperations },
   read: QuotaSweepDependencies['read'],
 ): TransactionParts {
   const { log, background, keyCoordinator, partitionRegions: regions } = node;
   const voters = { ...node, regions, client: node.ownerClient };
+  const onError = logFailure(log, 'cleanup of a transaction');
+  const attempts = new RunningAttempts(node.env.clock);
   const steps: KeySteps = new KeySteps({
     ...node,
+    attempts,
+    onError,
     hasFloor: ({ bucket, recordKey }, revision) =>
       hasFloor(voters, keyCoordinator.keyOf(recordKey, stableClassOf(bucket)), revision),
-    onUnlocked: (recordKey) => blocked.unlocked(recordKey),
+    locks: () => blocked,
   });
-  const onError = logFailure(log, 'cleanup of a transaction');
   const resolving = { ...node, steps, regions, metrics: node.metrics.linearizable, onError };
-  const blocked = new BlockedRequests(resolving);
+  const blocked: BlockedRequests = new BlockedRequests(resolving);
   const quotaSweep = new QuotaSweep({
     ...node,
     steps,
@@ -47,5 +53,7 @@ export function buildTransactions(
     onError: logFailure(log, 'cleanup of ended leases'),
   });
   background.onMeasurement(() => quotaSweep.poll());
-  return { steps, blocked, transactions: new TransactionCoordinator(resolving), quotaSweep };
+  const queue = new TransactionQueue(node.env, node.config.limits);
+  const transactions = new TransactionCoordinator({ ...resolving, attempts, queue });
+  return { steps, blocked, transactions, quotaSweep };
 }

@@ -4,7 +4,9 @@ import type { NodeContext } from '../context/node-context.ts';
 import { MalformedError } from '../core/binary.ts';
 import type { DiskLevels } from '../core/disk-reserve.ts';
 import { OperationError } from '../core/failure.ts';
+import type { NodeId } from '../core/identity.ts';
 import { sleep } from '../env/async.ts';
+import { LeadKey } from '../gen/kindred/peer/v1/peer.ts';
 import { KeyStep, KeyStepResult, type LockKey } from '../gen/kindred/peer/v1/transaction.ts';
 import { type ExpiryClock, withRemainingLifetime } from '../linearizable/core/expiry.ts';
 import {
@@ -21,10 +23,13 @@ import {
   type LinearizableRecord,
 } from '../linearizable/core/linearizable-record.ts';
 import type { KeyOperation, KeyOperations } from '../linearizable/key-operation.ts';
+import type { PeerLink } from '../peer-link/peer-link.ts';
+import { request } from '../peer-link/peer-request.ts';
 import { withoutIntent } from './core/intent.ts';
 import { decodeStatus, encodeStatus } from './core/status-codec.ts';
-import { statusKeyOf } from './core/status-key.ts';
+import { isStatusKey, statusKeyOf } from './core/status-key.ts';
 import { committed, fenced, forgotten, type ProcessTime, type Status } from './core/status-record.ts';
+import type { RunningAttempt, RunningAttempts } from './running-attempts.ts';
 
 /** What a transaction does with one key. */
 export interface KeyPlan {
@@ -45,22 +50,41 @@ export interface Evaluation extends Pick<KeyStepResult, 'failedCheck' | 'rejecti
   readonly needsRoom?: boolean;
 }
 
-export type StepScope = Pick<KeyOperation, 'bucket' | 'deadlineMs' | 'span'>;
-type StepTarget = StepScope & Pick<KeyOperation, 'recordKey' | 'passedOn'>;
-type SentStep = Omit<KeyStep, 'holdsKey'> & Partial<Pick<KeyStep, 'holdsKey'>>;
-type Step = NonNullable<KeyStep['step']>;
+/** What this node knows about the locks of the keys that it leads. */
+export interface LockTable {
+  locked(recordKey: Uint8Array, attempt: Attempt, coordinator: NodeId | undefined): void;
+  unlocked(recordKey: Uint8Array): void;
+  /** Returns true if a step of the attempt is waiting for the key, and not for a younger transaction. */
+  isBehindOlder(recordKey: Uint8Array, attempt: Attempt): boolean;
+  /** Returns the latest start time of the transactions that are waiting to lock the key, or 0. */
+  youngestWaiter(recordKey: Uint8Array): number;
+}
 
-export interface KeyStepsDependencies extends Pick<NodeContext, 'self' | 'env'> {
+export interface StepScope extends Pick<KeyOperation, 'bucket' | 'deadlineMs' | 'span'> {
+  /** Set for the locks and reads of an attempt that holds locks. */
+  readonly running?: RunningAttempt | undefined;
+}
+
+type StepTarget = Pick<KeyOperation, 'bucket' | 'deadlineMs' | 'span' | 'recordKey' | 'passedOn' | 'gate'>;
+type Flags = 'holdsKey' | 'asksIfBlocked';
+type SentStep = Omit<KeyStep, Flags> & Partial<Pick<KeyStep, Flags>>;
+type Step = Exclude<NonNullable<KeyStep['step']>, { readonly $case: 'push' }>;
+
+export interface KeyStepsDependencies extends Pick<NodeContext, 'self' | 'env' | 'layout'> {
+  readonly peers: { link(node: NodeId): Pick<PeerLink, 'call'> };
+  readonly releases: { hasOlderMember(): boolean };
+  readonly attempts: Pick<RunningAttempts, 'push'>;
   readonly disks: DiskLevels;
   readonly keyOperations: KeyOperations;
   /** See revision-floors.ts. */
   readonly hasFloor: (key: Pick<KeyOperation, 'bucket' | 'recordKey'>, revision: number) => Promise<boolean>;
-  /** Called when this node, as the key's leader, removes an intent. */
-  readonly onUnlocked: (recordKey: Uint8Array) => void;
+  readonly locks: () => LockTable;
+  readonly onError: (error: unknown) => void;
 }
 
 const nothing = new Uint8Array(0);
 const resendMs = 20;
+const pushMsMax = 2_000;
 const readStep: Step = { $case: 'read', value: true };
 
 /** The plan of every step that neither checks nor changes its key. */
@@ -122,6 +146,11 @@ export class KeySteps {
     return decodeStatus((await this.#send(scope, recordKey, { attempt, step, wantsValue: true })).value);
   }
 
+  /** Makes a status record's leader read it now, so that the commit takes one round of Paxos instead of two. */
+  async preloadStatus(scope: StepScope, slot: number): Promise<void> {
+    await this.readFromLeader(scope, statusKeyOf(scope.bucket.name, slot));
+  }
+
   forget(scope: StepScope, attempt: Attempt): Promise<KeyStepResult> {
     const step = { $case: 'forget', value: true } as const;
     return this.#send(scope, statusKeyOf(scope.bucket.name, attempt.slot), {
@@ -136,9 +165,12 @@ export class KeySteps {
     recordKey: Uint8Array,
     attempt: Attempt,
     plan: KeyPlan,
-    options: Omit<LockKey, 'plan'>,
+    options: Pick<LockKey, 'endedLease' | 'isDryRun'>,
   ): Promise<KeyStepResult> {
-    const step = { $case: 'lock', value: { ...options, plan: nothing } } as const;
+    const { self, releases } = this.#deps;
+    // An earlier release doesn't report that an attempt is blocked, so pushes wouldn't break every deadlock.
+    const coordinator = releases.hasOlderMember() ? '' : self;
+    const step = { $case: 'lock', value: { ...options, coordinator, plan: nothing } } as const;
     return this.#send(scope, recordKey, { attempt, step, wantsValue: false }, plan);
   }
 
@@ -151,6 +183,23 @@ export class KeySteps {
     });
   }
 
+  /** Asks an attempt's coordinator whether it is still running. Unlike the other steps, a push is sent only once. */
+  async push(
+    coordinator: NodeId,
+    key: Uint8Array,
+    attempt: Attempt,
+    asksToYield: boolean,
+  ): Promise<'running' | 'ended' | 'no-response'> {
+    const { self, attempts, peers, layout } = this.#deps;
+    if (coordinator === self) return attempts.push(attempt.id, asksToYield) ? 'running' : 'ended';
+    const step = KeyStep.create({ attempt, step: { $case: 'push', value: asksToYield } });
+    const call = LeadKey.create({ key, operation: KeyStep.encode(step).finish() });
+    const options = { timeoutMs: pushMsMax, mapVersion: layout.version };
+    const outcome = await request(peers.link(coordinator), 'leadKey', call, options);
+    if (outcome.kind !== 'reply') return 'no-response';
+    return KeyStepResult.decode(outcome.value.result).isRunning ? 'running' : 'ended';
+  }
+
   /** Executes a peer's encoded `KeyStep`, and returns the encoded result. Rejects with NotLeadingError or MalformedError. */
   async serve(
     target: StepTarget,
@@ -158,39 +207,87 @@ export class KeySteps {
     planOf: (bytes: Uint8Array) => KeyPlan,
   ): Promise<Uint8Array> {
     const message = KeyStep.decode(bytes);
-    const plan = message.step?.$case === 'lock' ? message.step.value.plan : nothing;
+    const { plan = nothing, waitMs } = message.step?.$case === 'lock' ? message.step.value : {};
+    const waitsUntilMs = waitMs === undefined ? undefined : this.#deps.env.clock.monotonicMs() + waitMs;
     let result: KeyStepResult;
     try {
-      result = await this.#execute(target, message, plan.length === 0 ? readPlan : planOf(plan));
+      result = await this.#execute(
+        target,
+        message,
+        plan.length === 0 ? readPlan : planOf(plan),
+        waitsUntilMs,
+      );
     } catch (error) {
       if (!(error instanceof OperationError)) throw error;
       result = KeyStepResult.create({ isUnknown: true });
     }
+    if (message.step?.$case === 'commit' && message.step.value.resolvesIntents)
+      this.#resolveDecision(target, message.attempt as Attempt, decodeStatus(result.value));
     return KeyStepResult.encode(result).finish();
   }
 
+  /** The coordinator resolves the intents too, so a failure here only costs time. */
+  #resolveDecision({ bucket, deadlineMs }: StepScope, attempt: Attempt, { decisions }: Status): void {
+    const intents = decisions.find(({ attemptId }) => attemptId === attempt.id)?.intents ?? [];
+    for (const { recordKey, stamp } of intents)
+      this.resolve({ bucket, deadlineMs }, recordKey, attempt, stamp).catch((error) => {
+        if (!(error instanceof OperationError)) this.#deps.onError(error);
+      });
+  }
+
   async #send(
-    { bucket, deadlineMs, span }: StepScope,
+    scope: StepScope,
     recordKey: Uint8Array,
     message: SentStep,
     plan: KeyPlan = readPlan,
   ): Promise<KeyStepResult> {
-    // The loop ends because `#execute` rejects after the deadline.
-    for (;;) {
-      const result = await this.#execute(
-        { bucket, deadlineMs, span, recordKey, passedOn: undefined },
-        message,
-        plan,
-      );
-      if (!result.isUnknown) return result;
-      await sleep(this.#deps.env.timers, resendMs);
+    const { bucket, deadlineMs, span } = scope;
+    const { attempt, step } = message;
+    const isLock = step?.$case === 'lock';
+    const running = attempt !== undefined && (isLock || step?.$case === 'read') ? scope.running : undefined;
+    const gate = isLock ? running?.lockGate : running;
+    const target = { bucket, deadlineMs, span, recordKey, gate, passedOn: undefined };
+    const pending = { isBehindOlder: () => this.#isBlocked(scope, recordKey, attempt), isAsking: false };
+    if (message.asksIfBlocked !== true) running?.pending.add(pending);
+    try {
+      // The loop ends because `#execute` rejects after the deadline.
+      for (;;) {
+        const obstacle = gate?.obstacle();
+        if (obstacle !== undefined) throw new OperationError(obstacle);
+        const result = await this.#execute(target, message, plan, isLock ? running?.waitsUntilMs : undefined);
+        if (!result.isUnknown) return result;
+        await sleep(this.#deps.env.timers, resendMs);
+      }
+    } finally {
+      running?.pending.delete(pending);
     }
   }
 
-  async #execute(target: StepTarget, message: SentStep, plan: KeyPlan): Promise<KeyStepResult> {
-    const { step, attempt, wantsValue, holdsKey = false } = message;
+  async #isBlocked(scope: StepScope, recordKey: Uint8Array, attempt: Attempt | undefined): Promise<boolean> {
+    const message = { attempt, step: readStep, wantsValue: false, asksIfBlocked: true };
+    try {
+      return (await this.#send(scope, recordKey, message)).isBlocked;
+    } catch (error) {
+      // If the key is unavailable, the step that waits for it fails too.
+      if (!(error instanceof OperationError)) this.#deps.onError(error);
+      return false;
+    }
+  }
+
+  async #execute(
+    target: StepTarget,
+    message: SentStep,
+    plan: KeyPlan,
+    waitsUntilMs: number | undefined,
+  ): Promise<KeyStepResult> {
+    const { env, disks, self, attempts, locks } = this.#deps;
+    const { step, attempt, wantsValue, holdsKey = false, asksIfBlocked = false } = message;
     if (step === undefined || (attempt === undefined && step.$case !== 'read'))
       throw new MalformedError('a transaction step needs a kind and an attempt');
+    if (step.$case === 'push')
+      return KeyStepResult.create({ isRunning: attempts.push((attempt as Attempt).id, step.value) });
+    if (asksIfBlocked && attempt !== undefined && locks().isBehindOlder(target.recordKey, attempt))
+      return KeyStepResult.create({ isBlocked: true });
     let evaluation: Evaluation = {};
     const apply: TransactionStep['apply'] = (state, clock, stamps) => {
       if (attempt === undefined || step.$case === 'read') return undefined;
@@ -198,6 +295,12 @@ export class KeySteps {
       const current = withRemainingLifetime(state, clock);
       const [stamp, writtenAt] = [stamps.nextStamp(), clock.wallMicros()];
       evaluation = plan.evaluate(current, stamp, writtenAt);
+      if (!step.value.isDryRun)
+        locks().locked(
+          target.recordKey,
+          attempt,
+          (step.value.coordinator || undefined) as NodeId | undefined,
+        );
       // A duplicate must not replace the intent, because the coordinator may already have committed it.
       if (state.intent !== undefined || step.value.isDryRun) return undefined;
       const staged = evaluation.changed && { ...evaluation.changed, writtenAt };
@@ -209,19 +312,29 @@ export class KeySteps {
     const condition = lock?.isDryRun === true ? undefined : plan.condition;
     const result = await this.#deps.keyOperations.execute({
       ...target,
-      request: { ...readRequest, condition, step: { kind: step.$case, attempt, apply }, checkedLease },
-      isLeaderNeeded: step.$case !== 'read' || holdsKey,
+      request: {
+        ...readRequest,
+        condition,
+        step: { kind: step.$case, attempt, apply, waitsUntilMs },
+        checkedLease,
+      },
+      isLeaderNeeded: step.$case !== 'read' || holdsKey || asksIfBlocked,
       holdsKey,
+      keepsState: holdsKey && isStatusKey(target.recordKey),
       encodeForwarded: () => {
+        const waitMs = waitsUntilMs && Math.max(0, Math.ceil(waitsUntilMs - env.clock.monotonicMs()));
         const sent: Step =
-          lock === undefined ? step : { $case: 'lock', value: { ...lock, plan: plan.encode() } };
-        return KeyStep.encode({ ...message, holdsKey, step: sent }).finish();
+          lock === undefined ? step : { $case: 'lock', value: { ...lock, waitMs, plan: plan.encode() } };
+        return KeyStep.encode({ ...message, holdsKey, asksIfBlocked, step: sent }).finish();
       },
     });
     if (result.kind === 'forwarded') return KeyStepResult.decode(result.result);
     if (result.kind === 'written') throw new Error('assertion failed: a step returned a write result');
-    const { disks, self } = this.#deps;
-    return { ...resultOf(result.state, evaluation, wantsValue), isDiskLow: disks.of(self) !== 'ok' };
+    return {
+      ...resultOf(result.state, evaluation, wantsValue),
+      isDiskLow: disks.of(self) !== 'ok',
+      youngestWaiter: lock === undefined ? 0 : locks().youngestWaiter(target.recordKey),
+    };
   }
 
   #decide(
@@ -236,7 +349,7 @@ export class KeySteps {
   ): LinearizableRecord | undefined {
     if (step.$case === 'resolve') {
       const record = withoutIntent(state, { attempt, committed: step.value }, clock, stamps);
-      if (record !== undefined) this.#deps.onUnlocked(recordKey);
+      if (record !== undefined) this.#deps.locks().unlocked(recordKey);
       return record;
     }
     const before = decodeStatus(state.value);
@@ -260,11 +373,13 @@ function resultOf(
   { revision, value, writtenAt, expiresAt, lease, intent }: LinearizableRecord,
   { changed, failedCheck, rejection, needsRoom = false }: Evaluation,
   wantsValue: boolean,
-): Omit<KeyStepResult, 'isDiskLow'> {
+): Omit<KeyStepResult, 'isDiskLow' | 'youngestWaiter'> {
   // An earlier copy of the lock request may have staged nothing, for example because the bucket was full at the time.
   const isUnusable = intent === undefined || (changed !== undefined && intent.staged === undefined);
   return {
     isUnknown: false,
+    isRunning: false,
+    isBlocked: false,
     revision,
     value: wantsValue ? value : value && nothing,
     writtenAt: wantsValue ? writtenAt : 0,

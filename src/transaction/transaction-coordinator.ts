@@ -6,66 +6,41 @@
 
 import { mapKeyOf } from '../core/bytes.ts';
 import type { DiskLevels } from '../core/disk-reserve.ts';
-import { invalid, OperationError, type StartGate } from '../core/failure.ts';
+import { invalid, OperationError } from '../core/failure.ts';
 import { forEachConcurrently } from '../env/async.ts';
-import type { Env } from '../env/env.ts';
+import type { Env, Timer } from '../env/env.ts';
+import { nameOf } from '../env/key-name.ts';
 import type { KeyStepResult } from '../gen/kindred/peer/v1/transaction.ts';
 import type { Attempt, Lease, LinearizableRecord } from '../linearizable/core/linearizable-record.ts';
 import type { LinearizableMetrics } from '../observe/linearizable-metrics.ts';
-import { endAfter, type Span } from '../observe/tracing/span.ts';
+import { endAfter } from '../observe/tracing/span.ts';
 import {
   type ConsistentRead,
   concurrentReadsMax,
   type Revised,
   readConsistently,
 } from './consistent-reads.ts';
+import { lastLockMs } from './core/intent.ts';
 import { checkLease, withoutEndedLease } from './core/lease.ts';
 import { attemptIdOf, earlierReceipt, type OwnedRequest } from './core/request-owner.ts';
 import { encodeStatus } from './core/status-codec.ts';
 import { slotOf } from './core/status-key.ts';
-import { type ListedIntent, outcomes, type Receipt, receiptsMax, type Status } from './core/status-record.ts';
-import { type KeyPlan, type KeySteps, type StepScope, stateOf } from './key-steps.ts';
+import { outcomes, type Receipt, receiptsMax, type Status } from './core/status-record.ts';
+import { type KeySteps, stateOf } from './key-steps.ts';
+import { LockCleanup, type LockCleanupDependencies } from './lock-cleanup.ts';
+import type { RunningAttempt, RunningAttempts } from './running-attempts.ts';
+import { discarded, type Transaction, type TransactionResult, writtenKeys } from './transaction.ts';
 import { TransactionPauses } from './transaction-pauses.ts';
+import type { Ticket, TransactionQueue } from './transaction-queue.ts';
 
-export interface TransactionKey {
-  readonly recordKey: Uint8Array;
-  readonly plan: KeyPlan;
-  /** False if the key is only checked. Such a key is read instead of locked. */
-  readonly isWritten: boolean;
-  /** The position of each of the key's checks in the request. */
-  readonly checks: readonly number[];
-}
-
-export interface Transaction extends StepScope {
-  /** No key appears twice, and the written keys come first. */
-  readonly keys: readonly TransactionKey[];
-  readonly lease: Lease | undefined;
-  /** Prevents the commit if the client has stopped waiting. */
-  readonly gate?: Pick<StartGate, 'obstacle'>;
-  /** Starts the span for a step on a key, if the request is sampled. */
-  readonly spanOf?: (name: string, recordKey: Uint8Array) => Span | undefined;
-  /** Charges the bytes that checks read, and that locks and status records write, to the caller's quota. */
-  readonly charge?: (bytes: number) => void;
-  /** True if this node estimates that the bucket has reached its storage quota. */
-  readonly isBucketFull?: boolean;
-}
-
-export type TransactionResult =
-  /** See `Receipt` for `outcome`. `stamps` has each written key's intent, and is undefined if an earlier call decided the outcome. */
-  | { readonly kind: 'decided'; readonly outcome: number; readonly stamps: readonly number[] | undefined }
-  /** Nothing was written, because the mutation of the key at position `at` is not allowed. */
-  | { readonly kind: 'rejected'; readonly at: number; readonly rejection: Uint8Array }
-  /** A commit was sent, and it may or may not take effect. */
-  | { readonly kind: 'unknown' };
-
-export interface TransactionCoordinatorDependencies {
+export interface TransactionCoordinatorDependencies extends LockCleanupDependencies {
   readonly env: Pick<Env, 'clock' | 'random' | 'timers'>;
   readonly steps: KeySteps;
+  readonly queue: TransactionQueue;
+  readonly attempts: RunningAttempts;
+  readonly regions: { readonly hasRegions: boolean };
   readonly disks: Pick<DiskLevels, 'isAnyLow'>;
-  /** Cleanup counts as an in-flight request, so that it can't pile up and a graceful shutdown waits for it. */
-  readonly admission: { extend(): void; leave(bytes: number): void };
   readonly metrics: Pick<LinearizableMetrics, 'transactionRestarted'>;
-  readonly onError: (error: unknown) => void;
 }
 
 /** What an attempt has learned while holding all of its locks. */
@@ -75,49 +50,134 @@ interface Prepared {
   readonly hasLeaseEnded: boolean;
 }
 
-const cleanupMsMax = 5_000;
 /** After a leader has had no room for a mutation, the bucket's transactions start with a dry run for this long. */
 const dryRunsMs = 60_000;
+/** Saving a round trip that is shorter than this isn't worth an extra message. */
+const distantMs = 10;
+const tooLate = { kind: 'expired', outcome: 'not-applied' } as const;
 
 export class TransactionCoordinator {
   readonly pauses: TransactionPauses;
   readonly #deps: TransactionCoordinatorDependencies;
+  readonly #cleanup: LockCleanup;
   /** When each bucket's dry runs end. A leader's estimate of a bucket's size can be higher than this node's. */
   readonly #dryRunsUntilMs = new Map<string, number>();
 
   constructor(dependencies: TransactionCoordinatorDependencies) {
     this.#deps = dependencies;
+    this.#cleanup = new LockCleanup(dependencies);
     this.pauses = new TransactionPauses(dependencies.env);
   }
 
   /** Rejects with OperationError only if this call has not applied the transaction and never will. */
   async execute(transaction: Transaction, request: OwnedRequest): Promise<TransactionResult> {
-    const { env, steps } = this.#deps;
+    const { env, queue } = this.#deps;
+    const { bucket, deadlineMs, gate, requestBytes: bytes } = transaction;
+    const names = writtenKeys(transaction).map(({ recordKey }) => nameOf(recordKey));
+    const ticket = { names, bytes, arrivedMs: env.clock.monotonicMs(), deadlineMs, gate };
+    const turn = queue.enter(ticket);
+    if (turn !== undefined) await endAfter(transaction.span?.child('wait for lock'), turn);
+    try {
+      // The pause comes after the queue, so that it also stops a backlog.
+      const pause = this.pauses.wait(bucket.name, deadlineMs);
+      if (pause !== undefined) await pause;
+      return await this.#runAttempts(transaction, request, ticket);
+    } finally {
+      queue.leave(ticket);
+    }
+  }
+
+  async #runAttempts(
+    transaction: Transaction,
+    request: OwnedRequest,
+    ticket: Ticket,
+  ): Promise<TransactionResult> {
+    const { env, steps, queue, attempts, metrics } = this.#deps;
     const slot = slotOf(request.id);
-    const startedAt = env.clock.wallMicros();
     const endedLeases: Lease[] = [];
-    const pause = this.pauses.wait(transaction.bucket.name, transaction.deadlineMs);
-    if (pause !== undefined) await pause;
-    // Every step rejects after the deadline, which ends the loop.
+    let startedAt: number | undefined;
+    // Every step rejects after the deadline, which ends the loops.
     for (let restarts = 0; ; restarts++) {
+      const readMs = env.clock.monotonicMs();
       const status = await steps.status(transaction, slot);
-      const id = attemptIdOf(request, env.random.id53());
-      const attempt = { id, slot, base: status.sequence, startedAt, restarts };
+      const nowMs = env.clock.monotonicMs();
+      const waitsUntilMs = lastLockMs(readMs, nowMs, transaction.deadlineMs);
+      startedAt ??= queue.startTimeOf(ticket);
+      const shared = { slot, base: status.sequence, startedAt, restarts };
       const receipt = earlierReceipt(status, request);
       if (receipt !== undefined) {
-        this.#finishDecisions(transaction, attempt, status);
+        this.#cleanup.finishDecisions(transaction, { ...shared, id: 0 }, status);
         return replayed(receipt, request);
       }
-      let result = this.#mayLackRoom(transaction)
-        ? await this.#dryRun(transaction, attempt, endedLeases)
-        : 'admitted';
-      if (result === 'admitted') {
-        const prepared = await this.#prepare(transaction, attempt, endedLeases, false);
-        result = prepared && (await this.#commit(transaction, attempt, prepared, request));
+      for (;;) {
+        // An attempt that has yielded never commits, so the next one can keep its base. It needs a new ID, or a delayed release of
+        // the old locks could remove the new ones.
+        const attempt = { ...shared, id: attemptIdOf(request, env.random.id53()) };
+        const running = attempts.begin(attempt.id, waitsUntilMs);
+        const timer = this.#preloadIfBlocked(transaction, slot, running, nowMs - readMs);
+        try {
+          const result = await this.#attempt(
+            { ...transaction, running },
+            attempt,
+            endedLeases,
+            request,
+            ticket,
+          );
+          if (typeof result === 'object') return result;
+          metrics.transactionRestarted();
+          if (result === 'yielded') continue;
+        } finally {
+          timer?.cancel();
+          attempts.end(attempt.id);
+        }
+        // Release the locks before the next attempt, which would otherwise wait for them.
+        await this.#cleanup.resolve(transaction, attempt, discarded(transaction));
+        break;
       }
-      if (result !== undefined) return result;
-      await this.#restart(transaction, attempt);
     }
+  }
+
+  /** Between regions, every round trip under a lock lowers a busy key's throughput, so a blocked attempt prepares its commit. */
+  #preloadIfBlocked(
+    transaction: Transaction,
+    slot: number,
+    running: RunningAttempt,
+    roundTripMs: number,
+  ): Timer | undefined {
+    const { env, steps, regions } = this.#deps;
+    if (!regions.hasRegions || roundTripMs < distantMs) return undefined;
+    // A free key is locked within two round trips.
+    return env.timers.after(2.25 * roundTripMs, () => {
+      if (running.pending.size === 0) return;
+      running.wasBlocked = true;
+      steps.preloadStatus(transaction, slot).catch((error) => this.#cleanup.reportIfUnexpected(error));
+    });
+  }
+
+  /** Returns `undefined` if the transaction must start over. */
+  async #attempt(
+    transaction: Transaction & { readonly running: RunningAttempt },
+    attempt: Attempt,
+    endedLeases: Lease[],
+    request: OwnedRequest,
+    ticket: Ticket,
+  ): Promise<TransactionResult | 'yielded' | undefined> {
+    if (this.#mayLackRoom(transaction)) {
+      const result = await this.#dryRun(transaction, attempt, endedLeases);
+      if (result !== 'admitted') return result;
+    }
+    const preparing = this.#prepare(transaction, attempt, endedLeases, false);
+    const prepared = await Promise.race([preparing, transaction.running.yielded]);
+    if (prepared === 'yielded') {
+      const release = (): void => this.#cleanup.abort(transaction, attempt);
+      release();
+      // A lock that was still in flight may arrive after its release. If the attempt fails instead, `#prepare` releases it.
+      preparing.then(release, (error) => this.#cleanup.reportIfUnexpected(error));
+      return prepared;
+    }
+    for (const { youngestWaiter } of prepared?.results ?? [])
+      this.#deps.queue.observe(ticket, youngestWaiter);
+    return prepared && (await this.#commit(transaction, attempt, prepared, request));
   }
 
   /** Evaluates a transaction that has no mutations. It is only a read, so it leaves no receipt. Rejects with OperationError. */
@@ -136,7 +196,7 @@ export class TransactionCoordinator {
     attempt: Attempt = this.#reader(),
   ): Promise<readonly State[]> {
     const held = read.recordKeys.map((recordKey) => ({ recordKey, stamp: 0 }));
-    const release = (): void => this.#cleanUp(read, (scope) => this.#resolve(scope, attempt, held));
+    const release = (): void => this.#cleanup.release(read, attempt, held);
     return readConsistently(this.#deps.steps, read, attempt, release);
   }
 
@@ -188,14 +248,14 @@ export class TransactionCoordinator {
     endedLeases: Lease[],
     isDryRun: boolean,
   ): Promise<Prepared | undefined> {
-    const { bucket, deadlineMs, spanOf, charge } = transaction;
+    const { bucket, deadlineMs, running, spanOf, charge } = transaction;
     const keys = writtenKeys(transaction);
     const locking = keys.map(async ({ recordKey, plan }, at) => {
       const span = spanOf?.('lock key', recordKey);
       const options = { endedLease: endedLeases[at], isDryRun };
       const lock = await endAfter(
         span,
-        this.#deps.steps.lock({ bucket, deadlineMs, span }, recordKey, attempt, plan, options),
+        this.#deps.steps.lock({ bucket, deadlineMs, running, span }, recordKey, attempt, plan, options),
       );
       if (!isDryRun) charge?.(recordKey.length + lock.valueBytes);
       return lock;
@@ -210,7 +270,7 @@ export class TransactionCoordinator {
     } catch (error) {
       // A key that is released while its lock request is still in flight could end up locked.
       for (const [at, key] of keys.entries()) {
-        const release = (): void => this.#abort({ ...transaction, keys: [key] }, attempt);
+        const release = (): void => this.#cleanup.abort({ ...transaction, keys: [key] }, attempt);
         locking[at]?.then(release, release);
       }
       throw error;
@@ -225,14 +285,13 @@ export class TransactionCoordinator {
     after: Promise<unknown> | undefined,
   ): Promise<readonly KeyStepResult[]> {
     const { env, steps } = this.#deps;
-    const { bucket, deadlineMs, spanOf } = transaction;
+    const { bucket, deadlineMs, running, spanOf } = transaction;
     const first = writtenKeys(transaction).length;
     const keys = transaction.keys.slice(first);
     if (keys.length === 0) return Promise.resolve([]);
     let previous: readonly KeyStepResult[] = [];
     const pass = async (): Promise<readonly KeyStepResult[]> => {
-      if (env.clock.monotonicMs() >= deadlineMs)
-        throw new OperationError({ kind: 'expired', outcome: 'not-applied' });
+      if (env.clock.monotonicMs() >= deadlineMs) throw new OperationError(tooLate);
       const results: KeyStepResult[] = [];
       await forEachConcurrently(
         keys.entries(),
@@ -241,7 +300,7 @@ export class TransactionCoordinator {
           const span = spanOf?.('read key', recordKey);
           const read = await endAfter(
             span,
-            steps.read({ bucket, deadlineMs, span }, recordKey, attempt, plan),
+            steps.read({ bucket, deadlineMs, running, span }, recordKey, attempt, plan),
           );
           transaction.charge?.(read.value?.length ?? 0);
           const state = withoutEndedLease(stateOf(read), endedLeases[first + at]);
@@ -309,9 +368,10 @@ export class TransactionCoordinator {
     prepared: Prepared,
     request: OwnedRequest,
   ): Promise<TransactionResult | undefined> {
-    const obstacle = transaction.gate?.obstacle();
+    const isLate = this.#deps.env.clock.monotonicMs() >= transaction.deadlineMs;
+    const obstacle = isLate ? tooLate : transaction.gate?.obstacle();
     if (obstacle !== undefined) {
-      this.#abort(transaction, attempt);
+      this.#cleanup.abort(transaction, attempt);
       throw new OperationError(obstacle);
     }
     const { results } = prepared;
@@ -324,28 +384,29 @@ export class TransactionCoordinator {
       stamp: (results[index] as KeyStepResult).intentStamp,
     }));
     const stamps = intents.map(({ stamp }) => stamp);
+    const resolvesIntents = transaction.running?.wasBlocked === true;
     // A failed check is recorded too. Otherwise, a delayed copy of the request could succeed after the client saw it fail.
     const commit = {
       $case: 'commit',
-      value: { id: request.id, body: request.body, outcome, intents },
+      value: { id: request.id, body: request.body, outcome, intents, resolvesIntents },
     } as const;
     // Such an attempt applies nothing, so its locks aren't needed while it commits.
-    if (outcome !== outcomes.applied) this.#abort(transaction, attempt);
+    if (outcome !== outcomes.applied) this.#cleanup.abort(transaction, attempt);
     let status: Status;
     try {
       status = await this.#deps.steps.status(transaction, attempt.slot, attempt, commit);
     } catch (error) {
       if (!(error instanceof OperationError)) throw error;
-      this.#settle(transaction, attempt);
+      this.#cleanup.settle(transaction, attempt);
       return { kind: 'unknown' };
     }
     transaction.charge?.(encodeStatus(status).length);
     if (status.receipts.some(({ attemptId }) => attemptId === attempt.id)) {
-      this.#finishDecisions(transaction, attempt, status);
+      this.#cleanup.finishDecisions(transaction, attempt, status);
       return { kind: 'decided', outcome, stamps };
     }
     if (status.receipts.length < receiptsMax) return undefined;
-    this.#abort(transaction, attempt);
+    this.#cleanup.abort(transaction, attempt);
     const problem =
       'too many recent transactions have request IDs with the same hash; use random request IDs';
     throw new OperationError({ kind: 'overloaded', retryAfterMs: 1_000, problem });
@@ -366,66 +427,12 @@ export class TransactionCoordinator {
 
   /** Aborts a rejected attempt. Returns false if another copy of the request may have committed, and so caused the rejection. */
   async #abandon(transaction: Transaction, attempt: Attempt): Promise<boolean> {
-    this.#abort(transaction, attempt);
+    this.#cleanup.abort(transaction, attempt);
     return (await this.#deps.steps.status(transaction, attempt.slot)).sequence === attempt.base;
   }
 
   #startDryRuns({ bucket }: Transaction): void {
     this.#dryRunsUntilMs.set(bucket.name, this.#deps.env.clock.monotonicMs() + dryRunsMs);
-  }
-
-  /** Releases the locks before the next attempt, which would otherwise wait for them. */
-  async #restart(transaction: Transaction, attempt: Attempt): Promise<void> {
-    this.#deps.metrics.transactionRestarted();
-    await this.#resolve(transaction, attempt, discarded(transaction));
-  }
-
-  /** Releases the locks of an attempt that is certain not to be applied. */
-  #abort(transaction: Transaction, attempt: Attempt): void {
-    this.#cleanUp(transaction, (scope) => this.#resolve(scope, attempt, discarded(transaction)));
-  }
-
-  /** Releases the locks of an attempt whose commit got no response. */
-  #settle(transaction: Transaction, attempt: Attempt): void {
-    this.#cleanUp(transaction, async (scope) => {
-      const status = await this.#deps.steps.status(scope, attempt.slot, attempt, {
-        $case: 'fence',
-        value: true,
-      });
-      if (status.decisions.some(({ attemptId }) => attemptId === attempt.id))
-        this.#finishDecisions(scope, attempt, status);
-      else this.#abort(transaction, attempt);
-    });
-  }
-
-  /** Finishes the attempt's own decision, and also the oldest one, whose coordinator may have crashed. */
-  #finishDecisions(within: StepScope, own: Attempt, { decisions }: Status): void {
-    for (const { attemptId, intents } of decisions.filter(
-      (each, at) => at === 0 || each.attemptId === own.id,
-    )) {
-      const attempt = { id: attemptId, slot: own.slot, base: 0, startedAt: 0, restarts: 0 };
-      this.#cleanUp(within, async (scope) => {
-        await this.#resolve(scope, attempt, intents);
-        await this.#deps.steps.forget(scope, attempt);
-      });
-    }
-  }
-
-  #resolve(scope: StepScope, attempt: Attempt, intents: readonly ListedIntent[]): Promise<unknown> {
-    return Promise.all(
-      intents.map(({ recordKey, stamp }) => this.#deps.steps.resolve(scope, recordKey, attempt, stamp)),
-    );
-  }
-
-  #cleanUp({ bucket }: StepScope, work: (scope: StepScope) => Promise<unknown>): void {
-    const { env, admission, onError } = this.#deps;
-    admission.extend();
-    void work({ bucket, deadlineMs: env.clock.monotonicMs() + cleanupMsMax })
-      .catch((error) => {
-        // If a key is unavailable, the next request for it resolves its intent.
-        if (!(error instanceof OperationError)) onError(error);
-      })
-      .finally(() => admission.leave(0));
   }
 }
 
@@ -442,12 +449,4 @@ function replayed({ body, outcome }: Receipt, request: OwnedRequest): Transactio
   const problem =
     'this request ID was already used for a different transaction: use a new ID for each transaction';
   throw invalid('options.request_id', problem, 'request-id-reused');
-}
-
-function writtenKeys({ keys }: Transaction): readonly TransactionKey[] {
-  return keys.filter(({ isWritten }) => isWritten);
-}
-
-function discarded(transaction: Transaction): readonly ListedIntent[] {
-  return writtenKeys(transaction).map(({ recordKey }) => ({ recordKey, stamp: 0 }));
 }

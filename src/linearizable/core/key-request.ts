@@ -21,6 +21,8 @@ export interface TransactionStep {
   readonly kind: 'read' | 'lock' | 'resolve' | 'commit' | 'fence' | 'forget';
   /** Undefined for a read that doesn't belong to an attempt. */
   readonly attempt: Attempt | undefined;
+  /** The monotonic time after which a lock must stop waiting for its key, because its transaction couldn't commit in time. */
+  readonly waitsUntilMs?: number | undefined;
   /** Returns the record to write, if any. */
   apply(state: LinearizableRecord, clock: ExpiryClock, stamps: Stamps): LinearizableRecord | undefined;
 }

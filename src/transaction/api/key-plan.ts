@@ -29,7 +29,7 @@ import { decodeContent, encodeContent } from '../../linearizable/core/key-conten
 import { type ChangedValue, holds } from '../../linearizable/core/key-request.ts';
 import type { Lease, LinearizableRecord } from '../../linearizable/core/linearizable-record.ts';
 import type { Evaluation, KeyPlan } from '../key-steps.ts';
-import type { TransactionKey } from '../transaction-coordinator.ts';
+import type { TransactionKey } from '../transaction.ts';
 
 type Test = (state: LinearizableRecord) => boolean;
 type Change = (state: LinearizableRecord, stamp: number, nowMicros: number) => ChangedValue | OperationError;

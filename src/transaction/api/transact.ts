@@ -15,7 +15,7 @@ import { bodySum, checkWriteOptions } from '../../linearizable/api/linearizable-
 import type { RequestFingerprint } from '../../linearizable/core/applied-requests.ts';
 import type { OwnedRequest } from '../core/request-owner.ts';
 import { outcomes } from '../core/status-record.ts';
-import type { TransactionResult } from '../transaction-coordinator.ts';
+import type { TransactionResult } from '../transaction.ts';
 import { type PlannedTransaction, planTransaction } from './key-plan.ts';
 import {
   type KeyAccess,
@@ -50,6 +50,7 @@ export function transact(
       ...planned,
       bucket,
       deadlineMs,
+      requestBytes,
       charge,
       span: served.span,
       spanOf: served.keySpan.bind(served),

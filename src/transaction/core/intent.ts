@@ -7,23 +7,19 @@ import { type ExpiryClock, withRemainingLifetime } from '../../linearizable/core
 import type { KeyRequest, Stamps } from '../../linearizable/core/key-request.ts';
 import type { Attempt, LinearizableRecord } from '../../linearizable/core/linearizable-record.ts';
 
-/** How long a first attempt may keep a request waiting before its coordinator is presumed dead. */
+/** How long the coordinator of a first attempt may be silent before it is presumed dead. */
 export const abandonedMs = 500;
-/** How long an attempt may keep an older transaction waiting before the two are presumed to be deadlocked. */
-const deadlockedMs = 20;
 
 export function mustWait({ intent }: LinearizableRecord, { step }: KeyRequest): boolean {
   return intent !== undefined && step?.kind !== 'resolve' && step?.attempt?.id !== intent.attempt.id;
 }
 
 /**
- * Returns how long a request waits for a lock before it aborts the holder. This is wound-wait (Rosenkrantz, Stearns and Lewis,
- * 1978): every deadlock includes an older transaction that waits for a younger one. The timeout grows with each restart, so that a
- * slow transaction eventually commits.
+ * Returns the last time at which an attempt may get a lock that it has waited for. A later lock would block other transactions and
+ * then time out. Locking and committing take up to five round trips, and the status read that began at `readMs` has just measured one.
  */
-export function lockTimeoutMs(holder: Attempt, waiter: Attempt | undefined, allowanceMs: number): number {
-  if (waiter !== undefined && isOlder(waiter, holder)) return deadlockedMs;
-  return (abandonedMs + allowanceMs) * (1 + holder.restarts);
+export function lastLockMs(readMs: number, nowMs: number, deadlineMs: number): number {
+  return deadlineMs - Math.min(5 * (nowMs - readMs), (deadlineMs - nowMs) / 2);
 }
 
 export function isOlder(one: Attempt, other: Attempt): boolean {

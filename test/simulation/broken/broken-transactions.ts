@@ -3,7 +3,7 @@
 import type { BrokenVersion } from './broken-version.ts';
 
 const scenarios = 'test/simulation/scenarios/transaction-faults.test.ts';
-const blocked = 'src/transaction/blocked-requests.ts';
+const recovery = 'src/transaction/lock-recovery.ts';
 const coordinator = 'src/transaction/transaction-coordinator.ts';
 
 const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
@@ -11,7 +11,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     name: 'keys-recovered-separately',
     bug: 'a leader recovers a locked key from its own record, without the decision of its transaction',
     repeats: 'batches that are sent in one message but recovered key by key',
-    patches: [{ file: blocked, was: 'committedStamp(status, attempt, recordKey);', becomes: '0;' }],
+    patches: [{ file: recovery, was: 'committedStamp(status, attempt, recordKey);', becomes: '0;' }],
   },
   {
     name: 'abort-without-fence',
@@ -19,7 +19,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     repeats: 'two-phase commit in which a participant aborts after a timeout',
     patches: [
       {
-        file: blocked,
+        file: recovery,
         was: "attempt.slot, attempt, { $case: 'fence', value: true })",
         becomes: 'attempt.slot)',
       },
@@ -56,10 +56,10 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     repeats: 'transaction records that are garbage-collected too soon',
     patches: [
       {
-        file: coordinator,
-        was: 'await this.#resolve(scope, attempt, intents);',
+        file: 'src/transaction/lock-cleanup.ts',
+        was: 'await this.resolve(scope, attempt, intents);',
         becomes:
-          'await this.#deps.steps.forget(scope, attempt); await this.#resolve(scope, attempt, intents);',
+          'await this.#deps.steps.forget(scope, attempt); await this.resolve(scope, attempt, intents);',
       },
     ],
   },

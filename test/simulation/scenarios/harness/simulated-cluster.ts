@@ -211,6 +211,11 @@ export class SimulatedCluster {
     }
   }
 
+  /** Delays everything that a node sends to the other nodes. */
+  slowDown(name: string, delayMs: number): void {
+    for (const to of this.ids) if (to !== name) this.#network.slow(name, to, delayMs * 1_000);
+  }
+
   heal(): Promise<void> {
     this.reconnect();
     return this.settled();

@@ -44,14 +44,25 @@ export interface KeyStep {
     | //
     /** Removes the attempt's decision from a status record. */
     { $case: "forget"; value: boolean }
+    | //
+    /**
+     * Asks whether the attempt is still running. Unlike the other steps, a leader sends it to the coordinator that LockKey named.
+     * If it is true, the attempt should release its locks in case it is waiting for an older transaction.
+     */
+    { $case: "push"; value: boolean }
     | undefined;
   /** Whether the result must include the key's value. */
   wantsValue: boolean;
   /**
    * For a read, whether the leader should delay the key's writers until the attempt is resolved. Without an
-   * attempt, it only means that the leader must serve the read. Release 0.4.0 ignores it.
+   * attempt, it only means that the leader must serve the read, and that it keeps a status record in memory for the commit. Release 0.4.0 ignores it.
    */
   holdsKey: boolean;
+  /**
+   * For a read, whether the leader should respond immediately if another step of the attempt is waiting there for an older
+   * transaction.
+   */
+  asksIfBlocked: boolean;
 }
 
 /** One try at locking and committing a transaction. */
@@ -62,9 +73,9 @@ export interface TransactionAttempt {
   slot: number;
   /** The sequence number of the status record when the attempt started. */
   base: number;
-  /** When the transaction arrived, in microseconds since the Unix epoch. */
+  /** When the transaction first asked for its keys, in microseconds since the Unix epoch. It can be ahead of the coordinator's clock. */
   startedAt: number;
-  /** The number of earlier attempts in the same call. */
+  /** The number of earlier attempts in the same call, except for those that released their locks to another request. */
   restarts: number;
 }
 
@@ -81,6 +92,10 @@ export interface LockKey {
     | undefined;
   /** Whether to evaluate the plan without writing an intent. Release 0.4.0 ignores it, and locks the key. */
   isDryRun: boolean;
+  /** The ID of the coordinating node, which accepts pushes. It is empty while any member runs release 0.4.0. */
+  coordinator: string;
+  /** How long the request may wait for the key, in milliseconds. If it is unset, the request may wait until its deadline. */
+  waitMs?: number | undefined;
 }
 
 /** The lease that a key is attached to. */
@@ -101,6 +116,8 @@ export interface CommitAttempt {
   outcome: number;
   /** The attempt's intents. */
   intents: KeyIntent[];
+  /** Whether the leader should also resolve the intents after the commit, which frees busy keys sooner than a distant coordinator can. */
+  resolvesIntents: boolean;
 }
 
 /** Identifies an intent. */
@@ -149,10 +166,16 @@ export interface KeyStepResult {
   valueBytes: number;
   /** Whether the node that executed the step is low on disk space. */
   isDiskLow: boolean;
+  /** After a lock, the latest `started_at` of the transactions that are waiting for the key, or 0. */
+  youngestWaiter: number;
+  /** After a push, whether the attempt is still running. The other fields are unset. */
+  isRunning: boolean;
+  /** After a read with `asks_if_blocked`, true if the attempt is waiting for an older transaction. The other fields are then unset. */
+  isBlocked: boolean;
 }
 
 function createBaseKeyStep(): KeyStep {
-  return { attempt: undefined, step: undefined, wantsValue: false, holdsKey: false };
+  return { attempt: undefined, step: undefined, wantsValue: false, holdsKey: false, asksIfBlocked: false };
 }
 
 export const KeyStep: MessageFns<KeyStep> = {
@@ -179,12 +202,18 @@ export const KeyStep: MessageFns<KeyStep> = {
       case "forget":
         writer.uint32(56).bool(message.step.value);
         break;
+      case "push":
+        writer.uint32(80).bool(message.step.value);
+        break;
     }
     if (message.wantsValue !== false) {
       writer.uint32(64).bool(message.wantsValue);
     }
     if (message.holdsKey !== false) {
       writer.uint32(72).bool(message.holdsKey);
+    }
+    if (message.asksIfBlocked !== false) {
+      writer.uint32(88).bool(message.asksIfBlocked);
     }
     return writer;
   },
@@ -258,6 +287,14 @@ export const KeyStep: MessageFns<KeyStep> = {
             message.step = { $case: "forget", value: reader.bool() };
             continue;
           }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.step = { $case: "push", value: reader.bool() };
+            continue;
+          }
           case 8: {
             if (tag !== 64) {
               break;
@@ -272,6 +309,14 @@ export const KeyStep: MessageFns<KeyStep> = {
             }
 
             message.holdsKey = reader.bool();
+            continue;
+          }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.asksIfBlocked = reader.bool();
             continue;
           }
         }
@@ -301,6 +346,8 @@ export const KeyStep: MessageFns<KeyStep> = {
         ? { $case: "fence", value: globalThis.Boolean(object.fence) }
         : isSet(object.forget)
         ? { $case: "forget", value: globalThis.Boolean(object.forget) }
+        : isSet(object.push)
+        ? { $case: "push", value: globalThis.Boolean(object.push) }
         : undefined,
       wantsValue: isSet(object.wantsValue)
         ? globalThis.Boolean(object.wantsValue)
@@ -311,6 +358,11 @@ export const KeyStep: MessageFns<KeyStep> = {
         ? globalThis.Boolean(object.holdsKey)
         : isSet(object.holds_key)
         ? globalThis.Boolean(object.holds_key)
+        : false,
+      asksIfBlocked: isSet(object.asksIfBlocked)
+        ? globalThis.Boolean(object.asksIfBlocked)
+        : isSet(object.asks_if_blocked)
+        ? globalThis.Boolean(object.asks_if_blocked)
         : false,
     };
   },
@@ -332,12 +384,17 @@ export const KeyStep: MessageFns<KeyStep> = {
       obj.fence = message.step.value;
     } else if (message.step?.$case === "forget") {
       obj.forget = message.step.value;
+    } else if (message.step?.$case === "push") {
+      obj.push = message.step.value;
     }
     if (message.wantsValue !== false) {
       obj.wantsValue = message.wantsValue;
     }
     if (message.holdsKey !== false) {
       obj.holdsKey = message.holdsKey;
+    }
+    if (message.asksIfBlocked !== false) {
+      obj.asksIfBlocked = message.asksIfBlocked;
     }
     return obj;
   },
@@ -387,9 +444,16 @@ export const KeyStep: MessageFns<KeyStep> = {
         }
         break;
       }
+      case "push": {
+        if (object.step?.value !== undefined && object.step?.value !== null) {
+          message.step = { $case: "push", value: object.step.value };
+        }
+        break;
+      }
     }
     message.wantsValue = object.wantsValue ?? false;
     message.holdsKey = object.holdsKey ?? false;
+    message.asksIfBlocked = object.asksIfBlocked ?? false;
     return message;
   },
 };
@@ -532,7 +596,7 @@ export const TransactionAttempt: MessageFns<TransactionAttempt> = {
 };
 
 function createBaseLockKey(): LockKey {
-  return { plan: noBytes, endedLease: undefined, isDryRun: false };
+  return { plan: noBytes, endedLease: undefined, isDryRun: false, coordinator: "", waitMs: undefined };
 }
 
 export const LockKey: MessageFns<LockKey> = {
@@ -545,6 +609,12 @@ export const LockKey: MessageFns<LockKey> = {
     }
     if (message.isDryRun !== false) {
       writer.uint32(24).bool(message.isDryRun);
+    }
+    if (message.coordinator !== "") {
+      writer.uint32(34).string(message.coordinator);
+    }
+    if (message.waitMs !== undefined) {
+      writer.uint32(40).uint32(message.waitMs);
     }
     return writer;
   },
@@ -586,6 +656,22 @@ export const LockKey: MessageFns<LockKey> = {
             message.isDryRun = reader.bool();
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.coordinator = reader.string();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.waitMs = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -611,6 +697,12 @@ export const LockKey: MessageFns<LockKey> = {
         : isSet(object.is_dry_run)
         ? globalThis.Boolean(object.is_dry_run)
         : false,
+      coordinator: isSet(object.coordinator) ? globalThis.String(object.coordinator) : "",
+      waitMs: isSet(object.waitMs)
+        ? globalThis.Number(object.waitMs)
+        : isSet(object.wait_ms)
+        ? globalThis.Number(object.wait_ms)
+        : undefined,
     };
   },
 
@@ -625,6 +717,12 @@ export const LockKey: MessageFns<LockKey> = {
     if (message.isDryRun !== false) {
       obj.isDryRun = message.isDryRun;
     }
+    if (message.coordinator !== "") {
+      obj.coordinator = message.coordinator;
+    }
+    if (message.waitMs !== undefined) {
+      obj.waitMs = Math.round(message.waitMs);
+    }
     return obj;
   },
 
@@ -638,6 +736,8 @@ export const LockKey: MessageFns<LockKey> = {
       ? KeyLease.fromPartial(object.endedLease)
       : undefined;
     message.isDryRun = object.isDryRun ?? false;
+    message.coordinator = object.coordinator ?? "";
+    message.waitMs = object.waitMs ?? undefined;
     return message;
   },
 };
@@ -732,7 +832,7 @@ export const KeyLease: MessageFns<KeyLease> = {
 };
 
 function createBaseCommitAttempt(): CommitAttempt {
-  return { id: noBytes, body: 0, outcome: 0, intents: [] };
+  return { id: noBytes, body: 0, outcome: 0, intents: [], resolvesIntents: false };
 }
 
 export const CommitAttempt: MessageFns<CommitAttempt> = {
@@ -748,6 +848,9 @@ export const CommitAttempt: MessageFns<CommitAttempt> = {
     }
     for (const v of message.intents) {
       KeyIntent.encode(v!, writer.uint32(34).fork()).join();
+    }
+    if (message.resolvesIntents !== false) {
+      writer.uint32(40).bool(message.resolvesIntents);
     }
     return writer;
   },
@@ -797,6 +900,14 @@ export const CommitAttempt: MessageFns<CommitAttempt> = {
             message.intents.push(KeyIntent.decode(reader, reader.uint32()));
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.resolvesIntents = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -815,6 +926,11 @@ export const CommitAttempt: MessageFns<CommitAttempt> = {
       body: isSet(object.body) ? globalThis.Number(object.body) : 0,
       outcome: isSet(object.outcome) ? globalThis.Number(object.outcome) : 0,
       intents: globalThis.Array.isArray(object?.intents) ? object.intents.map((e: any) => KeyIntent.fromJSON(e)) : [],
+      resolvesIntents: isSet(object.resolvesIntents)
+        ? globalThis.Boolean(object.resolvesIntents)
+        : isSet(object.resolves_intents)
+        ? globalThis.Boolean(object.resolves_intents)
+        : false,
     };
   },
 
@@ -832,6 +948,9 @@ export const CommitAttempt: MessageFns<CommitAttempt> = {
     if (message.intents?.length) {
       obj.intents = message.intents.map((e) => KeyIntent.toJSON(e));
     }
+    if (message.resolvesIntents !== false) {
+      obj.resolvesIntents = message.resolvesIntents;
+    }
     return obj;
   },
 
@@ -844,6 +963,7 @@ export const CommitAttempt: MessageFns<CommitAttempt> = {
     message.body = object.body ?? 0;
     message.outcome = object.outcome ?? 0;
     message.intents = object.intents?.map((e) => KeyIntent.fromPartial(e)) || [];
+    message.resolvesIntents = object.resolvesIntents ?? false;
     return message;
   },
 };
@@ -952,6 +1072,9 @@ function createBaseKeyStepResult(): KeyStepResult {
     freesSpace: false,
     valueBytes: 0,
     isDiskLow: false,
+    youngestWaiter: 0,
+    isRunning: false,
+    isBlocked: false,
   };
 }
 
@@ -995,6 +1118,15 @@ export const KeyStepResult: MessageFns<KeyStepResult> = {
     }
     if (message.isDiskLow !== false) {
       writer.uint32(104).bool(message.isDiskLow);
+    }
+    if (message.youngestWaiter !== 0) {
+      write_uint64(writer.uint32(112), message.youngestWaiter);
+    }
+    if (message.isRunning !== false) {
+      writer.uint32(120).bool(message.isRunning);
+    }
+    if (message.isBlocked !== false) {
+      writer.uint32(128).bool(message.isBlocked);
     }
     return writer;
   },
@@ -1116,6 +1248,30 @@ export const KeyStepResult: MessageFns<KeyStepResult> = {
             message.isDiskLow = reader.bool();
             continue;
           }
+          case 14: {
+            if (tag !== 112) {
+              break;
+            }
+
+            message.youngestWaiter = longToNumber(reader.uint64());
+            continue;
+          }
+          case 15: {
+            if (tag !== 120) {
+              break;
+            }
+
+            message.isRunning = reader.bool();
+            continue;
+          }
+          case 16: {
+            if (tag !== 128) {
+              break;
+            }
+
+            message.isBlocked = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1179,6 +1335,21 @@ export const KeyStepResult: MessageFns<KeyStepResult> = {
         : isSet(object.is_disk_low)
         ? globalThis.Boolean(object.is_disk_low)
         : false,
+      youngestWaiter: isSet(object.youngestWaiter)
+        ? globalThis.Number(object.youngestWaiter)
+        : isSet(object.youngest_waiter)
+        ? globalThis.Number(object.youngest_waiter)
+        : 0,
+      isRunning: isSet(object.isRunning)
+        ? globalThis.Boolean(object.isRunning)
+        : isSet(object.is_running)
+        ? globalThis.Boolean(object.is_running)
+        : false,
+      isBlocked: isSet(object.isBlocked)
+        ? globalThis.Boolean(object.isBlocked)
+        : isSet(object.is_blocked)
+        ? globalThis.Boolean(object.is_blocked)
+        : false,
     };
   },
 
@@ -1223,6 +1394,15 @@ export const KeyStepResult: MessageFns<KeyStepResult> = {
     if (message.isDiskLow !== false) {
       obj.isDiskLow = message.isDiskLow;
     }
+    if (message.youngestWaiter !== 0) {
+      obj.youngestWaiter = Math.round(message.youngestWaiter);
+    }
+    if (message.isRunning !== false) {
+      obj.isRunning = message.isRunning;
+    }
+    if (message.isBlocked !== false) {
+      obj.isBlocked = message.isBlocked;
+    }
     return obj;
   },
 
@@ -1246,6 +1426,9 @@ export const KeyStepResult: MessageFns<KeyStepResult> = {
     message.freesSpace = object.freesSpace ?? false;
     message.valueBytes = object.valueBytes ?? 0;
     message.isDiskLow = object.isDiskLow ?? false;
+    message.youngestWaiter = object.youngestWaiter ?? 0;
+    message.isRunning = object.isRunning ?? false;
+    message.isBlocked = object.isBlocked ?? false;
     return message;
   },
 };
