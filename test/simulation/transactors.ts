@@ -17,6 +17,8 @@ import type { ClientConnection } from './world/client-connection.ts';
 
 const bursts = 7;
 const burstOperations = 5;
+/** This is more than a coordinator runs at once on one key, so some of the transfers wait in its queue. */
+const rushTransfers = 7;
 const finishedWithinMs = 90_000;
 
 export class Transactors {
@@ -52,7 +54,8 @@ export class Transactors {
       { length: bursts },
       (_, at) => time.nowMs + (at === 0 ? 0 : random.pick(faultsMs) - random.between(5, 100)),
     ).sort((a, b) => a - b);
-    this.#clients = Promise.all(Array.from({ length: plan.transactors }, () => this.#work(startsMs)));
+    const workers = Array.from({ length: plan.transactors }, () => this.#work(startsMs));
+    this.#clients = Promise.all([...workers, this.#rush(startsMs)]);
     // A watch resolves abandoned intents, so most seeds have none.
     if (random.percent(30)) this.#watching = this.#watch();
   }
@@ -106,6 +109,22 @@ export class Transactors {
     }
   }
 
+  /** Joins some bursts with many transfers at once, most of which go through one node. */
+  async #rush(startsMs: readonly number[]): Promise<void> {
+    const [random, calls] = [this.#deps.randomFor('transfer rush'), this.#calls];
+    for (const startMs of startsMs.filter(() => random.percent(20))) {
+      await this.#sleep(Math.max(0, startMs - this.#deps.time.nowMs));
+      if (this.#phase !== 'working') return;
+      const busy = random.pick(this.#nodes);
+      const transfers = Array.from({ length: rushTransfers }, () => {
+        const transaction = { checks: [], writes: random.percent(50) ? { m: -1, n: 1 } : { n: -1, m: 1 } };
+        const write = calls.begin(calls.writes.length + 1, { kind: 'transaction', transaction });
+        return this.#write(write, true, random.percent(85) ? busy : undefined);
+      });
+      await Promise.all(transfers);
+    }
+  }
+
   #operate(): Promise<unknown> {
     const [random, calls] = [this.#random, this.#calls];
     if (this.#readerNodes.length > 0 && random.percent(15)) {
@@ -126,9 +145,10 @@ export class Transactors {
   }
 
   /** Retries until the outcome is known, because unknown outcomes make the checker slow and lenient. */
-  async #write(write: Write, acceptsRejection: boolean): Promise<void> {
+  async #write(write: Write, acceptsRejection: boolean, firstNode?: ClientConnection): Promise<void> {
     const random = this.#random;
-    const send = (): Promise<void> => this.#calls.send(this.#node, write, random.pick([300, 1_500, 5_000]));
+    const node = (): ClientConnection => (write.sends === 0 && firstNode) || this.#node;
+    const send = (): Promise<void> => this.#calls.send(node(), write, random.pick([300, 1_500, 5_000]));
     for (;;) {
       await Promise.all(write.kind === 'transaction' && random.percent(10) ? [send(), send()] : [send()]);
       if (write.first !== undefined || write.isForgotten) return;
