@@ -24,8 +24,18 @@ import type { Cluster } from '../targets/cluster.ts';
 import { otherBucketTypes, startKindred } from '../targets/cluster-kindred.ts';
 import { fill } from './load.ts';
 import { backups } from './transaction-backups.ts';
+import { contention, regions } from './transaction-contention.ts';
 
-export const transactionRowNames = ['backups', 'speed', 'expiry', 'lease', 'replay', 'kill'] as const;
+export const transactionRowNames = [
+  'backups',
+  'speed',
+  'contention',
+  'regions',
+  'expiry',
+  'lease',
+  'replay',
+  'kill',
+] as const;
 
 export interface TransactionsOptions {
   readonly rows: readonly (typeof transactionRowNames)[number][];
@@ -61,7 +71,7 @@ export async function runTransactions(session: Session, options: TransactionsOpt
   );
   const nodes = cluster.nodes as Context['nodes'];
   const card = new Scorecard();
-  const rows = { backups, speed, expiry, lease, replay, kill };
+  const rows = { backups, speed, contention, regions, expiry, lease, replay, kill };
   await settled(nodes);
   // `backups` would save the keys of the other rows, and `kill` leaves a node down, so the order is fixed.
   for (const row of transactionRowNames.filter((name) => options.rows.includes(name)))

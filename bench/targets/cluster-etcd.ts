@@ -38,6 +38,8 @@ export interface EtcdOptions {
   readonly flags?: readonly string[];
   /** Returns a program that runs the member with this index, and its arguments. */
   readonly commandPrefix?: (member: number) => readonly string[];
+  /** Starts a proxy through which the other members reach a member's peer port, and returns the proxy's port. */
+  readonly peerProxy?: (port: number) => Promise<number>;
 }
 
 /** Starts the members and waits until each has a leader. */
@@ -50,12 +52,15 @@ export async function startEtcd(options: EtcdOptions): Promise<Cluster> {
     ? JSON.parse(await readFile(portsPath, 'utf8'))
     : await freePorts(members.length * 2);
   await writeFile(portsPath, JSON.stringify(ports));
+  const peerPorts = members.map((_, index) => ports[index * 2 + 1] as number);
+  const advertisedPorts = await Promise.all(peerPorts.map((port) => options.peerProxy?.(port) ?? port));
   const all = members.map((id, index) => ({
     id,
     client: `http://${host}:${ports[index * 2]}`,
-    peer: `http://${host}:${ports[index * 2 + 1]}`,
+    peer: `http://${host}:${peerPorts[index]}`,
+    advertised: `http://${host}:${advertisedPorts[index]}`,
   }));
-  const processes = all.map(({ id, client, peer }, index) => {
+  const processes = all.map(({ id, client, peer, advertised }, index) => {
     const [program, ...args] = [...(options.commandPrefix?.(index) ?? []), 'etcd'];
     return new ServerProcess({
       name: `etcd ${id}`,
@@ -67,8 +72,8 @@ export async function startEtcd(options: EtcdOptions): Promise<Cluster> {
         `--listen-client-urls=${client}`,
         `--advertise-client-urls=${client}`,
         `--listen-peer-urls=${peer}`,
-        `--initial-advertise-peer-urls=${peer}`,
-        `--initial-cluster=${all.map((each) => `${each.id}=${each.peer}`).join(',')}`,
+        `--initial-advertise-peer-urls=${advertised}`,
+        `--initial-cluster=${all.map((each) => `${each.id}=${each.advertised}`).join(',')}`,
         '--initial-cluster-state=new',
         `--quota-backend-bytes=${quotaBytes}`,
         `--heartbeat-interval=${heartbeatMs}`,

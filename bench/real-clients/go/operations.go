@@ -32,7 +32,7 @@ type workload struct {
 
 const linearizable = "linearizable"
 
-// operation returns a new caller's operation. etcd supports only get, put, check-and-put, get-together and order.
+// operation returns a new caller's operation. etcd supports only get, put, check-and-put, get-together, order and transfer.
 func (w *workload) operation(name string) operation {
 	var call func() error
 	switch name {
@@ -58,6 +58,8 @@ func (w *workload) operation(name string) operation {
 		call = w.getTogether
 	case "order":
 		call = w.order
+	case "transfer":
+		call = w.transfer
 	case "add":
 		return counting(w.kindred.Counter("default", newKey()), kindred.WithReplicas(3))
 	case "add-exact":

@@ -1,8 +1,10 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"strconv"
+	"time"
 
 	kindred "github.com/kindred-db/kindred/clients/go"
 	etcd "go.etcd.io/etcd/client/v3"
@@ -72,6 +74,40 @@ func (w *workload) order() error {
 			return err
 		}
 	}
+}
+
+// transfer moves one unit between two accounts. In etcd, it retries until the Kindred client's default timeout.
+func (w *workload) transfer() error {
+	a, b := w.twoKeys()
+	from, to := "account/"+a, "account/"+b
+	if w.kindred != nil {
+		return commit(w.kindred.Transaction(linearizable).CheckAtLeast(from, stockMin).Add(from, -1).Add(to, 1))
+	}
+	limited, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	reads := []etcd.Op{etcd.OpGet(from), etcd.OpGet(to)}
+	response, err := w.etcd.Txn(limited).Then(reads...).Commit()
+	for err == nil {
+		var unchanged []etcd.Cmp
+		var writes []etcd.Op
+		for at, key := range []string{from, to} {
+			balance, revision := 0, int64(0)
+			if found := response.Responses[at].GetResponseRange().Kvs; len(found) > 0 {
+				revision = found[0].ModRevision
+				if balance, err = strconv.Atoi(string(found[0].Value)); err != nil {
+					return err
+				}
+			}
+			unchanged = append(unchanged, etcd.Compare(etcd.ModRevision(key), "=", revision))
+			writes = append(writes, etcd.OpPut(key, strconv.Itoa(balance+2*at-1)))
+		}
+		// A conflict returns the new balances, which saves the next attempt a read.
+		response, err = w.etcd.Txn(limited).If(unchanged...).Then(writes...).Else(reads...).Commit()
+		if err == nil && response.Succeeded {
+			return nil
+		}
+	}
+	return err
 }
 
 func commit(transaction *kindred.Transaction[kindred.Value]) error {
