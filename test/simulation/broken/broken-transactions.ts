@@ -9,6 +9,7 @@ const coordinator = 'src/transaction/transaction-coordinator.ts';
 const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
   {
     name: 'keys-recovered-separately',
+    caughtBy: scenarios,
     bug: 'a leader recovers a locked key from its own record, without the decision of its transaction',
     repeats: 'batches that are sent in one message but recovered key by key',
     patches: [{ file: recovery, was: 'committedStamp(status, attempt, recordKey);', becomes: '0;' }],
