@@ -17,6 +17,8 @@ const writesMax = 50;
 const rejectionsMax = 5;
 const keysPerTransaction = 6;
 const keyBytes = 1_000;
+/** Coordinators learn of a low disk by gossip. A real reserve lasts that long, but a simulated one is gone after five transactions. */
+const gossipMs = 2_000;
 
 export class DiskFiller {
   readonly keys: KeyName[] = [];
@@ -74,6 +76,7 @@ export class DiskFiller {
   /** Each transaction names new keys, which are long so that their locks and tombstones would soon use up the reserve. */
   async #failChecks(): Promise<void> {
     const client = this.#client;
+    await client.pause(gossipMs);
     const count = Math.ceil(this.#reserveBytes / (keysPerTransaction * keyBytes));
     let rejections = 0;
     for (let sent = 0; sent < count && rejections < rejectionsMax && !this.#isStopped; sent++) {
