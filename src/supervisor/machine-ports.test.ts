@@ -4,6 +4,7 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 import type { Readiness } from '../observe/http.ts';
 import { MachinePorts } from './machine-ports.ts';
 import { ShardChannel } from './shard-channel.ts';
+import { Supervisor } from './supervisor.ts';
 
 /** A machine with three scripted shards. A shard in `stalled` responds to nothing. */
 function machine() {
@@ -109,4 +110,48 @@ test('a machine becomes ready with all its shards, and stays ready with one unle
   });
   unready.add('a-0').add('a-1');
   expect(await first.request('readiness', 60_000)).toMatchObject({ kind: 'unready' });
+});
+
+test('a machine stays ready after a shard exits, even if its readiness was never requested before', async () => {
+  vi.useFakeTimers();
+  onTestFinished(() => void vi.useRealTimers());
+  const { ports, first } = machine();
+  await vi.advanceTimersByTimeAsync(1_000);
+  ports.exited('a-2');
+  expect(await first.request('readiness', 60_000)).toEqual({ kind: 'ready' });
+});
+
+test('closes a connection whose shard dies before it has received it', async () => {
+  const passed = Promise.withResolvers<void>();
+  const blocksForever = 'Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0)';
+  const supervisor = new Supervisor(
+    { events: { onLine: () => {}, onDeath: () => {} } },
+    {
+      nodes: [{ id: 'a-0', client: 0, peer: 0, http: 0, arguments: [blocksForever] }],
+      mainPath: '--eval',
+      host: '',
+    },
+  );
+  const ports: MachinePorts = new MachinePorts(
+    ['a-0'],
+    (id, message, socket) => {
+      if (message.kind === 'ping') ports.receive(id, { kind: 'pong' });
+      if (socket === undefined) return;
+      supervisor.notify(id, message, socket);
+      passed.resolve();
+    },
+    () => {},
+  );
+  onTestFinished(() => {
+    supervisor.killAllNow();
+    ports.close();
+  });
+  supervisor.start('a-0');
+  ports.receive('a-0', { kind: 'port', port: 'client', isOpen: true });
+  const client = connect(await ports.listen('client', '127.0.0.1', 0), '127.0.0.1').resume();
+  const closed = once(client, 'close');
+  await passed.promise;
+  expect(await supervisor.kill('a-0')).toBe('signal SIGKILL');
+  ports.exited('a-0');
+  await closed;
 });

@@ -58,6 +58,8 @@ export class MachinePorts {
         const hang = open.size === 0 ? undefined : watchdog.check();
         if (hang !== undefined && open.has('client')) onHang(id, hang);
       }
+      // Notice when the machine becomes ready, even if no load balancer is asking yet.
+      if (this.#shards.some(({ hasBeenReady }) => !hasBeenReady)) void this.#readiness('readiness');
     }, checkIntervalMs).unref();
   }
 
@@ -78,7 +80,7 @@ export class MachinePorts {
 
   receive(id: string, message: ShardMessage): void {
     const shard = this.#shard(id);
-    if (message.kind === 'adopted') shard.passed.shift();
+    if (message.kind === 'adopted') shard.passed.shift()?.destroy();
     else if (message.kind === 'pong') shard.watchdog.reset(true);
     else if (message.kind !== 'port') shard.channel.receive(message);
     else if (message.isOpen) shard.open.add(message.port);

@@ -92,10 +92,13 @@ export class Supervisor {
     return this.running.get(id)?.process.pid;
   }
 
-  /** Sends an IPC message to a node, which takes over `socket`. Both are dropped if the node isn't running. */
+  /**
+   * Sends an IPC message to a node, with a copy of `socket`. Both are dropped if the node isn't running. The caller must close its own
+   * copy. Node.js could do that, but it leaks the descriptor if the child dies before it has received it.
+   */
   notify(id: string, message: object, socket?: Socket): void {
     const run = this.running.get(id);
-    if (run?.process.connected === true) run.process.send(message, socket, () => {});
+    if (run?.process.connected === true) run.process.send(message, socket, { keepOpen: true }, () => {});
     else socket?.destroy();
   }
 

@@ -192,3 +192,17 @@ test('an operator starts, monitors, restarts and replaces machines', { timeout: 
   expect(await second.exitCode).toBe(4);
   expect(await Promise.all([a.stop(), again.stop()])).toEqual([0, 0]);
 });
+
+test('a machine exits if its parent has ended before it started', async () => {
+  const port = await freePortBase(3);
+  const member = `a@127.0.0.1:${port}:${port + 100}:${port + 200}#2`;
+  const flags = ['--exit-with-parent', '--engine', 'memory', '--member', member];
+  // The program starts only after the channel has closed.
+  const delay = 'data:text/javascript,await new Promise((resolve) => process.once("disconnect", resolve))';
+  const child = spawn(process.execPath, ['--import', delay, program, 'server', ...flags], {
+    stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
+  });
+  onTestFinished(() => void child.kill('SIGTERM'));
+  child.disconnect();
+  expect(await once(child, 'exit')).toEqual([0, null]);
+});

@@ -115,6 +115,10 @@ async function runHost(
     if (signals > 1) process.exit(SERVER_EXIT.killed);
     host.stop();
   });
-  if (flags.exitWithParent === true) process.once('disconnect', () => host.stop());
+  if (flags.exitWithParent === true) {
+    process.once('disconnect', () => host.stop());
+    // The parent may have ended while this program was being loaded.
+    if (!process.connected) host.stop();
+  }
   return await host.run();
 }
