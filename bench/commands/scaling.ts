@@ -96,6 +96,8 @@ const warmUpTurnsMax = 60;
 /** A turn that costs less than this fraction of the best turn so far means that V8 is still optimizing. */
 const cheaperShare = 0.95;
 const turnsWithoutGain = 2;
+/** The length of the unmeasured load under the quota, in measurement windows. */
+const settleWindows = 8;
 const idleSeconds = 20;
 /** The share of the machine that the quotas may add up to. */
 const coreShareMax = 0.7;
@@ -274,43 +276,53 @@ async function measure(
   reference: readonly Load[],
   { rounds, seconds, quota }: ScalingOptions,
 ): Promise<Point[]> {
-  const all = [...reference, ...loads].sort((a, b) => b.operation.localeCompare(a.operation));
-  const measured = await alternating(all, rounds, async (load): Promise<Figures> => {
-    const { usage, quotas } = load.subject;
-    // Let the previous load's background work finish, and the clients adapt to this load.
-    await load.run(1);
-    const before = await usage();
-    const { calls, perSecond, clientMicros } = await load.run(seconds);
-    const after = await usage();
-    const perCall = (name: keyof Usage): number => (after[name] - before[name]) / calls;
-    return {
-      perSecond,
-      cpuMicros: perCall('cpuMicros'),
-      peerCalls: perCall('peerCalls'),
-      frames: perCall('frames'),
-      quotaPercent: (perCall('cpuMicros') * perSecond) / (100 * quota * quotas.length),
-      clientMicros: clientMicros / calls,
-    };
-  });
-  return loads.map((load) => {
-    const { row, operation } = load;
-    const figures = measured[all.indexOf(load)] as Figures[];
-    const first = measured[all.findIndex((each) => each.operation === operation)];
-    const relative = pairedRatioOf('perSecond', figures, first).value;
-    const names = Object.keys(figures[0] as Figures) as (keyof Figures)[];
-    const medians = Object.fromEntries(
-      names.map((name) => [name, median(figures.map((each) => each[name]))]),
-    );
-    const rates = figures.map(({ perSecond }) => perSecond);
-    return {
-      cluster,
-      row,
-      operation,
-      rounds: rates,
-      relative,
-      ...(medians as Record<keyof Figures, number>),
-    };
-  });
+  const points: Point[] = [];
+  // Puts leave background work behind, so they don't alternate with gets.
+  for (const operation of ['get', 'put'] as const) {
+    const [own, first] = [loads, reference].map((all) =>
+      all.filter((load) => load.operation === operation),
+    ) as [Load[], Load[]];
+    // The quota makes other code paths hot, and V8 needs a while to compile them within it.
+    if (cluster.system === 'kindred')
+      for (const load of own) await load.run((settleWindows * seconds) / own.length);
+    const measured = await alternating([...first, ...own], rounds, (load) => figuresOf(load, seconds, quota));
+    for (const [at, { row }] of own.entries()) {
+      const figures = measured[first.length + at] as Figures[];
+      const names = Object.keys(figures[0] as Figures) as (keyof Figures)[];
+      const medians = Object.fromEntries(
+        names.map((name) => [name, median(figures.map((each) => each[name]))]),
+      );
+      const rates = figures.map(({ perSecond }) => perSecond);
+      const relative = pairedRatioOf('perSecond', figures, measured[0]).value;
+      points.push({
+        cluster,
+        row,
+        operation,
+        rounds: rates,
+        relative,
+        ...(medians as Record<keyof Figures, number>),
+      });
+    }
+  }
+  return points;
+}
+
+async function figuresOf(load: Load, seconds: number, quota: number): Promise<Figures> {
+  const { usage, quotas } = load.subject;
+  // Let the clients adapt to this load.
+  await load.run(0.5);
+  const before = await usage();
+  const { calls, perSecond, clientMicros } = await load.run(seconds);
+  const after = await usage();
+  const perCall = (name: keyof Usage): number => (after[name] - before[name]) / calls;
+  return {
+    perSecond,
+    cpuMicros: perCall('cpuMicros'),
+    peerCalls: perCall('peerCalls'),
+    frames: perCall('frames'),
+    quotaPercent: (perCall('cpuMicros') * perSecond) / (100 * quota * quotas.length),
+    clientMicros: clientMicros / calls,
+  };
 }
 
 function tableOf(points: readonly Point[]): string {
