@@ -71,6 +71,7 @@ export class ClusterLayout implements Layout {
   #map: ClusterMap;
   #region: string | undefined;
   #byId: ReadonlyMap<string, MemberConfig> = new Map();
+  #machines: ReadonlyMap<string, string> = new Map();
   #members: readonly MemberConfig[] = [];
   #others: readonly MemberConfig[] = [];
   #owners = new Map<OwnerClass, Owners>();
@@ -136,6 +137,11 @@ export class ClusterLayout implements Layout {
   /** All members except this node. */
   get others(): readonly MemberConfig[] {
     return this.#others;
+  }
+
+  /** The machine of each shard, including this node after its removal. Empty if the cluster has no shards. */
+  get machines(): ReadonlyMap<string, string> {
+    return this.#machines;
   }
 
   /** The default replication factor. */
@@ -380,6 +386,11 @@ export class ClusterLayout implements Layout {
     for (const ownerClass of kept) this.#retired.delete(ownerClass as OwnerClass);
     this.#map = map;
     this.#locateMembers();
+    this.#machines = new Map(
+      [this.self, ...this.#members].flatMap(({ id, machine }) =>
+        machine === undefined ? [] : [[id, machine]],
+      ),
+    );
     if (this.isMember(this.self.id)) this.#region = this.member(this.self.id).region;
     this.#buckets.clear();
     for (const bucket of map.present.buckets) this.#buckets.set(bucket.name, bucket);

@@ -139,3 +139,37 @@ test('a hints-only write does not start after its deadline', async () => {
   expect(await cluster.end(cluster.write('any'))).toEqual({ kind: 'expired', outcome: 'not-applied' });
   expect(begun).toEqual([false]);
 });
+
+/** Each word of `machines` lists the shards of one machine. The replicas in `down` are unreachable. */
+function withShards(replicas: string, fallbacks: string, machines: string, down: string): CoordinatedCluster {
+  const cluster = new CoordinatedCluster(replicas, { fallbacks });
+  const shards = machines.split(' ').flatMap((machine) => [...machine].map((id) => [id, machine] as const));
+  cluster.layout.machines = new Map(shards);
+  for (const name of down) {
+    cluster.down.add(nodeId(name));
+    cluster.of(name).merging = 'not-sent';
+  }
+  return cluster;
+}
+
+test.each([
+  ['the coordinating replica', 'abc', 'ad', 'bc'],
+  ['another replica', 'abc', 'bd', 'c'],
+  ['an earlier fallback node', 'abc', 'de', 'bc'],
+  ['a coordinator that is not a replica', 'bcg', 'ad', 'bcg'],
+])('sloppy: a fallback node never shares a machine with %s', async (_, replicas, machine, down) => {
+  const cluster = withShards(replicas, 'def', machine, down);
+  expect(await cluster.end(cluster.write('all', { handoff: 'sloppy' }))).toMatchObject({ kind: 'written' });
+  expect(cluster.of(machine.slice(1)).keptFor).toEqual([]);
+});
+
+test("sloppy: with no replica up, a fallback node's hint isn't for the coordinator's machine", async () => {
+  const cluster = withShards('bcd', 'e', 'ab', 'bcd');
+  await cluster.end(cluster.write('quorum', { handoff: 'sloppy' }));
+  expect(cluster.of('e').keptFor).toEqual(['c']);
+});
+
+test('ANY stores hints on a shard whose machine has a replica', async () => {
+  const cluster = withShards('bcd', '', 'ab', 'bcd');
+  expect(await cluster.end(cluster.write('any'))).toMatchObject({ report: { hinted: 2 } });
+});

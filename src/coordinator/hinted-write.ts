@@ -149,8 +149,10 @@ export class HintsOnlyWrite {
   }
 
   #ask(fallback: NodeId, index: number, bytes: Uint8Array, next: () => void): void {
-    const { clientOf, hints } = this.#deps;
-    const { targets } = this.#plan;
+    const { clientOf, hints, lists } = this.#deps;
+    // Once delivered, a hint for a shard of this machine would leave both counted copies here.
+    const elsewhere = lists.onOtherMachines(this.#plan.targets);
+    const targets = elsewhere.length > 0 ? elsewhere : this.#plan.targets;
     const target = targets[index % targets.length] as NodeId;
     const mark = hints.markOf(target);
     this.#waiting.add(fallback);

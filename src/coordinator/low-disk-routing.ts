@@ -24,8 +24,12 @@ export function coordinatorsBySpace(
   const hasSpace = (node: NodeId): boolean => disks.of(node) === 'ok';
   const up = lists.up(placed.replicas);
   if (up.every(hasSpace)) return undefined;
-  // `fallbacks` omits this node, but the replica that gets the write can use this node as a fallback.
-  const isFallback = mayActAsFallback && !placed.replicas.includes(self);
+  // `fallbacks` omits this node, but the replica that gets the write can use this node as a fallback, unless its machine
+  // has a replica.
+  const isFallback =
+    mayActAsFallback &&
+    !placed.replicas.includes(self) &&
+    lists.onOtherMachines(placed.replicas).length === placed.replicas.length;
   const fits =
     (isFallback && hasSpace(self)) ||
     fallbacks.some(hasSpace) ||

@@ -179,7 +179,15 @@ export function digestOfBytes(record: Uint8Array | undefined): Digest {
 export interface PlacingLayout
   extends Pick<
     ClusterLayout,
-    'version' | 'serving' | 'partitions' | 'ownerClassOf' | 'ownersOf' | 'reached' | 'region' | 'regionOf'
+    | 'version'
+    | 'serving'
+    | 'partitions'
+    | 'ownerClassOf'
+    | 'ownersOf'
+    | 'reached'
+    | 'region'
+    | 'regionOf'
+    | 'machines'
   > {
   readonly placementFor: (ownerClass: OwnerClass) => Pick<Placement, 'preferenceList'>;
 }
@@ -308,21 +316,37 @@ export class PreferenceLists {
   /**
    * Returns the available nodes that follow the replicas in the preference list, excluding this node. The
    * result has up to two nodes per replica, from that replica's region, because some nodes may be unable to
-   * store a hint.
+   * store a hint. A write must count each machine only once, so a fallback node never shares its machine with a replica, this node or
+   * another fallback node.
    */
   fallbacks({ partition, replicas, regionOf }: Placed, ownerClass: OwnerClass): readonly NodeId[] {
     const { self, health, layout } = this.#deps;
     const nodes: NodeId[] = [];
+    const { machines } = layout;
+    const taken =
+      machines.size === 0
+        ? undefined
+        : new Set([self, ...replicas].map((node) => machines.get(node) ?? node));
     for (const node of layout.placementFor(ownerClass).preferenceList(partition)) {
       if (nodes.length === 2 * replicas.length) break;
       if (node === self || replicas.includes(node) || !health.isUp(node)) continue;
+      if (taken?.has(machines.get(node) ?? node) === true) continue;
       if (
         regionOf === undefined ||
         inRegionOf(node, nodes, regionOf) < 2 * inRegionOf(node, replicas, regionOf)
-      )
+      ) {
         nodes.push(node);
+        taken?.add(machines.get(node) ?? node);
+      }
     }
     return nodes;
+  }
+
+  /** Returns the nodes that aren't shards of this node's machine. If this node isn't a shard, returns `nodes` itself. */
+  onOtherMachines(nodes: readonly NodeId[]): readonly NodeId[] {
+    const { self, layout } = this.#deps;
+    const own = layout.machines.get(self);
+    return own === undefined ? nodes : nodes.filter((node) => layout.machines.get(node) !== own);
   }
 
   down(replicas: readonly NodeId[]): readonly NodeId[] {

@@ -17,7 +17,7 @@ const nowMs = 100;
 
 class Disks {
   readonly losses: MemoryLoss[] = [];
-  readonly #states = new Map([...replicas, 'n4'].map((node) => [node, new DiskState()]));
+  readonly #states = new Map([...replicas, 'n4', 'n2-1'].map((node) => [node, new DiskState()]));
   readonly #observer = new AcknowledgementObserver({
     disks: new Map(
       [...this.#states].map(([node, state]) => [
@@ -224,5 +224,13 @@ test('a replica with a low disk may lack a write only if every read quorum still
   expect(replacedBy(['n1', 'n3'])).toEqual([]);
   expect(replacedBy(['n3'])).toEqual([
     expect.stringContaining('n3 became a replica of the key, but lacks it'),
+  ]);
+});
+
+test('a hint on the machine of a replica that acknowledged the write does not count toward a quorum', () => {
+  const claim = { acked: 1, synced: 1, hinted: 1, mapVersion: 7 };
+  expect(new Disks().holds('n2', 2).hints('n4', 'n3').told(claim)).toEqual([]);
+  expect(new Disks().holds('n2', 2).hints('n2-1', 'n3').told(claim)).toEqual([
+    expect.stringContaining('needs 2 machines, but is only on {n2}'),
   ]);
 });

@@ -6,6 +6,8 @@
  * counts as holding a version if its clock covers the dot. Each replica set of the key must meet the level, in the
  * regions that the level names. With regions, the same applies to the result of a read at a quorum level, which repairs first.
  *
+ * With shards, a write that counted hints is on as many machines as its level requires, as a record or as a hint.
+ *
  * `copies-at-heal`: when the faults end, before any read or repair, each acknowledged write is on as many replicas as
  * `copies-left.ts` requires. A corrupt record counts as a copy, because the corruption is detectable.
  *
@@ -33,6 +35,7 @@ import type {
 import { allWrites } from '../../checkers/history.ts';
 import type { DoneWrite } from '../../checkers/known-versions.ts';
 import { byRegion, copiesKept, isQuorum, levelGroups } from '../../checkers/regional-quorums.ts';
+import { machineOf } from '../plan/seed-plan.ts';
 import { openedRecord } from './disk-observer.ts';
 import { keyPrefix } from './simulated-disk.ts';
 
@@ -118,6 +121,7 @@ export class AcknowledgementObserver {
       );
     }
     if (hinted === 0 || this.#lostItsDisk(coordinator, write.invokedMs)) return;
+    this.#checkMachines(write, place);
     const reached = owners.filter(
       (replica) => durable.includes(replica) || this.#isHinted(replica, place, write),
     );
@@ -192,6 +196,28 @@ export class AcknowledgementObserver {
       expect(nodes, responses - hinted, durability === 'sync-quorum' ? 'durableNow' : 'entryNow');
     if (durability === 'sync-one' && groups.length > 0)
       expect([...new Set(groups.flat())], 1 - hinted, 'durableNow');
+  }
+
+  /** Checks that a sloppy quorum counted no machine twice. */
+  #checkMachines(write: DoneWrite, place: KeyPlace): void {
+    const { disks, groupsOf, memoryLosses, regionOf = () => '', nowMs } = this.#deps;
+    const { mapVersion } = write.outcome;
+    const nodes = [...disks.keys()];
+    if (mapVersion === undefined || write.level === 'any' || nodes.every((node) => machineOf(node) === node))
+      return;
+    const needed = Math.max(
+      ...(groupsOf(place.recordKey, mapVersion) ?? [])
+        .flatMap((set) => levelGroups(write, byRegion(set, regionOf)))
+        .map(({ responses }) => responses),
+    );
+    const mayHold = (node: string): boolean =>
+      this.#replica(node, place, write, 'entryNow') !== 'lacks' ||
+      ownersOf(place).some((replica) => this.#isHinted(replica, place, write, [node])) ||
+      memoryLosses.some((loss) => loss.node === node && loss.atMs >= write.invokedMs);
+    const machines = new Set(nodes.filter(mayHold).map(machineOf));
+    if (machines.size >= needed) return;
+    const message = `${attemptText(write)} needs ${needed} machines, but is only on {${[...machines].join(' ')}}`;
+    this.violations.push(violationOf('acknowledgement-claims', write, [write], nowMs(), message));
   }
 
   /** Checks `copies-at-heal`. Call it when the faults end, before any repair. */
@@ -281,14 +307,19 @@ export class AcknowledgementObserver {
     return holdingOf(engineKey, sealed, [write.outcome.dot as string]);
   }
 
-  #isHinted(replica: string, { recordKey }: KeyPlace, write: DoneWrite): boolean {
+  #isHinted(
+    replica: string,
+    { recordKey }: KeyPlace,
+    write: DoneWrite,
+    holders: Iterable<string> = this.#deps.disks.keys(),
+  ): boolean {
     const id = new TextEncoder().encode(replica);
     const hintKey = new Uint8Array(2 + id.length + recordKey.length);
     hintKey.set([keyPrefix.hint, id.length]);
     hintKey.set(id, 2);
     hintKey.set(recordKey, 2 + id.length);
-    for (const disk of this.#deps.disks.values()) {
-      const sealed = disk.durableNow(hintKey);
+    for (const holder of holders) {
+      const sealed = this.#deps.disks.get(holder)?.durableNow(hintKey);
       const payload = sealed === undefined ? undefined : openValue(crc32, hintKey, sealed);
       const hint = payload === undefined ? undefined : decodeHint(payload);
       const record = hint === undefined ? undefined : openedRecord(hint.record);

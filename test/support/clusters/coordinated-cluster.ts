@@ -102,6 +102,7 @@ export class CoordinatedCluster {
       partitions: 64,
       region: undefined,
       regionOf: () => undefined,
+      machines: new Map(),
       ownerClassOf: () => stableOwnerClass(nodes.length),
       ownersOf: () => partitionOwners(nodes, undefined, undefined),
       placementFor: () => ({ preferenceList: () => all.map(nodeId) }),
