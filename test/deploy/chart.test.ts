@@ -125,7 +125,27 @@ test('clients of the service may discover the pods, unless the values or an old 
     )?.value;
   expect(await discovery()).toBe('always');
   expect(await discovery('config.listen.discovery=never')).toBe('never');
-  expect(await discovery('image.tag=0.4.0')).toBeUndefined();
+  for (const tag of ['0.4.0', 'v0.4.0', '0.4', '0.3-slim'])
+    expect(await discovery(`image.tag=${tag}`), tag).toBeUndefined();
+  expect(await discovery('image.tag=0.10.0')).toBe('always');
+});
+
+test('with discovery set to auto, the manifests omit the setting, which an old image with any tag would reject', async (context) => {
+  needProgram('helm', context);
+  const manifests = await render('image.tag=826ce161', 'config.listen.discovery=auto');
+  expect(JSON.stringify(manifests)).not.toMatch(/discovery/i);
+  await configurations(manifests);
+});
+
+test('with shards, the controller manages the disruption budget', async (context) => {
+  needProgram('helm', context);
+  const manifests = await render('shards=2');
+  const budget = manifests.find(({ kind }) => kind === 'PodDisruptionBudget');
+  expect(budget?.metadata.name).toBe('shop-members');
+  expect(budget?.spec).not.toHaveProperty('maxUnavailable');
+  const controller = JSON.stringify(manifests.find(({ kind }) => kind === 'Deployment')).replaceAll('\\', '');
+  expect(controller).toContain('"managesBudget":true');
+  expect(controller).toContain('"hasShards":true');
 });
 
 test('initial and added pods run the given number of shards, whose ports the network policy opens', async (context) => {

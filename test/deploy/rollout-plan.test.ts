@@ -99,3 +99,19 @@ test('deletes a volume only if both the node and the cluster report that the nod
   expect(removed({}, [...allUp, view({ d: false })])).toEqual([]);
   expect(removed({}, [])).toEqual([]);
 });
+
+test('the budget allows no eviction while a ready pod has a shard that is down', () => {
+  const pods = [pod('a'), pod('b'), pod('c')];
+  const shardDown = [view({ a: false, b: true, c: true })];
+  expect(plan(pods, allUp, { hasShards: true }).minAvailable).toBe(2);
+  expect(plan(pods, shardDown, { hasShards: true }).minAvailable).toBe(3);
+  expect(plan(pods, shardDown).minAvailable).toBe(2);
+  // Kubernetes already counts an unready pod as down, and a higher minimum would keep a drain from moving that pod.
+  const unready = [pod('a', { phase: 'unready' }), pod('b'), pod('c')];
+  expect(plan(unready, shardDown, { hasShards: true }).minAvailable).toBe(2);
+});
+
+test('a rollout deletes the pod whose shard is down, because the budget would reject its eviction', () => {
+  const { step } = plan([pod('a'), pod('b'), pod('c')], [view({ a: false })], { hasShards: true });
+  expect(step).toEqual({ kind: 'delete', pod: 'a' });
+});

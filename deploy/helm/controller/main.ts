@@ -19,6 +19,7 @@ interface Settings {
   /** Pods whose volume claims the controller may delete. */
   readonly resettable: readonly string[];
   readonly managesBudget: boolean;
+  readonly hasShards: boolean;
   readonly minReadySeconds: number;
   readonly tlsDirectory?: string;
   /** The readiness probe checks for this file, so that `helm upgrade --wait` waits for the rollout. */
@@ -134,11 +135,11 @@ async function reconcile(): Promise<boolean> {
     ),
   );
   const views = await readViews(pods);
-  const { members, removed, step } = plan(states, views);
+  const { members, removed, minAvailable, step } = plan(states, views, settings);
 
   if (settings.managesBudget && members.length > 0) {
     const budget = `/apis/policy/v1/namespaces/${namespace}/poddisruptionbudgets/${release}-members`;
-    await update(budget, 'spec', { minAvailable: members.length - 1 });
+    await update(budget, 'spec', { minAvailable });
   }
   if (views.length > 0) {
     const data = { members: members.join(' '), count: String(members.length) };

@@ -22,7 +22,7 @@ export type Step =
   | { readonly kind: 'wait'; readonly pods: readonly string[] }
   /** Restart a ready pod through the Eviction API, which also enforces the disruption budget. */
   | { readonly kind: 'evict'; readonly pod: string }
-  /** Restart a pod that isn't ready. */
+  /** Restart a pod that isn't ready, or that has a shard that is down. */
   | { readonly kind: 'delete'; readonly pod: string };
 
 export interface Plan {
@@ -30,11 +30,17 @@ export interface Plan {
   readonly members: readonly string[];
   /** Pods whose volumes hold only the data of a removed node. */
   readonly removed: readonly string[];
+  /** The number of ready pods that the disruption budget must keep. */
+  readonly minAvailable: number;
   readonly step: Step;
 }
 
 /** Plans one step, so that the controller never stops a member while another member is down. */
-export function plan(pods: readonly PodState[], views: readonly PeerView[]): Plan {
+export function plan(
+  pods: readonly PodState[],
+  views: readonly PeerView[],
+  { hasShards = false } = {},
+): Plan {
   const named = [
     ...pods.filter(({ phase }) => views.length === 0 || phase === 'ready').map(({ name }) => name),
     ...views.flatMap((view) => [...view.keys()]),
@@ -43,10 +49,19 @@ export function plan(pods: readonly PodState[], views: readonly PeerView[]): Pla
   const removed = pods.filter(
     ({ name, phase, hasRemovedData }) => hasRemovedData && phase === 'stopped' && !members.has(name),
   );
+  // A pod stays ready while any of its shards is, so the budget doesn't count it as down.
+  const degraded = pods
+    .filter(
+      ({ name, phase }) => hasShards && phase === 'ready' && views.some((view) => view.get(name) === false),
+    )
+    .map(({ name }) => name);
+  const step = nextStep(pods, members, views);
   return {
     members: [...members],
     removed: removed.map(({ name }) => name),
-    step: nextStep(pods, members, views),
+    minAvailable: degraded.length > 0 ? members.size : members.size - 1,
+    // The budget would also reject the eviction of the degraded pod itself.
+    step: step.kind === 'evict' && degraded.includes(step.pod) ? { kind: 'delete', pod: step.pod } : step,
   };
 }
 

@@ -30,6 +30,10 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- $hosts := list .Release.Name $service (printf "%s.svc" $service) (printf "%s.svc.cluster.local" $service) (printf "%s.cluster.local" $pods) }}
 {{- $_ := set $config.http "allowed_hosts" (concat $hosts ($config.http.allowed_hosts | default list)) }}
 {{- end }}
+{{- /* This is the node's default, and releases before 0.5.0 would reject the setting. */}}
+{{- if eq (dig "listen" "discovery" "" $config) "auto" }}
+{{- $_ := unset $config.listen "discovery" }}
+{{- end }}
 {{- toYaml $config }}
 members:
 {{- $zones := include "kindred.zones" . | fromJsonArray }}
@@ -51,6 +55,11 @@ members:
 {{/* The number of shards in each pod, or nothing if the pods have none. */}}
 {{- define "kindred.shards" -}}
 {{- if gt (int .Values.shards) 1 }}{{ int .Values.shards }}{{ end }}
+{{- end }}
+
+{{/* Not empty if the controller sets the disruption budget. */}}
+{{- define "kindred.managesBudget" -}}
+{{- if or (gt (int .Values.addedNodes) 0) (include "kindred.shards" .) }}true{{ end }}
 {{- end }}
 
 {{/* The name of a StatefulSet. Zone names may contain characters that are invalid in Kubernetes object names. */}}
@@ -119,8 +128,9 @@ members:
 {{- $_ := set $variables "KINDRED_LISTEN_HOST" . }}
 {{- end }}
 {{- /* Clients of the Service may connect to the pods directly. Releases before 0.5.0 would reject this setting. */}}
-{{- if not (regexMatch ":0\\.[1-4]\\.[^/]*$" (include "kindred.image" .)) }}
-{{- $_ := set $variables "KINDRED_LISTEN_DISCOVERY" (dig "listen" "discovery" "always" .Values.config) }}
+{{- $discovery := dig "listen" "discovery" "always" .Values.config }}
+{{- if not (or (eq $discovery "auto") (regexMatch ":v?0\\.[1-4]\\b[^/]*$" (include "kindred.image" .))) }}
+{{- $_ := set $variables "KINDRED_LISTEN_DISCOVERY" $discovery }}
 {{- end }}
 {{- if .Values.tls.secret }}
 {{- $_ := set $variables "KINDRED_TLS_CERTIFICATE" "/etc/kindred-tls/tls.crt" }}

@@ -13,7 +13,8 @@
   "checksum" (include "kindred.checksum" .)
   "sets" $sets
   "resettable" $resettable
-  "managesBudget" (gt (int .Values.addedNodes) 0)
+  "managesBudget" (not (empty (include "kindred.managesBudget" .)))
+  "hasShards" (not (empty (include "kindred.shards" .)))
   "minReadySeconds" (.Values.minReadySeconds | default 10)
   "doneFile" "/run/kindred-controller/done"
 }}

@@ -2,12 +2,12 @@
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ .Release.Name }}{{ if .Values.addedNodes }}-members{{ end }}
+  name: {{ .Release.Name }}{{ if include "kindred.managesBudget" . }}-members{{ end }}
   labels: {{- include "kindred.labels" . | nindent 4 }}
 spec:
-  {{- if .Values.addedNodes }}
-  # maxUnavailable would count pods that aren't members as down. Instead, the controller sets minAvailable to the number of members
-  # minus one. Until it does, the budget allows no evictions. The name differs because a budget can't have both fields.
+  {{- if include "kindred.managesBudget" . }}
+  # maxUnavailable would count pods that aren't members as down, and pods with a failed shard as up. Instead, the controller
+  # sets minAvailable. Until it does, the budget allows no evictions. The name differs because a budget can't have both fields.
   {{- else }}
   maxUnavailable: 1
   {{- end }}
