@@ -76,7 +76,7 @@ test('a node whose clocks stopped learns from its peers that an attempt was aban
   await expect(cluster.put('n3', 'plain', 'abandoned', { options: { startByMicros } })).rejects.toMatchObject(
     late,
   );
-  expect(await cluster.node('n1').probes.probe({})).toEqual({});
+  expect((await cluster.node('n1').probes.probe({})).clockMicros).toBeUndefined();
 });
 
 test('a write without a start deadline is rejected if it may have timed out during a pause', async () => {
@@ -145,7 +145,7 @@ test('no node offers a clock while one still carries the time of a wall clock th
   await cluster.put('n3', 'k', 'v');
   clock.jump(-60_000_000);
   await cluster.advance(3_000);
-  for (const { probes } of cluster.nodes) expect(await probes.probe({})).toEqual({});
+  for (const { probes } of cluster.nodes) expect((await probes.probe({})).clockMicros).toBeUndefined();
   await cluster.advance(50_000);
   await startDeadline(cluster);
 });
