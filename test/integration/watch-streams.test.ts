@@ -30,9 +30,13 @@ test.each(['own', 'node'])(
     const cluster = await startLocalNodes(1, { memory: { budget_bytes: 192 * 2 ** 20 }, listen: { http2 } });
     onTestFinished(() => cluster.stop());
     const node = cluster.nodes[0] as LocalNode;
-    const client = new Client(node.address, credentials.createInsecure());
-    onTestFinished(() => client.close());
-    const watch = async () => {
+    const connect = () => {
+      const options = { 'grpc.use_local_subchannel_pool': 1 };
+      const client = new Client(node.address, credentials.createInsecure(), options);
+      onTestFinished(() => client.close());
+      return client;
+    };
+    const watch = async (client: Client) => {
       const encode = (message: WatchRequest): Buffer => Buffer.from(WatchRequest.encode(message).finish());
       const stream = client.makeServerStreamRequest(path, encode, WatchResponse.decode, request);
       const ended = new Promise<ServiceError>((resolve) => stream.on('error', resolve));
@@ -46,14 +50,16 @@ test.each(['own', 'node'])(
       );
       return { stream, ended, keys };
     };
-    const [reading, ...stalled] = await Promise.all(Array.from({ length: 31 }, watch));
+    // On a shared connection, the reader's messages would wait behind the others, and it could look stalled too.
+    const [reading, shared] = [await watch(connect()), connect()];
+    const stalled = await Promise.all(Array.from({ length: 30 }, () => watch(shared)));
     for (const { stream } of stalled) stream.pause();
 
     // A paused stream still buffers 16 messages.
     const value = { data: Buffer.alloc(300_000) };
     for (let count = 1; count <= 25; count++) {
       await node.clients.keyValue.put({ key: { key: Buffer.from(`k${count}`) }, value });
-      await expect.poll(() => reading?.keys.size, { interval: 5, timeout: 30_000 }).toBe(count);
+      await expect.poll(() => reading.keys.size, { interval: 5, timeout: 30_000 }).toBe(count);
     }
     for (const { stream } of stalled) stream.resume();
     expect(await Promise.race(stalled.map(({ ended }) => ended))).toMatchObject({ code: status.UNAVAILABLE });
