@@ -69,7 +69,7 @@ export class Restorer {
     const newest = { a: await this.#put('a'), b: await this.#put('b') };
     await this.#retry('delete the bucket', async (node) => {
       const result = await node.deleteBucket({ name: bucket }, options);
-      return result.kind === 'answered' || result.message.includes('no bucket') || undefined;
+      return result.kind === 'answered' || result.message.includes('does not exist') || undefined;
     });
     // With another replication factor, the keys have other leaders, which know nothing of the old ballots.
     await this.#create((this.#random as SeededRandom).pick([1, 3]));
