@@ -37,6 +37,7 @@ class _LoopChannels:
         self.streams = StreamChannels(transport, aio)
         self.batchers: dict[int, AsyncBatcher] = {}
         self.monitor = AsyncMonitor(endpoints, self.methods, self.spawn)
+        self.monitor.close_channel = self._close_channel
         self._background: set[asyncio.Task[Any]] = set()
         self._endpoints = endpoints
         self._transport = transport
@@ -79,6 +80,11 @@ class _LoopChannels:
         channel = self._channels.get(endpoint)
         if channel and endpoint not in self._watches and not self._endpoints.needs_verification(endpoint):
             self._watches[endpoint] = asyncio.create_task(self._until_ready(endpoint, channel.raw))
+
+    def _close_channel(self, endpoint: int) -> None:
+        if channel := self._channels.pop(endpoint, None):
+            self.batchers[endpoint].closed = True
+            self.spawn(channel.raw.close())
 
     async def _until_ready(self, endpoint: int, channel: aio.Channel) -> None:
         state = channel.get_state(try_to_connect=True)

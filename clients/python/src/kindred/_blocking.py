@@ -97,6 +97,7 @@ class Connections:
         self._streams = StreamChannels(transport, grpc)
         self._watches: set[int] = set()
         self._monitor = BlockingMonitor(endpoints, self.methods)
+        self._monitor.close_channel = self._close_channel
         endpoints.on_unreachable = self._watch
         endpoints.verify = self._verify
 
@@ -341,6 +342,14 @@ class Connections:
             self._channels[endpoint] = channel
         self._watch(endpoint, connect=True)
         return channel
+
+    def _close_channel(self, endpoint: int) -> None:
+        with self._lock:
+            channel = self._channels.pop(endpoint, None)
+            if channel is None:
+                return
+            self._batchers[endpoint].closed = True
+        channel.raw.close()
 
     def _verify(self, endpoint: int) -> None:
         try:

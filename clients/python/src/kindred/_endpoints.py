@@ -60,6 +60,10 @@ class Endpoints:
         """The identity that each endpoint has reported on its current connection."""
         self.verify: Callable[[int], None] = lambda _index: None
         """Called before a discovered endpoint is used, to connect to it and to update `reported`."""
+        self.routes_directly = False
+        """True if the program has asked the client to connect to every member."""
+        self.departed: dict[int, float] = {}
+        """The discovered endpoints that no placement table lists anymore, with the time that each left."""
 
     def expect(self, nodes: Iterable[PlacementNode]) -> None:
         """Records the identities of discovered nodes. Call it before adding their addresses."""
@@ -68,10 +72,17 @@ class Endpoints:
             each.address: each.identity for each in nodes if each.identity and each.address not in listed
         }
 
+    def retain(self, indexes: Collection[int], now: float) -> None:
+        """Stops using the discovered endpoints that are not in `indexes`."""
+        discovered = range(self.configured, len(self.addresses))
+        self.departed = {index: self.departed.get(index, now) for index in discovered if index not in indexes}
+
     def needs_verification(self, index: int) -> bool:
         return self.addresses[index] in self.expected
 
     def is_verified(self, index: int) -> bool:
+        if index in self.departed:
+            return False
         return self.expected.get(self.addresses[index]) in (None, self.reported.get(index))
 
     def index_of(self, address: str) -> int:
@@ -86,7 +97,8 @@ class Endpoints:
 
     def is_ready(self, index: int) -> bool:
         if self.needs_verification(index):
-            self.verify(index)
+            if index not in self.departed:
+                self.verify(index)
             return self.is_verified(index) and not self.health[index].ejected
         return self._states[index] is Reachability.READY and not self.health[index].ejected
 

@@ -7,6 +7,7 @@ import threading
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 import grpc
@@ -14,6 +15,7 @@ import grpc
 from kindred._ejection_policy import LATE_MARGIN_S, due_for_probe, judge
 from kindred._failure import Failure
 from kindred._steps import T
+from kindred.errors import ClientClosedError
 from kindred.v1.topology_pb2 import ProbeResponse
 
 if TYPE_CHECKING:
@@ -22,6 +24,8 @@ if TYPE_CHECKING:
 PROBE_TIMEOUT_S = 1.0
 _TICK_S = 0.1
 _IDLE_TICKS_MAX = 10
+# A call may have chosen an endpoint just before it departed, so its channel stays open for this long.
+_CLOSE_DEPARTED_AFTER_S = 30.0
 _READY = grpc.ChannelConnectivity.READY.value[0]
 # Any other status comes from the node. Before 0.4.0, it is UNIMPLEMENTED.
 _SILENT_CODES = frozenset({"UNAVAILABLE", "DEADLINE_EXCEEDED", "CANCELLED", "UNKNOWN"})
@@ -54,6 +58,8 @@ class Monitor(ABC):
     def __init__(self, endpoints: Endpoints, methods: Callable[[int], dict[str, Any]]) -> None:
         self.endpoints = endpoints
         self._methods = methods
+        self.close_channel: Callable[[int], None] = lambda _index: None
+        """Closes an endpoint's channel, if it is open."""
         self.flights: set[Flight] = set()
         self._lock = threading.RLock()
         self._running = False
@@ -92,7 +98,18 @@ class Monitor(ABC):
             yield max(0.001, waited / 4)
 
     def verify(self, endpoint: int) -> None:
-        """Connects to a discovered endpoint if necessary, and asks each new connection for its identity.
+        """Connects to a discovered endpoint if necessary, and asks each new connection for its identity."""
+        connected = self._is_connected(endpoint)
+        # If the state is hidden, a reconnection could go unnoticed. Only direct routing accepts that risk.
+        if connected is False or (connected is None and not self.endpoints.routes_directly):
+            self.endpoints.reported.pop(endpoint, None)
+        elif endpoint not in self.endpoints.reported:
+            with self._lock:
+                if not self.endpoints.health[endpoint].probing:
+                    self._probe(endpoint)
+
+    def _is_connected(self, endpoint: int) -> bool | None:
+        """Starts connecting if necessary. Returns None if the channel hides its state.
 
         gRPC reconnects silently, and its public way to notice that is a polling thread for each channel. To
         avoid that cost, this method asks the stub method's private channel, if the method has one.
@@ -100,12 +117,7 @@ class Monitor(ABC):
         state_of = getattr(
             getattr(self._methods(endpoint)["Probe"], "_channel", None), "check_connectivity_state", None
         )
-        if state_of is not None and state_of(True) != _READY:
-            self.endpoints.reported.pop(endpoint, None)
-        elif endpoint not in self.endpoints.reported:
-            with self._lock:
-                if not self.endpoints.health[endpoint].probing:
-                    self._probe(endpoint)
+        return None if state_of is None else bool(state_of(True) == _READY)
 
     @abstractmethod
     def _start(self) -> bool:
@@ -121,6 +133,7 @@ class Monitor(ABC):
 
     def _tick(self) -> bool:
         endpoints = self.endpoints
+        self._close_departed()
         with self._lock:
             now = time.monotonic()
             allowed = filter(endpoints.regions.allows, range(len(endpoints.addresses)))
@@ -144,6 +157,15 @@ class Monitor(ABC):
             self._ticks_left -= not self.flights
             return self._continues()
 
+    def _close_departed(self) -> None:
+        """Closing a channel cancels its calls and waits for their callbacks, so don't hold the lock."""
+        endpoints, now = self.endpoints, time.monotonic()
+        busy = {flight.endpoint for flight in self.flights.copy()} if endpoints.departed else ()
+        for endpoint, left_at in endpoints.departed.items():
+            if now - left_at >= _CLOSE_DEPARTED_AFTER_S and endpoint not in busy:
+                endpoints.reported.pop(endpoint, None)
+                self.close_channel(endpoint)
+
     def _continues(self) -> bool:
         with self._lock:
             # Clear the flag first. A flight that begins now is then either seen here, or restarts the ticks.
@@ -152,6 +174,10 @@ class Monitor(ABC):
             return self._running
 
     def _probe(self, endpoint: int) -> None:
+        # The probe makes the channel reconnect. If the client has just been closed, `_send` reports that.
+        with suppress(ClientClosedError, ValueError):
+            if self.endpoints.needs_verification(endpoint) and self._is_connected(endpoint) is False:
+                self.endpoints.reported.pop(endpoint, None)
         self.endpoints.health[endpoint].probe_sent(time.monotonic())
         self._send(endpoint)
 
@@ -162,6 +188,9 @@ class Monitor(ABC):
             response = response or ProbeResponse()
             if responded:
                 self.endpoints.reported[endpoint] = response.identity
+            elif code is grpc.StatusCode.UNAVAILABLE:
+                # The channel reconnects in the background. A frozen node times out, and must stay monitored.
+                self.endpoints.reported.pop(endpoint, None)
             if responded and not health.ejected and self.endpoints.is_verified(endpoint):
                 self.endpoints.clock.set(now, response.clock_micros, now - health.sent_at)
             health.probe_ended(now, responded=responded)

@@ -189,6 +189,8 @@ class ListedReplicas:
         placement = Placement(response, lambda address: indexes.get(address, -1), now) if useful else None
         self._tables[name] = (response.topology_epoch, placement)
         self._next_fetch[name] = now + _REFRESH_S
+        tables = [table for _, table in self._tables.copy().values() if table]
+        self._endpoints.retain({index for table in tables for index in table.endpoints}, now)
 
     def saw(self, name: str, epoch: int) -> None:
         """Makes the table due for a fetch if a response came from a different map version."""
