@@ -363,6 +363,10 @@ type bearerToken func() string
 type fixedToken struct{}
 
 func (t bearerToken) GetRequestMetadata(ctx context.Context, _ ...string) (map[string]string, error) {
+	// A probe needs no token, and may reach a server whose identity is not verified yet.
+	if info, _ := credentials.RequestInfoFromContext(ctx); info.Method == kindredv1.ProbeService_Probe_FullMethodName {
+		return nil, nil
+	}
 	token, fixed := ctx.Value(fixedToken{}).(string)
 	if !fixed {
 		token = t()

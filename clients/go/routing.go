@@ -172,13 +172,14 @@ func (r *routing) countMiss(bucket string) uint32 {
 // member picks one of the reachable candidates, in round-robin order so that a hot key doesn't load a single node. It
 // returns nil for a retry, which goes to a configured endpoint.
 func (r *routing) member(known *placement, op operation, last *endpoint) *endpoint {
-	if known.unroutable || last != nil {
+	// A pipeline has its own connections, which are not verified.
+	if known.unroutable || last != nil || known.discovers() && op.pipelined {
 		return nil
 	}
 	// With the replicas in a fixed order, a run of calls goes to the shards of one machine, which makes larger batches.
 	candidates := append(make([]uint32, 0, membersWhenBusy), known.replicas(op.key.Bucket, op.key.Key)...)
 	slices.Sort(candidates)
-	if known.discovers() && !op.pipelined {
+	if known.discovers() {
 		candidates = r.candidates(candidates, len(known.nodes), int(r.client.endpoints.inFlight.Load()))
 	}
 	usable := make([]*endpoint, 0, membersWhenBusy)

@@ -1,11 +1,19 @@
 package kindred
 
 import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"fmt"
+	"net/http/httptest"
+	"path"
 	"slices"
+	"sync"
 	"testing"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/metadata"
 
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
@@ -129,5 +137,34 @@ func TestDiscoveredAddressIsVerifiedAfterEachConnection(t *testing.T) {
 	mustPut(t.Context(), t, c, "k", 1)
 	if got := requests[*kindredv1.PutRequest](stranger); len(got) > 0 {
 		t.Errorf("the stranger received %v", got)
+	}
+}
+
+func TestProbesCarryNoToken(t *testing.T) {
+	// Borrow httptest's certificate for 127.0.0.1.
+	web := httptest.NewTLSServer(nil)
+	defer web.Close()
+	var tokens sync.Map
+	record := func(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+		tokens.Store(path.Base(info.FullMethod), len(metadata.ValueFromIncomingContext(ctx, "authorization")))
+		return handle(ctx, request)
+	}
+	n := startNode(t, func(n *fakeNode) {
+		n.identity = 7
+		n.serverOptions = []grpc.ServerOption{
+			grpc.Creds(credentials.NewServerTLSFromCert(&web.TLS.Certificates[0])), grpc.ChainUnaryInterceptor(record),
+		}
+	})
+	trusted := x509.NewCertPool()
+	trusted.AddCert(web.Certificate())
+	c := dialNodes(t, []*fakeNode{n}, WithTLS(&tls.Config{RootCAs: trusted}), WithToken("secret"))
+	if _, err := kindredv1.NewProbeServiceClient(c.Conn()).Probe(t.Context(), new(kindredv1.ProbeRequest)); err != nil {
+		t.Fatal(err)
+	}
+	mustPut(t.Context(), t, c, "k", 1)
+	for method, want := range map[string]int{"Probe": 0, "Put": 1} {
+		if got, _ := tokens.Load(method); got != want {
+			t.Errorf("%s carried %v tokens, want %d", method, got, want)
+		}
 	}
 }
