@@ -68,6 +68,16 @@ final class DirectRouting {
     };
   }
 
+  /**
+   * Returns true if default routing can pick a discovered member for the key. A pipeline must not
+   * use one, because its connections are not verified.
+   */
+  boolean discovers(Key key) {
+    Table table = mode == Mode.AUTO ? tables.get(key.place().bucket()) : null;
+    Placement placement = table == null ? null : table.placement;
+    return placement != null && placement.discovers();
+  }
+
   /** Picks a connected candidate in round-robin order, so that a hot key doesn't load one node. */
   private Optional<Endpoint> member(Key key, boolean busy) {
     String bucket = key.place().bucket();

@@ -250,6 +250,11 @@ final class Engine {
     return pool.next(last, busy);
   }
 
+  /** Returns false if a pipelined operation on the key must go to a listed endpoint. */
+  boolean routesPipelined(Key key) {
+    return !routing.discovers(key);
+  }
+
   /**
    * Returns how long an operation may wait for its region, which leaves some time for an attempt.
    */

@@ -222,7 +222,8 @@ final class UnaryOperation<Q, R, T> {
               && engine.batching().isPresent()
               && StreamedCall.isBatchable(method);
       boolean inRuns = batchable && engine.batchable().get() + 1 >= Batcher.CALLS_MIN;
-      endpoint = pinned ? endpoint : engine.choose(key, endpoint, inRuns);
+      Optional<Key> routed = pipeline == null ? key : key.filter(engine::routesPipelined);
+      endpoint = pinned ? endpoint : engine.choose(routed, endpoint, inRuns);
       attempts.begin();
       outgoing = attempts.applicable(attempts.maybeApplied() ? asRetry.apply(request) : request);
       if (pipeline != null) {
