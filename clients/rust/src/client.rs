@@ -421,9 +421,10 @@ impl Client {
         &self,
         key: &proto::Key,
         budget: Budget,
+        is_pipelined: bool,
     ) -> Option<Arc<Endpoint>> {
         let router = self.inner.router.as_ref()?;
-        router.replica_for(self, budget, key).await
+        router.replica_for(self, budget, key, is_pipelined).await
     }
 
     /// Tells the router which cluster map version a response reported.

@@ -1,10 +1,13 @@
+use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _, Join, ReadBuf};
 use tokio::net::TcpStream;
+use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tonic::metadata::{Ascii, MetadataValue};
@@ -132,7 +135,7 @@ pub(crate) struct Endpoint {
     pub(crate) pool: StreamPool,
     pub(crate) batcher: Batcher,
     /// The identity that a discovered node must report, or 0 if the endpoint needs no verification.
-    pub(crate) expected: Arc<AtomicU64>,
+    pub(crate) expected: AtomicU64,
     health: Mutex<Health>,
     state: Mutex<State>,
     /// Signals that an operation is waiting for this endpoint, which cuts the backoff short.
@@ -144,6 +147,8 @@ pub(crate) struct Endpoint {
 #[derive(Default)]
 struct State {
     transport: Option<Transport>,
+    /// Present if the transport is verified. It dangles once the transport's only socket has closed.
+    socket: Option<Weak<()>>,
     /// Increases with each new connection, so that a late error from an old connection doesn't close the current one.
     generation: u64,
     failures: u64,
@@ -162,7 +167,7 @@ impl Endpoint {
             address,
             pool,
             batcher,
-            expected: Arc::new(AtomicU64::new(identity)),
+            expected: AtomicU64::new(identity),
             health: Mutex::default(),
             state: Mutex::default(),
             wanted: Notify::new(),
@@ -184,16 +189,15 @@ impl Endpoint {
             let connected = if has_broken && serves_http1(&target).await {
                 Err(HTTP_PORT.to_owned())
             } else {
-                self.connect(&target)
-                    .await
-                    .map_err(|error| innermost(&error))
+                self.connect(&target).await
             };
             match connected {
-                Ok(channel) => {
+                Ok((channel, socket)) => {
                     let connected_at = Instant::now();
                     self.update(|state| {
                         state.transport =
                             Some(InterceptedService::new(channel, authorization.clone()));
+                        state.socket = socket;
                         state.generation += 1;
                         state.last_failure = None;
                     });
@@ -219,32 +223,38 @@ impl Endpoint {
         }
     }
 
-    /// An advertised address can lead to another node or cluster. A channel reconnects silently, so the check must be
-    /// part of its connector.
+    /// An advertised address can lead to another node or cluster. A channel reconnects silently, so a verified channel
+    /// gets only one socket. When that has closed, the next use of the endpoint makes it connect and verify again.
     async fn connect(
         &self,
         target: &tonic::transport::Endpoint,
-    ) -> Result<Channel, tonic::transport::Error> {
-        if self.expected.load(Ordering::Relaxed) == 0 {
-            return target.connect().await;
+    ) -> Result<(Channel, Option<Weak<()>>), String> {
+        if !self.needs_verification() {
+            let channel = target.connect().await.map_err(|error| innermost(&error))?;
+            return Ok((channel, None));
         }
-        let (probed, address, expected) = (
-            target.clone(),
-            self.address.clone(),
-            Arc::clone(&self.expected),
-        );
-        let connector = tower::service_fn(move |_| {
-            verified_socket(
-                probed.clone(),
-                address.clone(),
-                expected.load(Ordering::Relaxed),
-            )
-        });
-        target.connect_with_connector(connector).await
+        let open = Arc::new(());
+        let socket = Arc::downgrade(&open);
+        let mut once = Some((self.address.clone(), open));
+        let connector = tower::service_fn(move |_| open_socket(once.take()));
+        let connected = target.connect_with_connector(connector).await;
+        let channel = connected.map_err(|error| innermost(&error))?;
+        let probed = ProbeServiceClient::new(channel.clone())
+            .probe(ProbeRequest {})
+            .await;
+        let response = probed.map_err(|status| crate::status::innermost(&status))?;
+        if response.into_inner().identity != Some(self.expected.load(Ordering::Relaxed)) {
+            return Err("the address leads to another node or cluster".to_owned());
+        }
+        Ok((channel, Some(socket)))
+    }
+
+    fn needs_verification(&self) -> bool {
+        self.expected.load(Ordering::Relaxed) != 0
     }
 
     pub(crate) fn is_verified(&self) -> bool {
-        self.expected.load(Ordering::Relaxed) == 0 || self.state().transport.is_some()
+        !self.needs_verification() || self.state().transport.is_some()
     }
 
     pub(crate) fn connection(self: &Arc<Self>) -> Option<Connection> {
@@ -298,22 +308,42 @@ impl Endpoint {
 
     fn state(&self) -> std::sync::MutexGuard<'_, State> {
         // No code can panic partway through updating the state, so it is safe to ignore a poisoned mutex.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let closed = state.socket.take_if(|socket| socket.strong_count() == 0);
+        if closed.is_some() && state.transport.take().is_some() {
+            self.broken.notify_one();
+        }
+        state
     }
 }
 
-async fn verified_socket(
-    target: tonic::transport::Endpoint,
-    address: String,
-    expected: u64,
-) -> Result<TokioIo<TcpStream>, tonic::codegen::StdError> {
-    let mut stub = ProbeServiceClient::new(target.connect().await?);
-    if stub.probe(ProbeRequest {}).await?.into_inner().identity != Some(expected) {
-        return Err("the address leads to another node or cluster".into());
+/// The reading half of a socket, which holds a reference for as long as the socket is open.
+struct Reader {
+    half: OwnedReadHalf,
+    _open: Arc<()>,
+}
+
+impl AsyncRead for Reader {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<std::io::Result<()>> {
+        Pin::new(&mut self.half).poll_read(context, buffer)
     }
+}
+
+async fn open_socket(
+    once: Option<(String, Arc<()>)>,
+) -> Result<TokioIo<Join<Reader, OwnedWriteHalf>>, tonic::codegen::StdError> {
+    let (address, open) = once.ok_or("the verified connection has closed")?;
     let socket = TcpStream::connect(address).await?;
     socket.set_nodelay(true)?;
-    Ok(TokioIo::new(socket))
+    let (half, writer) = socket.into_split();
+    Ok(TokioIo::new(tokio::io::join(
+        Reader { half, _open: open },
+        writer,
+    )))
 }
 
 /// Returns true if a plaintext endpoint responds to the HTTP/2 preface in HTTP/1.

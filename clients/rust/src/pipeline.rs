@@ -177,7 +177,7 @@ impl Call for Pipeline {
         }
         let client = &inner.client;
         let budget = client.inner.budget();
-        let replica = client.replica_for(&key, budget).await;
+        let replica = client.replica_for(&key, budget, true).await;
         let response = retry::run(
             R::KIND,
             budget,

@@ -263,6 +263,7 @@ impl Router {
         client: &Client,
         budget: Budget,
         key: &proto::Key,
+        is_pipelined: bool,
     ) -> Option<Arc<Endpoint>> {
         let regions = &client.inner.endpoints.regions;
         if regions.is_restricted && regions.has_switched.swap(false, Ordering::Relaxed) {
@@ -272,7 +273,7 @@ impl Router {
                 .clear();
         }
         if self.is_optional {
-            return self.member(client, key);
+            return self.member(client, key, is_pipelined);
         }
         let table = self.table(&key.bucket);
         if table.placement().is_none() {
@@ -292,7 +293,12 @@ impl Router {
     }
 
     /// Picks among the connected candidates in round-robin order, so that a hot key doesn't load one node.
-    fn member(&self, client: &Client, key: &proto::Key) -> Option<Arc<Endpoint>> {
+    fn member(
+        &self,
+        client: &Client,
+        key: &proto::Key,
+        is_pipelined: bool,
+    ) -> Option<Arc<Endpoint>> {
         let Some(placement) = self.known(&key.bucket).and_then(|table| table.placement()) else {
             let misses = self.misses.fetch_add(1, Ordering::Relaxed).wrapping_add(1);
             if misses.is_multiple_of(REQUESTS_PER_FETCH) {
@@ -302,6 +308,10 @@ impl Router {
         };
         let endpoints = &client.inner.endpoints;
         let discovers = placement.expires_at.is_some();
+        if discovers && is_pipelined {
+            // A pipeline has its own connections, which are not verified.
+            return None;
+        }
         if !discovers
             && !*placement
                 .is_routable

@@ -235,7 +235,7 @@ where
     F: Future<Output = Result<T, tonic::Status>> + Send,
 {
     let trace = client.inner.trace();
-    let mut replica = client.replica_for(key, budget).await;
+    let mut replica = client.replica_for(key, budget, false).await;
     let mut may_batch = client.inner.batching;
     let endpoints = &client.inner.endpoints;
     if replica.is_none() && endpoints.are_busy() {

@@ -3,11 +3,16 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tonic::Status;
+use tokio::net::TcpListener;
+use tokio::sync::oneshot;
+use tokio_stream::StreamExt as _;
+use tonic::{Request, Response, Status};
 
 use super::node::{Node, Reply};
 use super::{client_of, found};
 use crate::batcher::CALLS_MIN;
+use crate::proto::probe_service_client::ProbeServiceClient;
+use crate::proto::probe_service_server::{ProbeService, ProbeServiceServer};
 use crate::{Client, ClientBuilder, proto};
 
 const LONG: Duration = Duration::from_secs(600);
@@ -146,4 +151,58 @@ async fn turning_direct_routing_off_keeps_round_robin_order() {
     let client = connect(&nodes, |builder| builder.direct_routing(false)).await;
     assert_eq!(spread(&client, &nodes, 270).await, [90, 90, 90, 0]);
     assert_eq!(fetches(&nodes), 0);
+}
+
+struct Identity(u64);
+
+#[tonic::async_trait]
+impl ProbeService for Identity {
+    async fn probe(
+        &self,
+        _: Request<proto::ProbeRequest>,
+    ) -> Result<Response<proto::ProbeResponse>, Status> {
+        Ok(Response::new(proto::ProbeResponse {
+            identity: Some(self.0),
+            ..proto::ProbeResponse::default()
+        }))
+    }
+}
+
+#[tokio::test]
+async fn calls_use_only_the_connection_that_was_verified() {
+    // The first connection leads to the member, and all others lead to a stranger.
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let server = |identity| {
+        tonic::transport::Server::builder().add_service(ProbeServiceServer::new(Identity(identity)))
+    };
+    let (stop, stopped) = oneshot::channel::<()>();
+    let member = tokio::spawn(async move {
+        let first = listener.accept().await.map(|(socket, _)| socket);
+        let others = tokio_stream::wrappers::TcpListenerStream::new(listener);
+        tokio::spawn(server(8).serve_with_incoming(others));
+        let incoming = tokio_stream::once(first).chain(tokio_stream::pending());
+        let running = server(7).serve_with_incoming_shutdown(incoming, async { _ = stopped.await });
+        running.await.unwrap();
+    });
+    let nodes = cluster().await;
+    let client = connect(&nodes, |builder| builder).await;
+    let endpoints = &client.inner.endpoints;
+    let discovered = [endpoints.at(&address, Some(7)).unwrap()];
+    endpoints.connect_to(&discovered, LONG).await;
+    let connection = discovered[0].connection().unwrap();
+    let mut stub = ProbeServiceClient::new(connection.transport.clone());
+    let response = stub.probe(proto::ProbeRequest {}).await.unwrap();
+    assert_eq!(response.into_inner().identity, Some(7));
+
+    drop(stop);
+    member.await.unwrap();
+    // The endpoint notices without a failed call, and then rejects the stranger.
+    while discovered[0].connection().is_some() || discovered[0].last_failure().is_none() {
+        tokio::task::yield_now().await;
+    }
+    let status = stub.probe(proto::ProbeRequest {}).await.unwrap_err();
+    let error = crate::Error::from_status(crate::error::Kind::Write, &address, status);
+    assert_eq!(error.outcome(), Some(crate::Outcome::NotApplied));
+    assert!(error.is_transient() && error.is_broken_connection());
 }
