@@ -39,7 +39,7 @@ export interface Plan {
 export function plan(
   pods: readonly PodState[],
   views: readonly PeerView[],
-  { hasShards = false } = {},
+  { hasShards = false }: { readonly hasShards?: boolean } = {},
 ): Plan {
   const named = [
     ...pods.filter(({ phase }) => views.length === 0 || phase === 'ready').map(({ name }) => name),
