@@ -23,7 +23,7 @@ interface Checked {
 /** Sends an operation to the client under test. All other fields are its arguments. */
 export interface OperationStep extends Checked {
   readonly op: string;
-  /** Retries until the response matches. */
+  /** Retries until the response matches, or until `times` consecutive responses do. */
   readonly until?: true | undefined;
   /** The number of times to run the operation, sequentially. */
   readonly times?: number | undefined;
@@ -53,7 +53,7 @@ export interface NodeStep {
 export interface ProxyStep {
   readonly proxy: NodeName | 'scripted' | 'all';
   readonly do: 'reset' | 'refuse' | 'stall' | 'delay' | 'redirect' | 'heal';
-  /** For `redirect`: the node that the proxy leads to from now on. */
+  /** For `redirect`: the node that new connections lead to. */
   readonly to?: NodeName | undefined;
   /** For `stall` and `delay`. Defaults to `answers`. */
   readonly direction?: Direction | undefined;

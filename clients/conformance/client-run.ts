@@ -78,27 +78,27 @@ export class ClientRun {
   }
 
   async #operation({ times = 1, ...step }: OperationStep): Promise<string | undefined> {
-    for (let left = times; left > 1; left--) {
-      const problem = await this.#operation(step);
-      if (problem !== undefined) return problem;
-    }
-    const asked = await this.#named(argumentsOf(step));
-    if (step.as !== undefined) {
-      const id = this.#testee.nextId;
-      const response = this.#testee.ask(asked);
-      // The `await` step reports any failure.
-      response.catch(() => undefined);
-      this.#begun.set(step.as, { id, answer: response });
-      return undefined;
-    }
     const deadlineMs = performance.now() + untilMs;
-    for (;;) {
+    for (let matched = 0; matched < times; ) {
+      const asked = await this.#named(argumentsOf(step));
+      if (step.as !== undefined) return this.#begin(step.as, asked);
       const response = await this.#testee.ask(asked);
       const problem = this.#check(step, response);
-      if (problem === undefined || step.until === undefined || performance.now() > deadlineMs) return problem;
+      matched = problem === undefined ? matched + 1 : 0;
+      if (problem === undefined) continue;
+      if (step.until === undefined || performance.now() > deadlineMs) return problem;
       if ('error' in response && response.error['code'] === 'UNIMPLEMENTED') return problem;
       await new Promise((resolve) => setTimeout(resolve, askAgainMs));
     }
+    return undefined;
+  }
+
+  #begin(name: string, asked: Parameters<Testee['ask']>[0]): undefined {
+    const id = this.#testee.nextId;
+    const response = this.#testee.ask(asked);
+    // The `await` step reports any failure.
+    response.catch(() => undefined);
+    this.#begun.set(name, { id, answer: response });
   }
 
   async #received({ received, until }: ReceivedStep): Promise<string | undefined> {

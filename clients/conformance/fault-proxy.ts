@@ -55,10 +55,9 @@ export class FaultProxy extends TcpProxy {
     this.#links[direction].delayMs = ms;
   }
 
-  /** Resets all connections, and passes new ones to another proxy's node until `heal` is called. */
+  /** Passes new connections to another proxy's node until `heal` is called. */
   redirect(other: FaultProxy): void {
     this.#leadsTo = other;
-    this.reset();
   }
 
   /** Clears all faults and delivers any stalled bytes. */

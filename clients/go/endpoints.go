@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -42,15 +43,18 @@ type endpoint struct {
 var fixedWindows = []grpc.DialOption{grpc.WithStaticConnWindowSize(16 << 20), grpc.WithStaticStreamWindowSize(4 << 20)}
 
 func dial(address string, o *options) (*endpoint, error) {
-	e, err := newEndpoint(address, o)
+	e, err := newEndpoint(address, o, false)
 	if err == nil {
 		e.conn.Connect()
 	}
 	return e, err
 }
 
-func newEndpoint(address string, o *options) (*endpoint, error) {
-	opts := o.dialOptions()
+func newEndpoint(address string, o *options, discovered bool) (*endpoint, error) {
+	e, opts := &endpoint{address: address}, o.dialOptions()
+	if discovered {
+		opts = append(opts, grpc.WithPerRPCCredentials(identityHeader{&e.expected}))
+	}
 	if isAddress(address) {
 		opts = append(opts, grpc.WithResolvers(hostResolver{}))
 	}
@@ -58,7 +62,7 @@ func newEndpoint(address string, o *options) (*endpoint, error) {
 	if err != nil {
 		return nil, fmt.Errorf("kindred: endpoint %q: %w", address, err)
 	}
-	e := &endpoint{address: address, conn: conn, kv: kindredv1.NewKeyValueServiceClient(conn)}
+	e.conn, e.kv = conn, kindredv1.NewKeyValueServiceClient(conn)
 	e.streams.endpoint, e.streams.options, e.streams.idleTimeout = e, opts, streamIdleTimeout
 	if o.batches() {
 		e.batcher = &batcher{streamGroup: streamGroup{messageBytesMax: batchMessageBytesMax, now: time.Now}, kv: e.kv, options: o}
@@ -119,6 +123,20 @@ func (e *endpoint) verify(ctx context.Context) {
 		e.conn.WaitForStateChange(ctx, state)
 	}
 }
+
+// identityHeader names the node that a call is meant for, so that any other node rejects it. gRPC can send a call on a
+// new connection before the client has verified that connection.
+type identityHeader struct{ expected *atomic.Uint64 }
+
+func (h identityHeader) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
+	expected := h.expected.Load()
+	if expected == 0 {
+		return nil, nil
+	}
+	return map[string]string{"kindred-identity": strconv.FormatUint(expected, 10)}, nil
+}
+
+func (identityHeader) RequireTransportSecurity() bool { return false }
 
 // endpoints is the set of nodes whose addresses were passed to NewClient.
 type endpoints struct {

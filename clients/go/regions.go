@@ -105,7 +105,7 @@ func newRegions(c *Client) (*regions, error) {
 	o := c.options
 	o.dial = []grpc.DialOption{grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) { return nil, r.problem() })}
 	var err error
-	if r.nowhere, err = newEndpoint("passthrough:///"+own, &o); err != nil {
+	if r.nowhere, err = newEndpoint("passthrough:///"+own, &o, false); err != nil {
 		return nil, err
 	}
 	r.nowhere.address = "region " + own

@@ -409,7 +409,7 @@ func (r *routing) endpointOf(node *kindredv1.PlacementNode) *endpoint {
 	}
 	if e == nil {
 		var err error
-		if e, err = newEndpoint(node.GetAddress(), &r.client.options); err != nil {
+		if e, err = newEndpoint(node.GetAddress(), &r.client.options, true); err != nil {
 			return nil // An invalid address is just another unreachable one.
 		}
 		r.endpoints[e.address] = e

@@ -108,6 +108,8 @@ export type Failure =
   | { readonly kind: 'bucket-full'; readonly bucket: string }
   | { readonly kind: 'overloaded'; readonly retryAfterMs: number; readonly problem: string }
   | { readonly kind: 'draining' }
+  /** The call names another node as its destination. */
+  | { readonly kind: 'misdirected' }
   /** The client may have abandoned this attempt at a write, so the attempt did nothing. */
   | { readonly kind: 'late' }
   | { readonly kind: 'unauthenticated'; readonly problem: string }

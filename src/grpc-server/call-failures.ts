@@ -75,7 +75,7 @@ export class CallFailures {
     return grpcStatusOf(item);
   }
 
-  /** Returns the status of a call whose caller could not be authenticated. `method` is undefined for an unknown path. */
+  /** Returns the status of a call that is rejected because of its connection. `method` is undefined for an unknown path. */
   rejectCaller(method: Method | undefined, failure: Failure, isRetry: boolean): StatusObject {
     const attempt = method?.writes === false ? readAttempt : writeAttempt;
     const item = itemStatusOf(failure, { ...attempt, isRetry });

@@ -123,6 +123,13 @@ const statuses: {
       ErrorReason.ERROR_REASON_NODE_DRAINING,
       'the node is shutting down or closing an old connection; the request was not executed. Retry, or use another node',
     ),
+  // Released clients handle this reason by moving to another node, and a new reason would break exhaustive matches.
+  misdirected: () =>
+    notApplied(
+      status.UNAVAILABLE,
+      ErrorReason.ERROR_REASON_NODE_DRAINING,
+      'the address leads to another node than the kindred-identity header names; the request was not executed. Use another node',
+    ),
   unauthenticated: ({ problem }) =>
     notApplied(status.UNAUTHENTICATED, ErrorReason.ERROR_REASON_UNSPECIFIED, problem),
   'permission-denied': ({ identity, permission }) =>

@@ -27,6 +27,7 @@ import {
 import { reflectionServices } from './reflection.ts';
 import { type Route, routesOf } from './routes.ts';
 import type { Service } from './service.ts';
+import { addressedStreams } from './transports/addressed-streams.ts';
 import { authenticatedStreams } from './transports/authenticated-streams.ts';
 import { grpcJsStreams } from './transports/grpc-js-stream.ts';
 import { InProcessTransport } from './transports/in-process.ts';
@@ -55,6 +56,8 @@ export interface ServerDependencies extends HandlerDependencies {
   readonly descriptors: Uint8Array;
   /** Authenticates new connections. If unset, the port accepts plaintext from any client. */
   readonly gate?: Pick<Gate, 'admit'> | undefined;
+  /** The node's `ProbeResponse.identity`. If unset, the port rejects every call that names a node. */
+  readonly identity?: number | undefined;
   /** Limits the connections. By default, the limit is `connectionsMax`. */
   readonly slots?: ConnectionSlots;
 }
@@ -130,10 +133,11 @@ export async function startServer(
   const endStreamsOf = (connection: object): void => parts.rules.endStreamsOf(connection);
   const own = new OwnConnections({ env, uploads: admission.uploads, endStreamsOf }, options);
   const authenticator = new CallAuthenticator(parts, byPath);
+  const addressee = { identity: String(dependencies.identity), routes: byPath, failures: parts.failures };
   const carrier =
     options.http2 === 'own'
-      ? ownCarrier(dependencies, grpc, own, { routes, authenticator }, options)
-      : nodeCarrier(dependencies, grpc, { routes, authenticator, endStreamsOf }, options);
+      ? ownCarrier(dependencies, grpc, own, { routes, authenticator, addressee }, options)
+      : nodeCarrier(dependencies, grpc, { routes, authenticator, addressee, endStreamsOf }, options);
   const accept = (socket: Socket): void => {
     // A connection needs no token if permissions aren't enforced, or if its certificate identifies the caller.
     authenticator.authenticate({ connection: { socket }, shown: { authorization: undefined } });
@@ -253,13 +257,13 @@ function ownCarrier(
   { env }: ServerDependencies,
   grpc: Server,
   own: OwnConnections,
-  { routes, authenticator }: Pick<NodeHttp2Dependencies, 'routes' | 'authenticator'>,
+  { routes, authenticator, addressee }: Pick<NodeHttp2Dependencies, 'routes' | 'authenticator' | 'addressee'>,
   options: ServerOptions,
 ): Carrier {
   const others = grpcJsStreams(grpc, routes.rejectUnread);
-  const serve = authenticatedStreams(
-    authenticator,
-    unaryCalls({ clock: env.clock, routes, others }, options),
+  const serve = addressedStreams(
+    addressee,
+    authenticatedStreams(authenticator, unaryCalls({ clock: env.clock, routes, others }, options)),
   );
   return { accept: (socket) => own.accept(socket, serve), shutdown: () => {} };
 }
@@ -267,7 +271,7 @@ function ownCarrier(
 function nodeCarrier(
   { env, admission: { uploads } }: ServerDependencies,
   grpc: Server,
-  calls: Pick<NodeHttp2Dependencies, 'routes' | 'authenticator' | 'endStreamsOf'>,
+  calls: Pick<NodeHttp2Dependencies, 'routes' | 'authenticator' | 'addressee' | 'endStreamsOf'>,
   options: ServerOptions,
 ): Carrier {
   const injector = grpc.createConnectionInjector(ServerCredentials.createInsecure());

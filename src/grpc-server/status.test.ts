@@ -57,6 +57,7 @@ const failures: { readonly [K in Failure['kind']]: readonly (Failure & { readonl
   'bucket-full': [{ kind: 'bucket-full', bucket: 'b' }],
   overloaded: [{ kind: 'overloaded', retryAfterMs: 1500, problem }],
   draining: [{ kind: 'draining' }],
+  misdirected: [{ kind: 'misdirected' }],
   contention: [{ kind: 'contention' }],
   'request-forgotten': [{ kind: 'request-forgotten' }],
   late: [{ kind: 'late' }],

@@ -37,10 +37,7 @@ export function clientServices(
     timers: env.timers,
     addressesOf: (node: NodeId) => addressesOfNode(layout, config, node),
   };
-  const replicaIdOf = (node: NodeId): number | undefined =>
-    node === config.node ? parts.store.identity.replicaId : parts.peers.link(node).peer?.replicaId;
-  const identityOf = (node: NodeId): number =>
-    memberIdentity(layout.hash64, config.cluster.id, node, replicaIdOf(node));
+  const identityOf = (node: NodeId): number => identityOfNode(parts, node);
   const discovery = { mode: config.listen.discovery, identityOf };
   const services = [
     keyValue.service,
@@ -57,12 +54,12 @@ export function clientServices(
         snapshot: () => status.snapshot,
         health,
         sampledStore: sampledRecords(layout, parts.store.records, parts.tombstones),
-        replicaIdOf,
+        replicaIdOf: (node) => replicaIdOf(parts, node),
       },
       config.limits,
     ),
     probeService(() => parts.peers.offeredMicros, identityOf(config.node)),
-    bucketService(layout.buckets),
+    bucketService(layout.buckets, config.dataTypes.membersMax),
     clusterService({ administration, sizeLimits: { ...config.limits, ...config.peers }, layout }),
     accessService({ clock: env.clock, administration, layout }),
     operationService({
@@ -89,4 +86,13 @@ export function clientServices(
     ),
   ];
   return services.map((service) => audited(service, parts.access.audit));
+}
+
+/** Returns a member's `ProbeResponse.identity`. */
+export function identityOfNode(parts: NodeParts, node: NodeId): number {
+  return memberIdentity(parts.layout.hash64, parts.config.cluster.id, node, replicaIdOf(parts, node));
+}
+
+function replicaIdOf({ config, store, peers }: NodeParts, node: NodeId): number | undefined {
+  return node === config.node ? store.identity.replicaId : peers.link(node).peer?.replicaId;
 }

@@ -17,7 +17,7 @@ import { stuckMapReason } from '../key-value/stuck-map.ts';
 import { type HttpPort, type Readiness, startHttp } from '../observe/http.ts';
 import type { Metrics } from '../observe/metrics.ts';
 import type { EngineError } from '../storage/engine.ts';
-import { clientServices } from './client-services.ts';
+import { clientServices, identityOfNode } from './client-services.ts';
 import { createFoundation } from './foundation.ts';
 import { loadHttpApi, type NodeHttpApi } from './load-http-api.ts';
 import { MemberHealthSource } from './member-health.ts';
@@ -200,6 +200,7 @@ export class Node {
       {
         ...this.#parts,
         services: clientServices(this.#parts, this.#health, this),
+        identity: identityOfNode(this.#parts, this.config.node),
         descriptors,
         gate: this.#parts.security?.clients,
         slots: this.#parts.slots.client,

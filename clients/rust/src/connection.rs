@@ -60,11 +60,20 @@ pub(crate) struct FixedToken(pub(crate) Token);
 #[derive(Clone)]
 pub struct Authorization {
     token: Option<TokenSource>,
+    /// The identity of the node that the calls are meant for, or 0. Any other node rejects them.
+    identity: Arc<AtomicU64>,
 }
 
 impl Authorization {
     pub(crate) fn new(token: Option<TokenSource>) -> Self {
-        Self { token }
+        let identity = Arc::default();
+        Self { token, identity }
+    }
+
+    /// Returns a copy whose calls name their node, because the connections for streams are not verified.
+    pub(crate) fn for_node(&self, identity: Arc<AtomicU64>) -> Self {
+        let token = self.token.clone();
+        Self { token, identity }
     }
 
     /// Returns the current value of the `authorization` header.
@@ -94,6 +103,11 @@ impl Interceptor for Authorization {
         };
         if let Some(value) = token {
             request.metadata_mut().insert("authorization", value);
+        }
+        let identity = self.identity.load(Ordering::Relaxed);
+        if identity != 0 {
+            let metadata = request.metadata_mut();
+            metadata.insert("kindred-identity", identity.into());
         }
         Ok(request)
     }
@@ -135,7 +149,7 @@ pub(crate) struct Endpoint {
     pub(crate) pool: StreamPool,
     pub(crate) batcher: Batcher,
     /// The identity that a discovered node must report, or 0 if the endpoint needs no verification.
-    pub(crate) expected: AtomicU64,
+    pub(crate) expected: Arc<AtomicU64>,
     health: Mutex<Health>,
     state: Mutex<State>,
     /// Signals that an operation is waiting for this endpoint, which cuts the backoff short.
@@ -161,13 +175,13 @@ impl Endpoint {
         pool: StreamPool,
         batcher: Batcher,
         changed: Arc<watch::Sender<()>>,
-        identity: u64,
+        expected: Arc<AtomicU64>,
     ) -> Self {
         Self {
             address,
             pool,
             batcher,
-            expected: AtomicU64::new(identity),
+            expected,
             health: Mutex::default(),
             state: Mutex::default(),
             wanted: Notify::new(),

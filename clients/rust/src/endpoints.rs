@@ -1,6 +1,6 @@
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
@@ -282,14 +282,16 @@ impl Endpoints {
 
     fn open(&self, address: String, identity: u64) -> Result<Maintained, tonic::transport::Error> {
         let target = (self.connector)(&address)?;
-        let pool = StreamPool::new(target.clone(), self.authorization.clone());
+        let expected = Arc::new(AtomicU64::new(identity));
+        let for_streams = self.authorization.for_node(Arc::clone(&expected));
+        let pool = StreamPool::new(target.clone(), for_streams);
         let batcher = Batcher::new(self.authorization.clone());
         let endpoint = Arc::new(Endpoint::new(
             address,
             pool,
             batcher,
             Arc::clone(&self.changed),
-            identity,
+            expected,
         ));
         self.monitor.add(&endpoint);
         let maintained = Arc::clone(&endpoint);

@@ -82,8 +82,10 @@ export class Endpoint {
       'grpc.primary_user_agent': 'kindred-typescript',
       ...options,
     };
-    this.channel = createChannel(address, credentials, channelOptions);
-    this.streams = new StreamConnections(() => createChannel(address, credentials, channelOptions));
+    const open = (): Channel =>
+      withIdentity(createChannel(address, credentials, channelOptions), () => this.#expected);
+    this.channel = open();
+    this.streams = new StreamConnections(open);
     this.batcher = new Batcher(address, this.channel);
     const factory = createClientFactory();
     this.keyValue = factory.create(KeyValueServiceDefinition, this.channel);
@@ -181,6 +183,26 @@ export class Endpoint {
       this.#watch();
     });
   }
+}
+
+/**
+ * Makes each call name the node that it is meant for, so that any other node rejects it. gRPC can send a call on a new connection
+ * before the client has verified that connection.
+ */
+function withIdentity(channel: Channel, identity: () => number | undefined): Channel {
+  const createCall = channel.createCall.bind(channel);
+  channel.createCall = (...parameters) => {
+    const call = createCall(...parameters);
+    const expected = identity();
+    if (expected === undefined) return call;
+    const start = call.start.bind(call);
+    call.start = (metadata, listener) => {
+      metadata.set('kindred-identity', String(expected));
+      start(metadata, listener);
+    };
+    return call;
+  };
+  return channel;
 }
 
 /**

@@ -96,7 +96,7 @@ export function authenticatedNodeStreams(
   };
 }
 
-function headerOf({ fields }: RequestHead, name: string): string | undefined {
+export function headerOf({ fields }: RequestHead, name: string): string | undefined {
   return fields.find((field) => field.name === name)?.value;
 }
 

@@ -19,6 +19,7 @@ import type { CallAuthenticator } from '../call-authenticator.ts';
 import { responseHeaders } from '../failure-block.ts';
 import { missingEncoding, timeoutMsOf } from '../grpc-protocol.ts';
 import type { CallRoutes, RejectUnread } from '../incoming-call.ts';
+import { type Addressee, addressedNodeStreams } from './addressed-streams.ts';
 import { authenticatedNodeStreams, type ServeNodeStream } from './authenticated-streams.ts';
 import { setDeadline } from './grpc-js-call.ts';
 import { completeStatus, shortenTimeout } from './grpc-js-headers.ts';
@@ -31,6 +32,7 @@ import {
 export interface NodeHttp2Dependencies extends OwnConnectionsDependencies {
   readonly routes: CallRoutes;
   readonly authenticator: CallAuthenticator;
+  readonly addressee: Addressee;
 }
 
 /** A private member of grpc-js. `server.test.ts` fails if it is removed. */
@@ -64,7 +66,8 @@ export function serveNodeHttp2(
       correctResponses(stream, headers, routes.rejectUnread);
       for (const listener of listeners) listener(stream, headers);
     };
-    http2.on('stream', authenticatedNodeStreams(dependencies.authenticator, serve));
+    const { addressee, authenticator } = dependencies;
+    http2.on('stream', addressedNodeStreams(addressee, authenticatedNodeStreams(authenticator, serve)));
   }
 }
 

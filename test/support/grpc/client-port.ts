@@ -60,6 +60,7 @@ export const testBucket: Bucket = {
 };
 
 export interface ClientPortOptions extends Partial<ServerOptions> {
+  readonly identity?: number;
   readonly requestsInFlightMax?: number;
   readonly bytesInFlightMax?: number;
   readonly pipelineOperationsMax?: number;
@@ -182,6 +183,7 @@ export async function startClientPort(options: ClientPortOptions = {}): Promise<
         ...(options.services ?? []),
       ],
       descriptors,
+      identity: options.identity,
       gate: options.gate,
       access: options.access,
       tracer: options.tracer,

@@ -116,10 +116,9 @@ class Connections:
         endpoints.on_unreachable = self._watch
         endpoints.verify = self._verify
 
-    @property
-    def metadata(self) -> Metadata:
-        """The metadata for a new call, with the current access token."""
-        return self._transport.metadata
+    def metadata(self, endpoint: int) -> Metadata:
+        """Returns the metadata for a new call, with the current access token."""
+        return self._endpoints.with_identity(self._transport.metadata, endpoint)
 
     def methods(self, endpoint: int) -> dict[str, Any]:
         """Returns the stub methods of an endpoint, by name."""
@@ -215,7 +214,7 @@ class Connections:
         flight = Flight(batch.endpoint)
         try:
             make, monitor = self.methods(batch.endpoint)[batch.method], self._current().monitor
-            call = make(request, timeout=timeout, metadata=with_trace(self.metadata, trace))
+            call = make(request, timeout=timeout, metadata=with_trace(self.metadata(batch.endpoint), trace))
             flight.cancel = call.cancel if batch.may_resend else None
             monitor.begin(flight)
             try:
@@ -246,7 +245,8 @@ class Connections:
             flight = Flight(stream._endpoint, is_stream=True)
             try:
                 async with self.stream(stream._endpoint, flight) as methods:
-                    call = methods[stream._method](request, metadata=with_trace(self.metadata, trace))
+                    metadata = with_trace(self.metadata(stream._endpoint), trace)
+                    call = methods[stream._method](request, metadata=metadata)
                     flight.cancel = call.cancel
                     cancel = partial(asyncio.get_running_loop().call_soon_threadsafe, call.cancel)
                     try:
@@ -280,7 +280,7 @@ class Connections:
                         if step.batchable and self._transport.may_batch:
                             batcher = channels.batchers[step.endpoint]
                             return flight.explain(await self._call_or_batch(make, step, flight, batcher))
-                        return await _call(make, step, self.metadata, flight)
+                        return await _call(make, step, self.metadata(step.endpoint), flight)
                     finally:
                         channels.monitor.end(flight)
                 except grpc.RpcError as error:
@@ -305,7 +305,7 @@ class Connections:
                 return None
 
     async def _call_or_batch(self, make: Any, step: Call, flight: Flight, batcher: AsyncBatcher) -> Any:
-        metadata = self.metadata
+        metadata = self.metadata(step.endpoint)
         self._endpoints.in_flight.append(None)
         try:
             if len(self._endpoints.in_flight) < CALLS_MIN:

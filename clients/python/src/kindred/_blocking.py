@@ -101,10 +101,9 @@ class Connections:
         endpoints.on_unreachable = self._watch
         endpoints.verify = self._verify
 
-    @property
-    def metadata(self) -> Metadata:
-        """The metadata for a new call, with the current access token."""
-        return self._transport.metadata
+    def metadata(self, endpoint: int) -> Metadata:
+        """Returns the metadata for a new call, with the current access token."""
+        return self._endpoints.with_identity(self._transport.metadata, endpoint)
 
     def check_process(self) -> None:
         """Raises if the channels were opened before a fork."""
@@ -205,7 +204,7 @@ class Connections:
         flight = Flight(batch.endpoint)
         try:
             make = self.methods(batch.endpoint)[batch.method]
-            call = make(request, timeout=timeout, metadata=with_trace(self.metadata, trace))
+            call = make(request, timeout=timeout, metadata=with_trace(self.metadata(batch.endpoint), trace))
             flight.cancel = call.cancel if batch.may_resend else None
             self._monitor.begin(flight)
             try:
@@ -235,7 +234,8 @@ class Connections:
             flight = Flight(stream._endpoint, is_stream=True)
             try:
                 with self.stream(stream._endpoint, flight) as methods:
-                    call = methods[stream._method](request, metadata=with_trace(self.metadata, trace))
+                    metadata = with_trace(self.metadata(stream._endpoint), trace)
+                    call = methods[stream._method](request, metadata=metadata)
                     flight.cancel = call.cancel
                     try:
                         with (
@@ -286,7 +286,7 @@ class Connections:
             self._monitor.begin(flight)
             if step.batchable and self._transport.may_batch:
                 return self._call_or_batch(make, step, flight, cancellation)
-            return _call(make, step, self.metadata, flight, cancellation)
+            return _call(make, step, self.metadata(step.endpoint), flight, cancellation)
         except grpc.RpcError as error:
             return from_rpc_error(error)
         except grpc.FutureCancelledError as error:
@@ -295,7 +295,7 @@ class Connections:
             return self._when_closed(error)
 
     def _call_or_batch(self, make: Any, step: Call, flight: Flight, cancellation: Cancellation | None) -> Any:
-        batcher, metadata = self._batchers[step.endpoint], self.metadata
+        batcher, metadata = self._batchers[step.endpoint], self.metadata(step.endpoint)
         self._endpoints.in_flight.append(None)
         try:
             if len(self._endpoints.in_flight) < CALLS_MIN:

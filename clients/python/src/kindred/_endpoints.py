@@ -9,6 +9,7 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from kindred._batching import CALLS_MIN
 from kindred._ejection_policy import EndpointHealth
 from kindred._regions import Regions
+from kindred._settings import Metadata
 from kindred._start_deadline import ClusterClock
 from kindred.errors import InvalidRequestError
 from kindred.v1.topology_pb2 import PlacementNode
@@ -76,6 +77,11 @@ class Endpoints:
         """Stops using the discovered endpoints that are not in `indexes`."""
         discovered = range(self.configured, len(self.addresses))
         self.departed = {index: self.departed.get(index, now) for index in discovered if index not in indexes}
+
+    def with_identity(self, metadata: Metadata, index: int) -> Metadata:
+        """Names the node that a call is meant for, because gRPC can send it on an unverified connection."""
+        identity = self.expected.get(self.addresses[index])
+        return metadata if identity is None else (*(metadata or ()), ("kindred-identity", str(identity)))
 
     def needs_verification(self, index: int) -> bool:
         return self.addresses[index] in self.expected

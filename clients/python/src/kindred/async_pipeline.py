@@ -179,7 +179,7 @@ class AsyncPipeline:
     async def _serve(self, stream: Stream[asyncio.Future[Any]], work: asyncio.Event) -> None:
         """Runs a stream until it ends."""
         try:
-            metadata = self._connections.metadata
+            metadata = self._connections.metadata(stream.endpoint)
         except Exception as error:
             self._resolve(self._core.ended(stream, no_token(error)))
         else:
@@ -191,7 +191,7 @@ class AsyncPipeline:
         """Opens a stream and reads its responses while another task writes to it."""
         writing: asyncio.Task[None] | None = None
         failure: Failure | None = None
-        stream.is_outdated = lambda: self._connections.metadata != metadata
+        stream.is_outdated = lambda: self._connections.metadata(stream.endpoint) != metadata
         try:
             async with self._connections.stream(stream.endpoint) as methods:
                 call = methods["Pipeline"](metadata=metadata)

@@ -180,7 +180,7 @@ class Pipeline:
     def _serve(self, stream: Stream[Future[Any]]) -> None:
         """Runs a stream until it ends."""
         try:
-            metadata = self._connections.metadata
+            metadata = self._connections.metadata(stream.endpoint)
         except Exception as error:
             failure: Failure | None = no_token(error)
         else:
@@ -194,7 +194,7 @@ class Pipeline:
 
     def _read(self, stream: Stream[Future[Any]], metadata: Metadata) -> Failure | None:
         """Opens a stream and reads its responses. Returns its failure, or None if it ended cleanly."""
-        stream.is_outdated = lambda: self._connections.metadata != metadata
+        stream.is_outdated = lambda: self._connections.metadata(stream.endpoint) != metadata
         try:
             with self._connections.stream(stream.endpoint) as methods:
                 call = methods["Pipeline"](self._groups(stream), metadata=metadata)

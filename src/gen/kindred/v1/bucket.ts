@@ -161,7 +161,14 @@ export interface GetBucketRequest {
 /** The requested bucket. */
 export interface GetBucketResponse {
   /** The bucket and its settings. */
-  bucket: Bucket | undefined;
+  bucket:
+    | Bucket
+    | undefined;
+  /**
+   * The maximum number of members and fields of a CRDT, from the `data_types.members_max` setting. Releases before
+   * 0.5.0 don't set it.
+   */
+  maxMembers?: number | undefined;
 }
 
 /** A request for one page of buckets. */
@@ -701,13 +708,16 @@ export const GetBucketRequest: MessageFns<GetBucketRequest> = {
 };
 
 function createBaseGetBucketResponse(): GetBucketResponse {
-  return { bucket: undefined };
+  return { bucket: undefined, maxMembers: undefined };
 }
 
 export const GetBucketResponse: MessageFns<GetBucketResponse> = {
   encode(message: GetBucketResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.bucket !== undefined) {
       Bucket.encode(message.bucket, writer.uint32(10).fork()).join();
+    }
+    if (message.maxMembers !== undefined) {
+      writer.uint32(16).uint32(message.maxMembers);
     }
     return writer;
   },
@@ -733,6 +743,14 @@ export const GetBucketResponse: MessageFns<GetBucketResponse> = {
             message.bucket = Bucket.decode(reader, reader.uint32());
             continue;
           }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.maxMembers = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -746,13 +764,23 @@ export const GetBucketResponse: MessageFns<GetBucketResponse> = {
   },
 
   fromJSON(object: any): GetBucketResponse {
-    return { bucket: isSet(object.bucket) ? Bucket.fromJSON(object.bucket) : undefined };
+    return {
+      bucket: isSet(object.bucket) ? Bucket.fromJSON(object.bucket) : undefined,
+      maxMembers: isSet(object.maxMembers)
+        ? globalThis.Number(object.maxMembers)
+        : isSet(object.max_members)
+        ? globalThis.Number(object.max_members)
+        : undefined,
+    };
   },
 
   toJSON(message: GetBucketResponse): unknown {
     const obj: any = {};
     if (message.bucket !== undefined) {
       obj.bucket = Bucket.toJSON(message.bucket);
+    }
+    if (message.maxMembers !== undefined) {
+      obj.maxMembers = Math.round(message.maxMembers);
     }
     return obj;
   },
@@ -765,6 +793,7 @@ export const GetBucketResponse: MessageFns<GetBucketResponse> = {
     message.bucket = (object.bucket !== undefined && object.bucket !== null)
       ? Bucket.fromPartial(object.bucket)
       : undefined;
+    message.maxMembers = object.maxMembers ?? undefined;
     return message;
   },
 };

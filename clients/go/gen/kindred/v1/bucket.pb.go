@@ -301,7 +301,10 @@ func (x *GetBucketRequest) GetName() string {
 type GetBucketResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The bucket and its settings.
-	Bucket        *Bucket `protobuf:"bytes,1,opt,name=bucket,proto3" json:"bucket,omitempty"`
+	Bucket *Bucket `protobuf:"bytes,1,opt,name=bucket,proto3" json:"bucket,omitempty"`
+	// The maximum number of members and fields of a CRDT, from the `data_types.members_max` setting. Releases before
+	// 0.5.0 don't set it.
+	MaxMembers    *uint32 `protobuf:"varint,2,opt,name=max_members,json=maxMembers,proto3,oneof" json:"max_members,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -341,6 +344,13 @@ func (x *GetBucketResponse) GetBucket() *Bucket {
 		return x.Bucket
 	}
 	return nil
+}
+
+func (x *GetBucketResponse) GetMaxMembers() uint32 {
+	if x != nil && x.MaxMembers != nil {
+		return *x.MaxMembers
+	}
+	return 0
 }
 
 // A request for one page of buckets.
@@ -482,9 +492,12 @@ const file_kindred_v1_bucket_proto_rawDesc = "" +
 	"\x10\vJ\x04\b\x0f\x10\x10J\x04\b\x10\x10\x11J\x04\b\x12\x10\x13J\x04\b\x13\x10\x14R\vdatacentersR\x0emerge_functionR\n" +
 	"write_modeR\x12idempotency_windowR\x11tombstone_min_ageR\x05quotaR\x0estorage_engine\"&\n" +
 	"\x10GetBucketRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"?\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"u\n" +
 	"\x11GetBucketResponse\x12*\n" +
-	"\x06bucket\x18\x01 \x01(\v2\x12.kindred.v1.BucketR\x06bucket\"P\n" +
+	"\x06bucket\x18\x01 \x01(\v2\x12.kindred.v1.BucketR\x06bucket\x12$\n" +
+	"\vmax_members\x18\x02 \x01(\rH\x00R\n" +
+	"maxMembers\x88\x01\x01B\x0e\n" +
+	"\f_max_members\"P\n" +
 	"\x12ListBucketsRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\rR\bpageSize\x12\x1d\n" +
 	"\n" +
@@ -560,6 +573,7 @@ func file_kindred_v1_bucket_proto_init() {
 		return
 	}
 	file_kindred_v1_types_proto_init()
+	file_kindred_v1_bucket_proto_msgTypes[2].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

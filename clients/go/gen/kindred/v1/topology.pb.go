@@ -1193,6 +1193,9 @@ type PlacementNode struct {
 	// without a new map version, and matches no node while the responding node has no connection to this one. So fetch the
 	// table again every 30 seconds while you use it.
 	//
+	// Also send the value in decimal as the `kindred-identity` header of each call. Any other node then rejects the call
+	// with `ERROR_REASON_NODE_DRAINING`, even if gRPC has reconnected in the meantime.
+	//
 	// It is unset if the client should keep to `GetPlacementRequest.endpoints`, for example because one of them is a proxy
 	// or because the node is in another region. The `listen.discovery` setting controls this. Releases before 0.5.0 never
 	// set it.

@@ -413,7 +413,8 @@ const (
 	ErrorReason_ERROR_REASON_INVALID_REQUEST ErrorReason = 21
 	// The bucket doesn't exist. Code: `NOT_FOUND`.
 	ErrorReason_ERROR_REASON_BUCKET_UNKNOWN ErrorReason = 22
-	// The node is shutting down and isn't accepting new calls. Use another node. Code: `UNAVAILABLE`.
+	// The node is shutting down and isn't accepting new calls, or it isn't the node that the call's `kindred-identity`
+	// header names. Use another node. Code: `UNAVAILABLE`.
 	ErrorReason_ERROR_REASON_NODE_DRAINING ErrorReason = 23
 	// A disk operation failed, or the stored record is corrupt. Code: `UNAVAILABLE` if nothing was written, and `ABORTED`
 	// otherwise.

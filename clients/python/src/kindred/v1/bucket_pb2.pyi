@@ -194,6 +194,11 @@ class GetBucketResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     BUCKET_FIELD_NUMBER: _builtins.int
+    MAX_MEMBERS_FIELD_NUMBER: _builtins.int
+    max_members: _builtins.int
+    """The maximum number of members and fields of a CRDT, from the `data_types.members_max` setting. Releases before
+    0.5.0 don't set it.
+    """
     @_builtins.property
     def bucket(self) -> Global___Bucket:
         """The bucket and its settings."""
@@ -202,12 +207,15 @@ class GetBucketResponse(_message.Message):
         self,
         *,
         bucket: Global___Bucket | None = ...,
+        max_members: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_max_members", b"_max_members", "bucket", b"bucket", "max_members", b"max_members"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_max_members", b"_max_members", "bucket", b"bucket", "max_members", b"max_members"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__max_members: _TypeAlias = _typing.Literal["max_members"]  # noqa: Y015
+    _WhichOneofArgType__max_members: _TypeAlias = _typing.Literal["_max_members", b"_max_members"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__max_members) -> _WhichOneofReturnType__max_members | None: ...
 
 Global___GetBucketResponse: _TypeAlias = GetBucketResponse  # noqa: Y015
 

@@ -312,7 +312,9 @@ class _ErrorReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ErrorReas
     ERROR_REASON_BUCKET_UNKNOWN: _ErrorReason.ValueType  # 22
     """The bucket doesn't exist. Code: `NOT_FOUND`."""
     ERROR_REASON_NODE_DRAINING: _ErrorReason.ValueType  # 23
-    """The node is shutting down and isn't accepting new calls. Use another node. Code: `UNAVAILABLE`."""
+    """The node is shutting down and isn't accepting new calls, or it isn't the node that the call's `kindred-identity`
+    header names. Use another node. Code: `UNAVAILABLE`.
+    """
     ERROR_REASON_STORAGE_FAILED: _ErrorReason.ValueType  # 24
     """A disk operation failed, or the stored record is corrupt. Code: `UNAVAILABLE` if nothing was written, and `ABORTED`
     otherwise.
@@ -420,7 +422,9 @@ ERROR_REASON_INVALID_REQUEST: ErrorReason.ValueType  # 21
 ERROR_REASON_BUCKET_UNKNOWN: ErrorReason.ValueType  # 22
 """The bucket doesn't exist. Code: `NOT_FOUND`."""
 ERROR_REASON_NODE_DRAINING: ErrorReason.ValueType  # 23
-"""The node is shutting down and isn't accepting new calls. Use another node. Code: `UNAVAILABLE`."""
+"""The node is shutting down and isn't accepting new calls, or it isn't the node that the call's `kindred-identity`
+header names. Use another node. Code: `UNAVAILABLE`.
+"""
 ERROR_REASON_STORAGE_FAILED: ErrorReason.ValueType  # 24
 """A disk operation failed, or the stored record is corrupt. Code: `UNAVAILABLE` if nothing was written, and `ABORTED`
 otherwise.

@@ -708,7 +708,8 @@ pub enum ErrorReason {
     InvalidRequest = 21,
     /// The bucket doesn't exist. Code: `NOT_FOUND`.
     BucketUnknown = 22,
-    /// The node is shutting down and isn't accepting new calls. Use another node. Code: `UNAVAILABLE`.
+    /// The node is shutting down and isn't accepting new calls, or it isn't the node that the call's `kindred-identity`
+    /// header names. Use another node. Code: `UNAVAILABLE`.
     NodeDraining = 23,
     /// A disk operation failed, or the stored record is corrupt. Code: `UNAVAILABLE` if nothing was written, and `ABORTED`
     /// otherwise.
@@ -902,6 +903,10 @@ pub struct GetBucketResponse {
     /// The bucket and its settings.
     #[prost(message, optional, tag="1")]
     pub bucket: ::core::option::Option<Bucket>,
+    /// The maximum number of members and fields of a CRDT, from the `data_types.members_max` setting. Releases before
+    /// 0.5.0 don't set it.
+    #[prost(uint32, optional, tag="2")]
+    pub max_members: ::core::option::Option<u32>,
 }
 /// A request for one page of buckets.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1220,6 +1225,9 @@ pub struct PlacementNode {
     /// if the two match, because the address may lead somewhere else from the client's network. The value can change
     /// without a new map version, and matches no node while the responding node has no connection to this one. So fetch the
     /// table again every 30 seconds while you use it.
+    ///
+    /// Also send the value in decimal as the `kindred-identity` header of each call. Any other node then rejects the call
+    /// with `ERROR_REASON_NODE_DRAINING`, even if gRPC has reconnected in the meantime.
     ///
     /// It is unset if the client should keep to `GetPlacementRequest.endpoints`, for example because one of them is a proxy
     /// or because the node is in another region. The `listen.discovery` setting controls this. Releases before 0.5.0 never

@@ -484,7 +484,10 @@ export const ErrorReason = {
   ERROR_REASON_INVALID_REQUEST: 21,
   /** ERROR_REASON_BUCKET_UNKNOWN - The bucket doesn't exist. Code: `NOT_FOUND`. */
   ERROR_REASON_BUCKET_UNKNOWN: 22,
-  /** ERROR_REASON_NODE_DRAINING - The node is shutting down and isn't accepting new calls. Use another node. Code: `UNAVAILABLE`. */
+  /**
+   * ERROR_REASON_NODE_DRAINING - The node is shutting down and isn't accepting new calls, or it isn't the node that the call's `kindred-identity`
+   * header names. Use another node. Code: `UNAVAILABLE`.
+   */
   ERROR_REASON_NODE_DRAINING: 23,
   /**
    * ERROR_REASON_STORAGE_FAILED - A disk operation failed, or the stored record is corrupt. Code: `UNAVAILABLE` if nothing was written, and `ABORTED`

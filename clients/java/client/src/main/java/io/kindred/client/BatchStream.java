@@ -158,7 +158,9 @@ final class BatchStream extends CallStream {
     private boolean isOwnHeader(String name) {
       return name.equals("authorization")
           ? token.isPresent()
-          : name.equals("grpc-accept-encoding") || name.equals("grpc-timeout");
+          : name.equals("grpc-accept-encoding")
+              || name.equals("grpc-timeout")
+              || name.equals(ExpectedIdentity.HEADER.name());
     }
   }
 }

@@ -53,7 +53,7 @@ final class Connector {
         : channel;
   }
 
-  ManagedChannel forCalls(String address) {
+  ManagedChannel forCalls(String address, ExpectedIdentity expected) {
     if (!ClusterUrl.isLoopback(address) && warningDue.getAndSet(false)) {
       System.getLogger(KindredClient.class.getName())
           .log(
@@ -63,22 +63,23 @@ final class Connector {
                   + " without TLS, so anyone on the network can read it. Use kindreds:// or"
                   + " tls(...), or call allowPlaintextToken(true) to turn off this warning.");
     }
-    return configured(address).build();
+    return configured(address, expected).build();
   }
 
-  ManagedChannel forStreams(String address) {
-    return configured(address)
+  ManagedChannel forStreams(String address, ExpectedIdentity expected) {
+    return configured(address, expected)
         .idleTimeout(StreamConnections.IDLE_SECONDS, TimeUnit.SECONDS)
         .build();
   }
 
-  private ManagedChannelBuilder<?> configured(String address) {
+  private ManagedChannelBuilder<?> configured(String address, ExpectedIdentity expected) {
     ManagedChannelBuilder<?> channel =
         channels
             .apply(address)
             // The client does its own retries, because gRPC can't tell which failures are safe to
             // retry.
             .disableRetry()
+            .intercept(expected)
             .executor(callbacks)
             .maxInboundMessageSize(MESSAGE_BYTES_MAX)
             .keepAliveTime(KEEPALIVE_SECONDS, TimeUnit.SECONDS)

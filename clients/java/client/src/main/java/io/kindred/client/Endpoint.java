@@ -38,8 +38,7 @@ final class Endpoint {
   private final EndpointHealth health = new EndpointHealth(System.nanoTime());
   private volatile long probedNanos = System.nanoTime() - ClusterClock.LIFETIME;
 
-  /** The identity that a discovered node must report, or 0 if it needs no verification. */
-  private volatile long expected;
+  private final ExpectedIdentity expected;
 
   /** The probe of the current connection, or null. */
   private volatile Future<ProbeResponse> reported;
@@ -48,10 +47,12 @@ final class Endpoint {
 
   Endpoint(
       String address,
+      ExpectedIdentity expected,
       ManagedChannel channel,
       Supplier<ManagedChannel> connectStreams,
       ScheduledExecutorService timer) {
     this.address = address;
+    this.expected = expected;
     this.channel = channel;
     this.streams = new StreamConnections(connectStreams, timer);
     this.timer = timer;
@@ -108,8 +109,8 @@ final class Endpoint {
    * address can lead to another node or cluster.
    */
   void expect(long identity) {
-    boolean first = expected == 0;
-    expected = identity;
+    boolean first = expected.get() == 0;
+    expected.set(identity);
     if (first) {
       verify();
     }
@@ -118,10 +119,10 @@ final class Endpoint {
   boolean isVerified() {
     Future<ProbeResponse> probe = reported;
     try {
-      return expected == 0
+      return expected.get() == 0
           || probe != null
               && probe.isDone()
-              && Uninterruptibles.getUninterruptibly(probe).getIdentity() == expected;
+              && Uninterruptibles.getUninterruptibly(probe).getIdentity() == expected.get();
     } catch (ExecutionException noIdentity) {
       return false;
     }
@@ -129,7 +130,7 @@ final class Endpoint {
 
   private synchronized void verify() {
     reported = null;
-    if (expected != 0 && channel.getState(false) == ConnectivityState.READY) {
+    if (expected.get() != 0 && channel.getState(false) == ConnectivityState.READY) {
       Context.ROOT.run(
           () ->
               reported =

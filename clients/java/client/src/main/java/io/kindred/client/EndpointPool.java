@@ -59,8 +59,15 @@ final class EndpointPool {
   Endpoint at(String address) {
     return byAddress.computeIfAbsent(
         address,
-        name ->
-            new Endpoint(name, connector.forCalls(name), () -> connector.forStreams(name), timer));
+        name -> {
+          ExpectedIdentity expected = new ExpectedIdentity();
+          return new Endpoint(
+              name,
+              expected,
+              connector.forCalls(name, expected),
+              () -> connector.forStreams(name, expected),
+              timer);
+        });
   }
 
   /** Returns the endpoint of a node in a placement table, which must prove its identity. */

@@ -20,7 +20,8 @@ class EndpointTest {
 
   private final ScheduledExecutorService timer = Executors.newSingleThreadScheduledExecutor();
   private final FixedChannel channel = new FixedChannel();
-  private final Endpoint endpoint = new Endpoint("a:1", channel, () -> channel, timer);
+  private final Endpoint endpoint =
+      new Endpoint("a:1", new ExpectedIdentity(), channel, () -> channel, timer);
 
   @AfterEach
   void close() {

@@ -1,0 +1,44 @@
+import { createClientFactory, Metadata } from 'nice-grpc';
+import { describe, expect, onTestFinished, test } from 'vitest';
+import { clientsOf, failureOf, startClientPort } from '../../../test/support/grpc/client-port.ts';
+import { probeService } from '../../admin/probe-service.ts';
+import { ProbeServiceDefinition } from '../../gen/kindred/v1/topology.ts';
+import { ErrorReason, WriteOutcome } from '../../gen/kindred/v1/types.ts';
+
+const key = { key: Buffer.from('k') };
+const value = { data: Buffer.from('x') };
+const meantFor = (identity: string) => ({ metadata: Metadata({ 'kindred-identity': identity }) });
+
+describe.each(['own', 'node'] as const)('%s HTTP/2', (http2) => {
+  async function start() {
+    const port = await startClientPort({ http2, identity: 7, services: [probeService(() => undefined, 7)] });
+    const clients = clientsOf(port.address);
+    onTestFinished(async () => {
+      clients.channel.close();
+      await port.stop();
+    });
+    return clients;
+  }
+
+  test('a write for another node is not applied, and can be retried', async () => {
+    const { keyValue } = await start();
+    expect(
+      await failureOf((options) => keyValue.put({ key, value }, { ...options, ...meantFor('8') })),
+    ).toMatchObject({
+      code: 14,
+      detail: {
+        reason: ErrorReason.ERROR_REASON_NODE_DRAINING,
+        writeOutcome: WriteOutcome.WRITE_OUTCOME_NOT_APPLIED,
+        safeToRetry: true,
+      },
+    });
+    expect((await keyValue.get({ key })).versions).toEqual([]);
+    await keyValue.put({ key, value }, meantFor('7'));
+    expect((await keyValue.get({ key })).versions).toHaveLength(1);
+  });
+
+  test('a probe for another node reports the identity of this one', async () => {
+    const probes = createClientFactory().create(ProbeServiceDefinition, (await start()).channel);
+    expect(await probes.probe({}, meantFor('8'))).toMatchObject({ identity: 7 });
+  });
+});
