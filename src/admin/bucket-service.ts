@@ -18,12 +18,12 @@ import { blindWrites, durabilities, handoffs, levelMessage } from '../key-value/
 const pageSizeMax = 1000;
 
 /** Serves GetBucket and ListBuckets. `buckets` is keyed by name and may change at any time. */
-export function bucketService(buckets: ReadonlyMap<string, Bucket>): Service {
+export function bucketService(buckets: ReadonlyMap<string, Bucket>, membersMax?: number): Service {
   return service(
     BucketServiceDefinition,
     {
       async getBucket({ name }: GetBucketRequest) {
-        return { bucket: bucketMessage(namedBucket(name, buckets, 'name')) };
+        return { bucket: bucketMessage(namedBucket(name, buckets, 'name')), maxMembers: membersMax };
       },
       async listBuckets(
         { pageSize, pageToken }: ListBucketsRequest,

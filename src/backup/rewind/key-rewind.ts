@@ -19,6 +19,7 @@ import { durationOfMs, timestampOf } from '../../grpc-server/protobuf-time.ts';
 import { ttlMicrosMax } from '../../key-value/request-options.ts';
 import { decideRewind, isSameState, type RewindRules, type RewindStep } from '../core/rewind-step.ts';
 import { besideRacingWrites, overwrites, updatesFor } from './crdt-updates.ts';
+import { exceededLimit, type LiveLimits } from './exceeded-limit.ts';
 import type { KeyCalls } from './key-calls.ts';
 import { crdtChangesOf, liveStateOf, savedStateOf, type VisibleState } from './key-state.ts';
 
@@ -33,7 +34,7 @@ export type KeyOutcome =
   | { readonly kind: Exclude<RewindStep['kind'], 'impossible'> | 'raced' }
   | { readonly kind: 'failed'; readonly problem: string };
 
-export interface KeyRewindOptions extends Omit<RewindRules, 'isLinearizable'> {
+export interface KeyRewindOptions extends Omit<RewindRules, 'isLinearizable'>, LiveLimits {
   /** The live bucket. */
   readonly bucket: Bucket;
   readonly dryRun: boolean;
@@ -84,8 +85,10 @@ export class KeyRewind {
       const step = decideRewind(saved, liveStateOf(live.versions), this.#options);
       if (step.kind === 'impossible')
         return { kind: 'failed', problem: 'the backup has both a CRDT and a plain value for this key' };
-      if (this.#options.dryRun) return { kind: step.kind };
       if (step.kind !== 'deleted' && !('deletesFirst' in step)) return { kind: step.kind };
+      const problem = exceededLimit(saved.versions, record?.state, this.#options);
+      if (problem !== undefined) return { kind: 'failed', problem };
+      if (this.#options.dryRun) return { kind: step.kind };
       deletesFirst = step.kind === 'deleted' || step.deletesFirst;
       const isDone = await this.#write(key, saved, record?.state, live, deletesFirst).catch(unlessRaced);
       if (isDone) return { kind: step.kind };

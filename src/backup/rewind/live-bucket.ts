@@ -18,7 +18,7 @@ export async function liveBucket(
   client: ClusterClient,
   saved: BucketSettings,
   restoreCommand: string,
-): Promise<{ readonly bucket: Bucket; readonly cluster: string }> {
+): Promise<{ readonly bucket: Bucket; readonly membersMax: number | undefined; readonly cluster: string }> {
   const { name } = saved;
   const response = await client.query(BucketServiceDefinition, 'getBucket', { name }).catch((cause) => {
     if (!(cause instanceof CallFailure) || cause.reason !== 'BUCKET_UNKNOWN') throw cause;
@@ -37,7 +37,7 @@ export async function liveBucket(
   const { topology } = await client.query(TopologyServiceDefinition, 'getTopology', { includeTokens: false });
   const { nodes, clusterId } = topology as Topology;
   requireReleases(bucket, nodes);
-  return { bucket, cluster: clusterId };
+  return { bucket, membersMax: response.maxMembers, cluster: clusterId };
 }
 
 /** Release 0.4.0 ignores `keeps_later` and `never` in a put. It would overwrite racing writes, and let permanent values expire. */

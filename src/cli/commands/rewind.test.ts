@@ -3,7 +3,7 @@
 import { mkdtempSync, readdirSync, rmSync, truncateSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, beforeAll, expect, test } from 'vitest';
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import {
   type LocalNode,
   type LocalNodes,
@@ -127,6 +127,29 @@ test('a key that the bucket rejects fails the command, but does not stop it', as
     expect.stringMatching(/^failed "long": .*limit/),
     'tight: 1 created, 0 unchanged, 1 failed',
   ]);
+});
+
+test('a CRDT that is over a limit keeps its live value', async () => {
+  const small = await startLocalNodes(1, { cluster: { partitions: 8 }, data_types: { members_max: 3 } });
+  onTestFinished(() => small.stop());
+  const { address, clients } = small.nodes[0] as LocalNode;
+  const key = { bucket: 'sets', key: Buffer.from('tags') };
+  const add = (...members: string[]) => ({
+    key,
+    changes: [{ change: { $case: 'set' as const, value: { add: members.map((one) => Buffer.from(one)) } } }],
+  });
+  for (const { cluster } of [node.clients, clients]) await cluster.createBucket({ name: 'sets' });
+  await node.clients.keyValue.update(add('a', 'b', 'c', 'd'));
+  const saved = join(files, 'sets');
+  await succeed(`backup ${saved}`);
+  await clients.keyValue.update(add('live'));
+  const { versions } = await clients.keyValue.get({ key });
+
+  for (const mode of [['--dry-run'], ['--confirm', 'sets']]) {
+    const { code, out } = await runCommandLine(address, ['rewind', saved, '-b', 'sets', ...mode]);
+    expect([code, out]).toEqual([1, expect.stringMatching(/failed "tags": .*Raise data_types.members_max/)]);
+  }
+  expect((await clients.keyValue.get({ key })).versions).toEqual(versions);
 });
 
 test('Ctrl-C finishes the keys in progress, and prints the command that does the rest', async () => {

@@ -68,7 +68,7 @@ async function rewind(run: CommandRun<RewindFlags>, directory: string | undefine
   const { cluster: savedCluster, begun, configuration } = backup.manifest;
   const settings = configuration.buckets.find((one) => one.name === name) ?? { name };
   const restore = clusterCommand(flags, 'restore', ...backup.words, '--bucket', name);
-  const { bucket, cluster } = await liveBucket(client, settings, restore);
+  const { cluster, ...live } = await liveBucket(client, settings, restore);
   const notes = buckets.flatMap(({ warnings }) => warnings);
   if (cluster !== savedCluster)
     notes.push(`the backup is from cluster ${savedCluster}, but this is ${cluster}`);
@@ -80,7 +80,7 @@ async function rewind(run: CommandRun<RewindFlags>, directory: string | undefine
     clusterCalls(client, signal),
     { count: buckets[0]?.records ?? 0, read: () => backup.records(name) },
     {
-      bucket,
+      ...live,
       range,
       isOneKey: only !== undefined,
       dryRun,

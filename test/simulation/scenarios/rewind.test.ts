@@ -41,6 +41,7 @@ async function start(policy: Policy, ttlMs?: number) {
   const { keyValue, exports } = cluster.node('n1');
   const other = cluster.node('n2').keyValue;
   const bucket = Bucket.create({
+    maxValueBytes: 1024,
     conflictPolicy: conflictPolicyFromJSON(`CONFLICT_POLICY_${policy.toUpperCase().replaceAll('-', '_')}`),
     defaultTtl: ttlMs === undefined ? undefined : { seconds: ttlMs / 1000 },
   });
