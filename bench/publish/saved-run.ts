@@ -21,8 +21,10 @@ export type SavedRun<Details = object> = Details & {
 export interface Section {
   /** Receives one run for each command of the section, in order. */
   tables(runs: readonly SavedRun[]): Table[];
-  /** The file in `docs/images` that receives the chart of the first run. */
+  /** The name of the section's image in `docs/images`. */
   readonly image?: string;
+  /** By default, the image is the chart of the first run. */
+  chart?(runs: readonly SavedRun[]): Chart;
 }
 
 export type Format = (value: number) => string;

@@ -7,6 +7,7 @@ import type { Line } from '../real-clients/tables.ts';
 import { whole } from '../report/format.ts';
 import { systemNames } from '../session.ts';
 import { cellOf, inUnit, percent, type SavedRun, type Section, testTable, times } from './saved-run.ts';
+import { scalingSection } from './scaling-section.ts';
 
 const [micros, ms, seconds, mib] = [inUnit('µs'), inUnit('ms'), inUnit('s'), inUnit('MiB')];
 
@@ -232,6 +233,7 @@ const moreNodes: Section = {
 
 /** The keys are the page's headings. */
 export const sections: Readonly<Record<string, Section>> = {
+  'More cores': scalingSection,
   'More nodes': moreNodes,
   'Compared with etcd': etcd,
   'Compared with Cassandra': cassandra,
