@@ -81,6 +81,15 @@ test('a new store accepts older copies once all leaders that it has promised are
   expect(owner.take(keyOf('k'), recordOf(4)).outcome).toBe('stored');
 });
 
+test('an absent key has a higher revision floor after a restore or a bucket deletion', async () => {
+  let roundsFrom = 0;
+  const owner = await openOwner(() => roundsFrom);
+  const read = () => owner.response(keyOf('k'), { kind: 'show', round: 0, isStampEnough: true }).outcome;
+  expect(read()).toMatchObject({ kind: 'done', floor: 0 });
+  roundsFrom = 100;
+  expect(read()).toMatchObject({ kind: 'done', floor: stampOf(101, 0) });
+});
+
 test('rejects a write below the ballot of a copied record and reports that ballot to the leader', async () => {
   const owner = await openOwner();
   const key = keyOf('k');

@@ -132,7 +132,7 @@ export const brokenCoordination: readonly BrokenVersion[] = [
         file: readCore,
         was: "if (more === undefined) return { kind: 'unmet' };",
         becomes:
-          "if (more === undefined && this.#responses.size > 0) return { kind: 'answer', record: this.#merge().record };\n      if (more === undefined) return { kind: 'unmet' };",
+          "if (more === undefined && this.#responses.length > 0) return { kind: 'answer', record: this.#merge().record };\n      if (more === undefined) return { kind: 'unmet' };",
       },
     ],
   },

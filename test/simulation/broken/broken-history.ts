@@ -51,9 +51,10 @@ export const brokenHistory: readonly BrokenVersion[] = [
     profile: 'restores',
     patches: [
       {
-        file: 'src/replica/linearizable-records.ts',
-        was: 'Math.max(collected, revisionFloor(this.#deps.roundsFrom()))',
-        becomes: 'collected',
+        file: 'src/linearizable/core/key-request.ts',
+        was: 'return condition.revision === revision;',
+        becomes:
+          'return condition.revision === revision || (isRevisionFloor(revision) && condition.revision < revision);',
       },
     ],
   },
