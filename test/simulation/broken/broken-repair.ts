@@ -131,6 +131,7 @@ export const brokenRepair: readonly BrokenVersion[] = [
     name: 'tombstone-collected-early',
     bug: 'a tombstone is removed once it is old enough, even if some replicas do not have it',
     repeats: 'Cassandra without repair within gc_grace_seconds; Riak with delete_mode as a time',
+    profile: 'long-absence',
     patches: [
       {
         file: tombstone,
