@@ -17,7 +17,7 @@ export function withShards(
   const { config } = loadConfig(flags, terminal);
   if ((config.founding ?? config).members.length > 1 || config.members.length > 1) {
     throw new ConfigError([
-      '--shards is for a machine that joins a cluster or runs alone. All machines must know the shards of those in members, so set shards there instead',
+      '--shards is for a machine that joins a cluster or runs alone. All machines must know the shards of those in members, so set shards there instead. If --member ends with #SHARDS, omit --shards',
     ]);
   }
   const count = shards === 'auto' ? automaticShards(config, availableParallelism()) : Number(shards);

@@ -216,6 +216,7 @@ export class HostNodes {
   stop(): void {
     if (this.#stopping) return;
     this.#stopping = true;
+    this.#ports?.stopTogether();
     for (const timer of this.#restartTimers) clearTimeout(timer);
     const drainMs = Math.max(...this.#nodes.map(({ config }) => config.timeouts.drainMs));
     this.#supervisor

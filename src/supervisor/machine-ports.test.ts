@@ -13,6 +13,7 @@ function machine() {
   const stateOf = async (id: string): Promise<Readiness> =>
     unready.has(id) ? { kind: 'unready', reason: 'it is starting' } : { kind: 'ready' };
   const hangs: string[] = [];
+  const released = new Set<string>();
   const ports: MachinePorts = new MachinePorts(
     ids,
     (id, message, socket) => {
@@ -20,6 +21,7 @@ function machine() {
       if (stalled.has(id)) return;
       if (message.kind === 'ping') ports.receive(id, { kind: 'pong' });
       else if (message.kind === 'connection') ports.receive(id, { kind: 'adopted' });
+      else if (message.kind === 'may-stop') released.add(id);
       else shards.get(id)?.receive(message);
     },
     (id, hang) => hangs.push(`${id} ${hang}`),
@@ -39,7 +41,7 @@ function machine() {
     for (const id of ids) ports.exited(id);
     ports.close();
   });
-  return { ports, stalled, unready, hangs, first: shards.get('a-0') as ShardChannel };
+  return { ports, stalled, unready, hangs, released, first: shards.get('a-0') as ShardChannel };
 }
 
 async function shardsReached(port: number, connections: number): Promise<string> {
@@ -119,6 +121,22 @@ test('a machine stays ready after a shard exits, even if its readiness was never
   await vi.advanceTimersByTimeAsync(1_000);
   ports.exited('a-2');
   expect(await first.request('readiness', 60_000)).toEqual({ kind: 'ready' });
+});
+
+test('when the machine stops, a drained shard keeps running until the others have drained or exited', () => {
+  const { ports, released } = machine();
+  ports.stopTogether();
+  ports.receive('a-0', { kind: 'drained' });
+  ports.receive('a-1', { kind: 'drained' });
+  expect([...released]).toEqual([]);
+  ports.exited('a-2');
+  expect([...released]).toEqual(['a-0', 'a-1']);
+});
+
+test('a shard that stops alone does not wait for the others', () => {
+  const { ports, released } = machine();
+  ports.receive('a-1', { kind: 'drained' });
+  expect([...released]).toEqual(['a-1']);
 });
 
 test('closes a connection whose shard dies before it has received it', async () => {

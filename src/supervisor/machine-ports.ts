@@ -21,6 +21,7 @@ interface Shard {
   /** The connections that the shard hasn't acknowledged, oldest first. */
   readonly passed: Socket[];
   hasBeenReady: boolean;
+  isDrained: boolean;
 }
 
 const waitingPerShardMax = 1024;
@@ -35,6 +36,7 @@ export class MachinePorts {
   readonly #checks: NodeJS.Timeout;
   /** The number of connections that are waiting for a shard to respond. */
   #waiting = 0;
+  #isStopping = false;
   /** Resolves when a shard responds to a ping, opens or closes a port, or exits. */
   #changed = Promise.withResolvers<void>();
 
@@ -51,6 +53,7 @@ export class MachinePorts {
       open: new Set(),
       passed: [],
       hasBeenReady: false,
+      isDrained: false,
     }));
     this.#queues = { client: new Set(this.#shards), http: new Set(this.#shards) };
     this.#checks = setInterval(() => {
@@ -73,6 +76,11 @@ export class MachinePorts {
     return (listener.address() as { readonly port: number }).port;
   }
 
+  /** From now on, no shard stops until all have drained, because a request in flight on one shard may need another. */
+  stopTogether(): void {
+    this.#isStopping = true;
+  }
+
   close(): void {
     clearInterval(this.#checks);
     for (const listener of this.#listeners) listener.close();
@@ -82,6 +90,7 @@ export class MachinePorts {
     const shard = this.#shard(id);
     if (message.kind === 'adopted') shard.passed.shift()?.destroy();
     else if (message.kind === 'pong') shard.watchdog.reset(true);
+    else if (message.kind === 'drained') this.#drained(shard);
     else if (message.kind !== 'port') shard.channel.receive(message);
     else if (message.isOpen) shard.open.add(message.port);
     else shard.open.delete(message.port);
@@ -94,6 +103,23 @@ export class MachinePorts {
     watchdog.reset(false);
     for (const socket of passed.splice(0)) socket.destroy();
     this.#wakeWaiting();
+    this.#releaseDrained();
+  }
+
+  #drained(shard: Shard): void {
+    shard.isDrained = true;
+    this.#releaseDrained();
+  }
+
+  #releaseDrained(): void {
+    const isBusy = ({ isDrained, open, watchdog }: Shard): boolean =>
+      !isDrained && open.has('http') && !watchdog.isHung;
+    if (this.#isStopping && this.#shards.some(isBusy)) return;
+    for (const shard of this.#shards.filter(({ isDrained }) => isDrained)) {
+      this.#send(shard.id, { kind: 'may-stop' });
+      // Unless the machine is stopping, the shard may be started again.
+      shard.isDrained = this.#isStopping;
+    }
   }
 
   #wakeWaiting(): void {

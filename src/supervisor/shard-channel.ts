@@ -14,6 +14,8 @@ export type ShardMessage =
   | { readonly kind: 'ping' | 'pong' }
   /** The cluster has removed the node, which is about to exit. */
   | { readonly kind: 'removed' }
+  /** The shard has finished its clients' requests. It keeps serving its peers until the supervisor sends `may-stop`. */
+  | { readonly kind: 'drained' | 'may-stop' }
   | { readonly kind: 'request'; readonly id: number; readonly topic: Topic }
   | { readonly kind: 'response'; readonly id: number; readonly value: unknown };
 

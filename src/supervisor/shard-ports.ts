@@ -15,6 +15,7 @@ export class ShardPorts {
   readonly #machineHttpPort: number;
   readonly #channel = new ShardChannel(send, (topic) => this.#report(topic));
   readonly #ports = new Map<PortName, { adopt?(socket: Socket): void }>();
+  readonly #mayStop = Promise.withResolvers<void>();
   #own: HttpDependencies | undefined;
 
   constructor(log: Logger, machineHttpPort: number) {
@@ -24,6 +25,7 @@ export class ShardPorts {
       const message = received as ShardMessage;
       if (message.kind === 'connection') this.#adopt(message.port, socket as Socket | undefined);
       else if (message.kind === 'ping') send({ kind: 'pong' });
+      else if (message.kind === 'may-stop') this.#mayStop.resolve();
       else this.#channel.receive(message);
     });
   }
@@ -31,6 +33,19 @@ export class ShardPorts {
   readonly openClientPort: typeof startServer = async (dependencies, options) => {
     const server = await startServer(dependencies, options);
     this.#open('client', server);
+    const { drain } = server;
+    server.drain = async (boundMs) => {
+      const bound = setTimeout(this.#mayStop.resolve, boundMs);
+      const isFinished = await drain(boundMs);
+      // A supervisor that has exited can't respond.
+      if (process.connected) {
+        process.once('disconnect', this.#mayStop.resolve);
+        send({ kind: 'drained' });
+        await this.#mayStop.promise;
+      }
+      clearTimeout(bound);
+      return isFinished;
+    };
     return server;
   };
 

@@ -206,3 +206,37 @@ test('a machine exits if its parent has ended before it started', async () => {
   child.disconnect();
   expect(await once(child, 'exit')).toEqual([0, null]);
 });
+
+test('a stopping machine finishes a request that needs another of its shards', async () => {
+  const folder = mkdtempSync(join(tmpdir(), 'kindred-shards-'));
+  onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
+  const port = await freePortBase(3);
+  const members = [
+    {
+      id: 'a',
+      host: '127.0.0.1',
+      client_port: port,
+      peer_port: port + 100,
+      http_port: port + 200,
+      shards: 2,
+    },
+  ];
+  const settings = { cluster: { partitions: 16 }, members, timeouts: { drain_ms: 60_000 } };
+  writeFileSync(join(folder, 'kindred.yaml'), JSON.stringify(withTolerantSettings(settings)));
+  const machine = new Machine(folder, port, '--node', 'a', '--engine', 'memory');
+  await machine.ready();
+  const { keyValue, channel } = clientsOf(`127.0.0.1:${port}`);
+  onTestFinished(() => channel.close());
+  // The values fill the stream's buffers, so the batch reads most of them after the signal.
+  const keys = Array.from({ length: 100 }, (_, number) => ({ key: Buffer.from(`k${number}`) }));
+  for (const key of keys) await keyValue.put({ key, value: { data: Buffer.alloc(300_000) } });
+
+  let found = 0;
+  for await (const { index, result } of keyValue.batchGet({ keys })) {
+    expect(result?.versions, `key ${index}`).toHaveLength(1);
+    if (found++ > 0) continue;
+    machine.process.kill('SIGTERM');
+    await expect.poll(() => machine.output.match(/"reason":"SIGTERM"/g), poll).toHaveLength(2);
+  }
+  expect([found, await machine.exitCode]).toEqual([keys.length, 0]);
+});

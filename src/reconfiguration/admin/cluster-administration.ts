@@ -154,7 +154,7 @@ export class ClusterAdministration {
     if (plan === undefined) {
       return rejected(
         'request',
-        `this node does not know plan ${planId}; a new plan takes a few seconds to reach the other nodes. Try again, or create a new plan`,
+        `this node does not know plan ${planId}; a new plan takes a few seconds to reach the other nodes, and restarts can discard it. Try again, or create a new plan`,
       );
     }
     if (plan.mapNumber !== map.number) {

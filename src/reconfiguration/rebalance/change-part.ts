@@ -185,7 +185,7 @@ export class ChangePart implements BackgroundService {
     await this.#flush();
     if (signal.aborted) return false;
     if (step !== 'cleanup') return true;
-    this.#waitsFor = 'dropping the data that it has transferred';
+    this.#waitsFor = 'removing its copies of any partitions that have moved to other nodes';
     // Erasing a bucket's large values from a region needs room for the other values in their files.
     if (layout.region !== undefined && disks.of(layout.self.id) !== 'ok')
       this.#waitsFor += `, on a disk that is almost full; if this doesn't finish, ${diskSpaceAdvice(step)}`;
