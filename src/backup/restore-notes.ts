@@ -98,7 +98,7 @@ function settingsNote(
       const now = textOf(settings['copies'] ?? settings['replication']);
       return `bucket ${name} had the copies ${had['copies']}, but this cluster has other regions or too few nodes, so its copies are ${now}${leader}${lowered.join('')}`;
     }
-    return `bucket ${name} had a replication factor of ${had['replication']}, but this cluster has too few nodes for that${lowered.join('')}`;
+    return `bucket ${name} had a replication factor of ${had['replication']}, but this cluster has too few nodes for that, so it now has ${settings['replication']}${lowered.join('')}`;
   }
   if ('conflict_policy' in had)
     return `bucket ${name} already exists with a different conflict_policy. In the backup it was ${had['conflict_policy']}`;

@@ -63,7 +63,10 @@ export function localWarnings({ name, isLocal }: Pick<BackupBucket, 'name' | 'is
 /** Throws UsageError if the directory has no usable manifest. */
 export async function folderBackup(directory: string): Promise<SavedBackup> {
   const manifest = await readManifest(directory);
-  if (manifest === undefined) throw new UsageError(`${directory} is not a backup: it has no backup.json`);
+  if (manifest === undefined)
+    throw new UsageError(
+      `${directory} is not a backup: it has no backup.json. If it is a repository, put --repo before it`,
+    );
   const named = (names: readonly string[]): BackupBucket[] =>
     manifest.buckets.filter(({ name }) => names.includes(name));
   return {

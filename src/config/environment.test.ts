@@ -1,3 +1,4 @@
+import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 import { environmentName, readEnvironment } from './environment.ts';
 import { knobs } from './schema.ts';
@@ -39,6 +40,13 @@ test.each([
   ['KINDRED_WHATEVER', /no such setting; unset it/],
 ])('reports a typo: %s', (name, message) => {
   expect(() => readEnvironment({ [name]: '7400' }, PATHS)).toThrow(message);
+});
+
+test('a node starts in a shell that has the variables of the CLI reference', () => {
+  const page = readFileSync(new URL('../../docs/reference/cli.md', import.meta.url), 'utf8');
+  const names = page.match(/KINDRED_[A-Z_]+/g) ?? [];
+  expect(names).toContain('KINDRED_BACKUP_KEY_FILE');
+  expect(() => readEnvironment(Object.fromEntries(names.map((name) => [name, 'x'])), PATHS)).not.toThrow();
 });
 
 test('rejects a value that is not valid UTF-8', () => {

@@ -18,6 +18,7 @@ export interface EnvironmentSetting {
 
 /** Variables that belong to the CLI or the client libraries, and aren't settings. */
 const OTHER_VARIABLES: ReadonlySet<string> = new Set([
+  'KINDRED_BACKUP_KEY_FILE',
   'KINDRED_BIN',
   'KINDRED_CONFIG',
   'KINDRED_ENDPOINT',

@@ -61,7 +61,9 @@ export async function listBackups(
   const head = ['finished', 'took', 'type', 'records', 'uploaded', 'state'];
   run.print(
     { backups },
-    rows.length === 0 ? `${repo} has no backups\n` : plainTable(head, rows, lineColumns(run.terminal)),
+    rows.length === 0
+      ? `${repo} has no backups, or is not a repository\n`
+      : plainTable(head, rows, lineColumns(run.terminal)),
   );
   for (const { message } of problems.values()) run.note(message);
   return problems.size === 0 ? CLIENT_EXIT.ok : CLIENT_EXIT.failed;

@@ -65,7 +65,7 @@ async function rewind(run: CommandRun<RewindFlags>, directory: string | undefine
       `a rewind discards what was written to these keys of bucket ${name} after the backup. To see what would change, add --dry-run. To confirm, add --confirm ${name}`,
     );
   const { backup, buckets } = await openSource(run, directory, name);
-  const { cluster: savedCluster, begun, configuration } = backup.manifest;
+  const { cluster: savedCluster, begun, finished, configuration } = backup.manifest;
   const settings = configuration.buckets.find((one) => one.name === name) ?? { name };
   const restore = clusterCommand(flags, 'restore', ...backup.words, '--bucket', name);
   const { cluster, ...live } = await liveBucket(client, settings, restore);
@@ -97,7 +97,8 @@ async function rewind(run: CommandRun<RewindFlags>, directory: string | undefine
   );
   const { totals } = rewindRun;
   const result = (done: boolean): object => ({ bucket: name, begun, dryRun, done, ...totals, notes });
-  const summary = (): string => `${name}: ${totalsText(totals, dryRun)} (backup from ${begun})\n`;
+  // --at selects a backup by the time that it finished.
+  const summary = (): string => `${name}: ${totalsText(totals, dryRun)} (backup from ${finished ?? begun})\n`;
   const selection = optionWords(flags, 'only', 'prefix', 'base64', 'hex', 'missingOnly', 'deleteNew');
   const words = [...backup.words, ...bucketWords(flags), ...selection, '--confirm', name];
   const confirmed = clusterCommand(flags, 'rewind', ...words);
@@ -154,7 +155,11 @@ function totalsText(totals: RewindTotals, dryRun: boolean): string {
   return parts.join(', ');
 }
 
-function noKeysText({ group, prefix, only }: RewindFlags): string {
+function noKeysText({ group, prefix, only, repo }: RewindFlags): string {
   const mayBeGrouped = group === undefined && (prefix ?? only) !== undefined;
-  return `no key in the backup matches${mayBeGrouped ? '. For keys in a group, add --group' : ''}`;
+  const earlier =
+    repo === undefined
+      ? ''
+      : '. If it was made after the mistake, choose an earlier one with --at; "kindred restore --list" shows the times';
+  return `no key in the backup matches${earlier}${mayBeGrouped ? '. For keys in a group, add --group' : ''}`;
 }
