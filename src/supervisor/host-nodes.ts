@@ -154,6 +154,7 @@ export class HostNodes {
         events: {
           onLine: (id, line) => this.#writeLine(id, line),
           onMessage: (id, message) => this.#receive(id, message as ShardMessage),
+          onExit: (id) => this.#ports?.exited(id),
           onDeath: (id, how, exitCode) => this.#died(id, how, exitCode),
         },
       },
@@ -255,7 +256,6 @@ export class HostNodes {
   }
 
   #died(id: string, how: string, exitCode: number | undefined): void {
-    this.#ports?.exited(id);
     if (this.#stopping) return;
     if (this.#removed.has(id)) {
       this.#giveUp(id, exitCode ?? SERVER_EXIT.failed);

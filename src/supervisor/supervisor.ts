@@ -19,6 +19,8 @@ export interface SupervisedNode extends NodePorts {
 export interface SupervisorEvents {
   /** A line of a node's standard output or standard error. */
   onLine(id: string, line: string): void;
+  /** Called for every exit, including one that was requested. */
+  onExit?(id: string): void;
   onMessage?(id: string, message: unknown): void;
   /** A node exited unexpectedly. `exitCode` is undefined if a signal killed the node or it failed to start. */
   onDeath(id: string, how: string, exitCode: number | undefined): void;
@@ -141,6 +143,7 @@ export class Supervisor {
       this.running.delete(id);
       run.watchdog?.kill('SIGKILL');
       ended.resolve(how);
+      this.events.onExit?.(id);
       if (!run.asked) this.events.onDeath(id, how, exitCode);
     };
     child.on('message', (message) => this.events.onMessage?.(id, message));
