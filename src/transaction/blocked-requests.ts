@@ -153,8 +153,9 @@ export class BlockedRequests implements BackgroundService, KeyLocks, LockTable {
     if (locker !== undefined) {
       // The holder resends its request if the response was lost.
       if (this.#holders.get(name)?.attempt.id === locker.id) return false;
-      const next = this.#nextLocker(name)?.locker;
-      if (next !== undefined && isOlder(next, locker)) return true;
+      // Older reads go first too, or a transaction that has yielded to one would lock the key again before the read has run.
+      for (const { attempt } of this.#waiters.get(name) ?? [])
+        if (attempt !== undefined && isOlder(attempt, locker)) return true;
     }
     return this.#holds.delays(name, request, this.#deps.env.clock.monotonicMs());
   }
@@ -210,7 +211,7 @@ export class BlockedRequests implements BackgroundService, KeyLocks, LockTable {
     if (waiters?.delete(waiter) !== true) return;
     if (waiters.size === 0) this.#waiters.delete(name);
     // The next transaction either takes the key, or finds its new lock and has it watched.
-    else if (waiter.locker !== undefined) this.#nextLocker(name)?.woken.resolve();
+    else if (waiter.attempt !== undefined) this.#nextLocker(name)?.woken.resolve();
   }
 
   #endAbsence(name: string, { id }: Attempt): void {

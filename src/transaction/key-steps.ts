@@ -315,7 +315,10 @@ export class KeySteps {
       request: {
         ...readRequest,
         condition,
-        step: { kind: step.$case, attempt, apply, waitsUntilMs },
+        // The question must not wait for a lock, or it couldn't be asked again. A resolve step without an attempt changes nothing.
+        step: asksIfBlocked
+          ? { kind: 'resolve', attempt: undefined, apply: () => undefined }
+          : { kind: step.$case, attempt, apply, waitsUntilMs },
         checkedLease,
       },
       isLeaderNeeded: step.$case !== 'read' || holdsKey || asksIfBlocked,

@@ -74,12 +74,15 @@ export class TransactionCoordinator {
     const { env, queue } = this.#deps;
     const { bucket, deadlineMs, gate, requestBytes: bytes } = transaction;
     const names = writtenKeys(transaction).map(({ recordKey }) => nameOf(recordKey));
+    // Waiting before the queue keeps a pause from looking like overload.
+    const paused = this.pauses.wait(bucket.name, deadlineMs);
+    if (paused !== undefined) await paused;
     const ticket = { names, bytes, arrivedMs: env.clock.monotonicMs(), deadlineMs, gate };
     const turn = queue.enter(ticket);
     if (turn !== undefined) await endAfter(transaction.span?.child('wait for lock'), turn);
     try {
-      // The pause comes after the queue, so that it also stops a backlog.
-      const pause = this.pauses.wait(bucket.name, deadlineMs);
+      // A pause also stops the transactions that were already queued.
+      const pause = paused === undefined ? this.pauses.wait(bucket.name, deadlineMs) : undefined;
       if (pause !== undefined) await pause;
       return await this.#runAttempts(transaction, request, ticket);
     } finally {

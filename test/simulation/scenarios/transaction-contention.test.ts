@@ -1,6 +1,7 @@
 /** Transactions that compete for the same keys. All times are virtual. */
 
 import { expect, test } from 'vitest';
+import { AskOwner_Step } from '../../../src/gen/kindred/peer/v1/peer.ts';
 import { KeyStep } from '../../../src/gen/kindred/peer/v1/transaction.ts';
 import { ErrorReason, WriteOutcome } from '../../../src/gen/kindred/v1/types.ts';
 import { SeededRandom } from '../../support/fakes/seeded-random.ts';
@@ -143,6 +144,38 @@ test.each([
   expect(await both).toMatchObject([{ applied: true }, { applied: true }]);
   expect(cluster.nowMs - releasedMs).toBeLessThan(100);
   expect([await counted('restarts'), await counted('locks_recovered')]).toEqual([1, 0]);
+});
+
+test('a deadlock ends if the younger transaction starts to wait for its own node only after a push', async () => {
+  await start();
+  const [a, b] = [keyLedBy('n3'), keyLedBy('n2')];
+  const request = (own: string, other: string) => ({ checks: [atLeast(other, 0)], mutations: [add(own, 1)] });
+  const locks = cluster.hold((call) => isStep(call, 'lock'));
+  const older = cluster.node('n3').keyValue.transact(request(b, a));
+  await cluster.advance(20);
+  const younger = cluster.node('n2').keyValue.transact(request(a, b));
+  await cluster.advance(20);
+  const reads = cluster.hold(
+    ({ from, call }) =>
+      from === 'n2' &&
+      call.$case === 'askOwner' &&
+      call.value.step === AskOwner_Step.STEP_SHOW &&
+      call.value.round === 0,
+  );
+  locks.release();
+  await cluster.advance(50);
+  expect(reads.hasCaught()).toBe(true);
+  reads.release();
+  const releasedMs = cluster.nowMs;
+  expect(await Promise.all([older, younger])).toMatchObject([{ applied: true }, { applied: true }]);
+  expect(cluster.nowMs - releasedMs).toBeLessThan(200);
+});
+
+test('a pause for a backup delays transactions on one key, but rejects none', async () => {
+  await start({ settings: { timeouts: { request_ms: 2_000 } } });
+  cluster.node('n1').server.parts.transactions.pauses.begin(1, bank.name);
+  const results = await Promise.all(names(12).map(() => transfer('n1', 'a', 'b')));
+  expect(results.filter(({ applied }) => applied)).toHaveLength(12);
 });
 
 test('slow transactions are not aborted, not even by older ones', async () => {
