@@ -4,6 +4,7 @@ import type { StatusObject } from '@grpc/grpc-js';
 import { beforeEach, expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { Admission } from './admission.ts';
+import type { CallQueue } from './call-queue.ts';
 import { handlerParts } from './handlers/handler-parts.ts';
 import { unaryHandler } from './handlers/unary-handler.ts';
 import type { TakeUnaryCall } from './incoming-call.ts';
@@ -29,6 +30,7 @@ let env: FakeEnv;
 let ends: (() => void)[];
 let begun: string[];
 let take: TakeUnaryCall;
+let queue: CallQueue;
 
 beforeEach(() => {
   env = new FakeEnv();
@@ -48,6 +50,7 @@ beforeEach(() => {
     begun.push(request);
     return Promise.resolve(request);
   };
+  queue = parts.queue;
   take = unaryHandler(parts, method, handler);
 });
 
@@ -97,6 +100,16 @@ test('a busy connection does not starve another connection', () => {
   call('modest', {});
   tick(0);
   expect(begun.slice(0, 3)).toEqual(['greedy 0', 'modest', 'greedy 1']);
+});
+
+test('a storm of watches does not delay requests', () => {
+  let watches = 0;
+  for (let i = 0; i < 1_000; i++) queue.addWatch({ connection: {}, arrivedMs: 0, begin: () => watches++ });
+  call('get', {});
+  tick(10);
+  expect([begun, watches]).toEqual([['get'], 8]);
+  while (ends.length > 0) tick(10);
+  expect(watches).toBe(1_000);
 });
 
 test('a standing queue rejects late calls, but a burst is served', () => {

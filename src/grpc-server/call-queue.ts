@@ -36,6 +36,7 @@ const burstMs = 100;
 /** Limits the expected total response size of the calls started in one tick. The first `callsPerTickMin` calls start regardless. */
 const bytesPerTick = 32 * 1024 * 1024;
 const callsPerTickMin = 4;
+const watchesPerTick = 8;
 
 export class CallQueue {
   readonly #env: Env;
@@ -44,6 +45,8 @@ export class CallQueue {
   /** Calls to services that bypass admission control, such as health checks. They start first and are never rejected. */
   #urgent: QueuedCall[] = [];
   readonly #waiting = new FairQueue<QueuedCall>();
+  /** Watches have their own queue, so that a storm of reconnects never makes requests late. They are never rejected for waiting. */
+  readonly #watches = new FairQueue<QueuedCall>();
   #isScheduled = false;
 
   constructor(
@@ -62,12 +65,19 @@ export class CallQueue {
     this.#beginLater();
   }
 
+  addWatch(call: QueuedCall): void {
+    this.#watches.push(call.connection, call);
+    this.#beginLater();
+  }
+
   #beginLater(): void {
     if (this.#isScheduled) return;
     this.#isScheduled = true;
     this.#env.timers.endOfTick(() => {
       this.#isScheduled = false;
       this.#beginSome();
+      for (let begun = 0; begun < watchesPerTick; begun++) this.#watches.take()?.begin();
+      if (this.#watches.size > 0) this.#beginLater();
     });
   }
 

@@ -49,7 +49,9 @@ export function routesOf(
     };
     const path = `/${definition.fullName}/${described.name}`;
     const begin = (call: DuplexHandler | ServerStreamHandler<unknown, unknown>): void =>
-      whenVerified(parts.access, call, () => parts.queue.add(call, alwaysOn));
+      whenVerified(parts.access, call, () =>
+        method.selfLimited === true ? parts.queue.addWatch(call) : parts.queue.add(call, alwaysOn),
+      );
     if (described.requestStream) {
       const handle: handleBidiStreamingCall<Buffer, Buffer> = (call) =>
         begin(new DuplexHandler(parts, method, handler, call));

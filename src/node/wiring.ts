@@ -39,8 +39,12 @@ import { logFailure } from '../storage/log-failure.ts';
 import { buildTransactions, type TransactionParts } from '../transaction/build-transaction.ts';
 import { Witness } from '../transfer/witness.ts';
 import { readFromLeader, unlessFailed } from '../watch/api/watched-reads.ts';
-import { buildChangeFeed, buildWatches, type WatchParts } from '../watch/build-watch.ts';
-import type { ChangeFeed } from '../watch/change-feed.ts';
+import {
+  buildChangeFeed,
+  buildWatches,
+  type ChangeFeedParts,
+  type WatchParts,
+} from '../watch/build-watch.ts';
 import { createFoundation, type Foundation, peerNetworkOf } from './foundation.ts';
 import type { NodeOverrides } from './node-overrides.ts';
 import { openStore } from './open-store.ts';
@@ -64,11 +68,11 @@ export interface NodeParts
     TransactionParts,
     ReconfigurationParts,
     ScanParts,
+    ChangeFeedParts,
     WatchParts,
     KeyValueParts {
   readonly lateWrites: LateWrites;
   readonly replay: HintReplay;
-  readonly changeFeed: ChangeFeed;
   readonly witness: Witness;
   /** The handlers for calls from other nodes. */
   readonly peerCalls: PeerCallHandlers;
@@ -147,7 +151,7 @@ export async function wireNode(
       unlessFailed(readFromLeader(reader, { bucket, recordKey }, true, deadlineMs)),
     ),
   );
-  add(node, { changeFeed: buildChangeFeed(node, events) });
+  add(node, buildChangeFeed(node, events));
   add(
     node,
     repair.buildAntiEntropy(node, {
@@ -163,7 +167,7 @@ export async function wireNode(
   add(node, { witness: new Witness({ ...node, pauses: node.transactions.pauses, store: opened.replicaId }) });
   const coordination = prefetchingCoordination(node.prefetcher, node.coordinator);
   add(node, buildKeyValue(node, { coordination, keyOperations, audit: node.access.audit }));
-  add(node, buildWatches(node, node.changeFeed));
+  add(node, buildWatches(node));
   return Object.assign(node, { peerCalls: peerCallsOf(node) });
 }
 

@@ -24,6 +24,10 @@ import { SettledChanges } from './settled-changes.ts';
 import { WatchHub } from './watch-hub.ts';
 import type { WatchDependencies } from './watcher.ts';
 
+export interface ChangeFeedParts extends Pick<ChangeFilter, 'stagedNames'> {
+  readonly changeFeed: ChangeFeed;
+}
+
 export interface WatchParts {
   readonly watches: Service;
   readonly watchCalls: FollowCalls;
@@ -35,7 +39,7 @@ type Watched = NodeContext & ClusterState & ReplicaParts & RecordAccess & Linear
 export function buildChangeFeed(
   node: Watched,
   events: { watcher: ChangeFilter['changed'] | undefined },
-): ChangeFeed {
+): ChangeFeedParts {
   const { config, env, layout, clock } = node;
   const reader = { keyOperations: node.keyCoordinator, tokens: node.tokens };
   const filter = new ChangeFilter({
@@ -67,14 +71,13 @@ export function buildChangeFeed(
     config.watch,
   );
   layout.onChange(() => feed.layoutChanged());
-  return feed;
+  return { changeFeed: feed, stagedNames: filter.stagedNames };
 }
 
 export function buildWatches(
-  node: Watched & LocalRepair & Membership & CoordinatorFeature & AntiEntropyParts,
-  feed: ChangeFeed,
+  node: Watched & LocalRepair & Membership & CoordinatorFeature & AntiEntropyParts & ChangeFeedParts,
 ): WatchParts {
-  const { self, config, env, layout, store, peers, antiEntropy } = node;
+  const { self, config, env, layout, store, peers, antiEntropy, changeFeed: feed, stagedNames } = node;
   const isUp = (peer: NodeId): boolean => peers.isUp(peer);
   const shared = { env, self, layout: watchedLayout(layout), feed, isUp };
   const settled = new SettledChanges({
@@ -91,7 +94,13 @@ export function buildWatches(
   const shown = showRecords(layout, node.records);
   const isSyncing = node.emptyStore.rejectsKey;
   const { records } = store;
-  const directories = new KeyDirectories({ env, records, written: () => store.written() });
+  const directories = new KeyDirectories({
+    env,
+    records,
+    stagedNames,
+    partitionOf: shared.layout.partitionOf,
+    written: () => store.written(),
+  });
   const follow = { ...shared, peers, settled, shares, shown, isSyncing, records, directories };
   const watch: WatchDependencies = {
     ...shared,

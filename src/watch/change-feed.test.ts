@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
+import { passUntil } from '../../test/support/fakes/scripted-replicas.ts';
 import { nodeId, partitionId } from '../core/identity.ts';
 import { stableOwnerClass } from '../core/layout/owner-class.ts';
 import { silentLogger } from '../observe/log.ts';
@@ -33,7 +34,7 @@ const all: ChangesQuery['keys'] = {
 const keyOf = (name: string): Uint8Array => Buffer.from(name);
 
 /** A node with one partition and a disk whose speed the test controls. */
-function node(logBytes = 64 * 1024) {
+function node(logBytes = 64 * 1024, ownLayout = layout) {
   const env = new FakeEnv();
   const records = new Map<string, string>();
   let isKept = false;
@@ -42,7 +43,7 @@ function node(logBytes = 64 * 1024) {
   const feed = new ChangeFeed(
     {
       env,
-      layout,
+      layout: ownLayout,
       shown: (recordKey) => {
         const record = records.get(Buffer.from(recordKey).toString());
         return record === undefined ? 'forgotten' : Buffer.from(record);
@@ -104,6 +105,19 @@ test('notifies a waiting reader of a change right after a new cluster map', asyn
   const first = await read;
   expect(first).toEqual({ position: 0, end: 0, entries: [] });
   expect(reported(await feed.read({ ...behind, position: 0 }, 0))).toEqual(['a=1']);
+});
+
+test('a reader that is skipping other partitions stops at a new cluster map', async () => {
+  const changing = { ...layout };
+  const { env, feed, put, query } = node(8 * 1024 * 1024, changing);
+  const behind = { ...query(), share: { ...share, has: () => false } };
+  for (let n = 0; n < 30_000; n++) put(`key ${n}`, 'x');
+  let found: FoundChanges | undefined;
+  void feed.read(behind, env.clock.monotonicMs() + 5_000).then((result) => (found = result));
+  changing.version++;
+  feed.layoutChanged();
+  await passUntil(env, () => found !== undefined);
+  expect(found?.position).toBeLessThan(30_000);
 });
 
 test('reports a key that changed three times once, with its current value', async () => {

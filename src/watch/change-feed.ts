@@ -239,6 +239,8 @@ export class ChangeFeed implements BackgroundService {
       position = found.position;
       if (position < log.end) {
         await yieldToEventLoop(env.timers);
+        // The query's partitions are valid only under the map with which the read began.
+        if (layout.version !== version) return { position, end: log.end, entries: [] };
         continue;
       }
       if (env.clock.monotonicMs() >= untilMs) return { position, end: position, entries: [] };

@@ -10,12 +10,15 @@ import { bytesOfName, nameOf } from '../env/key-name.ts';
 import type { RecordRange } from '../scan/core/key-range.ts';
 import type { RecordStore } from '../storage/stores/record-store.ts';
 import { isStatusKey } from '../transaction/core/status-key.ts';
+import type { ChangeFilter } from './change-filter.ts';
 import type { ChangeLog } from './core/change-log.ts';
 import { isTombstone } from './core/visible-change.ts';
 import { isWatched, prefixOf } from './core/watched-keys.ts';
-import type { FollowedShare } from './followed-share.ts';
+import type { FollowedShare, WatchedLayout } from './followed-share.ts';
 
-export interface KeyDirectoriesDependencies {
+export interface KeyDirectoriesDependencies
+  extends Pick<WatchedLayout, 'partitionOf'>,
+    Pick<ChangeFilter, 'stagedNames'> {
   readonly env: Pick<Env, 'timers'>;
   readonly records: Pick<RecordStore, 'blocksWithin'>;
   /** Resolves when all previously queued writes have been written. Rejects with EngineError. */
@@ -77,6 +80,11 @@ export class KeyDirectories {
     if (to - from > keysMax) return undefined;
     const found = new Set(names.slice(from, to));
     const keys = { kind: 'range', range } as const;
+    // A transaction is acknowledged before its writes enter the log.
+    for (const name of this.#deps.stagedNames()) {
+      const recordKey = bytesOfName(name);
+      if (isWatched(keys, recordKey) && share.has(this.#deps.partitionOf(recordKey))) found.add(name);
+    }
     log.readAfter(
       position,
       changesMax,

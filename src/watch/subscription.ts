@@ -128,15 +128,18 @@ export class Subscription {
   #dispatch(response: FollowedChanges, version: number): boolean {
     const { entries, position, unchangedTo = 0 } = response;
     if (unchangedTo > this.#progress.position) this.#progress = { ...this.#progress, position: unchangedTo };
-    let hasMatched = false;
+    const matched: Member[] = [];
     for (const { key } of entries)
       for (const member of this.#index.itemsAt(nameOf(key))) {
         if (!member.subscriber.follows(key)) continue;
-        member.changed(position);
-        hasMatched = true;
+        // One match wakes a member, so the remaining keys needn't find it again.
+        this.#index.delete(member.range, member);
+        matched.push(member);
       }
+    for (const member of matched) this.#index.add(member.range, member);
+    for (const member of matched) member.changed(position);
     this.#progress = progressOf(response, version);
-    return hasMatched;
+    return matched.length > 0;
   }
 
   #close(tell: (member: Member) => void): void {

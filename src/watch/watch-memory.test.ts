@@ -4,7 +4,7 @@ import { passUntil } from '../../test/support/fakes/scripted-replicas.ts';
 import { WatchMemory } from './watch-memory.ts';
 
 /** Starts a transfer to a client that reads only when the test calls `receive`. */
-function sending(memory: WatchMemory, env: FakeEnv, bytes: number) {
+function sending(memory: WatchMemory, env: FakeEnv, bytes: number, laterBytes = bytes) {
   const received = Promise.withResolvers<void>();
   const client = {
     reads: 0,
@@ -18,7 +18,7 @@ function sending(memory: WatchMemory, env: FakeEnv, bytes: number) {
   };
   void memory.transfer(client, {
     read: async () => ++client.reads,
-    bytesOf: () => bytes,
+    bytesOf: (read) => (read === 1 ? bytes : laterBytes),
     send: () => {
       client.blockedSinceMs = env.clock.monotonicMs();
       return received.promise;
@@ -45,6 +45,20 @@ test('a large batch waits for room and is read again, while a small one never wa
   first?.receive();
   await pass(env, 100);
   expect(second).toMatchObject({ reads: 2, blockedSinceMs: expect.any(Number) });
+});
+
+test('batches that grow while they wait still respect the limit', async () => {
+  const env = new FakeEnv();
+  const memory = new WatchMemory(env, 100_000);
+  const first = sending(memory, env, 100_000);
+  const growing = Array.from({ length: 10 }, () => sending(memory, env, 5_000, 40_000));
+  await pass(env, 100);
+  first.receive();
+  await pass(env, 100);
+  expect(growing.filter(({ blockedSinceMs }) => blockedSinceMs !== undefined)).toHaveLength(2);
+  for (const client of growing) client.receive();
+  await pass(env, 100);
+  expect(growing.filter(({ blockedSinceMs }) => blockedSinceMs !== undefined)).toHaveLength(10);
 });
 
 test('disconnects a stalled client only when another watch needs its memory, and never one that is reading', async () => {

@@ -49,13 +49,17 @@ export class WatchMemory {
   async transfer<Batch>(holder: MemoryHolder, transfer: Transfer<Batch>): Promise<void> {
     const share = { holder, bytes: 0 };
     try {
-      const bytes = await this.#attempt(share, transfer);
-      if (bytes === undefined) return;
-      await new Promise<void>((resolve) => {
-        this.#waiting.push({ share, bytes, resolve });
-        this.#admit();
-      });
-      await this.#attempt(share, transfer);
+      for (;;) {
+        const bytes = await this.#attempt(share, transfer);
+        if (bytes === undefined) return;
+        // A batch that has outgrown its reservation keeps its place in line.
+        const at = share.bytes > 0 ? 0 : this.#waiting.length;
+        this.#resize(share, 0);
+        await new Promise<void>((resolve) => {
+          this.#waiting.splice(at, 0, { share, bytes, resolve });
+          this.#admit();
+        });
+      }
     } finally {
       if (share.bytes > 0) {
         this.#resize(share, 0);
@@ -70,15 +74,17 @@ export class WatchMemory {
     if (batch === undefined) return undefined;
     const bytes = transfer.bytesOf(batch);
     if (bytes > smallBytesMax) {
-      if (share.bytes === 0 && (this.#waiting.length > 0 || !this.#fits(bytes))) return bytes;
+      if (share.bytes === 0 && this.#waiting.length > 0) return bytes;
+      if (bytes > share.bytes && !this.#fits(bytes, share.bytes)) return bytes;
       this.#resize(share, bytes);
     }
     await transfer.send(batch);
     return undefined;
   }
 
-  #fits(bytes: number): boolean {
-    return this.#bytes === 0 || this.#bytes + bytes <= this.#bytesMax;
+  #fits(bytes: number, reservedBytes = 0): boolean {
+    const others = this.#bytes - reservedBytes;
+    return others === 0 || others + bytes <= this.#bytesMax;
   }
 
   #resize(share: Share, bytes: number): void {

@@ -96,12 +96,17 @@ export class SharedReads {
     const { omitData, isOpen } = reader;
     const calls = isListed ? this.#listings : this.#changes;
     const name = `${omitData} ${nameOf(recordKey)}`;
-    const untilMs = clock.monotonicMs() + this.#requestMs;
+    let untilMs = Number.POSITIVE_INFINITY;
+    // The time for retries counts from the start of the first read, which may be long after it was queued.
+    const isWanted = (): boolean => {
+      untilMs = Math.min(untilMs, clock.monotonicMs() + this.#requestMs);
+      return isOpen();
+    };
     while (isOpen()) {
       const bucket = this.current(reader.bucket);
-      const timeoutMs = untilMs - clock.monotonicMs();
+      const timeoutMs = Math.min(this.#requestMs, untilMs - clock.monotonicMs());
       try {
-        return await calls.run(name, { bucket, recordKey, omitData, timeoutMs }, isOpen);
+        return await calls.run(name, { bucket, recordKey, omitData, timeoutMs }, isWanted);
       } catch (error) {
         if (!isReadFailure(error)) throw error;
         if (clock.monotonicMs() + retryMs >= untilMs) throw unreadable(error);
@@ -119,6 +124,8 @@ export class SharedReads {
       const read = (recordKey: Uint8Array): Promise<GetResponse> =>
         this.#readExpiring(bucket, recordKey, strength);
       keys = new ExpiringKeys({ env: this.#deps.env, total: this.#expiringTotal, read });
+      for (const known of this.#expiring.keys())
+        if (!this.#deps.buckets.has(known.slice(0, known.indexOf(' ')))) this.#expiring.delete(known);
       this.#expiring.set(name, keys);
     }
     return keys;
