@@ -16,6 +16,8 @@ export interface RequestHead {
   plan?: unknown;
   /** A slot in which the server caches the credentials in these headers. */
   credentials?: unknown;
+  /** A slot in which the server caches whether requests with these headers are meant for it. */
+  isForThisNode?: boolean;
 }
 
 export type HeaderError = 'too-large' | 'malformed';

@@ -24,8 +24,8 @@ export interface Addressee {
 
 export function addressedStreams(node: Addressee, serve: ServeStream): ServeStream {
   return (stream, head, connection) => {
-    const wanted = headerOf(head, identityHeader);
-    if (isFor(node, head.path, wanted)) serve(stream, head, connection);
+    head.isForThisNode ??= isFor(node, head.path, headerOf(head, identityHeader));
+    if (head.isForThisNode) serve(stream, head, connection);
     else
       stream.respond(failureBlock(rejection(node, head.path, headerOf(head, previousAttemptsHeader))), true);
   };
