@@ -2,7 +2,7 @@
 
 import { join } from 'node:path';
 import { status } from '@grpc/grpc-js';
-import { runCommand } from '../../tools/command.ts';
+import { root, runCommand } from '../../tools/command.ts';
 import { checkoutOfRelease } from '../../tools/releases.ts';
 import { fillOnce, type InterleavedOptions } from '../interleaved.ts';
 import { median } from '../report/median.ts';
@@ -64,8 +64,9 @@ export async function compareWithEarlier(
 ): Promise<{ readonly rows: readonly EarlierRow[]; readonly failures: number }> {
   const commits = await Promise.all(options.commits.map(hashOf));
   const checkouts = await Promise.all(commits.map(checkoutOfRelease));
-  const clusters = [await session.kindred()];
-  for (const [index, checkout] of checkouts.entries()) {
+  const clusters: Cluster[] = [];
+  // This checkout starts in the same way as the others, so that only the code differs.
+  for (const [index, checkout] of [root, ...checkouts].entries()) {
     const directory = join(session.directory, `earlier-${index}`);
     const start = async (): Promise<Cluster> =>
       session.warm(await startKindred({ directory, engine: session.engine, checkout }));
