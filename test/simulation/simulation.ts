@@ -426,12 +426,13 @@ class Simulation {
 
   #makeHistory(): RunHistory {
     const keys: KeyHistory[] = [];
-    // The storage formats for linearizable buckets, regions and key groups (which scanners write) include CRDT support.
+    // The storage formats for linearizable buckets, regions, shards and key groups (which scanners write) include CRDT support.
     const { clients, scanners = 0 } = this.#plan;
     const mayBeCounter =
       scanners > 0 ||
       this.#plan.features !== undefined ||
       this.#plan.regions !== undefined ||
+      this.#plan.machines !== undefined ||
       clients.some(({ profile }) => ['updater', 'linearizer'].includes(profile));
     const attempts = new Map(
       this.#recorder.keys().map((each) => [`${each.bucket}/${each.key}`, each.attempts]),
