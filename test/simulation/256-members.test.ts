@@ -1,10 +1,14 @@
 /** The largest supported cluster. This takes minutes, so only the release run includes it. */
 
+import { setFlagsFromString } from 'node:v8';
 import { expect, test } from 'vitest';
 import { SimulatedCluster } from './scenarios/harness/simulated-cluster.ts';
 import { clusterId } from './world/node-config.ts';
 
 const nodes = 256;
+
+// The handshakes allocate gigabytes of buffers. By default, V8 would collect the whole heap after every few of them.
+setFlagsFromString('--external-memory-accounted-in-global-limit');
 
 test('256 members raise no alarm in five minutes', { tags: 'slow', timeout: 3_600_000 }, async () => {
   // Few partitions, heartbeats and gossip rounds keep the run short. Anti-entropy schedules every peer at its default interval.
