@@ -13,7 +13,8 @@ setFlagsFromString('--external-memory-accounted-in-global-limit');
 test('256 members raise no alarm in five minutes', { tags: 'slow', timeout: 3_600_000 }, async () => {
   // Few partitions, heartbeats and gossip rounds keep the run short. Anti-entropy schedules every peer at its default interval.
   const settings = {
-    cluster: { id: clusterId, partitions: 256 },
+    // With fewer partitions, some members would own none.
+    cluster: { id: clusterId, partitions: 512 },
     failure_detector: { watched_max: 4 },
     heartbeat: { interval_ms: 1_000 },
     gossip: { interval_ms: 10_000 },
