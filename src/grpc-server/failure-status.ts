@@ -128,7 +128,7 @@ const statuses: {
     notApplied(
       status.UNAVAILABLE,
       ErrorReason.ERROR_REASON_NODE_DRAINING,
-      'the address leads to another node than the kindred-identity header names; the request was not executed. Use another node',
+      'the kindred-identity header names a different node; the request was not executed. Use another node',
     ),
   unauthenticated: ({ problem }) =>
     notApplied(status.UNAUTHENTICATED, ErrorReason.ERROR_REASON_UNSPECIFIED, problem),
