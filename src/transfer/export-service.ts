@@ -130,8 +130,8 @@ function exportOf(
     },
     onEnd: async (send) => {
       proof = whole && (await sendCorrections(whole, corrections, send, call));
-      // Check only at the end, because the bucket's first transaction may run during the export.
-      if (reportTransactions === true)
+      // Check only at the end, because the bucket's first transaction may run during the export. A proof makes the scan unnecessary.
+      if (reportTransactions === true && proof?.proven !== true)
         hadTransactions =
           isLinearizable && (await hasHadTransactions(node.scans.scanBucket, bucket.name, call));
     },

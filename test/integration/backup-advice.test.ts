@@ -201,7 +201,10 @@ test('only an unproven bucket that has had a transaction gets a warning, whichev
       expect((await run(node, ...args)).err).not.toContain('transaction');
     // The same backup, as it would be without a proof.
     const manifest = join(directory, 'backup.json');
-    writeFileSync(manifest, readFileSync(manifest, 'utf8').replaceAll(/,\s*"isWhole": true/g, ''));
+    const proven = readFileSync(manifest, 'utf8');
+    expect(proven).not.toContain('"hadTransactions": true');
+    const unproven = proven.replace('"isWhole"', '"hadTransactions"');
+    writeFileSync(manifest, unproven.replace('"isWhole": true', '"hadTransactions": false'));
     for (const args of [...restores, ['export', 'accounts']]) {
       const { err } = await run(node, ...args);
       expect(err.match(/^.*has had transactions/gm)).toEqual(['bucket accounts has had transactions']);
@@ -209,5 +212,6 @@ test('only an unproven bucket that has had a transaction gets a warning, whichev
     const { notes } = (await run(node, 'restore', directory, '--check', '--json')).json();
     expect(notes).toEqual([expect.stringContaining('may not hold whole transactions')]);
     expect((await run(node, 'restore', directory, '--check', '--bucket', 'plain')).err).toBe('');
+    expect((await run(node, 'export', 'plain')).err).not.toContain('transaction');
   }
 });

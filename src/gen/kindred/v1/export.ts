@@ -86,8 +86,8 @@ export interface ExportResponse {
   /**
    * Whether the bucket has ever had a transaction. If it has, an export without a `proof` may contain only some of a
    * transaction's writes. This field is set only in the last message, and only if the request had
-   * `report_transactions`. It is unset if this is unknown, because a node runs release 0.4.0 or earlier or a partition
-   * is unavailable.
+   * `report_transactions`. It is unset if the export is proven, if a node runs release 0.4.0 or earlier, or if a
+   * partition is unavailable.
    */
   hadTransactions?:
     | boolean
