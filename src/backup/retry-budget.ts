@@ -21,8 +21,9 @@ export function isOutdated({ reason, detail }: CallFailure, mapVersion: number):
 
 export class RetryBudget {
   readonly #signal: AbortSignal;
-  #sinceMs = performance.now();
-  readonly #backoff = new Backoff(systemEnv(), { msMin: 100, msMax: 5_000 });
+  readonly #env = systemEnv();
+  #sinceMs = this.#env.clock.monotonicMs();
+  readonly #backoff = new Backoff(this.#env, { msMin: 100, msMax: 5_000 });
 
   constructor(signal: AbortSignal) {
     this.#signal = signal;
@@ -30,13 +31,13 @@ export class RetryBudget {
 
   /** Resets the budget after progress. */
   renew(): void {
-    this.#sinceMs = performance.now();
+    this.#sinceMs = this.#env.clock.monotonicMs();
     this.#backoff.reset();
   }
 
   /** Backs off, or throws the failure if there has been no progress for too long. */
   async pause(failure: CallFailure): Promise<void> {
-    if (performance.now() - this.#sinceMs > timeoutMs) throw failure;
+    if (this.#env.clock.monotonicMs() - this.#sinceMs > timeoutMs) throw failure;
     const waitMs = Math.max(this.#backoff.next(), failure.retryAfterMs ?? 0);
     await sleep(waitMs, undefined, { signal: this.#signal }).catch(() => {});
   }
