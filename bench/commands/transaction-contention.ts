@@ -8,10 +8,10 @@ import { installOrThrow } from '../real-clients/install.ts';
 import { type Job, LoadProgram, uniformJob } from '../real-clients/load-program.ts';
 import { clusterOf, nodeOptions } from '../regions/testbed.ts';
 import { whole } from '../report/format.ts';
-import { atLeast, atMost } from '../report/results.ts';
+import { atLeast, atMost, withEtcd } from '../report/results.ts';
 import { alternating, ratioOf } from '../report/rounds.ts';
 import type { Scorecard } from '../report/scorecard.ts';
-import { type Session, say } from '../session.ts';
+import type { Session } from '../session.ts';
 import type { Cluster } from '../targets/cluster.ts';
 import { startEtcd } from '../targets/cluster-etcd.ts';
 
@@ -52,9 +52,7 @@ export async function contention({ session, card, cluster, rounds, quick }: Cont
   };
   const what = `transfers between two accounts: ${whole(manyCallers)} callers / one caller`;
   const kindred = await measure('kindred', cluster);
-  card.add(atLeast(what, kindred.value, 1, kindred.detail));
-  const etcd = await measure('etcd', etcdCluster);
-  say(`        the same in etcd: ${etcd.value.toFixed(2)}, ${etcd.detail}`);
+  card.add(withEtcd(atLeast(what, kindred.value, 1, kindred.detail), await measure('etcd', etcdCluster)));
 }
 
 /** Each region has one node. The callers reach every node without a delay, as if each were in its node's region. */
@@ -68,9 +66,9 @@ export async function regions({ session, card, quick }: Context): Promise<void> 
     const job = transfers(session, { accounts: 10, callers: 8, seconds: quick === true ? 15 : 60 });
     const { calls, failures, firstError, perSecond, p50Ms, p99Ms } = await program.run(job, 0);
     const times = `${perSecond.toFixed(1)} per second, median ${whole(p50Ms)} ms, p99 ${whole(p99Ms)} ms`;
-    return { failures, detail: `of ${whole(calls + failures)}; ${times} ${firstError}`.trimEnd() };
+    return { value: failures, detail: `of ${whole(calls + failures)}; ${times} ${firstError}`.trimEnd() };
   };
-  {
+  const measureKindred = async () => {
     await using cluster = await RealCluster.start({
       ...nodeOptions(session, 'three-regions'),
       regions: { eu: 1, us: 1, ap: 1 },
@@ -85,15 +83,17 @@ export async function regions({ session, card, quick }: Context): Promise<void> 
       ],
     });
     await settled(cluster.nodes);
-    const { failures, detail } = await measure('kindred', clusterOf(cluster.nodes, cluster.nodes));
-    card.add(atMost('transfers between ten accounts in three regions: failures', failures, 0, detail));
-  }
+    return await measure('kindred', clusterOf(cluster.nodes, cluster.nodes));
+  };
+  const { value, detail } = await measureKindred();
   const [name, wan] = ['etcd-regions', new Wan(['near', 'far'], roundTripMs)];
   try {
     const directory = join(session.directory, name);
     const peerProxy = (port: number): Promise<number> => wan.proxy('near', 'far', port);
     const etcd = await measure('etcd', await session.own(name, () => startEtcd({ directory, peerProxy })));
-    say(`        the same in etcd: ${etcd.failures} ${etcd.detail}`);
+    card.add(
+      withEtcd(atMost('transfers between ten accounts in three regions: failures', value, 0, detail), etcd),
+    );
   } finally {
     await session.stop(name);
     await wan.close();

@@ -9,7 +9,7 @@ import { type CommandLine, installOrThrow } from '../real-clients/install.ts';
 import { LoadProgram, storedValueBytes, uniformJob } from '../real-clients/load-program.ts';
 import { WatchProgram, type WatchResult } from '../real-clients/watch-program.ts';
 import { percent, whole } from '../report/format.ts';
-import { atLeast, atMost, type Result } from '../report/results.ts';
+import { atLeast, atMost, type Result, withEtcd } from '../report/results.ts';
 import { alternating, pairedRatioOf } from '../report/rounds.ts';
 import { Scorecard } from '../report/scorecard.ts';
 import { notify, type Session } from '../session.ts';
@@ -93,12 +93,6 @@ export async function runWatches(session: Session, options: WatchesOptions): Pro
         card.add(withEtcd(result, etcd[at]));
     });
   return await card.conclude(session, 'watches', options);
-}
-
-function withEtcd(result: Result, etcd: Result | undefined): Result {
-  if (etcd === undefined) return result;
-  const figure = `etcd: ${Number(etcd.value.toFixed(2))}${etcd.detail === '' ? '' : ` (${etcd.detail})`}`;
-  return { ...result, detail: result.detail === '' ? figure : `${result.detail}; ${figure}` };
 }
 
 function noErrors(what: string, runs: readonly Pick<WatchResult, 'failures' | 'firstError'>[]): Result {

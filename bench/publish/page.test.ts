@@ -1,9 +1,9 @@
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 import { hasFailures, pagePath } from '../commands/publish.ts';
-import { atLeast, atMost } from '../report/results.ts';
+import { atLeast, atMost, withEtcd } from '../report/results.ts';
 import { commandsOf, withTables } from './page.ts';
-import { cellOf, percent } from './saved-run.ts';
+import { cellOf, etcdTable, percent } from './saved-run.ts';
 import { sections } from './sections.ts';
 
 const other = '## Other\n\n| A |\n|---|\n| 1 |\n\nMeasured on another commit.\n';
@@ -38,6 +38,14 @@ test('a cell shows the range of the matching results, and never stays empty', ()
   expect(cellOf(runs, /rate/, percent)).toBe('98% to 116%');
   expect(cellOf(runs, /^go/, percent)).toBe('116%');
   expect(() => cellOf(runs, /java/, percent)).toThrow('no result');
+});
+
+test("a comparison needs etcd's figure", () => {
+  const rate = atLeast('rate', 1, 0.9);
+  const tableOf = (result) =>
+    etcdTable([{ results: [result] }] as never, 'Test', [['Puts', /rate/, percent]]);
+  expect(tableOf(withEtcd(rate, { value: 0.5, detail: '' }))[1]).toEqual(['Puts', '100%', '50%']);
+  expect(() => tableOf(rate)).toThrow('no figure of etcd');
 });
 
 test('a run with failed calls is not published, but one that misses a speed target is', () => {

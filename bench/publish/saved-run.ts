@@ -50,11 +50,22 @@ export function cellOf(runs: readonly SavedRun[], name: RegExp, format: Format):
   return [...new Set([Math.min(...values), Math.max(...values)].map(format))].join(' to ');
 }
 
+type DescribedResult = readonly [description: string, name: RegExp, format: Format];
+
 /** Builds a table with one described result in each row. */
-export function testTable(
-  runs: readonly SavedRun[],
-  title: string,
-  rows: readonly (readonly [description: string, name: RegExp, format: Format])[],
-): Table {
+export function testTable(runs: readonly SavedRun[], title: string, rows: readonly DescribedResult[]): Table {
   return [[title, 'Result'], ...rows.map(([text, name, format]) => [text, cellOf(runs, name, format)])];
+}
+
+/** Builds a table like `testTable`, with etcd's figure next to Kindred's. */
+export function etcdTable(runs: readonly SavedRun[], title: string, rows: readonly DescribedResult[]): Table {
+  const etcdCell = (name: RegExp, format: Format): string => {
+    const etcd = resultsOf(runs, name)[0]?.etcd;
+    if (typeof etcd !== 'number') throw new Error(`the benchmarks saved no figure of etcd for ${name}`);
+    return format(etcd);
+  };
+  return [
+    [title, 'Kindred', 'etcd'],
+    ...rows.map(([text, name, format]) => [text, cellOf(runs, name, format), etcdCell(name, format)]),
+  ];
 }

@@ -6,7 +6,16 @@ import type { LoadRowResult } from '../interleaved.ts';
 import type { Line } from '../real-clients/tables.ts';
 import { whole } from '../report/format.ts';
 import { systemNames } from '../session.ts';
-import { cellOf, inUnit, percent, type SavedRun, type Section, testTable, times } from './saved-run.ts';
+import {
+  cellOf,
+  etcdTable,
+  inUnit,
+  percent,
+  type SavedRun,
+  type Section,
+  testTable,
+  times,
+} from './saved-run.ts';
 import { scalingSection } from './scaling-section.ts';
 
 const [micros, ms, seconds, mib] = [inUnit('µs'), inUnit('ms'), inUnit('s'), inUnit('MiB')];
@@ -159,6 +168,49 @@ const transactions: Section = {
         /expiry to the last event/,
         ms,
       ],
+      [
+        'p95 of the slowest transfer during each of 100 backups, at 300 transfers per second',
+        /^slowest transfer/,
+        ms,
+      ],
+    ]),
+    etcdTable(runs, 'Contention', [
+      [
+        'Transfers between two accounts from 2,000 callers, relative to one caller',
+        /^transfers between two/,
+        times,
+      ],
+      [
+        'Failed transfers between ten accounts in three regions, from eight callers',
+        /^transfers between ten/,
+        whole,
+      ],
+    ]),
+  ],
+};
+
+const watches: Section = {
+  tables: (runs) => [
+    etcdTable(runs, 'Test on three nodes', [
+      ['Resident memory for each of 10,000 prefix watches on one node', /memory per watch/, inUnit('KiB')],
+      [
+        "Put rate with 10,000 watches that don't match, relative to the rate without them",
+        /^put rate/,
+        times,
+      ],
+      ['Leases that 2,000 services lose in ten minutes', /leases lost/, whole],
+      ['p99 time from the start of a put to its event at those services', /services: p99/, ms],
+      [
+        'Time until all watches are current after a node with 3,000 of them is killed',
+        /until all are current/,
+        seconds,
+      ],
+      ['Gets and puts that fail because of that kill, at 500 per second', /errors of gets and puts/, whole],
+      [
+        'Puts of 200 KB that are rejected while 1,000 watchers have stopped reading',
+        /rejected of 100/,
+        whole,
+      ],
     ]),
   ],
 };
@@ -242,5 +294,6 @@ export const sections: Readonly<Record<string, Section>> = {
   'More data than memory': moreData,
   'One faulty node': faults,
   Transactions: transactions,
+  Watches: watches,
   'Several regions': regions,
 };
