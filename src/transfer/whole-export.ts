@@ -83,7 +83,8 @@ export class WholeExport {
       // This poll began after the last read, so the export has seen every lock of every transaction that it includes.
       if (keys.size === 0) return { proven: true, reason: '', retryable: false };
       await forEachConcurrently(keys.values(), Math.min(readsMax, keys.size), reread);
-      const decision = schedule.afterRound(keys.size, this.#deps.env.clock.monotonicMs());
+      const reads = keys.size + this.#attached.uncheckedCount;
+      const decision = schedule.afterRound(reads, this.#deps.env.clock.monotonicMs());
       if (decision === 'pause') witnesses.pause();
       if (decision === 'give-up') witnesses.fail('transactions kept changing keys despite pauses', true);
     }

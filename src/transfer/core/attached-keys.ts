@@ -1,6 +1,9 @@
 /**
  * Tracks the exported keys that are attached to leases. Ending a lease removes all of its keys without locking them, so no witness
  * reports it. Instead, an export checks a lease after it has read any of the lease's keys, or the lease key itself.
+ *
+ * A key that has vanished doesn't name its lease. After the export has read an attached key, the next round reads the other keys of
+ * that transaction, and may find them gone. The export therefore checks the lease both before and after that round.
  */
 
 import { mapKeyOf } from '../../core/bytes.ts';
@@ -20,10 +23,16 @@ export interface LeaseKey {
 export class AttachedKeys {
   readonly #leaseKeys = new Map<string, LeaseKey>();
   readonly #byAttached = new Map<string, LeaseKey>();
-  readonly #unchecked = new Set<LeaseKey>();
+  #unchecked = new Set<LeaseKey>();
+  /** The lease keys that have gained an attached key since the last check. */
+  #newlyAttached = new Set<LeaseKey>();
 
   get size(): number {
     return this.#byAttached.size + this.#leaseKeys.size;
+  }
+
+  get uncheckedCount(): number {
+    return this.#unchecked.size;
   }
 
   /** Records a read of any key. `lease` is set if the key was attached at the time. */
@@ -40,7 +49,8 @@ export class AttachedKeys {
   /** Returns the lease keys that must be checked now. */
   takeUnchecked(): readonly LeaseKey[] {
     const unchecked = [...this.#unchecked].filter(({ attached }) => attached.size > 0);
-    this.#unchecked.clear();
+    this.#unchecked = this.#newlyAttached;
+    this.#newlyAttached = new Set();
     return unchecked;
   }
 
@@ -50,6 +60,7 @@ export class AttachedKeys {
     leaseKey.attached.set(name, key);
     this.#leaseKeys.set(mapKeyOf(recordKey), leaseKey);
     this.#byAttached.set(name, leaseKey);
+    this.#newlyAttached.add(leaseKey);
     return leaseKey;
   }
 }

@@ -318,6 +318,25 @@ test('a transaction ends a lease after the backup has checked it', async () => {
   expect((await backup).values).toEqual({ released: 'yes' });
 });
 
+test('a lease ends after the backup has checked it, and before a correction reads one of its keys', async () => {
+  const { revision = 0 } = await cluster.put(leader.id, 'bank:lease', 'held', ttl(60));
+  // Only the first key is locked after the mark, so the witnesses don't report the second.
+  const lock = cluster.hold(({ call }) => call.$case === 'leadKey' && textOf(call.value.key).endsWith(first));
+  const transaction = writeBoth('attached', { lease: { key: key('lease'), revision } });
+  await cluster.advance(10);
+  const poll = holdWitnessStep(AskWitness_Step.STEP_POLL);
+  const backup = backUpAround(async () => {
+    lock.release();
+    await transaction;
+  });
+  await cluster.until(poll.hasCaught);
+  await cluster.advance(50);
+  await cluster.delete(leader.id, 'bank:lease');
+  poll.release();
+  const { values, proof } = await backup;
+  expect([values[first], values[second], proof?.proven]).toEqual([undefined, undefined, true]);
+});
+
 test('a pause lets a backup finish under constant transactions, and none of them fails', async () => {
   for (const { rarePaths } of cluster.nodes) rarePaths['scan-page-of-one'] = 0;
   let isOver = false;
