@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 import { hasFailures, pagePath } from '../commands/publish.ts';
-import { atLeast, atMost, withEtcd } from '../report/results.ts';
+import { atLeast, atMost, type Result, withEtcd } from '../report/results.ts';
 import { commandsOf, withTables } from './page.ts';
 import { cellOf, etcdTable, percent } from './saved-run.ts';
 import { sections } from './sections.ts';
@@ -42,7 +42,7 @@ test('a cell shows the range of the matching results, and never stays empty', ()
 
 test("a comparison needs etcd's figure", () => {
   const rate = atLeast('rate', 1, 0.9);
-  const tableOf = (result) =>
+  const tableOf = (result: Result) =>
     etcdTable([{ results: [result] }] as never, 'Test', [['Puts', /rate/, percent]]);
   expect(tableOf(withEtcd(rate, { value: 0.5, detail: '' }))[1]).toEqual(['Puts', '100%', '50%']);
   expect(() => tableOf(rate)).toThrow('no figure of etcd');
