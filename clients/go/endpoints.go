@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"math/rand/v2"
 	"slices"
 	"strconv"
 	"sync/atomic"
@@ -144,6 +145,7 @@ type endpoints struct {
 	view   atomic.Pointer[regionView] // Nil if the client has no region.
 	cursor atomic.Uint32
 	// watchCursor is separate from cursor, so that the calls between two watches don't affect where the watches go.
+	// It starts at a random value, so that clients with one watch each don't all use the same node.
 	watchCursor atomic.Uint32
 	// inFlight counts the first attempts of unary calls, including those to discovered nodes.
 	inFlight atomic.Int32
@@ -160,6 +162,7 @@ func (es *endpoints) active() []*endpoint {
 
 func dialAll(addresses []string, o *options) (*endpoints, error) {
 	es := &endpoints{batches: o.batches()}
+	es.watchCursor.Store(uint32(rand.Int32()))
 	for _, address := range addresses {
 		e, err := dial(address, o)
 		if err != nil {

@@ -80,6 +80,16 @@ func TestWatchesSpreadEvenlyBetweenOtherCalls(t *testing.T) {
 	}
 }
 
+func TestClientsWithOneWatchEachUseAllNodes(t *testing.T) {
+	nodes := []*fakeNode{startWatchNode(t, 1000), startWatchNode(t, 1000)}
+	for range 40 {
+		holdWatch(t.Context(), t, dialNodes(t, nodes))
+	}
+	if got := len(requests[*kindredv1.WatchRequest](nodes[0])); got == 0 || got == 40 {
+		t.Errorf("the first node got %d of 40 watches", got)
+	}
+}
+
 func TestWatchMovesAwayFromFullNode(t *testing.T) {
 	nodes := []*fakeNode{startWatchNode(t, 1), startWatchNode(t, 1000)}
 	c := dialNodes(t, nodes)

@@ -179,6 +179,11 @@ def test_logs_only_the_unread_failures_of_a_pipeline(
     assert sum("BUCKET_UNKNOWN" in message for message in caplog.messages) == 1
 
 
+def test_clients_with_one_watch_each_use_all_nodes() -> None:
+    chosen = {Endpoints(["a:1", "b:1", "c:1"]).pick_least_loaded(lambda _: 0, []) for _ in range(100)}
+    assert chosen == {0, 1, 2}
+
+
 def test_watches_spread_evenly_and_leave_room_on_each_channel() -> None:
     class Unopened:
         def insecure_channel(self, *_: object) -> Unopened:

@@ -27,6 +27,10 @@ use crate::{Client, Entry, ErrorReason, GetResult, KeyState, defaults, proto, re
 pub(crate) trait Resumable: Send + Sync + 'static {
     type Message: Send + 'static;
 
+    /// How long a new stream waits for the endpoints that are still connecting. Without a wait, it goes to the first
+    /// one that connects.
+    const CONNECT_WAIT: Duration = Duration::ZERO;
+
     fn open(
         &self,
         transport: Transport,
@@ -175,6 +179,9 @@ async fn follow<R: Resumable>(
         }
         let failure = match connected {
             Ok(connection) => {
+                if failed.is_empty() && !R::CONNECT_WAIT.is_zero() {
+                    inner.endpoints.reachable(R::CONNECT_WAIT).await;
+                }
                 let connection = inner.endpoints.least_busy(&failed).unwrap_or(connection);
                 let mut has_moved = false;
                 let opened_at = Instant::now();

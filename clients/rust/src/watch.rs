@@ -4,7 +4,7 @@ use std::fmt;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::task::{Context as TaskContext, Poll, ready};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use futures_core::Stream;
@@ -191,6 +191,9 @@ fn split(message: &mut WatchResponse) -> Vec<Result<WatchEvent, Error>> {
 
 impl Resumable for WatchRequest {
     type Message = WatchResponse;
+
+    // Clients with one watch each must not all use the same node.
+    const CONNECT_WAIT: Duration = Duration::from_millis(100);
 
     async fn open(
         &self,

@@ -373,12 +373,17 @@ export class Endpoints {
     }
   }
 
-  /** Returns the connected endpoint with the fewest streams, preferring those that aren't in `tried`. `first` wins a tie. */
-  leastLoaded(first: Endpoint, tried: ReadonlySet<Endpoint>): Endpoint {
-    const connected = [first, ...this.#rotation].filter(({ isUsable }) => isUsable);
+  /**
+   * Returns the connected endpoint with the fewest streams, preferring those that aren't in `tried`. `first` wins a tie, unless
+   * `isRandom` is set. Watches break ties randomly, so that clients with one watch each don't all use the same node.
+   */
+  leastLoaded(first: Endpoint, tried: ReadonlySet<Endpoint>, isRandom: boolean): Endpoint {
+    const connected = [...new Set([first, ...this.#rotation])].filter(({ isUsable }) => isUsable);
     const untried = connected.filter((endpoint) => !tried.has(endpoint));
     if (untried.length === 0) return first;
-    return untried.reduce((best, one) => (one.streams.count < best.streams.count ? one : best));
+    const fewest = Math.min(...untried.map(({ streams }) => streams.count));
+    const tied = untried.filter(({ streams }) => streams.count === fewest);
+    return tied[isRandom ? Math.floor(Math.random() * tied.length) : 0] ?? first;
   }
 
   /** Explains that the client's region has no endpoint. Undefined if it has one, or if the client has no region. */

@@ -67,14 +67,15 @@ export async function* resumedStream<Message>(
   async function* callOnce(connectMs: number): AsyncGenerator<Message, Failure, undefined> {
     hasDelivered = false;
     const first = await connected(endpoints, signal, connectMs, last);
-    if (typeof first === 'object' && first.streams.count > 0) {
-      // Wait for the other endpoints. Otherwise, a burst of watches would all go to the node that connected first.
+    const isWatch = startQueue !== undefined;
+    if (typeof first === 'object' && (isWatch || first.streams.count > 0)) {
+      // Wait for the other endpoints. Otherwise, all streams would go to the node that connected first.
       for (const other of endpoints.configured) await endpoints.connectedSoon(other, signal);
     }
     if (signal.aborted) return stopped(endpoints, signal, notSent);
     if (first === 'given-up') return timedOut(timeoutMs, notSent);
     if (first === 'unreachable') return noConnection(await endpoints.problems());
-    const endpoint = endpoints.leastLoaded(first, tried);
+    const endpoint = endpoints.leastLoaded(first, tried, isWatch);
     last = endpoint;
     tried.add(endpoint);
     let call: StubCall | undefined;

@@ -75,6 +75,14 @@ test('watches spread evenly, and move away from full nodes', async () => {
   expect(nodes.map(({ watches }) => watches.length)).toEqual([4, 4, 10]);
 });
 
+test('clients with one watch each use all nodes', async () => {
+  const nodes = await Promise.all([watchedNode(), watchedNode()]);
+  const fakes = nodes.map(({ fake }) => fake);
+  for (let count = 0; count < 40 && nodes.some(({ watches }) => watches.length === 0); count++)
+    await startWatches(clientOf(fakes, { timeoutMs: 60_000 }), 1);
+  for (const { watches } of nodes) expect(watches).not.toEqual([]);
+});
+
 test('only 32 watches start at once, and a canceled one leaves the queue', async () => {
   const queue = new StartQueue();
   const [canceled, kept] = [new AbortController(), new AbortController()];

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import enum
 import itertools
+import random
 from collections.abc import Callable, Collection, Iterable, Sequence
 
 from kindred._batching import CALLS_MIN
@@ -155,13 +156,16 @@ class Endpoints:
         return self._run
 
     def pick_least_loaded(self, load: Callable[[str], int], tried: Sequence[int]) -> int:
-        """Returns the endpoint for a watch: a working one with the fewest streams, if possible untried."""
+        """Returns the endpoint for a watch: a working one with the fewest streams, if possible untried.
+
+        Ties are broken randomly, so that clients with one watch each don't all use the same node.
+        """
         usual = self.pick((), tried)
         recent = self._recent(tried)
         working = [index for index in self.active if self._works(index)]
         return min(
             working,
-            key=lambda index: (index in recent, load(self.addresses[index]), index != usual),
+            key=lambda index: (index in recent, load(self.addresses[index]), random.random()),
             default=usual,
         )
 

@@ -309,6 +309,25 @@ async fn watches_spread_evenly_and_avoid_a_full_node() {
 }
 
 #[tokio::test]
+async fn clients_with_one_watch_each_use_all_nodes() {
+    let nodes = [silent().await, silent().await];
+    for node in &nodes {
+        node.watches.set_script(|_| {
+            vec![Ok(WatchResponse {
+                synced: true,
+                ..WatchResponse::default()
+            })]
+        });
+    }
+    for _ in 0..40 {
+        let client = client_of(&[&nodes[0], &nodes[1]]).connect().await.unwrap();
+        let mut events = client.watch("default").events();
+        assert_eq!(events.next().await.unwrap().unwrap(), WatchEvent::Synced);
+    }
+    assert!(nodes.iter().all(|node| !node.watches.requests().is_empty()));
+}
+
+#[tokio::test]
 async fn dropped_streams_leave_nothing_behind() {
     let node = silent().await;
     node.scans.set_script(|_| vec![page("a", "after a", false)]);

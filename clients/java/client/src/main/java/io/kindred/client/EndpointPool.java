@@ -4,6 +4,8 @@ import io.grpc.ConnectivityState;
 import io.grpc.ManagedChannel;
 import io.grpc.Status;
 import io.kindred.v1.PlacementNode;
+import java.util.ArrayList;
+import java.util.Collections;
 import java.util.Comparator;
 import java.util.List;
 import java.util.Map;
@@ -12,7 +14,6 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ScheduledExecutorService;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicLong;
-import java.util.stream.Stream;
 
 /**
  * Holds a client's endpoints, one per address. Selects connected endpoints round-robin and skips
@@ -162,12 +163,21 @@ final class EndpointPool {
    *
    * @param failed the endpoints to avoid
    * @param last the previous attempt's endpoint, or null
+   * @param random whether to break ties randomly, so that clients with one watch each don't all use
+   *     the same node
    */
-  Endpoint leastBusy(Set<Endpoint> failed, Endpoint last) {
+  Endpoint leastBusy(Set<Endpoint> failed, Endpoint last, boolean random) {
     Endpoint next = next(last);
     long now = System.nanoTime();
-    // The first of equal elements wins, so ties are broken round-robin.
-    return Stream.concat(Stream.of(next), seeds().stream())
+    // The first of equal elements wins.
+    List<Endpoint> candidates = new ArrayList<>(seeds());
+    if (random) {
+      Collections.shuffle(candidates);
+      candidates.add(next);
+    } else {
+      candidates.add(0, next);
+    }
+    return candidates.stream()
         .filter(endpoint -> !failed.contains(endpoint) && endpoint.isUsable(now))
         .filter(endpoint -> !endpoint.health().isEjected())
         .min(Comparator.comparingInt(endpoint -> endpoint.streams().streams()))

@@ -24,6 +24,7 @@ import java.util.function.Predicate;
 final class ResumedStream<R> {
 
   private final Engine engine;
+  private final boolean watch;
   private final Function<Channel, Iterator<R>> open;
   private final Predicate<AttemptFailure> corrects;
   private final Context caller = Context.current();
@@ -48,11 +49,16 @@ final class ResumedStream<R> {
   /**
    * Creates the stream without starting a call.
    *
+   * @param watch true for a watch, and false for a scan
    * @param open starts a call that resumes after the last message
    * @param corrects returns true if it has changed the request so that the failure can't recur
    */
   ResumedStream(
-      Engine engine, Function<Channel, Iterator<R>> open, Predicate<AttemptFailure> corrects) {
+      Engine engine,
+      boolean watch,
+      Function<Channel, Iterator<R>> open,
+      Predicate<AttemptFailure> corrects) {
+    this.watch = watch;
     this.corrects = corrects;
     this.engine = engine;
     this.open = open;
@@ -92,7 +98,7 @@ final class ResumedStream<R> {
     StreamConnections.Lease lease;
     try {
       synchronized (engine.pool()) {
-        endpoint = engine.pool().leastBusy(failedAt, endpoint);
+        endpoint = engine.pool().leastBusy(failedAt, endpoint, watch);
         lease = endpoint.streams().lease();
       }
     } catch (StatusRuntimeException e) {

@@ -169,6 +169,7 @@ public final class Scan<T> extends ResumedIteration<ScanResponse, T> {
   ResumedStream<ScanResponse> open() {
     return new ResumedStream<>(
         engine,
+        /* watch= */ false,
         channel ->
             ClientCalls.blockingServerStreamingCall(
                 channel, KeyValueServiceGrpc.getScanMethod(), CallOptions.DEFAULT, request),

@@ -115,6 +115,7 @@ public final class Watch extends ResumedIteration<WatchResponse, WatchEvent> {
   ResumedStream<WatchResponse> open() {
     return new ResumedStream<>(
         engine,
+        /* watch= */ true,
         channel ->
             ClientCalls.blockingServerStreamingCall(
                 channel, WatchServiceGrpc.getWatchMethod(), CallOptions.DEFAULT, request),

@@ -99,6 +99,17 @@ class TrapsTest {
   }
 
   @Test
+  void clientsWithOneWatchEachUseAllNodes() {
+    nodes.forEach(TrapsTest::acceptWatches);
+    for (int i = 0; i < 60; i++) {
+      try (KindredClient other = connect(nodes.stream().map(ScriptedNode::name).toList())) {
+        started(other.watch(KEY));
+      }
+    }
+    assertEquals(0, nodes.stream().filter(node -> node.watches.isEmpty()).count());
+  }
+
+  @Test
   void aWatchMovesOnFromFullNodesAlthoughItsClientHasNoWatchesThere() {
     RuntimeException full =
         ScriptedNode.failure(
