@@ -106,7 +106,13 @@ export type Failure =
     }
   /** The bucket has reached its storage quota, and the write would add more data. */
   | { readonly kind: 'bucket-full'; readonly bucket: string }
-  | { readonly kind: 'overloaded'; readonly retryAfterMs: number; readonly problem: string }
+  /** `advice` replaces the usual advice to use another node. */
+  | {
+      readonly kind: 'overloaded';
+      readonly retryAfterMs: number;
+      readonly problem: string;
+      readonly advice?: string;
+    }
   | { readonly kind: 'draining' }
   /** The call names another node as its destination. */
   | { readonly kind: 'misdirected' }

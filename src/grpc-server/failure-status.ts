@@ -108,7 +108,7 @@ const statuses: {
     code: status.RESOURCE_EXHAUSTED,
     reason: ErrorReason.ERROR_REASON_NODE_OVERLOADED,
     outcome: 'not-applied',
-    message: `${failure.problem}. Retry after ${Math.ceil(failure.retryAfterMs)} ms, or use another node`,
+    message: `${failure.problem}. Retry after ${Math.ceil(failure.retryAfterMs)} ms, or ${failure.advice ?? 'use another node'}`,
     retryAfterMs: failure.retryAfterMs,
   }),
   late: () =>

@@ -36,7 +36,8 @@ export class TransactionQueue {
   enter(ticket: Ticket): Promise<void> | undefined {
     const place = this.#queues.add(ticket);
     if (place === 'running') return undefined;
-    if (place === 'full') throw overloaded('too many transactions are waiting for busy keys');
+    if (place === 'full')
+      throw overloaded('too many transactions are waiting for busy keys', 'use fewer concurrent callers');
     const turn = Promise.withResolvers<void>();
     this.#turns.set(ticket, turn);
     this.#timer ??= this.#env.timers.after(shedMs, () => this.#shed());
@@ -62,6 +63,7 @@ export class TransactionQueue {
       const obstacle = ticket.gate?.obstacle();
       tooSlow ??= overloaded(
         "so many transactions are waiting for the same key that this one can't finish before its deadline",
+        'allow a longer deadline',
       );
       this.#takeTurn(ticket).reject(obstacle === undefined ? tooSlow : new OperationError(obstacle));
     }
@@ -79,6 +81,6 @@ function isAbandoned({ gate }: Ticket): boolean {
   return gate?.obstacle() !== undefined;
 }
 
-function overloaded(problem: string): OperationError {
-  return new OperationError({ kind: 'overloaded', retryAfterMs, problem });
+function overloaded(problem: string, advice: string): OperationError {
+  return new OperationError({ kind: 'overloaded', retryAfterMs, problem, advice });
 }

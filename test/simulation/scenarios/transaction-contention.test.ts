@@ -86,7 +86,11 @@ test('too many callers commit as much as one, and the rest are rejected early as
   const alone = await run(1, 2, 800);
   const { total, failures } = await run(600, 2, 800);
   expect(total).toBeGreaterThanOrEqual(alone.total);
-  for (const { error } of failures) expect(error).toMatchObject(overloaded);
+  for (const { error } of failures)
+    expect(error).toMatchObject({
+      ...overloaded,
+      message: expect.stringContaining('allow a longer deadline'),
+    });
   expect(failures.filter(({ tookMs }) => tookMs < 250).length).toBeGreaterThan(failures.length / 2);
   expect(await counted('locks_recovered')).toBe(0);
 });
