@@ -16,7 +16,7 @@ import { pauseMsMax } from '../transaction/transaction-pauses.ts';
 import { AttachedKeys } from './core/attached-keys.ts';
 import { PauseSchedule } from './core/pause-schedule.ts';
 import { exportedLinearizable } from './exported-record.ts';
-import { WitnessSet, type WitnessSetDependencies } from './witness-set.ts';
+import { polledKeysMax, WitnessSet, type WitnessSetDependencies } from './witness-set.ts';
 
 export interface WholeExportDependencies extends WitnessSetDependencies {
   readonly env: Pick<Env, 'clock' | 'random' | 'timers'>;
@@ -79,6 +79,7 @@ export class WholeExport {
       const [locked, ended] = await Promise.all([witnesses.poll(), this.#keysOfEndedLeases(call)]);
       if (call.cancelled) witnesses.fail('the call was canceled', true);
       if (witnesses.failure !== undefined) break;
+      if (locked.size >= polledKeysMax) this.#attached.postponeLastChecks();
       const keys = new Map([...locked, ...ended]);
       // This poll began after the last read, so the export has seen every lock of every transaction that it includes.
       if (keys.size === 0) return { proven: true, reason: '', retryable: false };

@@ -29,7 +29,7 @@ export interface WitnessSetDependencies {
 
 const timeoutMs = 5_000;
 /** A poll stops fetching keys at this number, and leaves the rest for the next poll. */
-const polledKeysMax = 100_000;
+export const polledKeysMax = 100_000;
 const noBytes = new Uint8Array(0);
 
 export class WitnessSet implements ScanWitnesses {

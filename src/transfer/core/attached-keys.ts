@@ -54,6 +54,11 @@ export class AttachedKeys {
     return unchecked;
   }
 
+  /** Call this after `takeUnchecked` if the poll left keys behind. A later round may then read the other keys of a transaction. */
+  postponeLastChecks(): void {
+    for (const leaseKey of this.#unchecked) this.#newlyAttached.add(leaseKey);
+  }
+
   #attach(name: string, key: AttachedKey): LeaseKey {
     const { recordKey } = key.lease;
     const leaseKey = this.#leaseKeys.get(mapKeyOf(recordKey)) ?? { recordKey, attached: new Map() };
