@@ -67,6 +67,7 @@ export async function* resumedStream<Message>(
   async function* callOnce(connectMs: number): AsyncGenerator<Message, Failure, undefined> {
     hasDelivered = false;
     const first = await connected(endpoints, signal, connectMs, last);
+    const { switched, monitor } = endpoints;
     const isWatch = startQueue !== undefined;
     if (typeof first === 'object' && (isWatch || first.streams.count > 0)) {
       // Wait for the other endpoints. Otherwise, all streams would go to the node that connected first.
@@ -75,11 +76,11 @@ export async function* resumedStream<Message>(
     if (signal.aborted) return stopped(endpoints, signal, notSent);
     if (first === 'given-up') return timedOut(timeoutMs, notSent);
     if (first === 'unreachable') return noConnection(await endpoints.problems());
+    if (switched?.aborted === true) return streamEnded(first.address);
     const endpoint = endpoints.leastLoaded(first, tried, isWatch);
     last = endpoint;
     tried.add(endpoint);
     let call: StubCall | undefined;
-    const { switched, monitor } = endpoints;
     const ended = new AbortController();
     const callSignal = AbortSignal.any([signal, ended.signal, ...(switched ? [switched] : [])]);
     const flight = monitor?.begin(endpoint, 'stream', () => ended.abort());

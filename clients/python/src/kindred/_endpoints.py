@@ -158,14 +158,20 @@ class Endpoints:
     def pick_least_loaded(self, load: Callable[[str], int], tried: Sequence[int]) -> int:
         """Returns the endpoint for a watch: a working one with the fewest streams, if possible untried.
 
-        Ties are broken randomly, so that clients with one watch each don't all use the same node.
+        Ties are broken randomly, so that clients with one watch each don't all use the same node. A
+        retry first prefers the endpoints that are already connected.
         """
         usual = self.pick((), tried)
         recent = self._recent(tried)
         working = [index for index in self.active if self._works(index)]
         return min(
             working,
-            key=lambda index: (index in recent, load(self.addresses[index]), random.random()),
+            key=lambda index: (
+                index in recent,
+                load(self.addresses[index]),
+                bool(tried) and not self.is_ready(index),
+                random.random(),
+            ),
             default=usual,
         )
 

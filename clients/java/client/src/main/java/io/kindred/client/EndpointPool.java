@@ -177,10 +177,12 @@ final class EndpointPool {
     } else {
       candidates.add(0, next);
     }
+    Comparator<Endpoint> byStreams = Comparator.comparingInt(one -> one.streams().streams());
+    // A stream that resumes shouldn't wait for a connection.
     return candidates.stream()
         .filter(endpoint -> !failed.contains(endpoint) && endpoint.isUsable(now))
         .filter(endpoint -> !endpoint.health().isEjected())
-        .min(Comparator.comparingInt(endpoint -> endpoint.streams().streams()))
+        .min(byStreams.thenComparing(endpoint -> last != null && !endpoint.isReady()))
         .orElse(next);
   }
 
