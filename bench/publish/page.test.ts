@@ -45,7 +45,7 @@ test("a comparison needs etcd's figure", () => {
   const tableOf = (result: Result) =>
     etcdTable([{ results: [result] }] as never, 'Test', [['Puts', /rate/, percent]]);
   expect(tableOf(withEtcd(rate, { value: 0.5, detail: '' }))[1]).toEqual(['Puts', '100%', '50%']);
-  expect(() => tableOf(rate)).toThrow('no figure of etcd');
+  expect(() => tableOf(rate)).toThrow('no etcd result');
 });
 
 test('a run with failed calls is not published, but one that misses a speed target is', () => {

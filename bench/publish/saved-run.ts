@@ -61,7 +61,7 @@ export function testTable(runs: readonly SavedRun[], title: string, rows: readon
 export function etcdTable(runs: readonly SavedRun[], title: string, rows: readonly DescribedResult[]): Table {
   const etcdCell = (name: RegExp, format: Format): string => {
     const etcd = resultsOf(runs, name)[0]?.etcd;
-    if (typeof etcd !== 'number') throw new Error(`the benchmarks saved no figure of etcd for ${name}`);
+    if (typeof etcd !== 'number') throw new Error(`the benchmarks saved no etcd result for ${name}`);
     return format(etcd);
   };
   return [
