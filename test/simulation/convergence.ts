@@ -43,6 +43,8 @@ const quorumReaders = 2;
 const quietWithinMs = 60_000;
 /** The interval between convergence checks. */
 const pollMs = 20;
+/** How long to wait for a moment when all nodes are idle. */
+const allIdleMsMax = 10_000;
 
 export class Convergence {
   readonly #deps: ConvergenceDependencies;
@@ -132,7 +134,8 @@ export class Convergence {
     what: string,
     why?: () => string | undefined,
   ): Promise<void> {
-    const isIdle = this.#deps.cluster.idleness.awaited();
+    const overdueMs = this.#time.nowMs + allIdleMsMax;
+    const isIdle = this.#deps.cluster.idleness.awaited(() => this.#time.nowMs >= overdueMs);
     return this.#time.until(() => condition() && isIdle(), boundMs, what, why);
   }
 

@@ -1,6 +1,7 @@
 /**
  * Detects when the nodes have no client requests, repairs or peer calls in flight. With regions, an anti-entropy exchange takes so
- * long that all nodes are almost never idle at once. It's then enough that each node has been idle, which still exposes any leak.
+ * long that all nodes are almost never idle at once. The same can happen in a large cluster whose frames are often late. It's then
+ * enough that each node has been idle, which still exposes any leak.
  */
 
 import type { RestingNode } from '../../checkers/resources-at-rest.ts';
@@ -19,18 +20,19 @@ export class Idleness {
     this.#isOneByOne = isOneByOne;
   }
 
-  /** Returns the condition for one wait. */
-  awaited(): () => boolean {
+  /** Returns the condition for one wait. Once `isOverdue` returns true, the nodes need not be idle at the same time. */
+  awaited(isOverdue: () => boolean = () => false): () => boolean {
     const idle = new Map<string, RestingNode['gauges']>();
     this.#idle = idle;
     return () => {
-      if (!this.#isOneByOne) idle.clear();
+      const isOneByOne = this.#isOneByOne || isOverdue();
+      if (!isOneByOne) idle.clear();
       for (const { id, node } of this.#processes.values()) {
         if (idle.has(id)) continue;
         const gauges = node?.snapshot.gauges;
         if (gauges === undefined || busyGauges.every((gauge) => gauges[gauge] === 0))
           idle.set(id, gauges ?? {});
-        else if (!this.#isOneByOne) return false;
+        else if (!isOneByOne) return false;
       }
       return idle.size === this.#processes.size;
     };
