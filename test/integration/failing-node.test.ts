@@ -179,8 +179,8 @@ test('rejects and explains a locked data directory, ports in use, another cluste
 });
 
 /**
- * Checks that `victim`, whose disk is failing, stops acknowledging writes, logs the reason and exits, while the other nodes keep
- * serving.
+ * Checks that `victim`, whose disk is failing, stops acknowledging writes as a replica, logs the reason and exits, while the other
+ * nodes keep serving.
  */
 async function expectFailStop(
   victim: RealNode,
@@ -189,9 +189,9 @@ async function expectFailStop(
   reason: RegExp,
   advice: string,
 ): Promise<void> {
-  writers.mark();
-  // Writes at ALL need the victim's acknowledgment, so none of them may succeed.
-  const needsAll = new CrashWorkload(others, {
+  // Writes at ALL need the victim's disk, so none of them may succeed. A QUORUM write may succeed even through the victim, which
+  // forwards it to the other replicas if its disk is slow to fail.
+  const needsAll = new CrashWorkload([victim, ...others], {
     writers: 8,
     keysPerWriter: 1,
     consistency: all,
@@ -201,7 +201,6 @@ async function expectFailStop(
   expect(await victim.exited).toBe(SERVER_EXIT.storage);
   await acknowledgedMore(writers, 100);
   await needsAll.stop();
-  expect(writers.acknowledgedThrough(victim)).toBe(0);
   expect(needsAll.counts.acknowledged).toBe(0);
   expect(needsAll.contractViolations).toEqual([]);
   expect(victim.log).toMatch(reason);
