@@ -54,7 +54,7 @@ export class AttachedKeys {
     return unchecked;
   }
 
-  /** Call this after `takeUnchecked` if the poll left keys behind. A later round may then read the other keys of a transaction. */
+  /** Checks the pending leases one more time. Call this after `takeUnchecked` if the poll stopped at its limit. */
   postponeLastChecks(): void {
     for (const leaseKey of this.#unchecked) this.#newlyAttached.add(leaseKey);
   }

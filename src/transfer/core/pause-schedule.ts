@@ -17,7 +17,7 @@ export class PauseSchedule {
     this.#intervalMs = 2 * pauseMs;
   }
 
-  /** Call this after each round, with the number of keys that the round had to read again, plus the leases that are left to check. */
+  /** Call this after each round, with the number of keys that the round had to read again, plus the number of unchecked leases. */
   afterRound(keys: number, nowMs: number): PauseDecision {
     const isShrinking = keys > fewKeys && keys < this.#previousKeys * 0.75;
     this.#previousKeys = keys;

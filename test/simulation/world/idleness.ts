@@ -21,7 +21,7 @@ export class Idleness {
   }
 
   /** Returns the condition for one wait. Once `isOverdue` returns true, the nodes need not be idle at the same time. */
-  awaited(isOverdue: () => boolean = () => false): () => boolean {
+  awaited(isOverdue: () => boolean): () => boolean {
     const idle = new Map<string, RestingNode['gauges']>();
     this.#idle = idle;
     return () => {
