@@ -172,6 +172,8 @@ test.each<[string, Code, string, Partial<ErrorDetail>, RegExp | undefined]>([
   ['CONTEXT_NOT_REACHED', Code.UNAVAILABLE, '', {}, /^check which nodes are down/],
   ['NOT_READY', Code.FAILED_PRECONDITION, '', {}, /up and upgraded/],
   ['OPERATION_RUNNING', Code.FAILED_PRECONDITION, '', {}, /kindred repair --cancel$/],
+  ['NODE_OVERLOADED', Code.RESOURCE_EXHAUSTED, 'or use another node', {}, /later, or use another node$/],
+  ['NODE_OVERLOADED', Code.RESOURCE_EXHAUSTED, 'or allow a longer deadline', {}, /^try again later$/],
   ['OPERATION_UNKNOWN', Code.NOT_FOUND, '', {}, undefined],
   ['WRITER_EXPIRED', Code.FAILED_PRECONDITION, '', {}, undefined],
   ['TOO_LARGE', Code.RESOURCE_EXHAUSTED, 'the quota is used up', {}, undefined],

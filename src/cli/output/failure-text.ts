@@ -215,7 +215,9 @@ function adviceFor(failure: CallFailure, { flags, key }: FailedCommand): string 
       return 'omit --request-id, or send exactly the same request that first used this ID';
     case 'NODE_OVERLOADED': {
       const afterMs = failure.retryAfterMs;
-      return `try again${afterMs === undefined ? ' later' : ` after ${formatDurationMs(afterMs)}`}, or use another node`;
+      const retry = `try again ${afterMs === undefined ? 'later' : `after ${formatDurationMs(afterMs)}`}`;
+      // A busy key is just as busy through another node.
+      return failure.message.includes('another node') ? `${retry}, or use another node` : retry;
     }
     case 'DISK_FULL':
       return 'free up disk space on that node, or write through another node';
