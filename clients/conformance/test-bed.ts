@@ -89,6 +89,16 @@ const names: readonly NodeName[] = ['n1', 'n2', 'n3'];
 /** A process can take half a minute to start while the machine is compiling five clients. */
 const wholeWithinMs = 120_000;
 
+/** A map can omit a node that started late, and then a new map follows. Cases that compare map versions need the final one. */
+async function allNodesVote({ nodes }: RealCluster): Promise<void> {
+  for (const node of nodes) {
+    await until(async () => {
+      const { status } = await node.admin.getClusterStatus({});
+      return status?.members.every(({ decides }) => decides) === true;
+    }, wholeWithinMs);
+  }
+}
+
 export class TestBed {
   readonly #cluster: RealCluster;
   readonly #proxies: ReadonlyMap<NodeName | 'scripted', FaultProxy>;
@@ -142,6 +152,7 @@ export class TestBed {
     for (const node of cluster.nodes) node.start();
     try {
       await cluster.ready();
+      await allNodesVote(cluster);
       if (isSecure) await enforcePermissions(first.channel);
     } catch (error) {
       const logs = bed.logs(5);
