@@ -7,8 +7,8 @@ import { root } from '../command.ts';
 import type { Step } from './steps.ts';
 import type { StepResult, TestFile } from './summary.ts';
 
-/** This limit only catches hangs. */
-const minutesMax = 60;
+/** These limits only catch hangs. A background step gets little CPU time until the other steps of its phase have finished. */
+const limitMinutes = { foreground: 60, background: 150 } as const;
 
 export function logOf(step: Pick<Step, 'name'>, folder: string): string {
   return join(folder, `${step.name}.log`);
@@ -28,6 +28,7 @@ export async function runStep(
   if (step.isVitest)
     command.push(...reporters, ...passed.map(({ name }) => `--exclude=${relative(root, name)}`));
 
+  const minutesMax = limitMinutes[step.isBackground ? 'background' : 'foreground'];
   const startedMs = performance.now();
   const log = openSync(logOf(step, folder), 'w');
   // The timeout program creates a process group, and forwards signals to every process in it.
