@@ -34,9 +34,12 @@ export const leaseKey = 'lease';
 
 type State = Readonly<Record<string, { readonly content: Content; readonly isAttached: boolean }>>;
 
+/** Transfers that stall for seconds overlap with most other operations. The worst of 1,000 seeds needs about three million steps. */
+const stepsMax = 20_000_000;
+
 /** Returns a description of the violation, if there is one. */
 export function strictlySerializable(history: TransactionHistory): string | undefined {
-  const result = checkLinearizable(specification, history);
+  const result = checkLinearizable(specification, history, { stepsMax });
   if (result.kind === 'linearizable') return undefined;
   if (result.kind === 'undecided') return `no serial order was found in ${result.steps} steps`;
   const [last, blocked] = [result.order.slice(-8), [result.blocked]].map((indices) =>
