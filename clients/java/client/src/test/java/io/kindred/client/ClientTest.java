@@ -301,15 +301,25 @@ class ClientTest {
 
   @Test
   void closingBetweenAttemptsKeepsTheOutcomeUnknown() throws Exception {
-    failPuts(
+    RuntimeException timeout =
         ScriptedNode.failure(
             Status.Code.UNAVAILABLE,
             ScriptedNode.detail(
                     ErrorReason.ERROR_REASON_QUORUM_TIMEOUT,
                     io.kindred.v1.WriteOutcome.WRITE_OUTCOME_UNKNOWN,
                     true)
-                .setRetryAfter(Requests.duration(Duration.ofMillis(300)))));
+                .setRetryAfter(Requests.duration(Duration.ofMillis(300))));
+    CountDownLatch responded = new CountDownLatch(1);
+    for (ScriptedNode node : List.of(first, second)) {
+      node.onPut =
+          (request, observer) -> {
+            observer.onError(timeout);
+            responded.countDown();
+          };
+    }
     CompletableFuture<WriteResult> put = client.async().put(KEY, Value.of("milk"));
+    // A client's first write waits for a probe, and isn't sent if the client closes before then.
+    responded.await();
     // Two reads reach both nodes, so the put's response has arrived by the time they finish.
     client.get(KEY);
     client.get(KEY);
