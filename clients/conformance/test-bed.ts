@@ -89,7 +89,7 @@ const names: readonly NodeName[] = ['n1', 'n2', 'n3'];
 /** A process can take half a minute to start while the machine is compiling five clients. */
 const wholeWithinMs = 120_000;
 
-/** A map can omit a node that started late, and then a new map follows. Cases that compare map versions need the final one. */
+/** If a node starts late, the cluster adds it as a voter in a later map. Cases that compare map versions need the final map. */
 async function allNodesVote({ nodes }: RealCluster): Promise<void> {
   for (const node of nodes) {
     await until(async () => {
