@@ -191,11 +191,17 @@ export async function withSession(
     if (keep) say(`saved the logs and data in ${directory}`);
   } catch (error) {
     keep = true;
-    process.stderr.write(`${(error as Error).message}\nsaved the logs and data in ${directory}\n`);
+    process.stderr.write(`${withCauses(error)}\nsaved the logs and data in ${directory}\n`);
     process.exitCode = 1;
   } finally {
     await session.stopAll();
   }
+}
+
+/** A wait that times out gives its reason only in the error's cause. */
+function withCauses(error: unknown): string {
+  if (!(error instanceof Error)) return String(error);
+  return error.cause === undefined ? error.message : `${error.message}: ${withCauses(error.cause)}`;
 }
 
 /** Describes the machine in one or two lines. */
