@@ -44,7 +44,7 @@ const caches: Section = {
       [
         'p99 of 1,000 gets per second while the caches grow to 2 GiB, relative to the steady p99',
         /^p99 of all/,
-        times,
+        whole,
       ],
       ['The same for the median window of four seconds', /^p99 of the median window/, times],
       [
