@@ -37,16 +37,16 @@ const caches: Section = {
       ['Puts on those nodes, relative to release 0.4.0', /^puts .* 256 MiB: rate/, times],
       ['Peak memory of those nodes', /256 MiB: peak/, mib],
       [
-        'Gets 60 seconds after all nodes restart under load, relative to the steady rate',
+        'Get rate 60 seconds after all nodes restart under load, relative to the steady rate',
         /after a restart/,
         times,
       ],
       [
-        'p99 of 1,000 gets per second while the caches grow to 2 GiB, relative to the steady p99',
+        'p99 of 1,000 gets per second from startup until the caches reach 2 GiB, relative to the steady p99',
         /^p99 of all/,
         whole,
       ],
-      ['The same for the median window of four seconds', /^p99 of the median window/, times],
+      ['The same ratio for a typical four-second window', /^p99 of the median window/, times],
       [
         'Hit rate of a hot set during an export of a large bucket',
         /hits in the hot set/,
@@ -150,9 +150,21 @@ const faults: Section = {
 const transactions: Section = {
   tables: (runs) => [
     testTable(runs, 'Test on three nodes', [
-      ['Two checks and two puts from 48 callers, relative to etcd', /^two checks .* rate/, times],
-      ['Consistent reads of two keys from 48 callers, relative to etcd', /^consistent read .* rate/, times],
-      ['Orders from one stock counter from 12 callers, relative to etcd', /^orders .* rate/, times],
+      [
+        'Rate of transactions with two checks and two puts from 48 callers, relative to etcd',
+        /^two checks .* rate/,
+        times,
+      ],
+      [
+        'Rate of consistent reads of two keys from 48 callers, relative to etcd',
+        /^consistent read .* rate/,
+        times,
+      ],
+      [
+        'Rate of orders against one stock counter from 12 callers, relative to etcd',
+        /^orders .* rate/,
+        times,
+      ],
       [
         'Latency of a two-key write on an idle cluster, relative to a linearizable put',
         /^idle cluster: median/,
@@ -181,7 +193,7 @@ const transactions: Section = {
         times,
       ],
       [
-        'Failed transfers between ten accounts in three regions, from eight callers',
+        'Transfers that fail despite retries, with eight callers, ten accounts and three regions that are 150 ms apart',
         /^transfers between ten/,
         whole,
       ],
@@ -244,13 +256,10 @@ const regions: Section = {
         /^largest steady lag/,
         times,
       ],
-      ['Duration of the catch-up, relative to the cut', /^catch-up: time/, times],
+      ['Duration of the catch-up, relative to the 60-second cut', /^catch-up: time/, times],
       ['Barrier on an idle cluster, in round trips', /^idle barrier/, whole],
-      [
-        'Memory of a node after a ten-minute cut and its catch-up, relative to before',
-        /^memory after/,
-        times,
-      ],
+      ['Memory of a node at the end of a ten-minute cut, relative to before', /^memory after a cut/, times],
+      ['The same after the catch-up', /^memory after its catch-up/, times],
     ]),
   ],
 };
