@@ -198,7 +198,7 @@ export async function withSession(
   }
 }
 
-/** A wait that times out gives its reason only in the error's cause. */
+/** Returns the messages of an error and its causes. When a wait times out, only the cause says why. */
 function withCauses(error: unknown): string {
   if (!(error instanceof Error)) return String(error);
   return error.cause === undefined ? error.message : `${error.message}: ${withCauses(error.cause)}`;

@@ -144,7 +144,7 @@ export async function cut(testbed: Testbed, localBytes: number): Promise<Result[
 export async function memory(testbed: Testbed): Promise<Result[]> {
   const { nodes, cluster, options } = testbed;
   // A node keeps the memory that the fill, the peak load and earlier cuts made it allocate, which would hide the growth.
-  // `Server.stop` won't do here, because it also closes the channels to the nodes.
+  // The restart uses a signal, because `Server.stop` would also close the channels that this test still needs.
   await Promise.all(nodes.nodes.map((node) => node.kill('SIGTERM')));
   for (const node of nodes.nodes) node.start();
   await nodes.ready();
