@@ -138,9 +138,6 @@ export class KeyRewind {
       });
     } catch (error) {
       if (!(error instanceof CallFailure) || error.outcome === 'unknown') throw error;
-      const deletesFirst = step.kind !== 'deleted' && step.deletesFirst;
-      // A caller that may only delete would remove the live value, and then fail to write the saved one.
-      if (deletesFirst && !dryRun && lacksWrite(error)) throw error;
       // Ordinary writes may need fewer permissions. A put, for example, doesn't need `delete`.
       if (error.code === 'PERMISSION_DENIED') this.denial ??= error.message;
       else if (!isFromOlderNode(error)) throw error;
@@ -152,7 +149,7 @@ export class KeyRewind {
         versions: saved.versions,
         state: record?.state,
         live,
-        deletesFirst,
+        deletesFirst: step.kind !== 'deleted' && step.deletesFirst,
         nowMicros: nowMicros ?? 0,
       });
     }
@@ -170,11 +167,6 @@ function compactExport(record: VersionedRecord): Omit<ExportedRecord, 'key'> {
     clock,
     versions: versions.map((one) => (one.mergeState.length > 0 ? { ...one, version: undefined } : one)),
   };
-}
-
-/** Only the message names the missing permission. A node checks `write` before the other permissions. */
-function lacksWrite({ code, message }: CallFailure): boolean {
-  return code === 'PERMISSION_DENIED' && message.includes('lacks the permission write:');
 }
 
 /** A newer node may forward the call to an older one, which finds no operation in it. An older node also finds nothing in a piece. */

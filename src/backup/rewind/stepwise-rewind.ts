@@ -75,6 +75,7 @@ export class StepwiseRewind {
   async #deleteAndCreate(one: StepwiseKey, base: Base): Promise<void> {
     if (this.#loss !== undefined) throw this.#loss;
     const { key, live } = one;
+    await this.#checkWritable(key);
     let isDeleted = false;
     try {
       const { applied, versionsHeld, context } = await this.#calls.write('delete', this.#over(key, base));
@@ -88,6 +89,15 @@ export class StepwiseRewind {
       const message = `${cause.message}. The key ${keyText(key)} may now be absent or incomplete, because it had to be deleted first. Fix the cause, and rewind again`;
       this.#loss = new CallFailure({ ...cause, message, reason: '' }, { cause });
       throw this.#loss;
+    }
+  }
+
+  /** Throws if the caller may not write the key. Every release checks the permission first, and then rejects an update without changes. */
+  async #checkWritable(key: Key): Promise<void> {
+    try {
+      await this.#calls.write('update', UpdateRequest.create({ key, options: this.#options.writeOptions }));
+    } catch (error) {
+      if (!(error instanceof CallFailure) || error.detail?.field !== 'changes') throw error;
     }
   }
 

@@ -82,6 +82,16 @@ test('on older nodes, a rewind stops after the first key that it has deleted and
   expect(Object.keys(await store.contents())).toHaveLength(4);
 });
 
+test('on older nodes, a caller that may delete but not write keeps the live counter', async () => {
+  const store = await start('siblings', { isOlder: true, mayOnlyDelete: true });
+  await store.update('counter', [count(5)]);
+  await store.backUp();
+  await store.update('counter', [count(1)]);
+  const live = await store.contents();
+  await expect(store.rewind()).rejects.toMatchObject({ code: 'PERMISSION_DENIED' });
+  expect(await store.contents()).toEqual(live);
+});
+
 test.for(
   policies.flatMap(
     (policy) =>

@@ -37,6 +37,8 @@ interface Setup extends ClusterOptions {
   readonly ttlMs?: number;
   /** Makes the nodes lack the Rewind RPC, as releases before 0.6.0 do. */
   readonly isOlder?: boolean;
+  /** Denies a rewind every ordinary write except a delete. */
+  readonly mayOnlyDelete?: boolean;
 }
 
 interface Store {
@@ -71,7 +73,7 @@ export const onBothReleases: readonly (readonly [Policy, 'this release' | 'older
 /** Starts a cluster with the bucket `b`. The rewind goes through n1, and other clients go through n2. */
 export async function start(
   policy: Policy,
-  { ttlMs, isOlder = false, ...setup }: Setup = {},
+  { ttlMs, isOlder = false, mayOnlyDelete = false, ...setup }: Setup = {},
 ): Promise<Store> {
   const cluster = await SimulatedCluster.start({
     buckets: [{ name: 'b', conflict_policy: policy, ttl_ms: ttlMs }],
@@ -130,7 +132,9 @@ export async function start(
       const calls: KeyCalls = {
         get: (request) => keyValue.get(request).catch(failed),
         async write(name, request) {
-          await beforeWrite?.(writes++);
+          if (mayOnlyDelete && name !== 'delete') throw itemFailure(ItemStatus.create({ code: 7 }), 'n1');
+          const isProbe = 'changes' in request && request.changes.length === 0;
+          if (!isProbe) await beforeWrite?.(writes++);
           return await (keyValue[name](request as never) as unknown as Promise<never>).catch(failed);
         },
         async rewind(request) {
