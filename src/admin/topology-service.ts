@@ -32,7 +32,7 @@ import { durationOfMs, timestampOf } from '../grpc-server/protobuf-time.ts';
 import { type Service, type StreamingCall, service } from '../grpc-server/service.ts';
 import { type KeyLimits, namedBucket, namedKey } from '../key-value/named-key.ts';
 import type { ConfirmedTime } from './core/confirmed-time.ts';
-import { type ClientAddresses, type DiscoveryMode, mayDiscover } from './core/discovery.ts';
+import { type ClientAddresses, type DiscoveryMode, discoveryOff } from './core/discovery.ts';
 
 /** This node's view of a member. */
 export interface NodeView {
@@ -168,8 +168,12 @@ function placementMessage(
   );
   // A client that was given only this region's nodes must not start to use another region.
   const local = listed.filter((id) => regions.get(id) === layout.region);
-  const permitted = mayDiscover(discovery?.mode ?? 'never', endpoints, local.map(addressesOf)) ? local : [];
-  const offered = new Set(endpoints.length === 0 ? listed : permitted);
+  const isDirect = endpoints.length === 0;
+  const off = isDirect
+    ? undefined
+    : discoveryOff(discovery?.mode ?? 'never', endpoints, local.map(addressesOf));
+  const permitted = off === undefined ? local : [];
+  const offered = new Set(isDirect ? listed : permitted);
   return {
     topologyEpoch: layout.version,
     // An empty hash turns off direct routing in every client library.
@@ -183,6 +187,8 @@ function placementMessage(
       identity: offered.has(id) ? discovery?.identityOf(id) : undefined,
     })),
     homes,
+    discoveryOffReason: off?.reason,
+    discoveryWarning: off?.isWarning,
   };
 }
 

@@ -449,6 +449,7 @@ mod tests {
             replication,
             nodes: vec![node("n1"), node("n2"), node("n3")],
             homes,
+            ..GetPlacementResponse::default()
         }
     }
 

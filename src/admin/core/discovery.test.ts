@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { nextReplicaId, nodeId } from '../../core/identity.ts';
 import { loadHash64 } from '../../env/xxhash.ts';
-import { mayDiscover, memberIdentity } from './discovery.ts';
+import { discoveryOff, memberIdentity } from './discovery.ts';
 
 const members = [
   { client: 'a:7401', machine: 'a:7400' },
@@ -22,9 +22,21 @@ test.each([
 ] as const)(
   'in %s mode, a client with the endpoints %j discovers members: %s',
   (mode, endpoints, expected) => {
-    expect(mayDiscover(mode, endpoints, members)).toBe(expected);
+    expect(discoveryOff(mode, endpoints, members) === undefined).toBe(expected);
   },
 );
+
+test.each([
+  ['a name for a machine with shards', ['kindred-a:7400'], members, /kindred-a:7400.* such as a:7400/, true],
+  ['a stale endpoint', ['b:7400', 'gone:7400'], members.slice(2), /^no member advertises gone:7400/, true],
+  ['a proxy in front of nodes without shards', ['proxy:7400'], members.slice(2), /may be a proxy/, false],
+  ['a single node', ['b:7400'], members, /lists a single node/, false],
+])('explains why discovery is off for %s', (_, endpoints, addresses, reason, isWarning) => {
+  expect(discoveryOff('auto', endpoints, addresses)).toEqual({
+    reason: expect.stringMatching(reason),
+    isWarning,
+  });
+});
 
 test('an identity depends on the cluster, the node and the store, but not on the replica IDs of one store', async () => {
   const hash64 = await loadHash64();

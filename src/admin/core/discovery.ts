@@ -5,6 +5,9 @@ import type { Hash64 } from '../../core/layout/token.ts';
 
 export type DiscoveryMode = 'auto' | 'always' | 'never';
 
+/** The longest host name and a port. */
+const addressLengthMax = 259;
+
 /** A member's addresses for clients, as `host:port`. */
 export interface ClientAddresses {
   readonly client: string;
@@ -12,19 +15,38 @@ export interface ClientAddresses {
   readonly machine?: string | undefined;
 }
 
+/** Why a client must keep to its endpoints. */
+export interface DiscoveryOff {
+  readonly reason: string;
+  /** True if it is likely to be a mistake, or leaves one shard of a machine to coordinate all of the client's calls. */
+  readonly isWarning: boolean;
+}
+
 /**
- * In `auto` mode, an endpoint that no member advertises may be a proxy that the client must not bypass. A client that lists a single
- * node has chosen that node, and keeps it.
+ * Returns undefined if the client may discover members. In `auto` mode, an endpoint that no member advertises may be a proxy that the
+ * client must not bypass. A client that lists a single node has chosen that node, and keeps it.
  */
-export function mayDiscover(
+export function discoveryOff(
   mode: DiscoveryMode,
   endpoints: readonly string[],
   members: readonly ClientAddresses[],
-): boolean {
-  if (mode !== 'auto') return mode === 'always';
-  const advertised = new Set(members.map(({ machine }) => machine));
-  if (endpoints.length > 1) for (const { client } of members) advertised.add(client);
-  return endpoints.every((endpoint) => advertised.has(endpoint));
+): DiscoveryOff | undefined {
+  if (mode === 'always') return undefined;
+  if (mode === 'never') return { reason: "the cluster's listen.discovery is never", isWarning: false };
+  const machines = new Set(members.flatMap(({ machine }) => machine ?? []));
+  const advertised = new Set([...machines, ...members.map(({ client }) => client)]);
+  const unknown = endpoints.filter((endpoint) => !advertised.has(endpoint));
+  const [first] = unknown;
+  if (first !== undefined) {
+    const [example] = advertised;
+    const list = example === undefined ? '' : `list only advertised addresses such as ${example}, or `;
+    return {
+      reason: `no member advertises ${first.slice(0, addressLengthMax)}, so it may be a proxy; ${list}set the cluster's listen.discovery to always or never`,
+      isWarning: machines.size > 0 || unknown.length < endpoints.length,
+    };
+  }
+  if (endpoints.length !== 1 || machines.has(endpoints[0] as string)) return undefined;
+  return { reason: 'the client lists a single node; list at least two', isWarning: false };
 }
 
 /**

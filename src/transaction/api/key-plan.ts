@@ -192,14 +192,15 @@ function rejected({ failure }: OperationError, { mapVersion }: OperationDependen
 }
 
 function testOf({ test }: Check, { valueBytesMax }: Bucket): Test {
-  if (test === undefined) throw invalid('test', 'is required; set condition or at_least');
+  if (test === undefined) throw invalid('test', 'is required; set condition, at_least or at_most');
   if (test.$case === 'condition') {
     const condition = conditionOf(test.value, valueBytesMax);
     return (state) => holds(condition, state);
   }
-  const path = pathOf(test.value.path, 'at_least.path');
+  const isLower = test.$case === 'atLeast';
+  const path = pathOf(test.value.path, isLower ? 'at_least.path' : 'at_most.path');
   const bound = BigInt(test.value.value);
-  return (state) => countOf(state, path) >= bound;
+  return (state) => (isLower ? countOf(state, path) >= bound : countOf(state, path) <= bound);
 }
 
 function countOf({ value }: LinearizableRecord, path: Path): bigint {

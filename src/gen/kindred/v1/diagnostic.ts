@@ -3475,7 +3475,13 @@ export const MeasureDivergenceResponse: MessageFns<MeasureDivergenceResponse> = 
   },
 };
 
-/** Reports the contents of replicas and the health of a node. These methods never change or repair data. */
+/**
+ * Reports the contents of replicas and the health of a node. These methods never change or repair data.
+ *
+ * `GetHotSpots` and `MeasureDivergence` cover all shards if you call the port of their machine. To choose another node
+ * or machine, send its ID in the request header `kindred-node`. `GetNodeStatus` and `TopologyService.GetTopology` accept
+ * the ID of a node in that header. Releases before 0.6.0 ignore it.
+ */
 export type DiagnosticServiceDefinition = typeof DiagnosticServiceDefinition;
 export const DiagnosticServiceDefinition = {
   name: "DiagnosticService",

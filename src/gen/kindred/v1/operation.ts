@@ -78,10 +78,10 @@ export interface StartBarrierRequest {
   /** The region that must catch up. Required. */
   region: string;
   /**
-   * The IDs of members to skip, for example because they are down. In each region, the skipped members must be a
-   * minority of every key's replicas. If you skip members, the barrier covers only writes at a quorum level. It doesn't
-   * cover a write whose quorum included a hint on a skipped member. It also guarantees nothing about the data on the
-   * skipped members. Default: none.
+   * The IDs of members or machines to skip, for example because they are down. In each region, the skipped members must
+   * be a minority of every key's replicas. If you skip members, the barrier covers only writes at a quorum level. It
+   * doesn't cover a write whose quorum included a hint on a skipped member. It also guarantees nothing about the data on
+   * the skipped members. Default: none.
    */
   withoutNodeIds: string[];
   /** How long the barrier may take before it fails, up to 24 hours. Default: 10 minutes. */
@@ -96,7 +96,7 @@ export interface StartBarrierResponse {
 
 /** An operation that runs in the background. */
 export interface LongRunning {
-  /** The ID of the operation, which is unique on its node. */
+  /** The ID of the operation, which is unique in the cluster. Don't depend on its format. */
   id: string;
   /** The kind of operation: `repair`, `delete` or `barrier`. */
   kind: string;
@@ -133,7 +133,7 @@ export interface LongRunning {
   error:
     | ItemStatus
     | undefined;
-  /** The ID of the node that runs the operation. */
+  /** The ID of the node that runs the operation, or of the machine if all its shards do. */
   nodeId: string;
   /** A one-sentence, human-readable description of what the operation is doing. */
   detail: string;
@@ -1814,8 +1814,12 @@ export const WatchOperationResponse: MessageFns<WatchOperationResponse> = {
 };
 
 /**
- * Starts, monitors and cancels long-running operations on the responding node. A node keeps a history of its last 100
- * operations, which is lost when the node stops.
+ * Starts, monitors and cancels long-running operations. You can get, watch and cancel an operation through any member.
+ * A node keeps a history of its last 100 operations, which is lost when the node stops.
+ *
+ * `StartRepair` and `ListOperations` apply to the responding node, or to all shards if you call the port of their
+ * machine. To choose another node or machine, send its ID in the request header `kindred-node`. Releases before 0.6.0
+ * ignore that header, and know only their own operations.
  */
 export type OperationServiceDefinition = typeof OperationServiceDefinition;
 export const OperationServiceDefinition = {
@@ -1823,9 +1827,9 @@ export const OperationServiceDefinition = {
   fullName: "kindred.v1.OperationService",
   methods: {
     /**
-     * Starts comparing the responding node's data with the other replicas and repairing the differences. To repair the
-     * whole cluster, call this method on every node, as `kindred repair` does. A node runs only one repair at a time, and
-     * a dry run counts as a repair. If a repair is already running, the call fails with `FAILED_PRECONDITION`
+     * Starts comparing the data of a node or a machine with the other replicas and repairing the differences. To repair
+     * the whole cluster, call this method for every node, as `kindred repair` does. A node runs only one repair at a time,
+     * and a dry run counts as a repair. If a repair is already running, the call fails with `FAILED_PRECONDITION`
      * (`OPERATION_RUNNING`).
      */
     startRepair: {
@@ -1872,7 +1876,7 @@ export const OperationServiceDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Returns the operations in the node's history, newest first. */
+    /** Returns the history of a node or a machine, newest first. It leaves out the shards that are down. */
     listOperations: {
       name: "ListOperations",
       requestType: ListOperationsRequest as typeof ListOperationsRequest,
@@ -1908,9 +1912,9 @@ export const OperationServiceDefinition = {
 
 export interface OperationServiceImplementation<CallContextExt = {}> {
   /**
-   * Starts comparing the responding node's data with the other replicas and repairing the differences. To repair the
-   * whole cluster, call this method on every node, as `kindred repair` does. A node runs only one repair at a time, and
-   * a dry run counts as a repair. If a repair is already running, the call fails with `FAILED_PRECONDITION`
+   * Starts comparing the data of a node or a machine with the other replicas and repairing the differences. To repair
+   * the whole cluster, call this method for every node, as `kindred repair` does. A node runs only one repair at a time,
+   * and a dry run counts as a repair. If a repair is already running, the call fails with `FAILED_PRECONDITION`
    * (`OPERATION_RUNNING`).
    */
   startRepair(
@@ -1941,7 +1945,7 @@ export interface OperationServiceImplementation<CallContextExt = {}> {
     request: GetOperationRequest,
     context: CallContext & CallContextExt,
   ): Promise<DeepPartial<GetOperationResponse>>;
-  /** Returns the operations in the node's history, newest first. */
+  /** Returns the history of a node or a machine, newest first. It leaves out the shards that are down. */
   listOperations(
     request: ListOperationsRequest,
     context: CallContext & CallContextExt,
@@ -1964,9 +1968,9 @@ export interface OperationServiceImplementation<CallContextExt = {}> {
 
 export interface OperationServiceClient<CallOptionsExt = {}> {
   /**
-   * Starts comparing the responding node's data with the other replicas and repairing the differences. To repair the
-   * whole cluster, call this method on every node, as `kindred repair` does. A node runs only one repair at a time, and
-   * a dry run counts as a repair. If a repair is already running, the call fails with `FAILED_PRECONDITION`
+   * Starts comparing the data of a node or a machine with the other replicas and repairing the differences. To repair
+   * the whole cluster, call this method for every node, as `kindred repair` does. A node runs only one repair at a time,
+   * and a dry run counts as a repair. If a repair is already running, the call fails with `FAILED_PRECONDITION`
    * (`OPERATION_RUNNING`).
    */
   startRepair(
@@ -1997,7 +2001,7 @@ export interface OperationServiceClient<CallOptionsExt = {}> {
     request: DeepPartial<GetOperationRequest>,
     options?: CallOptions & CallOptionsExt,
   ): Promise<GetOperationResponse>;
-  /** Returns the operations in the node's history, newest first. */
+  /** Returns the history of a node or a machine, newest first. It leaves out the shards that are down. */
   listOperations(
     request: DeepPartial<ListOperationsRequest>,
     options?: CallOptions & CallOptionsExt,

@@ -33,6 +33,10 @@ const (
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
 // Reports the contents of replicas and the health of a node. These methods never change or repair data.
+//
+// `GetHotSpots` and `MeasureDivergence` cover all shards if you call the port of their machine. To choose another node
+// or machine, send its ID in the request header `kindred-node`. `GetNodeStatus` and `TopologyService.GetTopology` accept
+// the ID of a node in that header. Releases before 0.6.0 ignore it.
 type DiagnosticServiceClient interface {
 	// Queries every replica of a key and returns what each one stores.
 	InspectKey(ctx context.Context, in *InspectKeyRequest, opts ...grpc.CallOption) (*InspectKeyResponse, error)
@@ -110,6 +114,10 @@ func (c *diagnosticServiceClient) MeasureDivergence(ctx context.Context, in *Mea
 // for forward compatibility.
 //
 // Reports the contents of replicas and the health of a node. These methods never change or repair data.
+//
+// `GetHotSpots` and `MeasureDivergence` cover all shards if you call the port of their machine. To choose another node
+// or machine, send its ID in the request header `kindred-node`. `GetNodeStatus` and `TopologyService.GetTopology` accept
+// the ID of a node in that header. Releases before 0.6.0 ignore it.
 type DiagnosticServiceServer interface {
 	// Queries every replica of a key and returns what each one stores.
 	InspectKey(context.Context, *InspectKeyRequest) (*InspectKeyResponse, error)

@@ -2299,6 +2299,7 @@ type Check struct {
 	//
 	//	*Check_Condition
 	//	*Check_AtLeast
+	//	*Check_AtMost
 	Test          isCheck_Test `protobuf_oneof:"test"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2366,6 +2367,15 @@ func (x *Check) GetAtLeast() *CounterBound {
 	return nil
 }
 
+func (x *Check) GetAtMost() *CounterBound {
+	if x != nil {
+		if x, ok := x.Test.(*Check_AtMost); ok {
+			return x.AtMost
+		}
+	}
+	return nil
+}
+
 type isCheck_Test interface {
 	isCheck_Test()
 }
@@ -2380,16 +2390,24 @@ type Check_AtLeast struct {
 	AtLeast *CounterBound `protobuf:"bytes,3,opt,name=at_least,json=atLeast,proto3,oneof"`
 }
 
+type Check_AtMost struct {
+	// Requires that a counter is less than or equal to a number. A missing counter counts as zero. Releases before
+	// 0.6.0 reject the transaction with `INVALID_ARGUMENT`.
+	AtMost *CounterBound `protobuf:"bytes,4,opt,name=at_most,json=atMost,proto3,oneof"`
+}
+
 func (*Check_Condition) isCheck_Test() {}
 
 func (*Check_AtLeast) isCheck_Test() {}
 
-// A lower bound on a counter.
+func (*Check_AtMost) isCheck_Test() {}
+
+// A lower or upper bound on a counter.
 type CounterBound struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The path of the `count` counter, as in `Change.path`. Default: empty, which refers to the key's top-level value.
 	Path []string `protobuf:"bytes,1,rep,name=path,proto3" json:"path,omitempty"`
-	// The lowest value that passes the check. Default: 0.
+	// The lowest or highest value that passes the check. Default: 0.
 	Value         int64 `protobuf:"zigzag64,2,opt,name=value,proto3" json:"value,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3692,11 +3710,12 @@ const file_kindred_v1_kv_proto_rawDesc = "" +
 	"\x06checks\x18\x01 \x03(\v2\x11.kindred.v1.CheckR\x06checks\x122\n" +
 	"\tmutations\x18\x02 \x03(\v2\x14.kindred.v1.MutationR\tmutations\x122\n" +
 	"\aoptions\x18\x03 \x01(\v2\x18.kindred.v1.WriteOptionsR\aoptions\x12'\n" +
-	"\x05lease\x18\x04 \x01(\v2\x11.kindred.v1.LeaseR\x05lease\"\xa0\x01\n" +
+	"\x05lease\x18\x04 \x01(\v2\x11.kindred.v1.LeaseR\x05lease\"\xd5\x01\n" +
 	"\x05Check\x12!\n" +
 	"\x03key\x18\x01 \x01(\v2\x0f.kindred.v1.KeyR\x03key\x125\n" +
 	"\tcondition\x18\x02 \x01(\v2\x15.kindred.v1.ConditionH\x00R\tcondition\x125\n" +
-	"\bat_least\x18\x03 \x01(\v2\x18.kindred.v1.CounterBoundH\x00R\aatLeastB\x06\n" +
+	"\bat_least\x18\x03 \x01(\v2\x18.kindred.v1.CounterBoundH\x00R\aatLeast\x123\n" +
+	"\aat_most\x18\x04 \x01(\v2\x18.kindred.v1.CounterBoundH\x00R\x06atMostB\x06\n" +
 	"\x04test\"<\n" +
 	"\fCounterBound\x12\x12\n" +
 	"\x04path\x18\x01 \x03(\tR\x04path\x12\x18\n" +
@@ -3930,63 +3949,64 @@ var file_kindred_v1_kv_proto_depIdxs = []int32{
 	39, // 55: kindred.v1.Check.key:type_name -> kindred.v1.Key
 	6,  // 56: kindred.v1.Check.condition:type_name -> kindred.v1.Condition
 	24, // 57: kindred.v1.Check.at_least:type_name -> kindred.v1.CounterBound
-	39, // 58: kindred.v1.Lease.key:type_name -> kindred.v1.Key
-	39, // 59: kindred.v1.TransactGetRequest.keys:type_name -> kindred.v1.Key
-	4,  // 60: kindred.v1.TransactGetResponse.results:type_name -> kindred.v1.GetResponse
-	30, // 61: kindred.v1.PipelineRequest.operations:type_name -> kindred.v1.Operation
-	3,  // 62: kindred.v1.Operation.get:type_name -> kindred.v1.GetRequest
-	5,  // 63: kindred.v1.Operation.put:type_name -> kindred.v1.PutRequest
-	8,  // 64: kindred.v1.Operation.delete:type_name -> kindred.v1.DeleteRequest
-	10, // 65: kindred.v1.Operation.touch:type_name -> kindred.v1.TouchRequest
-	12, // 66: kindred.v1.Operation.update:type_name -> kindred.v1.UpdateRequest
-	45, // 67: kindred.v1.Operation.timeout:type_name -> google.protobuf.Duration
-	32, // 68: kindred.v1.PipelineResponse.results:type_name -> kindred.v1.OperationResult
-	51, // 69: kindred.v1.OperationResult.status:type_name -> kindred.v1.ItemStatus
-	4,  // 70: kindred.v1.OperationResult.get:type_name -> kindred.v1.GetResponse
-	7,  // 71: kindred.v1.OperationResult.put:type_name -> kindred.v1.PutResponse
-	9,  // 72: kindred.v1.OperationResult.delete:type_name -> kindred.v1.DeleteResponse
-	11, // 73: kindred.v1.OperationResult.touch:type_name -> kindred.v1.TouchResponse
-	16, // 74: kindred.v1.OperationResult.update:type_name -> kindred.v1.UpdateResponse
-	39, // 75: kindred.v1.GetWriteOutcomeRequest.key:type_name -> kindred.v1.Key
-	40, // 76: kindred.v1.GetWriteOutcomeRequest.options:type_name -> kindred.v1.ReadOptions
-	1,  // 77: kindred.v1.GetWriteOutcomeResponse.outcome:type_name -> kindred.v1.GetWriteOutcomeResponse.Outcome
-	48, // 78: kindred.v1.GetWriteOutcomeResponse.dot:type_name -> kindred.v1.Dot
-	52, // 79: kindred.v1.ScanRequest.range:type_name -> kindred.v1.KeyRange
-	2,  // 80: kindred.v1.ScanRequest.content:type_name -> kindred.v1.ScanRequest.Content
-	40, // 81: kindred.v1.ScanRequest.options:type_name -> kindred.v1.ReadOptions
-	37, // 82: kindred.v1.ScanResponse.rows:type_name -> kindred.v1.ScanRow
-	38, // 83: kindred.v1.ScanResponse.progress:type_name -> kindred.v1.ScanProgress
-	39, // 84: kindred.v1.ScanRow.key:type_name -> kindred.v1.Key
-	4,  // 85: kindred.v1.ScanRow.result:type_name -> kindred.v1.GetResponse
-	3,  // 86: kindred.v1.KeyValueService.Get:input_type -> kindred.v1.GetRequest
-	5,  // 87: kindred.v1.KeyValueService.Put:input_type -> kindred.v1.PutRequest
-	8,  // 88: kindred.v1.KeyValueService.Delete:input_type -> kindred.v1.DeleteRequest
-	10, // 89: kindred.v1.KeyValueService.Touch:input_type -> kindred.v1.TouchRequest
-	12, // 90: kindred.v1.KeyValueService.Update:input_type -> kindred.v1.UpdateRequest
-	17, // 91: kindred.v1.KeyValueService.BatchGet:input_type -> kindred.v1.BatchGetRequest
-	20, // 92: kindred.v1.KeyValueService.BatchWrite:input_type -> kindred.v1.BatchWriteRequest
-	29, // 93: kindred.v1.KeyValueService.Pipeline:input_type -> kindred.v1.PipelineRequest
-	35, // 94: kindred.v1.KeyValueService.Scan:input_type -> kindred.v1.ScanRequest
-	33, // 95: kindred.v1.KeyValueService.GetWriteOutcome:input_type -> kindred.v1.GetWriteOutcomeRequest
-	22, // 96: kindred.v1.KeyValueService.Transact:input_type -> kindred.v1.TransactRequest
-	27, // 97: kindred.v1.KeyValueService.TransactGet:input_type -> kindred.v1.TransactGetRequest
-	4,  // 98: kindred.v1.KeyValueService.Get:output_type -> kindred.v1.GetResponse
-	7,  // 99: kindred.v1.KeyValueService.Put:output_type -> kindred.v1.PutResponse
-	9,  // 100: kindred.v1.KeyValueService.Delete:output_type -> kindred.v1.DeleteResponse
-	11, // 101: kindred.v1.KeyValueService.Touch:output_type -> kindred.v1.TouchResponse
-	16, // 102: kindred.v1.KeyValueService.Update:output_type -> kindred.v1.UpdateResponse
-	18, // 103: kindred.v1.KeyValueService.BatchGet:output_type -> kindred.v1.BatchGetResponse
-	21, // 104: kindred.v1.KeyValueService.BatchWrite:output_type -> kindred.v1.BatchWriteResponse
-	31, // 105: kindred.v1.KeyValueService.Pipeline:output_type -> kindred.v1.PipelineResponse
-	36, // 106: kindred.v1.KeyValueService.Scan:output_type -> kindred.v1.ScanResponse
-	34, // 107: kindred.v1.KeyValueService.GetWriteOutcome:output_type -> kindred.v1.GetWriteOutcomeResponse
-	26, // 108: kindred.v1.KeyValueService.Transact:output_type -> kindred.v1.TransactResponse
-	28, // 109: kindred.v1.KeyValueService.TransactGet:output_type -> kindred.v1.TransactGetResponse
-	98, // [98:110] is the sub-list for method output_type
-	86, // [86:98] is the sub-list for method input_type
-	86, // [86:86] is the sub-list for extension type_name
-	86, // [86:86] is the sub-list for extension extendee
-	0,  // [0:86] is the sub-list for field type_name
+	24, // 58: kindred.v1.Check.at_most:type_name -> kindred.v1.CounterBound
+	39, // 59: kindred.v1.Lease.key:type_name -> kindred.v1.Key
+	39, // 60: kindred.v1.TransactGetRequest.keys:type_name -> kindred.v1.Key
+	4,  // 61: kindred.v1.TransactGetResponse.results:type_name -> kindred.v1.GetResponse
+	30, // 62: kindred.v1.PipelineRequest.operations:type_name -> kindred.v1.Operation
+	3,  // 63: kindred.v1.Operation.get:type_name -> kindred.v1.GetRequest
+	5,  // 64: kindred.v1.Operation.put:type_name -> kindred.v1.PutRequest
+	8,  // 65: kindred.v1.Operation.delete:type_name -> kindred.v1.DeleteRequest
+	10, // 66: kindred.v1.Operation.touch:type_name -> kindred.v1.TouchRequest
+	12, // 67: kindred.v1.Operation.update:type_name -> kindred.v1.UpdateRequest
+	45, // 68: kindred.v1.Operation.timeout:type_name -> google.protobuf.Duration
+	32, // 69: kindred.v1.PipelineResponse.results:type_name -> kindred.v1.OperationResult
+	51, // 70: kindred.v1.OperationResult.status:type_name -> kindred.v1.ItemStatus
+	4,  // 71: kindred.v1.OperationResult.get:type_name -> kindred.v1.GetResponse
+	7,  // 72: kindred.v1.OperationResult.put:type_name -> kindred.v1.PutResponse
+	9,  // 73: kindred.v1.OperationResult.delete:type_name -> kindred.v1.DeleteResponse
+	11, // 74: kindred.v1.OperationResult.touch:type_name -> kindred.v1.TouchResponse
+	16, // 75: kindred.v1.OperationResult.update:type_name -> kindred.v1.UpdateResponse
+	39, // 76: kindred.v1.GetWriteOutcomeRequest.key:type_name -> kindred.v1.Key
+	40, // 77: kindred.v1.GetWriteOutcomeRequest.options:type_name -> kindred.v1.ReadOptions
+	1,  // 78: kindred.v1.GetWriteOutcomeResponse.outcome:type_name -> kindred.v1.GetWriteOutcomeResponse.Outcome
+	48, // 79: kindred.v1.GetWriteOutcomeResponse.dot:type_name -> kindred.v1.Dot
+	52, // 80: kindred.v1.ScanRequest.range:type_name -> kindred.v1.KeyRange
+	2,  // 81: kindred.v1.ScanRequest.content:type_name -> kindred.v1.ScanRequest.Content
+	40, // 82: kindred.v1.ScanRequest.options:type_name -> kindred.v1.ReadOptions
+	37, // 83: kindred.v1.ScanResponse.rows:type_name -> kindred.v1.ScanRow
+	38, // 84: kindred.v1.ScanResponse.progress:type_name -> kindred.v1.ScanProgress
+	39, // 85: kindred.v1.ScanRow.key:type_name -> kindred.v1.Key
+	4,  // 86: kindred.v1.ScanRow.result:type_name -> kindred.v1.GetResponse
+	3,  // 87: kindred.v1.KeyValueService.Get:input_type -> kindred.v1.GetRequest
+	5,  // 88: kindred.v1.KeyValueService.Put:input_type -> kindred.v1.PutRequest
+	8,  // 89: kindred.v1.KeyValueService.Delete:input_type -> kindred.v1.DeleteRequest
+	10, // 90: kindred.v1.KeyValueService.Touch:input_type -> kindred.v1.TouchRequest
+	12, // 91: kindred.v1.KeyValueService.Update:input_type -> kindred.v1.UpdateRequest
+	17, // 92: kindred.v1.KeyValueService.BatchGet:input_type -> kindred.v1.BatchGetRequest
+	20, // 93: kindred.v1.KeyValueService.BatchWrite:input_type -> kindred.v1.BatchWriteRequest
+	29, // 94: kindred.v1.KeyValueService.Pipeline:input_type -> kindred.v1.PipelineRequest
+	35, // 95: kindred.v1.KeyValueService.Scan:input_type -> kindred.v1.ScanRequest
+	33, // 96: kindred.v1.KeyValueService.GetWriteOutcome:input_type -> kindred.v1.GetWriteOutcomeRequest
+	22, // 97: kindred.v1.KeyValueService.Transact:input_type -> kindred.v1.TransactRequest
+	27, // 98: kindred.v1.KeyValueService.TransactGet:input_type -> kindred.v1.TransactGetRequest
+	4,  // 99: kindred.v1.KeyValueService.Get:output_type -> kindred.v1.GetResponse
+	7,  // 100: kindred.v1.KeyValueService.Put:output_type -> kindred.v1.PutResponse
+	9,  // 101: kindred.v1.KeyValueService.Delete:output_type -> kindred.v1.DeleteResponse
+	11, // 102: kindred.v1.KeyValueService.Touch:output_type -> kindred.v1.TouchResponse
+	16, // 103: kindred.v1.KeyValueService.Update:output_type -> kindred.v1.UpdateResponse
+	18, // 104: kindred.v1.KeyValueService.BatchGet:output_type -> kindred.v1.BatchGetResponse
+	21, // 105: kindred.v1.KeyValueService.BatchWrite:output_type -> kindred.v1.BatchWriteResponse
+	31, // 106: kindred.v1.KeyValueService.Pipeline:output_type -> kindred.v1.PipelineResponse
+	36, // 107: kindred.v1.KeyValueService.Scan:output_type -> kindred.v1.ScanResponse
+	34, // 108: kindred.v1.KeyValueService.GetWriteOutcome:output_type -> kindred.v1.GetWriteOutcomeResponse
+	26, // 109: kindred.v1.KeyValueService.Transact:output_type -> kindred.v1.TransactResponse
+	28, // 110: kindred.v1.KeyValueService.TransactGet:output_type -> kindred.v1.TransactGetResponse
+	99, // [99:111] is the sub-list for method output_type
+	87, // [87:99] is the sub-list for method input_type
+	87, // [87:87] is the sub-list for extension type_name
+	87, // [87:87] is the sub-list for extension extendee
+	0,  // [0:87] is the sub-list for field type_name
 }
 
 func init() { file_kindred_v1_kv_proto_init() }
@@ -4047,6 +4067,7 @@ func file_kindred_v1_kv_proto_init() {
 	file_kindred_v1_kv_proto_msgTypes[20].OneofWrappers = []any{
 		(*Check_Condition)(nil),
 		(*Check_AtLeast)(nil),
+		(*Check_AtMost)(nil),
 	}
 	file_kindred_v1_kv_proto_msgTypes[23].OneofWrappers = []any{}
 	file_kindred_v1_kv_proto_msgTypes[27].OneofWrappers = []any{

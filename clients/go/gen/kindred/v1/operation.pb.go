@@ -343,10 +343,10 @@ type StartBarrierRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The region that must catch up. Required.
 	Region string `protobuf:"bytes,1,opt,name=region,proto3" json:"region,omitempty"`
-	// The IDs of members to skip, for example because they are down. In each region, the skipped members must be a
-	// minority of every key's replicas. If you skip members, the barrier covers only writes at a quorum level. It doesn't
-	// cover a write whose quorum included a hint on a skipped member. It also guarantees nothing about the data on the
-	// skipped members. Default: none.
+	// The IDs of members or machines to skip, for example because they are down. In each region, the skipped members must
+	// be a minority of every key's replicas. If you skip members, the barrier covers only writes at a quorum level. It
+	// doesn't cover a write whose quorum included a hint on a skipped member. It also guarantees nothing about the data on
+	// the skipped members. Default: none.
 	WithoutNodeIds []string `protobuf:"bytes,2,rep,name=without_node_ids,json=withoutNodeIds,proto3" json:"without_node_ids,omitempty"`
 	// How long the barrier may take before it fails, up to 24 hours. Default: 10 minutes.
 	Timeout       *durationpb.Duration `protobuf:"bytes,3,opt,name=timeout,proto3" json:"timeout,omitempty"`
@@ -454,7 +454,7 @@ func (x *StartBarrierResponse) GetOperation() *LongRunning {
 // An operation that runs in the background.
 type LongRunning struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The ID of the operation, which is unique on its node.
+	// The ID of the operation, which is unique in the cluster. Don't depend on its format.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// The kind of operation: `repair`, `delete` or `barrier`.
 	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
@@ -483,7 +483,7 @@ type LongRunning struct {
 	Counters map[string]uint64 `protobuf:"bytes,7,rep,name=counters,proto3" json:"counters,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// Why the operation failed. It is unset unless the operation failed.
 	Error *ItemStatus `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"`
-	// The ID of the node that runs the operation.
+	// The ID of the node that runs the operation, or of the machine if all its shards do.
 	NodeId string `protobuf:"bytes,9,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	// A one-sentence, human-readable description of what the operation is doing.
 	Detail string `protobuf:"bytes,10,opt,name=detail,proto3" json:"detail,omitempty"`

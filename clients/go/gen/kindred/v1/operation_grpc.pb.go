@@ -34,12 +34,16 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Starts, monitors and cancels long-running operations on the responding node. A node keeps a history of its last 100
-// operations, which is lost when the node stops.
+// Starts, monitors and cancels long-running operations. You can get, watch and cancel an operation through any member.
+// A node keeps a history of its last 100 operations, which is lost when the node stops.
+//
+// `StartRepair` and `ListOperations` apply to the responding node, or to all shards if you call the port of their
+// machine. To choose another node or machine, send its ID in the request header `kindred-node`. Releases before 0.6.0
+// ignore that header, and know only their own operations.
 type OperationServiceClient interface {
-	// Starts comparing the responding node's data with the other replicas and repairing the differences. To repair the
-	// whole cluster, call this method on every node, as `kindred repair` does. A node runs only one repair at a time, and
-	// a dry run counts as a repair. If a repair is already running, the call fails with `FAILED_PRECONDITION`
+	// Starts comparing the data of a node or a machine with the other replicas and repairing the differences. To repair
+	// the whole cluster, call this method for every node, as `kindred repair` does. A node runs only one repair at a time,
+	// and a dry run counts as a repair. If a repair is already running, the call fails with `FAILED_PRECONDITION`
 	// (`OPERATION_RUNNING`).
 	StartRepair(ctx context.Context, in *StartRepairRequest, opts ...grpc.CallOption) (*StartRepairResponse, error)
 	// Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
@@ -53,7 +57,7 @@ type OperationServiceClient interface {
 	StartBarrier(ctx context.Context, in *StartBarrierRequest, opts ...grpc.CallOption) (*StartBarrierResponse, error)
 	// Returns one operation.
 	GetOperation(ctx context.Context, in *GetOperationRequest, opts ...grpc.CallOption) (*GetOperationResponse, error)
-	// Returns the operations in the node's history, newest first.
+	// Returns the history of a node or a machine, newest first. It leaves out the shards that are down.
 	ListOperations(ctx context.Context, in *ListOperationsRequest, opts ...grpc.CallOption) (*ListOperationsResponse, error)
 	// Cancels an operation. Work that the operation has already done is not undone.
 	CancelOperation(ctx context.Context, in *CancelOperationRequest, opts ...grpc.CallOption) (*CancelOperationResponse, error)
@@ -154,12 +158,16 @@ type OperationService_WatchOperationClient = grpc.ServerStreamingClient[WatchOpe
 // All implementations must embed UnimplementedOperationServiceServer
 // for forward compatibility.
 //
-// Starts, monitors and cancels long-running operations on the responding node. A node keeps a history of its last 100
-// operations, which is lost when the node stops.
+// Starts, monitors and cancels long-running operations. You can get, watch and cancel an operation through any member.
+// A node keeps a history of its last 100 operations, which is lost when the node stops.
+//
+// `StartRepair` and `ListOperations` apply to the responding node, or to all shards if you call the port of their
+// machine. To choose another node or machine, send its ID in the request header `kindred-node`. Releases before 0.6.0
+// ignore that header, and know only their own operations.
 type OperationServiceServer interface {
-	// Starts comparing the responding node's data with the other replicas and repairing the differences. To repair the
-	// whole cluster, call this method on every node, as `kindred repair` does. A node runs only one repair at a time, and
-	// a dry run counts as a repair. If a repair is already running, the call fails with `FAILED_PRECONDITION`
+	// Starts comparing the data of a node or a machine with the other replicas and repairing the differences. To repair
+	// the whole cluster, call this method for every node, as `kindred repair` does. A node runs only one repair at a time,
+	// and a dry run counts as a repair. If a repair is already running, the call fails with `FAILED_PRECONDITION`
 	// (`OPERATION_RUNNING`).
 	StartRepair(context.Context, *StartRepairRequest) (*StartRepairResponse, error)
 	// Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
@@ -173,7 +181,7 @@ type OperationServiceServer interface {
 	StartBarrier(context.Context, *StartBarrierRequest) (*StartBarrierResponse, error)
 	// Returns one operation.
 	GetOperation(context.Context, *GetOperationRequest) (*GetOperationResponse, error)
-	// Returns the operations in the node's history, newest first.
+	// Returns the history of a node or a machine, newest first. It leaves out the shards that are down.
 	ListOperations(context.Context, *ListOperationsRequest) (*ListOperationsResponse, error)
 	// Cancels an operation. Work that the operation has already done is not undone.
 	CancelOperation(context.Context, *CancelOperationRequest) (*CancelOperationResponse, error)

@@ -1167,9 +1167,15 @@ type GetPlacementResponse struct {
 	Nodes []*PlacementNode `protobuf:"bytes,5,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	// The replicas of all partitions, as zero-based indexes into `nodes`. The replicas of partition `p`, in preference
 	// order, are `homes[p * N]` through `homes[p * N + N - 1]`.
-	Homes         []uint32 `protobuf:"varint,6,rep,packed,name=homes,proto3" json:"homes,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Homes []uint32 `protobuf:"varint,6,rep,packed,name=homes,proto3" json:"homes,omitempty"`
+	// A description of why the client should keep to `GetPlacementRequest.endpoints`. It is unset if the client may
+	// connect to other nodes. Releases before 0.6.0 never set it.
+	DiscoveryOffReason *string `protobuf:"bytes,7,opt,name=discovery_off_reason,json=discoveryOffReason,proto3,oneof" json:"discovery_off_reason,omitempty"`
+	// Whether the client should log `discovery_off_reason` as a warning, because it is likely to be a mistake or to
+	// overload a shard.
+	DiscoveryWarning *bool `protobuf:"varint,8,opt,name=discovery_warning,json=discoveryWarning,proto3,oneof" json:"discovery_warning,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *GetPlacementResponse) Reset() {
@@ -1242,6 +1248,20 @@ func (x *GetPlacementResponse) GetHomes() []uint32 {
 		return x.Homes
 	}
 	return nil
+}
+
+func (x *GetPlacementResponse) GetDiscoveryOffReason() string {
+	if x != nil && x.DiscoveryOffReason != nil {
+		return *x.DiscoveryOffReason
+	}
+	return ""
+}
+
+func (x *GetPlacementResponse) GetDiscoveryWarning() bool {
+	if x != nil && x.DiscoveryWarning != nil {
+		return *x.DiscoveryWarning
+	}
+	return false
 }
 
 // One node in a placement table.
@@ -1412,14 +1432,18 @@ const file_kindred_v1_topology_proto_rawDesc = "" +
 	"\vall_regions\x18\x02 \x01(\bH\x00R\n" +
 	"allRegions\x88\x01\x01\x12\x1c\n" +
 	"\tendpoints\x18\x03 \x03(\tR\tendpointsB\x0e\n" +
-	"\f_all_regions\"\xe1\x01\n" +
+	"\f_all_regions\"\xf9\x02\n" +
 	"\x14GetPlacementResponse\x12%\n" +
 	"\x0etopology_epoch\x18\x01 \x01(\x04R\rtopologyEpoch\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\tR\x04hash\x12%\n" +
 	"\x0epartition_bits\x18\x03 \x01(\rR\rpartitionBits\x12 \n" +
 	"\vreplication\x18\x04 \x01(\rR\vreplication\x12/\n" +
 	"\x05nodes\x18\x05 \x03(\v2\x19.kindred.v1.PlacementNodeR\x05nodes\x12\x14\n" +
-	"\x05homes\x18\x06 \x03(\rR\x05homes\"\x8f\x01\n" +
+	"\x05homes\x18\x06 \x03(\rR\x05homes\x125\n" +
+	"\x14discovery_off_reason\x18\a \x01(\tH\x00R\x12discoveryOffReason\x88\x01\x01\x120\n" +
+	"\x11discovery_warning\x18\b \x01(\bH\x01R\x10discoveryWarning\x88\x01\x01B\x17\n" +
+	"\x15_discovery_off_reasonB\x14\n" +
+	"\x12_discovery_warning\"\x8f\x01\n" +
 	"\rPlacementNode\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x1b\n" +
@@ -1531,6 +1555,7 @@ func file_kindred_v1_topology_proto_init() {
 	file_kindred_v1_topology_proto_msgTypes[6].OneofWrappers = []any{}
 	file_kindred_v1_topology_proto_msgTypes[13].OneofWrappers = []any{}
 	file_kindred_v1_topology_proto_msgTypes[14].OneofWrappers = []any{}
+	file_kindred_v1_topology_proto_msgTypes[15].OneofWrappers = []any{}
 	file_kindred_v1_topology_proto_msgTypes[16].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -27,6 +27,10 @@ if _version_not_supported:
 
 class DiagnosticServiceStub(object):
     """Reports the contents of replicas and the health of a node. These methods never change or repair data.
+
+    `GetHotSpots` and `MeasureDivergence` cover all shards if you call the port of their machine. To choose another node
+    or machine, send its ID in the request header `kindred-node`. `GetNodeStatus` and `TopologyService.GetTopology` accept
+    the ID of a node in that header. Releases before 0.6.0 ignore it.
     """
 
     def __init__(self, channel):
@@ -64,6 +68,10 @@ class DiagnosticServiceStub(object):
 
 class DiagnosticServiceServicer(object):
     """Reports the contents of replicas and the health of a node. These methods never change or repair data.
+
+    `GetHotSpots` and `MeasureDivergence` cover all shards if you call the port of their machine. To choose another node
+    or machine, send its ID in the request header `kindred-node`. `GetNodeStatus` and `TopologyService.GetTopology` accept
+    the ID of a node in that header. Releases before 0.6.0 ignore it.
     """
 
     def InspectKey(self, request, context):
@@ -140,6 +148,10 @@ def add_DiagnosticServiceServicer_to_server(servicer, server):
  # This class is part of an EXPERIMENTAL API.
 class DiagnosticService(object):
     """Reports the contents of replicas and the health of a node. These methods never change or repair data.
+
+    `GetHotSpots` and `MeasureDivergence` cover all shards if you call the port of their machine. To choose another node
+    or machine, send its ID in the request header `kindred-node`. `GetNodeStatus` and `TopologyService.GetTopology` accept
+    the ID of a node in that header. Releases before 0.6.0 ignore it.
     """
 
     @staticmethod

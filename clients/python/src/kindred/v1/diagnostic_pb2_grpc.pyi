@@ -27,7 +27,12 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class DiagnosticServiceStub:
-    """Reports the contents of replicas and the health of a node. These methods never change or repair data."""
+    """Reports the contents of replicas and the health of a node. These methods never change or repair data.
+
+    `GetHotSpots` and `MeasureDivergence` cover all shards if you call the port of their machine. To choose another node
+    or machine, send its ID in the request header `kindred-node`. `GetNodeStatus` and `TopologyService.GetTopology` accept
+    the ID of a node in that header. Releases before 0.6.0 ignore it.
+    """
 
     @_typing.overload
     def __new__(cls, channel: _grpc.Channel) -> _Self: ...
@@ -48,7 +53,12 @@ class DiagnosticServiceStub:
 
 @_typing.type_check_only
 class DiagnosticServiceAsyncStub(DiagnosticServiceStub):
-    """Reports the contents of replicas and the health of a node. These methods never change or repair data."""
+    """Reports the contents of replicas and the health of a node. These methods never change or repair data.
+
+    `GetHotSpots` and `MeasureDivergence` cover all shards if you call the port of their machine. To choose another node
+    or machine, send its ID in the request header `kindred-node`. `GetNodeStatus` and `TopologyService.GetTopology` accept
+    the ID of a node in that header. Releases before 0.6.0 ignore it.
+    """
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     InspectKey: _aio.UnaryUnaryMultiCallable[_diagnostic_pb2.InspectKeyRequest, _diagnostic_pb2.InspectKeyResponse]  # type: ignore[assignment]
@@ -65,7 +75,12 @@ class DiagnosticServiceAsyncStub(DiagnosticServiceStub):
     """Takes a random sample of the responding node's keys and counts those whose replicas currently differ."""
 
 class DiagnosticServiceServicer:
-    """Reports the contents of replicas and the health of a node. These methods never change or repair data."""
+    """Reports the contents of replicas and the health of a node. These methods never change or repair data.
+
+    `GetHotSpots` and `MeasureDivergence` cover all shards if you call the port of their machine. To choose another node
+    or machine, send its ID in the request header `kindred-node`. `GetNodeStatus` and `TopologyService.GetTopology` accept
+    the ID of a node in that header. Releases before 0.6.0 ignore it.
+    """
 
     def InspectKey(
         self,

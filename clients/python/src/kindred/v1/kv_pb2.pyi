@@ -1151,6 +1151,7 @@ class Check(_message.Message):
     KEY_FIELD_NUMBER: _builtins.int
     CONDITION_FIELD_NUMBER: _builtins.int
     AT_LEAST_FIELD_NUMBER: _builtins.int
+    AT_MOST_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def key(self) -> _types_pb2.Key:
         """The key to check. Required."""
@@ -1163,18 +1164,25 @@ class Check(_message.Message):
     def at_least(self) -> Global___CounterBound:
         """Requires that a counter is greater than or equal to a number. A missing counter counts as zero."""
 
+    @_builtins.property
+    def at_most(self) -> Global___CounterBound:
+        """Requires that a counter is less than or equal to a number. A missing counter counts as zero. Releases before
+        0.6.0 reject the transaction with `INVALID_ARGUMENT`.
+        """
+
     def __init__(
         self,
         *,
         key: _types_pb2.Key | None = ...,
         condition: Global___Condition | None = ...,
         at_least: Global___CounterBound | None = ...,
+        at_most: Global___CounterBound | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["at_least", b"at_least", "condition", b"condition", "key", b"key", "test", b"test"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["at_least", b"at_least", "at_most", b"at_most", "condition", b"condition", "key", b"key", "test", b"test"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_least", b"at_least", "condition", b"condition", "key", b"key", "test", b"test"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_least", b"at_least", "at_most", b"at_most", "condition", b"condition", "key", b"key", "test", b"test"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_test: _TypeAlias = _typing.Literal["condition", "at_least"]  # noqa: Y015
+    _WhichOneofReturnType_test: _TypeAlias = _typing.Literal["condition", "at_least", "at_most"]  # noqa: Y015
     _WhichOneofArgType_test: _TypeAlias = _typing.Literal["test", b"test"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_test) -> _WhichOneofReturnType_test | None: ...
 
@@ -1182,14 +1190,14 @@ Global___Check: _TypeAlias = Check  # noqa: Y015
 
 @_typing.final
 class CounterBound(_message.Message):
-    """A lower bound on a counter."""
+    """A lower or upper bound on a counter."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
     PATH_FIELD_NUMBER: _builtins.int
     VALUE_FIELD_NUMBER: _builtins.int
     value: _builtins.int
-    """The lowest value that passes the check. Default: 0."""
+    """The lowest or highest value that passes the check. Default: 0."""
     @_builtins.property
     def path(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The path of the `count` counter, as in `Change.path`. Default: empty, which refers to the key's top-level value."""

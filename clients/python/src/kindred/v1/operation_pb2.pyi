@@ -169,10 +169,10 @@ class StartBarrierRequest(_message.Message):
     """The region that must catch up. Required."""
     @_builtins.property
     def without_node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The IDs of members to skip, for example because they are down. In each region, the skipped members must be a
-        minority of every key's replicas. If you skip members, the barrier covers only writes at a quorum level. It doesn't
-        cover a write whose quorum included a hint on a skipped member. It also guarantees nothing about the data on the
-        skipped members. Default: none.
+        """The IDs of members or machines to skip, for example because they are down. In each region, the skipped members must
+        be a minority of every key's replicas. If you skip members, the barrier covers only writes at a quorum level. It
+        doesn't cover a write whose quorum included a hint on a skipped member. It also guarantees nothing about the data on
+        the skipped members. Default: none.
         """
 
     @_builtins.property
@@ -288,7 +288,7 @@ class LongRunning(_message.Message):
     DRY_RUN_FIELD_NUMBER: _builtins.int
     BUCKET_FIELD_NUMBER: _builtins.int
     id: _builtins.str
-    """The ID of the operation, which is unique on its node."""
+    """The ID of the operation, which is unique in the cluster. Don't depend on its format."""
     kind: _builtins.str
     """The kind of operation: `repair`, `delete` or `barrier`."""
     state: Global___LongRunning.State.ValueType
@@ -296,7 +296,7 @@ class LongRunning(_message.Message):
     progress: _builtins.float
     """The fraction of the work that is done, from 0 to 1."""
     node_id: _builtins.str
-    """The ID of the node that runs the operation."""
+    """The ID of the node that runs the operation, or of the machine if all its shards do."""
     detail: _builtins.str
     """A one-sentence, human-readable description of what the operation is doing."""
     dry_run: _builtins.bool

@@ -26,8 +26,12 @@ if _version_not_supported:
 
 
 class OperationServiceStub(object):
-    """Starts, monitors and cancels long-running operations on the responding node. A node keeps a history of its last 100
-    operations, which is lost when the node stops.
+    """Starts, monitors and cancels long-running operations. You can get, watch and cancel an operation through any member.
+    A node keeps a history of its last 100 operations, which is lost when the node stops.
+
+    `StartRepair` and `ListOperations` apply to the responding node, or to all shards if you call the port of their
+    machine. To choose another node or machine, send its ID in the request header `kindred-node`. Releases before 0.6.0
+    ignore that header, and know only their own operations.
     """
 
     def __init__(self, channel):
@@ -74,14 +78,18 @@ class OperationServiceStub(object):
 
 
 class OperationServiceServicer(object):
-    """Starts, monitors and cancels long-running operations on the responding node. A node keeps a history of its last 100
-    operations, which is lost when the node stops.
+    """Starts, monitors and cancels long-running operations. You can get, watch and cancel an operation through any member.
+    A node keeps a history of its last 100 operations, which is lost when the node stops.
+
+    `StartRepair` and `ListOperations` apply to the responding node, or to all shards if you call the port of their
+    machine. To choose another node or machine, send its ID in the request header `kindred-node`. Releases before 0.6.0
+    ignore that header, and know only their own operations.
     """
 
     def StartRepair(self, request, context):
-        """Starts comparing the responding node's data with the other replicas and repairing the differences. To repair the
-        whole cluster, call this method on every node, as `kindred repair` does. A node runs only one repair at a time, and
-        a dry run counts as a repair. If a repair is already running, the call fails with `FAILED_PRECONDITION`
+        """Starts comparing the data of a node or a machine with the other replicas and repairing the differences. To repair
+        the whole cluster, call this method for every node, as `kindred repair` does. A node runs only one repair at a time,
+        and a dry run counts as a repair. If a repair is already running, the call fails with `FAILED_PRECONDITION`
         (`OPERATION_RUNNING`).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
@@ -115,7 +123,7 @@ class OperationServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def ListOperations(self, request, context):
-        """Returns the operations in the node's history, newest first.
+        """Returns the history of a node or a machine, newest first. It leaves out the shards that are down.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -184,8 +192,12 @@ def add_OperationServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class OperationService(object):
-    """Starts, monitors and cancels long-running operations on the responding node. A node keeps a history of its last 100
-    operations, which is lost when the node stops.
+    """Starts, monitors and cancels long-running operations. You can get, watch and cancel an operation through any member.
+    A node keeps a history of its last 100 operations, which is lost when the node stops.
+
+    `StartRepair` and `ListOperations` apply to the responding node, or to all shards if you call the port of their
+    machine. To choose another node or machine, send its ID in the request header `kindred-node`. Releases before 0.6.0
+    ignore that header, and know only their own operations.
     """
 
     @staticmethod

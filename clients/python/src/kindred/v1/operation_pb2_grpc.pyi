@@ -27,8 +27,12 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class OperationServiceStub:
-    """Starts, monitors and cancels long-running operations on the responding node. A node keeps a history of its last 100
-    operations, which is lost when the node stops.
+    """Starts, monitors and cancels long-running operations. You can get, watch and cancel an operation through any member.
+    A node keeps a history of its last 100 operations, which is lost when the node stops.
+
+    `StartRepair` and `ListOperations` apply to the responding node, or to all shards if you call the port of their
+    machine. To choose another node or machine, send its ID in the request header `kindred-node`. Releases before 0.6.0
+    ignore that header, and know only their own operations.
     """
 
     @_typing.overload
@@ -36,9 +40,9 @@ class OperationServiceStub:
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> OperationServiceAsyncStub: ...
     StartRepair: _grpc.UnaryUnaryMultiCallable[_operation_pb2.StartRepairRequest, _operation_pb2.StartRepairResponse]
-    """Starts comparing the responding node's data with the other replicas and repairing the differences. To repair the
-    whole cluster, call this method on every node, as `kindred repair` does. A node runs only one repair at a time, and
-    a dry run counts as a repair. If a repair is already running, the call fails with `FAILED_PRECONDITION`
+    """Starts comparing the data of a node or a machine with the other replicas and repairing the differences. To repair
+    the whole cluster, call this method for every node, as `kindred repair` does. A node runs only one repair at a time,
+    and a dry run counts as a repair. If a repair is already running, the call fails with `FAILED_PRECONDITION`
     (`OPERATION_RUNNING`).
     """
     StartDelete: _grpc.UnaryUnaryMultiCallable[_operation_pb2.StartDeleteRequest, _operation_pb2.StartDeleteResponse]
@@ -55,7 +59,7 @@ class OperationServiceStub:
     GetOperation: _grpc.UnaryUnaryMultiCallable[_operation_pb2.GetOperationRequest, _operation_pb2.GetOperationResponse]
     """Returns one operation."""
     ListOperations: _grpc.UnaryUnaryMultiCallable[_operation_pb2.ListOperationsRequest, _operation_pb2.ListOperationsResponse]
-    """Returns the operations in the node's history, newest first."""
+    """Returns the history of a node or a machine, newest first. It leaves out the shards that are down."""
     CancelOperation: _grpc.UnaryUnaryMultiCallable[_operation_pb2.CancelOperationRequest, _operation_pb2.CancelOperationResponse]
     """Cancels an operation. Work that the operation has already done is not undone."""
     WatchOperation: _grpc.UnaryStreamMultiCallable[_operation_pb2.WatchOperationRequest, _operation_pb2.WatchOperationResponse]
@@ -66,15 +70,19 @@ class OperationServiceStub:
 
 @_typing.type_check_only
 class OperationServiceAsyncStub(OperationServiceStub):
-    """Starts, monitors and cancels long-running operations on the responding node. A node keeps a history of its last 100
-    operations, which is lost when the node stops.
+    """Starts, monitors and cancels long-running operations. You can get, watch and cancel an operation through any member.
+    A node keeps a history of its last 100 operations, which is lost when the node stops.
+
+    `StartRepair` and `ListOperations` apply to the responding node, or to all shards if you call the port of their
+    machine. To choose another node or machine, send its ID in the request header `kindred-node`. Releases before 0.6.0
+    ignore that header, and know only their own operations.
     """
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     StartRepair: _aio.UnaryUnaryMultiCallable[_operation_pb2.StartRepairRequest, _operation_pb2.StartRepairResponse]  # type: ignore[assignment]
-    """Starts comparing the responding node's data with the other replicas and repairing the differences. To repair the
-    whole cluster, call this method on every node, as `kindred repair` does. A node runs only one repair at a time, and
-    a dry run counts as a repair. If a repair is already running, the call fails with `FAILED_PRECONDITION`
+    """Starts comparing the data of a node or a machine with the other replicas and repairing the differences. To repair
+    the whole cluster, call this method for every node, as `kindred repair` does. A node runs only one repair at a time,
+    and a dry run counts as a repair. If a repair is already running, the call fails with `FAILED_PRECONDITION`
     (`OPERATION_RUNNING`).
     """
     StartDelete: _aio.UnaryUnaryMultiCallable[_operation_pb2.StartDeleteRequest, _operation_pb2.StartDeleteResponse]  # type: ignore[assignment]
@@ -91,7 +99,7 @@ class OperationServiceAsyncStub(OperationServiceStub):
     GetOperation: _aio.UnaryUnaryMultiCallable[_operation_pb2.GetOperationRequest, _operation_pb2.GetOperationResponse]  # type: ignore[assignment]
     """Returns one operation."""
     ListOperations: _aio.UnaryUnaryMultiCallable[_operation_pb2.ListOperationsRequest, _operation_pb2.ListOperationsResponse]  # type: ignore[assignment]
-    """Returns the operations in the node's history, newest first."""
+    """Returns the history of a node or a machine, newest first. It leaves out the shards that are down."""
     CancelOperation: _aio.UnaryUnaryMultiCallable[_operation_pb2.CancelOperationRequest, _operation_pb2.CancelOperationResponse]  # type: ignore[assignment]
     """Cancels an operation. Work that the operation has already done is not undone."""
     WatchOperation: _aio.UnaryStreamMultiCallable[_operation_pb2.WatchOperationRequest, _operation_pb2.WatchOperationResponse]  # type: ignore[assignment]
@@ -101,8 +109,12 @@ class OperationServiceAsyncStub(OperationServiceStub):
     """
 
 class OperationServiceServicer:
-    """Starts, monitors and cancels long-running operations on the responding node. A node keeps a history of its last 100
-    operations, which is lost when the node stops.
+    """Starts, monitors and cancels long-running operations. You can get, watch and cancel an operation through any member.
+    A node keeps a history of its last 100 operations, which is lost when the node stops.
+
+    `StartRepair` and `ListOperations` apply to the responding node, or to all shards if you call the port of their
+    machine. To choose another node or machine, send its ID in the request header `kindred-node`. Releases before 0.6.0
+    ignore that header, and know only their own operations.
     """
 
     def StartRepair(
@@ -110,9 +122,9 @@ class OperationServiceServicer:
         request: _operation_pb2.StartRepairRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_operation_pb2.StartRepairResponse, _abc.Awaitable[_operation_pb2.StartRepairResponse]]:
-        """Starts comparing the responding node's data with the other replicas and repairing the differences. To repair the
-        whole cluster, call this method on every node, as `kindred repair` does. A node runs only one repair at a time, and
-        a dry run counts as a repair. If a repair is already running, the call fails with `FAILED_PRECONDITION`
+        """Starts comparing the data of a node or a machine with the other replicas and repairing the differences. To repair
+        the whole cluster, call this method for every node, as `kindred repair` does. A node runs only one repair at a time,
+        and a dry run counts as a repair. If a repair is already running, the call fails with `FAILED_PRECONDITION`
         (`OPERATION_RUNNING`).
         """
 
@@ -149,7 +161,7 @@ class OperationServiceServicer:
         request: _operation_pb2.ListOperationsRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_operation_pb2.ListOperationsResponse, _abc.Awaitable[_operation_pb2.ListOperationsResponse]]:
-        """Returns the operations in the node's history, newest first."""
+        """Returns the history of a node or a machine, newest first. It leaves out the shards that are down."""
 
     def CancelOperation(
         self,

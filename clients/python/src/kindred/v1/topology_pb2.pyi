@@ -644,6 +644,8 @@ class GetPlacementResponse(_message.Message):
     REPLICATION_FIELD_NUMBER: _builtins.int
     NODES_FIELD_NUMBER: _builtins.int
     HOMES_FIELD_NUMBER: _builtins.int
+    DISCOVERY_OFF_REASON_FIELD_NUMBER: _builtins.int
+    DISCOVERY_WARNING_FIELD_NUMBER: _builtins.int
     topology_epoch: _builtins.int
     """The map version that this table is based on."""
     hash: _builtins.str
@@ -656,6 +658,14 @@ class GetPlacementResponse(_message.Message):
     """
     replication: _builtins.int
     """The number of replicas that the table lists for each partition (N). It is at least 1, unless `hash` is empty."""
+    discovery_off_reason: _builtins.str
+    """A description of why the client should keep to `GetPlacementRequest.endpoints`. It is unset if the client may
+    connect to other nodes. Releases before 0.6.0 never set it.
+    """
+    discovery_warning: _builtins.bool
+    """Whether the client should log `discovery_off_reason` as a warning, because it is likely to be a mistake or to
+    overload a shard.
+    """
     @_builtins.property
     def nodes(self) -> _containers.RepeatedCompositeFieldContainer[Global___PlacementNode]:
         """All nodes in the regions that the table covers, sorted by ID."""
@@ -675,12 +685,21 @@ class GetPlacementResponse(_message.Message):
         replication: _builtins.int = ...,
         nodes: _abc.Iterable[Global___PlacementNode] | None = ...,
         homes: _abc.Iterable[_builtins.int] | None = ...,
+        discovery_off_reason: _builtins.str | None = ...,
+        discovery_warning: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_discovery_off_reason", b"_discovery_off_reason", "_discovery_warning", b"_discovery_warning", "discovery_off_reason", b"discovery_off_reason", "discovery_warning", b"discovery_warning"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["hash", b"hash", "homes", b"homes", "nodes", b"nodes", "partition_bits", b"partition_bits", "replication", b"replication", "topology_epoch", b"topology_epoch"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_discovery_off_reason", b"_discovery_off_reason", "_discovery_warning", b"_discovery_warning", "discovery_off_reason", b"discovery_off_reason", "discovery_warning", b"discovery_warning", "hash", b"hash", "homes", b"homes", "nodes", b"nodes", "partition_bits", b"partition_bits", "replication", b"replication", "topology_epoch", b"topology_epoch"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__discovery_off_reason: _TypeAlias = _typing.Literal["discovery_off_reason"]  # noqa: Y015
+    _WhichOneofArgType__discovery_off_reason: _TypeAlias = _typing.Literal["_discovery_off_reason", b"_discovery_off_reason"]  # noqa: Y015
+    _WhichOneofReturnType__discovery_warning: _TypeAlias = _typing.Literal["discovery_warning"]  # noqa: Y015
+    _WhichOneofArgType__discovery_warning: _TypeAlias = _typing.Literal["_discovery_warning", b"_discovery_warning"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__discovery_off_reason) -> _WhichOneofReturnType__discovery_off_reason | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__discovery_warning) -> _WhichOneofReturnType__discovery_warning | None: ...
 
 Global___GetPlacementResponse: _TypeAlias = GetPlacementResponse  # noqa: Y015
 

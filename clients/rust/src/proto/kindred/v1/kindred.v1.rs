@@ -1223,6 +1223,14 @@ pub struct GetPlacementResponse {
     /// order, are `homes\[p * N\]` through `homes\[p * N + N - 1\]`.
     #[prost(uint32, repeated, tag="6")]
     pub homes: ::prost::alloc::vec::Vec<u32>,
+    /// A description of why the client should keep to `GetPlacementRequest.endpoints`. It is unset if the client may
+    /// connect to other nodes. Releases before 0.6.0 never set it.
+    #[prost(string, optional, tag="7")]
+    pub discovery_off_reason: ::core::option::Option<::prost::alloc::string::String>,
+    /// Whether the client should log `discovery_off_reason` as a warning, because it is likely to be a mistake or to
+    /// overload a shard.
+    #[prost(bool, optional, tag="8")]
+    pub discovery_warning: ::core::option::Option<bool>,
 }
 /// One node in a placement table.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2301,7 +2309,7 @@ pub struct Check {
     #[prost(message, optional, tag="1")]
     pub key: ::core::option::Option<Key>,
     /// The requirement. Required.
-    #[prost(oneof="check::Test", tags="2, 3")]
+    #[prost(oneof="check::Test", tags="2, 3, 4")]
     pub test: ::core::option::Option<check::Test>,
 }
 /// Nested message and enum types in `Check`.
@@ -2315,15 +2323,19 @@ pub mod check {
         /// Requires that a counter is greater than or equal to a number. A missing counter counts as zero.
         #[prost(message, tag="3")]
         AtLeast(super::CounterBound),
+        /// Requires that a counter is less than or equal to a number. A missing counter counts as zero. Releases before
+        /// 0.6.0 reject the transaction with `INVALID_ARGUMENT`.
+        #[prost(message, tag="4")]
+        AtMost(super::CounterBound),
     }
 }
-/// A lower bound on a counter.
+/// A lower or upper bound on a counter.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CounterBound {
     /// The path of the `count` counter, as in `Change.path`. Default: empty, which refers to the key's top-level value.
     #[prost(string, repeated, tag="1")]
     pub path: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The lowest value that passes the check. Default: 0.
+    /// The lowest or highest value that passes the check. Default: 0.
     #[prost(sint64, tag="2")]
     pub value: i64,
 }
@@ -2723,10 +2735,10 @@ pub struct StartBarrierRequest {
     /// The region that must catch up. Required.
     #[prost(string, tag="1")]
     pub region: ::prost::alloc::string::String,
-    /// The IDs of members to skip, for example because they are down. In each region, the skipped members must be a
-    /// minority of every key's replicas. If you skip members, the barrier covers only writes at a quorum level. It doesn't
-    /// cover a write whose quorum included a hint on a skipped member. It also guarantees nothing about the data on the
-    /// skipped members. Default: none.
+    /// The IDs of members or machines to skip, for example because they are down. In each region, the skipped members must
+    /// be a minority of every key's replicas. If you skip members, the barrier covers only writes at a quorum level. It
+    /// doesn't cover a write whose quorum included a hint on a skipped member. It also guarantees nothing about the data on
+    /// the skipped members. Default: none.
     #[prost(string, repeated, tag="2")]
     pub without_node_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// How long the barrier may take before it fails, up to 24 hours. Default: 10 minutes.
@@ -2743,7 +2755,7 @@ pub struct StartBarrierResponse {
 /// An operation that runs in the background.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LongRunning {
-    /// The ID of the operation, which is unique on its node.
+    /// The ID of the operation, which is unique in the cluster. Don't depend on its format.
     #[prost(string, tag="1")]
     pub id: ::prost::alloc::string::String,
     /// The kind of operation: `repair`, `delete` or `barrier`.
@@ -2780,7 +2792,7 @@ pub struct LongRunning {
     /// Why the operation failed. It is unset unless the operation failed.
     #[prost(message, optional, tag="8")]
     pub error: ::core::option::Option<ItemStatus>,
-    /// The ID of the node that runs the operation.
+    /// The ID of the node that runs the operation, or of the machine if all its shards do.
     #[prost(string, tag="9")]
     pub node_id: ::prost::alloc::string::String,
     /// A one-sentence, human-readable description of what the operation is doing.

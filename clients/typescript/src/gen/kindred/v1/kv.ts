@@ -683,14 +683,20 @@ export interface Check {
     | //
     /** Requires that a counter is greater than or equal to a number. A missing counter counts as zero. */
     { $case: "atLeast"; value: CounterBound }
+    | //
+    /**
+     * Requires that a counter is less than or equal to a number. A missing counter counts as zero. Releases before
+     * 0.6.0 reject the transaction with `INVALID_ARGUMENT`.
+     */
+    { $case: "atMost"; value: CounterBound }
     | undefined;
 }
 
-/** A lower bound on a counter. */
+/** A lower or upper bound on a counter. */
 export interface CounterBound {
   /** The path of the `count` counter, as in `Change.path`. Default: empty, which refers to the key's top-level value. */
   path: string[];
-  /** The lowest value that passes the check. Default: 0. */
+  /** The lowest or highest value that passes the check. Default: 0. */
   value: string;
 }
 
@@ -4046,6 +4052,9 @@ export const Check: MessageFns<Check> = {
       case "atLeast":
         CounterBound.encode(message.test.value, writer.uint32(26).fork()).join();
         break;
+      case "atMost":
+        CounterBound.encode(message.test.value, writer.uint32(34).fork()).join();
+        break;
     }
     return writer;
   },
@@ -4087,6 +4096,14 @@ export const Check: MessageFns<Check> = {
             message.test = { $case: "atLeast", value: CounterBound.decode(reader, reader.uint32()) };
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.test = { $case: "atMost", value: CounterBound.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4108,6 +4125,10 @@ export const Check: MessageFns<Check> = {
         ? { $case: "atLeast", value: CounterBound.fromJSON(object.atLeast) }
         : isSet(object.at_least)
         ? { $case: "atLeast", value: CounterBound.fromJSON(object.at_least) }
+        : isSet(object.atMost)
+        ? { $case: "atMost", value: CounterBound.fromJSON(object.atMost) }
+        : isSet(object.at_most)
+        ? { $case: "atMost", value: CounterBound.fromJSON(object.at_most) }
         : undefined,
     };
   },
@@ -4121,6 +4142,8 @@ export const Check: MessageFns<Check> = {
       obj.condition = Condition.toJSON(message.test.value);
     } else if (message.test?.$case === "atLeast") {
       obj.atLeast = CounterBound.toJSON(message.test.value);
+    } else if (message.test?.$case === "atMost") {
+      obj.atMost = CounterBound.toJSON(message.test.value);
     }
     return obj;
   },
@@ -4141,6 +4164,12 @@ export const Check: MessageFns<Check> = {
       case "atLeast": {
         if (object.test?.value !== undefined && object.test?.value !== null) {
           message.test = { $case: "atLeast", value: CounterBound.fromPartial(object.test.value) };
+        }
+        break;
+      }
+      case "atMost": {
+        if (object.test?.value !== undefined && object.test?.value !== null) {
+          message.test = { $case: "atMost", value: CounterBound.fromPartial(object.test.value) };
         }
         break;
       }

@@ -390,6 +390,18 @@ export interface GetPlacementResponse {
    * order, are `homes[p * N]` through `homes[p * N + N - 1]`.
    */
   homes: number[];
+  /**
+   * A description of why the client should keep to `GetPlacementRequest.endpoints`. It is unset if the client may
+   * connect to other nodes. Releases before 0.6.0 never set it.
+   */
+  discoveryOffReason?:
+    | string
+    | undefined;
+  /**
+   * Whether the client should log `discovery_off_reason` as a warning, because it is likely to be a mistake or to
+   * overload a shard.
+   */
+  discoveryWarning?: boolean | undefined;
 }
 
 /** One node in a placement table. */
@@ -2086,7 +2098,16 @@ export const GetPlacementRequest: MessageFns<GetPlacementRequest> = {
 };
 
 function createBaseGetPlacementResponse(): GetPlacementResponse {
-  return { topologyEpoch: 0, hash: "", partitionBits: 0, replication: 0, nodes: [], homes: [] };
+  return {
+    topologyEpoch: 0,
+    hash: "",
+    partitionBits: 0,
+    replication: 0,
+    nodes: [],
+    homes: [],
+    discoveryOffReason: undefined,
+    discoveryWarning: undefined,
+  };
 }
 
 export const GetPlacementResponse: MessageFns<GetPlacementResponse> = {
@@ -2112,6 +2133,12 @@ export const GetPlacementResponse: MessageFns<GetPlacementResponse> = {
         writer.uint32(v);
       }
       writer.join();
+    }
+    if (message.discoveryOffReason !== undefined) {
+      writer.uint32(58).string(message.discoveryOffReason);
+    }
+    if (message.discoveryWarning !== undefined) {
+      writer.uint32(64).bool(message.discoveryWarning);
     }
     return writer;
   },
@@ -2187,6 +2214,22 @@ export const GetPlacementResponse: MessageFns<GetPlacementResponse> = {
 
             break;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.discoveryOffReason = reader.string();
+            continue;
+          }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.discoveryWarning = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2215,6 +2258,16 @@ export const GetPlacementResponse: MessageFns<GetPlacementResponse> = {
       replication: isSet(object.replication) ? globalThis.Number(object.replication) : 0,
       nodes: globalThis.Array.isArray(object?.nodes) ? object.nodes.map((e: any) => PlacementNode.fromJSON(e)) : [],
       homes: globalThis.Array.isArray(object?.homes) ? object.homes.map((e: any) => globalThis.Number(e)) : [],
+      discoveryOffReason: isSet(object.discoveryOffReason)
+        ? globalThis.String(object.discoveryOffReason)
+        : isSet(object.discovery_off_reason)
+        ? globalThis.String(object.discovery_off_reason)
+        : undefined,
+      discoveryWarning: isSet(object.discoveryWarning)
+        ? globalThis.Boolean(object.discoveryWarning)
+        : isSet(object.discovery_warning)
+        ? globalThis.Boolean(object.discovery_warning)
+        : undefined,
     };
   },
 
@@ -2238,6 +2291,12 @@ export const GetPlacementResponse: MessageFns<GetPlacementResponse> = {
     if (message.homes?.length) {
       obj.homes = message.homes.map((e) => Math.round(e));
     }
+    if (message.discoveryOffReason !== undefined) {
+      obj.discoveryOffReason = message.discoveryOffReason;
+    }
+    if (message.discoveryWarning !== undefined) {
+      obj.discoveryWarning = message.discoveryWarning;
+    }
     return obj;
   },
 
@@ -2252,6 +2311,8 @@ export const GetPlacementResponse: MessageFns<GetPlacementResponse> = {
     message.replication = object.replication ?? 0;
     message.nodes = object.nodes?.map((e) => PlacementNode.fromPartial(e)) || [];
     message.homes = object.homes?.map((e) => e) || [];
+    message.discoveryOffReason = object.discoveryOffReason ?? undefined;
+    message.discoveryWarning = object.discoveryWarning ?? undefined;
     return message;
   },
 };
