@@ -1,5 +1,7 @@
 /** A typed view of a bucket. It decodes values and resolves siblings, so that a read returns either one value or nothing. */
 
+import type { Mutation } from './batch.ts';
+import { BATCH_KEYS_MAX, bulkWrite } from './bulk-write.ts';
 import { checkOptions, described, shapes } from './check-options.ts';
 import type { Client } from './client.ts';
 import { type Codec, jsonCodec } from './codec.ts';
@@ -8,7 +10,7 @@ import type { DeletePrefixOptions } from './delete-prefix.ts';
 import { ConflictError, InvalidArgument, KindredError, ownDetail } from './error.ts';
 import type { KeyState } from './found-key.ts';
 import { rejectRounding } from './json.ts';
-import type { CallOptions, Expiry, Key, ReadOptions, WriteOptions } from './options.ts';
+import type { CallOptions, Expiry, Key, ReadOptions, TouchOptions, WriteOptions } from './options.ts';
 import { jsonSetUnion, lastWriter, type Resolver } from './resolver.ts';
 import type { ScanOptions } from './scan.ts';
 import type { Transaction } from './transaction.ts';
@@ -48,6 +50,13 @@ type Level = Pick<ReadOptions, 'consistency' | 'replicas'>;
 export interface BucketReadOptions extends Level, CallOptions {}
 export interface BucketPutOptions extends Omit<Expiry, 'keepExpiry'>, WriteOptions, CallOptions {}
 export interface BucketDeleteOptions extends WriteOptions, CallOptions {}
+export interface BucketPutIfAbsentOptions
+  extends Omit<Expiry, 'keepExpiry'>,
+    Pick<WriteOptions, 'requestId'>,
+    CallOptions {}
+export interface BucketPutManyOptions extends Omit<BucketPutOptions, 'requestId'> {}
+export interface BucketDeleteManyOptions extends Omit<BucketDeleteOptions, 'requestId'> {}
+export interface BucketTouchOptions extends Omit<TouchOptions, 'context' | 'requestId'> {}
 export interface BucketUpdateOptions extends Omit<UpdateOptions, 'keepExpiry' | 'resolver'> {}
 export interface BucketListOptions
   extends Level,
@@ -95,7 +104,17 @@ export type BucketChange<T> = T | typeof deletion | undefined;
 export interface BucketCalls {
   readonly client: Pick<
     Client,
-    'get' | 'put' | 'delete' | 'batchGet' | 'getTogether' | 'scanValues' | 'watch'
+    | 'get'
+    | 'put'
+    | 'putIfAbsent'
+    | 'delete'
+    | 'touch'
+    | 'batchGet'
+    | 'batchWrite'
+    | 'getTogether'
+    | 'scan'
+    | 'scanValues'
+    | 'watch'
   >;
   /** The client's resolver for the bucket. */
   readonly resolver: Resolver | undefined;
@@ -107,8 +126,8 @@ export interface BucketCalls {
 
 /** Overrides the client's read defaults, which could hide siblings or omit the data. */
 const whole = { onConflict: 'RETURN_ALL', omitData: false } as const;
-const BATCH_KEYS_MAX = 1000;
 const BATCHES_IN_FLIGHT = 2;
+const TOUCHES_MAX = 3;
 
 /** A bucket, or a key group, whose values have the type `T`. Every method can throw KindredError. */
 export class Bucket<T> {
@@ -140,11 +159,20 @@ export class Bucket<T> {
     return this.#valueOf(key, await this.#calls.client.get(this.name, key, { ...options, ...whole }));
   }
 
+  /** Reports whether a key has a value, without transferring or decoding it. */
+  async has(key: Key, options: BucketReadOptions = {}): Promise<boolean> {
+    checkOptions(options, shapes.typedRead, false);
+    const { state } = await this.#calls.client.get(this.name, key, { ...options, ...whole, omitData: true });
+    // Unlike a typed resolver, the client's resolver can choose a deletion.
+    if (state === 'conflict' && this.#resolver === undefined && this.#calls.resolver !== undefined)
+      return (await this.get(key, options)) !== undefined;
+    return state !== 'absent';
+  }
+
   /** Reads any number of keys, and returns their values in the same order. The timeout applies to each batch of 1,000 keys. */
   async getMany(keys: readonly Key[], options: BucketReadOptions = {}): Promise<(T | undefined)[]> {
     checkOptions(options, shapes.typedRead, false);
-    if (!Array.isArray(keys))
-      throw new InvalidArgument('keys', `must be an array, but got ${described(keys)}`).toError(false);
+    checkKeys(keys, false);
     const items = Array.from(keys, (key: Key) => ({ bucket: this.name, key }));
     const values = items.map((): T | undefined => undefined);
     let next = 0;
@@ -196,6 +224,87 @@ export class Bucket<T> {
       ...options,
       blind: 'OVERWRITE',
     });
+  }
+
+  /** Stores a value if the key is absent, and reports whether it did. The bucket must be linearizable. */
+  async putIfAbsent(key: Key, value: T, options: BucketPutIfAbsentOptions = {}): Promise<boolean> {
+    checkOptions(options, shapes.typedPutIfAbsent, true);
+    const result = await this.#calls.client.putIfAbsent(this.name, key, this.encode(key, value), options);
+    if (result.applied || result.outcome === 'NOT_APPLIED') return result.applied;
+    throw new KindredError(
+      `${this.#named(key)} exists, but an attempt that got no response may have stored the value`,
+      {
+        code: 'ABORTED',
+        outcome: 'UNKNOWN',
+        safeToRetry: false,
+        attempts: 2,
+        endpoint: undefined,
+        detail: undefined,
+        requestId: options.requestId,
+      },
+    );
+  }
+
+  /**
+   * Overwrites any number of keys, given as a Map or as `[key, value]` pairs. It isn't atomic, and the timeout applies to each batch.
+   * Throws BulkWriteError if a write fails.
+   */
+  async putMany(entries: Iterable<readonly [Key, T]>, options: BucketPutManyOptions = {}): Promise<void> {
+    checkOptions(options, shapes.typedPutMany, true);
+    const pairs = typeof entries?.[Symbol.iterator] === 'function' ? [...entries] : undefined;
+    if (pairs === undefined || !pairs.every((pair) => Array.isArray(pair)))
+      throw new InvalidArgument(
+        'entries',
+        'must be a Map or [key, value] pairs; for an object, use Object.entries',
+      ).toError(true);
+    const { ttlMs, expireTime, ...batch } = options;
+    const common = { kind: 'put', bucket: this.name, blind: 'OVERWRITE', ttlMs, expireTime } as const;
+    const puts = pairs.map(([key, value]): Mutation => ({ ...common, key, value: this.encode(key, value) }));
+    await bulkWrite(puts, (part) => this.#calls.client.batchWrite(part, batch));
+  }
+
+  /** Deletes any number of keys, in the same way as {@link putMany} writes them. */
+  async deleteMany(keys: readonly Key[], options: BucketDeleteManyOptions = {}): Promise<void> {
+    checkOptions(options, shapes.levels, true);
+    checkKeys(keys, true);
+    const deletes = Array.from(
+      keys,
+      (key): Mutation => ({ kind: 'delete', bucket: this.name, key, blind: 'OVERWRITE' }),
+    );
+    await bulkWrite(deletes, (part) => this.#calls.client.batchWrite(part, options));
+  }
+
+  /** Sets a key's expiration time, and returns false if the key is absent. Siblings are first merged and written back. */
+  async touch(key: Key, options: BucketTouchOptions): Promise<boolean> {
+    checkOptions(options, shapes.typedTouch, true);
+    const { ttlMs: _, expireTime: __, never: ___, signal, timeoutMs, attempts, ...write } = options;
+    for (let touches = 1; ; touches++) {
+      try {
+        return (await this.#calls.client.touch(this.name, key, options)).applied;
+      } catch (error) {
+        const hasSiblings =
+          error instanceof KindredError && error.reason === 'CONFLICT' && error.outcome === 'NOT_APPLIED';
+        if (!hasSiblings || touches === TOUCHES_MAX) throw error;
+      }
+      if (!(await this.#mergeSiblings(key, { signal, timeoutMs, attempts, write }))) return false;
+    }
+  }
+
+  /** Returns false if the key is absent. A single version isn't written back, because that could overwrite a newer value. */
+  async #mergeSiblings(key: Key, options: BucketUpdateOptions): Promise<boolean> {
+    const resolve = this.#resolverOf(key, true);
+    let isMerged = false;
+    const resolver: AsyncResolver | undefined =
+      resolve &&
+      ((versions) => {
+        isMerged = true;
+        return resolve(versions);
+      });
+    const { value } = await this.#calls.update(key, (merged) => (isMerged ? merged : undefined), {
+      ...options,
+      resolver,
+    });
+    return value !== undefined;
   }
 
   /** Deletes a key. Deleting an absent key isn't an error. */
@@ -260,6 +369,12 @@ export class Bucket<T> {
       if (value !== undefined) yield { key: text, value };
     }
     if (unreadable !== undefined) throw unreadable;
+  }
+
+  /** Yields the keys under a prefix in the same order as {@link list}, without transferring their values. */
+  async *keys(prefix: Key = '', options: BucketListOptions = {}): AsyncGenerator<string, void, undefined> {
+    checkOptions(options, shapes.typedList, false);
+    for await (const { text } of this.#calls.client.scan(this.name, { ...options, prefix })) yield text;
   }
 
   /**
@@ -386,6 +501,11 @@ export class Bucket<T> {
     const text = key instanceof Uint8Array ? Buffer.from(key).toString() : key;
     return `key ${JSON.stringify(text)} in bucket "${this.name}"`;
   }
+}
+
+function checkKeys(keys: readonly Key[], isWrite: boolean): void {
+  if (!Array.isArray(keys))
+    throw new InvalidArgument('keys', `must be an array, but got ${described(keys)}`).toError(isWrite);
 }
 
 function messageOf(cause: unknown): string {

@@ -99,6 +99,7 @@ type ShapeName =
   | 'commit'
   | 'expiry'
   | 'field'
+  | 'add'
   | 'levels'
   | 'batchWrite'
   | 'putItem'
@@ -115,6 +116,9 @@ type ShapeName =
   | 'bucket'
   | 'typedRead'
   | 'typedPut'
+  | 'typedPutIfAbsent'
+  | 'typedPutMany'
+  | 'typedTouch'
   | 'typedUpdate'
   | 'typedList'
   | 'typedWatch'
@@ -154,12 +158,13 @@ export const shapes: Readonly<Record<ShapeName, Shape>> = {
   commit: { requestId, ...call },
   expiry,
   field: { path: strings },
+  add: { path: strings, ttlMs: milliseconds },
   levels: { ...levels, ...call },
   batchWrite: { ...write, ...call },
   putItem: { ...item, value: anything, ...expiry },
   deleteItem: item,
   update: { ...update, ...expiry, resolver: callback },
-  lock: { ttlMs: milliseconds, waitMs: milliseconds, holder: string, signal },
+  lock: { ttlMs: milliseconds, waitMs: milliseconds, renew: boolean, holder: string, signal },
   dataType,
   counter: { ...dataType, exact: boolean },
   session: { keysMax: number },
@@ -195,6 +200,9 @@ export const shapes: Readonly<Record<ShapeName, Shape>> = {
   },
   typedRead: { ...strength, ...call },
   typedPut: { ...write, ...moment, ...call },
+  typedPutIfAbsent: { requestId, ...moment, ...call },
+  typedPutMany: { ...levels, ...moment, ...call },
+  typedTouch: { ...levels, ...moment, never: boolean, ...call },
   typedUpdate: { ...update, ...moment },
   typedList: { ...strength, signal, timeoutMs: milliseconds, limit: number, reverse: boolean },
   typedWatch: watch,

@@ -47,7 +47,7 @@ import type { Resolver } from './resolver.ts';
 import {
   type GetResult,
   getResultOf,
-  mergedValueOf,
+  storedCrdtOf,
   type TouchResult,
   touchResultOf,
   type WriteOutcomeResult,
@@ -469,6 +469,12 @@ export class Client {
     return this.#routing.place(bucket, key);
   }
 
+  /** Why the client uses only its endpoints. Undefined if it discovers the other members, or hasn't looked for them yet. */
+  get discoveryProblem(): string | undefined {
+    if (this.#routing.mode === 'round-robin') return 'direct routing is turned off in this client';
+    return this.#endpoints.discovery.problem;
+  }
+
   /** Closes the connections once in-flight operations finish. New operations fail. */
   close(): void {
     this.#endpoints.close();
@@ -517,7 +523,7 @@ export class Client {
       },
       read: async () => {
         const build = () => this.#requests.get(bucket, key, options.read ?? {});
-        return this.#keyCalls.run('get', bucket, key, undefined, options, build, mergedValueOf);
+        return this.#keyCalls.run('get', bucket, key, undefined, options, build, storedCrdtOf);
       },
     };
   }

@@ -1,3 +1,4 @@
+import { described } from './check-options.ts';
 import { parseJson, stringifyJson } from './json.ts';
 import { Value, type ValueLike } from './value.ts';
 
@@ -17,3 +18,26 @@ export function jsonCodec<T>(): Codec<T> {
     decode: ({ data }) => parseJson(utf8.decode(data)) as T,
   };
 }
+
+/** Stores bytes unchanged. */
+export const bytesCodec: Codec<Uint8Array> = {
+  encode(bytes) {
+    if (!(bytes instanceof Uint8Array))
+      throw new TypeError(`it must be a Uint8Array, but got ${described(bytes)}`);
+    return bytes;
+  },
+  decode: ({ data }) => data,
+};
+
+const exactUtf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
+
+/** Stores text as UTF-8. It rejects invalid Unicode instead of replacing it. */
+export const textCodec: Codec<string> = {
+  encode(text) {
+    if (typeof text !== 'string') throw new TypeError(`it must be a string, but got ${described(text)}`);
+    if (/\p{Surrogate}/u.test(text))
+      throw new TypeError('it has an unpaired surrogate, which UTF-8 cannot represent');
+    return text;
+  },
+  decode: ({ data }) => exactUtf8.decode(data),
+};

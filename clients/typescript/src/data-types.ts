@@ -8,6 +8,7 @@ import { clampedInt64, ExactAdder, isInt64 } from './exact-adder.ts';
 import type { Change, UpdateResponse } from './gen/kindred/v1/kv.ts';
 import type { MergedValue } from './gen/kindred/v1/types.ts';
 import type { CallOptions, ReadOptions, WriteOptions } from './options.ts';
+import type { StoredCrdt } from './results.ts';
 import { Value, type ValueLike } from './value.ts';
 
 /** Options that apply to every change to a CRDT. The timeout options also apply to reads. */
@@ -34,11 +35,19 @@ export interface CounterOptions extends DataTypeOptions {
   readonly exact?: boolean | undefined;
 }
 
+/** The result of reading a counter. */
+export interface CounterState {
+  /** The count, or 0 if nothing was ever added. */
+  readonly value: bigint;
+  /** When the counter's key expires. Undefined if it is absent or never expires. */
+  readonly expireTime: Date | undefined;
+}
+
 /** The RPCs that a CRDT object uses to read and update its key. */
 export interface DataTypeCalls {
   update(changes: readonly Change[]): Promise<Updated>;
   /** Returns `undefined` if the key is absent. */
-  read(): Promise<MergedValue | undefined>;
+  read(): Promise<StoredCrdt | undefined>;
 }
 
 /** The result of an update. `value` is omitted if it is too large or the client has no permission to read it. */
@@ -71,7 +80,12 @@ class Field {
   }
 
   async read(): Promise<MergedValue> {
-    return fieldOf(await this.#calls.read(), this.#path);
+    return (await this.readWithExpiry()).value;
+  }
+
+  async readWithExpiry(): Promise<StoredCrdt> {
+    const stored = await this.#calls.read();
+    return { value: fieldOf(stored?.value, this.#path), expireTime: stored?.expireTime };
   }
 }
 
@@ -137,7 +151,13 @@ export class Counter {
 
   /** Returns the count, or 0 if nothing was ever added. */
   async value(): Promise<bigint> {
-    return BigInt((await this.#field.read()).count ?? 0);
+    return (await this.read()).value;
+  }
+
+  /** Returns the count and its expiration time. */
+  async read(): Promise<CounterState> {
+    const { value, expireTime } = await this.#field.readWithExpiry();
+    return { value: BigInt(value.count ?? 0), expireTime };
   }
 
   async #send(amount: bigint): Promise<bigint> {

@@ -9,6 +9,7 @@ import { ChannelCredentials, connectivityState } from '@grpc/grpc-js';
 import { type Channel, ClientError, createChannel, createClientFactory, Status } from 'nice-grpc';
 import { Batcher } from './batcher.ts';
 import { type ConnectionProblem, connectionProblem } from './connection-problem.ts';
+import { DiscoveryStatus } from './discovery-status.ts';
 import { EndpointHealth } from './ejection-policy.ts';
 import { EndpointPicker } from './failover.ts';
 import { type BucketServiceClient, BucketServiceDefinition } from './gen/kindred/v1/bucket.ts';
@@ -21,6 +22,7 @@ import {
   TopologyServiceDefinition,
 } from './gen/kindred/v1/topology.ts';
 import { Monitor, type ProbeResult } from './monitor.ts';
+import { withAbortedAttempts } from './pending-connections.ts';
 import type { Regions } from './regions.ts';
 import { StreamConnections } from './stream-connections.ts';
 import { deferred, resolvedOrAborted } from './waiting.ts';
@@ -83,7 +85,10 @@ export class Endpoint {
       ...options,
     };
     const open = (): Channel =>
-      withIdentity(createChannel(address, credentials, channelOptions), () => this.#expected);
+      withIdentity(
+        withAbortedAttempts(createChannel(address, credentials, channelOptions)),
+        () => this.#expected,
+      );
     this.channel = open();
     this.streams = new StreamConnections(open);
     this.batcher = new Batcher(address, this.channel);
@@ -232,6 +237,7 @@ export class Endpoints {
   readonly #isLoopbackOnly: boolean;
   /** The endpoints that were passed to the constructor. */
   readonly listed: readonly Endpoint[];
+  readonly discovery: DiscoveryStatus = new DiscoveryStatus();
   #rotation: readonly Endpoint[];
   /** Undefined unless the client is restricted to a region. */
   #regions: Regions | undefined;
@@ -320,13 +326,23 @@ export class Endpoints {
     // Bypass any HTTP proxy, because it could forward the plaintext token to another machine.
     const options = this.#isLoopbackOnly ? { 'grpc.enable_http_proxy': 0 } : {};
     const { credentials, tlsOptions } = securityOf(address, this.#tls);
-    const endpoint = new Endpoint(address, credentials, () => this.#wake(), { ...options, ...tlsOptions });
+    const onChange = (): void => {
+      if (!this.listed.includes(endpoint)) this.discovery.changed(endpoint);
+      this.#wake();
+    };
+    const endpoint: Endpoint = new Endpoint(address, credentials, onChange, { ...options, ...tlsOptions });
     this.#byAddress.set(address, endpoint);
     if (this.#byAddress.size > 1)
       this.#monitor ??= new Monitor(() =>
         [...this.#byAddress.values()].filter((one) => one.isVerified && this.isInRegion(one)),
       );
     return endpoint;
+  }
+
+  /** Starts connecting to a member that a call couldn't use. */
+  missed(endpoint: Endpoint): void {
+    endpoint.connect();
+    if (!this.listed.includes(endpoint)) this.discovery.missed(endpoint);
   }
 
   /** Closes the discovered endpoints, except those in `addresses`. In-flight calls are allowed to finish. */

@@ -9,27 +9,33 @@ export {
 export {
   type Bucket,
   type BucketChange,
+  type BucketDeleteManyOptions,
   type BucketDeleteOptions,
   type BucketEntry,
   type BucketEvent,
   type BucketListOptions,
   type BucketOptions,
+  type BucketPutIfAbsentOptions,
+  type BucketPutManyOptions,
   type BucketPutOptions,
   type BucketReadOptions,
   type BucketSnapshot,
+  type BucketTouchOptions,
   type BucketUpdateOptions,
   type BucketWatch,
   type BucketWatchOptions,
   lastValue,
   type ValueResolver,
 } from './bucket.ts';
+export { BulkWriteError, type FailedKey } from './bulk-write.ts';
 export { Client, type ClientOptions } from './client.ts';
-export type { Codec } from './codec.ts';
+export { bytesCodec, type Codec, textCodec } from './codec.ts';
 export type { Applied, CompareOptions, CompareResult, Condition, NotApplied } from './condition.ts';
 export { Context } from './context.ts';
 export type {
   Counter,
   CounterOptions,
+  CounterState,
   DataTypeOptions,
   Extremum,
   Flag,
@@ -103,7 +109,14 @@ export type {
 } from './session.ts';
 export type { Node, NodeState, Topology } from './topology.ts';
 export type { TraceContext } from './trace-context.ts';
-export type { CommitOptions, CounterBound, Transaction, TransactionResult } from './transaction.ts';
+export type {
+  AddOptions,
+  CommitOptions,
+  CounterBound,
+  CounterUpperBound,
+  Transaction,
+  TransactionResult,
+} from './transaction.ts';
 export {
   type Change,
   deletion,

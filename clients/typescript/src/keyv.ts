@@ -4,6 +4,7 @@ import { EventEmitter } from 'node:events';
 import { checkAdapterOptions } from './adapter-options.ts';
 import { type Bucket, lastValue } from './bucket.ts';
 import type { Client } from './client.ts';
+import { textCodec } from './codec.ts';
 import { clearPrefix } from './delete-prefix.ts';
 
 /** Options for a {@link KeyvKindred}. */
@@ -33,7 +34,7 @@ export class KeyvKindred extends EventEmitter {
     checkAdapterOptions(options);
     const { client, bucket = 'default', prefix = 'keyv/' } = options;
     this.#entries = client.bucket<string>(bucket, {
-      codec: { encode: (text) => text, decode: (value) => value.text() },
+      codec: textCodec,
       resolver: lastValue,
     });
     this.#prefix = prefix;
@@ -55,7 +56,7 @@ export class KeyvKindred extends EventEmitter {
 
   /** Deletes an entry, and reports whether it existed just before. Concurrent calls can both return true. */
   async delete(key: string): Promise<boolean> {
-    const existed = (await this.get(key)) !== undefined;
+    const existed = await this.#entries.has(this.#keyOf(key));
     // Delete in either case, because a read at a weak consistency level can miss the entry.
     await this.#entries.delete(this.#keyOf(key));
     return existed;

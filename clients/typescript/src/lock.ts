@@ -9,12 +9,14 @@ import { acquireLease, type HolderWrite, Lease, type LeaseKey } from './lease.ts
 import { type Key, wireKey } from './options.ts';
 import { Attachments, type CommitOptions } from './transaction.ts';
 import type { ValueLike } from './value.ts';
-import { resolvedOrAborted } from './waiting.ts';
+import { resolvedOrAborted, startTimer } from './waiting.ts';
 
 /** Options for acquiring a lock. */
 export interface LockOptions {
   /** How many milliseconds the lock remains held after its holder stops renewing it. Default: 10,000. */
   readonly ttlMs?: number | undefined;
+  /** If false, the lock is never renewed, so it ends after `ttlMs` unless you release it earlier. Default: true. */
+  readonly renew?: boolean | undefined;
   /**
    * How many milliseconds to wait for the lock. The wait continues across node restarts. Use 0 to try once. Default: until `signal`
    * is aborted.
@@ -48,16 +50,18 @@ export class Lock {
   #released: Promise<void> | undefined;
 
   /** Use `Client.lock`. */
-  constructor(key: LockKey, lease: Lease) {
+  constructor(key: LockKey, lease: Lease, isRenewed: boolean) {
     this.name = key.name;
     this.token = key.lastPut.revision;
     this.attachments = new Attachments({ key: wireKey(key.bucket, key.name), revision: this.token });
     this.#key = key;
     this.#lease = lease;
-    void lease.keep(this.signal).then(() => this.#ended.abort(new Error(`the lock "${key.name}" was lost`)));
+    const end = (how: string): void => this.#ended.abort(new Error(`the lock "${key.name}" ${how}`));
+    if (isRenewed) void lease.keep(this.signal).then(() => end('was lost'));
+    else this.#awaitExpiry(() => end('has expired'));
   }
 
-  /** Aborted when the lock is lost or released. Pass it to the work that the lock protects. */
+  /** Aborted when the lock is lost, expires or is released. Pass it to the work that the lock protects. */
   get signal(): AbortSignal {
     return this.#ended.signal;
   }
@@ -96,6 +100,18 @@ export class Lock {
   [Symbol.asyncDispose](): Promise<void> {
     return this.release();
   }
+
+  /** The timer doesn't keep the process alive, because a job may leave its lock to expire. */
+  #awaitExpiry(onExpired: () => void): void {
+    let timer: NodeJS.Timeout | undefined;
+    const check = (): void => {
+      const leftMs = this.#lease.expiresAtMs - performance.now();
+      if (leftMs > 0) timer = startTimer(check, leftMs)?.unref();
+      else onExpired();
+    };
+    this.signal.addEventListener('abort', () => clearTimeout(timer), { once: true });
+    check();
+  }
 }
 
 /** Waits until the lock is free and acquires it. Transient failures are retried. Throws KindredError. */
@@ -115,7 +131,7 @@ export async function acquireLock(
   const key = new LockKey(client, { bucket, name, holder }, call);
   try {
     const result = await acquireLease(key, { ttlMs, waitMs, signal });
-    if (result instanceof Lease) return new Lock(key, result);
+    if (result instanceof Lease) return new Lock(key, result, options.renew ?? true);
     if (result.failure === undefined) throw heldByOther(name, key.lastPut, result.tries);
     throw (result.isUncertain ? key.uncertainPut : undefined) ?? result.failure;
   } catch (error) {

@@ -150,10 +150,17 @@ export function getResultOf(response: GetResponse): GetResult {
   throw new MalformedResponse(`state ${response.state} with ${versions.length} versions`);
 }
 
-/** Returns the key's CRDT value, or `undefined` if the key is absent. Throws TypeMismatch for a plain value. */
-export function mergedValueOf({ versions, state, context }: GetResponse): MergedValue | undefined {
+/** The state of a key that holds a CRDT. */
+export interface StoredCrdt {
+  readonly value: MergedValue;
+  readonly expireTime: Date | undefined;
+}
+
+/** Returns `undefined` if the key is absent. Throws TypeMismatch for a plain value. */
+export function storedCrdtOf({ versions, state, context }: GetResponse): StoredCrdt | undefined {
   const [version] = versions;
-  if (version?.body?.$case === 'merged' && versions.length === 1) return version.body.value;
+  if (version?.body?.$case === 'merged' && versions.length === 1)
+    return { value: version.body.value, expireTime: expireTimeOf(version) };
   if (state === GetResponse_State.STATE_ABSENT) return undefined;
   throw new TypeMismatch('the key holds a plain value: read it with get', context);
 }
@@ -209,11 +216,15 @@ function versionOf(version: WireVersion): Version {
     clock: version.clock?.entries ?? [],
     writtenAt: new Date(writtenAtMicros / 1000),
     writtenAtMicros,
-    expireTime: version.expireTime === undefined ? undefined : new Date(microsOf(version.expireTime) / 1000),
+    expireTime: expireTimeOf(version),
   };
   return version.body?.$case === 'value'
     ? { kind: 'value', value: storedValue(version.body.value), ...written }
     : { kind: 'deleted', ...written };
+}
+
+function expireTimeOf({ expireTime }: WireVersion): Date | undefined {
+  return expireTime && new Date(microsOf(expireTime) / 1000);
 }
 
 function storedValue({ data, contentType, metadata }: WireValue): Value {

@@ -164,7 +164,9 @@ export class Routing {
       const { address, identity } = known.table.node(index);
       if (!this.#endpoints.mayUse(address)) continue;
       const endpoint = this.#endpoints.at(address, identity);
-      if (endpoint.isUsable || endpoint.worthWaitingMs > 0) return endpoint;
+      if (endpoint.isUsable) return endpoint;
+      this.#endpoints.missed(endpoint);
+      if (endpoint.worthWaitingMs > 0) return endpoint;
     }
     return undefined;
   }
@@ -206,7 +208,7 @@ export class Routing {
       if (!isPermitted || !this.#endpoints.mayUse(address)) continue;
       const endpoint = this.#endpoints.at(address, identity);
       if (endpoint.isUsable) usable.push(endpoint);
-      else endpoint.connect();
+      else this.#endpoints.missed(endpoint);
     }
     return usable.length === 0 ? undefined : usable[(position ?? this.#cursor++) % usable.length];
   }
@@ -241,6 +243,7 @@ export class Routing {
     known.fetching ??= this.#attempts
       .run({ isWrite: false, send: ({ topology }, call) => topology.getPlacement(request, call) }, {})
       .then(async (response) => {
+        if (this.mode === 'auto') this.#endpoints.discovery.fetched(response);
         const fetched = await PlacementTable.of(response);
         if (fetched === undefined) return;
         known.table = fetched;

@@ -6,13 +6,21 @@ import { integerOf } from './data-types.ts';
 import { InvalidArgument, KindredError } from './error.ts';
 import { prepared, throwIfClosed } from './failure.ts';
 import { type KeyState, keyStateOf } from './found-key.ts';
-import { type Check, DeleteRequest, type Lease, type Mutation, UpdateRequest } from './gen/kindred/v1/kv.ts';
+import {
+  type Check,
+  DeleteRequest,
+  type Lease,
+  type Mutation,
+  UpdateRequest,
+  type CounterBound as WireBound,
+} from './gen/kindred/v1/kv.ts';
 import type { Key as WireKey } from './gen/kindred/v1/types.ts';
 import {
   type CallOptions,
   type Expiry,
   type Key,
   type WriteOptions,
+  wireDuration,
   wireExpiry,
   wireKey,
   wireWriteOptions,
@@ -26,6 +34,16 @@ export interface CounterBound {
   readonly atLeast: number | bigint;
   /** The counter's field in a map. Default: the key's top-level value. */
   readonly path?: readonly string[] | undefined;
+}
+
+/** Requires that a counter is at most this number. A missing counter counts as zero. */
+export interface CounterUpperBound extends Pick<CounterBound, 'path'> {
+  readonly atMost: number | bigint;
+}
+
+export interface AddOptions extends Pick<CounterBound, 'path'> {
+  /** The TTL in milliseconds. It applies only if the addition creates the key. Default: the bucket's setting. */
+  readonly ttlMs?: number | undefined;
 }
 
 export interface CommitOptions extends CallOptions, Pick<WriteOptions, 'requestId'> {}
@@ -67,7 +85,7 @@ export class Transaction<T> {
   }
 
   /** Requires that a key meets a condition. */
-  check(key: Key, condition: Condition | CounterBound): this {
+  check(key: Key, condition: Condition | CounterBound | CounterUpperBound): this {
     this.#checks.push(prepared(true, () => ({ key: wireKey(this.#place, key), test: testOf(condition) })));
     return this;
   }
@@ -97,13 +115,18 @@ export class Transaction<T> {
   }
 
   /** Adds to a counter. */
-  add(key: Key, amount: number | bigint, options: Pick<CounterBound, 'path'> = {}): this {
-    checkOptions(options, shapes.field, true);
+  add(key: Key, amount: number | bigint, options: AddOptions = {}): this {
+    checkOptions(options, shapes.add, true);
     const change = { $case: 'count', value: String(integerOf(amount)) } as const;
-    const changes = [{ path: [...(options.path ?? [])], change }];
+    const { path = [], ttlMs } = options;
+    const changes = [{ path: [...path], change }];
     return this.#write(key, (named) => ({
       $case: 'update',
-      value: UpdateRequest.create({ key: named, changes }),
+      value: UpdateRequest.create({
+        key: named,
+        changes,
+        ttl: ttlMs === undefined ? undefined : wireDuration('ttl', ttlMs),
+      }),
     }));
   }
 
@@ -159,13 +182,24 @@ export class Transaction<T> {
   }
 }
 
-function testOf(condition: Condition | CounterBound): Check['test'] {
-  if (typeof condition !== 'object' || condition === null || !('atLeast' in condition))
-    return { $case: 'condition', value: wireCondition(condition) };
-  const { atLeast, ...field } = condition;
+function testOf(condition: Condition | CounterBound | CounterUpperBound): Check['test'] {
+  if (typeof condition === 'object' && condition !== null) {
+    if ('atLeast' in condition) {
+      const { atLeast, ...field } = condition;
+      return { $case: 'atLeast', value: wireBound(atLeast, field) };
+    }
+    if ('atMost' in condition) {
+      const { atMost, ...field } = condition;
+      return { $case: 'atMost', value: wireBound(atMost, field) };
+    }
+  }
+  return { $case: 'condition', value: wireCondition(condition) };
+}
+
+function wireBound(bound: number | bigint, field: Pick<CounterBound, 'path'>): WireBound {
   const problem = optionsProblem(field, shapes.field, 'condition');
   if (problem !== undefined) throw problem;
-  return { $case: 'atLeast', value: { path: [...(field.path ?? [])], value: String(integerOf(atLeast)) } };
+  return { path: [...(field.path ?? [])], value: String(integerOf(bound)) };
 }
 
 export async function getTogether(

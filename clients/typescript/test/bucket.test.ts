@@ -12,6 +12,7 @@ import {
   jsonSetUnion,
   lastValue,
   lastWriter,
+  textCodec,
   Value,
 } from '../src/index.ts';
 import { clientOf, failureOf } from './support/fixtures.ts';
@@ -334,4 +335,49 @@ test('a swapped client certificate and key are reported', () => {
     key: Buffer.from('-----BEGIN CERTIFICATE-----'),
   };
   expect(() => another({ tls })).toThrow('swapped');
+});
+
+describe('as a cache', () => {
+  test("has agrees with get if the client's resolver chooses a deletion", async () => {
+    await siblings('cache/deleted', 'old', deletion);
+    const resolved = another({ resolvers: { default: lastWriter } }).bucket('default');
+    expect([
+      await resolved.has('cache/deleted'),
+      await client.bucket('default').has('cache/deleted'),
+    ]).toEqual([false, true]);
+  });
+
+  test('putMany sends nothing if an entry is invalid', async () => {
+    const texts = client.bucket('default', { codec: textCodec });
+    const invalid: unknown[] = [
+      new Map([
+        ['cache/a', 'fine'],
+        ['cache/b', '\ud800'],
+      ]),
+      [
+        ['cache/a', 'fine'],
+        [7, 'fine'],
+      ],
+      { 'cache/a': 'fine' },
+      ['ab'],
+    ];
+    for (const entries of invalid) {
+      const error = await failureOf(texts.putMany(entries as [string, string][]));
+      expect(error).toMatchObject({ code: 'INVALID_ARGUMENT', outcome: 'NOT_APPLIED' });
+    }
+    expect(await texts.has('cache/a')).toBe(false);
+  });
+
+  test('a bulk write is NOT_APPLIED only if it wrote no key', async () => {
+    const bucket = client.bucket('default');
+    expect(await failureOf(bucket.deleteMany(['']))).toMatchObject({
+      outcome: 'NOT_APPLIED',
+      safeToRetry: true,
+    });
+    expect(await failureOf(bucket.deleteMany(['cache/c', '']))).toMatchObject({
+      code: 'INVALID_ARGUMENT',
+      outcome: 'UNKNOWN',
+      failed: [{ key: '', error: { outcome: 'NOT_APPLIED' } }],
+    });
+  });
 });

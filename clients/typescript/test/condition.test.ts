@@ -1,10 +1,10 @@
 import { Status } from 'nice-grpc';
 import { describe, expect, test } from 'vitest';
 import { reject } from '../../../test/support/grpc/scripted-server.ts';
-import { PutResponse } from '../src/gen/kindred/v1/kv.ts';
+import { PutResponse, TouchResponse } from '../src/gen/kindred/v1/kv.ts';
 import { ErrorReason, WriteOutcome } from '../src/gen/kindred/v1/types.ts';
 import type { Condition } from '../src/index.ts';
-import { type FakeNode, stored } from './support/fake-node.ts';
+import { type FakeNode, found, stored } from './support/fake-node.ts';
 import { clientOf, failureOf, node, unreachable } from './support/fixtures.ts';
 
 const contention = {
@@ -33,10 +33,38 @@ describe('a false condition', () => {
     });
   }
 
+  test('makes a typed putIfAbsent fail if it may have stored the value', async () => {
+    let calls = 0;
+    const busy = await node({
+      put: (_, context) => (++calls === 1 ? reject(context, Status.ABORTED, 'busy', contention) : no()),
+    });
+    expect(await failureOf(clientOf([busy]).bucket('b').putIfAbsent('k', 1))).toMatchObject({
+      code: 'ABORTED',
+      outcome: 'UNKNOWN',
+    });
+  });
+
   test('is NOT_APPLIED on the first attempt', async () => {
     const result = await clientOf([await node({ put: no })]).putIfAbsent('b', 'k', 'mine');
     expect(result).toMatchObject({ applied: false, outcome: 'NOT_APPLIED' });
   });
+});
+
+test('a typed touch that loses a race does not write a single version back', async () => {
+  const conflict = {
+    reason: ErrorReason.ERROR_REASON_CONFLICT,
+    writeOutcome: WriteOutcome.WRITE_OUTCOME_NOT_APPLIED,
+  };
+  let touches = 0;
+  // The node rejects puts.
+  const busy = await node({
+    get: () => found('1'),
+    touch: (_, context) =>
+      ++touches === 1
+        ? reject(context, Status.FAILED_PRECONDITION, 'changed', conflict)
+        : TouchResponse.create({ applied: true }),
+  });
+  expect(await clientOf([busy]).bucket('b').touch('k', { never: true })).toBe(true);
 });
 
 test('a response that omits the result of the condition is an error', async () => {

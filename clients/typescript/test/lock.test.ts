@@ -142,3 +142,11 @@ test('waits until the lock is free or waitMs elapses', async () => {
   await vi.advanceTimersByTimeAsync(3000);
   expect((await late).message).toBe('the lock "job" is held');
 });
+
+test('a lock without renewal ends exactly one TTL after it was acquired', async () => {
+  const lock = await acquire({ renew: false });
+  await vi.advanceTimersByTimeAsync(TTL_MS - 1);
+  expect([lock.isHeld, lock.signal.aborted]).toEqual([true, false]);
+  await vi.advanceTimersByTimeAsync(1);
+  expect([lock.isHeld, lock.signal.aborted, client.touchedMs]).toEqual([false, true, []]);
+});

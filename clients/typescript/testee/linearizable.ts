@@ -42,9 +42,9 @@ export class Locks {
   readonly #locks = new Map<string, Lock>();
 
   async take(client: Client, request: Json, signal: AbortSignal): Promise<Json> {
-    const { lock, bucket, key, ttlMs, waitMs, holder } = request;
+    const { lock, bucket, key, ttlMs, waitMs, renew, holder } = request;
     const name = Buffer.from(key, 'base64').toString();
-    const taken = await client.lock(bucket, name, { ttlMs, waitMs, holder, signal });
+    const taken = await client.lock(bucket, name, { ttlMs, waitMs, renew, holder, signal });
     this.#locks.set(lock, taken);
     return { token: String(taken.token) };
   }
@@ -67,9 +67,10 @@ export class Locks {
       const key = bytes(action.key ?? '');
       if (op === 'check') transaction.check(key, conditionOf(action.condition));
       else if (op === 'atLeast') transaction.check(key, { atLeast: BigInt(number), path });
+      else if (op === 'atMost') transaction.check(key, { atMost: BigInt(number), path });
       else if (op === 'put') transaction.put(key, value(action.value), expiry(action));
       else if (op === 'delete') transaction.delete(key);
-      else if (op === 'add') transaction.add(key, BigInt(number), { path });
+      else if (op === 'add') transaction.add(key, BigInt(number), { path, ttlMs: action.ttlMs });
       else transaction.within(action.bucket);
     }
     const result = await transaction.commit({ requestId: writeOptions(request['write']).requestId, signal });

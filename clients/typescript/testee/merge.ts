@@ -12,6 +12,10 @@ export async function merge(client: Client, request: Json, signal: AbortSignal):
     case 'counter': {
       const counter =
         exact === true ? exactCounter(client, bucket, key) : client.counter(bucket, key, options);
+      if (request['withExpiry'] === true) {
+        const { value: count, expireTime } = await counter.read();
+        return { value: String(count), expireTimeMs: expireTime && String(expireTime.getTime()) };
+      }
       return { value: String(await (number === undefined ? counter.value() : counter.add(BigInt(number)))) };
     }
     case 'maximum':

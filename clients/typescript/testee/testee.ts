@@ -92,6 +92,7 @@ export class Testee {
     pipelined: (request, signal) => this.#pipelined(request, signal),
     closePipeline: (request) => this.#closePipeline(request),
     placement: (request) => this.#placement(request),
+    discovery: async (request) => ({ problem: this.#client(request).discoveryProblem ?? '' }),
     scan: (request) => this.#iterations.scan(this.#client(request), request),
     watch: (request) => this.#iterations.watch(this.#client(request), request),
     take: (request) => this.#iterations.take(request),

@@ -1,13 +1,22 @@
 /** Typed buckets, bucket creation and held watches. */
 
-import { type Client, lastValue } from '../src/index.ts';
+import { BulkWriteError, bytesCodec, type Client, type Codec, lastValue, textCodec } from '../src/index.ts';
 import { bytes, type Json, UnknownRequest } from './json.ts';
+
+const codecs: Readonly<Record<string, Codec<string>>> = {
+  text: textCodec,
+  bytes: {
+    encode: (base64) => bytesCodec.encode(bytes(base64)),
+    decode: (stored) => Buffer.from(bytesCodec.decode(stored)).toString('base64'),
+  },
+};
 
 export async function typed(client: Client, request: Json, signal: AbortSignal): Promise<Json> {
   const { method, resolver, key = '', keys, prefix = '', value, ttlMs, add } = request;
   if (resolver !== undefined && resolver !== 'union') throw new UnknownRequest(`no resolver "${resolver}"`);
   const bucket = client.bucket<string[]>(request['bucket'], {
     resolver: resolver && ((values) => [...new Set(values.flat())].sort()),
+    codec: codecs[request['codec']] as Codec<never> | undefined,
   });
   switch (method) {
     case 'order':
@@ -26,6 +35,24 @@ export async function typed(client: Client, request: Json, signal: AbortSignal):
     case 'put':
       await bucket.put(bytes(key), value, { ttlMs: ttlMs && Number(ttlMs), signal });
       return {};
+    case 'has':
+      return { found: await bucket.has(bytes(key), { signal }) };
+    case 'keys': {
+      const found: string[] = [];
+      for await (const one of bucket.keys(bytes(prefix), { signal }))
+        found.push(Buffer.from(one).toString('base64'));
+      return { keys: found };
+    }
+    case 'touch':
+      return { applied: await bucket.touch(bytes(key), { ttlMs, never: request['never'], signal }) };
+    case 'putIfAbsent':
+      return { applied: await bucket.putIfAbsent(bytes(key), value, { ttlMs, signal }) };
+    case 'putMany': {
+      const entries = request['entries'].map((entry: Json) => [bytes(entry['key']), entry['value']]);
+      return failedKeys(bucket.putMany(entries, { ttlMs, signal }));
+    }
+    case 'deleteMany':
+      return failedKeys(bucket.deleteMany(keys.map(bytes), { signal }));
     case 'delete':
       await bucket.delete(bytes(key), { signal });
       return {};
@@ -41,6 +68,21 @@ export async function typed(client: Client, request: Json, signal: AbortSignal):
       return { deleted: await bucket.deletePrefix(bytes(prefix), { signal }) };
     default:
       throw new UnknownRequest(`no method "${method}"`);
+  }
+}
+
+async function failedKeys(write: Promise<void>): Promise<Json> {
+  try {
+    await write;
+    return { failed: [] };
+  } catch (thrown) {
+    if (!(thrown instanceof BulkWriteError)) throw thrown;
+    return {
+      failed: thrown.failed.map(({ key, error }) => ({
+        key: Buffer.from(key).toString('base64'),
+        outcome: error.outcome,
+      })),
+    };
   }
 }
 

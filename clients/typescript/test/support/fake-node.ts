@@ -19,6 +19,8 @@ import {
   PutResponse,
   type ScanRequest,
   type ScanResponse,
+  type TouchRequest,
+  type TouchResponse,
   type UpdateRequest,
   type UpdateResponse,
 } from '../../src/gen/kindred/v1/kv.ts';
@@ -47,6 +49,7 @@ const services = [
 export interface Behavior {
   readonly get?: (request: GetRequest, context: CallContext) => Promise<GetResponse> | GetResponse;
   readonly put?: (request: PutRequest, context: CallContext) => Promise<PutResponse> | PutResponse;
+  readonly touch?: (request: TouchRequest, context: CallContext) => TouchResponse;
   readonly update?: (
     request: UpdateRequest,
     context: CallContext,
