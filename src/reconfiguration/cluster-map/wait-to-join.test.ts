@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest';
 import { partial } from '../../../test/support/fakes/partial.ts';
 import type { ClusterMap, MapMember } from '../../core/cluster-map/cluster-map.ts';
+import { shardsOf } from '../../core/cluster-map/shards.ts';
 import { nodeId } from '../../core/identity.ts';
 import { systemEnv } from '../../env/system-env.ts';
 import { GrpcNetwork } from '../../peer-link/grpc-network.ts';
@@ -81,6 +82,18 @@ test('rejects a node whose name is taken or that expects another cluster', async
   adopt([...layout.map.present.members, member('n4', 998)]);
   await expect(taken).rejects.toThrow(JoinError);
   await expect(taken).rejects.toThrow('n4 is already a member at 127.0.0.1:998');
+  await network.close();
+});
+
+test.each([
+  [2, 3, 'b has 2 shards, but in this configuration, b has 3 shards'],
+  [2, undefined, 'b has 2 shards, but in this configuration, b is a node without shards'],
+  [undefined, 2, 'b is a node without shards, but in this configuration, b has 2 shards'],
+])('rejects a member that had %s shards and returns with %s', async (before, after, message) => {
+  const { network, adopt, layout, port } = await startMember();
+  adopt([...layout.map.present.members, ...shardsOf({ ...member('b', 999), shards: before })]);
+  const self = shardsOf({ ...member('b', 999), shards: after }).at(-1) as MapMember;
+  await expect(join(network, port, { self }).map).rejects.toThrow(message);
   await network.close();
 });
 

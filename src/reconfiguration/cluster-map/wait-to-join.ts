@@ -5,6 +5,7 @@
 
 import { type ClusterMap, decodeMap, type MapMember, membersOf } from '../../core/cluster-map/cluster-map.ts';
 import { shardsProblem } from '../../core/cluster-map/shards.ts';
+import { machineOf } from '../../core/layout/machines.ts';
 import type { Env } from '../../env/env.ts';
 import type { FrameStream, Network } from '../../env/network.ts';
 import { WaitRequest, WaitResponse } from '../../gen/kindred/peer/v1/peer.ts';
@@ -115,7 +116,9 @@ class WaitToJoin {
     const { self, unfit, onWaiting } = this.#options;
     const members = membersOf(map);
     const member = members.find(({ id }) => id === self.id);
-    const mismatch = member && shardsProblem(self, member);
+    // With another number of shards, a machine that is a member may have shards that aren't.
+    const sibling = member ?? members.find((other) => machineOf(other) === machineOf(self));
+    const mismatch = sibling && shardsProblem(self, sibling);
     if (mismatch !== undefined) this.#found.reject(new JoinError(mismatch));
     else if (member === undefined) {
       if (unfit !== undefined) {
