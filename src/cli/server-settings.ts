@@ -19,6 +19,10 @@ import type { Terminal } from './output/terminal.ts';
 
 export interface ServerFlags {
   readonly config?: string;
+  /** The configuration file, if `withConfigFile` has read it. */
+  readonly configFile?: ConfigFile;
+  /** The parent process sends the text of the configuration file, so `config` is used only in messages. */
+  readonly configOnStdin?: boolean;
   readonly node?: string;
   readonly clusterId?: string;
   readonly replication?: string;
@@ -77,17 +81,34 @@ export function addServerOptions(command: Command): Command {
         'override any setting, such as timeouts.request_ms=3000; repeatable',
       ),
     )
+    .addOption(new Option('--config-on-stdin', "read the file's text from standard input").hideHelp())
     .addOption(new Option('--nodes-on-host <count>', 'number of nodes that share the memory').hideHelp());
 }
 
-/** Converts the flags back to arguments. */
+/** Converts the flags back to arguments. The text of `flags.configFile` must be sent to the process's standard input. */
 export function serverArguments(flags: ServerFlags): string[] {
   return [
     ...optionWords(flags, 'config', ...settingFlags, 'nodesOnHost'),
+    ...(flags.configFile === undefined ? [] : ['--config-on-stdin']),
     ...flags.member.flatMap((member) => ['--member', member]),
     ...(flags.join ?? []).flatMap((seed) => ['--join', seed]),
     ...flags.set.flatMap((setting) => ['--set', setting]),
   ];
+}
+
+/**
+ * Reads the configuration file, unless that has been done. A process reads it only once, because the file may be a pipe, or may be
+ * edited for the next restart. Throws ConfigError.
+ */
+export function withConfigFile<Flags extends ServerFlags>(
+  flags: Flags,
+  terminal: Pick<Terminal, 'environment'>,
+): Flags {
+  // If `--config "$FILE"` is used with an unset variable, don't start a node with the default settings.
+  if (flags.config === '') throw new ConfigError(['--config is empty: specify a file or omit the option']);
+  const name = flags.config ?? terminal.environment['KINDRED_CONFIG'];
+  if (flags.configFile !== undefined || name === undefined || name === '') return flags;
+  return { ...flags, configFile: openConfigFile(name, flags.configOnStdin === true) };
 }
 
 /** Merges the flags, the environment and the configuration file. Throws ConfigError. */
@@ -95,14 +116,11 @@ export function loadConfig(
   flags: ServerFlags,
   terminal: Pick<Terminal, 'environment' | 'outIsTerminal'>,
 ): ParsedConfig {
-  // If `--config "$FILE"` is used with an unset variable, don't start a node with the default settings.
-  if (flags.config === '') throw new ConfigError(['--config is empty: specify a file or omit the option']);
-  const name = flags.config ?? terminal.environment['KINDRED_CONFIG'];
   const nodes = Number(flags.nodesOnHost ?? 1);
   if (!Number.isInteger(nodes) || nodes < 1)
     throw new ConfigError(['--nodes-on-host must be a positive integer']);
   return parseConfig({
-    file: name === undefined || name === '' ? undefined : openConfigFile(name),
+    file: withConfigFile(flags, terminal).configFile,
     environment: terminal.environment,
     flags: configFlags(flags),
     terminal: terminal.outIsTerminal,
@@ -111,10 +129,10 @@ export function loadConfig(
   });
 }
 
-function openConfigFile(name: string): ConfigFile {
+function openConfigFile(name: string, isOnStdin: boolean): ConfigFile {
   let bytes: Uint8Array;
   try {
-    bytes = readFileSync(expandHome(name));
+    bytes = readFileSync(isOnStdin ? 0 : expandHome(name));
   } catch (cause) {
     throw new ConfigError([`${name}: cannot be read: ${(cause as Error).message}`], { cause });
   }

@@ -3,25 +3,25 @@
  * JavaScript thread. The nodes are the shards of a machine, or share a zone, so that no key has two replicas on this host.
  */
 
-import { basename, dirname, join } from 'node:path';
 import { inspect } from 'node:util';
 import { SERVER_EXIT } from '../cli/exit-code.ts';
 import { mainPath } from '../cli/main-path.ts';
-import type { Terminal } from '../cli/output/terminal.ts';
-import { loadConfig, type ServerFlags, serverArguments } from '../cli/server-settings.ts';
-import { type Config, ownMember } from '../config/config.ts';
-import { ConfigError } from '../config/config-error.ts';
+import { serverArguments } from '../cli/server-settings.ts';
+import { ownMember } from '../config/config.ts';
 import { machineEntryOf } from '../core/cluster-map/shards.ts';
-import { shardId } from '../core/layout/machines.ts';
+import { machineOf } from '../core/layout/machines.ts';
 import type { Timer } from '../env/env.ts';
 import { systemEnv } from '../env/system-env.ts';
 import type { LogOutput } from '../observe/log-output.ts';
 import type { LinesLostMessage } from '../server/node-log.ts';
 import { openServingOutput } from '../server/serving-output.ts';
 import { surviveBrokenConnections } from '../server/uncaught-errors.ts';
+import { afterExit } from './exit-policy.ts';
+import type { HostNode } from './host-plan.ts';
+import { type Level, logLine } from './log-line.ts';
 import { MachinePorts } from './machine-ports.ts';
+import { OrphanKiller } from './orphan-killer.ts';
 import type { ShardMessage } from './shard-channel.ts';
-import { hasStore, storeShards } from './shard-count.ts';
 import { checkIntervalMs, checksUntilRestart, type Hang } from './shard-watchdog.ts';
 import { Supervisor } from './supervisor.ts';
 
@@ -33,85 +33,12 @@ const SETTLED_MS = 60_000;
 /** The delay before the supervisor tells the nodes how many of their log lines were lost. Nodes expose the count as a metric. */
 const LINES_LOST_MS = 1_000;
 /** How long to wait after the drain deadline before killing a node. */
-const STOP_GRACE_MS = 10_000;
-
-/** Exit codes for problems that a restart wouldn't fix. */
-const NOT_RESTARTED: ReadonlySet<number> = new Set([
-  SERVER_EXIT.usage,
-  SERVER_EXIT.storage,
-  SERVER_EXIT.portInUse,
-]);
-
-export interface HostNode {
-  readonly id: string;
-  readonly flags: ServerFlags;
-  readonly config: Config;
-}
-
+export const STOP_GRACE_MS = 10_000;
 /**
- * Configures the nodes listed in `--nodes`, giving each its own subdirectory of the data directory. Throws ConfigError for unknown
- * or duplicate IDs, or if the nodes aren't all in the same zone.
+ * How long the other shards may continue to start after one has failed to. A store that its peers reject as rolled back or outdated
+ * records that, and recovers at its next start. Without this delay, a machine could need one restart for each of its shards.
  */
-export function planHostNodes(
-  ids: readonly string[],
-  flags: ServerFlags,
-  terminal: Pick<Terminal, 'environment' | 'outIsTerminal'>,
-): readonly HostNode[] {
-  if (new Set(ids).size !== ids.length || ids.some((id) => id === ''))
-    throw new ConfigError([`--nodes ${ids.join(',')}: list each node once, separated by commas`]);
-  if (flags.node !== undefined) throw new ConfigError(['--node and --nodes cannot be used together']);
-  const nodes = ids.map((id) => {
-    const own = { ...flags, node: id, nodesOnHost: String(ids.length) };
-    const { config } = loadConfig(own, terminal);
-    const { machine } = ownMember(config);
-    if (machine !== undefined)
-      throw new ConfigError([`--nodes: ${machine} has shards, so start it with --node ${machine}`]);
-    const data = dataOf(config.storage.path, id);
-    return { id, config, flags: { ...own, data, logFormat: flags.logFormat ?? 'json' } };
-  });
-  const zones = new Map(nodes.map(({ id, config }) => [id, ownMember(config).zone]));
-  if (new Set(zones.values()).size > 1) {
-    const list = [...zones].map(([id, zone]) => `${id} in ${zone === '' ? 'no zone' : zone}`).join(', ');
-    throw new ConfigError([
-      `--nodes: nodes on one host must share a zone, or the host could store two replicas of a key: ${list}. ` +
-        'Give each host its own zone, such as its name, and use it for all members on that host. Zones cannot change once the cluster has data; ' +
-        'in that case, start each node separately with --node',
-    ]);
-  }
-  return nodes;
-}
-
-/** Configures the shards of a machine, given the configuration of one of them. Throws ConfigError. */
-export function planShards(
-  config: Config,
-  flags: ServerFlags,
-  terminal: Pick<Terminal, 'environment' | 'outIsTerminal'>,
-): readonly HostNode[] {
-  const { id: machine, shards = 1 } = machineEntryOf(ownMember(config));
-  storeShards(config);
-  return Array.from({ length: shards }, (_, index) => {
-    const id = shardId(machine, index);
-    const own = {
-      ...flags,
-      node: id,
-      data: join(dirname(config.storage.path), id),
-      logFormat: flags.logFormat ?? 'json',
-    };
-    return { id, config: loadConfig(own, terminal).config, flags: own };
-  });
-}
-
-/** Returns a node's data directory. Appends the node's ID to `path` unless it already ends with the ID, as the default does. */
-function dataOf(path: string, id: string): string {
-  if (basename(path) === id) return path;
-  if (hasStore(path)) {
-    throw new ConfigError([
-      `--nodes: ${path} holds the data of a node that was started with --node, but with --nodes each node uses its own subdirectory ` +
-        `and would start empty. Stop that node, move its data to ${join(path, 'ID')} (where ID is the node's ID), and try again`,
-    ]);
-  }
-  return join(path, id);
-}
+const FAILING_MS_MAX = 10_000;
 
 /** Supervises the nodes until `stop` is called or all of them have been removed or have failed permanently. */
 export class HostNodes {
@@ -126,6 +53,13 @@ export class HostNodes {
   /** The exit codes of the nodes that won't be restarted. */
   readonly #givenUp = new Map<string, number>();
   readonly #removed = new Set<string>();
+  /** The shards that have served clients since the machine started. */
+  readonly #served = new Set<string>();
+  /** The machine's exit code, once a shard has failed to start. */
+  #failure: number | undefined;
+  readonly #orphanKiller = new OrphanKiller(({ message }) =>
+    this.#say('warn', `if this process is killed, a node that hangs will keep running: ${message}`),
+  );
   /** Set if the nodes are the shards of a machine. */
   readonly #ports: MachinePorts | undefined;
   readonly #restartTimers = new Set<NodeJS.Timeout>();
@@ -154,6 +88,7 @@ export class HostNodes {
         events: {
           onLine: (id, line) => this.#writeLine(id, line),
           onMessage: (id, message) => this.#receive(id, message as ShardMessage),
+          onProcesses: (pids) => this.#orphanKiller.watch(pids),
           onExit: (id) => this.#ports?.exited(id),
           onDeath: (id, how, exitCode) => this.#died(id, how, exitCode),
         },
@@ -167,6 +102,7 @@ export class HostNodes {
             peer: peerPort,
             http: httpPort,
             arguments: ['server', '--exit-with-parent', ...serverArguments(flags)],
+            input: flags.configFile?.text,
           };
         }),
         mainPath,
@@ -212,6 +148,9 @@ export class HostNodes {
   #receive(id: string, message: ShardMessage): void {
     if (message.kind === 'removed') this.#removed.add(id);
     else this.#ports?.receive(id, message);
+    if (message.kind !== 'port' || message.port !== 'client' || !message.isOpen) return;
+    this.#served.add(id);
+    this.#stopIfFailed();
   }
 
   stop(): void {
@@ -227,13 +166,16 @@ export class HostNodes {
   }
 
   #codeOfStopped(nodes: Awaited<ReturnType<Supervisor['stopAll']>>): number {
-    const failed = nodes.filter(({ how }) => how !== `exit code ${SERVER_EXIT.ok}`);
+    // SIGTERM ends a node directly only while the node is loading its code, before it has opened its store.
+    const failed = nodes.filter(
+      ({ how }) => how !== `exit code ${SERVER_EXIT.ok}` && how !== 'signal SIGTERM',
+    );
     for (const { id, how } of failed) {
       const reason =
         how === 'signal SIGKILL' ? 'did not stop in time and was killed' : `failed during shutdown: ${how}`;
       this.#say('error', `${id} ${reason}`, { node: id });
     }
-    return failed.length === 0 ? SERVER_EXIT.ok : SERVER_EXIT.failed;
+    return this.#failure ?? (failed.length === 0 ? SERVER_EXIT.ok : SERVER_EXIT.failed);
   }
 
   #start(id: string): void {
@@ -257,17 +199,51 @@ export class HostNodes {
 
   #died(id: string, how: string, exitCode: number | undefined): void {
     if (this.#stopping) return;
+    if (this.#failure !== undefined) {
+      this.#stopIfFailed();
+      return;
+    }
     if (this.#removed.has(id)) {
       this.#giveUp(id, exitCode ?? SERVER_EXIT.failed);
       return;
     }
-    if (exitCode !== undefined && NOT_RESTARTED.has(exitCode)) {
-      this.#say('error', `${id} exited (${how}) and will not be restarted: see its last log lines`, {
-        node: id,
-      });
-      this.#giveUp(id, exitCode);
-      return;
+    const role = this.#ports === undefined ? 'node' : this.#served.has(id) ? 'shard' : 'starting-shard';
+    const action = afterExit(role, exitCode);
+    switch (action.kind) {
+      case 'restart':
+        this.#restartLater(id, how);
+        return;
+      case 'give-up':
+        this.#say('error', `${id} exited (${how}) and will not be restarted: see its last log lines`, {
+          node: id,
+        });
+        this.#giveUp(id, action.exitCode);
+        return;
+      case 'stop-machine':
+        this.#fail(id, action.exitCode);
+        return;
     }
+  }
+
+  #fail(id: string, exitCode: number): void {
+    const [{ config }] = this.#nodes as [HostNode];
+    const machine = machineOf(ownMember(config));
+    const msg = `machine ${machine} is stopping, because its shard ${id} could not start: see that shard's last log lines`;
+    this.#say('fatal', msg, { node: id, exitCode });
+    this.#failure = exitCode;
+    this.#ports?.close();
+    for (const timer of this.#restartTimers) clearTimeout(timer);
+    this.#timers.after(FAILING_MS_MAX, () => this.stop());
+    this.#stopIfFailed();
+  }
+
+  #stopIfFailed(): void {
+    const isStarting = (id: string): boolean =>
+      !this.#served.has(id) && this.#supervisor.state(id) !== 'stopped';
+    if (this.#failure !== undefined && !this.#supervisor.ids.some(isStarting)) this.stop();
+  }
+
+  #restartLater(id: string, how: string): void {
     const restart = this.#restarts.get(id) ?? { pauseMs: RESTART_MS_MIN, startedMs: 0 };
     const settled = performance.now() - restart.startedMs > SETTLED_MS;
     const pauseMs = settled ? RESTART_MS_MIN : restart.pauseMs;
@@ -289,7 +265,10 @@ export class HostNodes {
   }
 
   #writeLine(id: string, line: string): void {
-    if (this.#output.write(`${line}\n`)) return;
+    // Configuration errors and the crash reports of Node.js are plain text.
+    const isPlain = this.#nodes[0]?.flags.logFormat === 'json' && !line.startsWith('{"');
+    if (isPlain && line.trim() === '') return;
+    if (this.#output.write(`${isPlain ? logLine('error', line, { node: id }) : line}\n`)) return;
     this.#linesLost.set(id, (this.#linesLost.get(id) ?? 0) + 1);
     // Thousands of lines may be lost at once, so batch the notifications.
     this.#tellingLinesLost ??= this.#timers.after(LINES_LOST_MS, () => {
@@ -300,9 +279,8 @@ export class HostNodes {
   }
 
   /** Logs a message from the supervisor itself. */
-  #say(level: 'info' | 'warn' | 'error' | 'fatal', msg: string, fields: object = {}): void {
-    const time = new Date().toISOString();
-    this.#output.write(`${JSON.stringify({ level, time, ...fields, msg })}\n`);
+  #say(level: Level, msg: string, fields: object = {}): void {
+    this.#output.write(`${logLine(level, msg, fields)}\n`);
   }
 }
 

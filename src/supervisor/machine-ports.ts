@@ -8,7 +8,13 @@ import { once } from 'node:events';
 import { createServer, type Server, type Socket } from 'node:net';
 import type { Readiness } from '../observe/http.ts';
 import { mergedMetrics } from './merged-metrics.ts';
-import { type PortName, ShardChannel, type ShardMessage, type Topic } from './shard-channel.ts';
+import {
+  type PortName,
+  type ReadinessLevel,
+  ShardChannel,
+  type ShardMessage,
+  type Topic,
+} from './shard-channel.ts';
 import { checkIntervalMs, type Hang, ShardWatchdog } from './shard-watchdog.ts';
 
 type Send = (shard: string, message: ShardMessage, socket?: Socket) => void;
@@ -18,10 +24,21 @@ interface Shard {
   readonly channel: ShardChannel;
   readonly watchdog: ShardWatchdog;
   readonly open: Set<PortName>;
-  /** The connections that the shard hasn't acknowledged, oldest first. */
-  readonly passed: Socket[];
+  /** The connections that the shard hasn't acknowledged, by ID. */
+  readonly passed: Map<number, Connection>;
+  /** The ID of the machine's newest connection when the latest ping was sent. */
+  pingedAfter: number;
+  /** The level in the shard's latest pong. */
+  readiness: ReadinessLevel;
   hasBeenReady: boolean;
   isDrained: boolean;
+}
+
+interface Connection {
+  readonly port: PortName;
+  readonly socket: Socket;
+  /** The shards that were sent this connection, but didn't receive it. */
+  readonly lostBy: readonly Shard[];
 }
 
 const waitingPerShardMax = 1024;
@@ -36,8 +53,9 @@ export class MachinePorts {
   readonly #checks: NodeJS.Timeout;
   /** The number of connections that are waiting for a shard to respond. */
   #waiting = 0;
+  #lastConnectionId = 0;
   #isStopping = false;
-  /** Resolves when a shard responds to a ping, opens or closes a port, or exits. */
+  /** Resolves when a shard responds to a ping, opens or closes a port, hangs or exits. */
   #changed = Promise.withResolvers<void>();
 
   /** `onHang` is called only for a shard that serves clients. One that is starting may be busy with a long recovery. */
@@ -49,9 +67,11 @@ export class MachinePorts {
         (message) => send(id, message),
         (topic) => this.#report(topic),
       ),
-      watchdog: new ShardWatchdog(() => send(id, { kind: 'ping' })),
+      watchdog: new ShardWatchdog(() => this.#ping(id)),
       open: new Set(),
-      passed: [],
+      passed: new Map(),
+      pingedAfter: 0,
+      readiness: 'unready',
       hasBeenReady: false,
       isDrained: false,
     }));
@@ -59,7 +79,9 @@ export class MachinePorts {
     this.#checks = setInterval(() => {
       for (const { id, open, watchdog } of this.#shards) {
         const hang = open.size === 0 ? undefined : watchdog.check();
-        if (hang !== undefined && open.has('client')) onHang(id, hang);
+        if (hang === undefined) continue;
+        this.#wakeWaiting();
+        if (open.has('client')) onHang(id, hang);
       }
       // Notice when the machine becomes ready, even if no load balancer is asking yet.
       if (this.#shards.some(({ hasBeenReady }) => !hasBeenReady)) void this.#readiness('readiness');
@@ -68,7 +90,10 @@ export class MachinePorts {
 
   /** Resolves with the bound port. Rejects with the system error if the address can't be bound. */
   async listen(name: PortName, host: string, port: number): Promise<number> {
-    const listener = createServer({ pauseOnConnect: true }, (socket) => void this.#pass(name, socket));
+    const listener = createServer({ pauseOnConnect: true }, (socket) => {
+      socket.on('error', () => socket.destroy());
+      void this.#pass({ port: name, socket, lostBy: [] });
+    });
     this.#listeners.push(listener);
     await once(listener.listen(port, host), 'listening');
     // Ignore accept errors, such as running out of memory or file descriptors. The next accept may succeed.
@@ -88,8 +113,8 @@ export class MachinePorts {
 
   receive(id: string, message: ShardMessage): void {
     const shard = this.#shard(id);
-    if (message.kind === 'adopted') shard.passed.shift()?.destroy();
-    else if (message.kind === 'pong') shard.watchdog.reset(true);
+    if (message.kind === 'adopted') release(shard, message.id);
+    else if (message.kind === 'pong') this.#responded(shard, message.readiness);
     else if (message.kind === 'drained') this.#drained(shard);
     else if (message.kind !== 'port') shard.channel.receive(message);
     else if (message.isOpen) shard.open.add(message.port);
@@ -98,12 +123,32 @@ export class MachinePorts {
   }
 
   exited(id: string): void {
-    const { open, passed, watchdog } = this.#shard(id);
-    open.clear();
-    watchdog.reset(false);
-    for (const socket of passed.splice(0)) socket.destroy();
+    const shard = this.#shard(id);
+    shard.open.clear();
+    shard.readiness = 'unready';
+    shard.watchdog.reset(false);
+    // The shard may have read from these connections, so no other shard can take them over.
+    for (const connectionId of shard.passed.keys()) release(shard, connectionId);
     this.#wakeWaiting();
     this.#releaseDrained();
+  }
+
+  #ping(id: string): void {
+    this.#shard(id).pingedAfter = this.#lastConnectionId;
+    this.#send(id, { kind: 'ping' });
+  }
+
+  /**
+   * Node.js silently drops a connection's message if the shard has no file descriptor left for it. Messages arrive in order, so a
+   * connection that was sent before the ping and is still unacknowledged was dropped. Nothing has read from it yet.
+   */
+  #responded(shard: Shard, readiness: ReadinessLevel): void {
+    const lost = [...shard.passed].filter(([id]) => id <= shard.pingedAfter);
+    shard.readiness = readiness;
+    shard.watchdog.reset(true);
+    for (const [id] of lost) shard.passed.delete(id);
+    for (const [, connection] of lost)
+      void this.#pass({ ...connection, lostBy: [...connection.lostBy, shard] });
   }
 
   #drained(shard: Shard): void {
@@ -131,32 +176,37 @@ export class MachinePorts {
     return this.#shards.find((shard) => shard.id === id) as Shard;
   }
 
-  async #pass(port: PortName, socket: Socket): Promise<void> {
-    socket.on('error', () => socket.destroy());
+  async #pass(connection: Connection): Promise<void> {
+    const { port, socket } = connection;
     const isFull = ++this.#waiting > waitingPerShardMax * this.#shards.length;
-    const shard = isFull ? undefined : await this.#nextShard(port);
+    const shard = isFull ? undefined : await this.#nextShard(connection);
     this.#waiting--;
     if (socket.destroyed) return;
     if (shard === undefined) {
       socket.resetAndDestroy();
       return;
     }
-    shard.passed.push(socket);
-    this.#send(shard.id, { kind: 'connection', port }, socket);
+    const id = ++this.#lastConnectionId;
+    shard.passed.set(id, connection);
+    this.#send(shard.id, { kind: 'connection', port, id }, socket);
   }
 
   /**
-   * The shards take turns. A connection can't be taken back once it has been passed, so the shard must first respond to a ping. If
-   * none does, this waits for the first one that recovers. Returns `undefined` if no shard serves the port.
+   * The readiest shards take turns. A connection can't be taken back once it has been passed, so the shard must first respond to a
+   * ping. If none does, this waits for the first one that recovers. Returns `undefined` if no shard can take the connection.
    */
-  async #nextShard(port: PortName): Promise<Shard | undefined> {
+  async #nextShard({ port, lostBy }: Connection): Promise<Shard | undefined> {
     const queue = this.#queues[port];
-    while (this.#shards.some(({ open }) => open.has(port))) {
+    const candidates = (): Shard[] => readiest(queue, port).filter((shard) => !lostBy.includes(shard));
+    // Don't wait for the next check to learn that a shard has become ready, or a burst of connections would miss it.
+    for (const { open, readiness, watchdog } of this.#shards)
+      if (open.has(port) && readiness !== 'strictly-ready') void watchdog.responds();
+    for (let shards = candidates(); shards.length > 0; shards = candidates()) {
       const changed = this.#changed.promise;
-      for (const shard of [...queue].filter(({ open }) => open.has(port))) {
+      for (const shard of shards) {
         queue.delete(shard);
         queue.add(shard);
-        if ((await shard.watchdog.responds()) && shard.open.has(port)) return shard;
+        if ((await shard.watchdog.responds()) && candidates().includes(shard)) return shard;
       }
       await changed;
     }
@@ -189,4 +239,27 @@ export class MachinePorts {
     const problems = await Promise.race([early.promise, all]);
     return problems.length === 0 ? { kind: 'ready' } : { kind: 'unready', reason: problems.join('; ') };
   }
+}
+
+/** Closes the supervisor's copy of a connection. */
+function release({ passed }: Shard, id: number): void {
+  passed.get(id)?.socket.destroy();
+  passed.delete(id);
+}
+
+/**
+ * Returns the shards that are best able to serve a port. An unready shard qualifies only if no other is ready, because the machine
+ * must then still respond to health checks and to the commands that repair the cluster, as an unready node does.
+ */
+function readiest(shards: Iterable<Shard>, port: PortName): Shard[] {
+  const serving = [...shards].filter(({ open }) => open.has(port));
+  const best = Math.max(...serving.map(rankOf));
+  return serving.filter((shard) => rankOf(shard) === best);
+}
+
+function rankOf({ open, readiness, watchdog }: Shard): number {
+  if (watchdog.isHung) return 0;
+  // The shard is starting or draining, so it rejects all API requests.
+  if (!open.has('client')) return 1;
+  return { unready: 2, ready: 3, 'strictly-ready': 4 }[readiness];
 }

@@ -1,17 +1,24 @@
-/** The IPC messages between the supervisor of a machine and one of its shards. */
+/**
+ * The IPC messages between the supervisor of a machine and one of its shards. A shard that restarts after the package was upgraded
+ * runs a later release than its supervisor, so it must keep sending the messages that earlier supervisors expect.
+ */
 
 import type { Readiness } from '../observe/http.ts';
 
 export type PortName = 'client' | 'http';
 
+/** The strictest readiness check that a shard passes. */
+export type ReadinessLevel = 'unready' | 'ready' | 'strictly-ready';
+
 export type ShardMessage =
   /** The shard has started or stopped serving a port. */
   | { readonly kind: 'port'; readonly port: PortName; readonly isOpen: boolean }
   /** Comes with a connection that the supervisor accepted. The shard acknowledges it with `adopted`. */
-  | { readonly kind: 'connection'; readonly port: PortName }
-  | { readonly kind: 'adopted' }
+  | { readonly kind: 'connection'; readonly port: PortName; readonly id: number }
+  | { readonly kind: 'adopted'; readonly id: number }
   /** The shard responds to a ping with a pong, which shows that its event loop is running. */
-  | { readonly kind: 'ping' | 'pong' }
+  | { readonly kind: 'ping' }
+  | { readonly kind: 'pong'; readonly readiness: ReadinessLevel }
   /** The cluster has removed the node, which is about to exit. */
   | { readonly kind: 'removed' }
   /** The shard has finished its clients' requests. It keeps serving its peers until the supervisor sends `may-stop`. */

@@ -4,11 +4,19 @@ import type { Socket } from 'node:net';
 import { startServer } from '../grpc-server/server.ts';
 import { type HttpDependencies, type Readiness, startHttp } from '../observe/http.ts';
 import type { Logger } from '../observe/log.ts';
-import { type PortName, ShardChannel, type ShardMessage, type Topic } from './shard-channel.ts';
+import {
+  type PortName,
+  type ReadinessLevel,
+  ShardChannel,
+  type ShardMessage,
+  type Topic,
+} from './shard-channel.ts';
 
 /** This is longer than the supervisor waits for the other shards. */
 const supervisorMsMax = 5_000;
 const noSupervisor = "the machine's supervisor is not responding";
+/** Every new connection causes a ping, and while a member is down, the readiness check visits every partition. */
+const readinessAgeMsMax = 100;
 
 export class ShardPorts {
   readonly #log: Logger;
@@ -17,14 +25,15 @@ export class ShardPorts {
   readonly #ports = new Map<PortName, { adopt?(socket: Socket): void }>();
   readonly #mayStop = Promise.withResolvers<void>();
   #own: HttpDependencies | undefined;
+  #checked: { readonly level: ReadinessLevel; readonly atMs: number } | undefined;
 
   constructor(log: Logger, machineHttpPort: number) {
     this.#log = log;
     this.#machineHttpPort = machineHttpPort;
     process.on('message', (received, socket) => {
       const message = received as ShardMessage;
-      if (message.kind === 'connection') this.#adopt(message.port, socket as Socket | undefined);
-      else if (message.kind === 'ping') send({ kind: 'pong' });
+      if (message.kind === 'connection') this.#adopt(message, socket as Socket | undefined);
+      else if (message.kind === 'ping') send({ kind: 'pong', readiness: this.#readinessLevel() });
       else if (message.kind === 'may-stop') this.#mayStop.resolve();
       else this.#channel.receive(message);
     });
@@ -83,12 +92,23 @@ export class ShardPorts {
 
   #open(port: PortName, server: { adopt?(socket: Socket): void }): void {
     this.#ports.set(port, server);
+    this.#checked = undefined;
     send({ kind: 'port', port, isOpen: true });
   }
 
-  /** `socket` is missing if this process has run out of file descriptors. */
-  #adopt(port: PortName, socket: Socket | undefined): void {
-    send({ kind: 'adopted' });
+  #readinessLevel(): ReadinessLevel {
+    const nowMs = performance.now();
+    if (this.#checked === undefined || nowMs - this.#checked.atMs > readinessAgeMsMax) {
+      const passes = (isStrict: boolean): boolean => this.#own?.readiness(isStrict).kind === 'ready';
+      const level = passes(true) ? 'strictly-ready' : passes(false) ? 'ready' : 'unready';
+      this.#checked = { level, atMs: nowMs };
+    }
+    return this.#checked.level;
+  }
+
+  /** `socket` is missing if the supervisor closed it while the message was queued. */
+  #adopt({ id, port }: { readonly id: number; readonly port: PortName }, socket: Socket | undefined): void {
+    send({ kind: 'adopted', id });
     if (socket === undefined) return;
     const server = this.#ports.get(port);
     if (server === undefined) socket.destroy();

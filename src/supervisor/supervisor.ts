@@ -14,11 +14,15 @@ import type { DiskMessage } from './slow-disk.ts';
 export interface SupervisedNode extends NodePorts {
   /** Arguments after `main.ts`. */
   readonly arguments: readonly string[];
+  /** The text that the node reads from its standard input at every start. */
+  readonly input?: string | undefined;
 }
 
 export interface SupervisorEvents {
   /** A line of a node's standard output or standard error. */
   onLine(id: string, line: string): void;
+  /** Called with the IDs of all live processes whenever one is created or ends. */
+  onProcesses?(pids: readonly number[]): void;
   /** Called for every exit, including one that was requested. */
   onExit?(id: string): void;
   onMessage?(id: string, message: unknown): void;
@@ -125,12 +129,16 @@ export class Supervisor {
     const child = spawn(process.execPath, [...process.execArgv, this.mainPath, ...node.arguments], {
       // With a separate process group, Ctrl-C reaches only this process, which then stops the nodes gracefully.
       detached: true,
-      stdio: ['ignore', 'pipe', 'pipe', 'ipc'],
+      stdio: [node.input === undefined ? 'ignore' : 'pipe', 'pipe', 'pipe', 'ipc'],
       env: this.environment(process.env),
     });
     const ended = Promise.withResolvers<string>();
     const run: Running = { process: child, ended: ended.promise, asked: false, ready: false };
     this.running.set(id, run);
+    this.reportProcesses();
+    child.once('exit', () => this.reportProcesses());
+    // Writing fails only if the node has exited, which the `close` event reports.
+    child.stdin?.on('error', () => {}).end(node.input);
     for (const stream of [child.stdout, child.stderr]) {
       // The streams are missing if the process failed to start.
       if (!stream) continue;
@@ -247,6 +255,12 @@ export class Supervisor {
       run.asked = true;
       run.process.kill('SIGKILL');
     }
+  }
+
+  private reportProcesses(): void {
+    const children = [...this.running.values()].map((run) => run.process);
+    const live = children.filter(({ exitCode, signalCode }) => exitCode === null && signalCode === null);
+    this.events.onProcesses?.(live.flatMap(({ pid }) => pid ?? []));
   }
 
   private node(id: string): SupervisedNode {

@@ -1,14 +1,17 @@
 import { type Command, Option } from 'commander';
-import { canonicalConfiguration, configurationFile } from '../../config/config.ts';
+import { canonicalConfiguration, configurationFile, ownMember } from '../../config/config.ts';
 import { ConfigError } from '../../config/config-error.ts';
 import type { ParsedConfig } from '../../config/parse-config.ts';
 import { type LinkOverrides, runNode } from '../../server/run-node.ts';
 import { onStopSignal } from '../../server/stop-signals.ts';
-import { type HostNode, HostNodes, planHostNodes, planShards } from '../../supervisor/host-nodes.ts';
+import { requireOwnDirectory } from '../../supervisor/host-directory.ts';
+import { HostNodes } from '../../supervisor/host-nodes.ts';
+import { type HostNode, planHostNodes, planShards } from '../../supervisor/host-plan.ts';
+import { logLine } from '../../supervisor/log-line.ts';
 import { requireStoredShards } from '../../supervisor/shard-count.ts';
-import { SERVER_EXIT } from '../exit-code.ts';
+import { exitCodeOf, SERVER_EXIT } from '../exit-code.ts';
 import type { CommandContext } from '../run-command.ts';
-import { addServerOptions, loadConfig, type ServerFlags } from '../server-settings.ts';
+import { addServerOptions, loadConfig, type ServerFlags, withConfigFile } from '../server-settings.ts';
 import { withShards } from '../shard-flags.ts';
 
 export function addServerCommand(program: Command, context: CommandContext): void {
@@ -53,6 +56,7 @@ export function addServerCommand(program: Command, context: CommandContext): voi
       let flags = given;
       let loaded: ParsedConfig;
       try {
+        flags = withConfigFile(flags, terminal);
         if (nodes !== undefined) {
           if (shards !== undefined) throw new ConfigError(['--shards and --nodes cannot be used together']);
           const ids = nodes.split(',').map((id) => id.trim());
@@ -61,7 +65,10 @@ export function addServerCommand(program: Command, context: CommandContext): voi
         }
         if (shards !== undefined) flags = withShards(flags, shards, terminal);
         loaded = loadConfig(flags, terminal);
-        if (!isPrinting) requireStoredShards(loaded.config);
+        if (!isPrinting) {
+          requireStoredShards(loaded.config);
+          if (!isSupervisedShard(loaded, flags)) requireOwnDirectory(loaded.config);
+        }
         if (!isPrinting && loaded.machine !== undefined) {
           context.exit(await runHost(planShards(loaded.config, flags, terminal), flags));
           return;
@@ -69,9 +76,7 @@ export function addServerCommand(program: Command, context: CommandContext): voi
         if (flags.devLinks === true && (process.send === undefined || loaded.config.cluster.id !== 'dev'))
           throw new ConfigError(['--dev-links works only in the nodes that "kindred dev" starts']);
       } catch (error) {
-        if (!(error instanceof ConfigError)) throw error;
-        terminal.err(`${error.message}\n`);
-        context.exit(SERVER_EXIT.usage);
+        context.exit(reportFailedCheck(error as Error, terminal));
         return;
       }
       if (isPrinting) {
@@ -101,6 +106,23 @@ export function addServerCommand(program: Command, context: CommandContext): voi
       context.exit(await runNode(loaded, nodeLog, flags.exitWithParent === true, links));
     },
   );
+}
+
+/** Returns the exit code. Rethrows an error that an operator can't act on. */
+function reportFailedCheck(error: Error, terminal: CommandContext['terminal']): number {
+  const exitCode = exitCodeOf(error);
+  if (exitCode === SERVER_EXIT.failed) throw error;
+  if (error instanceof ConfigError) terminal.err(`${error.message}\n`);
+  else terminal.out(`${logLine('fatal', `the node could not start: ${error.message}`, { exitCode })}\n`);
+  return exitCode;
+}
+
+/** The supervisor has checked the directory for its shards. */
+function isSupervisedShard(
+  { config, machine }: ParsedConfig,
+  flags: { readonly exitWithParent?: boolean },
+): boolean {
+  return flags.exitWithParent === true && machine === undefined && ownMember(config).machine !== undefined;
 }
 
 /** Starts the nodes of this host, and waits until all have stopped. Returns the exit code. */
