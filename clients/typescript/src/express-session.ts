@@ -1,15 +1,23 @@
 /** A session store for express-session, which must be installed. */
 
 import { callbackify } from 'node:util';
-import { type Session, type SessionData, Store } from 'express-session';
+import { Session, type SessionData, Store } from 'express-session';
 import { checkAdapterOptions } from './adapter-options.ts';
 import type { Client } from './client.ts';
 import { InvalidArgument, KindredError } from './error.ts';
 import type { KeyState } from './found-key.ts';
 import { bucketOf } from './group.ts';
 import type { Resolver } from './resolver.ts';
+import {
+  type Attributes,
+  attributesOf,
+  changedNames,
+  changeSession,
+  mergeSessions,
+  replaceSession,
+} from './session-attributes.ts';
 import { deletion, type UpdateFunction } from './update.ts';
-import { Value } from './value.ts';
+import type { Value } from './value.ts';
 import { compareWritten, type ValueVersion, type Version } from './version.ts';
 
 /** Options for a {@link KindredStore}. */
@@ -26,17 +34,26 @@ export interface KindredStoreOptions {
 
 type Callback<Result> = (error: unknown, result?: Result) => void;
 
+/** What a request knows about a stored session. */
+interface Loaded {
+  readonly id: string;
+  /** The attributes as the request last loaded or saved them. */
+  attributes: Attributes;
+  /** The attributes that changed in saves that are still running or have failed. */
+  readonly unsaved: Set<string>;
+}
+
 /**
- * Stores each session as a JSON value that expires with its cookie. If requests change a session concurrently, the last one wins.
- * Destroying a session wins over every request that loaded it.
+ * Stores each session as a JSON value that expires with its cookie. A request saves only the top-level attributes that it changed, so
+ * concurrent requests keep each other's changes. Destroying a session wins over every request that loaded it.
  */
 export class KindredStore extends Store {
   readonly #client: Client;
   readonly #bucket: string;
   readonly #prefix: string;
   readonly #ttlMs: number;
-  /** The sessions that were read from the store. Saving one of them must not re-create it after it has been destroyed. */
-  readonly #loaded = new WeakSet<SessionData>();
+  /** The sessions that are known to have been stored. Saving one of them must not re-create it after it has been destroyed. */
+  readonly #loaded = new WeakMap<SessionData, Loaded>();
   #isBucketChecked = false;
 
   constructor(options: KindredStoreOptions) {
@@ -54,27 +71,30 @@ export class KindredStore extends Store {
 
   override createSession(...args: Parameters<Store['createSession']>): Session & SessionData {
     const session = super.createSession(...args);
-    this.#loaded.add(session);
-    return session;
+    return this.#track(session.id, session);
   }
 
   override get(id: string, callback: Callback<SessionData | null>): void {
     finish(callback, async () => {
       const found = await this.#client.get(this.#bucket, this.#prefix + id, everyVersion);
-      return sessionOf(found) ?? null;
+      const session = sessionOf(found);
+      return session === undefined ? null : this.#track(id, session);
     });
   }
 
   override set(id: string, session: SessionData, callback?: Callback<void>): void {
     finish(callback, async () => {
       // Serialize before the first await, because the request can continue to change the session.
-      const text = JSON.stringify(session);
-      await this.#update(id, this.#ttlMsOf(session), async (current) => {
+      const attributes = attributesOf(session);
+      const ttlMs = this.#ttlMsOf(session);
+      const loaded = this.#loaded.get(session);
+      if (loaded?.id === id) return await this.#saveChanges(loaded, attributes, ttlMs);
+      await this.#update(id, ttlMs, async (current) => {
         await this.#checkBucket();
-        if (current === undefined && this.#loaded.has(session)) return undefined;
-        const metadata = { generation: String(generationOf(current) + 1) };
-        return new Value(text, { contentType: 'application/json', metadata });
+        return replaceSession(current, attributes);
       });
+      // A request can save its new session again, whereas a program may reuse a plain object to create a session again.
+      if (session instanceof Session) this.#loaded.set(session, { id, attributes, unsaved: new Set() });
     });
   }
 
@@ -115,7 +135,7 @@ export class KindredStore extends Store {
       // `client.count` would include destroyed sessions that still have a sibling.
       const options = { ...everyVersion, omitData: true, prefix: this.#prefix };
       for await (const { state } of this.#client.scanValues(this.#bucket, options)) {
-        if (winnerOf(versionsOf(state)) !== undefined) count += 1;
+        if (liveVersions(versionsOf(state)).length > 0) count += 1;
       }
       return count;
     });
@@ -134,6 +154,22 @@ export class KindredStore extends Store {
       }
       await destroyAll();
     });
+  }
+
+  #track<Data extends SessionData>(id: string, session: Data): Data {
+    this.#loaded.set(session, { id, attributes: attributesOf(session), unsaved: new Set() });
+    return session;
+  }
+
+  async #saveChanges(loaded: Loaded, attributes: Attributes, ttlMs: number): Promise<void> {
+    for (const name of changedNames(loaded.attributes, attributes)) loaded.unsaved.add(name);
+    loaded.attributes = attributes;
+    const names = [...loaded.unsaved];
+    await this.#update(loaded.id, ttlMs, async (current) => {
+      await this.#checkBucket();
+      return current && changeSession(current, attributes, names);
+    });
+    if (loaded.attributes === attributes) loaded.unsaved.clear();
   }
 
   /**
@@ -176,25 +212,17 @@ const concurrencyMax = 32;
 /** Read options that override the client's defaults, which could hide a deletion. */
 const everyVersion = { onConflict: 'RETURN_ALL', omitData: false } as const;
 
-const resolver: Resolver = (versions) => winnerOf(versions)?.value;
+const resolver: Resolver = (versions) => merge(liveVersions(versions));
 
-/**
- * Picks the sibling that represents the session, or nothing if the session was destroyed. A touch rewrites the old value with a new
- * timestamp, so the generation takes precedence over the timestamp. Otherwise, a touch could undo a concurrent save.
- */
-function winnerOf(versions: readonly Version[]): ValueVersion | undefined {
+/** Returns the siblings that have a value, oldest first, or none if the session was destroyed. */
+function liveVersions(versions: readonly Version[]): readonly ValueVersion[] {
   // An expired value also appears as a deletion, but it has an expiration time.
-  if (versions.some(({ kind, expireTime }) => kind === 'deleted' && expireTime === undefined))
-    return undefined;
-  return versions
-    .filter((version) => version.kind === 'value')
-    .sort((a, b) => generationOf(a.value) - generationOf(b.value) || compareWritten(a, b))
-    .at(-1);
+  if (versions.some(({ kind, expireTime }) => kind === 'deleted' && expireTime === undefined)) return [];
+  return versions.filter((version) => version.kind === 'value').sort(compareWritten);
 }
 
-/** Returns how many times the session has been saved. */
-function generationOf(value: Value | undefined): number {
-  return Number(value?.metadata['generation'] ?? 0);
+function merge(live: readonly ValueVersion[]): Value | undefined {
+  return live.length === 0 ? undefined : live.map(({ value }) => value).reduce(mergeSessions);
 }
 
 function versionsOf(found: KeyState): readonly Version[] {
@@ -202,11 +230,11 @@ function versionsOf(found: KeyState): readonly Version[] {
 }
 
 function sessionOf(found: KeyState): SessionData | undefined {
-  const winner = winnerOf(versionsOf(found));
-  if (winner === undefined) return undefined;
-  const session = winner.value.json<SessionData>();
+  const live = liveVersions(versionsOf(found));
+  const session = merge(live)?.json<SessionData>();
+  const expiresMs = Math.max(...live.map(({ expireTime }) => expireTime?.getTime() ?? 0));
   // A touch doesn't update the stored cookie. Saving the session with that outdated expiration time would destroy it.
-  if (session.cookie?.expires && winner.expireTime) session.cookie.expires = winner.expireTime;
+  if (session?.cookie?.expires && expiresMs > 0) session.cookie.expires = new Date(expiresMs);
   return session;
 }
 

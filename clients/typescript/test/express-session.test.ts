@@ -14,6 +14,7 @@ import { startServer } from './support/test-server.ts';
 declare module 'express-session' {
   interface SessionData {
     user?: string;
+    theme?: string;
   }
 }
 
@@ -42,6 +43,11 @@ async function startSite(options: Partial<KindredStoreOptions>, cookie: CookieOp
       request.session.user = request.params.user;
       response.send('hello');
     })
+    .get('/theme{/:theme}', (request, response) => {
+      if (request.params.theme === undefined) delete request.session.theme;
+      else request.session.theme = request.params.theme;
+      response.send('done');
+    })
     .get('/slow{/:user}', async (request, response) => {
       slow.entered.resolve();
       await slow.released.promise;
@@ -65,6 +71,7 @@ async function startSite(options: Partial<KindredStoreOptions>, cookie: CookieOp
     slow,
     logIn,
     get: promisify(store.get.bind(store)),
+    set: promisify(store.set.bind(store)),
     all: promisify(store.all.bind(store)),
     length: promisify(store.length.bind(store)),
     clear: promisify(store.clear.bind(store)),
@@ -98,6 +105,41 @@ describe.each(['default', 'linearizable'])('in the bucket %s', (bucket) => {
     await request;
     expect(await ann('/user')).toBe('nobody');
     expect(await length()).toBe(0);
+  });
+
+  test.each([
+    ['sets', '/theme/dark', 'dark'],
+    ['removes', '/theme', undefined],
+  ])('a request keeps the change of a concurrent one that %s another attribute', async (_, path, theme) => {
+    const { logIn, slow, get } = await startSite({ bucket });
+    const ann = await logIn('ann');
+    await ann('/theme/light');
+    const request = ann('/slow/anna');
+    await slow.entered.promise;
+    await ann(path);
+    slow.released.resolve();
+    await request;
+    const saved = await get(await ann('/id'));
+    expect([saved?.user, saved?.theme]).toEqual(['anna', theme]);
+  });
+
+  test('a second save sends only what changed since the first', async () => {
+    const { get, set } = await startSite({ bucket });
+    await set('id', sessionData('ann'));
+    const [first, second] = [(await get('id')) as SessionData, (await get('id')) as SessionData];
+    await set('id', Object.assign(first, { user: 'anna' }));
+    await set('id', Object.assign(second, { user: 'annie' }));
+    await set('id', Object.assign(first, { theme: 'dark' }));
+    expect(await get('id')).toMatchObject({ user: 'annie', theme: 'dark' });
+  });
+
+  test("a request that created a session can't restore it after a logout", async () => {
+    const { store, get, set } = await startSite({ bucket });
+    const created = Reflect.construct(session.Session, [{ sessionID: 'id' }, sessionData('ann')]);
+    await set('id', created);
+    await promisify(store.destroy.bind(store))('id');
+    await set('id', Object.assign(created, { theme: 'dark' }));
+    expect(await get('id')).toBeNull();
   });
 
   test('lists, counts and clears only its own sessions', async () => {
@@ -178,6 +220,70 @@ describe('siblings', () => {
     await touchConcurrently(hourMs);
     await server.advanceClock(hourMs / 2);
     expect(await ann('/user')).toBe('ann');
+  });
+
+  /** Returns the value that a save writes, and then restores the session, as if the save had reached only another replica. */
+  async function savedElsewhere(key: string, save: () => Promise<unknown>): Promise<Value> {
+    const before = await stored(key);
+    await save();
+    const after = await stored(key);
+    await server.client.update('default', key, () => before);
+    return after;
+  }
+
+  async function stored(key: string): Promise<Value> {
+    const found = await server.client.get('default', key);
+    if (found.state !== 'found') throw new Error(found.state);
+    return found.value;
+  }
+
+  async function race(key: string, values: readonly Value[]): Promise<void> {
+    const { context } = await server.client.get('default', key);
+    for (const value of values) await server.client.put('default', key, value, { context, ttlMs: hourMs });
+  }
+
+  test.each([
+    ['/login/anna', '/theme/dark', 'dark'],
+    ['/theme/dark', '/login/anna', 'dark'],
+    ['/login/anna', '/theme', undefined],
+    ['/theme', '/login/anna', undefined],
+  ])('%s and then %s both keep their change', async (first, second, theme) => {
+    const { ann, key, prefix, get } = await loggedIn();
+    await ann('/theme/light');
+    await race(key, [
+      await savedElsewhere(key, () => ann(first)),
+      await savedElsewhere(key, () => ann(second)),
+    ]);
+    const merged = await get(key.slice(prefix.length));
+    expect([merged?.user, merged?.theme]).toEqual(['anna', theme]);
+    expect(await ann('/user')).toBe('anna');
+    expect((await stored(key)).json<SessionData>().theme).toBe(theme);
+  });
+
+  test('changes still merge after more attributes have changed than the metadata can list', async () => {
+    const { ann, key, prefix, get, set } = await loggedIn();
+    const id = key.slice(prefix.length);
+    const many = Object.fromEntries(Array.from({ length: 500 }, (_, place) => [`attribute-${place}`, place]));
+    const saveMany = async () => set(id, Object.assign((await get(id)) as SessionData, many));
+    await race(key, [
+      await savedElsewhere(key, () => ann('/login/anna')),
+      await savedElsewhere(key, saveMany),
+    ]);
+    expect(await get(id)).toMatchObject({ ...many, user: 'anna' });
+  });
+
+  test('a save merges with a concurrent one by release 0.5.0, which can read the result', async () => {
+    const { ann, key } = await loggedIn();
+    const asReleased = (data: object, generation: string): Value =>
+      new Value(JSON.stringify(data), { contentType: 'application/json', metadata: { generation } });
+    const data = (await stored(key)).json<SessionData>();
+    await server.client.update('default', key, () => asReleased(data, '7'));
+    const ours = await savedElsewhere(key, () => ann('/theme/dark'));
+    await race(key, [ours, asReleased({ ...data, user: 'anna' }, '8')]);
+    expect(await ann('/user')).toBe('anna');
+    const merged = await stored(key);
+    expect(merged.json()).toEqual({ cookie: expect.anything(), user: 'anna', theme: 'dark' });
+    expect(merged.metadata['generation']).toBe('8');
   });
 
   test('the later of two concurrent saves wins', async () => {
