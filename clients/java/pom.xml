@@ -36,6 +36,16 @@
     <module>testee</module>
   </modules>
 
+  <profiles>
+    <profile>
+      <!-- Without this profile, a build downloads nothing from Spring. -->
+      <id>spring</id>
+      <modules>
+        <module>spring-session</module>
+      </modules>
+    </profile>
+  </profiles>
+
   <properties>
     <maven.compiler.release>17</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>

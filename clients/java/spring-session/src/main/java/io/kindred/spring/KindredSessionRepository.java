@@ -1,0 +1,205 @@
+package io.kindred.spring;
+
+import io.grpc.Status;
+import io.kindred.client.BucketSettings;
+import io.kindred.client.Expiry;
+import io.kindred.client.Key;
+import io.kindred.client.KindredClient;
+import io.kindred.client.KindredException;
+import io.kindred.client.Update;
+import io.kindred.client.UpdateOptions;
+import io.kindred.client.Value;
+import io.kindred.client.ValueCodec;
+import io.kindred.client.Version;
+import io.kindred.spring.StoredSession.Changes;
+import java.time.Duration;
+import java.time.Instant;
+import java.util.Comparator;
+import java.util.List;
+import java.util.Objects;
+import java.util.Optional;
+import java.util.concurrent.atomic.AtomicReference;
+import org.springframework.core.serializer.support.DeserializingConverter;
+import org.springframework.core.serializer.support.SerializingConverter;
+import org.springframework.session.MapSession;
+import org.springframework.session.Session;
+import org.springframework.session.SessionRepository;
+import org.springframework.util.ClassUtils;
+
+/**
+ * Stores Spring sessions in Kindred. A request saves only the attributes that it has set or
+ * removed, so concurrent requests keep each other's changes. Deleting a session wins over every
+ * request that loaded it.
+ *
+ * <p>Call the setters before the first request. After that, this class is thread-safe.
+ */
+public final class KindredSessionRepository implements SessionRepository<Session> {
+
+  private static final UpdateOptions MERGING =
+      UpdateOptions.DEFAULT.withResolver(KindredSessionRepository::resolve);
+
+  /** A session can have a timeout of zero, but a TTL must be positive. */
+  private static final Duration TTL_MIN = Duration.ofSeconds(1);
+
+  private final KindredClient client;
+  private final String bucket;
+  private String prefix = "spring-session/";
+  private Duration timeout = MapSession.DEFAULT_MAX_INACTIVE_INTERVAL;
+  private ValueCodec<Object> codec = javaSerialization();
+  private volatile boolean isBucketChecked;
+
+  /**
+   * Creates a repository without sending a request.
+   *
+   * @param client the client, which the repository doesn't close
+   * @param bucket a bucket that keeps siblings or is linearizable
+   */
+  public KindredSessionRepository(KindredClient client, String bucket) {
+    this.client = Objects.requireNonNull(client, "client");
+    this.bucket = Objects.requireNonNull(bucket, "bucket");
+  }
+
+  /**
+   * Sets the prefix of every key. Default: {@code spring-session/}.
+   *
+   * @param prefix the prefix, which separates applications that share a bucket
+   */
+  public void setKeyPrefix(String prefix) {
+    this.prefix = Objects.requireNonNull(prefix, "prefix");
+  }
+
+  /**
+   * Sets how long to keep an unused session. Default: 30 minutes.
+   *
+   * @param interval the interval; if it is negative, only the bucket's default TTL applies
+   */
+  public void setDefaultMaxInactiveInterval(Duration interval) {
+    this.timeout = Objects.requireNonNull(interval, "interval");
+  }
+
+  /**
+   * Sets how attributes are converted to bytes. Default: Java serialization.
+   *
+   * @param codec the codec, whose content type and metadata are not stored
+   */
+  public void setAttributeCodec(ValueCodec<Object> codec) {
+    this.codec = Objects.requireNonNull(codec, "codec");
+  }
+
+  @Override
+  public Session createSession() {
+    return new RequestSession(StoredSession.create(Instant.now(), timeout), true, codec);
+  }
+
+  @Override
+  public void save(Session session) {
+    if (!(session instanceof RequestSession own)) {
+      throw new IllegalArgumentException("the session must come from createSession or findById");
+    }
+    own.save(this::write);
+  }
+
+  @Override
+  public Session findById(String id) {
+    // Unlike a get, an update reads all siblings at a quorum, whatever the client's defaults are.
+    return keyOf(id)
+        .flatMap(key -> client.update(key, current -> Update.keep(), MERGING).value())
+        .map(StoredSession::decode)
+        .filter(stored -> SessionIds.match(stored.id().value(), id))
+        .map(stored -> new RequestSession(stored, false, codec))
+        .filter(session -> !session.isExpired())
+        .orElse(null);
+  }
+
+  /** Deletes a session, even if a concurrent request has changed its ID. */
+  @Override
+  public void deleteById(String id) {
+    keyOf(id).ifPresent(key -> client.update(key, current -> Update.delete(), MERGING));
+  }
+
+  private void write(Changes changes, boolean isNew) {
+    Key key = keyOf(changes.id()).orElseThrow();
+    checkBucket(key);
+    Optional<Duration> next = changes.timeout().or(() -> Optional.of(changes.base().timeout().value()));
+    while (next.isPresent()) {
+      next = tryWrite(key, changes, isNew, next.get());
+    }
+  }
+
+  /**
+   * An update needs its TTL before it reads the session. If another request has changed the timeout,
+   * this method therefore writes nothing, and returns the new timeout.
+   */
+  private Optional<Duration> tryWrite(Key key, Changes changes, boolean isNew, Duration assumed) {
+    AtomicReference<Optional<Duration>> other = new AtomicReference<>();
+    Update.Step step =
+        current -> {
+          Optional<StoredSession> next =
+              current
+                  .map(StoredSession::decode)
+                  .or(() -> isNew ? Optional.of(changes.base()) : Optional.empty())
+                  .flatMap(changes::applyTo);
+          other.set(next.map(one -> one.timeout().value()).filter(one -> !one.equals(assumed)));
+          return next.isEmpty() || other.get().isPresent()
+              ? Update.keep()
+              : Update.put(next.get().encode());
+        };
+    client.update(key, step, expiringAfter(assumed));
+    return other.get();
+  }
+
+  private static UpdateOptions expiringAfter(Duration timeout) {
+    return timeout.isNegative()
+        ? MERGING
+        : MERGING.withExpiry(Expiry.after(timeout.compareTo(TTL_MIN) < 0 ? TTL_MIN : timeout));
+  }
+
+  /** Rejects a last-write-wins bucket, in which a save can overwrite a concurrent logout. */
+  private void checkBucket(Key key) {
+    if (isBucketChecked) {
+      return;
+    }
+    // The read fails if the bucket is missing, so ensureBucket only compares the conflict policy.
+    client.get(key);
+    try {
+      client.ensureBucket(
+          key.bucket().split("/", 2)[0],
+          BucketSettings.DEFAULT.withConflictPolicy(BucketSettings.Policy.LAST_WRITE_WINS));
+    } catch (KindredException e) {
+      if (e.code() != Status.Code.FAILED_PRECONDITION || e.detail().isPresent()) {
+        throw e;
+      }
+      isBucketChecked = true;
+      return;
+    }
+    throw new IllegalStateException(
+        bucket
+            + " is a last-write-wins bucket, which can lose a logout: use a bucket that keeps"
+            + " siblings or is linearizable");
+  }
+
+  private Optional<Key> keyOf(String id) {
+    return SessionIds.nameOf(id).map(name -> Key.of(bucket, prefix + name));
+  }
+
+  private static Optional<Value> resolve(List<Version> versions) {
+    // An expired value also appears as a deletion, but it has an expiration time.
+    if (versions.stream().anyMatch(one -> one.isDeletion() && one.expireTime().isEmpty())) {
+      return Optional.empty();
+    }
+    return versions.stream()
+        .sorted(Comparator.comparing(Version::writtenAt).thenComparing(Version::dot))
+        .flatMap(version -> version.value().stream())
+        .map(StoredSession::decode)
+        .reduce(StoredSession::merge)
+        .map(StoredSession::encode);
+  }
+
+  private static ValueCodec<Object> javaSerialization() {
+    SerializingConverter write = new SerializingConverter();
+    DeserializingConverter read = new DeserializingConverter(ClassUtils.getDefaultClassLoader());
+    return ValueCodec.of(
+        value -> Value.of(write.convert(value)),
+        stored -> read.convert(stored.data().toByteArray()));
+  }
+}
