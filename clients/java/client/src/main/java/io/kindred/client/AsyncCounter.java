@@ -86,6 +86,15 @@ public final class AsyncCounter {
     return field.read(AsyncDataTypes.COUNT);
   }
 
+  /**
+   * Reads the counter and its expiration time.
+   *
+   * @return the counter's state
+   */
+  public CompletableFuture<CounterState> read() {
+    return field.readCounter();
+  }
+
   private void sendWaiting() {
     List<Addition> together = new ArrayList<>();
     long sum = takeWaiting(together);

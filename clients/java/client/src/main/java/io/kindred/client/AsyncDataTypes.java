@@ -1,6 +1,7 @@
 package io.kindred.client;
 
 import io.kindred.v1.Change;
+import io.kindred.v1.GetResponse;
 import io.kindred.v1.KeyValueServiceGrpc;
 import io.kindred.v1.MergedValue;
 import io.kindred.v1.UpdateRequest;
@@ -156,7 +157,23 @@ public final class AsyncDataTypes {
     return read(read, extract);
   }
 
+  CompletableFuture<CounterState> readCounter() {
+    return get(
+        read,
+        response ->
+            new CounterState(
+                field(Responses.merged(response)).getCount(),
+                response.getVersionsList().stream()
+                    .findFirst()
+                    .filter(version -> version.hasExpireTime())
+                    .map(version -> Responses.instant(version.getExpireTime()))));
+  }
+
   private <T> CompletableFuture<T> read(ReadOptions how, Function<MergedValue, T> extract) {
+    return get(how, response -> extract.apply(field(Responses.merged(response))));
+  }
+
+  private <T> CompletableFuture<T> get(ReadOptions how, Function<GetResponse, T> decode) {
     return engine.read(
         KeyValueServiceGrpc.getGetMethod(),
         Requests.get(key, how),
@@ -164,7 +181,7 @@ public final class AsyncDataTypes {
         how,
         response -> {
           engine.observe(key, response.getReport().getTopologyEpoch());
-          return extract.apply(field(Responses.merged(response)));
+          return decode.apply(response);
         });
   }
 

@@ -45,4 +45,14 @@ public final class Counter {
   public long value() {
     return Blocking.call(() -> async.value());
   }
+
+  /**
+   * Reads the counter and its expiration time.
+   *
+   * @return the counter's state
+   * @throws KindredException if the operation fails
+   */
+  public CounterState read() {
+    return Blocking.call(async::read);
+  }
 }

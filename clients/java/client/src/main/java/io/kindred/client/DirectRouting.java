@@ -48,6 +48,7 @@ final class DirectRouting {
 
   private final Engine engine;
   private final Mode mode;
+  private final Discovery discovery;
   private final AtomicInteger misses = new AtomicInteger();
   private final int offset = ThreadLocalRandom.current().nextInt(1 << 20);
   private final Map<String, Table> tables = new ConcurrentHashMap<>();
@@ -55,8 +56,16 @@ final class DirectRouting {
   DirectRouting(Engine engine, Mode mode) {
     this.engine = engine;
     this.mode = mode;
+    this.discovery = new Discovery(engine.pool());
     // A table lists only the replicas in one region.
     engine.pool().regions().onSwitch().add(tables::clear);
+  }
+
+  /** Returns why the client uses only its listed endpoints, if it knows. */
+  Optional<String> discoveryProblem(long nowNanos) {
+    return mode == Mode.OFF
+        ? Optional.of("direct routing is turned off in this client")
+        : discovery.problem(nowNanos);
   }
 
   /** Returns the endpoint for a first attempt, or empty if any endpoint will do. */
@@ -107,11 +116,17 @@ final class DirectRouting {
             .filter(node -> node.hasIdentity() || isSeed(node, seeds))
             .filter(node -> pool.regions().allows(node.getAddress()))
             .map(pool::of)
-            .filter(Endpoint::isReady)
+            .filter(endpoint -> endpoint.isReady() || missed())
             .toList();
     return usable.isEmpty()
         ? Optional.empty()
         : Optional.of(usable.get(Math.floorMod(engine.pool().position(busy), usable.size())));
+  }
+
+  /** Notes that a candidate is unusable, and returns false. */
+  private boolean missed() {
+    discovery.missed();
+    return false;
   }
 
   private static boolean isSeed(PlacementNode node, List<Endpoint> seeds) {
@@ -163,9 +178,10 @@ final class DirectRouting {
         .map(engine.pool()::of)
         .filter(
             endpoint ->
-                endpoint.isUsable(System.nanoTime())
-                    && endpoint.isVerified()
-                    && !endpoint.health().isEjected())
+                (endpoint.isUsable(System.nanoTime())
+                        && endpoint.isVerified()
+                        && !endpoint.health().isEjected())
+                    || missed())
         .findFirst();
   }
 
@@ -274,6 +290,9 @@ final class DirectRouting {
         identifiesSeeds = identifiesSeeds(table);
         placement = table;
         forgetNodesThatLeft();
+        if (mode == Mode.AUTO) {
+          discovery.observe(table);
+        }
         future.complete(table);
       } else {
         future.completeExceptionally(error);

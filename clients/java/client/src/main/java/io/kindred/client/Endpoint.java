@@ -1,5 +1,6 @@
 package io.kindred.client;
 
+import com.google.common.util.concurrent.ListenableFuture;
 import com.google.common.util.concurrent.Uninterruptibles;
 import io.grpc.ConnectivityState;
 import io.grpc.Context;
@@ -42,6 +43,9 @@ final class Endpoint {
 
   /** The probe of the current connection, or null. */
   private volatile Future<ProbeResponse> reported;
+
+  private final long createdNanos = System.nanoTime();
+  private volatile boolean wasReached;
 
   private Batcher batcher;
 
@@ -94,6 +98,16 @@ final class Endpoint {
     return connect() == ConnectivityState.READY && !health.isEjected();
   }
 
+  /** Returns when the first connection attempt started. */
+  long createdNanos() {
+    return createdNanos;
+  }
+
+  /** Returns true if any connection has ever been verified. */
+  boolean wasReached() {
+    return wasReached;
+  }
+
   StreamConnections streams() {
     return streams;
   }
@@ -112,6 +126,7 @@ final class Endpoint {
     boolean first = expected.get() == 0;
     expected.set(identity);
     if (first) {
+      wasReached = false;
       verify();
     }
   }
@@ -131,10 +146,21 @@ final class Endpoint {
   private synchronized void verify() {
     reported = null;
     if (expected.get() != 0 && channel.getState(false) == ConnectivityState.READY) {
-      Context.ROOT.run(
-          () ->
-              reported =
-                  ProbeServiceGrpc.newFutureStub(channel).probe(ProbeRequest.getDefaultInstance()));
+      Context.ROOT.run(this::probe);
+    }
+    noteReached();
+  }
+
+  private void probe() {
+    ListenableFuture<ProbeResponse> probe =
+        ProbeServiceGrpc.newFutureStub(channel).probe(ProbeRequest.getDefaultInstance());
+    reported = probe;
+    probe.addListener(this::noteReached, Runnable::run);
+  }
+
+  private void noteReached() {
+    if (channel.getState(false) == ConnectivityState.READY && isVerified()) {
+      wasReached = true;
     }
   }
 

@@ -58,6 +58,16 @@ final class EndpointPool {
 
   /** Returns the endpoint for an address, creating it if necessary. */
   Endpoint at(String address) {
+    Endpoint endpoint = findOrCreate(address);
+    if (closed) {
+      // Routing can discover a member while the client closes. It would otherwise reconnect
+      // forever.
+      endpoint.close(ManagedChannel::shutdownNow);
+    }
+    return endpoint;
+  }
+
+  private Endpoint findOrCreate(String address) {
     return byAddress.computeIfAbsent(
         address,
         name -> {
@@ -191,6 +201,11 @@ final class EndpointPool {
     return regions.active();
   }
 
+  /** Returns the endpoints that the program didn't list. */
+  List<Endpoint> discovered() {
+    return byAddress.values().stream().filter(one -> !listed.contains(one)).toList();
+  }
+
   List<Endpoint> all() {
     return byAddress.values().stream()
         .filter(one -> one.isVerified() && regions.allows(one.address()))
@@ -200,10 +215,14 @@ final class EndpointPool {
   void close() {
     closed = true;
     byAddress.values().forEach(endpoint -> endpoint.close(ManagedChannel::shutdownNow));
+    // The channels share one deadline, because a cluster can have hundreds of blocked members.
+    long deadlineNanos = System.nanoTime() + TimeUnit.SECONDS.toNanos(1);
     boolean interrupted = false;
     for (Endpoint endpoint : byAddress.values()) {
       try {
-        endpoint.channel().awaitTermination(1, TimeUnit.SECONDS);
+        endpoint
+            .channel()
+            .awaitTermination(deadlineNanos - System.nanoTime(), TimeUnit.NANOSECONDS);
       } catch (InterruptedException e) {
         interrupted = true;
         break;

@@ -10,6 +10,7 @@ import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.TimeUnit;
 
 /**
  * A lock that is held until it is closed or lost.
@@ -182,6 +183,14 @@ public final class HeldLock implements AutoCloseable {
   /** Renews the lease periodically until the lock is closed or lost. */
   void keep() {
     touchIn(Duration.ofNanos(untilNanos - System.nanoTime()).minus(ttl).plus(interval));
+  }
+
+  /** Ends the lock when its lease expires, even if the client has been closed by then. */
+  void endAfterTtl() {
+    ended
+        .copy()
+        .completeOnTimeout(null, untilNanos - System.nanoTime(), TimeUnit.NANOSECONDS)
+        .thenRunAsync(() -> ended.complete(null), engine::execute);
   }
 
   private void touchIn(Duration wait) {

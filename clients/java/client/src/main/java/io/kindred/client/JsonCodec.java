@@ -60,7 +60,7 @@ record JsonCodec<T>(TypeToken<T> type, Gson gson) implements ValueCodec<T> {
     if (hasUnpairedSurrogate(json)) {
       check(gson.toJsonTree(value, type.getType()), "$");
     }
-    if (json.equals("null")) {
+    if (json.equals("null") && value != null) {
       // Gson writes null for an anonymous or local class.
       throw new IllegalArgumentException(
           "Gson can't convert " + value.getClass().getName() + ": use a record or a named class");
@@ -70,6 +70,15 @@ record JsonCodec<T>(TypeToken<T> type, Gson gson) implements ValueCodec<T> {
 
   @Override
   public T decode(Value stored) {
+    T value = parse(stored);
+    // Gson also reads empty data and an unknown enum constant as null.
+    if (value == null && !stored.text().strip().equals("null")) {
+      throw new IllegalArgumentException("the data is empty, or is not a value of " + type);
+    }
+    return value;
+  }
+
+  private T parse(Value stored) {
     if (!stored.data().toByteString().isValidUtf8()) {
       throw new IllegalArgumentException("the data is not valid UTF-8");
     }
@@ -105,7 +114,7 @@ record JsonCodec<T>(TypeToken<T> type, Gson gson) implements ValueCodec<T> {
     }
   }
 
-  private static boolean hasUnpairedSurrogate(String text) {
+  static boolean hasUnpairedSurrogate(String text) {
     int index = 0;
     while (index < text.length()) {
       int point = text.codePointAt(index);

@@ -547,6 +547,15 @@ public final class KindredAsyncClient implements AutoCloseable {
     return engine.pool().regions().current();
   }
 
+  /**
+   * Reports why the client uses only the endpoints that you listed. This sends no request.
+   *
+   * @return the reason, or empty if discovery works or the client hasn't tried it yet
+   */
+  public Optional<String> discoveryProblem() {
+    return engine.routing().discoveryProblem(System.nanoTime());
+  }
+
   /** Closes all connections. In-flight operations fail, so close pipelines first. */
   @Override
   public void close() {

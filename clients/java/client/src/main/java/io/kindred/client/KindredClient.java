@@ -88,8 +88,7 @@ public final class KindredClient implements AutoCloseable {
    * Creates a bucket with the default settings unless it exists.
    *
    * @param name the bucket's name
-   * @return true if this call is known to have created the bucket; if identical calls race, more
-   *     than one can return true
+   * @return true if this call is known to have created it; several racing calls can return true
    * @throws KindredException if the operation fails
    */
   public boolean ensureBucket(String name) {
@@ -102,8 +101,7 @@ public final class KindredClient implements AutoCloseable {
    *
    * @param name the bucket's name
    * @param settings the required settings
-   * @return true if this call is known to have created the bucket; if identical calls race, more
-   *     than one can return true
+   * @return true if this call is known to have created it; several racing calls can return true
    * @throws KindredException with the code FAILED_PRECONDITION if the bucket exists with a
    *     different value for one of the settings
    */
@@ -307,8 +305,7 @@ public final class KindredClient implements AutoCloseable {
   /**
    * Writes multiple keys with the client's default options.
    *
-   * @param mutations at most 1,000 mutations and 4 MiB in total, applied independently and in any
-   *     order
+   * @param mutations at most 1,000 mutations and 4 MiB, applied independently and in any order
    * @return one item per mutation, in request order
    * @throws KindredException if the operation fails
    */
@@ -319,8 +316,7 @@ public final class KindredClient implements AutoCloseable {
   /**
    * Writes multiple keys.
    *
-   * @param mutations at most 1,000 mutations and 4 MiB in total, applied independently and in any
-   *     order
+   * @param mutations at most 1,000 mutations and 4 MiB, applied independently and in any order
    * @param options the defaults for mutations without write options; a request ID set here
    *     identifies the whole batch
    * @return one item per mutation, in request order
@@ -333,8 +329,7 @@ public final class KindredClient implements AutoCloseable {
   /**
    * Writes multiple keys and reports each result as it arrives.
    *
-   * @param mutations at most 1,000 mutations and 4 MiB in total, applied independently and in any
-   *     order
+   * @param mutations at most 1,000 mutations and 4 MiB, applied independently and in any order
    * @param options the defaults for mutations without write options; a request ID set here
    *     identifies the whole batch
    * @param onItem called once per mutation, in any order, on the calling thread
@@ -352,8 +347,7 @@ public final class KindredClient implements AutoCloseable {
    * Writes multiple keys, and throws an exception if any write fails. Use this method instead of
    * {@link #batchWrite(List)} if you don't check each item.
    *
-   * @param mutations at most 1,000 mutations and 4 MiB in total, applied independently and in any
-   *     order
+   * @param mutations at most 1,000 mutations and 4 MiB, applied independently and in any order
    * @return one result per mutation, in request order
    * @throws KindredException the error of the first failed mutation. Its outcome describes only
    *     that mutation, and the others may have been applied.
@@ -606,6 +600,15 @@ public final class KindredClient implements AutoCloseable {
    */
   public Optional<String> region() {
     return async.region();
+  }
+
+  /**
+   * Reports why the client uses only the endpoints that you listed. This sends no request.
+   *
+   * @return the reason, or empty if discovery works or the client hasn't tried it yet
+   */
+  public Optional<String> discoveryProblem() {
+    return async.discoveryProblem();
   }
 
   /** Closes all connections. In-flight operations fail, so close pipelines first. */

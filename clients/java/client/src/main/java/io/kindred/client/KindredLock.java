@@ -35,9 +35,10 @@ public final class KindredLock {
   private final Duration ttl;
   private final Optional<Duration> maxWait;
   private final Optional<String> holder;
+  private final boolean renews;
 
   KindredLock(KindredAsyncClient client, Engine engine, Key key) {
-    this(client, engine, key, DEFAULT_TTL, Optional.empty(), Optional.empty());
+    this(client, engine, key, DEFAULT_TTL, Optional.empty(), Optional.empty(), true);
   }
 
   private KindredLock(
@@ -46,13 +47,15 @@ public final class KindredLock {
       Key key,
       Duration ttl,
       Optional<Duration> maxWait,
-      Optional<String> holder) {
+      Optional<String> holder,
+      boolean renews) {
     this.client = client;
     this.engine = engine;
     this.key = key;
     this.ttl = ttl;
     this.maxWait = maxWait;
     this.holder = holder;
+    this.renews = renews;
   }
 
   /**
@@ -62,7 +65,7 @@ public final class KindredLock {
    * @return a copy of this lock with the new setting
    */
   public KindredLock withTtl(Duration span) {
-    return new KindredLock(client, engine, key, span, maxWait, holder);
+    return new KindredLock(client, engine, key, span, maxWait, holder, renews);
   }
 
   /**
@@ -72,7 +75,7 @@ public final class KindredLock {
    * @return a copy of this lock with the new setting
    */
   public KindredLock withPatience(Duration wait) {
-    return new KindredLock(client, engine, key, ttl, Optional.of(wait), holder);
+    return new KindredLock(client, engine, key, ttl, Optional.of(wait), holder, renews);
   }
 
   /**
@@ -82,7 +85,17 @@ public final class KindredLock {
    * @return a copy of this lock with the new setting
    */
   public KindredLock withHolder(String name) {
-    return new KindredLock(client, engine, key, ttl, maxWait, Optional.of(name));
+    return new KindredLock(client, engine, key, ttl, maxWait, Optional.of(name), renews);
+  }
+
+  /**
+   * Gives the lock a fixed lifetime. Unless you close it earlier, it is {@linkplain HeldLock#lost
+   * lost} one {@linkplain #withTtl TTL} after it was acquired.
+   *
+   * @return a copy of this lock with the new setting
+   */
+  public KindredLock withoutRenewal() {
+    return new KindredLock(client, engine, key, ttl, maxWait, holder, false);
   }
 
   /**
@@ -212,11 +225,13 @@ public final class KindredLock {
     }
 
     private void hold(HeldLock lock) {
-      if (result.complete(lock)) {
-        lock.keep();
-      } else {
+      if (!result.complete(lock)) {
         // The caller has stopped waiting.
         lock.releaseAsync();
+      } else if (renews) {
+        lock.keep();
+      } else {
+        lock.endAfterTtl();
       }
     }
 

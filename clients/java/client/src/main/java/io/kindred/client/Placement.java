@@ -5,6 +5,7 @@ import io.kindred.v1.GetPlacementResponse;
 import io.kindred.v1.PlacementNode;
 import java.nio.charset.StandardCharsets;
 import java.util.List;
+import java.util.Optional;
 import java.util.stream.IntStream;
 import java.util.stream.Stream;
 import net.jpountz.xxhash.XXHash64;
@@ -25,6 +26,8 @@ final class Placement {
   private final List<PlacementNode> nodes;
   private final int[] replicas;
   private final boolean discovers;
+  private final String discoveryOffReason;
+  private final boolean warnsAboutDiscovery;
 
   private Placement(GetPlacementResponse table) {
     topologyEpoch = table.getTopologyEpoch();
@@ -32,6 +35,11 @@ final class Placement {
     replication = table.getReplication();
     nodes = table.getNodesList();
     discovers = nodes.stream().anyMatch(PlacementNode::hasIdentity);
+    discoveryOffReason =
+        table.hasDiscoveryOffReason()
+            ? table.getDiscoveryOffReason()
+            : "the cluster offers no members, and nodes before 0.6.0 don't report why";
+    warnsAboutDiscovery = table.getDiscoveryWarning();
     replicas = table.getHomesList().stream().mapToInt(Integer::intValue).toArray();
   }
 
@@ -101,6 +109,14 @@ final class Placement {
   /** Returns true if the cluster has given the nodes' identities. */
   boolean discovers() {
     return discovers;
+  }
+
+  Optional<String> discoveryOffReason() {
+    return discovers ? Optional.empty() : Optional.of(discoveryOffReason);
+  }
+
+  boolean warnsAboutDiscovery() {
+    return warnsAboutDiscovery;
   }
 
   List<PlacementNode> nodes() {

@@ -6,6 +6,7 @@ import java.time.Duration;
 import java.time.Instant;
 import java.util.Arrays;
 import java.util.List;
+import java.util.Map;
 import java.util.Optional;
 
 /**
@@ -22,6 +23,7 @@ record SerializedException(
     String endpoint,
     Conflict conflict,
     boolean undecodable,
+    Map<String, KindredException> failed,
     StackTraceElement[] stackTrace,
     Throwable cause,
     List<Throwable> suppressed)
@@ -41,6 +43,7 @@ record SerializedException(
         error.endpoint(),
         error instanceof ConflictException conflict ? Conflict.of(conflict) : null,
         error instanceof DecodeException,
+        error instanceof BulkWriteException bulk ? bulk.failed() : null,
         error.getStackTrace(),
         copy(error.getCause(), CAUSES_MAX),
         Arrays.stream(error.getSuppressed()).map(other -> copy(other, CAUSES_MAX)).toList());
@@ -67,6 +70,9 @@ record SerializedException(
     Optional<ErrorDetail> restored = Optional.ofNullable(detail).map(Detail::restore);
     if (undecodable) {
       return new DecodeException(message, cause);
+    }
+    if (failed != null) {
+      return new BulkWriteException(message, outcome, failed);
     }
     if (conflict == null) {
       Optional<RequestId> id = Optional.ofNullable(requestId);

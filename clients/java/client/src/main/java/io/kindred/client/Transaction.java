@@ -4,6 +4,7 @@ import io.kindred.v1.Change;
 import io.kindred.v1.CounterBound;
 import io.kindred.v1.KeyValueServiceGrpc;
 import io.kindred.v1.TransactRequest;
+import java.time.Duration;
 import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
@@ -59,10 +60,27 @@ public final class Transaction<K, V> {
    * @return this transaction
    */
   public Transaction<K, V> checkAtLeast(K key, long number, String... path) {
-    CounterBound.Builder bound =
-        CounterBound.newBuilder().addAllPath(List.of(path)).setValue(number);
+    CounterBound.Builder bound = bound(number, path);
     request.addChecksBuilder().setKey(key(key)).setAtLeast(bound);
     return this;
+  }
+
+  /**
+   * Requires that a counter doesn't exceed a number. A missing counter counts as zero.
+   *
+   * @param key the key
+   * @param number the highest value that passes the check
+   * @param path the counter's field in a map, or nothing for the key's top-level value
+   * @return this transaction
+   */
+  public Transaction<K, V> checkAtMost(K key, long number, String... path) {
+    CounterBound.Builder bound = bound(number, path);
+    request.addChecksBuilder().setKey(key(key)).setAtMost(bound);
+    return this;
+  }
+
+  private static CounterBound.Builder bound(long number, String... path) {
+    return CounterBound.newBuilder().addAllPath(List.of(path)).setValue(number);
   }
 
   /**
@@ -114,8 +132,26 @@ public final class Transaction<K, V> {
    * @return this transaction
    */
   public Transaction<K, V> add(K key, long amount, String... path) {
+    return add(key, amount, Optional.empty(), path);
+  }
+
+  /**
+   * Adds to a counter, which expires if this addition creates it.
+   *
+   * @param key the key
+   * @param amount the amount, which can be negative
+   * @param ttl the time until a new key expires; an existing key keeps its expiration time
+   * @param path the counter's field in a map, or nothing for the key's top-level value
+   * @return this transaction
+   */
+  public Transaction<K, V> add(K key, long amount, Duration ttl, String... path) {
+    return add(key, amount, Optional.of(ttl), path);
+  }
+
+  private Transaction<K, V> add(K key, long amount, Optional<Duration> ttl, String... path) {
     Change.Builder change = Change.newBuilder().addAllPath(List.of(path)).setCount(amount);
-    request.addMutationsBuilder().getUpdateBuilder().setKey(key(key)).addChanges(change);
+    var message = Requests.update(keyOf.apply(key), change, ttl, options);
+    request.addMutationsBuilder().setUpdate(message.toBuilder().clearOptions());
     return this;
   }
 

@@ -1,15 +1,20 @@
 package io.kindred.client;
 
+import io.grpc.Status;
 import java.time.Duration;
+import java.util.AbstractMap.SimpleImmutableEntry;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
+import java.util.Collection;
 import java.util.Comparator;
 import java.util.Deque;
+import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Function;
 
@@ -26,6 +31,9 @@ import java.util.function.Function;
  * and no resolver, the read throws a {@link ConflictException}. A value that the codec rejects
  * causes a {@link DecodeException}, and any other failure a {@link KindredException}.
  *
+ * <p>If the codec can encode null, a key can hold null. Methods that use an {@link Optional} then
+ * pass an empty one, and {@link #has} tells such a key from an absent one.
+ *
  * <p>This class is immutable and thread-safe.
  *
  * @param <T> the value type
@@ -36,6 +44,11 @@ public final class TypedBucket<T> {
   private static final int BATCH_KEYS_MAX = 250;
 
   private static final int BATCHES_IN_FLIGHT_MAX = 4;
+
+  private static final PutOptions OVERWRITE = PutOptions.replacing(BlindWrite.OVERWRITE);
+
+  /** Concurrent writes can create new siblings between a merge and the next touch. */
+  private static final int TOUCHES_MAX = 3;
 
   private final KindredClient client;
   private final String name;
@@ -93,6 +106,23 @@ public final class TypedBucket<T> {
   }
 
   /**
+   * Checks whether a key has a value, without decoding it.
+   *
+   * @param key the key
+   * @return true if the key has a value or siblings
+   */
+  public boolean has(String key) {
+    GetResult found = client.get(key(key), read.toBuilder().omitData(true).build());
+    // Unlike a typed resolver, the client's resolver can pick a deletion.
+    if (found instanceof GetResult.Conflict
+        && resolver.isEmpty()
+        && client.async().resolver(key(key)).isPresent()) {
+      return storedOf(key(key), client.get(key(key), read)).isPresent();
+    }
+    return !(found instanceof GetResult.Absent);
+  }
+
+  /**
    * Reads any number of keys. If one of the reads fails, the whole call fails.
    *
    * @param keys the keys, which may repeat
@@ -135,7 +165,7 @@ public final class TypedBucket<T> {
 
   private Snapshot<T> snapshotOf(KeyState state) {
     return new Snapshot<>(
-        valueOf(state),
+        storedOf(state).map(stored -> decode(state.key(), stored)),
         state.result().orElse(null) instanceof GetResult.Found found
             ? Condition.revision(found.revision().orElseThrow())
             : Condition.absent());
@@ -168,8 +198,125 @@ public final class TypedBucket<T> {
    * @param ttl the time until the value expires
    */
   public void put(String key, T value, Duration ttl) {
-    PutOptions options = PutOptions.replacing(BlindWrite.OVERWRITE).withExpiry(Expiry.after(ttl));
-    client.put(key(key), encode(value), options);
+    client.put(key(key), encode(value), OVERWRITE.withExpiry(Expiry.after(ttl)));
+  }
+
+  /**
+   * Stores a value unless the key has one. Requires a linearizable bucket.
+   *
+   * @param key the key
+   * @param value the value to store, which gets the bucket's default TTL, if there is one
+   * @return true if this call stored the value, and false if it definitely didn't
+   */
+  public boolean putIfAbsent(String key, T value) {
+    return putIf(client.when(Condition.absent()), key(key), value);
+  }
+
+  /**
+   * Stores a value that expires, unless the key has a value. Requires a linearizable bucket.
+   *
+   * @param key the key
+   * @param value the value to store
+   * @param ttl the time until the value expires
+   * @return true if this call stored the value, and false if it definitely didn't
+   */
+  public boolean putIfAbsent(String key, T value, Duration ttl) {
+    return putIf(client.when(Condition.absent()).expiring(Expiry.after(ttl)), key(key), value);
+  }
+
+  private boolean putIf(ConditionalWrites absent, Key key, T value) {
+    ConditionalResult result = absent.put(key, encode(value));
+    if (result instanceof ConditionalResult.NotApplied rejected
+        && rejected.outcome() == WriteOutcome.UNKNOWN) {
+      throw new KindredException(
+          key + " has a value, but an earlier attempt that got no response may have created it",
+          Status.Code.ABORTED,
+          WriteOutcome.UNKNOWN);
+    }
+    return result.applied();
+  }
+
+  /**
+   * Overwrites any number of keys, but not atomically. The timeout applies to each batch.
+   *
+   * @param entries the values by key, which get the bucket's default TTL, if there is one
+   * @throws BulkWriteException if some keys were not definitely written
+   */
+  public void putMany(Map<String, ? extends T> entries) {
+    putMany(entries, OVERWRITE);
+  }
+
+  /**
+   * Like {@link #putMany(Map)}, with values that expire.
+   *
+   * @param entries the values by key
+   * @param ttl the time until the values expire
+   * @throws BulkWriteException if some keys were not definitely written
+   */
+  public void putMany(Map<String, ? extends T> entries, Duration ttl) {
+    putMany(entries, OVERWRITE.withExpiry(Expiry.after(ttl)));
+  }
+
+  private void putMany(Map<String, ? extends T> entries, PutOptions options) {
+    Map<String, Mutation> puts = new LinkedHashMap<>();
+    entries.forEach(
+        (key, value) -> puts.put(key, new Mutation.Put(key(key), encode(value), options)));
+    BulkWrite.run(client, puts);
+  }
+
+  /**
+   * Changes a key's TTL without changing its value. If the key has siblings, this merges them.
+   *
+   * @param key the key
+   * @param ttl the time until the value expires
+   * @return false if the key is absent
+   */
+  public boolean touch(String key, Duration ttl) {
+    return touch(key, Expiry.after(ttl));
+  }
+
+  /**
+   * Like {@link #touch(String, Duration)}, with any expiration.
+   *
+   * @param key the key
+   * @param expiry a TTL, an absolute time, or {@link Expiry#never()}
+   * @return false if the key is absent
+   */
+  public boolean touch(String key, Expiry expiry) {
+    for (int touches = 1; ; touches++) {
+      try {
+        return client.touch(key(key), expiry).applied();
+      } catch (KindredException e) {
+        if (e.reason() != ErrorReason.CONFLICT || touches == TOUCHES_MAX) {
+          throw e;
+        }
+      }
+      if (mergeSiblings(key(key)).isEmpty()) {
+        return false;
+      }
+    }
+  }
+
+  /**
+   * Writes only if there are siblings. A touch of a busy last-write-wins key can also conflict, and
+   * writing that key's value back could overwrite a newer one.
+   */
+  private Optional<Value> mergeSiblings(Key key) {
+    AtomicBoolean wasMerged = new AtomicBoolean();
+    Optional<Resolver> observed =
+        resolverOf(key, true)
+            .map(
+                merge ->
+                    versions -> {
+                      wasMerged.set(true);
+                      return merge.resolve(versions);
+                    });
+    Update.Step step =
+        current ->
+            wasMerged.getAndSet(false) && current.isPresent()
+                ? Update.put(current.get())
+                : Update.keep();
+    return runUpdate(key, step, Expiry.keep(), observed).value();
   }
 
   /**
@@ -179,6 +326,19 @@ public final class TypedBucket<T> {
    */
   public void delete(String key) {
     client.delete(key(key), BlindWrite.OVERWRITE);
+  }
+
+  /**
+   * Deletes any number of keys, but not atomically. The timeout applies to each batch.
+   *
+   * @param keys the keys, which may repeat
+   * @throws BulkWriteException if some keys were not definitely deleted
+   */
+  public void deleteMany(Collection<String> keys) {
+    DeleteOptions options = DeleteOptions.replacing(BlindWrite.OVERWRITE);
+    Map<String, Mutation> deletions = new LinkedHashMap<>();
+    keys.forEach(key -> deletions.put(key, new Mutation.Delete(key(key), options)));
+    BulkWrite.run(client, deletions);
   }
 
   /**
@@ -218,22 +378,19 @@ public final class TypedBucket<T> {
           written.set(UnknownFields.keep(codec, changed, current.stream().toList()));
           return Update.put(written.get());
         };
+    // The result has no value if another client deleted the key right after the write.
+    return decode(
+        key, runUpdate(key, step, expiry, resolverOf(key, true)).value().orElseGet(written::get));
+  }
+
+  private UpdateResult runUpdate(
+      Key key, Update.Step step, Expiry expiry, Optional<Resolver> merge) {
     KindredAsyncClient async = client.async();
     UpdateOptions options = UpdateOptions.DEFAULT.withExpiry(expiry);
-    UpdateResult result =
-        Blocking.callWithCallbacks(
-            () ->
-                new UpdateOperation(
-                        async,
-                        async.engine(),
-                        key,
-                        step,
-                        options,
-                        resolverOf(key, true),
-                        Optional.empty())
-                    .startWithDefaultTtl());
-    // The result has no value if another client deleted the key right after the write.
-    return decode(key, result.value().orElseGet(written::get));
+    return Blocking.callWithCallbacks(
+        () ->
+            new UpdateOperation(async, async.engine(), key, step, options, merge, Optional.empty())
+                .startWithDefaultTtl());
   }
 
   /**
@@ -245,7 +402,22 @@ public final class TypedBucket<T> {
   public TypedIteration<Map.Entry<String, T>> list(String prefix) {
     return new TypedIteration<>(
         client.scan(KeyRange.prefix(name, prefix)).withValues(),
-        state -> valueOf(state).map(value -> Map.entry(state.key().key().toUtf8(), value)));
+        state -> storedOf(state).map(stored -> entryOf(state.key(), stored)));
+  }
+
+  private Map.Entry<String, T> entryOf(Key key, Value stored) {
+    return new SimpleImmutableEntry<>(key.key().toUtf8(), decode(key, stored));
+  }
+
+  /**
+   * Lists the keys that start with a prefix, without their values. Only key groups are ordered.
+   *
+   * @param prefix the prefix, or empty for all keys
+   * @return the keys
+   */
+  public TypedIteration<String> keys(String prefix) {
+    return new TypedIteration<>(
+        client.scan(KeyRange.prefix(name, prefix)), key -> Optional.of(key.key().toUtf8()));
   }
 
   /**
@@ -335,15 +507,15 @@ public final class TypedBucket<T> {
   private TypedEvent<T> eventOf(WatchEvent event) {
     if (event instanceof WatchEvent.Change change) {
       String key = change.state().key().key().toUtf8();
-      Optional<T> value;
       try {
-        value = valueOf(change.state());
+        Optional<Value> stored = storedOf(change.state());
+        return stored.isPresent()
+            ? new TypedEvent.Changed<>(
+                key, decode(change.state().key(), stored.get()), change.replayed())
+            : new TypedEvent.Deleted<>(key, change.replayed());
       } catch (DecodeException | ConflictException e) {
         return new TypedEvent.Unreadable<>(key, e);
       }
-      return value.isPresent()
-          ? new TypedEvent.Changed<>(key, value.get(), change.replayed())
-          : new TypedEvent.Deleted<>(key, change.replayed());
     }
     return event instanceof WatchEvent.Synced ? new TypedEvent.Synced<>() : new TypedEvent.Gap<>();
   }
@@ -352,25 +524,27 @@ public final class TypedBucket<T> {
     return Key.of(name, key);
   }
 
-  private Optional<T> valueOf(KeyState state) {
+  private Optional<Value> storedOf(KeyState state) {
     if (state.result().isEmpty()) {
       throw new DecodeException(
           state.key() + " holds a CRDT: read it with counter, set or another data type method",
           null);
     }
-    return valueOf(state.key(), state.result().get());
+    return storedOf(state.key(), state.result().get());
   }
 
   private Optional<T> valueOf(Key key, GetResult result) {
-    Optional<Value> stored =
-        result.fold(
-            found -> Optional.of(found.value()),
-            conflict ->
-                resolverOf(key, false)
-                    .orElseThrow(() -> unresolved(key, conflict))
-                    .resolve(conflict.versions()),
-            absent -> Optional.empty());
-    return stored.map(value -> decode(key, value));
+    return storedOf(key, result).map(value -> decode(key, value));
+  }
+
+  private Optional<Value> storedOf(Key key, GetResult result) {
+    return result.fold(
+        found -> Optional.of(found.value()),
+        conflict ->
+            resolverOf(key, false)
+                .orElseThrow(() -> unresolved(key, conflict))
+                .resolve(conflict.versions()),
+        absent -> Optional.empty());
   }
 
   private Optional<Resolver> resolverOf(Key key, boolean writes) {
@@ -407,13 +581,12 @@ public final class TypedBucket<T> {
   }
 
   private Value encode(T value) {
-    return codec.encode(
-        Objects.requireNonNull(value, "a value must not be null: to remove a key, call delete"));
+    return codec.encode(value);
   }
 
   private T decode(Key key, Value stored) {
     try {
-      return Objects.requireNonNull(codec.decode(stored), "the value is null or empty");
+      return codec.decode(stored);
     } catch (RuntimeException e) {
       throw new DecodeException("cannot decode " + key + ": " + e.getMessage(), e);
     }

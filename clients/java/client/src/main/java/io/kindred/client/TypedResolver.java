@@ -15,7 +15,7 @@ public interface TypedResolver<T> {
    * Merges the siblings.
    *
    * @param siblings at least one value, oldest first, without the deletions
-   * @return the merged value, which must not be null
+   * @return the merged value
    */
   T resolve(List<T> siblings);
 

@@ -15,7 +15,7 @@ public interface ValueCodec<T> {
   /**
    * Encodes a value.
    *
-   * @param value the value, which is never null
+   * @param value the value, which may be null; throw an unchecked exception to reject it
    * @return the stored form
    */
   Value encode(T value);
@@ -24,9 +24,40 @@ public interface ValueCodec<T> {
    * Decodes a value, and throws an unchecked exception if the stored form is invalid.
    *
    * @param stored the stored form
-   * @return the value, which must not be null
+   * @return the value, which may be null
    */
   T decode(Value stored);
+
+  /**
+   * Returns a codec that stores bytes unchanged.
+   *
+   * @return the codec, which rejects null
+   */
+  static ValueCodec<byte[]> bytes() {
+    return of(Value::of, stored -> stored.data().toByteArray());
+  }
+
+  /**
+   * Returns a codec that stores text as UTF-8.
+   *
+   * @return the codec, which rejects null, unpaired surrogates and invalid UTF-8
+   */
+  static ValueCodec<String> text() {
+    return of(
+        text -> {
+          if (JsonCodec.hasUnpairedSurrogate(text)) {
+            throw new IllegalArgumentException(
+                "the text has an unpaired surrogate, which UTF-8 cannot represent");
+          }
+          return Value.of(text);
+        },
+        stored -> {
+          if (!stored.data().toByteString().isValidUtf8()) {
+            throw new IllegalArgumentException("the data is not valid UTF-8");
+          }
+          return stored.text();
+        });
+  }
 
   /**
    * Returns a JSON codec for a record or another class. It writes {@code java.time} values as ISO

@@ -100,6 +100,10 @@ final class Arguments {
     return new TouchOptions(Json.field(request, "context").map(Arguments::context), write(request));
   }
 
+  static Optional<Duration> ttl(JsonObject request) {
+    return Json.field(request, "ttlMs").map(JsonElement::getAsLong).map(Duration::ofMillis);
+  }
+
   static Optional<Expiry> expiry(JsonObject request) {
     if (request.has("ttlMs")) {
       return Optional.of(Expiry.after(Duration.ofMillis(request.get("ttlMs").getAsLong())));

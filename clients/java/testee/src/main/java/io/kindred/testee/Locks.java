@@ -22,6 +22,8 @@ final class Locks {
     Optional<Duration> wait = duration(request, "waitMs");
     lock = wait.isPresent() ? lock.withPatience(wait.get()) : lock;
     lock = request.has("holder") ? lock.withHolder(Json.text(request, "holder")) : lock;
+    boolean renews = Json.field(request, "renew").map(JsonElement::getAsBoolean).orElse(true);
+    lock = renews ? lock : lock.withoutRenewal();
     HeldLock held = lock.acquire();
     locks.put(Json.text(request, "lock"), held);
     JsonObject json = new JsonObject();

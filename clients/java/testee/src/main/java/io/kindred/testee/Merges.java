@@ -4,6 +4,7 @@ import com.google.gson.JsonElement;
 import com.google.gson.JsonObject;
 import com.google.gson.JsonPrimitive;
 import io.kindred.client.Counter;
+import io.kindred.client.CounterState;
 import io.kindred.client.DataTypeOptions;
 import io.kindred.client.DataTypes;
 import io.kindred.client.Expiry;
@@ -29,6 +30,9 @@ final class Merges {
   static JsonObject run(KindredClient client, JsonObject request) {
     DataTypes types = client.dataTypes(Arguments.key(request), options(request));
     String type = Json.text(request, "type");
+    if (request.has("withExpiry")) {
+      return state(types.counter().read());
+    }
     Optional<JsonElement> value =
         switch (type) {
           case "counter" -> Optional.of(Json.number(counter(counter(types, request), request)));
@@ -41,6 +45,15 @@ final class Merges {
         };
     JsonObject json = new JsonObject();
     value.ifPresent(found -> json.add("value", found));
+    return json;
+  }
+
+  private static JsonObject state(CounterState state) {
+    JsonObject json = new JsonObject();
+    json.add("value", Json.number(state.value()));
+    state
+        .expireTime()
+        .ifPresent(time -> json.add("expireTimeMs", Json.number(time.toEpochMilli())));
     return json;
   }
 

@@ -104,6 +104,11 @@ final class Operations {
         yield new JsonObject();
       }
       case "placement" -> placement(request);
+      case "discovery" -> {
+        JsonObject json = new JsonObject();
+        json.addProperty("problem", client(request).discoveryProblem().orElse(""));
+        yield json;
+      }
       case "scan" -> iterations.scan(client(request), request);
       case "watch" -> iterations.watch(client(request), request);
       case "holdWatches" -> Iterations.hold(client(request), request);

@@ -34,13 +34,18 @@ final class Transactions {
         case "check" ->
             transaction.check(key, Arguments.condition(Json.object(action, "condition")));
         case "atLeast" -> transaction.checkAtLeast(key, action.get("number").getAsLong(), path);
+        case "atMost" -> transaction.checkAtMost(key, action.get("number").getAsLong(), path);
         case "put" ->
             Arguments.expiry(action)
                 .ifPresentOrElse(
                     expiry -> transaction.put(key, Arguments.value(action), expiry),
                     () -> transaction.put(key, Arguments.value(action)));
         case "delete" -> transaction.delete(key);
-        case "add" -> transaction.add(key, action.get("number").getAsLong(), path);
+        case "add" ->
+            Arguments.ttl(action)
+                .ifPresentOrElse(
+                    ttl -> transaction.add(key, action.get("number").getAsLong(), ttl, path),
+                    () -> transaction.add(key, action.get("number").getAsLong(), path));
         default -> place = Json.text(action, "bucket");
       }
     }

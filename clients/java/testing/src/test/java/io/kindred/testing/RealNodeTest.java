@@ -37,6 +37,7 @@ import io.kindred.client.WriteResult;
 import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.time.DayOfWeek;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.ArrayList;
@@ -100,8 +101,25 @@ class RealNodeTest {
     assertThrows(IllegalArgumentException.class, () -> client.bucket("default", List.class));
   }
 
+  @Test
+  void aKeyThatHoldsNullExists() {
+    numbers.put("null/1", null);
+    assertEquals(Optional.empty(), numbers.get("null/1"));
+    assertTrue(numbers.has("null/1"));
+    assertEquals(
+        Collections.singletonMap("null/1", null).entrySet().stream().toList(),
+        numbers.list("null/").stream().toList());
+    assertEquals(1, numbers.update("null/1", current -> current.orElse(0) + 1));
+  }
+
+  @Test
+  void anUnknownEnumConstantIsNotMistakenForNull() {
+    client.put(Key.of("default", "day"), Value.of("\"SOMEDAY\""));
+    assertThrows(DecodeException.class, () -> client.bucket("default", DayOfWeek.class).get("day"));
+  }
+
   @ParameterizedTest
-  @ValueSource(strings = {"", "null", "1 2", "{}", "one"})
+  @ValueSource(strings = {"", "1 2", "{}", "one"})
   void aValueThatCannotBeDecodedIsNotMistakenForAnAbsentKey(String data) {
     client.put(Key.of("default", "invalid"), Value.of(data));
     DecodeException error = assertThrows(DecodeException.class, () -> numbers.get("invalid"));
