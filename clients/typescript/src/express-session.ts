@@ -105,8 +105,9 @@ export class KindredStore extends Store {
       try {
         await this.#client.touch(this.#bucket, this.#prefix + id, { ttlMs });
       } catch (error) {
-        if (!(error instanceof KindredError && error.reason === 'CONFLICT')) throw error;
-        await this.#update(id, ttlMs, (current) => current ?? deletion);
+        if (!((error instanceof KindredError && error.reason === 'CONFLICT') || wasOvertaken(error)))
+          throw error;
+        await this.#updateWithRetries(id, ttlMs, (current) => current ?? deletion);
       }
     });
   }
@@ -165,7 +166,7 @@ export class KindredStore extends Store {
     for (const name of changedNames(loaded.attributes, attributes)) loaded.unsaved.add(name);
     loaded.attributes = attributes;
     const names = [...loaded.unsaved];
-    await this.#update(loaded.id, ttlMs, async (current) => {
+    await this.#updateWithRetries(loaded.id, ttlMs, async (current) => {
       await this.#checkBucket();
       return current && changeSession(current, attributes, names);
     });
@@ -192,7 +193,18 @@ export class KindredStore extends Store {
   }
 
   #destroy(id: string): Promise<void> {
-    return this.#update(id, 0, () => deletion);
+    return this.#updateWithRetries(id, 0, () => deletion);
+  }
+
+  /** Runs a change that is safe to apply twice. Creating a session isn't, because it may have been destroyed in between. */
+  async #updateWithRetries(id: string, ttlMs: number, change: UpdateFunction): Promise<void> {
+    for (let attempt = 1; ; attempt++) {
+      try {
+        return await this.#update(id, ttlMs, change);
+      } catch (error) {
+        if (!wasOvertaken(error) || attempt === attemptsMax) throw error;
+      }
+    }
   }
 
   /** Changes a session, or deletes it if its cookie has already expired. */
@@ -208,6 +220,16 @@ export class KindredStore extends Store {
 }
 
 const concurrencyMax = 32;
+const attemptsMax = 3;
+
+/** If a node fails during a write and another request writes next, the client can't tell whether the write was applied. */
+function wasOvertaken(error: unknown): boolean {
+  return (
+    error instanceof KindredError &&
+    error.outcome === 'UNKNOWN' &&
+    (error.reason === 'CONFLICT' || error.reason === 'REQUEST_FORGOTTEN')
+  );
+}
 
 /** Read options that override the client's defaults, which could hide a deletion. */
 const everyVersion = { onConflict: 'RETURN_ALL', omitData: false } as const;

@@ -7,7 +7,7 @@ import express from 'express';
 import session, { type CookieOptions, type SessionData } from 'express-session';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { KindredStore, type KindredStoreOptions } from '../src/express-session.ts';
-import { Value } from '../src/index.ts';
+import { KindredError, Value } from '../src/index.ts';
 import type { TestServer } from '../src/test-server.ts';
 import { startServer } from './support/test-server.ts';
 
@@ -293,6 +293,20 @@ describe('siblings', () => {
     expect((await get('id'))?.user).toBe('ben');
   });
 });
+
+test.each(['CONFLICT', 'REQUEST_FORGOTTEN'])(
+  'retries a save whose outcome is hidden by %s',
+  async (reason) => {
+    const { get, set } = await startSite({});
+    await set('id', sessionData('ann'));
+    const loaded = (await get('id')) as SessionData;
+    const fields = { code: 'FAILED_PRECONDITION', outcome: 'UNKNOWN', detail: { reason } };
+    using update = vi.spyOn(server.client, 'update');
+    update.mockRejectedValueOnce(new KindredError('overtaken', fields as never));
+    await set('id', Object.assign(loaded, { user: 'anna' }));
+    expect((await get('id'))?.user).toBe('anna');
+  },
+);
 
 test('rejects a last-write-wins bucket, which could lose a logout', async () => {
   await server.client.ensureBucket('latest', { conflictPolicy: 'LAST_WRITE_WINS' });

@@ -2,6 +2,7 @@ package io.kindred.spring;
 
 import io.grpc.Status;
 import io.kindred.client.BucketSettings;
+import io.kindred.client.ErrorReason;
 import io.kindred.client.Expiry;
 import io.kindred.client.Key;
 import io.kindred.client.KindredClient;
@@ -11,6 +12,7 @@ import io.kindred.client.UpdateOptions;
 import io.kindred.client.Value;
 import io.kindred.client.ValueCodec;
 import io.kindred.client.Version;
+import io.kindred.client.WriteOutcome;
 import io.kindred.spring.StoredSession.Changes;
 import java.time.Duration;
 import java.time.Instant;
@@ -40,6 +42,8 @@ public final class KindredSessionRepository implements SessionRepository<Session
 
   /** A session can have a timeout of zero, but a TTL must be positive. */
   private static final Duration TTL_MIN = Duration.ofSeconds(1);
+
+  private static final int ATTEMPTS_MAX = 3;
 
   private final KindredClient client;
   private final String bucket;
@@ -114,21 +118,22 @@ public final class KindredSessionRepository implements SessionRepository<Session
   /** Deletes a session, even if a concurrent request has changed its ID. */
   @Override
   public void deleteById(String id) {
-    keyOf(id).ifPresent(key -> client.update(key, current -> Update.delete(), MERGING));
+    keyOf(id).ifPresent(key -> update(key, current -> Update.delete(), MERGING));
   }
 
   private void write(Changes changes, boolean isNew) {
     Key key = keyOf(changes.id()).orElseThrow();
     checkBucket(key);
-    Optional<Duration> next = changes.timeout().or(() -> Optional.of(changes.base().timeout().value()));
+    Optional<Duration> next =
+        changes.timeout().or(() -> Optional.of(changes.base().timeout().value()));
     while (next.isPresent()) {
       next = tryWrite(key, changes, isNew, next.get());
     }
   }
 
   /**
-   * An update needs its TTL before it reads the session. If another request has changed the timeout,
-   * this method therefore writes nothing, and returns the new timeout.
+   * An update needs its TTL before it reads the session. If another request has changed the
+   * timeout, this method therefore writes nothing, and returns the new timeout.
    */
   private Optional<Duration> tryWrite(Key key, Changes changes, boolean isNew, Duration assumed) {
     AtomicReference<Optional<Duration>> other = new AtomicReference<>();
@@ -144,8 +149,32 @@ public final class KindredSessionRepository implements SessionRepository<Session
               ? Update.keep()
               : Update.put(next.get().encode());
         };
-    client.update(key, step, expiringAfter(assumed));
+    if (isNew) {
+      // A retry could restore a session that has been deleted since the first attempt created it.
+      client.update(key, step, expiringAfter(assumed));
+    } else {
+      update(key, step, expiringAfter(assumed));
+    }
     return other.get();
+  }
+
+  /**
+   * Runs an update that is safe to apply twice. If a node fails during a write and another request
+   * writes next, the client can't tell whether the write was applied, and leaves the retry to us.
+   */
+  private void update(Key key, Update.Step step, UpdateOptions options) {
+    for (int attempt = 1; ; attempt++) {
+      try {
+        client.update(key, step, options);
+        return;
+      } catch (KindredException e) {
+        boolean wasOvertaken =
+            e.reason() == ErrorReason.CONFLICT || e.reason() == ErrorReason.REQUEST_FORGOTTEN;
+        if (!wasOvertaken || e.outcome() != WriteOutcome.UNKNOWN || attempt == ATTEMPTS_MAX) {
+          throw e;
+        }
+      }
+    }
   }
 
   private static UpdateOptions expiringAfter(Duration timeout) {
