@@ -4,6 +4,7 @@ import type { NodeView } from '../admin/topology-service.ts';
 import { type Alarm, sentenceOf } from '../core/alarm.ts';
 import { isAwaitingVote } from '../core/cluster-map/voting-stores.ts';
 import type { NodeId } from '../core/identity.ts';
+import { machineOf, machinesNamed } from '../core/layout/machines.ts';
 import { shellWord } from '../core/shell-words.ts';
 import { stuckMapReason } from '../key-value/stuck-map.ts';
 import { clusterRecoveryAdvice } from '../reconfiguration/core/recovery-advice.ts';
@@ -71,7 +72,10 @@ function unreadyAlarm({ store, layout, emptyStore }: NodeParts, summary: string)
   };
 }
 
-function peerAlarms({ config, peers }: NodeParts, viewOf: (node: NodeId) => NodeView): readonly Alarm[] {
+function peerAlarms(
+  { config, layout, peers }: NodeParts,
+  viewOf: (node: NodeId) => NodeView,
+): readonly Alarm[] {
   const alarms: Alarm[] = [];
   for (const { node: peer, clockOffsetMicros } of peers.liveness.view()) {
     const { state, reason, slowCause } = viewOf(peer as NodeId);
@@ -83,11 +87,7 @@ function peerAlarms({ config, peers }: NodeParts, viewOf: (node: NodeId) => Node
         remedy: `If this lasts more than a few seconds, check the load on ${peer} and the network between the nodes.`,
       });
     } else if (state !== 'up') {
-      alarms.push({
-        ...status,
-        problem: `${peer} is down or unreachable: ${reason}.`,
-        remedy: `Start ${peer} or restore the network to it, and it will catch up automatically. If it is permanently gone, replace it or remove it from the cluster.`,
-      });
+      alarms.push({ ...status, ...outageText(layout.members, peer, viewOf) });
     } else if (slowCause === 'unresponsive') {
       alarms.push({
         peer,
@@ -109,8 +109,33 @@ function peerAlarms({ config, peers }: NodeParts, viewOf: (node: NodeId) => Node
   return alarms;
 }
 
+/** An operator can start, replace and remove only whole machines. */
+function outageText(
+  members: NodeParts['layout']['members'],
+  peer: string,
+  viewOf: (node: NodeId) => NodeView,
+): Pick<Alarm, 'problem' | 'remedy'> {
+  const { reason } = viewOf(peer as NodeId);
+  const machine = members.find(({ id }) => id === peer)?.machine;
+  if (
+    machine !== undefined &&
+    members.some((one) => one.machine === machine && viewOf(one.id).state !== 'failed')
+  ) {
+    return {
+      problem: `${peer} is down or unreachable: ${reason}.`,
+      remedy: `The machine ${machine} restarts a shard that crashes. If this lasts, fix the cause in its log and restart ${machine}, or check the network to the shard's peer port.`,
+    };
+  }
+  const name = machine ?? peer;
+  return {
+    problem: `${name} is down or unreachable: ${reason}.`,
+    remedy: `Start ${name} or restore the network to it, and it will catch up automatically. If it is permanently gone, replace it or remove it from the cluster.`,
+  };
+}
+
 /** The hybrid clock and the fence never go back, so they stay ahead after a wall clock has been corrected. */
-function clockAlarms({ self: node, clock, env, config }: NodeParts): readonly Alarm[] {
+function clockAlarms({ layout, clock, env, config }: NodeParts): readonly Alarm[] {
+  const node = machineOf(layout.self);
   const wallMicros = env.clock.wallMicros();
   const timeOf = (micros: number): string =>
     new Date(Math.ceil(micros / 1e6) * 1_000).toISOString().replace('.000', '');
@@ -189,8 +214,9 @@ function storeAlarms({ store, diskGuard, collection, config }: NodeParts): reado
   return alarms;
 }
 
-function replacementAlarms({ newStore, peers }: NodeParts): readonly Alarm[] {
-  const down = newStore.awaitedPeers.filter((peer) => !peers.isUp(peer)).join(', ');
+function replacementAlarms({ layout, newStore, peers }: NodeParts): readonly Alarm[] {
+  const awaited = newStore.awaitedPeers.filter((peer) => !peers.isUp(peer));
+  const down = machinesNamed(layout.members, awaited).join(', ');
   if (down === '') return [];
   return [
     {

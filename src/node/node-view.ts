@@ -73,7 +73,8 @@ export function shownPhi(phi: number): number {
 
 export function addressesOfNode(layout: ClusterLayout, { http, tls }: Config, node: NodeId): NodeAddresses {
   const member = layout.member(node);
-  const { host, clientPort, peerPort, httpPort } = member;
+  const { host, clientPort, peerPort } = member;
+  const { httpPort } = machineEntryOf(member);
   const name = host.includes(':') ? `[${host}]` : host;
   const scheme = tls.clients === 'off' ? 'http' : 'https';
   const consoleUrl = http.console ? `${scheme}://${name}:${httpPort}/console/` : undefined;

@@ -3,7 +3,7 @@ import { useLocation } from 'wouter';
 import { useSearch } from 'wouter/use-browser-location';
 import { useTopology } from '../api/queries.ts';
 import { isOutage } from '../api/query-client.ts';
-import { NodeState } from '../gen/kindred/v1/topology_pb.ts';
+import { type Node, NodeState } from '../gen/kindred/v1/topology_pb.ts';
 import { Notice } from '../ui/states.tsx';
 import { playground } from './pages.ts';
 
@@ -19,20 +19,30 @@ export function OutageNotice(): ReactElement | undefined {
   if (!isOutage(error) || topology === undefined || path === playground.path) return undefined;
   // Only the responding node has no reason for its state.
   const serving = topology.nodes.find(({ stateReason }) => stateReason === '');
-  const others = topology.nodes
-    .filter((node) => node !== serving && node.state === NodeState.UP && node.consoleUrl !== undefined)
-    .slice(0, linksMax);
+  // The shards of a machine share one URL, and their IDs consist of the machine's and a number.
+  const nameOf = ({ id, consoleUrl }: Node): string =>
+    consoleUrl !== undefined &&
+    topology.nodes.some((node) => node.id !== id && node.consoleUrl === consoleUrl)
+      ? id.replace(/-\d+$/, '')
+      : id;
+  const usable = topology.nodes.filter(
+    ({ state, consoleUrl }) =>
+      state === NodeState.UP && consoleUrl !== undefined && consoleUrl !== serving?.consoleUrl,
+  );
+  const others = [...new Map(usable.map((node) => [node.consoleUrl, node])).values()].slice(0, linksMax);
   return (
     <div className="stale-notice outage-notice">
       <Notice tone="danger">
-        <strong>The node that serves this console{serving && ` (${serving.id})`} is not responding.</strong>{' '}
+        <strong>
+          The node that serves this console{serving && ` (${nameOf(serving)})`} is not responding.
+        </strong>{' '}
         It last responded at {new Date(dataUpdatedAt).toLocaleTimeString()}, so this page may be out of date.
         {others.length > 0 && (
           <p className="row">
             Open this page on another node:
-            {others.map(({ id, consoleUrl }) => (
-              <a key={id} href={`${consoleUrl}${path.slice(1)}${search}`}>
-                {id}
+            {others.map((node) => (
+              <a key={node.id} href={`${node.consoleUrl}${path.slice(1)}${search}`}>
+                {nameOf(node)}
               </a>
             ))}
           </p>

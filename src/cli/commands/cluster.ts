@@ -1,8 +1,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from 'commander';
+import { machinesNamed } from '../../core/layout/machines.ts';
 import { type ApplyChangeResponse, ClusterServiceDefinition } from '../../gen/kindred/v1/cluster.ts';
 import { livenessOfMembers } from '../client/cluster-nodes.ts';
-import { CallFailure } from '../client/failure.ts';
+import { asFailure, CallFailure } from '../client/failure.ts';
 import { addConnectionOptions, type ConnectionFlags } from '../client/request-options.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
 import { tellMap, watchToEnd } from '../output/change-progress.ts';
@@ -92,7 +93,7 @@ async function applyChange(run: CommandRun<WatchFlags>, planId: string): Promise
   return CLIENT_EXIT.ok;
 }
 
-/** Each connection to a machine can reach a different shard, so wait for gossip to bring a new plan to this one. */
+/** Each connection to a machine can reach a different shard. In release 0.5.0, only gossip brings a new plan to that shard. */
 async function applyPlan({ client }: CommandRun, planId: string): Promise<ApplyChangeResponse> {
   for (let attempt = 1; ; attempt++) {
     try {
@@ -140,14 +141,17 @@ async function recoverCluster(run: CommandRun<RecoverFlags>): Promise<void> {
     confirm,
   });
   run.print(recovered, recoveredText(recovered));
-  const plan = clusterCommand(run.flags, 'cluster', 'plan', '--lost', lost.join());
-  const replaced = lost.map((id) => ` --replace ${id}=NEW`).join('');
   if (lostRegion.length > 0) {
     const removal = ['--remove-region', lostRegion.join(), '--lost', '--confirm', confirm];
     run.note(`Next, remove the lost region: ${clusterCommand(run.flags, 'cluster', 'plan', ...removal)}`);
   }
-  if (lost.length > 0)
-    run.note(`Next, start new nodes to replace the lost members, and run: ${plan}${replaced}`);
+  if (lost.length === 0) return;
+  const plan = clusterCommand(run.flags, 'cluster', 'plan', '--lost', lost.join());
+  // The recovery has succeeded, so a failure to name the machines must not fail the command.
+  const status = await askClusterStatus(run.client).catch(asFailure);
+  const machines = machinesNamed(status instanceof CallFailure ? [] : status.members, lost);
+  const replaced = machines.map((id) => ` --replace ${id}=NEW`).join('');
+  run.note(`Next, start new nodes to replace the lost members, and run: ${plan}${replaced}`);
 }
 
 async function exportConfiguration({ client, flags, terminal }: CommandRun): Promise<void> {

@@ -162,8 +162,12 @@ export function clusterStatusText(
         `${id} is waiting to join. To add it: ${clusterCommand(flags, 'cluster', 'plan', '--add', id)}\n`,
     ),
     ...status.members
-      .filter((member) => isSilent(member) && liveness.get(member.id) !== 'degraded')
-      .map((member) => silentText(member, status, flags)),
+      .filter(isSilent)
+      .map((member) =>
+        liveness.get(member.id) === 'degraded'
+          ? `some shards of ${member.id} are not responding. If this lasts, fix the cause in its log, and restart ${member.id}\n`
+          : silentText(member, status, flags),
+      ),
   ].join('');
 }
 

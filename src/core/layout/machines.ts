@@ -41,6 +41,11 @@ export function shortNames(members: readonly Shard[], ids: readonly string[]): s
   return [...new Set(ids.map((id) => machines.get(id) ?? id))];
 }
 
+/** Replaces the ID of every shard with its machine's name, for advice about commands that apply only to whole machines. */
+export function machinesNamed(members: readonly Shard[], ids: readonly string[]): string[] {
+  return [...new Set(ids.map((id) => members.find((member) => member.id === id)?.machine ?? id))];
+}
+
 /**
  * Replaces each machine in a placement table with one of its shards. `table` has `copies` machine indexes per partition. The result
  * has indexes into the concatenation of all machines' shards.

@@ -1,11 +1,17 @@
 /** Recovers a cluster: the survivors agree on a map with new voters (reconfiguration/core/recovered-map.ts). */
 
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
-import { type ClusterMap, hasRegions, memberIdsOf, membersOf } from '../../core/cluster-map/cluster-map.ts';
+import {
+  type ClusterMap,
+  hasRegions,
+  type MapMember,
+  memberIdsOf,
+  membersOf,
+} from '../../core/cluster-map/cluster-map.ts';
 import { shardsNamed } from '../../core/cluster-map/shards.ts';
 import { closedEpochsFormat } from '../../core/format-numbers.ts';
 import type { NodeId } from '../../core/identity.ts';
-import { shortNames } from '../../core/layout/machines.ts';
+import { machineOf, machinesNamed, shortNames } from '../../core/layout/machines.ts';
 import { regionsOf } from '../../core/layout/regions.ts';
 import { shellWord } from '../../core/shell-words.ts';
 import type { Hello } from '../../gen/kindred/peer/v1/peer.ts';
@@ -133,10 +139,13 @@ export function givenUpProblem(deps: RecoveryDependencies, draft: MapDraft): Rej
   const awaited = membersGivenUp(deps).filter((id) => draft.change?.without?.includes(id) !== true);
   if (awaited.length === 0) return undefined;
   const lost = shortNames(membersOf(draft), awaited);
-  const replaced = lost.map((id) => `--replace ${shellWord(`${id}=NEW`)}`).join(' ');
-  const removal = hasRegions(draft)
-    ? ''
-    : `, or continue with fewer members and copies: kindred cluster plan --remove ${shellWord(lost.join())}`;
+  const replaced = replaceOptions(draft, awaited);
+  // The cluster keeps fewer copies only if it has given up all that the plan removes.
+  const areWhole = machinesNamed(membersOf(draft), lost).join() === lost.join();
+  const removal =
+    hasRegions(draft) || !areWhole
+      ? ''
+      : `, or continue with fewer members and copies: kindred cluster plan --remove ${shellWord(lost.join())}`;
   return rejected(
     'state',
     `this change would wait for ${lost.join(' and ')}, which the cluster has declared lost. Replace what is lost first: kindred cluster plan ${replaced} --lost ${shellWord(lost.join())}${removal}`,
@@ -205,11 +214,11 @@ function survivorsProblem(
   map: ClusterMap,
   lost: readonly NodeId[],
 ): Rejection | undefined {
-  for (const { id } of membersOf(map)) {
+  for (const member of membersOf(map)) {
+    const { id } = member;
     if (id === self.id || lost.includes(id)) continue;
     const handshake = handshakeOf(id);
-    if (handshake === undefined)
-      return rejected('state', `${id} is unreachable; start it, or add it to --lost`);
+    if (handshake === undefined) return rejected('state', unreachableText(member));
     // Recovery was introduced together with this format, so a release that can't read the format can't vote.
     if (newestFormatOf(handshake) < closedEpochsFormat) {
       const { softwareVersion } = handshake;
@@ -220,6 +229,13 @@ function survivorsProblem(
     }
   }
   return undefined;
+}
+
+function unreachableText(member: MapMember): string {
+  const machine = machineOf(member);
+  return machine === member.id
+    ? `${machine} is unreachable; start it, or add it to --lost`
+    : `${member.id} is unreachable; start or restart its machine, or stop the machine and add ${machine} to --lost`;
 }
 
 /** Returns true if enough voters are up and still have their original stores. */
@@ -253,6 +269,13 @@ function adviceFor(map: ClusterMap, nodes: readonly NodeId[], regions: readonly 
   if (lost.length === 0) return why;
   if (regions.length > 0)
     return `${why}. To remove what is lost, run: kindred cluster plan --remove-region ${shellWord(regions.join())} --lost --confirm ${shellWord(clusterId)}`;
-  const replaced = lost.map((id) => `--replace ${shellWord(`${id}=NEW`)}`).join(' ');
+  const replaced = replaceOptions(map, nodes);
   return `${why}. To replace the lost nodes, run: kindred cluster plan ${replaced} --lost ${shellWord(lost.join())}`;
+}
+
+/** A plan can replace only whole machines, even if just one shard is lost. */
+function replaceOptions(map: Pick<ClusterMap, 'present' | 'change'>, lost: readonly NodeId[]): string {
+  return machinesNamed(membersOf(map), lost)
+    .map((id) => `--replace ${shellWord(`${id}=NEW`)}`)
+    .join(' ');
 }

@@ -1,7 +1,7 @@
 /** Tracks the nodes that have sent this member a join request. Until they are added, they receive only the cluster map. */
 
 import type { NodeContext } from '../../context/node-context.ts';
-import { encodeMap, type MapMember } from '../../core/cluster-map/cluster-map.ts';
+import { encodeMap, type MapMember, targetOf } from '../../core/cluster-map/cluster-map.ts';
 import { nodeId } from '../../core/identity.ts';
 import { shardId, shardsMax } from '../../core/layout/machines.ts';
 import type { BackgroundService } from '../../env/background-service.ts';
@@ -32,6 +32,11 @@ export class WaitingNodes implements BackgroundService {
   get list(): readonly WaitingNode[] {
     const byId = new Map<string, WaitingNode>();
     for (const node of this.#waiting.values()) if (node !== undefined) byId.set(node.id, node);
+    // A node that has been added keeps its stream open until it has acted on the new map.
+    for (const { id, host, peerPort } of targetOf(this.#layout.map).members) {
+      const node = byId.get(id);
+      if (node?.host === host && node.peerPort === peerPort) byId.delete(id);
+    }
     return [...byId.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
   }
 
