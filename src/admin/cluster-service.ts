@@ -34,11 +34,13 @@ import type { ConfirmMap } from '../reconfiguration/admin/confirm-map.ts';
 import { regionLosses } from '../reconfiguration/core/region-loss.ts';
 import { accepted } from './accepted-change.ts';
 import { type MessageSizeLimits, newBucket, newSettings } from './bucket-changes.ts';
+import type { FetchPlan } from './machine-plans.ts';
 import { bucketCopies, changeSpecOf, planMessage } from './plan-messages.ts';
 
 export interface ClusterDependencies extends Pick<NodeContext, 'layout'> {
   readonly administration: ClusterAdministration;
   readonly confirmMap: ConfirmMap;
+  readonly fetchPlan?: FetchPlan;
   readonly sizeLimits: MessageSizeLimits;
 }
 
@@ -52,6 +54,7 @@ export function clusterService(dependencies: ClusterDependencies): Service {
       },
       async applyChange({ planId }) {
         if (planId === '') throw invalid('plan_id', 'is required; call PlanChange to get a plan ID');
+        await dependencies.fetchPlan?.(planId);
         const { map } = await accepted(administration.apply(planId));
         return { mapNumber: map.number, ...(map.change === undefined && { isComplete: true }) };
       },

@@ -90,17 +90,12 @@ export function diagnosticService(dependencies: DiagnosticDependencies, limits: 
         };
       },
       async measureDivergence(
-        { bucket: name, sampleKeys }: MeasureDivergenceRequest,
+        request: MeasureDivergenceRequest,
         call: Call,
       ): Promise<MeasureDivergenceResponse> {
-        if (sampleKeys > sampleKeysMax) {
-          throw invalid(
-            'sample_keys',
-            `must be at most ${grouped(sampleKeysMax)}, got ${grouped(sampleKeys)}`,
-          );
-        }
-        const bucket = name === '' ? undefined : namedBucket(name, layout.buckets, 'bucket');
-        const count = sampleKeys === 0 ? sampleKeysDefault : sampleKeys;
+        const count = sampleSize(request);
+        const bucket =
+          request.bucket === '' ? undefined : namedBucket(request.bucket, layout.buckets, 'bucket');
         const nowMs = env.clock.monotonicMs();
         // Spend half of the time sampling keys and the other half querying their replicas.
         const sampleUntilMs = nowMs + (call.deadlineMs - nowMs) / 2;
@@ -140,6 +135,13 @@ export function diagnosticService(dependencies: DiagnosticDependencies, limits: 
       measureDivergence: onBucketOrAll('inspect'),
     },
   );
+}
+
+/** Throws OperationError if the request exceeds the limit. */
+export function sampleSize({ sampleKeys }: MeasureDivergenceRequest): number {
+  if (sampleKeys > sampleKeysMax)
+    throw invalid('sample_keys', `must be at most ${grouped(sampleKeysMax)}, got ${grouped(sampleKeys)}`);
+  return sampleKeys === 0 ? sampleKeysDefault : sampleKeys;
 }
 
 /** Rounds and clamps the gauges, because the proto field holds only unsigned integers. */
@@ -257,18 +259,20 @@ function list(nodes: readonly string[]): string {
 }
 
 const hotSpotsDefault = 10;
-const hotSpotsMax = 100;
+export const hotSpotsMax = 100;
+
+/** Throws OperationError if the request exceeds the limit. */
+export function hotSpotsLimit({ limit }: GetHotSpotsRequest): number {
+  if (limit > hotSpotsMax) throw invalid('limit', `must be at most ${hotSpotsMax}, got ${grouped(limit)}`);
+  return limit === 0 ? hotSpotsDefault : limit;
+}
 
 export function hotSpotsResponse(
   hotSpots: HotSpots,
-  { limit }: GetHotSpotsRequest,
+  request: GetHotSpotsRequest,
   nowMs: number,
 ): GetHotSpotsResponse {
-  if (limit > hotSpotsMax) throw invalid('limit', `must be at most ${hotSpotsMax}, got ${grouped(limit)}`);
-  const { seconds, perSecond, reads, writes, callers } = hotSpots.report(
-    limit === 0 ? hotSpotsDefault : limit,
-    nowMs,
-  );
+  const { seconds, perSecond, reads, writes, callers } = hotSpots.report(hotSpotsLimit(request), nowMs);
   return {
     period: seconds === 0 ? undefined : durationOfMs(seconds * 1000),
     operationsPerSecond: perSecond,

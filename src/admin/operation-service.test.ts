@@ -26,8 +26,10 @@ import {
 import { ErrorReason } from '../gen/kindred/v1/types.ts';
 import { Admission } from '../grpc-server/admission.ts';
 import { type ClientServer, startServer } from '../grpc-server/server.ts';
+import type { Peers } from '../membership/peers.ts';
 import { Operations } from '../repair/operations.ts';
 import type { BarrierDependencies } from '../repair/regions/barrier.ts';
+import { MemberRequests } from './member-requests.ts';
 import { operationService } from './operation-service.ts';
 
 let server: ClientServer;
@@ -52,8 +54,11 @@ beforeAll(async () => {
     },
   };
   keys = await startClientPort();
+  const self = nodeId('n1');
+  const alone = { self, env, peers: partial<Peers>({}), isFailed: () => false };
   const service = operationService({
-    self: nodeId('n1'),
+    self,
+    members: new MemberRequests({ ...alone, layout: partial({ self: partial({ id: self }), members: [] }) }),
     env,
     operations,
     repair: { env, antiEntropy, throttle: unthrottled },
@@ -157,7 +162,9 @@ test('an unknown operation ID fails with a specific reason', async () => {
 async function deleted(request: Parameters<typeof client.startDelete>[0]): Promise<LongRunning | undefined> {
   const { operation } = await client.startDelete(request);
   const id = operation?.id ?? '';
-  await until(async () => operations.get(id)?.state !== 'running');
+  await until(async () =>
+    operations.list().every(({ kind, state }) => kind !== 'delete' || state !== 'running'),
+  );
   return (await client.getOperation({ id })).operation;
 }
 

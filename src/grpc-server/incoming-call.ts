@@ -22,6 +22,8 @@ export interface IncomingCall {
   /** The W3C trace context headers, exactly as the caller sent them. They are read only if tracing is on. */
   readonly traceparent: string | undefined;
   readonly tracestate: string | undefined;
+  /** The value of `nodeHeader`. Only unary calls need to provide it. */
+  readonly node?: string | undefined;
   /** Set if the call arrived through the HTTP API. */
   readonly protocol?: 'http';
   /** The size of the HTTP body that the request was made from, which its route may keep until the call ends. */
@@ -108,6 +110,9 @@ export type CallStream = Pick<ServerHttp2Stream, 'writableEnded' | 'close'> &
 
 /** A placeholder that is used as a call's connection if the real connection has already closed. */
 export const nobody: object = {};
+
+/** The header in which a client names the member or machine that an administrative call is about. */
+export const nodeHeader = 'kindred-node';
 
 /** The header in which a gRPC library reports the number of previous attempts. */
 export const previousAttemptsHeader = 'grpc-previous-rpc-attempts';

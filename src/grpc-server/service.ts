@@ -51,6 +51,10 @@ export interface Call {
   readonly caller: Caller | undefined;
   /** The client's address, or undefined if the connection is closed. */
   readonly address: string | undefined;
+  /** The node's port that the client connected to, or undefined if the connection is closed. */
+  readonly localPort?: number | undefined;
+  /** The ID of the member or machine that a unary call is about, if the client named one. */
+  readonly node?: string | undefined;
   /** The caller's rights, or undefined if access control is not configured, in which case everything is allowed. */
   readonly rights: CallerRights | undefined;
   /** The call's span, if it is sampled. A bidirectional stream has none. */

@@ -5,6 +5,7 @@ import type { Env } from '../env/env.ts';
 import { unauthenticatedRequestBytesMax } from '../grpc-server/call-authenticator.ts';
 import {
   type CallStream,
+  nodeHeader,
   type PresentedCredentials,
   previousAttemptsHeader,
 } from '../grpc-server/incoming-call.ts';
@@ -64,6 +65,10 @@ export class Exchange implements CallOrigin, CallStream {
 
   get tracestate(): string | undefined {
     return this.request.headers['tracestate'] as string | undefined;
+  }
+
+  get node(): string | undefined {
+    return this.request.headers[nodeHeader] as string | undefined;
   }
 
   get stream(): CallStream {

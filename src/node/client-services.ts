@@ -1,4 +1,5 @@
 import { accessService } from '../access/api/access-service.ts';
+import { addressed } from '../admin/addressed-service.ts';
 import { audited } from '../admin/audited-service.ts';
 import { bucketService } from '../admin/bucket-service.ts';
 import type { HealthSource } from '../admin/cluster-health.ts';
@@ -7,6 +8,8 @@ import type { ConfirmedTime } from '../admin/core/confirmed-time.ts';
 import { memberIdentity } from '../admin/core/discovery.ts';
 import { diagnosticService, type NodeSnapshot } from '../admin/diagnostic-service.ts';
 import { sampledRecords } from '../admin/divergence.ts';
+import { planFetcher } from '../admin/machine-plans.ts';
+import type { MemberRequests } from '../admin/member-requests.ts';
 import { operationService } from '../admin/operation-service.ts';
 import { probeService } from '../admin/probe-service.ts';
 import { topologyService } from '../admin/topology-service.ts';
@@ -23,12 +26,12 @@ import type { NodeParts } from './wiring.ts';
 /** Builds the gRPC services of the client port. */
 export function clientServices(
   parts: NodeParts,
-  health: HealthSource,
+  { health, members }: { readonly health: HealthSource; readonly members: MemberRequests },
   status: { readonly snapshot: NodeSnapshot; readonly unreadyReason: string | undefined },
 ): readonly Service[] {
   const { env, coordinator, layout, keyValue } = parts;
   const { config, antiEntropy, background } = parts;
-  const { administration, confirmMap, freshness } = parts.reconfiguration;
+  const { administration, confirmMap, freshness, plans } = parts.reconfiguration;
   const isReady = (): boolean => status.unreadyReason === undefined;
   const revisions = new RevisionAdvance(administration, layout);
   const topology = {
@@ -63,10 +66,17 @@ export function clientServices(
     ),
     probeService(() => parts.peers.offeredMicros, identityOf(config.node)),
     bucketService(layout.buckets, config.dataTypes.membersMax, () => freshness.unvouched()),
-    clusterService({ administration, confirmMap, sizeLimits: { ...config.limits, ...config.peers }, layout }),
+    clusterService({
+      administration,
+      confirmMap,
+      fetchPlan: planFetcher({ env, layout, members, plans }),
+      sizeLimits: { ...config.limits, ...config.peers },
+      layout,
+    }),
     accessService({ clock: env.clock, administration, layout }),
     operationService({
       ...parts,
+      members,
       repair: { env, antiEntropy, throttle: background.throttle('comparison') },
       barrier: { ...parts, steps: parts.barrierSteps },
       deletions: {
@@ -90,7 +100,9 @@ export function clientServices(
       config.timeouts,
     ),
   ];
-  return services.map((service) => audited(confirmingBuckets(service, keyValue.node), parts.access.audit));
+  return services.map((service) =>
+    audited(addressed(confirmingBuckets(service, keyValue.node), members), parts.access.audit),
+  );
 }
 
 /** Returns a member's `ProbeResponse.identity`. */

@@ -4,6 +4,7 @@
  */
 
 import type { NodeSnapshot } from '../admin/diagnostic-service.ts';
+import { MemberRequests } from '../admin/member-requests.ts';
 import type { Config } from '../config/config.ts';
 import { plainPorts } from '../config/tls-config.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
@@ -22,7 +23,7 @@ import { createFoundation } from './foundation.ts';
 import { loadHttpApi, type NodeHttpApi } from './load-http-api.ts';
 import { MemberHealthSource } from './member-health.ts';
 import type { NodeOverrides, OpenClientPort } from './node-overrides.ts';
-import { readDisk, readGauges, snapshotOf } from './node-view.ts';
+import { readDisk, readGauges, snapshotOf, viewOfNode } from './node-view.ts';
 import { unreadyReason } from './readiness.ts';
 import { ServiceRunner, stopFoundation } from './service-runner.ts';
 import { type NodeParts, wireNode } from './wiring.ts';
@@ -41,6 +42,7 @@ export class Node {
   readonly #removed = Promise.withResolvers<void>();
   readonly #services: ServiceRunner;
   readonly #health: MemberHealthSource;
+  readonly #members: MemberRequests;
   #server: ClientServer | undefined;
   #http: HttpPort | undefined;
   #api: NodeHttpApi | undefined;
@@ -52,6 +54,10 @@ export class Node {
     this.#parts = parts;
     this.#services = new ServiceRunner(parts);
     this.#health = new MemberHealthSource(parts, () => this.snapshot);
+    this.#members = new MemberRequests({
+      ...parts,
+      isFailed: (node) => viewOfNode(parts, node).state === 'failed',
+    });
     this.coordinator = parts.coordinator;
     this.metrics = parts.metrics;
     parts.store.onFailure((error) => this.#failed.resolve(error));
@@ -176,7 +182,7 @@ export class Node {
   /** Connects to the peers, waits until they have accepted this node's store, and fetches their cluster map if it is newer. */
   async #join(givenUp: Promise<unknown> | undefined): Promise<void> {
     const { peers, store, reconfiguration } = this.#parts;
-    await peers.start({ ...this.#parts.peerCalls, ...this.#health.calls });
+    await peers.start({ ...this.#parts.peerCalls, ...this.#health.calls, ...this.#members.calls });
     // Let the peers check this store for a rollback before saving a new watermark, because the new watermark could hide the
     // rollback. The wait ends immediately if a peer rejects the store.
     const failure = await Promise.race([
@@ -202,7 +208,7 @@ export class Node {
     this.#server = await openClientPort(
       {
         ...this.#parts,
-        services: clientServices(this.#parts, this.#health, this),
+        services: clientServices(this.#parts, { health: this.#health, members: this.#members }, this),
         identity: identityOfNode(this.#parts, this.config.node),
         descriptors,
         gate: this.#parts.security?.clients,

@@ -76,6 +76,7 @@ const table = {
   askWitness: { reply: 'witnessReport', background: false, needsJoined: false, unplaced: true },
   barrierStep: { reply: 'barrierProgress', background: false, needsJoined: true },
   readHealth: { reply: 'memberHealth', background: false, needsJoined: false, unplaced: true },
+  adminCall: { reply: 'adminResult', background: false, needsJoined: false, unplaced: true },
 } as const;
 
 export const peerCalls: Readonly<Record<CallName, PeerCall>> = table;

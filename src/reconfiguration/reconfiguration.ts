@@ -34,6 +34,7 @@ export class Reconfiguration implements BackgroundService {
   readonly keeper: MapKeeper;
   readonly fetcher: MapFetcher;
   readonly administration: ClusterAdministration;
+  readonly plans: PlannedChanges;
   readonly confirmMap: ConfirmMap;
   readonly freshness: MapFreshness;
   /** The handlers for peer requests. */
@@ -74,6 +75,7 @@ export class Reconfiguration implements BackgroundService {
     const ask = memberRequests({ clock: env.clock, peers }, self, this.calls);
     const next = new NextMap({ ...shared, ask, keeper });
     const plans = new PlannedChanges(layout, peers.gossip.state);
+    this.plans = plans;
     const { fetcher } = this;
     this.confirmMap = (isLocal) => confirmMap({ env, layout, ask, fetcher }, isLocal);
     const freshness = new MapFreshness({ ...shared, fetcher, confirmMap: this.confirmMap });

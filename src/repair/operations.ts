@@ -27,6 +27,8 @@ export interface OperationView {
 }
 
 export interface OperationScope {
+  /** Default: the kind and a sequence number. */
+  readonly id?: string;
   readonly dryRun: boolean;
   /** `undefined` means all buckets. */
   readonly bucket: string | undefined;
@@ -109,7 +111,7 @@ export class Operations implements Pick<BackgroundService, 'stop'> {
     );
     if (running !== undefined && others.length + 1 >= runningMax)
       return { kind: 'busy', running: running.view };
-    const id = `${kind}-${++this.#count}`;
+    const id = scope.id ?? `${kind}-${++this.#count}`;
     const operation: Operation = {
       view: {
         id,

@@ -53,6 +53,15 @@ export class CallHandler<Incoming extends IncomingCall> {
     return addressAt(this.incoming.connection);
   }
 
+  get localPort(): number | undefined {
+    return (this.incoming.connection as { readonly socket?: { readonly localPort?: number } }).socket
+      ?.localPort;
+  }
+
+  get node(): string | undefined {
+    return this.incoming.node;
+  }
+
   get rights(): CallerRights | undefined {
     return rightsOf(this.parts.access, this.incoming);
   }

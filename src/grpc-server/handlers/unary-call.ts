@@ -18,6 +18,7 @@ import {
   type CallRoutes,
   type CallStream,
   type IncomingUnaryCall,
+  nodeHeader,
   type PresentedCredentials,
   previousAttemptsHeader,
   type TakeStreamCall,
@@ -55,6 +56,7 @@ interface UnaryPlan extends PlainHeaders {
   readonly kind: 'unary';
   readonly take: TakeUnaryCall;
   readonly timeoutMs: number;
+  readonly node: string | undefined;
 }
 
 interface StreamPlan extends PlainHeaders {
@@ -78,6 +80,7 @@ function planOf(
   let authorization: string | undefined;
   let traceparent: string | undefined;
   let tracestate: string | undefined;
+  let node: string | undefined;
   for (const { kind, name, value } of fields) {
     if (kind === 'pseudo') continue;
     if (!ownHeaders.has(name)) headerBytes += name.length + value.length;
@@ -108,6 +111,9 @@ function planOf(
       case 'tracestate':
         tracestate = joined(tracestate, value);
         break;
+      case nodeHeader:
+        node = joined(node, value);
+        break;
       default:
     }
   }
@@ -120,6 +126,7 @@ function planOf(
       take,
       rejectUnread,
       timeoutMs,
+      node,
       headerBytes,
       isRetry,
       shown,
@@ -197,6 +204,10 @@ class UnaryCall extends PlainCall implements IncomingUnaryCall, StreamReceiver, 
 
   get tracestate(): string | undefined {
     return this.#plan.tracestate;
+  }
+
+  get node(): string | undefined {
+    return this.#plan.node;
   }
 
   get stream(): CallStream {

@@ -14,6 +14,7 @@ import {
   type IncomingUnaryCall,
   type MessageSink,
   nobody,
+  nodeHeader,
   type PresentedCredentials,
   previousAttemptsHeader,
 } from '../incoming-call.ts';
@@ -73,6 +74,10 @@ export class GrpcJsCall implements IncomingCall {
 
   get tracestate(): string | undefined {
     return this.#header('tracestate');
+  }
+
+  get node(): string | undefined {
+    return this.#header(nodeHeader);
   }
 
   /** Joins repeated headers with commas, as HTTP does. */

@@ -182,6 +182,10 @@ class InProcessCall implements IncomingCall {
     return this.origin.tracestate;
   }
 
+  get node(): string | undefined {
+    return this.origin.node;
+  }
+
   headerBytes(): number {
     return this.origin.headerBytes();
   }

@@ -33,13 +33,17 @@ export class PlannedChanges {
 
   add(map: Pick<ClusterMap, 'number' | 'clusterId'>, request: ChangeRequest): KnownPlan {
     const plan = { id: this.#idOf(map, request), mapNumber: map.number, request };
-    this.#own.delete(plan.id);
-    this.#own.set(plan.id, plan);
-    const [oldest] = this.#own.keys();
-    if (this.#own.size > plansMax && oldest !== undefined) this.#own.delete(oldest);
+    this.#keep(plan);
     const text = JSON.stringify(plan);
     if (new TextEncoder().encode(text).length <= publishedBytesMax) this.#gossip.set(planEntry, text);
     return plan;
+  }
+
+  /** Keeps a plan that another member sent as JSON. Ignores any other text. */
+  adopt(text: string, { clusterId }: Pick<ClusterMap, 'clusterId'>): void {
+    const plan = parse(text);
+    if (plan !== undefined && this.#idOf({ number: plan.mapNumber, clusterId }, plan.request) === plan.id)
+      this.#keep(plan);
   }
 
   find(id: string, { clusterId }: Pick<ClusterMap, 'clusterId'>): KnownPlan | undefined {
@@ -54,6 +58,13 @@ export class PlannedChanges {
       if (this.#idOf({ number: plan.mapNumber, clusterId }, plan.request) === id) return plan;
     }
     return undefined;
+  }
+
+  #keep(plan: KnownPlan): void {
+    this.#own.delete(plan.id);
+    this.#own.set(plan.id, plan);
+    const [oldest] = this.#own.keys();
+    if (this.#own.size > plansMax && oldest !== undefined) this.#own.delete(oldest);
   }
 
   #idOf({ number, clusterId }: Pick<ClusterMap, 'number' | 'clusterId'>, request: ChangeRequest): string {

@@ -1,10 +1,15 @@
 /** Machines with shards. Each shard is a simulated node, and a name such as `a-` selects all shards of the machine `a`. */
 
-import { expect, test } from 'vitest';
+import { type CallOptions, Metadata } from 'nice-grpc';
+import { describe, expect, test } from 'vitest';
 import { shardsFormat, transactionsFormat } from '../../../src/core/format-numbers.ts';
+import { MemberState } from '../../../src/gen/kindred/v1/cluster.ts';
+import { LongRunning_State as State } from '../../../src/gen/kindred/v1/operation.ts';
 import { clusterId } from '../world/node-config.ts';
 import { type NodeProgram, thisRelease } from '../world/node-program.ts';
 import { routedToShards } from '../world/shard-routing.ts';
+import { collect } from './harness/requests.ts';
+import { localBucket } from './harness/settings.ts';
 import { type ClusterOptions, SimulatedCluster } from './harness/simulated-cluster.ts';
 
 type Change = Parameters<SimulatedCluster['change']>[1];
@@ -36,9 +41,13 @@ const machinesOf = (ids: readonly string[]): string[] => ids.map((id) => id.repl
 const formats = (cluster: SimulatedCluster): Set<number> =>
   new Set(cluster.running.map(({ server }) => server.parts.store.identity.format));
 
-async function foundMachines(shards: number): Promise<SimulatedCluster> {
-  const members = ['a', 'b', 'c'].map((id) => ({ id, host: id, shards }));
-  const cluster = routedCluster({ nodes: 0, settings: { ...settings, members } });
+async function foundMachines(
+  shards: number,
+  regions?: Readonly<Record<string, string>>,
+): Promise<SimulatedCluster> {
+  const members = ['a', 'b', 'c'].map((id) => ({ id, host: id, shards, region: regions?.[id] }));
+  const buckets = regions && [localBucket('default', { eu: 1, us: 1 })];
+  const cluster = routedCluster({ nodes: 0, settings: { ...settings, members, buckets } });
   for (const { id } of members)
     for (let index = 0; index < shards; index++) cluster.addMachine(`${id}-${index}`);
   await cluster.start(...cluster.ids);
@@ -165,4 +174,119 @@ test('rejects changes that would split a machine or give it two replicas', async
   await expect(admin.createBucket({ name: 'wide', settings: { replication: '4' } })).rejects.toThrow(
     'the cluster has 3',
   );
+});
+
+describe('administration through any member', { tags: 'slow' }, () => {
+  const about = (id: string): CallOptions => ({ metadata: Metadata({ 'kindred-node': id }) });
+  const slowDeletion = { range: { bucket: 'default' }, wholeBucket: true, keysPerSecondMax: 1 };
+
+  async function filledMachines(): Promise<SimulatedCluster> {
+    const cluster = await foundMachines(2);
+    for (const key of keys) await cluster.put('a-0', key, 'first');
+    await cluster.inSync(...keys);
+    return cluster;
+  }
+
+  test('an operation is followed, listed and canceled elsewhere, and a machine runs one deletion', async () => {
+    const cluster = await filledMachines();
+    const on = (id: string) => cluster.node(id).operations;
+    const { id = '' } = (await on('a-0').startDelete(slowDeletion)).operation ?? {};
+    const running = { id, nodeId: 'a-0', state: State.STATE_RUNNING };
+    for (const via of ['a-1', 'c-0']) {
+      expect((await on(via).getOperation({ id })).operation).toMatchObject(running);
+      expect((await on(via).listOperations({ runningOnly: true }, about('a'))).operations).toMatchObject([
+        running,
+      ]);
+      expect((await on(via).listOperations({})).operations).toEqual([]);
+    }
+    await expect(on('a-1').startDelete(slowDeletion, about('a'))).rejects.toThrow(`already running: ${id}`);
+    await on('a-1').cancelOperation({ id });
+    const updates = await collect(on('b-1').watchOperation({ id }));
+    expect(updates.at(-1)?.operation?.state).toBe(State.STATE_CANCELLED);
+
+    // The ID doesn't refer to an operation of the next process, and an unreachable node isn't taken for a missing operation.
+    await cluster.kill('a-0');
+    await expect(on('a-1').getOperation({ id })).rejects.toThrow(/^UNAVAILABLE/);
+    await cluster.start('a-0');
+    await on('a-0').startDelete(slowDeletion);
+    await expect(on('a-1').cancelOperation({ id })).rejects.toThrow('operation not found on a-0');
+  });
+
+  test("a machine's repair covers all its shards, and is done only if every one is", async () => {
+    const cluster = await filledMachines();
+    const { operations } = cluster.node('b-0');
+    const { id = '' } = (await operations.startRepair({}, about('a'))).operation ?? {};
+    const done = (await collect(operations.watchOperation({ id }))).at(-1)?.operation;
+    expect(done).toMatchObject({ nodeId: 'a', state: State.STATE_DONE, progress: 1 });
+    // The machine compares each of the 32 partitions with two other replicas.
+    expect(done?.counters['partitions_compared']).toBe(64);
+    expect((await operations.listOperations({}, about('a'))).operations).toEqual([done]);
+
+    await cluster.kill('a-1');
+    await expect(operations.startRepair({}, about('a'))).rejects.toThrow('a-1 is down');
+    await cluster.start('a-1');
+    expect((await operations.getOperation({ id })).operation).toMatchObject({
+      state: State.STATE_FAILED,
+      error: { message: expect.stringContaining('the result of a-1 is unknown') },
+    });
+    expect((await operations.listOperations({ runningOnly: true }, about('a'))).operations).toEqual([]);
+  });
+
+  test('diagnostics describe the node or machine that the call names', async () => {
+    const cluster = await filledMachines();
+    const { diagnostic } = cluster.node('b-0');
+    expect((await diagnostic.getNodeStatus({}, about('a-1'))).node?.id).toBe('a-1');
+    await expect(diagnostic.getNodeStatus({}, about('a'))).rejects.toThrow('such as the shard a-0');
+    await expect(diagnostic.getNodeStatus({}, about('z'))).rejects.toThrow('is not the ID of a member');
+    await expect(diagnostic.getHotSpots({ limit: 101 }, about('a'))).rejects.toThrow('at most 100');
+    expect(await diagnostic.measureDivergence({}, about('a'))).toMatchObject({
+      sampled: keys.length,
+      unknown: 0,
+    });
+
+    await cluster.kill('a-1');
+    expect(await diagnostic.measureDivergence({}, about('a'))).toMatchObject({
+      unknown: 500,
+      unansweredBy: ['a-1'],
+    });
+  });
+
+  test('the advice about a failed shard names its machine', async () => {
+    const cluster = await foundMachines(2);
+    const remedies = () =>
+      cluster.node('a-0').server.snapshot.alarms.map(({ remedy }) => remedy.split(/[.,]/)[0]);
+    await cluster.kill('c-1');
+    expect(remedies()).toEqual(['The machine c restarts a shard that crashes']);
+    const recovery = cluster.node('a-0').admin.recoverCluster({ lost: ['c-1'], confirm: clusterId });
+    await expect(recovery).rejects.toThrow('plan --replace c=NEW --lost c-1');
+    await cluster.kill('c-0');
+    expect(new Set(remedies())).toEqual(new Set(['Start c or restore the network to it']));
+  });
+
+  test('one shard applies the plan that another has just made, and the new machine is listed once', async () => {
+    const cluster = await foundMachines(2);
+    await startJoining(cluster, 'a-0', 'd', 2);
+    const { plan } = await cluster.node('a-0').admin.planChange({ add: ['d'] });
+    cluster.separate(
+      ['d-1'],
+      cluster.ids.filter((id) => id !== 'd-1'),
+    );
+    await cluster.node('a-1').admin.applyChange({ planId: plan?.id ?? '' });
+    const { status } = await cluster.node('a-0').admin.getClusterStatus({});
+    expect(status?.members.filter(({ machine }) => machine === 'd').map(({ state }) => state)).toEqual([
+      MemberState.MEMBER_STATE_JOINING,
+      MemberState.MEMBER_STATE_JOINING,
+    ]);
+  });
+
+  test('a barrier skips a machine by its name', async () => {
+    const cluster = await foundMachines(2, { a: 'eu', b: 'us', c: 'ap' });
+    await cluster.kill('c-');
+    const { operations } = cluster.node('a-0');
+    const { id = '' } =
+      (await operations.startBarrier({ region: 'us', withoutNodeIds: ['c'] })).operation ?? {};
+    expect((await collect(operations.watchOperation({ id }))).at(-1)?.operation?.state).toBe(
+      State.STATE_DONE,
+    );
+  });
 });

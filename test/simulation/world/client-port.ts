@@ -171,7 +171,12 @@ export class SimulatedClientPort {
   begin(
     path: string,
     request: Buffer,
-    options: { readonly timeoutMs: number; readonly attempts: number; readonly token?: string | undefined },
+    options: {
+      readonly timeoutMs: number;
+      readonly attempts: number;
+      readonly token?: string | undefined;
+      readonly node?: string | undefined;
+    },
     listener: CallListener,
   ): ServerCall {
     const route = this.#routes.get(path);
@@ -188,6 +193,7 @@ export class SimulatedClientPort {
     // The handlers cache a caller's rights by connection, so two processes must not share one.
     call.call.stream.session = this;
     if (options.token !== undefined) call.metadata.set('authorization', `Bearer ${options.token}`);
+    if (options.node !== undefined) call.metadata.set('kindred-node', options.node);
     if (options.attempts > 0) call.metadata.set('grpc-previous-rpc-attempts', String(options.attempts));
     switch (route.type) {
       case 'unary':

@@ -167,6 +167,8 @@ function verbOf(call: ReplicaCall['call']): string {
       return `barrier step ${call.value.step}`;
     case 'readHealth':
       return 'read health';
+    case 'adminCall':
+      return `call ${call.value.method}`;
     case 'askWitness':
       return `witness step ${call.value.step}`;
     case 'readDigests':
@@ -240,6 +242,8 @@ function resultOf(reply: ReplicaReply['reply']): string {
       return `${reply.value.granted ? 'granted' : 'not granted'}, promised ${reply.value.promised}`;
     case 'barrierProgress':
       return reply.value.done ? 'barrier step done' : `barrier waits: ${reply.value.waitsFor}`;
+    case 'adminResult':
+      return 'admin result';
     case 'memberHealth':
       return 'health';
     case 'changeProgress':

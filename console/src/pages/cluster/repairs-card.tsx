@@ -1,15 +1,17 @@
-/** Repairs are operations of one node, so this card covers only the node that serves the console. */
+/** This card covers the node that serves the console, or its whole machine if it is a shard. */
 
 import { timestampDate } from '@bufbuild/protobuf/wkt';
-import { useQuery } from '@tanstack/react-query';
+import { keepPreviousData, useQuery } from '@tanstack/react-query';
 import { Wrench } from 'lucide-react';
 import { type ReactElement, useState } from 'react';
 import { operations } from '../../api/clients.ts';
+import { useMachines } from '../../api/cluster-status.ts';
 import { sentence } from '../../api/failure.ts';
 import { timeoutMs, useBuckets, useHealth } from '../../api/queries.ts';
 import { usePermissions } from '../../api/session.ts';
 import { type LongRunning, LongRunning_State } from '../../gen/kindred/v1/operation_pb.ts';
 import { countText, percentText, plural } from '../../text/format.ts';
+import { machineIdOf } from '../../text/machines.ts';
 import { Badge } from '../../ui/badge.tsx';
 import { Button } from '../../ui/button.tsx';
 import { ActionDialog } from '../../ui/dialog.tsx';
@@ -23,15 +25,20 @@ const shownMax = 5;
 const isRunning = ({ state }: LongRunning): boolean => state === LongRunning_State.RUNNING;
 
 export function RepairsCard(): ReactElement {
+  const serving = useHealth().data?.nodeId;
+  const machines = useMachines();
+  const id = serving === undefined || machines === undefined ? undefined : machineIdOf(serving, machines);
+  const headers: Record<string, string> = id === undefined ? {} : { 'kindred-node': id };
   const repairs = useQuery({
-    queryKey: ['operations', 'repairs'],
+    queryKey: ['operations', 'repairs', id],
+    placeholderData: keepPreviousData,
     queryFn: async ({ signal }) =>
-      (await operations.listOperations({}, { signal, timeoutMs })).operations.filter(
+      (await operations.listOperations({}, { signal, timeoutMs, headers })).operations.filter(
         ({ kind }) => kind === 'repair',
       ),
     refetchInterval: ({ state }) => (state.data?.some(isRunning) ? 500 : 3000),
   });
-  const node = useHealth().data?.nodeId ?? 'this node';
+  const node = id ?? 'this node';
   const { may } = usePermissions();
   const names = ['*', ...(useBuckets().data ?? []).map(({ name }) => name)];
   const scopes = names.filter((name) => may('operate', name));
@@ -69,7 +76,9 @@ export function RepairsCard(): ReactElement {
           )
         }
       </Loaded>
-      {isStarting && <StartDialog node={node} scopes={scopes} onClose={() => setIsStarting(false)} />}
+      {isStarting && (
+        <StartDialog node={node} headers={headers} scopes={scopes} onClose={() => setIsStarting(false)} />
+      )}
       {canceling !== undefined && (
         <ActionDialog
           title="Stop the repair?"
@@ -136,12 +145,14 @@ function Outcome({ repair: { state, counters } }: { readonly repair: LongRunning
 
 interface StartProps {
   readonly node: string;
+  /** Names `node` in the request, because another connection may reach another node. */
+  readonly headers: Record<string, string>;
   /** The buckets that the user may repair. `*` stands for all buckets. */
   readonly scopes: readonly string[];
   onClose(): void;
 }
 
-function StartDialog({ node, scopes, onClose }: StartProps): ReactElement {
+function StartDialog({ node, headers, scopes, onClose }: StartProps): ReactElement {
   const [scope, setScope] = useState(scopes[0] ?? '*');
   const [dryRun, setDryRun] = useState(false);
   const bucket = scope === '*' ? '' : scope;
@@ -149,7 +160,7 @@ function StartDialog({ node, scopes, onClose }: StartProps): ReactElement {
     <ActionDialog
       title={`Repair ${node}`}
       action="Start"
-      run={() => change((options) => operations.startRepair({ bucket, dryRun }, options))}
+      run={() => change((options) => operations.startRepair({ bucket, dryRun }, { ...options, headers }))}
       onClose={onClose}
     >
       <p>

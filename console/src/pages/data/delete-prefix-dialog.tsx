@@ -100,7 +100,7 @@ export function DeletionProgress({
     queryKey: ['operations', nodeId, id],
     async queryFn({ signal }) {
       const { operation } = await operations.getOperation({ id }, { signal, timeoutMs });
-      // Other nodes use the same IDs, and so does this node after a restart.
+      // Before release 0.6.0, other nodes use the same IDs, and so does this node after a restart.
       if (operation && microsOf(operation.startedAt) === microsOf(started.startedAt)) return operation;
       throw new ConnectError(`${nodeId} has restarted, or another node responded`, Code.NotFound);
     },

@@ -1,7 +1,7 @@
 /** Typed clients for any gRPC service of a simulated node. They use the real encoding and handlers, and never retry. */
 
 import { Metadata, type StatusObject, status } from '@grpc/grpc-js';
-import type { Client, CompatServiceDefinition } from 'nice-grpc';
+import type { CallOptions, Client, CompatServiceDefinition } from 'nice-grpc';
 import type { ErrorDetail } from '../../../../src/gen/kindred/v1/types.ts';
 import { detailsTrailer, errorDetailOf } from '../../../../src/grpc-server/error-detail.ts';
 import type { SimulatedProcess } from '../../world/simulated-process.ts';
@@ -44,13 +44,17 @@ class CallError extends Error {
   }
 }
 
-/** A failed call rejects with an error that has the status `code` and Kindred's `detail`. Call options are ignored. */
+/** A failed call rejects with an error that has the status `code` and Kindred's `detail`. The only call option is the header `kindred-node`. */
 export function serviceClient<Definition extends Service & CompatServiceDefinition>(
   { fullName, methods }: Definition,
   process: SimulatedProcess,
   time: Timeline,
 ): Client<Definition> {
-  async function* responses(method: Method, request: unknown): AsyncGenerator<unknown> {
+  async function* responses(
+    method: Method,
+    request: unknown,
+    options?: CallOptions,
+  ): AsyncGenerator<unknown> {
     const { name, requestType, requestStream, responseType } = method;
     const encode = (message: unknown) =>
       Buffer.from(requestType.encode(requestType.fromPartial(message)).finish());
@@ -66,10 +70,16 @@ export function serviceClient<Definition extends Service & CompatServiceDefiniti
     };
     const unsubscribe = port.onBreak(() => receive(disconnected));
     const body = requestStream ? Buffer.alloc(0) : encode(request);
-    const call = port.begin(`/${fullName}/${name}`, body, withoutDeadline, {
-      message: receive,
-      ended: receive,
-    });
+    const node = options?.metadata?.get('kindred-node');
+    const call = port.begin(
+      `/${fullName}/${name}`,
+      body,
+      { ...withoutDeadline, node },
+      {
+        message: receive,
+        ended: receive,
+      },
+    );
     try {
       if (requestStream) {
         for await (const message of request as AsyncIterable<unknown>) call.receive(encode(message));
@@ -91,8 +101,9 @@ export function serviceClient<Definition extends Service & CompatServiceDefiniti
   }
 
   const calls = Object.entries<Method>(methods).map(([name, method]) => {
-    const stream = (request: unknown) => responses(method, request);
-    const unary = async (request: unknown) => (await collect(stream(request)))[0];
+    const stream = (request: unknown, options?: CallOptions) => responses(method, request, options);
+    const unary = async (request: unknown, options?: CallOptions) =>
+      (await collect(stream(request, options)))[0];
     return [name, method.responseStream ? stream : unary];
   });
   return Object.fromEntries(calls);
