@@ -12,6 +12,7 @@ import { type ParsedUrl, parseUrl } from '../../../clients/typescript/src/url.ts
 import { hostProblem } from '../../config/host.ts';
 import { shellWord } from '../../core/shell-words.ts';
 import type { WriteOptions } from '../../gen/kindred/v1/types.ts';
+import { nodeHeader } from '../../grpc-server/incoming-call.ts';
 import { UsageError } from '../output/terminal.ts';
 import type { StreamOptions } from './call-response.ts';
 import { asFailure, type CallFailure, callFailure } from './failure.ts';
@@ -216,11 +217,28 @@ export class ClusterClient {
     ask: (node: Node) => Promise<Response>,
     abandon?: AbortSignal,
   ): Promise<Response> {
+    return await this.#ask(this.#node(endpoint, abandon), writes, ask);
+  }
+
+  /** Like {@link at}, for administrative calls that the endpoint forwards to another member. */
+  async through<Response>(
+    endpoint: string,
+    member: string,
+    ask: (node: Node) => Promise<Response>,
+  ): Promise<Response> {
+    return await this.#ask(this.#node(endpoint, undefined, { [nodeHeader]: member }), false, ask);
+  }
+
+  async #ask<Response>(
+    node: Node,
+    writes: boolean,
+    ask: (node: Node) => Promise<Response>,
+  ): Promise<Response> {
     const { token } = this;
     try {
-      return await ask(this.#node(endpoint, abandon));
+      return await ask(node);
     } catch (error) {
-      throw await this.#failureOf(error, { endpoint, writes }, token);
+      throw await this.#failureOf(error, { endpoint: node.endpoint, writes }, token);
     }
   }
 
@@ -263,7 +281,11 @@ export class ClusterClient {
     return connection;
   }
 
-  #node(endpoint: string, abandon: AbortSignal | undefined): Node {
+  #node(
+    endpoint: string,
+    abandon: AbortSignal | undefined,
+    headers?: Readonly<Record<string, string>>,
+  ): Node {
     const connection = this.#connection(endpoint);
     return {
       endpoint,
@@ -271,7 +293,7 @@ export class ClusterClient {
         const { name, requestType, responseType } = service.methods[method] as Method;
         const path = `/${service.fullName}/${name}`;
         return responseType.decode(
-          await connection.call(path, requestType.encode(request).finish(), abandon),
+          await connection.call(path, requestType.encode(request).finish(), abandon, headers),
         ) as never;
       },
     };

@@ -1,24 +1,21 @@
 /** Helpers for commands that call every node of a cluster. */
 
 import type { Command } from 'commander';
+import type { NodeIdentities } from '../../backup/core/cluster-identity.ts';
+import { nodeIdentities } from '../../backup/repository/node-identities.ts';
 import { Semaphore } from '../../env/async.ts';
 import { ClusterServiceDefinition } from '../../gen/kindred/v1/cluster.ts';
 import {
   type NodeState,
   nodeStateToJSON,
-  type Topology,
+  Topology,
   TopologyServiceDefinition,
 } from '../../gen/kindred/v1/topology.ts';
 import { enumText } from '../output/enum-text.ts';
 import { UsageError } from '../output/terminal.ts';
 import type { ClusterClient, Node } from './client.ts';
 import { asFailure, CallFailure } from './failure.ts';
-
-export interface ClusterNode {
-  readonly id: string;
-  /** The client address. */
-  readonly address: string;
-}
+import { type ClusterNode, reachNode, routedNodes, verifier } from './node-route.ts';
 
 export type NodeResponse<Response> =
   | { readonly kind: 'answer'; readonly node: ClusterNode; readonly response: Response }
@@ -36,13 +33,22 @@ export async function clusterTopology(client: ClusterClient): Promise<Topology |
   return (await client.query(TopologyServiceDefinition, 'getTopology', { includeTokens: false })).topology;
 }
 
+/** Like {@link clusterTopology}, but also returns the endpoint that responded. */
+export function reportedTopology(
+  client: ClusterClient,
+): Promise<{ readonly endpoint: string; readonly topology: Topology }> {
+  return client.read(async (node) => {
+    const { topology } = await node.call(TopologyServiceDefinition, 'getTopology', { includeTokens: false });
+    return { endpoint: node.endpoint, topology: topology ?? Topology.create() };
+  });
+}
+
 /** Returns all nodes, or those listed in `chosen`, where a machine stands for its shards. Throws CallFailure, or UsageError for an unknown ID. */
 export async function clusterNodes(
   client: ClusterClient,
   chosen: string | undefined,
 ): Promise<readonly ClusterNode[]> {
-  const topology = await clusterTopology(client);
-  const all = (topology?.nodes ?? []).map(({ id, address }) => ({ id, address }));
+  const all = await verifiedNodes(client);
   if (chosen === undefined) return all;
   const names = chosen.split(',').map((name) => name.trim());
   const mayNameMachine = names.some((name) => all.some(({ id }) => id === `${name}-0`));
@@ -60,6 +66,24 @@ export async function clusterNodes(
       `--node: unknown node "${id}"; the nodes are ${all.map((one) => one.id).join(', ')}`,
     );
   });
+}
+
+async function verifiedNodes(client: ClusterClient): Promise<readonly ClusterNode[]> {
+  const { endpoint, topology } = await reportedTopology(client);
+  const { clusterId } = topology;
+  let identities: Promise<NodeIdentities> | undefined;
+  const identityOf = async (id: string): Promise<number | undefined> => {
+    identities ??= nodeIdentities(client, clusterId).catch((error: unknown) => {
+      // The identities come with the placement of the default bucket, which may be off limits or deleted.
+      if (['PERMISSION_DENIED', 'NOT_FOUND'].includes(asFailure(error).code)) return {};
+      throw error;
+    });
+    return (await identities)[id];
+  };
+  return routedNodes(topology, endpoint).map((node) => ({
+    ...node,
+    verify: verifier({ id: node.id, clusterId }, () => identityOf(node.id)),
+  }));
 }
 
 /** Maps each member's ID to `up`, `suspect` or `failed`, according to the first node that responds. Throws CallFailure. */
@@ -90,7 +114,7 @@ export async function askNode<Response>(
   node: ClusterNode,
   ask: (node: Node) => Promise<Response>,
 ): Promise<NodeResponse<Response>> {
-  const response = await client.at(node.address, false, ask).catch(asFailure);
+  const response = await reachNode(client, node, ask).catch(asFailure);
   if (response instanceof CallFailure) return { kind: 'failure', node, failure: response };
   return { kind: 'answer', node, response };
 }

@@ -64,14 +64,19 @@ export class NodeConnection {
   }
 
   /** Calls a unary method, and returns the encoded response. Abort `abandon` if the node is unresponsive. Throws CallError. */
-  async call(path: string, request: Uint8Array, abandon?: AbortSignal): Promise<Uint8Array> {
+  async call(
+    path: string,
+    request: Uint8Array,
+    abandon?: AbortSignal,
+    headers?: Readonly<Record<string, string>>,
+  ): Promise<Uint8Array> {
     const { timeoutMs } = this.#options;
     // The server normally times out first and returns a more detailed error. This signal is a fallback in case it doesn't.
     const giveUp = AbortSignal.timeout(timeoutMs + responseGraceMs);
     if (abandon === undefined) this.#session ??= this.#connect();
     const session = await (abandon === undefined ? this.#session : this.connect(abandon));
     if (session === undefined) throw this.#errorOf({ ...abandoned, isRejected: true });
-    const stream = this.#open(session, path, { 'grpc-timeout': `${timeoutMs}m` });
+    const stream = this.#open(session, path, { ...headers, 'grpc-timeout': `${timeoutMs}m` });
     stream.end(frameMessage(request));
     const response = await receiveResponse(
       stream,

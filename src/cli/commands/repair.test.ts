@@ -24,6 +24,7 @@ class ScriptedNode {
   readonly id: string;
   readonly server: Server = createServer();
   address = '';
+  clusterId = 'c';
   started: StartRepairRequest[] = [];
   cancelled: string[] = [];
   /** The number of polls until the repair is done. */
@@ -55,7 +56,7 @@ class ScriptedNode {
   async listen(nodes: readonly ScriptedNode[]): Promise<void> {
     this.server.add(TopologyServiceDefinition, {
       getTopology: async () => ({
-        topology: { clusterId: 'c', nodes: nodes.map(({ id, address }) => ({ id, address })) },
+        topology: { clusterId: this.clusterId, nodes: nodes.map(({ id, address }) => ({ id, address })) },
       }),
       // biome-ignore lint/correctness/useYield: never called
       async *watchTopology() {
@@ -126,6 +127,7 @@ beforeEach(() => {
   for (const node of [n1, n2]) {
     Object.assign(node, { started: [], cancelled: [], polls: 0, running: undefined, divergence: {} });
     node.scope = { dryRun: false, bucket: '' };
+    node.clusterId = 'c';
   }
 });
 
@@ -165,6 +167,13 @@ test('repair starts on every node, and prints how to follow it', async () => {
   expect(n1.started).toHaveLength(1);
   const json = JSON.parse((await run('repair', '--node', 'n2', '--json')).out);
   expect(json).toMatchObject({ repairs: [{ node: 'n2', attached: true, dryRun: false, bucket: '' }] });
+});
+
+test('repair starts nothing at an address that leads to another cluster', async () => {
+  n2.clusterId = 'staging';
+  const { code, err } = await run('repair');
+  expect([code, n1.started.length, n2.started.length]).toEqual([1, 1, 0]);
+  expect(err).toContain(`n2: not started: ${n2.address} leads to a node of the cluster "staging"`);
 });
 
 test('a dry run waits for the counts, and suggests no command that repairs', { tags: 'gate' }, async () => {

@@ -7,7 +7,8 @@ import {
   OperationServiceDefinition,
 } from '../../gen/kindred/v1/operation.ts';
 import type { ClusterClient } from '../client/client.ts';
-import { addNodeOption, askNode, askNodes, type ClusterNode, clusterNodes } from '../client/cluster-nodes.ts';
+import { addNodeOption, askNode, askNodes, clusterNodes } from '../client/cluster-nodes.ts';
+import type { ClusterNode } from '../client/node-route.ts';
 import { addConnectionOptions, type ConnectionFlags } from '../client/request-options.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
 import { bytesText } from '../output/bytes-text.ts';

@@ -5,8 +5,9 @@ import { ClusterServiceDefinition } from '../../gen/kindred/v1/cluster.ts';
 import { DiagnosticServiceDefinition } from '../../gen/kindred/v1/diagnostic.ts';
 import { type Node, TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';
 import type { ClusterClient } from '../client/client.ts';
-import { concurrentCallsMax, nodeStateText } from '../client/cluster-nodes.ts';
+import { concurrentCallsMax, nodeStateText, reportedTopology } from '../client/cluster-nodes.ts';
 import { asFailure, CallFailure } from '../client/failure.ts';
+import { type ClusterNode, checkNames, reachNode, routedNodes } from '../client/node-route.ts';
 import { durationMsOf } from './duration-text.ts';
 import { timestampText } from './response-text.ts';
 
@@ -89,50 +90,45 @@ export async function clusterStatus(
 }
 
 async function gatherStatus(client: ClusterClient, waitingFor: Set<string>): Promise<StatusReport> {
-  const { endpoint, topology } = await client.read(async (node) => ({
-    endpoint: node.endpoint,
-    topology: (await node.call(TopologyServiceDefinition, 'getTopology', { includeTokens: false })).topology,
-  }));
-  const members = topology?.nodes ?? [];
+  const { endpoint, topology } = await reportedTopology(client);
+  const { clusterId, nodes: members } = topology;
+  const routes = routedNodes(topology, endpoint);
   const all = members.length <= allPeersMax;
   const semaphore = new Semaphore(concurrentCallsMax);
-  const ask = (node: Node): Promise<NodeReport> => {
+  const ask = async (node: Node, route: ClusterNode): Promise<NodeReport> => {
     waitingFor.add(node.id);
-    return nodeReport(node, all, client).finally(() => waitingFor.delete(node.id));
+    const own = await selfReport(route, clusterId, all, client).finally(() => waitingFor.delete(node.id));
+    return nodeReport(node, own);
   };
   const [reports, machines] = await Promise.all([
-    Promise.all(members.map((node) => semaphore.run(() => ask(node)))),
-    machinesOf(members, client),
+    Promise.all(members.map((node, index) => semaphore.run(() => ask(node, routes[index] as ClusterNode)))),
+    machinesOf(routes, client),
   ]);
   const nodes = reports.map((node) => ({ ...node, machine: machines.get(node.id) }));
   return {
-    clusterId: topology?.clusterId ?? '',
-    layoutVersion: topology?.epoch ?? 0,
+    clusterId,
+    layoutVersion: topology.epoch,
     seenFrom: endpoint,
     healthy: nodes.every((node) => node.state === 'up' && node.alarms.length === 0 && node.error === null),
     nodes,
   };
 }
 
-/** Maps shards to their machines. Asks the cluster only if a node could be the first shard of a machine. */
+/** Maps shards to their machines. Asks the cluster only if a node could be a shard. */
 async function machinesOf(
-  members: readonly Node[],
+  members: readonly ClusterNode[],
   client: ClusterClient,
 ): Promise<ReadonlyMap<string, string | undefined>> {
-  const hostOf = ({ address }: Node): string => address.replace(/\d+$/, '');
-  const mayHaveShards = members.some(
-    (node) =>
-      node.id.endsWith('-0') && members.some((other) => other !== node && hostOf(other) === hostOf(node)),
-  );
-  if (!mayHaveShards) return new Map();
+  if (!members.some(({ mayBeShard }) => mayBeShard)) return new Map();
   const response = await client.query(ClusterServiceDefinition, 'getClusterStatus', {}).catch(asFailure);
   // The report is still correct without the machines. It then has one row for each shard.
   if (response instanceof CallFailure) return new Map();
   return new Map(response.status?.members.map(({ id, machine }) => [id, machine]));
 }
 
-async function nodeReport(node: Node, all: boolean, asking: ClusterClient): Promise<NodeReport> {
-  const own = await selfReport(node, all, asking);
+type SelfReport = Pick<NodeReport, 'alarms' | 'gauges' | 'sees' | 'error' | 'lags'>;
+
+function nodeReport(node: Node, own: SelfReport): NodeReport {
   return {
     id: node.id,
     address: node.address,
@@ -149,18 +145,20 @@ async function nodeReport(node: Node, all: boolean, asking: ClusterClient): Prom
 }
 
 async function selfReport(
-  node: Node,
+  node: ClusterNode,
+  clusterId: string,
   all: boolean,
   asking: ClusterClient,
-): Promise<Pick<NodeReport, 'alarms' | 'gauges' | 'sees' | 'error' | 'lags'>> {
+): Promise<SelfReport> {
   const client = asking.withTimeouts({ timeoutMs: askMs });
   try {
-    const [{ alarms, gauges, regionStatus }, { topology }] = await client.at(node.address, false, (one) =>
+    const [{ alarms, gauges, regionStatus }, { topology }] = await reachNode(client, node, (one) =>
       Promise.all([
         one.call(DiagnosticServiceDefinition, 'getNodeStatus', {}),
         one.call(TopologyServiceDefinition, 'getTopology', { includeTokens: false }),
       ]),
     );
+    checkNames({ id: node.id, clusterId }, node.address, topology);
     const sees = (topology?.nodes ?? []).filter(({ id }) => id !== node.id).map(peerReport);
     const lags = regionStatus?.lags.map(({ fromRegion, lag }) => ({
       from: fromRegion,

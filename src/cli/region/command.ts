@@ -43,7 +43,7 @@ export function addRegionCommand(program: Command, context: CommandContext): voi
       )
       .option(
         '--without <ids>',
-        "comma-separated IDs of members to skip; they must be a minority of their region's replicas, and only writes at quorum levels are then covered",
+        "comma-separated IDs of members or machines to skip; they must be a minority of their region's replicas, and only writes at quorum levels are then covered",
         (text: string, earlier: readonly string[] = []) => [
           ...earlier,
           ...text.split(',').map((id) => id.trim()),
@@ -101,7 +101,7 @@ async function runBarrier(
         run.note(`The barrier was not confirmed, so ${region} may lack writes.`);
       throw error;
     }
-    // A node reuses IDs after a restart, so this may be another caller's barrier.
+    // Releases before 0.6.0 reuse IDs after a restart, so this may be another caller's barrier.
     if (now.startedAt?.seconds !== startedAt?.seconds || now.startedAt?.nanos !== startedAt?.nanos)
       return { ...now, state: State.STATE_FAILED, error: undefined, detail: `${now.nodeId} has restarted` };
   }

@@ -1,0 +1,110 @@
+/**
+ * Reaches one member, and no other process. An address can lead to another node because of a wrong port mapping, or to a node of the
+ * same name in another cluster, as a loopback address does when the endpoint is a tunnel.
+ */
+
+import {
+  ProbeServiceDefinition,
+  type Topology,
+  TopologyServiceDefinition,
+} from '../../gen/kindred/v1/topology.ts';
+import type { ClusterClient, Node } from './client.ts';
+import { asFailure, CallFailure } from './failure.ts';
+
+export interface ClusterNode {
+  readonly id: string;
+  /** The client address. */
+  readonly address: string;
+  /** Set if the node may be a shard, whose own port a firewall may block. */
+  readonly mayBeShard?: boolean;
+  /** An endpoint that forwards calls to the node. It is tried before `address`. */
+  readonly via?: string | undefined;
+  /** Throws CallFailure unless the process at `address` is this node. */
+  readonly verify?: (direct: Node) => Promise<void>;
+}
+
+/** The reasons with which an endpoint fails if it can't forward a call. */
+const forwardingReasons: readonly string[] = ['CONNECTION', 'NODE_DRAINING', 'REPLICA_FAILURE'];
+
+/** Returns the nodes of the topology that `endpoint` reported. */
+export function routedNodes({ nodes }: Pick<Topology, 'nodes'>, endpoint: string): ClusterNode[] {
+  // An earlier release would ignore the request to forward a call, and run it itself. The endpoint may lead to any member.
+  const canForward = nodes.every(({ version }) => !/^0\.[0-5]\./.test(version));
+  const placeOf = ({ id, address }: ClusterNode): string =>
+    `${id.replace(/-\d+$/, '')} ${address.replace(/\d+$/, '')}`;
+  const places = Map.groupBy(nodes, placeOf);
+  return nodes.map(({ id, address }) => {
+    const mayBeShard = (places.get(placeOf({ id, address }))?.length ?? 0) > 1;
+    return { id, address, mayBeShard, via: mayBeShard && canForward ? endpoint : undefined };
+  });
+}
+
+/** Runs `ask` against the node. It runs a second time if `via` can't reach the node. Throws CallFailure. */
+export async function reachNode<Response>(
+  client: ClusterClient,
+  { id, address, mayBeShard, via, verify }: ClusterNode,
+  ask: (node: Node) => Promise<Response>,
+): Promise<Response> {
+  const forwarded = via === undefined ? undefined : await client.through(via, id, ask).catch(asFailure);
+  if (via !== undefined && !(forwarded instanceof CallFailure)) return forwarded as Response;
+  if (forwarded instanceof CallFailure && !forwardingReasons.includes(forwarded.reason)) throw forwarded;
+  try {
+    return await client.at(address, false, async (node) => {
+      await verify?.(node);
+      return await ask(node);
+    });
+  } catch (error) {
+    const failure = asFailure(error);
+    if (failure.reason !== 'CONNECTION') throw failure;
+    if (forwarded !== undefined) throw forwarded;
+    if (mayBeShard === true)
+      failure.message += `. Until every member runs release 0.6.0, this command needs access to each shard's own port, here ${address}`;
+    throw failure;
+  }
+}
+
+/** Returns a check of a node's identity. `identity` resolves with undefined if it's unknown, and only the names are compared then. */
+export function verifier(
+  expected: { readonly id: string; readonly clusterId: string },
+  identity: () => Promise<number | undefined>,
+): (direct: Node) => Promise<void> {
+  let isVerified = false;
+  return async (direct) => {
+    if (isVerified) return;
+    const wanted = await identity();
+    const found = wanted && (await direct.call(ProbeServiceDefinition, 'probe', {})).identity;
+    if (wanted === undefined || found !== wanted) {
+      const { topology } = await direct.call(TopologyServiceDefinition, 'getTopology', {
+        includeTokens: false,
+      });
+      checkNames(expected, direct.endpoint, topology);
+      // Releases before 0.5.0 report no identity.
+      if (found !== undefined)
+        throw wrongNode(
+          direct.endpoint,
+          `another node called ${expected.id}, which the cluster doesn't know`,
+        );
+    }
+    isVerified = true;
+  };
+}
+
+/** Throws CallFailure unless the expected node reported this topology. Only the responding node has no reason for its state. */
+export function checkNames(
+  { id, clusterId }: { readonly id: string; readonly clusterId: string },
+  endpoint: string,
+  topology: Topology | undefined,
+): void {
+  if (topology?.clusterId !== clusterId)
+    throw wrongNode(
+      endpoint,
+      `a node of the cluster "${topology?.clusterId}", not to ${id} of "${clusterId}"`,
+    );
+  const responders = topology.nodes.filter(({ stateReason }) => stateReason === '').map((node) => node.id);
+  if (!responders.includes(id)) throw wrongNode(endpoint, `${responders[0] ?? 'another node'}, not to ${id}`);
+}
+
+function wrongNode(endpoint: string, found: string): CallFailure {
+  const message = `${endpoint} leads to ${found}: check the members' addresses and any port mappings`;
+  return new CallFailure({ message, code: 'UNAVAILABLE', outcome: 'not-a-write', endpoint });
+}
