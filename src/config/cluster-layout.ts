@@ -37,7 +37,8 @@ import { bucketNameOf } from '../core/layout/record-key.ts';
 import { type Replication, replicationText } from '../core/layout/regions.ts';
 import { type Hash64, partitionOf, tokenOf } from '../core/layout/token.ts';
 import { decideLayout, type LayoutDecision, ownershipOf } from '../core/layout/written-layout.ts';
-import { type Config, canonicalConfiguration, type MemberConfig } from './config.ts';
+import type { Config, MemberConfig } from './config.ts';
+import { firstMap } from './first-map.ts';
 
 type Replicas = readonly NodeId[];
 
@@ -81,6 +82,7 @@ export class ClusterLayout implements Layout {
   readonly #changed = new Map<OwnerClass, readonly ChangedPartition[]>();
   /** Caches placements by their inputs. A placement takes about 10 ms to build, and is reused in every phase of a change. */
   #placements = new Map<string, Placement>();
+  #evensLeaders = false;
   #serving: number;
   #newest: number;
   #later = Promise.withResolvers<void>();
@@ -196,6 +198,17 @@ export class ClusterLayout implements Layout {
 
   /** Returns the current placement of an owner class. It's built on first use. */
   readonly placementFor = (ownerClass: OwnerClass): Placement => this.#ownersFor(ownerClass).present;
+
+  /** Like `placementFor`, but each partition's first replica is the preferred leader of its linearizable keys. */
+  readonly leadersFor = (ownerClass: OwnerClass): Placement => {
+    const { present } = this.#ownersFor(ownerClass);
+    return this.#evensLeaders ? present.withEvenLeaders() : present;
+  };
+
+  /** Nodes may briefly disagree about this, because the choice of a leader affects only performance. */
+  evenOutLeaders(isEnabled: boolean): void {
+    this.#evensLeaders = isEnabled;
+  }
 
   /** Returns a partition's replicas and their roles. The result is cached until the cluster map changes. */
   readonly ownersOf = (ownerClass: OwnerClass, partition: PartitionId): PartitionOwners => {
@@ -316,9 +329,14 @@ export class ClusterLayout implements Layout {
       map.present,
       ...(map.change === undefined ? [] : [map.change.other]),
     ]) {
-      for (const bucket of new Map(buckets.map((each) => [replicationText(each), each])).values()) {
+      for (const bucket of distinctlyPlaced(buckets)) {
         await pause();
         this.#placementOf(members, bucket);
+      }
+      const led = buckets.filter(({ conflictPolicy }) => conflictPolicy === 'linearizable');
+      for (const bucket of this.#evensLeaders ? distinctlyPlaced(led) : []) {
+        await pause();
+        this.#placementOf(members, bucket).withEvenLeaders();
       }
     }
   }
@@ -445,18 +463,7 @@ function textOf(members: readonly MapMember[]): string {
     .join(' ');
 }
 
-/** Builds the initial cluster map from the configuration. This map lists no voters, so all members vote on the next map. */
-function firstMap(config: Pick<Config, 'members' | 'cluster' | 'buckets'>): ClusterMap {
-  const { members, cluster, buckets } = config;
-  return {
-    number: 1,
-    clusterId: cluster.id,
-    partitions: cluster.partitions,
-    replication: cluster.replication,
-    origin: canonicalConfiguration(config),
-    present: { members, buckets },
-    change: undefined,
-    deciders: [],
-    lost: [],
-  };
+/** Returns one bucket for each placement that these buckets use. */
+function distinctlyPlaced(buckets: readonly Bucket[]): Iterable<Bucket> {
+  return new Map(buckets.map((each) => [replicationText(each), each])).values();
 }

@@ -5,9 +5,12 @@ import type { ClusterMap, VotingStore } from '../core/cluster-map/cluster-map.ts
 import type { OwnerGroups } from '../core/cluster-map/owner-groups.ts';
 import { type KeyPartition, votingGroups } from '../core/cluster-map/voting-stores.ts';
 import type { NodeId } from '../core/identity.ts';
+import type { OwnerClass } from '../core/layout/owner-class.ts';
+import type { Placement } from '../core/layout/placement.ts';
 
 export interface VotedLayout extends Pick<ClusterLayout, 'ownersOf'> {
   readonly map: Pick<ClusterMap, 'voters' | 'roundsFrom'>;
+  readonly leadersFor: (ownerClass: OwnerClass) => Pick<Placement, 'replicas'>;
 }
 
 export class VotingOwners {
@@ -54,7 +57,7 @@ export class VotingOwners {
    * leader.
    */
   replicasOf({ ownerClass, partition }: KeyPartition): readonly NodeId[] {
-    return this.#layout.ownersOf(ownerClass, partition).coordinatingReplicas;
+    return this.#layout.leadersFor(ownerClass).replicas(partition);
   }
 
   /** Returns the node that hosts a store, or `undefined` if the store has been lost. */

@@ -97,3 +97,37 @@ test('each region places its copies on its own machines', () => {
 test('names a machine instead of its shards only if all of them are listed', () => {
   expect(shortNames(membersOf([2, 2, 1]), ['m0-0', 'm0-1', 'm1-1', 'm2'])).toEqual(['m0', 'm1-1', 'm2']);
 });
+
+test.for([[[32, 32, 32]], [new Array(7).fill(32)], [new Array(10).fill(32)], [[12, 1, 3, 2, 16]]] as const)(
+  'with %j shards, each leads about a third of its partitions, and no replica moves',
+  ([counts]) => {
+    const plain = placed(membersOf(counts), 4096);
+    const evened = plain.withEvenLeaders();
+    const sets = (placement: Placement): string[] => tableOf(placement).map((row) => row.toSorted().join());
+    expect(sets(evened)).toEqual(sets(plain));
+    const leaders = Map.groupBy(tableOf(evened), ([first]) => first);
+    const surplus = plain.memberIds.map(
+      (id) => (leaders.get(id)?.length ?? 0) - plain.ownedPartitions(id).length / 3,
+    );
+    expect(Math.max(...surplus.map(Math.abs))).toBeLessThanOrEqual(2);
+  },
+);
+
+test('even leaders stay in the leader region, and all nodes choose the same ones', () => {
+  const members = membersOf([4, 4, 4, 4]).map((member) => ({
+    ...member,
+    region: member.id < 'm2' ? 'eu' : 'us',
+  }));
+  const wanted = { replication: 4, copies: { eu: 2, us: 2 }, leaderRegion: 'us' };
+  const [table, again] = [members, members.toReversed()].map((listed) => {
+    const layout = { version: 1, members: listed, replication: 3, partitions: 64 };
+    return tableOf(new Placement(layout, wanted, hash).withEvenLeaders());
+  });
+  expect(again).toEqual(table);
+  expect(new Set(table?.map(([first = '']) => machineName(first)))).toEqual(new Set(['m2', 'm3']));
+});
+
+test('the leaders of a cluster without shards stay as they are', () => {
+  const plain = placed(membersOf([1, 1, 1, 1, 1]));
+  expect(plain.withEvenLeaders()).toBe(plain);
+});

@@ -10,6 +10,7 @@
 import { assert } from '../assert.ts';
 import { type NodeId, type PartitionId, partitionId } from '../identity.ts';
 import { assignReplicas, partitionStart } from './bounded-loads.ts';
+import { withEvenLeaders } from './even-leaders.ts';
 import { byRingName, type Layout, type LayoutMember } from './layout.ts';
 import { assignShards, byMachine } from './machines.ts';
 import { leaderRegionOf, type Replication } from './regions.ts';
@@ -35,9 +36,16 @@ export class Placement {
   readonly #replicaIndexes: Uint16Array;
   readonly #owned: ReadonlyMap<NodeId, readonly PartitionId[]>;
   readonly #preferenceLists = new Map<PartitionId, readonly NodeId[]>();
+  readonly #buildEvened: () => Placement;
+  #evened: Placement | undefined;
 
   /** The layout must be valid (`layoutProblems`), and have enough members for `wanted` in every region. */
-  constructor(layout: Layout, wanted: number | Replication, hash: Hash64) {
+  constructor(
+    layout: Layout,
+    wanted: number | Replication,
+    hash: Hash64,
+    order: 'ring' | 'even-leaders' = 'ring',
+  ) {
     const settings: Replication = typeof wanted === 'number' ? { replication: wanted } : wanted;
     const { replication, copies } = settings;
     assert(isPartitionCount(layout.partitions), 'the number of partitions is a power of two');
@@ -55,10 +63,15 @@ export class Placement {
         ? assignReplicas(firsts, this.#ring, layout.partitions, replication)
         : assignByRegion(firsts, layout.partitions, settings, hash);
     const shardCounts = machines.map(({ length }) => length);
+    const hasShards = machines.length < this.#members.length;
+    const inRingOrder = hasShards ? assignShards(onMachines, replication, shardCounts) : onMachines;
+    const leaderCopies = copies?.[leaderRegionOf(settings) as string] ?? replication;
     const replicas =
-      machines.length === this.#members.length
-        ? onMachines
-        : assignShards(onMachines, replication, shardCounts);
+      order === 'ring'
+        ? inRingOrder
+        : withEvenLeaders(inRingOrder, replication, leaderCopies, this.#members.length);
+    this.#buildEvened = () => new Placement(layout, wanted, hash, 'even-leaders');
+    if (!hasShards || order === 'even-leaders') this.#evened = this;
 
     const table: (readonly NodeId[])[] = [];
     // Reuse equal lists, because there are few distinct ones and freezing a list is the most expensive step per partition.
@@ -81,6 +94,12 @@ export class Placement {
     const places = ids.map((id) => this.memberIds.indexOf(id));
     this.#replicaIndexes = replicas.map((index) => places[index] as number);
     this.#owned = new Map(ids.map((id, index) => [id, owned[index] ?? noPartitions]));
+  }
+
+  /** Returns the same replicas in an order that spreads the first ones evenly over the shards. Without shards, the order is the same. */
+  withEvenLeaders(): Placement {
+    this.#evened ??= this.#buildEvened();
+    return this.#evened;
   }
 
   /** Returns the partition's N replicas in preference order. Don't modify the result. */

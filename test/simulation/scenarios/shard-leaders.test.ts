@@ -1,0 +1,70 @@
+/** The preferred leaders of a cluster with shards. */
+
+import { expect, test, vi } from 'vitest';
+import { stableClassOf } from '../../../src/core/layout/owner-class.ts';
+import { recordKeyOf } from '../../../src/core/layout/record-key.ts';
+import { partitionOf, tokenOf } from '../../../src/core/layout/token.ts';
+import { clusterId } from '../world/node-config.ts';
+import { routedToShards } from '../world/shard-routing.ts';
+import { SimulatedCluster } from './harness/simulated-cluster.ts';
+
+const partitions = 32;
+
+test('leaders are evened out only while no member runs 0.5.0, and keep their data when they move', {
+  tags: 'slow',
+}, async () => {
+  const members = ['a', 'b', 'c'].map((id) => ({ id, host: id, shards: 2 }));
+  const buckets = [{ name: 'locks', conflict_policy: 'linearizable' }];
+  const cluster = new SimulatedCluster({
+    nodes: 0,
+    settings: { cluster: { id: clusterId, partitions }, members, buckets },
+  });
+  const intercept = cluster.traffic.intercept.bind(cluster.traffic);
+  cluster.traffic.intercept = (id, network) =>
+    intercept(
+      id,
+      routedToShards(network, (host) => !/\d$/.test(host)),
+    );
+  for (const { id } of members) for (const index of [0, 1]) cluster.addMachine(`${id}-${index}`);
+  await cluster.start(...cluster.ids);
+  const nodes = cluster.running.map(({ server }) => server.parts);
+  const [{ layout }] = nodes as [(typeof nodes)[number]];
+  const [bucket] = layout.map.present.buckets.filter(({ name }) => name === 'locks');
+  const ownerClass = stableClassOf(bucket as NonNullable<typeof bucket>);
+  const keys = Array.from({ length: 100 }, (_, index) => `key-${index}`).map((name) => {
+    const token = tokenOf(layout.hash64, recordKeyOf('locks', Buffer.from(name)));
+    return { name: `locks:${name}`, ownerClass, partition: partitionOf(token, partitions) };
+  });
+  const leaders = (): string[] =>
+    keys.map((key) =>
+      nodes
+        .filter((node) => node.leaders.of(key).present !== undefined)
+        .map(({ self }) => self)
+        .join(),
+    );
+  const plain = layout.placementFor(ownerClass);
+  const [firsts, evened] = [plain, plain.withEvenLeaders()].map((placement) =>
+    keys.map(({ partition }) => placement.replicas(partition)[0]),
+  );
+  expect(evened).not.toEqual(firsts);
+
+  const releases = nodes.map(({ peerReleases }) =>
+    vi.spyOn(peerReleases, 'lastKnownOf').mockReturnValue('0.5.0'),
+  );
+  await cluster.advance(1_000);
+  for (const { name } of keys) await cluster.eventually(() => cluster.put('a-0', name, name));
+  await cluster.advance(65_000);
+  for (const { name } of keys) expect(await cluster.get('b-1', name)).toEqual([name]);
+  expect(leaders()).toEqual(firsts);
+
+  for (const release of releases) release.mockRestore();
+  // Leadership moves when a write arrives soon after the leader has handed it back.
+  const moved = keys.filter((_, index) => evened?.[index] !== firsts?.[index]);
+  const busy = [...new Map(moved.map(({ partition, name }) => [partition, name])).values()];
+  for (const endMs = cluster.nowMs + 65_000; cluster.nowMs < endMs; await cluster.advance(500))
+    for (const name of busy) await cluster.put('c-0', name, name);
+  expect(leaders()).toEqual(evened);
+  for (const { name } of keys) expect(await cluster.get('a-0', name)).toEqual([name]);
+  await cluster.advance(65_000);
+  expect(leaders()).toEqual(evened);
+});
