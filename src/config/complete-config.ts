@@ -16,6 +16,9 @@ import type { RawConfig } from './settings.ts';
 
 type ResolvePath = (field: Path, text: string) => string;
 
+/** The default limit of the hints on one machine. */
+const machineHintBytes = 2 ** 30;
+
 interface Surroundings {
   readonly resolvePath: ResolvePath;
   readonly isTerminal: boolean;
@@ -65,7 +68,7 @@ export function completeConfig(
     return undefined;
   }
   const node = own.id;
-  const { cluster, gossip, listen, storage, limits, peers, watch, log } = settings;
+  const { cluster, gossip, listen, storage, limits, peers, hints, watch, log } = settings;
   const plan = planMemory(budgetBytes);
   const firstRegion = settings.members[0]?.region;
   const replication =
@@ -105,6 +108,7 @@ export function completeConfig(
       ...peers,
       queueBytesMax: peers.queueBytesMax ?? Math.max(plan.peerQueueBytes, peers.frameBytesMax),
     },
+    hints: { ...hints, bytesMax: hints.bytesMax ?? Math.floor(machineHintBytes / (own.shards ?? 1)) },
     watch: { ...watch, logBytes: watch.logBytes ?? plan.watchLogBytes },
     log: { ...log, format: log.format ?? (isTerminal ? 'pretty' : 'json') },
   };

@@ -27,6 +27,7 @@ export type Config = Override<
     storage: WithDefaults<Settings['storage'], 'path' | 'recordCacheBytes'>;
     limits: LimitConfig;
     peers: WithDefaults<Settings['peers'], 'queueBytesMax'>;
+    hints: WithDefaults<Settings['hints'], 'bytesMax'>;
     watch: WithDefaults<Settings['watch'], 'logBytes'>;
     log: WithDefaults<Settings['log'], 'format'>;
     /**
@@ -34,6 +35,8 @@ export type Config = Override<
      * as a member. Only founding members use the field, and only while the cluster still has its initial cluster map.
      */
     founding?: Pick<Config, 'cluster' | 'members' | 'buckets' | 'gossip'>;
+    /** Set if `--nodes` runs several nodes on this host. A cluster on the loopback interface is for development, and never sets it. */
+    nodesOnHost?: number;
   }
 >;
 
@@ -75,7 +78,10 @@ export function canonicalMembers(text: string): readonly Pick<MemberConfig, 'id'
 }
 
 /** Returns the configuration in the form of a file. `machine` is set if the file should run all shards of that machine. */
-export function configurationFile({ founding: _, ...config }: Config, machine: string | undefined): unknown {
+export function configurationFile(
+  { founding: _, nodesOnHost: _nodes, ...config }: Config,
+  machine: string | undefined,
+): unknown {
   const { shards = 1 } = ownMember(config);
   const { storage } = config;
   return asWritten({

@@ -5,6 +5,9 @@ const mib = 2 ** 20;
 /** The smallest budget that a node can stay within. */
 export const budgetBytesMin: number = 192 * mib;
 
+/** With a smaller budget, most of a shard's memory is overhead, and little is left for caches and queues. */
+export const shardBudgetBytesAdvised: number = 512 * mib;
+
 /**
  * The memory that doesn't depend on the budget: Node.js, the code, the allocator's free lists and the history of request IDs. That
  * history has a minimum length, and grows beyond it only into memory that the plan leaves unused.

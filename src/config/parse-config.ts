@@ -5,13 +5,21 @@
 
 import { parse } from 'yaml';
 import { machineEntries } from '../core/cluster-map/shards.ts';
+import { partitionShortage } from '../core/layout/partition-shortage.ts';
 import { completeConfig } from './complete-config.ts';
 import { type Config, ownMember } from './config.ts';
 import { ConfigError } from './config-error.ts';
 import { type ConfigFile, readConfigFile } from './config-file.ts';
 import { type Environment, readEnvironment } from './environment.ts';
+import { isLoopback } from './host.ts';
 import { joiningNode } from './joining-node.ts';
-import { type AvailableMemory, budgetBytesMin, chooseBudget, type MemoryBudget } from './memory-budget.ts';
+import {
+  type AvailableMemory,
+  budgetBytesMin,
+  chooseBudget,
+  type MemoryBudget,
+  shardBudgetBytesAdvised,
+} from './memory-budget.ts';
 import { nearest } from './nearest-name.ts';
 import { type Path, type Problem, pathText } from './problem.ts';
 import { regionWarnings } from './regions.ts';
@@ -81,15 +89,18 @@ export function parseConfig(sources: ConfigSources): ParsedConfig {
   }
   const founding = raw === shape.raw ? undefined : foundingPart(shape.raw, config.node, sources);
   const budget = budgetOf(raw, sources);
-  const { machine, shards = 1 } = ownMember(config);
+  const { machine, shards = 1, host } = ownMember(config);
+  const nodesOnHost = isLoopback(host) ? 1 : (sources.memory?.nodes ?? 1);
   return {
     ...(machine !== undefined && raw.node !== config.node && { machine }),
     budget,
     hasDefaultCacheSizes: budget.source !== 'setting' && raw.storage.record_cache_bytes === undefined,
-    config: founding === undefined ? config : { ...config, founding },
+    config: { ...config, ...(founding && { founding }), ...(nodesOnHost > 1 && { nodesOnHost }) },
     warnings: [
       ...gathered.warnings,
       ...warningsOf(config, raw, sources.file),
+      // A node that only joins gets the number of partitions from the cluster.
+      ...partitionWarnings(raw === shape.raw ? config : founding),
       ...memoryWarnings(config, budget, shards, sources.memory),
     ],
   };
@@ -268,6 +279,17 @@ function warningsOf(config: Config, raw: RawConfig, file: ConfigFile | undefined
   return warnings;
 }
 
+/** A cluster on the loopback interface is meant for development, so it gets no warning. */
+function partitionWarnings(config: Pick<Config, 'cluster' | 'members'> | undefined): string[] {
+  if (config === undefined || config.members.every(({ host }) => isLoopback(host))) return [];
+  const { partitions } = config.cluster;
+  const shortage = partitionShortage(config.members, partitions);
+  if (shortage === undefined) return [];
+  return [
+    `cluster.partitions is too small: ${shortage.text}. For a new cluster, set it to ${shortage.advisedPartitions}. It cannot change once the cluster has data`,
+  ];
+}
+
 function memoryWarnings(
   config: Config,
   budget: MemoryBudget,
@@ -276,7 +298,17 @@ function memoryWarnings(
 ): string[] {
   const warnings: string[] = [];
   const inMib = (bytes: number): string => `${Math.round(bytes / 2 ** 20)} MiB`;
-  if (budget.source === 'minimum') {
+  if (shards > 1 && budget.bytes < shardBudgetBytesAdvised) {
+    const problem =
+      budget.source === 'minimum'
+        ? `there is too little memory for ${shards} shards, which need at least ${inMib(budget.bytes)} each, so the kernel may kill them under load`
+        : `each of the ${shards} shards has a memory budget of only ${inMib(budget.bytes)}, which leaves little for caches and queues`;
+    const fix =
+      budget.source === 'setting' ? 'raise memory.budget_bytes to' : 'add memory until the budget is';
+    warnings.push(
+      `${problem}: ${fix} ${inMib(shards * shardBudgetBytesAdvised)}, or use a machine with fewer shards (docs/operating/memory.md)`,
+    );
+  } else if (budget.source === 'minimum') {
     warnings.push(
       `there is too little memory for the smallest memory budget, ${inMib(budget.bytes)} per node, so the kernel may kill this node under load: add memory, or run fewer nodes here`,
     );

@@ -93,7 +93,7 @@ export const settings = z.strictObject({
     replication: integer(1, 15).optional(),
     /**
      * The number of partitions (Q) in the hash ring, a power of two from 8 to 65,536. More partitions spread the load more evenly
-     * but make the placement table larger. Plan for at least 40 partitions per node. For example, use 16,384 for 100 nodes.
+     * but make the placement table larger. Plan for at least 40 partitions per node or shard. The default is enough for 100 of them.
      */
     partitions: integer(8, 65_536)
       .refine((count) => (count & (count - 1)) === 0, 'must be a power of two')
@@ -382,7 +382,7 @@ export const settings = z.strictObject({
     /**
      * The memory that the node aims to stay within, not counting the page cache. The sizes of its caches, buffers, queues and heap
      * follow from the budget. A larger budget makes the node faster until the records that clients use fit in its record cache. The
-     * caches take memory only as they fill. The minimum is 192 MiB.
+     * caches take memory only as they fill. The minimum is 192 MiB. The shards of a machine divide the budget, and each should get 512 MiB.
      * @default 75% of the container's memory limit, or else half of the machine's memory
      */
     budget_bytes: z
@@ -436,8 +436,9 @@ export const settings = z.strictObject({
     record_cache_bytes: integer(0, 64 * gib).optional(),
     /**
      * The free disk space that the node keeps for compactions and deletes. With less than this, the node
-     * [rejects new data](docs/operating/troubleshooting.md#a-disk-is-full). 0 lets the disk fill up, which stops the node.
-     * @default 5% of the disk, from 512 MiB to 2 GiB, but at most 60% of the disk; more if RocksDB's compactions need it, up to 2,432 MiB
+     * [rejects new data](docs/operating/troubleshooting.md#a-disk-is-full). 0 lets the disk fill up, which stops the node. The shards
+     * of a machine share one reserve.
+     * @default 5% of the disk, from 512 MiB to 2 GiB, and at least 256 MiB per shard, but at most 60% of the disk; more if RocksDB's compactions need it, up to 2,432 MiB per shard
      */
     reserve_bytes: integer(0, 1024 * gib).optional(),
   }),
@@ -651,9 +652,10 @@ export const settings = z.strictObject({
     /**
      * The maximum total size of the hints on this node. When the limit is reached, the node rejects writes that need a hint to meet
      * their consistency level. Other writes succeed without a hint, and anti-entropy repairs the replica later. A higher limit
-     * covers longer outages. Hints for other regions may use half of the limit.
+     * covers longer outages. Hints for other regions may use half of the limit. On a machine with shards, the limit is for each shard.
+     * @default 1 GiB, divided by the number of shards
      */
-    bytes_max: integer(0, 1024 * gib).default(gib),
+    bytes_max: integer(0, 1024 * gib).optional(),
     /**
      * How long the node keeps a hint. After this time, the node drops the hint and relies on anti-entropy to repair the replica.
      * Hints that counted toward a write's consistency level don't expire.

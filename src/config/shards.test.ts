@@ -55,3 +55,34 @@ test.for([
 ] as const)('rejects %s with %j', ([members, more, message]) => {
   expect(() => parsed(members, 'a', more)).toThrow(message);
 });
+
+test('the shards of a machine divide the default limit of hints, and each gets a configured one', () => {
+  expect(parsed('a@h1#16 b@h2', 'a').config.hints.bytesMax).toBe(gib / 16);
+  expect(parsed('a@h1#16 b@h2', 'b').config.hints.bytesMax).toBe(gib);
+  for (const bytes of [0, gib])
+    expect(parsed('a@h1#16', 'a', { hints: { bytes_max: bytes } }).config.hints.bytesMax).toBe(bytes);
+});
+
+test.for([
+  ['a@h1#16 b@h2#64 c@h3#23', {}, /103 shards share 4096 partitions.* set it to 8192/],
+  ['a@h1#16 b@h2#64 c@h3#22', {}, undefined],
+  ['a@h1 b@h2 c@h3', { cluster: { partitions: 64 } }, /3 nodes share 64 partitions.* set it to 128/],
+  ['eu/a@h1#16 eu/b@h2#64 us/c@h3#64', {}, undefined],
+  ['eu/a@h1#16 us/b@h2#64 us/c@h3#64', {}, /128 shards in one region/],
+  ['a@h1#16 b@h2#64 c@h3#64', { join: [{ host: 'h2' }] }, /144 shards/],
+  ['a@127.0.0.1#4', { cluster: { partitions: 64 } }, undefined],
+] as const)('checks whether %s with %j has enough partitions', ([members, more, warning]) => {
+  const warnings = parsed(members, 'a', more).warnings.filter((text) => text.includes('partitions'));
+  expect(warnings).toEqual(warning === undefined ? [] : [expect.stringMatching(warning)]);
+});
+
+test.for([
+  ['a@h1#16', {}, undefined],
+  ['a@h1#32', {}, /only 256 MiB.* add memory until the budget is 16384 MiB/],
+  ['a@h1#64', {}, /too little memory for 64 shards/],
+  ['a@h1#4', { memory: { budget_bytes: gib } }, /only 256 MiB.* raise memory.budget_bytes to 2048 MiB/],
+  ['a@h1', { memory: { budget_bytes: gib / 4 } }, undefined],
+] as const)('checks whether each shard of %s with %j has enough memory', ([members, more, warning]) => {
+  const { warnings } = parsed(members, 'a', more);
+  expect(warnings).toEqual(warning === undefined ? [] : [expect.stringMatching(warning)]);
+});

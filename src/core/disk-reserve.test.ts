@@ -41,3 +41,14 @@ test('a disk with more than its reserve is no longer full', () => {
 test('a configured reserve does not grow with the tables', () => {
   expect(reserveOf(2 ** 40, 2 ** 39, 1_000)).toEqual({ lowBytes: 1_000, fullBytes: 500 });
 });
+
+test.each([
+  [2, 10_240, 0, 512],
+  [16, 102_400, 0, 4_096],
+  [16, 1_000, 0, 600],
+  [4, 102_400, 1_200, 4 * 1_040],
+  [16, 1_000_000, 50_000, 16 * 2_432],
+])('%i stores on a disk of %i MiB with %i MiB of tables each reserve %i MiB', (stores, disk, tables, low) => {
+  const { lowBytes } = reserveOf(disk * 2 ** 20, tables * 2 ** 20, undefined, stores);
+  expect(Math.round((stores * lowBytes) / 2 ** 20)).toBe(low);
+});

@@ -29,9 +29,10 @@ const mib = 2 ** 20;
 /** To leave a level, a disk needs this much more space than the level's threshold. Otherwise, every compaction would flip it. */
 export const recoveryFactor = 1.125;
 
-/** Returns the least default reserve: 5% of the disk, within the bounds that flushes and value files need. */
-export function defaultReserveBytes(diskBytes: number): number {
-  return Math.floor(Math.min(Math.max(0.05 * diskBytes, 512 * mib), 2_048 * mib, 0.6 * diskBytes));
+/** Returns the least default reserve of a whole disk: 5% of it, within the bounds that its stores' flushes and value files need. */
+export function defaultReserveBytes(diskBytes: number, diskStores = 1): number {
+  const bytes = Math.max(Math.min(0.05 * diskBytes, 2_048 * mib), 512 * mib, diskStores * 256 * mib);
+  return Math.floor(Math.min(bytes, 0.6 * diskBytes));
 }
 
 /** Returns the free space that RocksDB needs for its own compactions, and for the writes that continue during one. */
@@ -43,14 +44,18 @@ export function compactionReserveBytes(tableBytes: number): number {
 /**
  * A disk is `full` at half of a configured reserve. By default, both limits grow with RocksDB's tables, so that even a full disk has
  * room for their compactions. `tableBytes` is 0 for the other engines.
+ *
+ * If several stores share the disk, the result applies to one store's share of the free space. `diskBytes` and `configuredBytes` are
+ * for the whole disk.
  */
 export function reserveOf(
   diskBytes: number,
   tableBytes: number,
   configuredBytes: number | undefined,
+  diskStores = 1,
 ): Reserve {
-  if (configuredBytes !== undefined) return { lowBytes: configuredBytes, fullBytes: configuredBytes / 2 };
-  const leastBytes = defaultReserveBytes(diskBytes);
+  const leastBytes = (configuredBytes ?? defaultReserveBytes(diskBytes, diskStores)) / diskStores;
+  if (configuredBytes !== undefined) return { lowBytes: leastBytes, fullBytes: leastBytes / 2 };
   const fullBytes = Math.max(leastBytes / 2, compactionReserveBytes(tableBytes));
   // A low disk still stores what other nodes send, and a larger store needs more room for that.
   const lowBandBytes = Math.max(

@@ -19,6 +19,7 @@ import { linkLimits } from '../peer-link/link-limits.ts';
 import { routedSockets } from '../peer-link/peer-sockets.ts';
 import { type MeasureSpace, measureSpace } from '../storage/data-directory/disk-space.ts';
 import { DiskGuard } from '../storage/disk-guard.ts';
+import { countDiskStores } from '../storage/shared-disk.ts';
 import type { NodeOverrides } from './node-overrides.ts';
 import { type PortSlots, portSlots } from './port-slots.ts';
 import { type SecurePorts, securePorts } from './secure-ports.ts';
@@ -41,6 +42,8 @@ export async function createFoundation(config: Config, overrides: NodeOverrides)
   const { engine, path, reserveBytes } = config.storage;
   const measure: MeasureSpace =
     overrides.measureSpace ?? (async () => (engine === 'memory' ? undefined : measureSpace(path)));
+  const hasRealDisk = overrides.measureSpace === undefined && engine !== 'memory';
+  const diskStores = hasRealDisk ? await countDiskStores(config) : 1;
   const base = { self: config.node, config, env, log, metrics, layout };
   return {
     ...base,
@@ -56,7 +59,7 @@ export async function createFoundation(config: Config, overrides: NodeOverrides)
     keyHash64: rememberingLast(hash64),
     tokens: new ContextTokens(new TextEncoder().encode(config.cluster.id), digest64, crc32),
     admission,
-    diskGuard: new DiskGuard({ log, measure }, { node: config.node, reserveBytes }),
+    diskGuard: new DiskGuard({ log, measure }, { node: config.node, reserveBytes, diskStores }),
     background: new BackgroundWork(
       { env, requestsInFlight: () => admission.requests },
       { ...config.background, requestsInFlightMax: config.limits.requestsInFlightMax },

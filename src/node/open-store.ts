@@ -44,6 +44,7 @@ async function openAsItIs(
       path: config.storage.path,
       integrityCheck: config.storage.integrityCheck,
       memory: planMemory(config.memory.budgetBytes),
+      diskStores: diskGuard.diskStores,
       clusterId: config.cluster.id,
       copyOf: config.storage.copyOf,
       nodeId: config.node,
@@ -122,7 +123,7 @@ const progressEveryMs = 5_000;
  * with EngineError, or with the signal's reason.
  */
 async function migrateStore(
-  { config, env, log }: Foundation,
+  { config, env, log, diskGuard }: Foundation,
   signal: AbortSignal | undefined,
 ): Promise<void> {
   const { path, reserveBytes } = config.storage;
@@ -140,6 +141,7 @@ async function migrateStore(
     memory: planMemory(config.memory.budgetBytes),
     measureSpace: () => measureSpace(path),
     reserveBytes,
+    diskStores: diskGuard.diskStores,
     onProgress,
     signal,
   });

@@ -51,6 +51,8 @@ export interface DataStoreOptions extends IdentityOptions {
   readonly kind: EngineKind;
   readonly integrityCheck: 'full' | 'quick';
   readonly memory?: EngineMemory;
+  /** See `EngineOptions.diskStores`. */
+  readonly diskStores?: number;
   readonly hintBytesMax: number;
   readonly commit?: Partial<GroupCommitOptions>;
 }
@@ -130,6 +132,7 @@ async function openOnce(
     path: options.path,
     integrityCheck: options.integrityCheck,
     memory: options.memory,
+    diskStores: options.diskStores,
     random: env.random,
     timers: env.timers,
   });

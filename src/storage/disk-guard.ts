@@ -1,4 +1,8 @@
-/** Watches the free disk space, and rejects new data before the disk is full. The rules are in core/disk-reserve.ts. */
+/**
+ * Watches the free disk space, and rejects new data before the disk is full. The rules are in core/disk-reserve.ts.
+ *
+ * Sizes are this store's share of the disk (shared-disk.ts). Only messages give the sizes of the whole disk.
+ */
 
 import type { VersionedRecord } from '../core/causality/record.ts';
 import { bytesInPlaceMax } from '../core/causality/record-growth.ts';
@@ -28,6 +32,8 @@ export interface DiskGuardOptions {
   readonly node: string;
   /** See `storage.reserve_bytes`. */
   readonly reserveBytes: number | undefined;
+  /** The number of stores that share the disk, including this one. */
+  readonly diskStores: number;
 }
 
 /** A write that was rejected to protect the reserve. Nothing was stored, and the store keeps working. */
@@ -70,6 +76,10 @@ export class DiskGuard {
     return this.#level === 'full';
   }
 
+  get diskStores(): number {
+    return this.#options.diskStores;
+  }
+
   get freeBytes(): number {
     return this.#freeBytes;
   }
@@ -80,7 +90,7 @@ export class DiskGuard {
 
   get problem(): string {
     const sizes = [this.#freeBytes, this.reserveBytes, this.reserveBytes * recoveryFactor];
-    const [free, reserve, needed] = sizes.map((bytes) => Math.round(bytes / 2 ** 20));
+    const [free, reserve, needed] = sizes.map((bytes) => Math.round((this.diskStores * bytes) / 2 ** 20));
     return `the disk of ${this.#options.node} is almost full (${free} MiB free, ${reserve} MiB reserved), so the node rejects new data until ${needed} MiB is free`;
   }
 
@@ -104,10 +114,12 @@ export class DiskGuard {
     const space = await this.#deps.measure();
     this.#dueMs = nowMs + measureEveryMs;
     const tableBytes = this.#tableBytes();
+    const { reserveBytes, diskStores } = this.#options;
     this.#reserve =
-      space === undefined ? noReserve : reserveOf(space.size, tableBytes, this.#options.reserveBytes);
+      space === undefined ? noReserve : reserveOf(space.size, tableBytes, reserveBytes, diskStores);
     this.#warnOfSmallReserve(compactionReserveBytes(tableBytes));
-    const freeBytes = space === undefined ? Number.POSITIVE_INFINITY : space.free + this.#reusableBytes();
+    const freeBytes =
+      space === undefined ? Number.POSITIVE_INFINITY : space.free / diskStores + this.#reusableBytes();
     this.#update(Math.max(0, freeBytes - this.#queuedBytes));
   }
 
@@ -151,7 +163,7 @@ export class DiskGuard {
     if (this.#hasWarnedOfReserve || fullBytes === 0 || fullBytes >= neededBytes) return;
     this.#hasWarnedOfReserve = true;
     this.#deps.log.warn(
-      { reserveBytes: this.reserveBytes, neededBytes: 2 * neededBytes },
+      { reserveBytes: this.#options.reserveBytes, neededBytes: 2 * this.diskStores * neededBytes },
       'storage.reserve_bytes is too small for the compactions of this store, so the node may stop if its disk fills up. Remove the ' +
         'setting to let the reserve grow with the store',
     );

@@ -178,6 +178,8 @@ export interface EngineOptions {
   readonly integrityCheck?: 'full' | 'quick';
   /** If omitted, the engine uses sizes that suit a large machine. */
   readonly memory?: EngineMemory | undefined;
+  /** The number of stores that share the disk, 1 by default. The engine plans its rewrites with an equal share of the free space. */
+  readonly diskStores?: number | undefined;
   /** Adds jitter so that the replicas of a key don't do heavy work at the same time. If omitted, there is no jitter. */
   readonly random?: Pick<Random, 'fraction'>;
   /** Timers for background maintenance. If omitted, the maintenance happens inline and blocks reads and writes. */

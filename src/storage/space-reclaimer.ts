@@ -22,7 +22,9 @@ export interface SpaceReclaimerDependencies {
   readonly store: Pick<DataStore, 'reclaim' | 'compaction' | 'reclaimValues' | 'sizeBytes' | 'written'> & {
     readonly hints: { readonly bytes: number };
   };
-  readonly diskGuard: Pick<DiskGuard, 'isLow' | 'freeBytes' | 'reserveBytes'>;
+  readonly diskGuard: Pick<DiskGuard, 'isLow' | 'freeBytes' | 'reserveBytes'> & {
+    readonly diskStores?: number;
+  };
 }
 
 const checkEveryMs = 5_000;
@@ -226,8 +228,9 @@ export class SpaceReclaimer implements BackgroundService {
     this.#stuckFreeBytes =
       outcome.kind === 'no-room' ? Math.min(diskGuard.freeBytes, outcome.neededBytes * (4 / 3)) : undefined;
     if (outcome.kind === 'no-room' && !signal.aborted) {
+      const { freeBytes, diskStores = 1 } = diskGuard;
       log.warn(
-        { freeBytes: diskGuard.freeBytes, neededBytes: outcome.neededBytes },
+        { freeBytes: Math.round(diskStores * freeBytes), neededBytes: diskStores * outcome.neededBytes },
         'the disk has no room to compact the store, so the space of deleted data is not freed yet. Enlarge the disk',
       );
     }

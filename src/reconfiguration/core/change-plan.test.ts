@@ -156,3 +156,10 @@ test('warns about consequences that an operator could overlook', () => {
     'only keys in buckets with 1 copy will move',
   ]);
 });
+
+test('a plan notes that it adds too many shards for the partitions', () => {
+  const notesWith = (shards: number): string =>
+    planned({ add: [{ ...member('n4'), shards }] }, { ...settled, partitions: 256 }).notes.join();
+  expect(notesWith(4)).toContain('7 shards share 256 partitions');
+  expect(notesWith(3)).not.toContain('partitions');
+});

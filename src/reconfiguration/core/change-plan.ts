@@ -14,6 +14,7 @@ import { hasShards, machineEntries, shardsOf } from '../../core/cluster-map/shar
 import type { NodeId } from '../../core/identity.ts';
 import { layoutProblems, ringNameOf, weightMax, weightMin, zoneLengthMax } from '../../core/layout/layout.ts';
 import { machineCount, machineOf, shortNames } from '../../core/layout/machines.ts';
+import { partitionShortage } from '../../core/layout/partition-shortage.ts';
 import { hasSameOwners } from '../../core/layout/same-owners.ts';
 import type { Hash64 } from '../../core/layout/token.ts';
 import { beginChange, followedBy, type LostMembers, type MapDraft, usualCopies } from './change-steps.ts';
@@ -307,6 +308,11 @@ function shardNotes(
   });
   if (!hasShards(map) && members.some(({ machine }) => machine !== undefined))
     notes.push('once the cluster has had shards, you cannot downgrade it to a release without them');
+  const addsShards =
+    members.length > map.present.members.length && members.some(({ machine }) => machine !== undefined);
+  const shortage = addsShards ? partitionShortage(members, map.partitions) : undefined;
+  if (shortage !== undefined)
+    notes.push(`${shortage.text}; the number of partitions cannot change, so consider fewer shards`);
   return notes;
 }
 

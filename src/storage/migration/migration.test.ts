@@ -97,6 +97,11 @@ test.for<[string, Partial<MigrationOptions>, RegExp]>([
     { measureSpace: async () => ({ free: 2 ** 28, size: 2 ** 30 }) },
     /needs 513 MiB.*only 256 MiB/,
   ],
+  [
+    'the copies of all shards would not fit together',
+    { measureSpace: async () => ({ free: 2 ** 21, size: 2 ** 30 }), reserveBytes: 0, diskStores: 16 },
+    /the copies of the 16 stores on this disk need .*only 2 MiB/,
+  ],
   ['it is canceled', { signal: AbortSignal.abort() }, /aborted/],
   [
     'the copy is corrupt',

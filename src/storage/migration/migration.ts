@@ -29,6 +29,8 @@ export interface MigrationOptions {
   readonly measureSpace: MeasureSpace;
   /** See `storage.reserve_bytes`. */
   readonly reserveBytes?: number | undefined;
+  /** The number of stores that share the disk, 1 by default. They migrate at the same time. */
+  readonly diskStores?: number;
   /** Called at the start of each step, and after each batch. */
   readonly onProgress: (progress: MigrationProgress) => void;
   readonly signal?: AbortSignal | undefined;
@@ -165,11 +167,13 @@ async function requireSpace(summary: Summary, options: MigrationOptions): Promis
   const space = await options.measureSpace();
   if (space === undefined) return;
   const tableBytes = Math.min(summary.tableBytes, await directorySizeBytes(join(options.path, 'lsm')));
-  const reserveBytes = options.reserveBytes ?? defaultReserveBytes(space.size);
-  const neededBytes = tableGrowth * tableBytes + summary.valueFileBytes + reserveBytes;
+  const { diskStores = 1, reserveBytes = defaultReserveBytes(space.size, diskStores) } = options;
+  const neededBytes = diskStores * (tableGrowth * tableBytes + summary.valueFileBytes) + reserveBytes;
   if (space.free >= neededBytes) return;
+  const subject =
+    diskStores === 1 ? 'the copy needs' : `the copies of the ${diskStores} stores on this disk need`;
   throw new Error(
-    `the copy needs ${Math.ceil(neededBytes / 2 ** 20)} MiB of free disk space including storage.reserve_bytes, but only ` +
+    `${subject} ${Math.ceil(neededBytes / 2 ** 20)} MiB of free disk space including storage.reserve_bytes, but only ` +
       `${Math.floor(space.free / 2 ** 20)} MiB is free. Enlarge the disk or delete data, then restart the node`,
   );
 }

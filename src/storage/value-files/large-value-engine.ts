@@ -8,7 +8,6 @@
 
 import { rewriteRoomBytes } from '../../core/disk-reserve.ts';
 import type { Timer, Timers } from '../../env/env.ts';
-import { measureSpace } from '../data-directory/disk-space.ts';
 import type {
   DirectoryMark,
   EngineKind,
@@ -21,6 +20,7 @@ import type {
 } from '../engine.ts';
 import { engineError, FailStop } from '../engines/engine-failure.ts';
 import { pooledCompaction, pooledRead } from '../engines/pooled-read.ts';
+import { measureShare } from '../shared-disk.ts';
 import { ValueCollection, type ValueMove } from './value-collection.ts';
 import { type FoundValue, ValueFiles } from './value-files.ts';
 import { encodePointer, isSamePointer, placeIn } from './value-place.ts';
@@ -37,6 +37,8 @@ export interface LargeValueOptions {
   readonly fileBytesMax?: number;
   /** If omitted, space is reclaimed only when a file fills up, and a purge doesn't wait for room. */
   readonly timers?: Pick<Timers, 'every'> | undefined;
+  /** See `EngineOptions.diskStores`. */
+  readonly diskStores?: number | undefined;
 }
 
 type OpenedOptions = LargeValueOptions & Required<Pick<LargeValueOptions, 'valueBytesMin' | 'fileBytesMax'>>;
@@ -102,7 +104,9 @@ class LargeValueEngine implements StorageEngine {
       fileBytesMax: options.fileBytesMax,
       timers: options.timers,
       roomBytes: async () =>
-        rewriteRoomBytes((await measureSpace(options.folder))?.free ?? Number.POSITIVE_INFINITY),
+        rewriteRoomBytes(
+          (await measureShare(options.folder, options.diskStores))?.free ?? Number.POSITIVE_INFINITY,
+        ),
       isCurrent: (found) => this.#isCurrent(found),
       currentIn: (file) => this.#currentIn(file),
       move: (moves) => this.#move(moves),

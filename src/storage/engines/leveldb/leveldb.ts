@@ -56,7 +56,10 @@ const beyondTables = Uint8Array.of(...sentinelKey, 0xff);
 
 const binary = { keyEncoding: 'view', valueEncoding: 'view' } as const;
 
-type LevelDbOptions = Pick<EngineOptions, 'path' | 'integrityCheck' | 'memory' | 'random' | 'timers'>;
+type LevelDbOptions = Pick<
+  EngineOptions,
+  'path' | 'integrityCheck' | 'memory' | 'random' | 'timers' | 'diskStores'
+>;
 
 /**
  * Verifies and opens the LevelDB database in `path`/lsm, along with its value files. Throws EngineError. A directory that an
@@ -70,7 +73,8 @@ export async function openLevelDbEngine(
   const engine = await openLevel(options, folder);
   try {
     if (!pathExists(folder)) return engine;
-    return await withLargeValues(engine, { folder, timers: options.timers, ...large });
+    const { timers, diskStores } = options;
+    return await withLargeValues(engine, { folder, timers, diskStores, ...large });
   } catch (error) {
     await engine.close().catch(() => undefined);
     throw error;

@@ -13,7 +13,6 @@ import { descriptorLimit } from '../../../env/descriptor-limit.ts';
 import { directorySizeBytes, syncDirectory } from '../../data-directory/directories.ts';
 import { type DirectoryLock, lockDirectory } from '../../data-directory/directory-lock.ts';
 import { readDirectoryMark } from '../../data-directory/directory-marker.ts';
-import { measureSpace } from '../../data-directory/disk-space.ts';
 import { makeDirectory } from '../../data-directory/make-directory.ts';
 import {
   type DirectoryMark,
@@ -26,6 +25,7 @@ import {
   type StorageEngine,
   type TableCompaction,
 } from '../../engine.ts';
+import { measureShare } from '../../shared-disk.ts';
 import { withLargeValues } from '../../value-files/large-value-engine.ts';
 import { corruptError, engineError, FailStop, withoutPath } from '../engine-failure.ts';
 import { BatchedReads, pooledCompaction } from '../pooled-read.ts';
@@ -63,13 +63,14 @@ export async function openRocksEngine(options: RocksOptions): Promise<StorageEng
     const database = openDatabase(settings);
     rocks = new RocksEngine({ database, thread, lock, folder, mark, tailDropped });
     checkLiveTables(database, folder);
-    if (options.timers !== undefined) rocks.enableStepwiseCompaction(options.timers);
+    if (options.timers !== undefined) rocks.enableStepwiseCompaction(options.timers, options.diskStores);
     if (options.integrityCheck !== 'quick') await rocks.scrub(options.timers);
     const engine = await withLargeValues(rocks, {
       folder: valueFolder,
       valueBytesMin: blobBytesMin,
       isLarge: isLargeValue,
       timers: options.timers,
+      diskStores: options.diskStores,
     });
     engine.enableValueFiles?.();
     return engine;
@@ -83,9 +84,9 @@ export async function openRocksEngine(options: RocksOptions): Promise<StorageEng
 
 async function settingsOf(
   folder: string,
-  { memory = defaultMemory, random }: RocksOptions,
+  { memory = defaultMemory, random, diskStores }: RocksOptions,
 ): Promise<DatabaseSettings> {
-  const diskBytes = (await measureSpace(folder))?.size ?? Number.POSITIVE_INFINITY;
+  const diskBytes = (await measureShare(folder, diskStores))?.size ?? Number.POSITIVE_INFINITY;
   const averageBytes = Math.min(memory.writeBufferBytes, diskBytes * writeBufferDiskShareMax);
   return {
     folder,
@@ -209,14 +210,17 @@ class RocksEngine implements StorageEngine {
     );
   }
 
-  enableStepwiseCompaction(timers: NonNullable<RocksOptions['timers']>): void {
+  enableStepwiseCompaction(
+    timers: NonNullable<RocksOptions['timers']>,
+    diskStores: number | undefined,
+  ): void {
     const database = this.#database;
     const pooled = (run: () => Promise<void>): Promise<void> => pooledCompaction(() => this.#compact(run));
     this.compaction = new StepwiseCompaction({
       database,
       engine: this,
       timers,
-      measure: () => measureSpace(this.#folder),
+      measure: () => measureShare(this.#folder, diskStores),
       countTableFiles: async () =>
         (await readdir(this.#folder)).filter((name) => name.endsWith('.sst')).length,
       flush: () => pooled(() => database.flush({ allowWriteStall: true })),

@@ -5,6 +5,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { all, bytes, collect } from '../../../../test/acceptance/engine/engine-entries.ts';
 import { temporaryStore } from '../../../../test/acceptance/engine/store-files.ts';
 import { systemEnv } from '../../../env/system-env.ts';
+import { measureSpace } from '../../data-directory/disk-space.ts';
 import type { EngineOperation } from '../../engine.ts';
 import { openRocksEngine } from './rocksdb.ts';
 
@@ -27,4 +28,16 @@ test('frees the space of deleted entries once an older iterator has ended, and a
   expect(await outcome).toEqual({ kind: 'done' });
   expect(engine.compaction?.tableBytes()).toBeLessThan(300_000);
   expect(await collect(engine.entries(all))).toHaveLength(200);
+});
+
+test("starts no step that exceeds the store's share of the disk", { tags: 'gate' }, async () => {
+  const path = temporaryStore();
+  const diskStores = ((await measureSpace(path))?.free ?? 0) / 500_000;
+  const engine = await openRocksEngine({ path, timers: systemEnv().timers, diskStores });
+  onTestFinished(() => engine.close());
+  const keys = Array.from({ length: 2_000 }, (_, at) => bytes(`key-${at}`));
+  const puts = keys.map((key): EngineOperation => ({ kind: 'put', key, value: randomBytes(1_000) }));
+  await engine.write(puts, { sync: true });
+  const outcome = await engine.compaction?.compactInSteps(new AbortController().signal);
+  expect(outcome).toMatchObject({ kind: 'no-room' });
 });
