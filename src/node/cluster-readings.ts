@@ -1,4 +1,5 @@
 import type { NodeId } from '../core/identity.ts';
+import { machineOf } from '../core/layout/machines.ts';
 import type { ClusterMetrics } from '../observe/cluster-metrics.ts';
 import type { NodeParts } from './wiring.ts';
 
@@ -24,8 +25,13 @@ function readChange(metrics: ClusterMetrics, { layout, changePart }: NodeParts):
   metrics.changeBytes.readWith(() => changePart.copied.bytes);
 }
 
-function readMembership(metrics: ClusterMetrics, { peers }: NodeParts): void {
+function readMembership(metrics: ClusterMetrics, { peers, layout }: NodeParts): void {
   const { liveness, gossip } = peers;
+  metrics.peerInfo.readWith(() => {
+    if (layout.machines.size === 0) return [];
+    const { others, sharingNodes } = layout;
+    return others.map((peer) => [[peer.id, machineOf(peer), String(sharingNodes.has(peer.id))], 1]);
+  });
   liveness.onChange(({ node, to }) => metrics.stateChanges(node, to).add());
   metrics.phi.readWith(() => liveness.view().map(({ node, phi }) => [node, phi]));
   metrics.heartbeatAgeSeconds.readWith(() =>

@@ -64,6 +64,9 @@ export function securePorts(
     },
   );
   metrics.certificateDaysLeft.readWith(() => certificates.daysLeft);
+  metrics.certificateRemainingSeconds.readWith(() =>
+    certificates.daysLeft.map(([certificate, days]) => [certificate, days * 86_400]),
+  );
   const bounds = {
     // Limit pending TLS handshakes so that they can't exhaust the connection limit.
     handshakesMax: Math.min(limits.handshakesMax, Math.ceil(limits.connectionsMax / 2)),

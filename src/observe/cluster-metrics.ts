@@ -7,6 +7,14 @@ import { MetricSet } from './instruments.ts';
 
 /** The help texts of these metrics become docs/reference/metrics.md. */
 export class ClusterMetrics extends MetricSet {
+  readonly peerInfo = this.gauge(
+    'kindred_peer_info',
+    "Always 1, and present only in a cluster with shards. `peer_machine` is the ID of the peer's machine, and `shares_data` is `true` " +
+      'if the peer and this node replicate a common partition.',
+    'peer',
+    'peer_machine',
+    'shares_data',
+  );
   readonly phi = this.gauge(
     'kindred_node_phi',
     'Suspicion level of a peer. By default, a peer becomes suspect at 5 and failed at 8.',

@@ -148,9 +148,12 @@ export class Distribution implements HistogramSeries, Series {
   }
 }
 
-/** Returns one number, or one number for each value of the label. */
+/** Returns one number, or one number for each value of the label. With several labels, the values are in declaration order. */
 type Reader = () => Read | Promise<Read>;
-type Read = number | Iterable<readonly [label: string, value: number]> | Readonly<Record<string, number>>;
+type Read =
+  | number
+  | Iterable<readonly [labels: string | readonly string[], value: number]>
+  | Readonly<Record<string, number>>;
 
 /**
  * A gauge or counter whose value another component maintains. It is read at each scrape, and has no series until a reader is set.
@@ -165,12 +168,15 @@ export class Reading extends Instrument {
   /** The current values, in the form that prom-client collects from a metric. */
   async get(): Promise<object> {
     const read = (await this.#reader?.()) ?? [];
-    const [labelName = 'of'] = this.declaration.labelNames;
+    const { labelNames } = this.declaration;
     if (typeof read === 'number') return { ...this.declaration, values: [{ labels: {}, value: read }] };
     const entries = Symbol.iterator in read ? [...read] : Object.entries(read);
     return {
       ...this.declaration,
-      values: entries.map(([label, value]) => ({ labels: { [labelName]: label }, value })),
+      values: entries.map(([labels, value]) => ({
+        labels: Object.fromEntries([labels].flat().map((label, index) => [labelNames[index], label])),
+        value,
+      })),
     };
   }
 }
@@ -215,7 +221,7 @@ export abstract class MetricSet {
     return this.#register(new Reading({ name, help, type: 'counter', labelNames }));
   }
 
-  protected gauge(name: string, help: string, ...labelNames: [] | [string]): Reading {
+  protected gauge(name: string, help: string, ...labelNames: string[]): Reading {
     return this.#register(new Reading({ name, help, type: 'gauge', labelNames }));
   }
 
