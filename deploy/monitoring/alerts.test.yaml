@@ -110,17 +110,136 @@ tests:
           - { labels: '{alertname="KindredCertificateExpires", instance="a"}', value: 1 }
           - { labels: '{alertname="KindredJwtKeysMissing", instance="a"}', value: 1 }
           - { labels: '{alertname="KindredJwtKeysStale", instance="b"}', value: 1 }
+    alert_rule_test:
+      - alertname: KindredDiskAlmostFull
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: kindred, instance: a, severity: critical }
+            exp_annotations:
+              summary: Only 5% of the disk of a is free.
+              description: The node rejects new data once only storage.reserve_bytes is free. Enlarge the disk now.
+
+  - name: a machine whose shards are all in trouble raises each alert once
+    interval: 1m
+    input_series:
+      - { series: 'kindred_ready{job="kindred", instance="a", shard="a-0"}', values: '1x30' }
+      - { series: 'kindred_ready{job="kindred", instance="a", shard="a-1"}', values: '1x30' }
+      - { series: 'process_start_time_seconds{job="kindred", instance="a", shard="a-0"}', values: '0x5 300x5 600x5 900x30' }
+      - { series: 'process_start_time_seconds{job="kindred", instance="a", shard="a-1"}', values: '0x5 300x5 600x5 900x30' }
+      - { series: 'kindred_shed_total{job="kindred", instance="a", shard="a-0", reason="NODE_OVERLOADED"}', values: '0+10x30' }
+      - { series: 'kindred_shed_total{job="kindred", instance="a", shard="a-1", reason="NODE_OVERLOADED"}', values: '0+10x30' }
+      - { series: 'kindred_disk_free_bytes{job="kindred", instance="a", shard="a-0"}', values: '15x30' }
+      - { series: 'kindred_disk_free_bytes{job="kindred", instance="a", shard="a-1"}', values: '5x30' }
+      - { series: 'kindred_disk_size_bytes{job="kindred", instance="a", shard="a-0"}', values: '100x30' }
+      - { series: 'kindred_disk_size_bytes{job="kindred", instance="a", shard="a-1"}', values: '100x30' }
+      - { series: 'kindred_disk_low{job="kindred", instance="a", shard="a-0"}', values: '1x30' }
+      - { series: 'kindred_disk_low{job="kindred", instance="a", shard="a-1"}', values: '1x30' }
+      - { series: 'kindred_disk_slow{job="kindred", instance="a", shard="a-0"}', values: '1x30' }
+      - { series: 'kindred_disk_slow{job="kindred", instance="a", shard="a-1"}', values: '1x30' }
+      - { series: 'kindred_damaged_records_total{job="kindred", instance="a", shard="a-0"}', values: '0x10 3x30' }
+      - { series: 'kindred_damaged_records_total{job="kindred", instance="a", shard="a-1"}', values: '0x10 3x30' }
+      - { series: 'kindred_hints_bytes{job="kindred", instance="a", shard="a-0", target="b-0"}', values: '450000000x30' }
+      - { series: 'kindred_hints_bytes{job="kindred", instance="a", shard="a-1", target="b-0"}', values: '1x30' }
+      - { series: 'kindred_bucket_stored_bytes{job="kindred", instance="a", shard="a-0", bucket="carts"}', values: '95x30' }
+      - { series: 'kindred_bucket_stored_bytes{job="kindred", instance="a", shard="a-1", bucket="carts"}', values: '95x30' }
+      - { series: 'kindred_bucket_stored_bytes_max{job="kindred", instance="a", shard="a-0", bucket="carts"}', values: '100x30' }
+      - { series: 'kindred_bucket_stored_bytes_max{job="kindred", instance="a", shard="a-1", bucket="carts"}', values: '100x30' }
+      - { series: 'kindred_peer_info{job="kindred", instance="a", shard="a-0", peer="b-0", peer_machine="b", shares_data="true"}', values: '1x30' }
+      - { series: 'kindred_node_state{job="kindred", instance="a", shard="a-0", peer="b-0"}', values: '2x30' }
+      - { series: 'kindred_comparison_age_seconds{job="kindred", instance="a", shard="a-0", peer="b-0"}', values: '0+60x30' }
+      - { series: 'kindred_clock_skew_seconds{job="kindred", instance="a", shard="a-0", peer="b-0"}', values: '-3x30' }
+      - { series: 'kindred_peer_slow{job="kindred", instance="a", shard="a-0", peer="b-0"}', values: '1x30' }
+      - { series: 'kindred_peer_info{job="kindred", instance="a", shard="a-1", peer="b-1", peer_machine="b", shares_data="true"}', values: '1x30' }
+      - { series: 'kindred_node_state{job="kindred", instance="a", shard="a-1", peer="b-1"}', values: '2x30' }
+      - { series: 'kindred_comparison_age_seconds{job="kindred", instance="a", shard="a-1", peer="b-1"}', values: '0+60x30' }
+      - { series: 'kindred_clock_skew_seconds{job="kindred", instance="a", shard="a-1", peer="b-1"}', values: '-3x30' }
+      - { series: 'kindred_peer_slow{job="kindred", instance="a", shard="a-1", peer="b-1"}', values: '1x30' }
+      - { series: 'kindred_region_lag_seconds{job="kindred", instance="a", shard="a-0", from="eu"}', values: '70x30' }
+      - { series: 'kindred_region_lag_seconds{job="kindred", instance="a", shard="a-1", from="eu"}', values: '70x30' }
+      - { series: 'kindred_certificate_days_left{job="kindred", instance="a", shard="a-0", certificate="node"}', values: '6x30' }
+      - { series: 'kindred_certificate_days_left{job="kindred", instance="a", shard="a-1", certificate="node"}', values: '6x30' }
+      - { series: 'kindred_jwt_keys{job="kindred", instance="a", shard="a-0"}', values: '0x30' }
+      - { series: 'kindred_jwt_keys{job="kindred", instance="a", shard="a-1"}', values: '0x30' }
+      - { series: 'kindred_jwt_keys{job="kindred", instance="b", shard="b-0"}', values: '2x30' }
+      - { series: 'kindred_jwt_keys{job="kindred", instance="b", shard="b-1"}', values: '2x30' }
+      - { series: 'kindred_jwt_keys_age_seconds{job="kindred", instance="b", shard="b-0"}', values: '1000x30' }
+      - { series: 'kindred_jwt_keys_age_seconds{job="kindred", instance="b", shard="b-1"}', values: '1000x30' }
+    promql_expr_test:
+      - expr: count by (alertname, instance, peer) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - { labels: '{alertname="KindredNodeRestarts", instance="a"}', value: 1 }
+          - { labels: '{alertname="KindredOverloaded", instance="a"}', value: 1 }
+          - { labels: '{alertname="KindredDiskFillsUp", instance="a"}', value: 1 }
+          - { labels: '{alertname="KindredDiskAlmostFull", instance="a"}', value: 1 }
+          - { labels: '{alertname="KindredDiskRejectsData", instance="a"}', value: 1 }
+          - { labels: '{alertname="KindredDiskSlow", instance="a"}', value: 1 }
+          - { labels: '{alertname="KindredDamagedRecords", instance="a"}', value: 1 }
+          - { labels: '{alertname="KindredHintsFillUp", instance="a"}', value: 1 }
+          - { labels: '{alertname="KindredBucketFillsUp", instance="a"}', value: 1 }
+          - { labels: '{alertname="KindredRegionLags", instance="a"}', value: 1 }
+          - { labels: '{alertname="KindredCertificateExpires", instance="a"}', value: 1 }
+          - { labels: '{alertname="KindredJwtKeysMissing", instance="a"}', value: 1 }
+          - { labels: '{alertname="KindredJwtKeysStale", instance="b"}', value: 1 }
+          - { labels: '{alertname="KindredNotCompared", instance="a", peer="b"}', value: 1 }
+          - { labels: '{alertname="KindredClocksDiffer", instance="a", peer="b"}', value: 1 }
+          - { labels: '{alertname="KindredNodeSlow", peer="b"}', value: 1 }
+    alert_rule_test:
+      - alertname: KindredDiskAlmostFull
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: kindred, instance: a, severity: critical }
+            exp_annotations:
+              summary: 'Only 5% of the disk of a is free (shards: a-1).'
+              description: The node rejects new data once only storage.reserve_bytes is free. Enlarge the disk now.
+      - alertname: KindredDiskRejectsData
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: kindred, instance: a, severity: critical }
+            exp_annotations:
+              summary: 'a rejects new data because its disk is almost full (shards: a-0 a-1).'
+              description: Enlarge the disk, delete keys or a bucket, or add a node. The node recovers automatically once it has space.
+
+  - name: a machine, a single shard and a node with a name like a shard's are down, and another machine is cut off from some
+    interval: 1m
+    input_series:
+      - { series: 'kindred_peer_info{job="kindred", instance="a", shard="a-0", peer="b-0", peer_machine="b", shares_data="true"}', values: '1x10' }
+      - { series: 'kindred_node_state{job="kindred", instance="a", shard="a-0", peer="b-0"}', values: '0x10' }
+      - { series: 'kindred_peer_info{job="kindred", instance="a", shard="a-0", peer="b-1", peer_machine="b", shares_data="true"}', values: '1x10' }
+      - { series: 'kindred_node_state{job="kindred", instance="a", shard="a-0", peer="b-1"}', values: '0x10' }
+      - { series: 'kindred_peer_info{job="kindred", instance="a", shard="a-0", peer="c-0", peer_machine="c", shares_data="true"}', values: '1x10' }
+      - { series: 'kindred_node_state{job="kindred", instance="a", shard="a-0", peer="c-0"}', values: '2x10' }
+      - { series: 'kindred_peer_info{job="kindred", instance="a", shard="a-0", peer="c-1", peer_machine="c", shares_data="true"}', values: '1x10' }
+      - { series: 'kindred_node_state{job="kindred", instance="a", shard="a-0", peer="c-1"}', values: '0x10' }
+      - { series: 'kindred_peer_info{job="kindred", instance="a", shard="a-0", peer="d-0", peer_machine="d", shares_data="true"}', values: '1x10' }
+      - { series: 'kindred_node_state{job="kindred", instance="a", shard="a-0", peer="d-0"}', values: '0x10' }
+      - { series: 'kindred_node_state{job="kindred", instance="a", shard="a-1", peer="d-0"}', values: '2x10' }
+      - { series: 'kindred_peer_info{job="kindred", instance="a", shard="a-0", peer="d-1", peer_machine="d", shares_data="true"}', values: '1x10' }
+      - { series: 'kindred_node_state{job="kindred", instance="a", shard="a-0", peer="d-1"}', values: '2x10' }
+      - { series: 'kindred_node_state{job="kindred", instance="a", shard="a-1", peer="d-1"}', values: '0x10' }
+      - { series: 'kindred_peer_info{job="kindred", instance="a", shard="a-0", peer="shop-1", peer_machine="shop-1", shares_data="true"}', values: '1x10' }
+      - { series: 'kindred_node_state{job="kindred", instance="a", shard="a-0", peer="shop-1"}', values: '0x10' }
+    promql_expr_test:
+      - expr: count by (alertname, peer) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - { labels: '{alertname="KindredNodeDown", peer="b"}', value: 1 }
+          - { labels: '{alertname="KindredNodeDown", peer="c"}', value: 1 }
+          - { labels: '{alertname="KindredNodeDown", peer="shop-1"}', value: 1 }
+          - { labels: '{alertname="KindredNodesDisagree", peer="d"}', value: 1 }
 
   - name: deletions wait for days
     interval: 4m
     input_series:
       - { series: 'kindred_tombstones{job="kindred", instance="a", state="overdue"}', values: '4x400' }
+      - { series: 'kindred_tombstones{job="kindred", instance="b", shard="b-0", state="overdue"}', values: '4x400' }
+      - { series: 'kindred_tombstones{job="kindred", instance="b", shard="b-1", state="overdue"}', values: '4x400' }
     promql_expr_test:
       - { expr: 'ALERTS{alertstate="firing"}', eval_time: 23h, exp_samples: [] }
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 24h
         exp_samples:
-          - { labels: '{alertname="KindredTombstonesOverdue"}', value: 1 }
+          - { labels: '{alertname="KindredTombstonesOverdue"}', value: 2 }
 
   - name: a region is cut off, while a node that restarts soon proves its lag again
     interval: 1m

@@ -1,7 +1,14 @@
 # Alerts for Prometheus. The scrape jobs are called "kindred" and "kindred-backup". `promtool test rules alerts.test.yaml` tests them.
+# An alert fires once for a machine, however many of its shards are affected. Its `peer` label also names a machine.
 groups:
   - name: kindred
     rules:
+      # The machine of each peer. In a cluster without shards, that is the peer itself.
+      - record: job_peer:kindred_peer_machine:info
+        expr: >-
+          topk by (job, peer) (1, group by (job, peer, peer_machine) (kindred_peer_info))
+          or on (job, peer) label_replace(group by (job, peer) (kindred_node_state), "peer_machine", "$1", "peer", "(.+)")
+
       - alert: KindredUnavailable
         expr: max by (job) (kindred_ready) == 0 or max by (job) (up{job="kindred"}) == 0
         for: 1m
@@ -14,20 +21,27 @@ groups:
             Bring one of them back, and don't restart the others.
 
       - alert: KindredNodeDown
-        expr: max by (job, peer) (kindred_node_state) == 0
+        expr: >-
+          label_replace(max without (shard, peer) (
+            (max by (job, peer) (kindred_node_state) == 0)
+            * on (job, peer) group_left (peer_machine) job_peer:kindred_peer_machine:info
+          ), "peer", "$1", "peer_machine", "(.+)")
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: No other node can reach {{ $labels.peer }} of {{ $labels.job }}.
+          summary: No other node can reach {{ $labels.peer }} of {{ $labels.job }}, or one of its shards.
           description: >-
             Each of the node's keys has one replica fewer. Check its log and exit code, fix the cause, and restart it. If it is running,
-            its log says why the other nodes reject it. See docs/operating/troubleshooting.md.
+            its log says why the other nodes reject it. If only some shards are down, restart their machine.
+            See docs/operating/troubleshooting.md.
 
       - alert: KindredNodesDisagree
         expr: >-
-          max by (job, peer) (kindred_node_state) == 2
-          and min by (job, peer) (kindred_node_state) == 0
+          label_replace(max without (shard, peer) (
+            (max by (job, peer) (kindred_node_state) == 2 and min by (job, peer) (kindred_node_state) == 0)
+            * on (job, peer) group_left (peer_machine) job_peer:kindred_peer_machine:info
+          ), "peer", "$1", "peer_machine", "(.+)")
         for: 5m
         labels:
           severity: warning
@@ -38,7 +52,7 @@ groups:
             restart the nodes.
 
       - alert: KindredNodeRestarts
-        expr: changes(process_start_time_seconds[1h]) > 2 and on (job, instance) kindred_ready
+        expr: max without (shard) (changes(process_start_time_seconds[1h])) > 2 and on (job, instance) kindred_ready
         for: 1m
         labels:
           severity: warning
@@ -73,50 +87,65 @@ groups:
             kindred_wal_fsync_seconds for a slow disk.
 
       - alert: KindredDiskFillsUp
-        expr: kindred_disk_free_bytes / kindred_disk_size_bytes < 0.2
+        expr: min without (shard) (kindred_disk_free_bytes / kindred_disk_size_bytes) < 0.2
         for: 10m
         labels:
           severity: warning
         annotations:
-          summary: "Only {{ $value | humanizePercentage }} of the disk of {{ $labels.instance }} is free."
+          summary: >-
+            Only {{ $value | humanizePercentage }} of the disk of {{ $labels.instance }} is free
+            {{- with printf "kindred_disk_free_bytes{job=%q, instance=%q, shard!=''} / kindred_disk_size_bytes < 0.2"
+            $labels.job $labels.instance | query | sortByLabel "shard" }} (shards:{{ range . }} {{ .Labels.shard }}{{ end }}){{ end }}.
           description: >-
             Enlarge the disk or delete data. The store needs free space for compaction, and a full node rejects new data. The other
             nodes are probably almost as full.
 
       - alert: KindredDiskAlmostFull
-        expr: kindred_disk_free_bytes / kindred_disk_size_bytes < 0.1
+        expr: min without (shard) (kindred_disk_free_bytes / kindred_disk_size_bytes) < 0.1
         for: 5m
         labels:
           severity: critical
         annotations:
-          summary: "Only {{ $value | humanizePercentage }} of the disk of {{ $labels.instance }} is free."
+          summary: >-
+            Only {{ $value | humanizePercentage }} of the disk of {{ $labels.instance }} is free
+            {{- with printf "kindred_disk_free_bytes{job=%q, instance=%q, shard!=''} / kindred_disk_size_bytes < 0.1"
+            $labels.job $labels.instance | query | sortByLabel "shard" }} (shards:{{ range . }} {{ .Labels.shard }}{{ end }}){{ end }}.
           description: >-
             The node rejects new data once only storage.reserve_bytes is free. Enlarge the disk now.
 
       - alert: KindredDiskRejectsData
-        expr: kindred_disk_low > 0
+        expr: max without (shard) (kindred_disk_low) > 0
         for: 1m
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} rejects new data because its disk is almost full."
+          summary: >-
+            {{ $labels.instance }} rejects new data because its disk is almost full
+            {{- with printf "kindred_disk_low{job=%q, instance=%q, shard!=''} > 0"
+            $labels.job $labels.instance | query | sortByLabel "shard" }} (shards:{{ range . }} {{ .Labels.shard }}{{ end }}){{ end }}.
           description: >-
             Enlarge the disk, delete keys or a bucket, or add a node. The node recovers automatically once it has space.
 
       - alert: KindredDamagedRecords
-        expr: increase(kindred_damaged_records_total[1h]) > 0
+        expr: sum without (shard) (increase(kindred_damaged_records_total[1h])) > 0
         for: 1m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} has read corrupt records from its disk."
+          summary: >-
+            {{ $labels.instance }} has read corrupt records from its disk
+            {{- with printf "increase(kindred_damaged_records_total{job=%q, instance=%q, shard!=''}[1h]) > 0"
+            $labels.job $labels.instance | query | sortByLabel "shard" }} (shards:{{ range . }} {{ .Labels.shard }}{{ end }}){{ end }}.
           description: >-
             Kindred repairs the records from the other replicas. If there are more than a few, replace the disk as described in
             docs/operating/disaster-recovery.md.
 
       - alert: KindredHintsFillUp
-        # 80% of the default hints.bytes_max. Adjust this if you change that setting.
-        expr: sum by (job, instance, shard) (kindred_hints_bytes) > 0.8 * 1073741824
+        # 80% of the default hints.bytes_max, which a machine's shards divide equally. If you change that setting, replace 1073741824
+        # with its value times the number of shards.
+        expr: >-
+          max by (job, instance) (sum by (job, instance, shard) (kindred_hints_bytes))
+          * count by (job, instance) (kindred_ready) > 0.8 * 1073741824
         for: 5m
         labels:
           severity: warning
@@ -127,7 +156,7 @@ groups:
             limit, the node drops hints and rejects writes that use ANY or sloppy handoff.
 
       - alert: KindredBucketFillsUp
-        expr: kindred_bucket_stored_bytes > 0.9 * kindred_bucket_stored_bytes_max
+        expr: max without (shard) (kindred_bucket_stored_bytes > 0.9 * kindred_bucket_stored_bytes_max)
         for: 10m
         labels:
           severity: warning
@@ -138,7 +167,11 @@ groups:
             `kindred access quota {{ $labels.bucket }} --stored-bytes`.
 
       - alert: KindredNotCompared
-        expr: kindred_comparison_age_seconds > 600 and on (job, instance, shard, peer) kindred_node_state == 2
+        expr: >-
+          label_replace(max without (shard, peer) (
+            (kindred_comparison_age_seconds > 600 and on (job, instance, shard, peer) kindred_node_state == 2)
+            * on (job, peer) group_left (peer_machine) job_peer:kindred_peer_machine:info
+          ), "peer", "$1", "peer_machine", "(.+)")
         for: 5m
         labels:
           severity: warning
@@ -160,7 +193,7 @@ groups:
             unreachable. If all are up, check the bandwidth between the regions. See docs/operating/monitoring.md.
 
       - alert: KindredTombstonesOverdue
-        expr: kindred_tombstones{state="overdue"} > 0
+        expr: sum without (shard) (kindred_tombstones{state="overdue"}) > 0
         for: 1d
         labels:
           severity: warning
@@ -171,18 +204,25 @@ groups:
             empty disk if necessary, or replace it.
 
       - alert: KindredDiskSlow
-        expr: kindred_disk_slow == 1
+        expr: max without (shard) (kindred_disk_slow) == 1
         for: 2m
         labels:
           severity: warning
         annotations:
-          summary: "The disk of {{ $labels.instance }} is slow or hung."
+          summary: >-
+            The disk of {{ $labels.instance }} is slow or hung
+            {{- with printf "kindred_disk_slow{job=%q, instance=%q, shard!=''} == 1"
+            $labels.job $labels.instance | query | sortByLabel "shard" }} (shards:{{ range . }} {{ .Labels.shard }}{{ end }}){{ end }}.
           description: >-
             Requests use the other replicas, so a second slow or failed node would affect clients. Check the disk's health and I/O limits,
             and replace it if it doesn't recover.
 
       - alert: KindredNodeSlow
-        expr: max by (job, peer) (kindred_peer_slow) == 1
+        expr: >-
+          label_replace(max without (shard, peer) (
+            (max by (job, peer) (kindred_peer_slow) == 1)
+            * on (job, peer) group_left (peer_machine) job_peer:kindred_peer_machine:info
+          ), "peer", "$1", "peer_machine", "(.+)")
         for: 2m
         labels:
           severity: warning
@@ -192,7 +232,11 @@ groups:
             Requests use the other replicas. Check whether the node is short of CPU or memory, and whether its network drops packets.
 
       - alert: KindredClocksDiffer
-        expr: abs(kindred_clock_skew_seconds) > 1
+        expr: >-
+          label_replace(max without (shard, peer) (
+            (abs(kindred_clock_skew_seconds) > 1)
+            * on (job, peer) group_left (peer_machine) job_peer:kindred_peer_machine:info
+          ), "peer", "$1", "peer_machine", "(.+)")
         for: 10m
         labels:
           severity: warning
@@ -203,7 +247,7 @@ groups:
             then, the wrong write can win in last-write-wins buckets.
 
       - alert: KindredCertificateExpires
-        expr: kindred_certificate_days_left < 7
+        expr: min without (shard) (kindred_certificate_days_left) < 7
         for: 10m
         labels:
           severity: critical
@@ -215,7 +259,7 @@ groups:
             certificates.
 
       - alert: KindredJwtKeysMissing
-        expr: kindred_jwt_keys == 0
+        expr: min without (shard) (kindred_jwt_keys) == 0
         for: 5m
         labels:
           severity: critical
@@ -225,7 +269,7 @@ groups:
             The node cannot serve clients that send a JWT. Its log and `kindred status` show why it cannot use access.jwt.keys.
 
       - alert: KindredJwtKeysStale
-        expr: kindred_jwt_keys_age_seconds > 900 and kindred_jwt_keys > 0
+        expr: max without (shard) (kindred_jwt_keys_age_seconds > 900 and kindred_jwt_keys > 0)
         for: 5m
         labels:
           severity: warning

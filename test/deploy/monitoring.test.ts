@@ -1,11 +1,13 @@
 /** Checks that the dashboard and alerts use only metrics that nodes and the backup scheduler export. */
 
+import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { stringify } from 'yaml';
 import { root, runCommand } from '../../tools/command.ts';
+import { releaseCommits } from '../../tools/releases.ts';
 import { RealCluster } from '../support/clusters/real-cluster.ts';
 import { schedulerMetrics } from './backup-scheduler.ts';
 import { needProgram, parseDeployed } from './tools.ts';
@@ -18,9 +20,12 @@ interface Alert {
   readonly annotations: { readonly summary?: string; readonly description?: string };
 }
 
-const alerts = parseDeployed<{ readonly groups: readonly { readonly rules: readonly Alert[] }[] }>(
-  'monitoring/alerts.yaml',
-).groups.flatMap(({ rules }) => rules);
+const allRules = parseDeployed<{
+  readonly groups: readonly {
+    readonly rules: readonly (Alert | { readonly record: string; readonly expr: string })[];
+  }[];
+}>('monitoring/alerts.yaml').groups.flatMap(({ rules }) => rules);
+const alerts = allRules.filter((rule) => 'alert' in rule);
 const { panels, templating } = parseDeployed<{
   readonly panels: readonly {
     readonly id: number;
@@ -36,6 +41,8 @@ const queries = panels.flatMap(({ title, targets = [] }) =>
 const directory = mkdtempSync(join(tmpdir(), 'kindred-monitoring-'));
 /** The names of the exported series and their labels. */
 let measured: ReadonlySet<string>;
+/** The `# HELP` and `# TYPE` lines of a node and of the scheduler. */
+let declarations: readonly string[];
 
 beforeAll(async () => {
   await using cluster = await RealCluster.start({ nodes: 1 });
@@ -53,6 +60,7 @@ beforeAll(async () => {
     await (await fetch(`http://127.0.0.1:${node?.ports.http}/metrics`)).text(),
     await schedulerMetrics(['backup', ...schedule], { KINDRED_ENDPOINT: node?.address ?? '' }),
   ].join('\n');
+  declarations = text.match(/^# HELP .*\n# TYPE .*/gm) ?? [];
   measured = new Set(
     [...text.matchAll(/^# TYPE (\S+) (\S+)$/gm)].flatMap(([, name, type]) =>
       type === 'histogram' ? [`${name}_bucket`, `${name}_sum`, `${name}_count`] : [name as string],
@@ -61,15 +69,14 @@ beforeAll(async () => {
 });
 afterAll(() => rmSync(directory, { recursive: true, force: true }));
 
-test.each([...alerts.map(({ alert, expr }) => [alert, expr] as const), ...queries])(
-  'a node or the scheduler exports the metrics in "%s"',
-  { tags: 'gate' },
-  (_, expr) => {
-    const names = expr.match(/\b(kindred|process|nodejs)_\w+/g) ?? [];
-    expect(names.length).toBeGreaterThan(0);
-    expect(names.filter((name) => !measured.has(name))).toEqual([]);
-  },
-);
+test.each([
+  ...allRules.map((rule) => ['alert' in rule ? rule.alert : rule.record, rule.expr] as const),
+  ...queries,
+])('a node or the scheduler exports the metrics in "%s"', { tags: 'gate' }, (_, expr) => {
+  const names = expr.match(/(?<![\w:])(kindred|process|nodejs)_\w+/g) ?? [];
+  expect(names.length).toBeGreaterThan(0);
+  expect(names.filter((name) => !measured.has(name))).toEqual([]);
+});
 
 test('no query selects a histogram bucket by an integer, which Prometheus 3 stores as "1.0"', {
   tags: 'gate',
@@ -84,6 +91,35 @@ test.each(alerts)('$alert has a severity and advice', { tags: 'gate' }, (alert) 
   expect(alert.annotations.summary).toMatch(/\.$/);
   expect(alert.annotations.description?.length).toBeGreaterThan(50);
 });
+
+test("the metrics follow Prometheus's naming rules", { tags: 'gate' }, (context) => {
+  needProgram('promtool', context);
+  // promtool skips a metric without samples, so each one gets a sample.
+  const input = declarations
+    .map((lines) => `${lines}\n${lines.split(' ', 3)[2]}${lines.endsWith('histogram') ? '_count' : ''} 0\n`)
+    .join('');
+  const { stdout, stderr } = spawnSync('promtool', ['check', 'metrics'], { input, encoding: 'utf8' });
+  // Earlier releases have the first name, and prom-client chooses the others.
+  expect(`${stdout}${stderr}`.match(/^\S+/gm)).toEqual([
+    'kindred_certificate_days_left',
+    'nodejs_active_handles_total',
+    'nodejs_active_requests_total',
+    'nodejs_active_resources_total',
+  ]);
+  expect(measured).toContain('kindred_certificate_remaining_seconds');
+});
+
+test.for(Object.entries(releaseCommits))(
+  'the metrics of release %s still exist',
+  { tags: 'slow' },
+  async ([, commit]) => {
+    const files = ['src/observe/*metrics.ts', 'src/backup/*metrics.ts'];
+    const { stdout } = await runCommand('git', ['grep', '-ohE', "'kindred_[a-z_]+'", commit, '--', ...files]);
+    const released = stdout.match(/kindred_\w+/g) ?? [];
+    expect(released.length).toBeGreaterThan(10);
+    expect(declarations.map((lines) => lines.split(' ', 3)[2])).toEqual(expect.arrayContaining(released));
+  },
+);
 
 test('the alerts fire when they should', { tags: 'slow' }, async (context) => {
   needProgram('promtool', context);
