@@ -4,6 +4,9 @@
  *
  * `npx kindred` also runs "prepare". If that fails before `npm ci` has finished, npm permanently caches a broken copy. So
  * package.json runs this file only after the last file that npm writes exists.
+ *
+ * For a global install from git, npm 11 omits the dependencies and links to a temporary clone, which it then deletes
+ * (https://github.com/npm/cli/issues/8440). package.json rejects that install, and recognizes it by npm's variables.
  */
 
 import { existsSync } from 'node:fs';

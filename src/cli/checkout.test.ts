@@ -26,6 +26,15 @@ test('a checkout without dependencies prints instructions, and npm can prepare i
   await run('/bin/sh', ['-c', manifest.scripts.prepare], { cwd: folder, env: { PATH: '' } });
 });
 
+test('a global install from git fails with advice if npm has omitted the dependencies', async () => {
+  const env = { PATH: '', npm_config_global: 'true', _PACOTE_NO_PREPARE_: 'git+file:///kindred#0123abc' };
+  const preparing = promisify(execFile)('/bin/sh', ['-c', manifest.scripts.prepare], { cwd: folder, env });
+  await expect(preparing).rejects.toMatchObject({
+    code: 1,
+    stderr: expect.stringContaining('npm ci && npm pack'),
+  });
+});
+
 /** Returns V8's tag for its flags after `kindred --version` has run. */
 async function flagsAfter(...flags: readonly string[]): Promise<string> {
   const notify =
