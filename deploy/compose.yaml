@@ -15,7 +15,7 @@ x-node: &node
     KINDRED_HTTP_CONSOLE: 'true'
   restart: unless-stopped
   # The node drains for 10 s (timeouts.drain_ms) and closes its store within 5 s.
-  stop_grace_period: 20s
+  stop_grace_period: 30s
   read_only: true
   cap_drop: [ALL]
   security_opt: ['no-new-privileges:true']

@@ -5,6 +5,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { CLIENT_EXIT, SERVER_EXIT } from '../../src/cli/exit-code.ts';
+import { planConnections } from '../../src/config/descriptor-budget.ts';
+import { parseConfig } from '../../src/config/parse-config.ts';
+import { shardsMax } from '../../src/core/layout/machines.ts';
+import { STOP_GRACE_MS } from '../../src/supervisor/host-nodes.ts';
 import { root, runCommand } from '../../tools/command.ts';
 import { RealCluster } from '../support/clusters/real-cluster.ts';
 import { schedulerMetrics } from './backup-scheduler.ts';
@@ -30,6 +34,22 @@ test('does not restart after failures that need an operator', () => {
   const codes = settingOf('RestartPreventExitStatus').split(' ').map(Number);
   expect(codes).toEqual([SERVER_EXIT.usage, SERVER_EXIT.storage]);
   expect(Number(settingOf('RestartPreventExitStatus', backupUnit))).toBe(CLIENT_EXIT.usage);
+});
+
+test('a shard that runs out of memory does not stop its machine', () => {
+  expect(settingOf('OOMPolicy')).toBe('continue');
+});
+
+test('a machine has time to kill and report its stuck shards', () => {
+  const deadlineMs = parseConfig({}).config.timeouts.drainMs + STOP_GRACE_MS;
+  expect(Number(settingOf('TimeoutStopSec')) * 1000).toBeGreaterThanOrEqual(deadlineMs + 5_000);
+});
+
+test('a shard has file descriptors for the default connections in a cluster of 16 of the largest machines', () => {
+  const { limits, http } = parseConfig({}).config;
+  const wanted = { clients: limits.connectionsMax, api: http.connectionsMax };
+  const limit = Number(settingOf('LimitNOFILE'));
+  expect(planConnections(limit, { ...wanted, members: 16 * shardsMax })).toMatchObject(wanted);
 });
 
 test("the scheduler makes a backup with the unit's command line and defaults", { tags: 'slow' }, async () => {
