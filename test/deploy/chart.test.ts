@@ -4,15 +4,22 @@
  * @module-tag slow
  */
 
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
-import { parseAllDocuments } from 'yaml';
+import { parse, parseAllDocuments } from 'yaml';
 import { root, runCommand } from '../../tools/command.ts';
 import { RealCluster } from '../support/clusters/real-cluster.ts';
 import { schedulerMetrics } from './backup-scheduler.ts';
-import { configurationOf, imageSettings, needProgram, type PrintedConfig, parseDeployed } from './tools.ts';
+import {
+  configurationOf,
+  imageSettings,
+  needProgram,
+  type PrintedConfig,
+  parseDeployed,
+  readDeployed,
+} from './tools.ts';
 
 const chart = join(root, 'deploy', 'helm');
 const directory = mkdtempSync(join(tmpdir(), 'kindred-chart-'));
@@ -156,6 +163,47 @@ test('initial and added pods run the given number of shards, whose ports the net
   const policy = JSON.stringify(manifests.find(({ kind }) => kind === 'NetworkPolicy'));
   expect(policy).toContain('{"port":7501,"endPort":7503}');
   expect(policy).toContain('{"port":7401,"endPort":7404}');
+});
+
+test.for([
+  [
+    'shards=8',
+    'only 192 MiB, but should have at least 512 MiB.\nRaise resources.limits.memory and resources.requests.memory to 5600Mi.',
+  ],
+  ['shards=4,resources.limits.memory=2.5G', 'only 447 MiB'],
+  ['shards=4,resources.limits.memory=2147483648', 'only 384 MiB'],
+  [
+    'shards=4,resources.limits.memory=8Gi,config.memory.budget_bytes=1073741824',
+    'Raise config.memory.budget_bytes to 2147483648',
+  ],
+  ['shards=8,resources.limits.memory=5600Mi', undefined],
+  ['shards=8,resources.limits=null', undefined],
+  ['shards=8,resources=null,config.memory=null,config.timeouts=null', undefined],
+  ['shards=8,extraEnv[0].name=KINDRED_MEMORY_BUDGET_BYTES,extraEnv[0].value=4294967296', undefined],
+  ['resources.limits.memory=256Mi', undefined],
+] as const)(
+  'with %s, the notes warn only about too little memory per shard',
+  async ([values, warning], context) => {
+    needProgram('helm', context);
+    // Helm prints the notes only when it installs a chart, so a copy of the chart renders them as a manifest.
+    const copy = mkdtempSync(join(directory, 'chart-'));
+    cpSync(chart, copy, { recursive: true });
+    const notes = `{{ define "notes" }}${readDeployed('helm/templates/NOTES.txt')}{{ end }}`;
+    writeFileSync(join(copy, 'templates/notes.yaml'), `${notes}notes: {{ include "notes" . | toJson }}`);
+    const flags = ['--kube-version', '1.30.0', '--show-only', 'templates/notes.yaml', '--set', values];
+    const { exitCode, stdout, output } = await runCommand('helm', ['template', copy, ...flags]);
+    expect(exitCode, output).toBe(0);
+    if (warning === undefined) expect(stdout).not.toContain('WARNING');
+    else expect(parse(stdout).notes).toContain(warning);
+  },
+);
+
+test('a pod has time to drain, and to report its stuck shards', async (context) => {
+  needProgram('helm', context);
+  const podOf = async (...values: string[]): Promise<unknown> =>
+    setsOf(await render(...values))[0]?.spec.template.spec;
+  expect(await podOf()).toMatchObject({ terminationGracePeriodSeconds: 30 });
+  expect(await podOf('config.timeouts.drain_ms=45500')).toMatchObject({ terminationGracePeriodSeconds: 66 });
 });
 
 test('all nodes use the certificate from the TLS secret', async (context) => {

@@ -9,7 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { parse, stringify } from 'yaml';
 import type { Metadata, Pod } from '../../deploy/helm/controller/kubernetes.ts';
 import { request } from '../../deploy/helm/controller/request.ts';
-import { freePorts } from '../../tools/free-ports.ts';
+import { freePortBase } from '../../tools/free-ports.ts';
 import { program } from '../support/clusters/program.ts';
 import { Conversation } from '../support/docs/conversation.ts';
 import type { ControlPlane } from './control-plane.ts';
@@ -77,10 +77,13 @@ export class FakeKubelet {
     this.#loop = this.#run();
   }
 
-  /** The client, peer and HTTP ports of a node. They stay the same when its pod is replaced. */
+  /** The client, peer and HTTP ports of a node. They leave room for two shards, and stay the same when its pod is replaced. */
   async portsOf(name: string): Promise<readonly number[]> {
-    const ports = this.#ports.get(name) ?? (await freePorts(3));
-    if (!this.#ports.has(name)) this.#ports.set(name, ports);
+    if (!this.#ports.has(name)) {
+      const base = await freePortBase(3);
+      // A concurrent call may have chosen the ports by now.
+      if (!this.#ports.has(name)) this.#ports.set(name, [base, base + 100, base + 200]);
+    }
     return this.#ports.get(name) as readonly number[];
   }
 

@@ -23,7 +23,7 @@ afterAll(() => plane?.stop());
 function procedure(heading: string): readonly string[] {
   const block = new RegExp(`^### ${heading}\n[^]*?\`\`\`sh\n([^]*?)\n\`\`\``, 'm').exec(page)?.[1];
   if (block === undefined) throw new Error(`the page has no procedure "${heading}"`);
-  return block.split('\n');
+  return block.split(/(?<!\\)\n/);
 }
 
 function eventually<Result>(check: () => Result | Promise<Result>): Promise<Result> {
@@ -221,5 +221,43 @@ test(
     expect(await shop.replacedBy(() => shop.follow(procedure('Roll back')))).toEqual([last]);
 
     expect(await shop.replacedBy(() => shop.follow(procedure('Restart all nodes')))).toEqual(three);
+  },
+);
+
+test(
+  'the chart rejects a new number of shards, and a second release takes over the data',
+  options,
+  async (context) => {
+    const { expect } = context;
+    const shop = await Namespace.create('sharded', 'shop-0', context);
+    const { sh, kubelet, directory } = shop;
+    await sh(`helm install shop deploy/helm ${small} --set minReadySeconds=1 ${untilReady}`);
+    await sh('kindred put cart apples');
+    const upgrade = (release: string, shards: number): Promise<string> =>
+      sh(`helm upgrade ${release} deploy/helm --reuse-values --set shards=${shards} --dry-run=server`);
+    await expect(upgrade('shop', 2)).rejects.toThrow(/Keep shards=1\..*Change the number of shards/);
+
+    const [[oldPort], [newPort]] = [await kubelet.portsOf('shop-0'), await kubelet.portsOf('shop2-0')];
+    await shop.follow(
+      procedure('Change the number of shards').map((command) =>
+        command
+          .replace('/tmp', directory)
+          .replace('shards=8', 'shards=2')
+          .replace('shop:7400', `127.0.0.1:${oldPort}`)
+          .replace('shop2:7400', `127.0.0.1:${newPort}`),
+      ),
+    );
+    expect(await sh(`kindred get cart -e 127.0.0.1:${newPort}`)).toContain('apples');
+    expect(await sh('kubectl get configmap shop2-members -o jsonpath={.data.members}')).toBe(
+      'shop2-0 shop2-1 shop2-2',
+    );
+    await upgrade('shop2', 2);
+    for (const shards of [1, 4]) await expect(upgrade('shop2', shards)).rejects.toThrow('Keep shards=2.');
+
+    // A change that skipped the check can be undone.
+    await sh(
+      "kubectl get configmap shop2 -o yaml | sed 's/shards: 2/shards: 4/' | kubectl replace --field-manager=helm -f -",
+    );
+    await upgrade('shop2', 2);
   },
 );

@@ -57,6 +57,26 @@ members:
 {{- if gt (int .Values.shards) 1 }}{{ int .Values.shards }}{{ end }}
 {{- end }}
 
+{{/* Converts a Kubernetes quantity, such as 1.5Gi, to a number. */}}
+{{- define "kindred.quantity" -}}
+{{- $suffix := regexFind "[A-Za-z]*$" (toString .) }}
+{{- $factors := dict "m" 1e-3 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "P" 1e15 "E" 1e18 "Ki" 0x1p10 "Mi" 0x1p20 "Gi" 0x1p30 "Ti" 0x1p40 "Pi" 0x1p50 "Ei" 0x1p60 }}
+{{- mulf (trimSuffix $suffix (toString .)) (get $factors $suffix | default 1) }}
+{{- end }}
+
+{{/* A numeric setting of the nodes, given the root, its section and its name. Empty if the values leave it at its default. */}}
+{{- define "kindred.setting" -}}
+{{- $values := (first .).Values }}
+{{- $value := get (get $values.config (index . 1) | default dict) (index . 2) }}
+{{- $variable := printf "KINDRED_%s" (join "_" (rest .)) | upper }}
+{{- range $values.extraEnv }}
+{{- if eq .name $variable }}
+{{- $value = .value }}
+{{- end }}
+{{- end }}
+{{- if $value }}{{ int64 (float64 $value) }}{{ end }}
+{{- end }}
+
 {{/* Not empty if the controller sets the disruption budget. */}}
 {{- define "kindred.managesBudget" -}}
 {{- if or (gt (int .Values.addedNodes) 0) (include "kindred.shards" .) }}true{{ end }}

@@ -71,8 +71,10 @@ spec:
                 matchLabels: {{- include "kindred.selector" $ | nindent 18 }}
       {{- end }}
       securityContext: {{- include "kindred.podSecurity" $ | nindent 8 }}
-      # Allows 5 s for clients to be routed elsewhere, and 15 s for the node to drain and close its store.
-      terminationGracePeriodSeconds: 30
+      # Besides the time to drain, this allows 5 s for clients to be routed elsewhere, 10 s until a machine kills its stuck shards,
+      # and 5 s for it to report them.
+      {{- $drainMs := include "kindred.setting" (list $ "timeouts" "drain_ms") | default 10000 }}
+      terminationGracePeriodSeconds: {{ divf $drainMs 1000 | ceil | int | add 20 | max 30 }}
       containers:
         - name: kindred
           image: {{ include "kindred.image" $ }}
