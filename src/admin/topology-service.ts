@@ -2,6 +2,7 @@
 
 import type { ClusterLayout } from '../config/cluster-layout.ts';
 import type { NodeId } from '../core/identity.ts';
+import type { Bucket } from '../core/layout/bucket.ts';
 import { type Layout, type LayoutMember, ringNameOf } from '../core/layout/layout.ts';
 import { defaultClassOf, stableClassOf } from '../core/layout/owner-class.ts';
 import type { Placement } from '../core/layout/placement.ts';
@@ -62,7 +63,8 @@ export interface NodeAddresses extends ClientAddresses {
 
 export interface TopologyDependencies {
   readonly clusterId: string;
-  readonly layout: Layout & Pick<ClusterLayout, 'hash64' | 'buckets' | 'region' | 'placementFor'>;
+  readonly layout: Layout &
+    Pick<ClusterLayout, 'hash64' | 'buckets' | 'region' | 'placementFor' | 'leadersFor'>;
   readonly viewOf: (node: NodeId) => NodeView;
   /** Calls the listener whenever the view of a node may have changed. Returns a function that unsubscribes. */
   readonly onViewChange: (listener: () => void) => () => void;
@@ -98,7 +100,12 @@ interface ServiceDependencies extends TopologyDependencies {
 
 export function topologyService(dependencies: ServiceDependencies, limits: KeyLimits): Service {
   const { layout, viewOf } = dependencies;
-  const { buckets, hash64, placementFor } = layout;
+  const { buckets, hash64 } = layout;
+  // Direct routing sends a request to the first replica, which should be the leader of a linearizable key.
+  const placementOf = (bucket: Bucket): Placement =>
+    bucket.conflictPolicy === 'linearizable'
+      ? layout.leadersFor(stableClassOf(bucket))
+      : layout.placementFor(stableClassOf(bucket));
   return service(
     TopologyServiceDefinition,
     {
@@ -111,7 +118,7 @@ export function topologyService(dependencies: ServiceDependencies, limits: KeyLi
       watchTopology: ({ includeTokens }, call) => watchTopology(dependencies, includeTokens, call),
       async locate({ key }) {
         const { bucket, recordKey } = namedKey(key, buckets, limits);
-        const placement = placementFor(stableClassOf(bucket));
+        const placement = placementOf(bucket);
         const token = tokenOf(hash64, recordKey);
         const partition = partitionOf(token, placement.layout.partitions);
         const regions = new Map(placement.layout.members.map(({ id, region }) => [id, region]));
@@ -138,7 +145,7 @@ export function topologyService(dependencies: ServiceDependencies, limits: KeyLi
         // consistency levels would apply to that region instead.
         const isWhole = allRegions === true || bucket.conflictPolicy === 'linearizable';
         const region = isWhole ? undefined : layout.region;
-        return placementMessage(dependencies, placementFor(stableClassOf(bucket)), region, endpoints);
+        return placementMessage(dependencies, placementOf(bucket), region, endpoints);
       },
     },
     // Clients need all of these methods to route their requests.

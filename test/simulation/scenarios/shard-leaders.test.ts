@@ -67,4 +67,6 @@ test('leaders are evened out only while no member runs 0.5.0, and keep their dat
   for (const { name } of keys) expect(await cluster.get('a-0', name)).toEqual([name]);
   await cluster.advance(65_000);
   expect(leaders()).toEqual(evened);
+  const { nodes: listed, homes } = await cluster.node('b-0').topology.getPlacement({ bucket: 'locks' });
+  expect(keys.map(({ partition }) => listed[homes[3 * partition] as number]?.id)).toEqual(evened);
 });

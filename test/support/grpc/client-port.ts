@@ -258,6 +258,9 @@ function topologyDependencies(
       hash64,
       buckets,
       region: undefined,
+      leadersFor(ownerClass) {
+        return this.placementFor(ownerClass);
+      },
       placementFor(replication) {
         let placement = placements.get(replication);
         if (placement === undefined) {
