@@ -2,10 +2,13 @@ package kindred
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"slices"
 	"sync"
+
+	"google.golang.org/grpc/codes"
 
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
@@ -15,6 +18,8 @@ const (
 	batchKeysMax = 1000
 	// batchesInFlightMax limits the concurrent batches of one call to GetMany.
 	batchesInFlightMax = 4
+	// touchesMax limits the attempts of Touch, because other writers can add siblings after each merge.
+	touchesMax = 3
 )
 
 // A Codec converts between the values of a [Bucket] and bytes. It must be safe for concurrent use.
@@ -52,7 +57,7 @@ func (b *Bucket[T]) WithResolver(merge func(values []T) (T, error)) *Bucket[T] {
 	return &Bucket[T]{b.client, b.name, b.codec, merge, b.local}
 }
 
-// WithCodec returns a copy of b that uses codec instead of JSON.
+// WithCodec returns a copy of b that uses codec, such as [BytesCodec] or [TextCodec], instead of JSON.
 func (b *Bucket[T]) WithCodec(codec Codec[T]) *Bucket[T] {
 	return &Bucket[T]{b.client, b.name, codec, b.merge, b.local}
 }
@@ -64,6 +69,21 @@ func (b *Bucket[T]) Get(ctx context.Context, key string, opts ...ReadOption) (va
 		return value, false, err
 	}
 	return b.resolve(key, state)
+}
+
+// Has reports whether a key exists, without fetching or decoding its value.
+func (b *Bucket[T]) Has(ctx context.Context, key string, opts ...ReadOption) (bool, error) {
+	state, err := b.client.Get(ctx, b.name, key, append(slices.Clip(opts), readAllVersions, WithoutData())...)
+	if err != nil {
+		return false, err
+	}
+	if _, siblings := state.(*Conflict); siblings && b.merge == nil && b.resolver(false) != nil {
+		// The client's resolver can pick a deletion.
+		_, found, err := b.Get(ctx, key, opts...)
+		return found, err
+	}
+	_, absent := state.(*Absent)
+	return !absent, nil
 }
 
 // GetMany reads any number of keys and returns their values in the same order, with nil for each absent key. If any key
@@ -124,6 +144,48 @@ func (b *Bucket[T]) Put(ctx context.Context, key string, value T, opts ...PutOpt
 	return err
 }
 
+// PutIfAbsent stores a value and returns true, unless the key exists. It requires a linearizable bucket.
+func (b *Bucket[T]) PutIfAbsent(ctx context.Context, key string, value T, opts ...PutOption) (stored bool, err error) {
+	encoded, err := b.encode(key, value)
+	if err != nil {
+		return false, err
+	}
+	result, err := b.client.PutIfAbsent(ctx, b.name, key, encoded, opts...)
+	if err != nil {
+		return false, err
+	}
+	if result.Outcome == OutcomeUnknown {
+		message := fmt.Sprintf("key %q exists, but an attempt that got no response may have created it", key)
+		return false, &Error{Op: "put if absent", Code: codes.Aborted, Message: message, Outcome: OutcomeUnknown}
+	}
+	return result.Applied, nil
+}
+
+// Touch changes when a key expires, after merging any siblings. Pass [WithTTL], [WithExpireTime] or [WithoutExpiry].
+func (b *Bucket[T]) Touch(ctx context.Context, key string, expiry TouchOption) (found bool, err error) {
+	for touches := 1; ; touches++ {
+		touched, err := b.client.Touch(ctx, b.name, key, expiry)
+		if err == nil {
+			return touched.Applied, nil
+		}
+		if !errors.Is(err, ErrConflict) || touches == touchesMax {
+			return false, err
+		}
+		u := b.client.newUpdate(Key{b.name, key}, nil, nil)
+		u.change = func(merged *Value) (Change, error) {
+			// In a last-write-wins bucket, writing back a single version could overwrite a newer one.
+			if merged == nil || len(u.versions) < 2 {
+				return Keep(), nil
+			}
+			return Store(*merged), nil
+		}
+		u.resolver, u.expiry = b.resolver(true), WithKeptExpiry()
+		if result, err := u.run(ctx); err != nil || result.Value == nil {
+			return false, err
+		}
+	}
+}
+
 // Delete deletes a key. Deleting an absent key is not an error.
 func (b *Bucket[T]) Delete(ctx context.Context, key string, opts ...DeleteOption) error {
 	_, err := b.client.Delete(ctx, b.name, key, append([]DeleteOption{WithBlindWrite(Overwrite)}, opts...)...)
@@ -179,6 +241,14 @@ func (b *Bucket[T]) Update(
 type KeyValue[T any] struct {
 	Key   string
 	Value T
+}
+
+// Keys yields the keys that start with prefix, without fetching their values. See [Scan] for the order and the
+// guarantees. An error is final.
+func (b *Bucket[T]) Keys(ctx context.Context, prefix string) iter.Seq2[string, error] {
+	return func(yield func(string, error) bool) {
+		b.client.Scan(b.name, WithPrefix(prefix)).All(ctx)(yield)
+	}
 }
 
 // List yields the keys that start with prefix, and their values. See [Scan] for the order and the guarantees. If a value

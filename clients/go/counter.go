@@ -8,6 +8,7 @@ import (
 	"runtime"
 	"slices"
 	"sync"
+	"time"
 
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
@@ -108,6 +109,23 @@ func (c *Counter) Add(ctx context.Context, n int64) (int64, error) {
 func (c *Counter) Value(ctx context.Context, opts ...ReadOption) (int64, error) {
 	value, err := c.field.read(ctx, opts)
 	return value.GetCount(), err
+}
+
+// A CounterReading is the result of [Counter.Read].
+type CounterReading struct {
+	Value int64
+	// ExpireTime is zero if the counter does not exist or never expires.
+	ExpireTime time.Time
+}
+
+// Read is like [Counter.Value], but also returns the counter's expiration time.
+func (c *Counter) Read(ctx context.Context, opts ...ReadOption) (CounterReading, error) {
+	version, err := c.field.version(ctx, opts)
+	reading := CounterReading{Value: c.field.within(version.GetMerged()).GetCount()}
+	if expires := version.GetExpireTime(); expires != nil {
+		reading.ExpireTime = expires.AsTime()
+	}
+	return reading, err
 }
 
 // join adds n to the most recently queued call. If the combined amount would overflow, it queues a new call instead.

@@ -268,6 +268,12 @@ func (f *field) valueAfter(ctx context.Context, response *kindredv1.UpdateRespon
 
 // read returns the field's value, or nil if the field does not exist.
 func (f *field) read(ctx context.Context, opts []ReadOption) (*kindredv1.MergedValue, error) {
+	version, err := f.version(ctx, opts)
+	return f.within(version.GetMerged()), err
+}
+
+// version returns the key's only version, or nil if the key is absent.
+func (f *field) version(ctx context.Context, opts []ReadOption) (*kindredv1.Version, error) {
 	op := operation{name: "get", key: f.key}
 	if err := op.invalid(Value{}); err != nil {
 		return nil, err
@@ -283,7 +289,7 @@ func (f *field) read(ctx context.Context, opts []ReadOption) (*kindredv1.MergedV
 	if len(response.GetVersions()) == 0 {
 		return nil, nil
 	}
-	return f.within(response.GetVersions()[0].GetMerged()), nil
+	return response.GetVersions()[0], nil
 }
 
 func (f *field) within(value *kindredv1.MergedValue) *kindredv1.MergedValue {

@@ -113,13 +113,16 @@ func (e *endpoint) verified() bool {
 
 // verify asks for the identity behind each new connection, until the channel is closed. An advertised address can lead
 // to another node or cluster, and can start to do so at any reconnection.
-func (e *endpoint) verify(ctx context.Context) {
+func (e *endpoint) verify(ctx context.Context, d *discovery) {
 	for state := e.conn.GetState(); state != connectivity.Shutdown && ctx.Err() == nil; state = e.conn.GetState() {
 		e.reported.Store(0)
 		if state == connectivity.Ready {
 			// A server that fails the probe has no identity.
 			response, _ := kindredv1.NewProbeServiceClient(e.conn).Probe(ctx, new(kindredv1.ProbeRequest))
 			e.reported.Store(cmp.Or(response.GetIdentity(), math.MaxUint64))
+			if e.verified() {
+				d.hasVerifiedMember.Store(true)
+			}
 		}
 		e.conn.WaitForStateChange(ctx, state)
 	}

@@ -48,11 +48,17 @@ type lockOptions struct {
 	ttl    time.Duration
 	wait   time.Duration // Negative means no limit.
 	holder string
+	fixed  bool
 }
 
 // WithLockTTL sets how long the lock remains held after its holder stops renewing it. The default is 10 seconds.
 func WithLockTTL(ttl time.Duration) LockOption {
 	return func(o *lockOptions) { o.ttl = ttl }
+}
+
+// WithoutRenewal gives the lock a fixed lifetime. It is lost after its TTL, even while its holder is running.
+func WithoutRenewal() LockOption {
+	return func(o *lockOptions) { o.fixed = true }
 }
 
 // WithLockWait sets how long to wait for the lock. If another client still holds the lock after that time,
@@ -218,7 +224,11 @@ func (a *acquisition) try(ctx context.Context) (*Lock, *CompareResult, error) {
 		return nil, taken, nil
 	}
 	l.ctx, l.end = context.WithCancelCause(c.ctx)
-	go l.keepAlive()
+	if o.fixed {
+		go l.expire()
+	} else {
+		go l.keepAlive()
+	}
 	return l, nil, nil
 }
 
@@ -265,6 +275,13 @@ func (l *Lock) delete(ctx context.Context) error {
 		return nil
 	}
 	return err
+}
+
+// expire ends a lock that isn't renewed.
+func (l *Lock) expire() {
+	if sleep(l.ctx, time.Until(*l.until.Load())) {
+		l.end(ErrLockLost)
+	}
 }
 
 // keepAlive renews the lock periodically until it is released or lost.

@@ -90,6 +90,8 @@ type routing struct {
 
 	known sync.Map // *placement by bucket
 	epoch atomic.Uint64
+
+	discovery discovery
 }
 
 // A placementFetch is one GetPlacement call, either in flight or finished.
@@ -153,11 +155,23 @@ func (r *routing) replica(op operation, last *endpoint) *endpoint {
 		return r.member(known, op, last)
 	}
 	for _, index := range known.replicas(key.Bucket, key.Key) {
-		if e := known.nodes[index].endpoint(); e != nil && e != last && e.usable() && r.client.regions.allows(e) {
+		if e := known.nodes[index].endpoint(); e != last && r.canUse(e) {
 			return e
 		}
 	}
 	return nil
+}
+
+// canUse reports whether a call can go to a node's endpoint, which is nil if the client must not connect to the node.
+func (r *routing) canUse(e *endpoint) bool {
+	if e == nil {
+		return false
+	}
+	if !e.usable() {
+		r.discovery.memberWasUnusable()
+		return false
+	}
+	return r.client.regions.allows(e)
 }
 
 // countMiss counts a request to a bucket whose placement is not known, and returns the bucket's total.
@@ -184,7 +198,7 @@ func (r *routing) member(known *placement, op operation, last *endpoint) *endpoi
 	}
 	usable := make([]*endpoint, 0, membersWhenBusy)
 	for _, index := range candidates {
-		if e := known.nodes[index].endpoint(); e != nil && e.usable() && r.client.regions.allows(e) {
+		if e := known.nodes[index].endpoint(); r.canUse(e) {
 			usable = append(usable, e)
 		}
 	}
@@ -318,6 +332,11 @@ func (r *routing) fetch(bucket string) error {
 		return err
 	}
 	known.region = region
+	if r.optional && !known.discovers() {
+		r.discovery.withheld(response)
+	} else {
+		r.discovery.offReason.Store(nil)
+	}
 	if !r.optional {
 		known.waitForChannels(r.client.ctx)
 	}
@@ -415,7 +434,8 @@ func (r *routing) endpointOf(node *kindredv1.PlacementNode) *endpoint {
 		r.endpoints[e.address] = e
 	}
 	if identity != 0 && e.expected.Swap(identity) == 0 {
-		go e.verify(r.client.ctx)
+		r.discovery.firstDial.CompareAndSwap(nil, &memberDial{e.address, time.Now()})
+		go e.verify(r.client.ctx, &r.discovery)
 	}
 	return e
 }

@@ -3,6 +3,9 @@ package kindred
 import (
 	"cmp"
 	"context"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
@@ -63,6 +66,13 @@ func (t *Transaction[T]) CheckAtLeast(key string, n int64, path ...string) *Tran
 	return t
 }
 
+// CheckAtMost is like [Transaction.CheckAtLeast], but requires that the counter is at most n.
+func (t *Transaction[T]) CheckAtMost(key string, n int64, path ...string) *Transaction[T] {
+	bound := &kindredv1.CounterBound{Path: path, Value: n}
+	t.checks = append(t.checks, &kindredv1.Check{Key: t.key(key), Test: &kindredv1.Check_AtMost{AtMost: bound}})
+	return t
+}
+
 // Put stores a value.
 func (t *Transaction[T]) Put(key string, value T, expiry ...ExpiryOption) *Transaction[T] {
 	encoded, err := t.encode(key, value)
@@ -84,8 +94,18 @@ func (t *Transaction[T]) Delete(key string) *Transaction[T] {
 
 // Add adds n to a counter. The path selects a field of a map, as in [WithField].
 func (t *Transaction[T]) Add(key string, n int64, path ...string) *Transaction[T] {
+	return t.add(key, n, nil, path)
+}
+
+// AddWithTTL is like [Transaction.Add], but if the addition creates the key, the key expires after ttl.
+func (t *Transaction[T]) AddWithTTL(key string, n int64, ttl time.Duration, path ...string) *Transaction[T] {
+	return t.add(key, n, durationpb.New(ttl), path)
+}
+
+func (t *Transaction[T]) add(key string, n int64, ttl *durationpb.Duration, path []string) *Transaction[T] {
 	change := &kindredv1.Change{Path: path, Change: &kindredv1.Change_Count{Count: n}}
-	update := &kindredv1.UpdateRequest{Key: t.key(key), Changes: []*kindredv1.Change{change}}
+	update := &kindredv1.UpdateRequest{Key: t.key(key), Changes: []*kindredv1.Change{change}, Ttl: ttl}
+	t.invalid = cmp.Or(t.invalid, t.operation().invalidTTL(update))
 	t.mutations = append(t.mutations, &kindredv1.Mutation{Op: &kindredv1.Mutation_Update{Update: update}})
 	return t
 }

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from concurrent.futures import Future
 from contextlib import suppress
 from datetime import timedelta
@@ -16,6 +16,7 @@ from testee.awaiting import awaited, listed
 from testee.codec import Json
 
 _readers: set[asyncio.Task[None]] = set()
+_CODECS: Json = {"bytes": kindred.BYTES_CODEC, "text": kindred.TEXT_CODEC}
 
 
 async def ensure(client: Any, request: Json) -> Json:
@@ -29,13 +30,30 @@ async def ensure(client: Any, request: Json) -> Json:
 
 async def typed(client: Any, request: Json) -> Json:
     resolver = _union if request.get("resolver") == "union" else None
-    bucket = client.bucket(request.get("bucket", ""), list[str], resolver=resolver)
+    is_bytes = request.get("codec") == "bytes"
+    own_codec = _CODECS.get(request.get("codec", ""))
+    bucket = client.bucket(request.get("bucket", ""), resolver=resolver, codec=own_codec)
     key, prefix = (_text(request.get(name, "")) for name in ("key", "prefix"))
     match request["method"]:
         case "order":
             return await _order(client, request["bucket"], key, request["action"])
         case "get":
-            return {"value": await awaited(bucket.get(key))}
+            value = await awaited(bucket.get(key))
+            return {"value": codec.from_bytes(value) if isinstance(value, bytes) else value}
+        case "has":
+            return {"found": await awaited(bucket.has(key))}
+        case "keys":
+            return {"keys": [codec.from_bytes(name.encode()) for name in await listed(bucket.keys(prefix))]}
+        case "touch":
+            return {"applied": await awaited(bucket.touch(key, **codec.expiry(request)))}
+        case "putIfAbsent":
+            applied = await awaited(bucket.put_if_absent(key, request["value"], **codec.expiry(request)))
+            return {"applied": applied}
+        case "putMany":
+            pairs = [(codec.to_bytes(entry["key"]), entry["value"]) for entry in request["entries"]]
+            return await _failed_keys(lambda: bucket.put_many(pairs, **codec.expiry(request)))
+        case "deleteMany":
+            return await _failed_keys(lambda: bucket.delete_many(map(codec.to_bytes, request["keys"])))
         case "move":
             source, target = await awaited(bucket.get_together(map(_text, request["keys"])))
             move = bucket.transaction().check_unchanged(source, target)
@@ -44,7 +62,8 @@ async def typed(client: Any, request: Json) -> Json:
         case "getMany":
             return {"values": await awaited(bucket.get_many(map(_text, request["keys"])))}
         case "put":
-            await awaited(bucket.put(key, request["value"], **codec.expiry(request)))
+            value = codec.to_bytes(request["value"]) if is_bytes else request["value"]
+            await awaited(bucket.put(key, value, **codec.expiry(request)))
             return {}
         case "delete":
             await awaited(bucket.delete(key))
@@ -59,6 +78,15 @@ async def typed(client: Any, request: Json) -> Json:
         case "deletePrefix":
             return {"deleted": await awaited(bucket.delete_prefix(prefix))}
     raise ValueError(f"unknown method {request['method']}")
+
+
+async def _failed_keys(write: Callable[[], Any]) -> Json:
+    failed: dict[Any, kindred.KindredError] = {}
+    try:
+        await awaited(write())
+    except kindred.WriteManyError as error:
+        failed = error.failed
+    return {"failed": [{"key": codec.from_bytes(k), "outcome": e.outcome.name} for k, e in failed.items()]}
 
 
 async def _order(client: Any, bucket: str, key: str, action: str) -> Json:

@@ -86,6 +86,13 @@ def expiry(request: Json) -> Json:
     return arguments
 
 
+def counter_reading(reading: kindred.CounterReading) -> Json:
+    json = {"value": str(reading.value)}
+    if reading.expire_time is not None:
+        json["expireTimeMs"] = str((reading.expire_time - _EPOCH) // _MS)
+    return json
+
+
 def data_type_options(request: Json) -> Json:
     return {
         "path": request.get("path", []),

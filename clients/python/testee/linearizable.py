@@ -47,7 +47,7 @@ def encode_result(result: kindred.CompareResult) -> Json:
 
 def lock(client: Any, request: Json) -> Any:
     bucket, name = codec.key(request)
-    options: Json = {"holder": request.get("holder")}
+    options: Json = {"holder": request.get("holder"), "renew": request.get("renew", True)}
     if "ttlMs" in request:
         options["ttl"] = timedelta(milliseconds=request["ttlMs"])
     if "waitMs" in request:

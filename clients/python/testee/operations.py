@@ -81,6 +81,7 @@ class Testee:
             "pipelined": self._pipelined,
             "closePipeline": self._close_pipeline,
             "placement": self._placement,
+            "discovery": self._discovery,
             "scan": self._scan,
             "count": self._count,
             "deletePrefix": self._delete_prefix,
@@ -123,6 +124,9 @@ class Testee:
         endpoints = request["url"] if "url" in request else request["endpoints"]
         self._clients[request["client"]] = self._client_class(endpoints, **options)
         return {}
+
+    async def _discovery(self, request: Json, _: object) -> Json:
+        return {"problem": self._clients[request["client"]].discovery_problem or ""}
 
     async def _close(self, request: Json, _: object) -> Json:
         await awaited(self._clients.pop(request["client"]).close())
@@ -321,6 +325,8 @@ async def merge(value: Any, request: Json) -> Json:
     match request:
         case {"type": "counter", "number": number}:
             return {"value": str(await awaited(value.add(int(number))))}
+        case {"type": "counter", "withExpiry": True}:
+            return codec.counter_reading(await awaited(value.read()))
         case {"type": "maximum" | "minimum", "number": number}:
             return {"value": str(await awaited(value.offer(int(number))))}
         case {"type": "set", "add": members}:

@@ -23,12 +23,14 @@ async def transact(client: Any, request: Json, lock: Any) -> Json:
                 transaction.check(key, **{test: parsers.get(test, bool)(expected)})
             case "atLeast":
                 transaction.check_at_least(key, int(action["number"]), path=path)
+            case "atMost":
+                transaction.check_at_most(key, int(action["number"]), path=path)
             case "put":
                 transaction.put(key, codec.value(action["value"]), **codec.expiry(action))
             case "delete":
                 transaction.delete(key)
             case "add":
-                transaction.add(key, int(action["number"]), path=path)
+                transaction.add(key, int(action["number"]), path=path, **codec.expiry(action))
             case "within":
                 transaction.within(action["bucket"])
     write = codec.write(request)

@@ -16,7 +16,7 @@ from both_clients import MakeClient, awaited, finished, listed, start_call
 
 import kindred
 from kindred import Codec, ConflictPolicy, Consistency, KindredError, Put, ReadOptions, WriteOptions
-from kindred.resolvers import json_set_union, latest
+from kindred.resolvers import json_set_union, last_writer, latest
 from kindred.testing import TestServer
 
 _numbers = itertools.count()
@@ -178,12 +178,47 @@ async def test_rejects_unsuitable_resolvers_and_awaitable_values(client: Any, ke
 
 async def test_null_is_not_an_absent_key(server: TestServer, client: Any, key: str) -> None:
     bucket = client.bucket("default", resolver=latest)
-    server.client.put("default", key, "null")
-    with pytest.raises(kindred.DecodeError, match="it is null"):
-        await awaited(bucket.get(key))
+    await awaited(bucket.put(key, None))
+    assert await awaited(bucket.get_many([key, f"{key}other"], "absent")) == [None, "absent"]
     server.create_siblings("default", key, "1", "null")
-    with pytest.raises(kindred.DecodeError, match="it is null"):
-        await awaited(bucket.get(key))
+    assert await awaited(bucket.get(key, "absent")) is None
+    assert await listed(bucket.list(key)) == [(key, None)]
+    events = bucket.watch(key, include_current=True)
+    while not isinstance(event := await take(events), kindred.ValueChanged):
+        pass
+    assert (event.value, event.holds_none) == (None, True)
+    await leave(events)
+
+
+async def test_a_missing_return_statement_stores_nothing(server: TestServer, client: Any, key: str) -> None:
+    server.client.put("default", key, "[2, 1]")
+    with pytest.raises(kindred.InvalidTypeError, match="not None"):
+        await awaited(client.bucket("default").update(key, list.sort))
+    server.create_siblings("default", key, "2", "1")
+    with pytest.raises(kindred.InvalidTypeError, match="not None"):
+        await awaited(client.bucket("default", resolver=list.sort).touch(key, ttl=60))
+    assert await awaited(client.bucket("default", resolver=sum).get(key)) == 3
+
+
+async def test_has_agrees_with_get_if_the_resolver_picks_a_deletion(
+    server: TestServer, make_client: MakeClient, key: str
+) -> None:
+    server.client.put("default", key, "1")
+    server.client.delete("default", key, blind=kindred.Blind.ADD_SIBLING)
+    client = make_client(server.endpoint, timeout=60, resolvers={"default": last_writer})
+    assert not await awaited(client.bucket("default").has(key))
+    assert await awaited(client.bucket("default", resolver=latest).has(key))
+
+
+async def test_put_many_reports_the_outcome_of_each_key(client: Any, key: str) -> None:
+    bucket = client.bucket("default", codec=kindred.BYTES_CODEC)
+    with pytest.raises(kindred.WriteManyError) as raised:
+        await awaited(bucket.put_many({f"{key}a": b"", f"{key}b": bytes(2 << 20), f"{key}c": b""}))
+    error = raised.value
+    assert (error.reason, error.outcome) == (kindred.Reason.TOO_LARGE, kindred.Outcome.UNKNOWN)
+    outcomes = {name: each.outcome.name for name, each in error.failed.items()}
+    assert outcomes == {f"{key}b": "NOT_APPLIED", f"{key}c": "NOT_APPLIED"}
+    assert await listed(bucket.keys(key)) == [f"{key}a"]
 
 
 async def test_watch_continues_after_an_unreadable_value(server: TestServer, client: Any, key: str) -> None:

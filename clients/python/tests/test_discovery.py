@@ -1,8 +1,11 @@
-"""Tests when a client stops trusting the connection to a discovered member."""
+"""Tests when a client trusts a discovered member, and what it reports if it has none."""
 
 from __future__ import annotations
 
 import asyncio
+import socket
+import subprocess
+import sys
 import time
 from types import SimpleNamespace
 from typing import Any
@@ -12,6 +15,7 @@ import pytest
 from both_clients import MakeClient, awaited
 from scripted_node import ScriptedNode
 
+from kindred import _discovery
 from kindred._endpoints import Endpoints
 from kindred._monitor import Flight, Monitor
 from kindred.v1.topology_pb2 import GetPlacementResponse, PlacementNode, ProbeResponse
@@ -76,6 +80,76 @@ def test_only_direct_routing_uses_a_channel_that_hides_its_state(direct: bool) -
     monitor.endpoints.routes_directly = direct
     del monitor.method._channel
     assert monitor.connect() is direct
+
+
+@pytest.mark.parametrize("reachable", [False, True])
+def test_warns_once_if_no_member_is_reachable(
+    reachable: bool, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monitor = ManualMonitor()
+    monitor.state = grpc.ChannelConnectivity.CONNECTING
+    assert not monitor.endpoints.is_ready(1)
+    if reachable:
+        monitor.respond()
+    monkeypatch.setattr(_discovery, "_UNREACHABLE_AFTER_S", 0.0)
+    for _ in range(2):
+        monitor.endpoints.is_ready(1)
+    assert (monitor.endpoints.discovery.problem is None) is reachable
+    assert caplog.text.count("no discovered member is reachable, such as x:9") == (0 if reachable else 1)
+
+
+@pytest.mark.parametrize("warning", [False, True])
+def test_reports_why_the_cluster_offers_no_members(
+    warning: bool, make_client: MakeClient, node: ScriptedNode, caplog: pytest.LogCaptureFixture
+) -> None:
+    client = make_client(node)
+    table = GetPlacementResponse(
+        hash="xxh64",
+        replication=1,
+        homes=[0],
+        nodes=[PlacementNode(address="x:9")],
+        discovery_off_reason="the reason",
+        discovery_warning=warning,
+    )
+    for _ in range(2):
+        client._operations.listed.store("carts", table, 0.0)
+    assert client.discovery_problem == "the reason"
+    assert caplog.text.count("uses only its endpoints: the reason") == warning
+    table.nodes[0].identity = IDENTITY
+    client._operations.listed.store("carts", table, 0.0)
+    assert client.discovery_problem is None
+
+
+EXITING_PROGRAM = """
+import asyncio, inspect, sys, time, kindred
+from kindred.v1.topology_pb2 import GetPlacementResponse, PlacementNode
+
+async def awaited(result):
+    return await result if inspect.isawaitable(result) else result
+
+async def main(kind, endpoint, member):
+    client = getattr(kindred, kind)(endpoint, timeout=60)
+    nodes = [PlacementNode(address=member, identity=7)]
+    table = GetPlacementResponse(hash="xxh64", replication=1, homes=[0], nodes=nodes)
+    client._operations.listed.store("carts", table, time.monotonic())
+    await awaited(client.get("carts", "ann"))
+    assert client._operations.endpoints.discovery._dialed_at
+    await awaited(client.close())
+
+asyncio.run(main(*sys.argv[1:]))
+"""
+
+
+@pytest.mark.parametrize("kind", ["Client", "AsyncClient"])
+def test_exits_while_a_connection_to_a_member_is_pending(kind: str, node: ScriptedNode) -> None:
+    # Once the backlog is full, the kernel drops connection attempts, as a firewall does.
+    with (
+        socket.create_server(("127.0.0.1", 0), backlog=0) as blocked,
+        socket.create_connection(blocked.getsockname()),
+    ):
+        member = f"127.0.0.1:{blocked.getsockname()[1]}"
+        command = [sys.executable, "-c", EXITING_PROGRAM, kind, node.address, member]
+        subprocess.run(command, check=True, timeout=15)
 
 
 async def test_closes_the_channel_of_a_departed_member(node: ScriptedNode, make_client: MakeClient) -> None:

@@ -24,6 +24,7 @@ from kindred import _lock as locks
 from kindred._data_types import Field
 from kindred._failure import client_closed
 from kindred._steps import Call
+from kindred._typed import TypedOperations
 from kindred.v1 import kv_pb2, types_pb2
 
 DONE = kv_pb2.PutResponse(applied=True, revision=7, context=b"written", versions_held=1)
@@ -113,8 +114,24 @@ def test_write_is_flagged_when_it_may_be_a_retry() -> None:
     assert retry_flags == [False, False, True]
 
 
+def test_typed_put_if_absent_does_not_guess_after_an_attempt_without_a_response() -> None:
+    world = World([broken(), REJECTED])
+    bucket = TypedOperations[str](world.operations, "seats", None, None, None)
+    with pytest.raises(KindredError) as raised:
+        world.run(bucket.put_if_absent("12A", "ann", None))
+    assert (raised.value.code, raised.value.outcome) == (grpc.StatusCode.ABORTED, Outcome.UNKNOWN)
+
+
+def test_typed_touch_never_rewrites_a_single_version() -> None:
+    found = kv_pb2.GetResponse(versions=[types_pb2.Version(value=types_pb2.Value(data=b"1"))])
+    world = World([rejected(Reason.CONFLICT, code=grpc.StatusCode.FAILED_PRECONDITION), found, TOUCHED])
+    bucket = TypedOperations[int](world.operations, "scores", None, max, None)
+    assert world.run(bucket.touch("ann", 60, None))
+    assert [call.method for call in world.calls] == ["Touch", "Get", "Touch"]
+
+
 def take(world: World, wait: timedelta | None = None) -> locks.Holding:
-    return world.run(locks.take(world.operations, "locks", "job", TTL, wait, "ann", locks.Cleanup()))
+    return world.run(locks.take(world.operations, "locks", "job", TTL, wait, "ann", True, locks.Cleanup()))
 
 
 def test_waits_for_a_lock() -> None:

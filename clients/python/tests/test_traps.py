@@ -37,6 +37,7 @@ ERRORS = [
     kindred.DecodeError("carts", "ann", "not JSON"),
     kindred.ForkError(),
     kindred.BatchError([FAILED]),
+    kindred.WriteManyError({"ann": FAILED}, 2),
     ResolverLawError("commutative", [VERSION], "one way", None, "another way", VERSION.value),
 ]
 
@@ -78,7 +79,10 @@ MISTAKES: dict[str, Callable[[Any], Any]] = {
     "pair": lambda c: c.batch_get(["ab"]),
     "timeout must be": lambda c: c.with_options(timeout="5"),
     "keys must be a list": lambda c: c.bucket("b").get_many("ann"),
-    "None can't be stored": lambda c: c.bucket("b").put("k", None),
+    "not 'int'": lambda c: c.bucket("b", codec=kindred.BYTES_CODEC).put("k", 5),
+    "surrogates": lambda c: c.bucket("b", codec=kindred.TEXT_CODEC).put_many({"a": "fine", "b": "\ud800"}),
+    "a list of keys": lambda c: c.bucket("b").delete_many("ann"),
+    "renew must be": lambda c: c.lock("b", "k", renew="no"),
     "cannot encode": lambda c: c.bucket("b").put("k", float("nan")),
     "datetime is not a JSON type": lambda c: c.bucket("b", list[datetime]),
     "everything=True": lambda c: c.bucket("b").delete_prefix(""),

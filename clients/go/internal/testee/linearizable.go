@@ -79,6 +79,9 @@ func (t *testee) lock(ctx context.Context, client *kindred.Client, r *request) (
 	if r.Holder != "" {
 		opts = append(opts, kindred.WithHolder(r.Holder))
 	}
+	if r.Renew != nil && !*r.Renew {
+		opts = append(opts, kindred.WithoutRenewal())
+	}
 	lock, err := client.Lock(ctx, r.Bucket, string(r.Key), opts...)
 	if err != nil {
 		return nil, err

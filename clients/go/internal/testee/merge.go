@@ -41,6 +41,9 @@ func merge(client *kindred.Client, r *request) (work, error) {
 			if r.Number != nil {
 				return rendered(numberOf)(counter.Add(ctx, int64(*r.Number)))
 			}
+			if r.WithExpiry {
+				return rendered(readingOf)(counter.Read(ctx, read...))
+			}
 			return rendered(numberOf)(counter.Value(ctx, read...))
 		}, nil
 	case "maximum":
@@ -58,6 +61,14 @@ func merge(client *kindred.Client, r *request) (work, error) {
 }
 
 func numberOf(n int64) object { return object{"value": decimal(n)} }
+
+func readingOf(reading kindred.CounterReading) object {
+	o := numberOf(reading.Value)
+	if !reading.ExpireTime.IsZero() {
+		o["expireTimeMs"] = decimal(reading.ExpireTime.UnixMilli())
+	}
+	return o
+}
 
 func extremum(extremum *kindred.Extremum, offered *integer, read []kindred.ReadOption) work {
 	return func(ctx context.Context) (any, error) {

@@ -162,6 +162,8 @@ func (t *testee) workOf(r *request) (work, error) {
 		}
 		t.iterations[r.Scan+r.Watch] = iteration
 		return done(object{})
+	case "discovery":
+		return done(object{"problem": client.DiscoveryProblem()})
 	case "beginAdding":
 		t.adders[r.Adder] = beginAdding(client, r)
 		return done(object{})

@@ -17,6 +17,8 @@ func transact(ctx context.Context, client *kindred.Client, lock *kindred.Lock, r
 			t.Check(key, a.Condition.condition())
 		case "atLeast":
 			t.CheckAtLeast(key, int64(*a.Number), a.Path...)
+		case "atMost":
+			t.CheckAtMost(key, int64(*a.Number), a.Path...)
 		case "put":
 			if a.TTLMs == nil {
 				t.Put(key, a.putValue())
@@ -26,7 +28,11 @@ func transact(ctx context.Context, client *kindred.Client, lock *kindred.Lock, r
 		case "delete":
 			t.Delete(key)
 		case "add":
-			t.Add(key, int64(*a.Number), a.Path...)
+			if a.TTLMs == nil {
+				t.Add(key, int64(*a.Number), a.Path...)
+			} else {
+				t.AddWithTTL(key, int64(*a.Number), milliseconds(*a.TTLMs), a.Path...)
+			}
 		case "within":
 			t.Within(a.Bucket)
 		}

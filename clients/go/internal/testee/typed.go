@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -13,16 +14,23 @@ import (
 
 // typedArguments holds the fields of a "typed" request. Other requests use the same names for different types.
 type typedArguments struct {
-	Bucket   string   `json:"bucket"`
-	Method   string   `json:"method"`
-	Action   string   `json:"action"`
-	Resolver string   `json:"resolver"`
-	Key      []byte   `json:"key"`
-	Keys     [][]byte `json:"keys"`
-	Prefix   []byte   `json:"prefix"`
-	Value    []string `json:"value"`
-	Add      string   `json:"add"`
-	TTLMs    *integer `json:"ttlMs"`
+	Bucket   string          `json:"bucket"`
+	Method   string          `json:"method"`
+	Action   string          `json:"action"`
+	Resolver string          `json:"resolver"`
+	Key      []byte          `json:"key"`
+	Keys     [][]byte        `json:"keys"`
+	Prefix   []byte          `json:"prefix"`
+	Codec    string          `json:"codec"`
+	Value    json.RawMessage `json:"value"`
+	Entries  []typedEntry    `json:"entries"`
+	Add      string          `json:"add"`
+	TTLMs    *integer        `json:"ttlMs"`
+}
+
+type typedEntry struct {
+	Key   []byte   `json:"key"`
+	Value []string `json:"value"`
 }
 
 // parse decodes one line of standard input.
@@ -35,6 +43,14 @@ func (r *request) parse(line []byte) error {
 }
 
 func typed(ctx context.Context, client *kindred.Client, a typedArguments) (any, error) {
+	switch a.Codec {
+	case "bytes":
+		return onKey(ctx, kindred.NewBucket[[]byte](client, a.Bucket).WithCodec(kindred.BytesCodec()), a)
+	case "text":
+		return onKey(ctx, kindred.NewBucket[string](client, a.Bucket).WithCodec(kindred.TextCodec()), a)
+	case "any":
+		return onKey(ctx, kindred.NewBucket[any](client, a.Bucket), a)
+	}
 	bucket := kindred.NewBucket[[]string](client, a.Bucket)
 	if a.Resolver == "union" {
 		bucket = bucket.WithResolver(func(sets [][]string) ([]string, error) {
@@ -45,24 +61,35 @@ func typed(ctx context.Context, client *kindred.Client, a typedArguments) (any, 
 	switch a.Method {
 	case "order":
 		return onOrder(ctx, client, a)
-	case "get":
-		value, _, err := bucket.Get(ctx, key)
-		return object{"value": value}, err
 	case "move":
 		return move(ctx, bucket, string(a.Keys[0]), string(a.Keys[1]))
 	case "getMany":
-		var keys []string
-		for _, key := range a.Keys {
-			keys = append(keys, string(key))
-		}
-		values, err := bucket.GetMany(ctx, keys)
+		values, err := bucket.GetMany(ctx, a.keys())
 		return object{"values": values}, err
-	case "put":
-		var opts []kindred.PutOption
-		if a.TTLMs != nil {
-			opts = append(opts, kindred.WithTTL(milliseconds(*a.TTLMs)))
+	case "putMany":
+		var entries []kindred.KeyValue[[]string]
+		for _, entry := range a.Entries {
+			entries = append(entries, kindred.KeyValue[[]string]{Key: string(entry.Key), Value: entry.Value})
 		}
-		return object{}, bucket.Put(ctx, key, a.Value, opts...)
+		return failedKeys(bucket.PutMany(ctx, entries, a.putOptions()...))
+	case "deleteMany":
+		return failedKeys(bucket.DeleteMany(ctx, a.keys()))
+	case "touch":
+		expiry := kindred.WithoutExpiry()
+		if a.TTLMs != nil {
+			expiry = kindred.WithTTL(milliseconds(*a.TTLMs))
+		}
+		applied, err := bucket.Touch(ctx, key, expiry)
+		return object{"applied": applied}, err
+	case "keys":
+		keys := [][]byte{}
+		for key, err := range bucket.Keys(ctx, string(a.Prefix)) {
+			if err != nil {
+				return nil, err
+			}
+			keys = append(keys, []byte(key))
+		}
+		return object{"keys": keys}, nil
 	case "delete":
 		return object{}, bucket.Delete(ctx, key)
 	case "update":
@@ -81,7 +108,60 @@ func typed(ctx context.Context, client *kindred.Client, a typedArguments) (any, 
 		deleted, err := bucket.DeletePrefix(ctx, string(a.Prefix))
 		return object{"deleted": deleted}, err
 	}
+	return onKey(ctx, bucket, a)
+}
+
+// onKey runs the methods that work with every codec.
+func onKey[T any](ctx context.Context, bucket *kindred.Bucket[T], a typedArguments) (any, error) {
+	var value T
+	if a.Value != nil {
+		if err := json.Unmarshal(a.Value, &value); err != nil {
+			return nil, err
+		}
+	}
+	switch key := string(a.Key); a.Method {
+	case "get":
+		value, found, err := bucket.Get(ctx, key)
+		if !found {
+			return object{"value": nil}, err
+		}
+		return object{"value": value}, err
+	case "has":
+		found, err := bucket.Has(ctx, key)
+		return object{"found": found}, err
+	case "put":
+		return object{}, bucket.Put(ctx, key, value, a.putOptions()...)
+	case "putIfAbsent":
+		applied, err := bucket.PutIfAbsent(ctx, key, value, a.putOptions()...)
+		return object{"applied": applied}, err
+	}
 	return nil, fmt.Errorf("%w: typed method %q", errUnimplemented, a.Method)
+}
+
+func (a typedArguments) keys() (keys []string) {
+	for _, key := range a.Keys {
+		keys = append(keys, string(key))
+	}
+	return keys
+}
+
+func (a typedArguments) putOptions() []kindred.PutOption {
+	if a.TTLMs == nil {
+		return nil
+	}
+	return []kindred.PutOption{kindred.WithTTL(milliseconds(*a.TTLMs))}
+}
+
+func failedKeys(err error) (any, error) {
+	failed := []object{}
+	many, ok := errors.AsType[*kindred.WriteManyError](err)
+	if !ok {
+		return object{"failed": failed}, err
+	}
+	for key, e := range many.Failed {
+		failed = append(failed, object{"key": []byte(key), "outcome": e.Outcome.String()})
+	}
+	return object{"failed": failed}, nil
 }
 
 type order struct {

@@ -43,6 +43,7 @@ type request struct {
 	ReturnCurrent bool       `json:"returnCurrent"`
 	WaitMs        *integer   `json:"waitMs"`
 	Holder        string     `json:"holder"`
+	Renew         *bool      `json:"renew"`
 
 	Scan           string  `json:"scan"`
 	Watch          string  `json:"watch"`
@@ -57,13 +58,14 @@ type request struct {
 	ResumeToken    string  `json:"resumeToken"`
 	Count          *int    `json:"count"`
 
-	Type   string   `json:"type"`
-	Path   []string `json:"path"`
-	Number *integer `json:"number"`
-	Exact  bool     `json:"exact"`
-	Add    []string `json:"add"`
-	Remove []string `json:"remove"`
-	Enable *bool    `json:"enable"`
+	Type       string   `json:"type"`
+	Path       []string `json:"path"`
+	Number     *integer `json:"number"`
+	Exact      bool     `json:"exact"`
+	Add        []string `json:"add"`
+	Remove     []string `json:"remove"`
+	Enable     *bool    `json:"enable"`
+	WithExpiry bool     `json:"withExpiry"`
 
 	Adder      string `json:"adder"`
 	InProgress int    `json:"inProgress"`

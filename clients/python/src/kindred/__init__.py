@@ -7,7 +7,15 @@ siblings, `kindred.testing` runs a server for your tests, and `kindred.v1` conta
 from kindred._base import ClientOptions
 from kindred._batch import BatchItem, Delete, Mutation, Put
 from kindred._blocking import Cancellation
-from kindred._typed import BucketEvent, Codec, ValueChanged, ValueResolver, ValueUnreadable
+from kindred._typed import (
+    BYTES_CODEC,
+    TEXT_CODEC,
+    BucketEvent,
+    Codec,
+    ValueChanged,
+    ValueResolver,
+    ValueUnreadable,
+)
 from kindred._update import DELETE, KEEP, Change, Verdict
 from kindred.async_bucket import AsyncBucket
 from kindred.async_client import AsyncChange, AsyncClient, AsyncSession
@@ -38,6 +46,7 @@ from kindred.errors import (
     Outcome,
     Reason,
     ReplicaFailure,
+    WriteManyError,
 )
 from kindred.lock import Lock
 from kindred.options import (
@@ -68,6 +77,7 @@ from kindred.values import (
     Absent,
     Conflict,
     Context,
+    CounterReading,
     DeletePrefixResult,
     Dot,
     Found,
@@ -90,8 +100,10 @@ from kindred.watch import AsyncWatch, Changed, Gap, Synced, Watch, WatchEvent
 __version__ = "0.6.0"
 
 __all__ = [
+    "BYTES_CODEC",
     "DELETE",
     "KEEP",
+    "TEXT_CODEC",
     "Absent",
     "AsyncBatchResults",
     "AsyncBucket",
@@ -132,6 +144,7 @@ __all__ = [
     "Context",
     "CountOptions",
     "Counter",
+    "CounterReading",
     "DataTypeOptions",
     "DecodeError",
     "Delete",
@@ -189,6 +202,7 @@ __all__ = [
     "Watch",
     "WatchEvent",
     "WatchOptions",
+    "WriteManyError",
     "WriteOptions",
     "WriteOutcome",
     "WriteReport",

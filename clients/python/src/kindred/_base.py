@@ -15,6 +15,7 @@ from kindred import _environment
 from kindred._address import cut_regions, parse_endpoints
 from kindred._channels import Transport
 from kindred._checks import check_function, check_given, wrong_type
+from kindred._discovery import TURNED_OFF
 from kindred._endpoints import Endpoints
 from kindred._operations import Operations
 from kindred._placement import ListedReplicas, Placements
@@ -143,6 +144,7 @@ class BaseClient(ABC):
         known.regions.on_switch.update(
             tables.clear for tables in (placements, self._operations.listed) if tables
         )
+        self._transport = transport
         self._connect(known, transport)
 
     @classmethod
@@ -163,6 +165,17 @@ class BaseClient(ABC):
         if "token" not in options:
             options["token"] = _environment.token()
         return cls(_environment.endpoints() if endpoints is None else endpoints, **options)
+
+    @property
+    def discovery_problem(self) -> str | None:
+        """Why the client uses only its `endpoints`. None if discovery works, or hasn't been tried yet.
+
+        If the cause is probably a mistake, the client also logs one warning to the ``kindred`` logger.
+        """
+        operations = self._operations
+        if operations.placements is None and (operations.listed is None or self._transport.instrumented):
+            return TURNED_OFF
+        return operations.endpoints.discovery.problem
 
     def with_options(
         self,

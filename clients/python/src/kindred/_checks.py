@@ -37,7 +37,7 @@ _DURATION: _Rule = (timedelta, int, float), "a timedelta or a number of seconds"
 # An argument has the same type in every method that accepts it.
 _RULES: dict[str, _Rule] = {
     **dict.fromkeys(("absent", "present", "return_current", "keep_expiry", "reverse", "exact"), _FLAG),
-    **dict.fromkeys(("include_current", "report_expiry", "omit_data", "everything", "local"), _FLAG),
+    **dict.fromkeys(("include_current", "report_expiry", "omit_data", "everything", "local", "renew"), _FLAG),
     **dict.fromkeys(("direct_routing", "batching", "allow_plaintext_token"), _FLAG),
     **dict.fromkeys(("attempts", "update_attempts", "limit", "revision", "in_flight", "keys_max"), _INTEGER),
     **dict.fromkeys(("replication", "warn_siblings", "max_siblings", "max_value_bytes"), _INTEGER),

@@ -16,7 +16,7 @@ from kindred._steps import Steps
 from kindred.errors import InvalidRequestError, KindredError, Outcome, Reason
 from kindred.options import ReadOptions, WriteOptions
 from kindred.v1 import kv_pb2, types_pb2
-from kindred.values import Value, ValueLike
+from kindred.values import CounterReading, Value, ValueLike
 
 F = TypeVar("F")
 
@@ -141,6 +141,12 @@ class Field:
     def count(self) -> Steps[int]:
         return (yield from self._value()).count
 
+    def reading(self) -> Steps[CounterReading]:
+        response = yield from self._operations.merged(self._bucket, self._key, self._read)
+        return CounterReading(
+            self._within(_wire.merged_value(response)).count, _wire.expire_time_of(response)
+        )
+
     def offer(self, extreme: Extreme, number: int) -> Steps[int]:
         number = int64(number)
         if extreme == "at_least":
@@ -188,7 +194,8 @@ class Field:
         return (yield from self._value())
 
     def _value(self) -> Steps[types_pb2.MergedValue]:
-        return self._within((yield from self._operations.merged(self._bucket, self._key, self._read)))
+        response = yield from self._operations.merged(self._bucket, self._key, self._read)
+        return self._within(_wire.merged_value(response))
 
     def _within(self, value: types_pb2.MergedValue) -> types_pb2.MergedValue:
         for name in self._path:

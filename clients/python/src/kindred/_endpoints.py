@@ -8,6 +8,7 @@ import random
 from collections.abc import Callable, Collection, Iterable, Sequence
 
 from kindred._batching import CALLS_MIN
+from kindred._discovery import Discovery
 from kindred._ejection_policy import EndpointHealth
 from kindred._regions import Regions
 from kindred._settings import Metadata
@@ -49,6 +50,7 @@ class Endpoints:
         self.active = list(range(self.configured))
         """The configured endpoints that calls may use, which are those in the client's current region."""
         self.regions = Regions(self)
+        self.discovery = Discovery()
         self._cursor = itertools.count()
         self._run = 0
         self._run_left = 0
@@ -106,7 +108,10 @@ class Endpoints:
         if self.needs_verification(index):
             if index not in self.departed:
                 self.verify(index)
-            return self.is_verified(index) and not self.health[index].ejected
+            if self.is_verified(index):
+                return not self.health[index].ejected
+            self.discovery.member_was_unusable()
+            return False
         return self._states[index] is Reachability.READY and not self.health[index].ejected
 
     def ready(self, index: int) -> None:

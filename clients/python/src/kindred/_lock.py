@@ -8,6 +8,7 @@ touch arrived. The holder therefore always considers the lock lost before the ke
 from __future__ import annotations
 
 import itertools
+import math
 import os
 import socket
 from collections.abc import Iterable
@@ -20,7 +21,7 @@ import grpc
 from kindred import _wire
 from kindred._attempts import DELAY_MAX_S, FIRST_DELAY_S
 from kindred._channels import log
-from kindred._checks import check_given, duration
+from kindred._checks import check, check_given, duration
 from kindred._failure import Failure
 from kindred._operations import EXACT, Operations
 from kindred._steps import Call, Sleep, Steps
@@ -56,6 +57,7 @@ class Holding:
 
     Until then, no other client can hold the lock.
     """
+    renews: bool = True
     released: bool = False
     attached: set[bytes] = field(default_factory=set)
     """The serialized keys that may be attached to the lock."""
@@ -105,10 +107,12 @@ def take(
     ttl: timedelta | float,
     wait: timedelta | float | None,
     holder: str | None,
+    renew: bool,
     cleanup: Cleanup,
 ) -> Steps[Holding]:
     """Waits until the lock is free and acquires it. Transient failures don't end the wait."""
     check_given(holder=holder)
+    check("renew", renew)
     ttl = duration("ttl", ttl)
     seconds = ttl.total_seconds()
     if seconds <= 0:
@@ -127,6 +131,7 @@ def take(
             failure = acquisition.unresolved or error
         else:
             if isinstance(result, Holding):
+                result.renews = renew
                 return result
             failure = _held_by_other(name, result, tries)
         delay = operations.jitter() * min(DELAY_MAX_S, FIRST_DELAY_S * 2 ** min(tries, 10))
@@ -235,16 +240,18 @@ def _is_transient(error: KindredError, *, first_try: bool) -> bool:
 
 
 def keep(holding: Holding) -> Steps[None]:
-    """Renews the lock periodically. Returns when the lock is lost or released."""
+    """Renews the lock periodically, unless its lifetime is fixed. Returns when it is lost or released."""
     operations = holding.operations
     interval = holding.ttl.total_seconds() * _TOUCH_AFTER
     # Schedule the first renewal one interval after the start of the lease.
-    due = holding.until - holding.ttl.total_seconds() + interval
+    due = holding.until - holding.ttl.total_seconds() + interval if holding.renews else math.inf
     while True:
         yield Sleep(max(0.0, min(due, holding.until) - operations.clock()))
         left = holding.until - operations.clock()
         if holding.released or left <= 0:
             return
+        if not holding.renews:
+            continue  # The timer fired early.
         due = operations.clock() + interval
         try:
             if not (yield from _touch(holding, _within(operations, min(interval, left)))):

@@ -108,11 +108,17 @@ class Monitor(ABC):
 
     def verify(self, endpoint: int) -> None:
         """Connects to a discovered endpoint if necessary, and asks each new connection for its identity."""
-        connected = self._is_connected(endpoint)
+        connected, address = self._is_connected(endpoint), self.endpoints.addresses[endpoint]
         # If the state is hidden, a reconnection could go unnoticed. Only direct routing accepts that risk.
         if connected is False or (connected is None and not self.endpoints.routes_directly):
             self.endpoints.reported.pop(endpoint, None)
-        elif endpoint not in self.endpoints.reported:
+            # Without a first probe, an idle client couldn't tell a slow connection from a blocked port.
+            should_probe = connected is False and self.endpoints.discovery.dialing(address)
+        else:
+            should_probe = endpoint not in self.endpoints.reported
+            if should_probe:
+                self.endpoints.discovery.dialing(address)
+        if should_probe:
             with self._lock:
                 if not self.endpoints.health[endpoint].probing:
                     self._probe(endpoint)
@@ -199,6 +205,8 @@ class Monitor(ABC):
             response = response or ProbeResponse()
             if responded:
                 self.endpoints.reported[endpoint] = response.identity
+                if self.endpoints.needs_verification(endpoint) and self.endpoints.is_verified(endpoint):
+                    self.endpoints.discovery.has_verified_member = True
             elif code is grpc.StatusCode.UNAVAILABLE:
                 # The channel reconnects in the background. A frozen node times out, and must stay monitored.
                 self.endpoints.reported.pop(endpoint, None)

@@ -33,7 +33,7 @@ from kindred.options import (
     ReadOptions,
     WriteOptions,
 )
-from kindred.v1 import kv_pb2, topology_pb2, types_pb2
+from kindred.v1 import kv_pb2, topology_pb2
 from kindred.values import Context, GetResult, PutResult, TouchResult, ValueLike, WriteOutcome
 
 # The write options for linearizable buckets. They override the client's defaults.
@@ -224,7 +224,7 @@ class Operations:
             self.placements.saw(bucket, response.report.topology_epoch)
         return response
 
-    def merged(self, bucket: str, key: str | bytes, read: ReadOptions | None) -> Steps[types_pb2.MergedValue]:
+    def merged(self, bucket: str, key: str | bytes, read: ReadOptions | None) -> Steps[kv_pb2.GetResponse]:
         """Reads a CRDT."""
         request = self.requests.get(bucket, key, read)
         if request.options.omit_data:
@@ -235,7 +235,7 @@ class Operations:
         )
         if self.placements is not None:
             self.placements.saw(bucket, response.report.topology_epoch)
-        return _wire.merged_value(response)
+        return response
 
     def write_outcome(
         self, bucket: str, key: str | bytes, request_id: bytes, read: ReadOptions | None = None

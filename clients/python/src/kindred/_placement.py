@@ -178,6 +178,7 @@ class ListedReplicas:
     def store(self, name: str, response: topology_pb2.GetPlacementResponse, now: float) -> None:
         if not _is_valid(response):
             return
+        self._endpoints.discovery.received(response)
         listed, advertised = self.addresses, [node.address for node in response.nodes]
         offered = {node.address for node in response.nodes if node.identity}
         # Any other address may belong to a load balancer, which routing would starve of requests.

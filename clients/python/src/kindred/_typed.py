@@ -3,31 +3,45 @@
 from __future__ import annotations
 
 import inspect
+import itertools
 import json
 import types
 import typing
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from datetime import timedelta
-from typing import Any, Generic, TypeAlias, TypeVar
+from datetime import datetime, timedelta
+from typing import Any, Final, Generic, TypeAlias, TypeVar
+
+import grpc
 
 from kindred import _admin, _batch, _json, _update, _wire
-from kindred._batch import Batch, BatchItem
+from kindred._batch import Batch, BatchItem, Delete, Put
 from kindred._checks import check, check_function, wrong_type
 from kindred._operations import Operations
 from kindred._steps import Steps
-from kindred._update import Verdict
-from kindred.errors import ConflictError, DecodeError, InvalidRequestError, InvalidTypeError, KindredError
-from kindred.options import Blind
+from kindred._update import KEEP, Verdict
+from kindred._write_many import BATCH_KEYS_MAX, WriteMany
+from kindred.conditions import NotApplied
+from kindred.errors import (
+    ConflictError,
+    DecodeError,
+    InvalidRequestError,
+    InvalidTypeError,
+    KindredError,
+    Outcome,
+    Reason,
+)
+from kindred.options import Blind, ReadOptions
 from kindred.resolvers import json_set_union, last_writer
 from kindred.transaction import Snapshot, get_together, key_list
-from kindred.values import Conflict, Found, GetResult, KeyState, Merged, Value, Version
+from kindred.values import Absent, Conflict, Found, GetResult, KeyState, Merged, Value, Version
 from kindred.watch import Changed, Gap, Synced, WatchEvent
 
 V = TypeVar("V")
+D = TypeVar("D")
 
-# The server's limit. Even with the longest keys, such a batch stays below the limit on a message's size.
-_BATCH_KEYS_MAX = 1_000
+# Other writers can add siblings between a merge and the next touch.
+_TOUCHES_MAX = 3
 
 ValueResolver: TypeAlias = Callable[[list[V]], V]
 """Merges the decoded values of a key's siblings, which are sorted oldest first and exclude deletions."""
@@ -46,6 +60,17 @@ class Codec(Generic[V]):
     content_type: str = "application/json"
 
 
+def _encode_bytes(value: bytes) -> bytes:
+    # Unlike bytes(value), this rejects a number instead of storing that many zeros.
+    return bytes(memoryview(value))
+
+
+BYTES_CODEC: Final[Codec[bytes]] = Codec(_encode_bytes, bytes, "application/octet-stream")
+"""Stores bytes as they are."""
+TEXT_CODEC: Final[Codec[str]] = Codec(str.encode, bytes.decode, "text/plain; charset=utf-8")
+"""Stores text as UTF-8. Invalid text is an error in both directions."""
+
+
 @dataclass(frozen=True)
 class ValueChanged(Generic[V]):
     """A key of a typed bucket has changed. A watch can skip values and can deliver a value twice."""
@@ -55,6 +80,8 @@ class ValueChanged(Generic[V]):
     """The key's current value, or None if the key was deleted."""
     replayed: bool = False
     """See `Changed.replayed`."""
+    holds_none: bool = False
+    """True if the key exists and its value is None."""
 
 
 @dataclass(frozen=True)
@@ -95,30 +122,43 @@ class TypedOperations(Generic[V]):
         self._is_json = codec is None
         self._resolver = resolver
 
-    def get(self, key: str | bytes) -> Steps[V | None]:
-        return self._value(key, (yield from self.operations.get(self.name, key_bytes(key))))
+    def get(self, key: str | bytes, default: D) -> Steps[V | D]:
+        return self._value(key, (yield from self.operations.get(self.name, key_bytes(key))), default)
+
+    def has(self, key: str | bytes) -> Steps[bool]:
+        settings = self.operations.settings
+        # As a default, the option leaves the client free to drop its level for a linearizable bucket.
+        read = replace(settings.read or ReadOptions(), omit_data=True)
+        operations = self.operations.with_settings(replace(settings, read=read))
+        state = yield from operations.get(self.name, key_bytes(key))
+        if isinstance(state, Conflict) and self._resolver is None and self._version_resolver(key):
+            # The client's resolver can pick a deletion.
+            return self._stored(key, (yield from self.operations.get(self.name, key_bytes(key)))) is not None
+        return not isinstance(state, Absent)
 
     def get_many(self, keys: Iterable[str | bytes]) -> Iterator[tuple[list[bytes], Batch[GetResult]]]:
         """Splits the keys into batches. Pass the keys and items of each batch to `in_order`."""
         names = [key_bytes(key) for key in key_list(keys)]
-        for start in range(0, len(names), _BATCH_KEYS_MAX):
-            part = names[start : start + _BATCH_KEYS_MAX]
+        for start in range(0, len(names), BATCH_KEYS_MAX):
+            part = names[start : start + BATCH_KEYS_MAX]
             yield part, _batch.batch_get(self.operations, [(self.name, key) for key in part], None)
 
     def get_together(self, keys: Iterable[str | bytes]) -> Steps[list[Snapshot[V]]]:
         names = key_list(keys)
         states = yield from get_together(self.operations, self.name, names)
         return [
-            Snapshot(key, self._value(key, state), state.revision if isinstance(state, Found) else None)
+            Snapshot(key, self._value(key, state, None), state.revision if isinstance(state, Found) else None)
             for key, state in zip(names, states, strict=True)
         ]
 
-    def in_order(self, keys: Sequence[bytes], items: Iterable[BatchItem[GetResult]]) -> list[V | None]:
-        values: list[V | None] = [None] * len(keys)
+    def in_order(
+        self, keys: Sequence[bytes], items: Iterable[BatchItem[GetResult]], default: D
+    ) -> list[V | D]:
+        values: list[V | D] = [default] * len(keys)
         for item in items:
             if isinstance(item.result, KindredError):
                 raise item.result
-            values[item.index] = self._value(keys[item.index], item.result)
+            values[item.index] = self._value(keys[item.index], item.result, default)
         return values
 
     def put(self, key: str | bytes, value: V, ttl: timedelta | float | None) -> Steps[None]:
@@ -128,6 +168,69 @@ class TypedOperations(Generic[V]):
     def delete(self, key: str | bytes) -> Steps[None]:
         yield from self.operations.delete(self.name, key_bytes(key), blind=Blind.OVERWRITE)
 
+    def put_if_absent(self, key: str | bytes, value: V, ttl: timedelta | float | None) -> Steps[bool]:
+        stored = self.encode(value)
+        result = yield from self.operations.put_if_absent(self.name, key_bytes(key), stored, {"ttl": ttl})
+        if isinstance(result, NotApplied) and result.outcome is Outcome.UNKNOWN:
+            raise KindredError(
+                f"key {key_text(key)!r} exists, but an attempt that got no response may have created it",
+                code=grpc.StatusCode.ABORTED,
+                outcome=Outcome.UNKNOWN,
+                safe_to_retry=False,
+            )
+        return bool(result)
+
+    def put_many(self, entries: Iterable[tuple[str | bytes, V]], ttl: timedelta | float | None) -> WriteMany:
+        puts = [
+            (key, Put(self.name, key_bytes(key), self.encode(value), blind=Blind.OVERWRITE, ttl=ttl))
+            for key, value in entries
+        ]
+        return WriteMany(self.operations, puts)
+
+    def delete_many(self, keys: Iterable[str | bytes]) -> WriteMany:
+        deletes = [(key, Delete(self.name, key_bytes(key), blind=Blind.OVERWRITE)) for key in key_list(keys)]
+        return WriteMany(self.operations, deletes)
+
+    def touch(
+        self, key: str | bytes, ttl: timedelta | float | None, expire_time: datetime | None
+    ) -> Steps[bool]:
+        name = key_bytes(key)
+        for touches in itertools.count(1):
+            try:
+                touched = yield from self.operations.touch(self.name, name, ttl=ttl, expire_time=expire_time)
+                return touched.applied
+            except KindredError as error:
+                if error.reason is not Reason.CONFLICT or touches == _TOUCHES_MAX:
+                    raise
+            if not (yield from self._merge_siblings(key)):
+                break
+        return False
+
+    def _merge_siblings(self, key: str | bytes) -> Steps[bool]:
+        """Returns False if the key is absent."""
+        resolver, has_siblings = self._version_resolver(key, writes=True), False
+
+        def resolve(versions: Sequence[Version]) -> Any:
+            nonlocal has_siblings
+            has_siblings = True
+            return resolver and resolver(versions)
+
+        def change(current: Value | None) -> Value | Verdict:
+            nonlocal has_siblings
+            # In a last-write-wins bucket, writing back a single version could overwrite a newer one.
+            merged, has_siblings = has_siblings, False
+            return current if merged and current else KEEP
+
+        result = yield from _update.update(
+            self.operations,
+            self.name,
+            key_bytes(key),
+            change,
+            resolver=resolve if resolver else None,
+            keep_expiry=True,
+        )
+        return result.value is not None
+
     def update(
         self, key: str | bytes, change: Callable[[V | None], Any], ttl: timedelta | float | None
     ) -> Steps[V]:
@@ -135,9 +238,11 @@ class TypedOperations(Generic[V]):
         wanted: list[V] = []
 
         def encoded(value: V) -> Value:
-            if isinstance(value, Verdict):
+            # None usually comes from a function that lacks a return statement.
+            if value is None or isinstance(value, Verdict):
+                name = "None" if value is None else value.name
                 raise InvalidTypeError(
-                    f"a typed update must return the new value, not {value.name}; call delete to delete the "
+                    f"a typed update must return the new value, not {name}; call delete to delete the "
                     "key, raise to leave it unchanged, or use Client.update"
                 )
             wanted.append(value)
@@ -147,7 +252,7 @@ class TypedOperations(Generic[V]):
             return encoded(await value)
 
         def apply(current: Value | None) -> Any:
-            value = change(self._decode(key, current, writes=True))
+            value = change(None if current is None else self._decode(key, current, writes=True))
             return encoded_later(value) if inspect.isawaitable(value) else encoded(value)
 
         result = yield from _update.update(
@@ -160,9 +265,8 @@ class TypedOperations(Generic[V]):
             keep_expiry=ttl is None,
             new_key_expires=True,
         )
-        merged = self._decode(key, result.value)
         # If another client has already deleted the key again, return what this update wrote.
-        return wanted[-1] if merged is None else merged
+        return wanted[-1] if result.value is None else self._decode(key, result.value)
 
     def delete_prefix(self, prefix: str | bytes, everything: bool, local: bool) -> Steps[int]:
         check("prefix", prefix)
@@ -172,26 +276,25 @@ class TypedOperations(Generic[V]):
     def entries(self, key: bytes, state: KeyState, unreadable: list[KindredError]) -> list[tuple[str, V]]:
         """Returns the entry of a scanned key, if it has one. Adds the scan's first error to `unreadable`."""
         try:
-            value = self._value(key, state)
+            stored = self._stored(key, state)
+            return [] if stored is None else [(key_text(key), self._decode(key, stored))]
         except (DecodeError, ConflictError) as error:
             if not unreadable:
                 unreadable.append(error)
             return []
-        return [] if value is None else [(_key_text(key), value)]
 
     def event(self, event: WatchEvent) -> BucketEvent[V]:
         if not isinstance(event, Changed):
             return event
         try:
-            return ValueChanged(_key_text(event.key), self._value(event.key, event.state), event.replayed)
+            stored = self._stored(event.key, event.state)
+            value = None if stored is None else self._decode(event.key, stored)
+            holds_none = stored is not None and value is None
+            return ValueChanged(key_text(event.key), value, event.replayed, holds_none)
         except (DecodeError, ConflictError) as error:
-            return ValueUnreadable(_key_text(event.key), error)
+            return ValueUnreadable(key_text(event.key), error)
 
     def encode(self, value: V) -> Value:
-        if value is None:
-            raise InvalidRequestError(
-                "None can't be stored, because it stands for an absent key; to delete the key, call delete"
-            )
         if inspect.isawaitable(value):
             raise InvalidTypeError(f'cannot store an awaitable in bucket "{self.name}"; await it first')
         try:
@@ -200,20 +303,24 @@ class TypedOperations(Generic[V]):
             raise InvalidRequestError(f'cannot encode a value for bucket "{self.name}": {error}') from error
         return Value(_wire.value_of(data).data, self._codec.content_type)
 
-    def _value(self, key: str | bytes, state: KeyState) -> V | None:
+    def _value(self, key: str | bytes, state: KeyState, default: D) -> V | D:
+        stored = self._stored(key, state)
+        return default if stored is None else self._decode(key, stored)
+
+    def _stored(self, key: str | bytes, state: KeyState) -> Value | None:
         if isinstance(state, Merged):
-            raise DecodeError(self.name, _key_text(key), "it holds a counter, a set or another CRDT")
+            raise DecodeError(self.name, key_text(key), "it holds a counter, a set or another CRDT")
         resolver = None
         if isinstance(state, Conflict):
             resolver = self._version_resolver(key)
             if resolver is None:
                 raise ConflictError(
-                    f'key {_key_text(key)!r} has {len(state.versions)} siblings, but bucket "{self.name}" '
+                    f'key {key_text(key)!r} has {len(state.versions)} siblings, but bucket "{self.name}" '
                     "has no resolver; pass one to client.bucket",
                     versions=state.versions,
                     context=state.context,
                 )
-        return self._decode(key, _update.resolved(state, resolver))
+        return _update.resolved(state, resolver)
 
     def _version_resolver(
         self, key: str | bytes, *, writes: bool = False
@@ -224,23 +331,24 @@ class TypedOperations(Generic[V]):
 
         def resolve(versions: Sequence[Version]) -> Value | None:
             oldest_first = sorted(versions, key=lambda version: (version.written_at, version.dot))
-            decoded = (self._decode(key, version.value, writes=writes) for version in oldest_first)
-            values = [value for value in decoded if value is not None]
-            return self.encode(resolver(values)) if values else None
+            values = [self._decode(key, each.value, writes=writes) for each in oldest_first if each.value]
+            if not values:
+                return None
+            may_be_none = any(value is None for value in values)
+            merged = resolver(values)
+            if merged is None and not may_be_none:
+                raise InvalidTypeError("a typed resolver must return the merged value, not None")
+            return self.encode(merged)
 
         return resolve
 
-    def _decode(self, key: str | bytes, stored: Value | None, *, writes: bool = False) -> V | None:
-        if stored is None:
-            return None
+    def _decode(self, key: str | bytes, stored: Value, *, writes: bool = False) -> V:
         try:
             value = self._codec.decode(stored.data)
             if writes and self._is_json:
                 _json.reject_rounding(stored.data)
         except Exception as error:
-            raise DecodeError(self.name, _key_text(key), str(error)) from error
-        if value is None:
-            raise DecodeError(self.name, _key_text(key), "it is null, and None stands for an absent key")
+            raise DecodeError(self.name, key_text(key), str(error)) from error
         return value
 
 
@@ -280,5 +388,5 @@ def key_bytes(key: str | bytes) -> bytes:
     return key.encode(errors="surrogateescape") if isinstance(key, str) else _wire.key_bytes(key)
 
 
-def _key_text(key: str | bytes) -> str:
+def key_text(key: str | bytes) -> str:
     return key if isinstance(key, str) else key.decode(errors="surrogateescape")

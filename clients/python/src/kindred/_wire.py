@@ -299,6 +299,12 @@ def merged_value(response: kv_pb2.GetResponse) -> types_pb2.MergedValue:
     raise _type_mismatch(response, "the key holds a plain value, not a CRDT: read it with get")
 
 
+def expire_time_of(response: kv_pb2.GetResponse) -> datetime | None:
+    """Returns the expiration time of a key that has at most one version."""
+    versions = response.versions
+    return _datetime(versions[0].expire_time) if versions and versions[0].HasField("expire_time") else None
+
+
 def _type_mismatch(response: kv_pb2.GetResponse, message: str) -> KindredError:
     # Use the same detail that the server returns for a write of the wrong type.
     detail = types_pb2.ErrorDetail(

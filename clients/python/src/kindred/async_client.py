@@ -298,6 +298,7 @@ class AsyncClient(BaseClient):
         ttl: timedelta | float = timedelta(seconds=10),
         wait: timedelta | float | None = None,
         holder: str | None = None,
+        renew: bool = True,
     ) -> AsyncLock:
         """Waits for a lock and acquires it. A lock is a key in a linearizable bucket::
 
@@ -307,9 +308,10 @@ class AsyncClient(BaseClient):
         If the process dies, the lock expires after `ttl`. If the lock is still taken after `wait`, this
         method raises a `KindredError` with the reason KEY_EXISTS. By default, it waits indefinitely.
         `holder` is a human-readable name for the holder, and defaults to the host name and process ID.
+        With ``renew=False``, the lock is lost after `ttl`, even while this process is running.
         """
         cleanup = _lock.Cleanup()
-        steps = _lock.take(self._operations, bucket, name, ttl, wait, holder, cleanup)
+        steps = _lock.take(self._operations, bucket, name, ttl, wait, holder, renew, cleanup)
         try:
             return AsyncLock(self._connections, await self._connections.run(steps))
         except (Exception, asyncio.CancelledError):

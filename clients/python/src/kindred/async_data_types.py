@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Iterable
 from kindred._asyncio import Connections
 from kindred._data_types import Extreme, Field, Sum, int64
 from kindred.errors import KindredError, Outcome
-from kindred.values import Value, ValueLike
+from kindred.values import CounterReading, Value, ValueLike
 
 
 class _AsyncDataType:
@@ -54,6 +54,10 @@ class AsyncCounter(_AsyncDataType):
     async def value(self) -> int:
         """Reads the counter. Returns 0 if it has never been changed."""
         return await self._connections.run(self._field.count())
+
+    async def read(self) -> CounterReading:
+        """Reads the counter's value together with its expiration time."""
+        return await self._connections.run(self._field.reading())
 
     def _give_up(self, future: asyncio.Task[int], amount: int) -> None:
         def ended(_: object) -> None:

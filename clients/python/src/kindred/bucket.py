@@ -6,15 +6,16 @@
 from __future__ import annotations
 
 import builtins
-from collections.abc import Callable, Generator, Iterable
-from datetime import timedelta
-from typing import Generic
+from collections.abc import Callable, Generator, Iterable, Mapping
+from datetime import datetime, timedelta
+from typing import Any, Generic, overload
 
 from kindred._blocking import Cancellation, Connections
-from kindred._typed import BucketEvent, TypedOperations, V, key_bytes
+from kindred._typed import BucketEvent, D, TypedOperations, V, key_bytes, key_text
+from kindred._write_many import WriteMany
 from kindred.errors import KindredError
 from kindred.options import Consistency
-from kindred.scan import STATES, Scan, scan_request
+from kindred.scan import KEYS, STATES, Scan, scan_request
 from kindred.transaction import Snapshot, Transaction
 from kindred.values import KeyState
 from kindred.watch import Watch, watch_request
@@ -35,16 +36,33 @@ class Bucket(Generic[V]):
         self._connections = connections
         self._cancellation = cancellation
 
-    def get(self, key: str | bytes) -> V | None:
-        """Returns the value of a key, or None if the key is absent. It never writes."""
-        return self._connections.run(self._typed.get(key), self._cancellation)
+    @overload
+    def get(self, key: str | bytes) -> V | None: ...
+
+    @overload
+    def get(self, key: str | bytes, default: D) -> V | D: ...
+
+    def get(self, key: str | bytes, default: Any = None) -> Any:
+        """Returns the value of a key, or `default` if the key is absent. It never writes."""
+        return self._connections.run(self._typed.get(key, default), self._cancellation)
+
+    def has(self, key: str | bytes) -> bool:
+        """Returns True if a key exists, without fetching or decoding its value."""
+        return self._connections.run(self._typed.has(key), self._cancellation)
 
     # Handwritten, because it reads the batch without collecting it first.
-    def get_many(self, keys: Iterable[str | bytes]) -> builtins.list[V | None]:
-        """Returns the values of any number of keys in the same order, with None for absent keys."""
-        values: list[V | None] = []
+    @overload
+    def get_many(self, keys: Iterable[str | bytes]) -> builtins.list[V | None]: ...
+
+    @overload
+    def get_many(self, keys: Iterable[str | bytes], default: D) -> builtins.list[V | D]: ...
+
+    def get_many(self, keys: Iterable[str | bytes], default: Any = None) -> builtins.list[Any]:
+        """Returns the values of any number of keys in the same order, with `default` for absent keys."""
+        values: list[Any] = []
         for part, batch in self._typed.get_many(keys):
-            values += self._typed.in_order(part, self._connections.run_batch(batch, self._cancellation))
+            items = self._connections.run_batch(batch, self._cancellation)
+            values += self._typed.in_order(part, items, default)
         return values
 
     def get_together(self, keys: Iterable[str | bytes]) -> builtins.list[Snapshot[V]]:
@@ -60,6 +78,32 @@ class Bucket(Generic[V]):
     def put(self, key: str | bytes, value: V, *, ttl: timedelta | float | None = None) -> None:
         """Overwrites a key. `ttl` is a timedelta or a number of seconds, and defaults to the bucket's TTL."""
         self._connections.run(self._typed.put(key, value, ttl), self._cancellation)
+
+    def put_if_absent(self, key: str | bytes, value: V, *, ttl: timedelta | float | None = None) -> bool:
+        """Stores a value and returns True, unless the key exists. The bucket must be linearizable."""
+        return self._connections.run(self._typed.put_if_absent(key, value, ttl), self._cancellation)
+
+    def put_many(
+        self,
+        entries: Mapping[str, V] | Mapping[bytes, V] | Iterable[tuple[str | bytes, V]],
+        *,
+        ttl: timedelta | float | None = None,
+    ) -> None:
+        """Overwrites any number of keys, in batches that each have the client's timeout. It isn't atomic.
+
+        It stops after the first batch that has a failure, and raises `WriteManyError`.
+        """
+        pairs: Iterable[Any] = entries.items() if isinstance(entries, Mapping) else entries
+        self._write_many(self._typed.put_many(pairs, ttl))
+
+    def touch(
+        self, key: str | bytes, *, ttl: timedelta | float | None = None, expire_time: datetime | None = None
+    ) -> bool:
+        """Changes when a key expires, after merging any siblings. Returns False if the key is absent.
+
+        Without `ttl` or `expire_time`, the key never expires.
+        """
+        return self._connections.run(self._typed.touch(key, ttl, expire_time), self._cancellation)
 
     def update(
         self,
@@ -80,6 +124,10 @@ class Bucket(Generic[V]):
         """Deletes a key, and succeeds even if it is absent."""
         self._connections.run(self._typed.delete(key), self._cancellation)
 
+    def delete_many(self, keys: Iterable[str | bytes]) -> None:
+        """Deletes any number of keys. It sends batches and reports failures as `put_many` does."""
+        self._write_many(self._typed.delete_many(keys))
+
     def delete_prefix(self, prefix: str | bytes, *, everything: bool = False, local: bool = False) -> int:
         """Deletes the keys that have a prefix, waits until the server is done, and returns their number.
 
@@ -92,6 +140,14 @@ class Bucket(Generic[V]):
         arrived from other regions survive.
         """
         return self._connections.run(self._typed.delete_prefix(prefix, everything, local), self._cancellation)
+
+    # Handwritten, because only the asyncio version has to close its stream explicitly.
+    def keys(self, prefix: str | bytes = "") -> Generator[str, None, None]:
+        """Yields the keys under a prefix in the order of `list`, without fetching their values."""
+        operations = self._typed.operations
+        request = scan_request(operations, KEYS, self.name, {"prefix": key_bytes(prefix)})
+        for key in Scan[bytes](operations, request, self._connections, self._cancellation):
+            yield key_text(key)
 
     # Handwritten, because only the asyncio version has to close its stream explicitly.
     def list(self, prefix: str | bytes = "") -> Generator[tuple[str, V], None, None]:
@@ -133,3 +189,11 @@ class Bucket(Generic[V]):
         )
         for event in Watch(self._typed.operations, request, self._connections, self._cancellation):
             yield self._typed.event(event)
+
+    def _write_many(self, writes: WriteMany) -> None:
+        for batch in writes.batches():
+            try:
+                for item in self._connections.run_batch(batch, self._cancellation):
+                    writes.item_ended(item)
+            except KindredError as error:
+                writes.batch_failed(error)

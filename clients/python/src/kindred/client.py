@@ -314,6 +314,7 @@ class Client(BaseClient):
         ttl: timedelta | float = timedelta(seconds=10),
         wait: timedelta | float | None = None,
         holder: str | None = None,
+        renew: bool = True,
     ) -> Lock:
         """Waits for a lock and acquires it. A lock is a key in a linearizable bucket::
 
@@ -323,9 +324,10 @@ class Client(BaseClient):
         If the process dies, the lock expires after `ttl`. If the lock is still taken after `wait`, this
         method raises a `KindredError` with the reason KEY_EXISTS. By default, it waits indefinitely.
         `holder` is a human-readable name for the holder, and defaults to the host name and process ID.
+        With ``renew=False``, the lock is lost after `ttl`, even while this process is running.
         """
         cleanup = _lock.Cleanup()
-        steps = _lock.take(self._operations, bucket, name, ttl, wait, holder, cleanup)
+        steps = _lock.take(self._operations, bucket, name, ttl, wait, holder, renew, cleanup)
         try:
             return Lock(self._connections, self._connections.run(steps, self._cancellation))
         except BaseException:

@@ -18,7 +18,7 @@ import grpc
 from kindred._blocking import Cancellation, Connections
 from kindred._data_types import Extreme, Field, Sum, int64
 from kindred.errors import KindredError, Outcome
-from kindred.values import Value, ValueLike
+from kindred.values import CounterReading, Value, ValueLike
 
 
 class _DataType:
@@ -60,6 +60,10 @@ class Counter(_DataType):
     def value(self) -> int:
         """Reads the counter. Returns 0 if it has never been changed."""
         return self._connections.run(self._field.count(), self._cancellation)
+
+    def read(self) -> CounterReading:
+        """Reads the counter's value together with its expiration time."""
+        return self._connections.run(self._field.reading(), self._cancellation)
 
     def _send(self, total: Sum[Future[int]], before: Sum[Future[int]] | None) -> None:
         try:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, fields
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -244,6 +244,28 @@ class BatchError(KindredError):
         )
         self.results = list(results)
         """The result or the error of each write, in the order of the mutations."""
+
+
+class WriteManyError(KindredError):
+    """`put_many` or `delete_many` failed for some keys. The `code` and `detail` are those of the first one.
+
+    The `outcome` is NOT_APPLIED only if that is true of every key.
+    """
+
+    def __init__(self, failed: Mapping[str | bytes, KindredError], keys: int) -> None:
+        key, first = next(iter(failed.items()))
+        not_applied = sum(error.outcome is Outcome.NOT_APPLIED for error in failed.values())
+        super().__init__(
+            f"{len(failed)} of {keys} writes failed, starting with key {key!r}: {first.message}",
+            code=first.code,
+            outcome=Outcome.NOT_APPLIED if not_applied == keys else Outcome.UNKNOWN,
+            detail=first.detail,
+            safe_to_retry=all(error.safe_to_retry for error in failed.values()),
+            attempts=first.attempts,
+            endpoint=first.endpoint,
+        )
+        self.failed = dict(failed)
+        """The error of each failed key, whose outcome is NOT_APPLIED or UNKNOWN. All others were applied."""
 
 
 class ClientClosedError(KindredError):

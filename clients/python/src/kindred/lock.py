@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 class Lock:
-    """A lock that is held until it is released or lost. A background thread renews it.
+    """A lock that is held until it is released or lost. By default, a background thread renews it.
 
     A paused process can lose the lock without noticing. To stay safe, send `token` with every request to
     the protected resource. The resource must remember the highest token it has seen and reject lower ones.

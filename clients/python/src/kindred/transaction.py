@@ -93,6 +93,12 @@ class BaseTransaction(Generic[V]):
         self._checks.append(kv_pb2.Check(key=self._key(key), at_least=bound))
         return self
 
+    def check_at_most(self, key: str | bytes, number: int, *, path: str | Sequence[str] = ()) -> Self:
+        """Requires that a counter is at most `number`. A missing counter counts as zero."""
+        bound = kv_pb2.CounterBound(path=_names(path), value=int64(number))
+        self._checks.append(kv_pb2.Check(key=self._key(key), at_most=bound))
+        return self
+
     def check_unchanged(self, *snapshots: Snapshot[V]) -> Self:
         """Requires that keys are still as `Bucket.get_together` read them. Each key counts as one check."""
         for snapshot in snapshots:
@@ -111,10 +117,18 @@ class BaseTransaction(Generic[V]):
         self._mutations.append(kv_pb2.Mutation(delete=kv_pb2.DeleteRequest(key=self._key(key))))
         return self
 
-    def add(self, key: str | bytes, amount: int, *, path: str | Sequence[str] = ()) -> Self:
-        """Adds to a counter. `path` selects a field of a map."""
+    def add(
+        self,
+        key: str | bytes,
+        amount: int,
+        *,
+        path: str | Sequence[str] = (),
+        ttl: timedelta | float | None = None,
+    ) -> Self:
+        """Adds to a counter. `path` selects a field of a map. `ttl` applies only if this creates the key."""
         change = kv_pb2.Change(path=_names(path), count=int64(amount))
-        update = kv_pb2.UpdateRequest(key=self._key(key), changes=[change])
+        lifetime = None if ttl is None else _wire.duration_message(ttl)
+        update = kv_pb2.UpdateRequest(key=self._key(key), changes=[change], ttl=lifetime)
         self._mutations.append(kv_pb2.Mutation(update=update))
         return self
 

@@ -364,6 +364,15 @@ class UpdateResult:
 
 
 @dataclass(frozen=True, slots=True)
+class CounterReading:
+    """The result of `Counter.read`."""
+
+    value: int
+    expire_time: datetime | None
+    """None if the counter doesn't exist or never expires."""
+
+
+@dataclass(frozen=True, slots=True)
 class DeletePrefixResult:
     """The result of `Client.delete_prefix`."""
 
