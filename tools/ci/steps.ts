@@ -154,6 +154,7 @@ export const testGroups: readonly TestGroup[] = [
     paths: integration('dev-restart'),
     gate: ['src/dev/', 'src/server/', 'src/supervisor/'],
   },
+  { name: 'django', paths: integration('django'), needs: ['python'] },
   { name: 'released-clients', paths: integration('released-clients'), needs: ['go', 'python'] },
   { name: 'core', paths: ['test/model/', 'test/property/'], phase: 'check', gate: coreFolders },
   {

@@ -1,0 +1,115 @@
+"""A session engine that stores sessions in a `KindredCache`, under the same keys as Django's cache engine.
+
+Unlike that engine, it saves only the attributes that a request has changed, and it doesn't mistake a failed
+read for a session that has ended.
+"""
+
+from __future__ import annotations
+
+import logging
+import pickle
+from typing import Any
+
+from asgiref.sync import sync_to_async
+from django.conf import settings
+from django.contrib.auth import SESSION_KEY
+from django.contrib.sessions.backends import cache
+from django.contrib.sessions.backends.base import UpdateError
+from django.contrib.sessions.exceptions import SessionInterrupted
+from django.core.exceptions import ImproperlyConfigured
+
+from kindred import KindredError, Reason
+from kindred.django._cache import KindredCache, MissingKeyError
+
+_EXPIRY = "_session_expiry"
+
+
+class SessionStore(cache.SessionStore):
+    """The store that Django loads for ``SESSION_ENGINE = "kindred.django.sessions"``."""
+
+    _cache: KindredCache
+    _session_key: str | None
+
+    def __init__(self, session_key: str | None = None) -> None:
+        super().__init__(session_key)
+        self._saved: dict[Any, bytes] | None = None
+        """The pickled attributes as this object last loaded or saved them."""
+        alias, backend = settings.SESSION_CACHE_ALIAS, type(self._cache)
+        if not issubclass(backend, KindredCache):
+            raise ImproperlyConfigured(
+                f"SESSION_CACHE_ALIAS must name a KindredCache, but {alias!r} is a {backend.__name__}"
+            )
+
+    def load(self) -> dict[Any, Any]:
+        try:
+            data: dict[Any, Any] | None = self._cache.get(self.cache_key)
+        except KindredError:
+            # An empty session would log the user out, and would make a logout skip the deletion.
+            raise
+        except Exception:
+            logging.getLogger("kindred").warning("A session can't be unpickled, so it ends", exc_info=True)
+            data = None
+        if data is None:
+            self._session_key, data = None, {}
+        self._saved = _snapshot(data)
+        return data
+
+    def save(self, must_create: bool = False) -> None:
+        if must_create or self.session_key is None:
+            super().save(must_create)
+        else:
+            try:
+                self._save_changes()
+            except KindredError as error:
+                if error.reason is not Reason.REQUEST_FORGOTTEN:
+                    raise
+                # A node has failed while the session was busy. Saving the same changes twice is harmless.
+                self._save_changes()
+        self._saved = _snapshot(self._session)
+
+    def cycle_key(self) -> None:
+        data, old_key = self._session, self.session_key
+        was_logged_in = SESSION_KEY in (self._saved or ())
+        self.create()
+        self._session_cache = data
+        if old_key and not self._cache.delete(self.cache_key_prefix + old_key) and was_logged_in:
+            # The user has logged out, so the session must not live on under its new key.
+            self.flush()
+            raise SessionInterrupted("The session was deleted before the request completed.")
+
+    async def aload(self) -> Any:
+        return await sync_to_async(self.load)()
+
+    async def asave(self, must_create: bool = False) -> None:
+        await sync_to_async(self.save)(must_create)
+
+    async def acycle_key(self) -> None:
+        await sync_to_async(self.cycle_key)()
+
+    def _save_changes(self) -> None:
+        data, saved = self._session, self._saved
+        if self.session_key is None:  # The session has just been loaded, and it has ended.
+            raise UpdateError
+
+        def merge(stored: dict[Any, Any]) -> Any:
+            if saved is None:  # The session was cleared without being loaded.
+                return data
+            removed = saved.keys() - data.keys()
+            changed = {name: data[name] for name, now in _snapshot(data).items() if now != saved.get(name)}
+            return {name: value for name, value in stored.items() if name not in removed} | changed
+
+        ttl = self._cache.get_backend_timeout(self.get_expiry_age())
+        if ttl == 0:
+            self.delete()
+            return
+        try:
+            merged = self._cache._update(self.cache_key, merge, ttl)
+        except MissingKeyError:
+            raise UpdateError from None
+        if merged.get(_EXPIRY) != data.get(_EXPIRY):  # A concurrent request has called set_expiry.
+            self._cache.touch(self.cache_key, self.get_expiry_age(expiry=merged.get(_EXPIRY)))
+
+
+def _snapshot(data: dict[Any, Any]) -> dict[Any, bytes]:
+    # Unlike equality, pickles reveal a change to an object that compares by its ID, such as a model.
+    return {name: pickle.dumps(value) for name, value in data.items()}
