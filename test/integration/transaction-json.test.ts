@@ -37,6 +37,8 @@ test('a retry counts once across HTTP and the CLI, and a failed check writes not
     applied: true,
     replayed: true,
   });
+  const bounds = [0, -1].map((atMost) => ({ key: 'missing', atMost }));
+  expect(await post({ checks: bounds })).toMatchObject({ status: 412, field: 'checks[1]' });
   const checks = [
     { key: 'ann', atLeast: 1, path: ['usd'] },
     { key: 'ann', absent: true },

@@ -46,12 +46,13 @@ const checkSchema = z
       revision: revision.optional(),
       value: bytesSchema.optional(),
       atLeast: signed('Requires that a counter is at least this number. A missing counter counts as zero.'),
+      atMost: signed('Requires that a counter is at most this number. A missing counter counts as zero.'),
       path,
     },
     'must be an object such as {"key": "ann", "atLeast": 30}',
   )
   .openapi('Check', {
-    description: 'It has exactly one of `absent`, `present`, `revision`, `value` and `atLeast`.',
+    description: 'It has exactly one of `absent`, `present`, `revision`, `value`, `atLeast` and `atMost`.',
   });
 const writeSchema = z
   .strictObject(
@@ -159,11 +160,13 @@ function leaseOf(bucket: string, json: unknown): Lease {
 
 function checkOf(bucket: string, json: unknown, at: string): Check {
   const check = validate(checkSchema, json, [at]);
-  requireOneOf({ absent: [], present: [], revision: [], value: [], atLeast: ['path'] }, check, at);
+  const tests = { absent: [], present: [], revision: [], value: [], atLeast: ['path'], atMost: ['path'] };
+  requireOneOf(tests, check, at);
   const key = keyOf(bucket, check);
-  if (check.atLeast === undefined)
+  const $case = check.atLeast === undefined ? 'atMost' : 'atLeast';
+  if (check[$case] === undefined)
     return { key, test: { $case: 'condition', value: { test: testOf(check) } } };
-  return { key, test: { $case: 'atLeast', value: { path: check.path ?? [], value: String(check.atLeast) } } };
+  return { key, test: { $case, value: { path: check.path ?? [], value: String(check[$case]) } } };
 }
 
 function testOf({ absent, revision, value }: z.output<typeof checkSchema>): Condition['test'] {
