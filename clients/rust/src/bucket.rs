@@ -4,22 +4,24 @@ use std::any::Any;
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::task::JoinSet;
 
+use crate::bucket_writes::BATCH_KEYS_MAX;
 use crate::error::Kind;
 use crate::updater::{Merge, UpdateOptions, Updater};
 use crate::{
-    BlindWrite, Change, Client, Code, Codec, Error, GetResult, JsonCodec, OperationFuture, Put,
-    Resolver, UnresolvedConflict, Value, Version, delete_range, request, unknown_fields,
+    BlindWrite, Change, Client, Code, Codec, Error, ErrorReason, Expiry, GetResult, JsonCodec,
+    OperationFuture, Outcome, Put, Resolver, UnresolvedConflict, Value, Version, delete_range,
+    request, unknown_fields,
 };
 
-/// The server's limit on the keys in a batch. A key has at most 1 KiB, so a full batch is within the size limit too.
-const BATCH_KEYS_MAX: usize = 1_000;
 const BATCHES_IN_FLIGHT_MAX: usize = 4;
+const TOUCHES_MAX: u32 = 3;
 
 /// A bucket or group whose values have the type `T`. Created by [`Client::bucket`]. Cloning is cheap.
 ///
@@ -86,6 +88,18 @@ impl<T: 'static> Bucket<T> {
         self.value_of(key.as_ref(), found)
     }
 
+    /// Returns true if the key has a value, without transferring or decoding it.
+    pub async fn contains_key(&self, key: impl AsRef<[u8]>) -> Result<bool, Error> {
+        let get = self.client.get(&self.name, key.as_ref());
+        match (get.complete().without_data().await?, &self.resolver) {
+            // Unlike a typed resolver, the client's resolver can choose a deletion.
+            (GetResult::Conflict(_), Some(Resolve::Untyped(_))) => {
+                Ok(self.get(key).await?.is_some())
+            }
+            (found, _) => Ok(!matches!(found, GetResult::Absent(_))),
+        }
+    }
+
     /// Reads any number of keys, and returns their values in the same order. Fails if any key can't be read.
     pub async fn get_many<K: AsRef<[u8]>>(
         &self,
@@ -140,6 +154,49 @@ impl<T: 'static> Bucket<T> {
             change,
             ttl: None,
         }
+    }
+
+    /// Sets a key's expiration, and returns false if the key is absent. Siblings are first merged and written back.
+    pub async fn touch(&self, key: impl AsRef<[u8]>, expiry: Expiry) -> Result<bool, Error> {
+        let key = key.as_ref();
+        for _ in 1..TOUCHES_MAX {
+            match self.client.touch(&self.name, key, expiry).await {
+                Err(error)
+                    if error.reason() == ErrorReason::Conflict
+                        && error.outcome() == Some(Outcome::NotApplied) => {}
+                touched => return Ok(touched?.is_applied()),
+            }
+            if !Box::pin(self.merge_siblings(key)).await? {
+                return Ok(false);
+            }
+        }
+        Ok(self
+            .client
+            .touch(&self.name, key, expiry)
+            .await?
+            .is_applied())
+    }
+
+    /// Returns false if the key is absent. A single version isn't written back, because that could overwrite a newer
+    /// value.
+    async fn merge_siblings(&self, key: &[u8]) -> Result<bool, Error> {
+        let is_merged = &AtomicBool::new(false);
+        let merge = self.merger(key).map(|merge| -> Merge<'_> {
+            Box::new(move |versions| {
+                is_merged.store(true, Ordering::Relaxed);
+                merge(versions)
+            })
+        });
+        let options = UpdateOptions {
+            keep_expiry: true,
+            ..UpdateOptions::default()
+        };
+        let updater = Updater::new(&self.client, request::key(&self.name, key), merge, options);
+        let result = updater.run(None, |value| {
+            let merged = value.filter(|_| is_merged.load(Ordering::Relaxed));
+            Ok(merged.cloned().map_or(Change::Keep, Change::Put))
+        });
+        Ok(result.await?.value.is_some())
     }
 
     /// Deletes a key. Deleting an absent key succeeds.
@@ -202,6 +259,21 @@ impl<T: 'static> Bucket<T> {
                 Err(Error::unresolved(&message, conflict).with_outcome(None))
             }
         }
+    }
+
+    /// Returns the function that an update uses to merge a key's siblings.
+    fn merger<'a>(&'a self, key: &'a [u8]) -> Option<Merge<'a>> {
+        self.resolver.as_ref().map(|resolver| -> Merge<'a> {
+            Box::new(move |versions| {
+                if let Resolve::Untyped(resolver) = resolver {
+                    return Ok(resolver.resolve(versions));
+                }
+                let merged = self.merge(key, resolver, versions)?;
+                merged
+                    .map(|value| self.encode(key, &value, &oldest_first(versions)))
+                    .transpose()
+            })
+        })
     }
 
     fn merge(
@@ -336,17 +408,6 @@ impl<'a, T: 'static, F: FnMut(Option<T>) -> T + Send + 'a> IntoFuture for Bucket
     fn into_future(mut self) -> Self::IntoFuture {
         Box::pin(async move {
             let (bucket, key) = (self.bucket, self.key.as_slice());
-            let merge = bucket.resolver.as_ref().map(|resolver| -> Merge<'_> {
-                Box::new(move |versions| {
-                    if let Resolve::Untyped(resolver) = resolver {
-                        return Ok(resolver.resolve(versions));
-                    }
-                    let merged = bucket.merge(key, resolver, versions)?;
-                    merged
-                        .map(|value| bucket.encode(key, &value, &oldest_first(versions)))
-                        .transpose()
-                })
-            });
             let options = UpdateOptions {
                 ttl: self.ttl,
                 keep_expiry: true,
@@ -356,7 +417,7 @@ impl<'a, T: 'static, F: FnMut(Option<T>) -> T + Send + 'a> IntoFuture for Bucket
             let updated = Updater::new(
                 &bucket.client,
                 request::key(&bucket.name, key),
-                merge,
+                bucket.merger(key),
                 options,
             )
             .run(None, |stored| {

@@ -34,6 +34,11 @@ impl<T: 'static> Bucket<T> {
         }
     }
 
+    /// Works like [`list`](Self::list), but doesn't transfer the values.
+    pub fn keys(&self, prefix: impl AsRef<[u8]>) -> ScanResults<Bytes> {
+        self.client.scan(&self.name).prefix(prefix).keys()
+    }
+
     /// Streams the changes to keys with this prefix, with the guarantees of [`Client::watch`](crate::Client::watch).
     /// The watch starts when it is first polled.
     pub fn watch(&self, prefix: impl AsRef<[u8]>) -> BucketEvents<T> {

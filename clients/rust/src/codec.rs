@@ -15,20 +15,20 @@ pub type CodecError = Box<dyn std::error::Error + Send + Sync>;
 /// ```
 /// use kindred_client::{Bucket, Client, Codec, CodecError, Value};
 ///
-/// struct Text;
+/// struct BigEndian;
 ///
-/// impl Codec<String> for Text {
-///     fn encode(&self, text: &String) -> Result<Value, CodecError> {
-///         Ok(Value::from(text.as_str()).with_content_type("text/plain"))
+/// impl Codec<u64> for BigEndian {
+///     fn encode(&self, number: &u64) -> Result<Value, CodecError> {
+///         Ok(Value::from(&number.to_be_bytes()))
 ///     }
 ///
-///     fn decode(&self, value: &Value) -> Result<String, CodecError> {
-///         Ok(String::from_utf8(value.data.to_vec())?)
+///     fn decode(&self, value: &Value) -> Result<u64, CodecError> {
+///         Ok(u64::from_be_bytes(value.data.as_ref().try_into()?))
 ///     }
 /// }
 ///
-/// fn notes(client: &Client) -> Bucket<String> {
-///     client.bucket_with_codec("notes", Text)
+/// fn offsets(client: &Client) -> Bucket<u64> {
+///     client.bucket_with_codec("offsets", BigEndian)
 /// }
 /// ```
 pub trait Codec<T>: Send + Sync + 'static {
@@ -57,6 +57,34 @@ impl<T: Serialize + DeserializeOwned> Codec<T> for JsonCodec {
             Some(path) => format!("{path}: {error}").into(),
             None => error.into(),
         })
+    }
+}
+
+/// Stores bytes unchanged.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct BytesCodec;
+
+impl Codec<Vec<u8>> for BytesCodec {
+    fn encode(&self, bytes: &Vec<u8>) -> Result<Value, CodecError> {
+        Ok(bytes.as_slice().into())
+    }
+
+    fn decode(&self, value: &Value) -> Result<Vec<u8>, CodecError> {
+        Ok(value.data.to_vec())
+    }
+}
+
+/// Stores text as UTF-8. It rejects invalid text instead of replacing it.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct TextCodec;
+
+impl Codec<String> for TextCodec {
+    fn encode(&self, text: &String) -> Result<Value, CodecError> {
+        Ok(text.as_str().into())
+    }
+
+    fn decode(&self, value: &Value) -> Result<String, CodecError> {
+        Ok(String::from_utf8(value.data.to_vec())?)
     }
 }
 

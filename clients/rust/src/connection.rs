@@ -195,6 +195,7 @@ impl Endpoint {
         &self,
         target: tonic::transport::Endpoint,
         authorization: Authorization,
+        on_connected: impl Fn(),
     ) {
         let mut backoff = Backoff::new(RECONNECT_MIN, RECONNECT_MAX);
         let mut has_broken = false;
@@ -208,6 +209,7 @@ impl Endpoint {
             match connected {
                 Ok((channel, socket)) => {
                     let connected_at = Instant::now();
+                    on_connected();
                     self.update(|state| {
                         state.transport =
                             Some(InterceptedService::new(channel, authorization.clone()));

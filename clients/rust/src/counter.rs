@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::mem;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::SystemTime;
 
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -26,6 +27,16 @@ pub struct Counter {
     field: Field,
     queue: Arc<Mutex<Queue>>,
     exact: Option<ExactRow>,
+}
+
+/// The result of [`Counter::read`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CounterState {
+    /// The count, or 0 if the counter doesn't exist.
+    pub value: i64,
+    /// When the counter's key expires, or `None` if it is absent or never expires.
+    pub expire_time: Option<SystemTime>,
 }
 
 type ExactRow = Arc<tokio::sync::Mutex<Option<Row>>>;
@@ -152,7 +163,16 @@ impl Counter {
 
     /// Returns the current value, or 0 if the counter doesn't exist.
     pub async fn value(&self) -> Result<i64, Error> {
-        Ok(self.field.read().await?.count.unwrap_or_default())
+        Ok(self.read().await?.value)
+    }
+
+    /// Returns the current value and its expiration time.
+    pub async fn read(&self) -> Result<CounterState, Error> {
+        let (field, expire_time) = self.field.read_since(None).await?;
+        Ok(CounterState {
+            value: field.count.unwrap_or_default(),
+            expire_time,
+        })
     }
 }
 

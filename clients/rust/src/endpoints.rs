@@ -10,6 +10,7 @@ use tokio::time::timeout;
 
 use crate::batcher::{Batcher, CALLS_MIN};
 use crate::connection::{Authorization, Connection, Endpoint};
+use crate::discovery_status::DiscoveryStatus;
 use crate::monitor::Monitor;
 use crate::no_connection::{self, NoConnection};
 use crate::regions::{RegionOptions, Regions};
@@ -28,6 +29,7 @@ pub(crate) struct Endpoints {
     given: Vec<Arc<Endpoint>>,
     pub(crate) regions: Arc<Regions>,
     pub(crate) monitor: Arc<Monitor>,
+    pub(crate) discovery: Arc<DiscoveryStatus>,
     learned: RwLock<HashMap<String, Maintained>>,
     next: AtomicUsize,
     /// Replaces `next` for first attempts while the client is busy. Each position lasts for `RUN_CALLS` calls.
@@ -58,6 +60,7 @@ impl Endpoints {
             given: Vec::new(),
             regions: Regions::new(Vec::new(), Arc::clone(&changed), &options),
             monitor: Arc::new(Monitor::new()),
+            discovery: Arc::default(),
             learned: RwLock::default(),
             next: AtomicUsize::new(first),
             next_in_runs: AtomicUsize::new(first * RUN_CALLS),
@@ -68,7 +71,7 @@ impl Endpoints {
         };
         endpoints.given = addresses
             .into_iter()
-            .map(|address| Ok(endpoints.open(address, 0)?.endpoint))
+            .map(|address| Ok(endpoints.open(address, 0, None)?.endpoint))
             .collect::<Result<_, _>>()?;
         endpoints.regions = Regions::new(endpoints.given.clone(), changed, &options);
         let tasks = endpoints
@@ -120,7 +123,11 @@ impl Endpoints {
         if let Some(learned) = learned.get(address) {
             return Some(Arc::clone(&learned.endpoint));
         }
-        let opened = self.open(address.to_owned(), identity.unwrap_or(0)).ok()?;
+        self.discovery.connecting(address);
+        let discovery = Some(Arc::clone(&self.discovery));
+        let opened = self
+            .open(address.to_owned(), identity.unwrap_or(0), discovery)
+            .ok()?;
         let endpoint = Arc::clone(&opened.endpoint);
         learned.insert(address.to_owned(), opened);
         Some(endpoint)
@@ -207,7 +214,7 @@ impl Endpoints {
         candidates: impl Iterator<Item = Arc<Endpoint>>,
         is_busy: bool,
     ) -> Option<Arc<Endpoint>> {
-        let usable: Vec<_> = candidates.filter(|one| one.is_usable()).collect();
+        let usable: Vec<_> = candidates.filter(|one| self.is_usable(one)).collect();
         if usable.is_empty() {
             return None;
         }
@@ -217,6 +224,15 @@ impl Endpoints {
             self.next.fetch_add(1, Ordering::Relaxed)
         };
         Some(Arc::clone(&usable[next % usable.len()]))
+    }
+
+    /// Returns true if a call can use a candidate, and warns if the discovered members are unreachable.
+    pub(crate) fn is_usable(&self, candidate: &Endpoint) -> bool {
+        let is_usable = candidate.is_usable();
+        if !is_usable {
+            self.discovery.missed();
+        }
+        is_usable
     }
 
     /// Returns the connected endpoint with the fewest streams, other than those in `avoided`. Ties are broken randomly.
@@ -280,7 +296,13 @@ impl Endpoints {
             .find_map(|one| one.endpoint.connection())
     }
 
-    fn open(&self, address: String, identity: u64) -> Result<Maintained, tonic::transport::Error> {
+    /// `discovery` is `None` for a configured endpoint.
+    fn open(
+        &self,
+        address: String,
+        identity: u64,
+        discovery: Option<Arc<DiscoveryStatus>>,
+    ) -> Result<Maintained, tonic::transport::Error> {
         let target = (self.connector)(&address)?;
         let expected = Arc::new(AtomicU64::new(identity));
         let for_streams = self.authorization.for_node(Arc::clone(&expected));
@@ -301,7 +323,11 @@ impl Endpoints {
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .spawn(async move {
-                let connected = maintained.keep_connected(target, authorization);
+                let connected = maintained.keep_connected(target, authorization, || {
+                    if let Some(discovery) = &discovery {
+                        discovery.reached();
+                    }
+                });
                 tokio::join!(connected, maintained.pool.close_idle());
             });
         Ok(Maintained { endpoint, task })

@@ -1,6 +1,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use bytes::Bytes;
 use tonic::{Code, Status};
 
 use crate::proto::{self, ErrorDetail, ErrorReason};
@@ -53,6 +54,7 @@ struct Inner {
     request_id: Option<RequestId>,
     endpoint: Option<String>,
     conflict: Option<UnresolvedConflict>,
+    failed_keys: Vec<(Bytes, Error)>,
     source: Option<Status>,
 }
 
@@ -118,6 +120,10 @@ impl Error {
     /// Returns true if retrying the operation can't apply it twice. A write must be retried with the same request ID.
     #[must_use]
     pub fn is_safe_to_retry(&self) -> bool {
+        // A second bulk write has new request IDs.
+        if !self.0.failed_keys.is_empty() {
+            return self.outcome() == Some(Outcome::NotApplied);
+        }
         // An error with no server detail is safe to retry: reads have no effect, and every write has a request ID.
         self.detail().is_none_or(|detail| detail.safe_to_retry)
     }
@@ -144,6 +150,14 @@ impl Error {
     #[must_use]
     pub fn conflict(&self) -> Option<&UnresolvedConflict> {
         self.0.conflict.as_ref()
+    }
+
+    /// Returns the keys that [`put_many`](crate::Bucket::put_many) or [`delete_many`](crate::Bucket::delete_many) failed
+    /// to write or never sent, each with its own error and outcome. All other keys were written. The list is empty for
+    /// any other failure, including a value that couldn't be encoded.
+    #[must_use]
+    pub fn failed_keys(&self) -> &[(Bytes, Self)] {
+        &self.0.failed_keys
     }
 
     /// Returns the number of attempts that were made.
@@ -189,6 +203,7 @@ impl Error {
             request_id: None,
             endpoint: None,
             conflict: None,
+            failed_keys: Vec::new(),
             source: None,
         }))
     }
@@ -335,8 +350,27 @@ impl Error {
             request_id: None,
             endpoint: None,
             conflict: None,
+            failed_keys: Vec::new(),
             source: None,
         }))
+    }
+
+    /// Creates the error for a bulk write of `total` keys. `failed` must not be empty.
+    pub(crate) fn of_keys(failed: Vec<(Bytes, Self)>, total: usize) -> Self {
+        let is_not_applied = |(_, error): &(_, Self)| error.outcome() == Some(Outcome::NotApplied);
+        let outcome = if failed.len() == total && failed.iter().all(is_not_applied) {
+            Outcome::NotApplied
+        } else {
+            Outcome::Unknown
+        };
+        let mut error = failed[0].1.clone().with_outcome(Some(outcome)).of(None);
+        error.0.message = format!(
+            "{} of {total} writes failed or were not sent: {}",
+            failed.len(),
+            error.0.message
+        );
+        error.0.failed_keys = failed;
+        error
     }
 
     pub(crate) fn lock_lost(message: String) -> Self {

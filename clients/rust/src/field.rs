@@ -1,7 +1,7 @@
 //! Code that all CRDTs share for reading and changing one field of a key.
 
 use std::future::Future;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use tonic::Status;
@@ -88,15 +88,19 @@ impl Field {
         match updated.value {
             Some(value) => Ok(self.field_of(value)),
             // The value was too large to include in the response.
-            None => self.read_since(Some(updated.context)).await,
+            None => Ok(self.read_since(Some(updated.context)).await?.0),
         }
     }
 
     pub(crate) async fn read(&self) -> Result<MergedValue, Error> {
-        self.read_since(None).await
+        Ok(self.read_since(None).await?.0)
     }
 
-    async fn read_since(&self, seen: Option<Bytes>) -> Result<MergedValue, Error> {
+    /// Returns the field's value and the key's expiration time.
+    pub(crate) async fn read_since(
+        &self,
+        seen: Option<Bytes>,
+    ) -> Result<(MergedValue, Option<SystemTime>), Error> {
         let mut options = self.read.clone();
         if let Some(seen) = seen {
             options = options.min_context(Context::from_bytes(seen));
@@ -110,7 +114,11 @@ impl Field {
                 let request = request.clone();
                 async move {
                     let mut response = attempt.get(request).await?;
-                    let value = match response.versions.pop().map(|version| version.body) {
+                    let version = response.versions.pop();
+                    let expires = version
+                        .as_ref()
+                        .and_then(|one| one.expire_time?.try_into().ok());
+                    let value = match version.map(|version| version.body) {
                         None => MergedValue::default(),
                         Some(Some(Body::Merged(value))) => value,
                         Some(_) => {
@@ -119,13 +127,13 @@ impl Field {
                             return Err(status::type_mismatch(message, response.context));
                         }
                     };
-                    Ok::<_, Status>((value, response.report))
+                    Ok::<_, Status>((value, expires, response.report))
                 }
             })
         });
-        let (value, report) = call.await?;
+        let (value, expires, report) = call.await?;
         self.learn(report.map(|report| report.topology_epoch));
-        Ok(self.field_of(value))
+        Ok((self.field_of(value), expires))
     }
 
     /// Sends a request with retries. `send` receives whether the attempt is a retry.

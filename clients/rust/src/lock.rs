@@ -28,6 +28,7 @@ pub struct Acquire {
     bucket: String,
     name: Bytes,
     ttl: Duration,
+    is_renewed: bool,
     wait: Option<Duration>,
     holder: Option<String>,
 }
@@ -39,6 +40,7 @@ impl Acquire {
             bucket,
             name: Bytes::copy_from_slice(name),
             ttl: Duration::from_secs(10),
+            is_renewed: true,
             wait: None,
             holder: None,
         }
@@ -47,6 +49,12 @@ impl Acquire {
     /// Sets how long the lock stays held after its holder stops renewing it. The default is 10 seconds.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.ttl = ttl;
+        self
+    }
+
+    /// Never renews the lock, so it ends after its [TTL](Self::ttl) unless you release it earlier.
+    pub fn without_renewal(mut self) -> Self {
+        self.is_renewed = false;
         self
     }
 
@@ -215,10 +223,15 @@ impl Acquire {
             }
         }
         let revision = taken.revision.unwrap_or_default();
+        let renewer = if self.is_renewed {
+            tokio::spawn(renew(Arc::clone(&held)))
+        } else {
+            tokio::spawn(expire(Arc::clone(&held)))
+        };
         Ok(Some(Lock {
             token: revision,
             lease: Arc::new(Lease::new(request::key(&self.bucket, &self.name), revision)),
-            renewer: tokio::spawn(renew(Arc::clone(&held))).abort_handle(),
+            renewer: renewer.abort_handle(),
             unclaimed: Some(Handle::current()),
             held,
         }))
@@ -290,7 +303,7 @@ impl Lock {
         until.is_some_and(|until| Instant::now() < until)
     }
 
-    /// Waits until the lock is lost or released. When it returns, stop any work that needs the lock.
+    /// Waits until the lock is lost, expires or is released. When it returns, stop any work that needs the lock.
     pub async fn lost(&self) {
         let mut state = self.held.state.subscribe();
         // This can't fail, because the channel's sender lives as long as this lock.
@@ -397,6 +410,15 @@ impl Held {
             Err(error) => Err(error),
         }
     }
+}
+
+/// Ends the lock when its lease does.
+async fn expire(held: Arc<Held>) {
+    let Some(until) = *held.state.borrow() else {
+        return;
+    };
+    sleep_until(until).await;
+    held.state.send_replace(None);
 }
 
 /// Renews the lease periodically until the lock is lost.

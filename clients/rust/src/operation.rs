@@ -144,6 +144,11 @@ impl<T> Get<T> {
         options.omit_data = false;
         self
     }
+
+    pub(crate) fn without_data(mut self) -> Self {
+        self.request.options.get_or_insert_default().omit_data = true;
+        self
+    }
 }
 
 impl<T: Stateless> Get<T> {

@@ -144,6 +144,9 @@ impl Placement {
             },
         )
         .await?;
+        if !listed.is_empty() {
+            endpoints.discovery.fetched(&response);
+        }
         Self::try_from(response)
             .map(Arc::new)
             .map_err(|message| Error::local(Kind::Read, Code::Internal, message))
@@ -289,7 +292,7 @@ impl Router {
             .replica_nodes(Placement::token_of(key))
             .filter(|node| regions.allows(&node.address))
             .filter_map(|node| endpoints.at(&node.address, node.identity))
-            .find(|endpoint| endpoint.is_usable())
+            .find(|endpoint| endpoints.is_usable(endpoint))
     }
 
     /// Picks among the connected candidates in round-robin order, so that a hot key doesn't load one node.

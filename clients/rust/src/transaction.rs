@@ -211,6 +211,17 @@ impl<B> Transaction<B> {
         self.require(key, Test::AtLeast(proto::CounterBound { path, value }))
     }
 
+    /// Requires that a counter is at most `value`. A missing counter counts as zero.
+    pub fn check_at_most(self, key: impl AsRef<[u8]>, value: i64) -> Self {
+        self.check_field_at_most(key, &[], value)
+    }
+
+    /// Works like [`check_at_most`](Self::check_at_most) for a field of a map.
+    pub fn check_field_at_most(self, key: impl AsRef<[u8]>, path: &[&str], value: i64) -> Self {
+        let path = path.iter().map(|&name| name.into()).collect();
+        self.require(key, Test::AtMost(proto::CounterBound { path, value }))
+    }
+
     /// Deletes a key.
     pub fn delete(self, key: impl AsRef<[u8]>) -> Self {
         let key = Some(request::key(&self.place, key));
@@ -227,6 +238,32 @@ impl<B> Transaction<B> {
 
     /// Works like [`add`](Self::add) for a field of a map.
     pub fn add_to_field(self, key: impl AsRef<[u8]>, path: &[&str], amount: i64) -> Self {
+        self.count(key, path, amount, None)
+    }
+
+    /// Works like [`add`](Self::add). If the addition creates the key, it expires after `ttl`.
+    pub fn add_with_ttl(self, key: impl AsRef<[u8]>, amount: i64, ttl: Duration) -> Self {
+        self.count(key, &[], amount, Some(ttl))
+    }
+
+    /// Works like [`add_with_ttl`](Self::add_with_ttl) for a field of a map.
+    pub fn add_to_field_with_ttl(
+        self,
+        key: impl AsRef<[u8]>,
+        path: &[&str],
+        amount: i64,
+        ttl: Duration,
+    ) -> Self {
+        self.count(key, path, amount, Some(ttl))
+    }
+
+    fn count(
+        self,
+        key: impl AsRef<[u8]>,
+        path: &[&str],
+        amount: i64,
+        ttl: Option<Duration>,
+    ) -> Self {
         let key = Some(request::key(&self.place, key));
         let changes = vec![proto::Change {
             path: path.iter().map(|&name| name.into()).collect(),
@@ -235,6 +272,7 @@ impl<B> Transaction<B> {
         self.write(Op::Update(proto::UpdateRequest {
             key,
             changes,
+            ttl: ttl.map(wire_duration),
             ..Default::default()
         }))
     }

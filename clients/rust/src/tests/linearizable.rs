@@ -182,3 +182,43 @@ async fn a_lock_is_not_released_by_a_failed_attempt_or_by_a_drop() {
         "a dropped lock must last until its TTL ends"
     );
 }
+
+#[tokio::test]
+async fn a_typed_put_if_absent_fails_if_it_may_have_stored_the_value() {
+    let node = Node::start(|operation| match operation {
+        Op::Put(put) if put.options.as_ref().unwrap().retry() => put_reply(false, 9),
+        _ => Reply::Fail(failure(
+            Code::Aborted,
+            ErrorReason::Contention,
+            WriteOutcome::Unknown,
+        )),
+    })
+    .await;
+    let client = client_of(&[&node]).connect().await.unwrap();
+    let error = client
+        .bucket("locks")
+        .put_if_absent("key", &1)
+        .await
+        .unwrap_err();
+    assert_eq!(error.outcome(), Some(Outcome::Unknown));
+    assert_eq!(puts(&node).len(), 2);
+}
+
+#[tokio::test]
+async fn a_typed_touch_that_loses_races_does_not_write_a_single_version_back() {
+    let node = Node::start(|operation| match operation {
+        Op::Get(_) => Reply::Success(super::found("1")),
+        _ => Reply::Fail(failure(
+            Code::FailedPrecondition,
+            ErrorReason::Conflict,
+            WriteOutcome::NotApplied,
+        )),
+    })
+    .await;
+    let client = client_of(&[&node]).connect().await.unwrap();
+    let bucket = client.bucket::<u32>("latest");
+    let error = bucket.touch("key", crate::Expiry::Never).await.unwrap_err();
+    assert_eq!(error.reason(), ErrorReason::Conflict);
+    // There are three touches, with a read between each two.
+    assert_eq!((node.received().len(), puts(&node).len()), (5, 0));
+}

@@ -80,6 +80,9 @@ pub(crate) async fn lock(client: &Client, request: &Json) -> Result<Lock> {
     if let Some(wait) = milliseconds(request, "waitMs") {
         lock = lock.wait(wait);
     }
+    if request["renew"] == false {
+        lock = lock.without_renewal();
+    }
     if let Some(holder) = request["holder"].as_str() {
         lock = lock.holder(holder);
     }

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::{LazyLock, Mutex, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use kindred_client::{
     Client, Counter, Expiry, Extremum, Flag, ReadOptions, Register, SharedSet, WriteOptions,
@@ -33,6 +33,14 @@ pub(crate) async fn merge(client: &Client, request: &Json) -> Result {
             } else {
                 options.counter(client.counter(bucket, key))
             };
+            if request["withExpiry"] == true {
+                let read = counter.read().await?;
+                let since = read
+                    .expire_time
+                    .and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+                let expire_ms = since.map(|since| since.as_millis().to_string());
+                return Ok(json!({ "value": read.value.to_string(), "expireTimeMs": expire_ms }));
+            }
             let value = match number {
                 Some(number) => counter.add(number).await?,
                 None => counter.value().await?,

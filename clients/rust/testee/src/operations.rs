@@ -88,6 +88,10 @@ impl Testee {
             "batchWrite" => self.batch_write(request).await,
             "writeOutcome" => self.write_outcome(request).await,
             "placement" => self.placement(request).await,
+            "discovery" => {
+                let problem = self.client(request)?.discovery_problem();
+                Ok(json!({ "problem": problem.unwrap_or_default() }))
+            }
             "deletePrefix" => {
                 let (bucket, prefix) = (text(request, "bucket"), bytes(request, "prefix")?);
                 let result = self.client(request)?.delete_prefix(bucket, prefix).await?;

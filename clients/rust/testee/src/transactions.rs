@@ -22,6 +22,10 @@ pub(crate) async fn transact(client: &Client, lock: Option<&Lock>, request: &Jso
         transaction = match (text(action, "op"), json::expiry(action)?) {
             ("check", _) => transaction.check(key, condition(&action["condition"])?),
             ("atLeast", _) => transaction.check_field_at_least(key, &path, number),
+            ("atMost", _) => transaction.check_field_at_most(key, &path, number),
+            ("add", Some(Expiry::After(ttl))) => {
+                transaction.add_to_field_with_ttl(key, &path, number, ttl)
+            }
             ("put", Some(Expiry::After(ttl))) => {
                 transaction.put_with_ttl(key, json::value(&action["value"])?, ttl)
             }

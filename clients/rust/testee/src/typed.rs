@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
-use kindred_client::{Client, ConflictPolicy};
+use kindred_client::{BytesCodec, Client, ConflictPolicy, Error, Expiry, Outcome, TextCodec};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
@@ -11,6 +11,9 @@ use crate::json::{self, Failure, bytes, text};
 use crate::operations::Result;
 
 pub(crate) async fn execute(client: &Client, request: &Json) -> Result {
+    if request["codec"].is_string() {
+        return with_codec(client, request).await;
+    }
     let mut bucket = client.bucket::<Vec<String>>(text(request, "bucket"));
     if request["resolver"] == "union" {
         bucket = bucket.resolver(|all| Vec::from_iter(BTreeSet::from_iter(all.concat())));
@@ -20,15 +23,39 @@ pub(crate) async fn execute(client: &Client, request: &Json) -> Result {
         "order" => order(client, request).await?,
         "get" => json!({ "value": bucket.get(key).await? }),
         "move" => crate::transactions::move_value(&bucket, &request["keys"]).await?,
-        "getMany" => {
-            let keys = request["keys"].as_array().into_iter().flatten();
-            let keys = keys.map(|key| bytes(&json!({ "key": key }), "key"));
-            let keys = keys.collect::<Result<Vec<_>>>()?;
-            json!({ "values": bucket.get_many(keys).await? })
+        "getMany" => json!({ "values": bucket.get_many(keys(request)?).await? }),
+        "has" => json!({ "found": bucket.contains_key(key).await? }),
+        "keys" => {
+            let (mut listed, mut keys) = (bucket.keys(prefix), Vec::new());
+            while let Some(key) = listed.next().await.transpose()? {
+                keys.push(json::base64(&key));
+            }
+            json!({ "keys": keys })
         }
+        "touch" => {
+            let expiry = json::expiry(request)?.unwrap_or(Expiry::Never);
+            json!({ "applied": bucket.touch(key, expiry).await? })
+        }
+        "putIfAbsent" => {
+            let mut put = bucket.put_if_absent(key, &value(request)?);
+            if let Some(ttl) = duration(request, "ttlMs")? {
+                put = put.ttl(ttl);
+            }
+            json!({ "applied": put.await? })
+        }
+        "putMany" => {
+            let entries = request["entries"].as_array().into_iter().flatten();
+            let entries = entries.map(|entry| Ok((bytes(entry, "key")?, value(entry)?)));
+            let entries = entries.collect::<Result<Vec<_>>>()?;
+            let mut put = bucket.put_many(entries.iter().map(|(key, value)| (key, value)));
+            if let Some(ttl) = duration(request, "ttlMs")? {
+                put = put.ttl(ttl);
+            }
+            failed_keys(put.await.err())?
+        }
+        "deleteMany" => failed_keys(bucket.delete_many(keys(request)?).await.err())?,
         "put" => {
-            let value = serde_json::from_value(request["value"].clone())
-                .map_err(|error| Failure::Invalid(format!("value: {error}")))?;
+            let value = value(request)?;
             match duration(request, "ttlMs")? {
                 Some(ttl) => bucket.put(key, &value).ttl(ttl).await?,
                 None => bucket.put(key, &value).await?,
@@ -55,6 +82,50 @@ pub(crate) async fn execute(client: &Client, request: &Json) -> Result {
         "deletePrefix" => json!({ "deleted": bucket.delete_prefix(prefix).await? }),
         method => return Err(Failure::Unknown(format!("unknown method {method}"))),
     })
+}
+
+async fn with_codec(client: &Client, request: &Json) -> Result {
+    let (name, key) = (text(request, "bucket"), bytes(request, "key")?);
+    let binary = client.bucket_with_codec(name, BytesCodec);
+    let texts = client.bucket_with_codec(name, TextCodec);
+    let any = client.bucket::<Json>(name);
+    match (text(request, "method"), text(request, "codec")) {
+        ("has", _) => return Ok(json!({ "found": any.contains_key(key).await? })),
+        ("get", "bytes") => {
+            return Ok(json!({ "value": binary.get(key).await?.as_deref().map(json::base64) }));
+        }
+        ("get", "text") => return Ok(json!({ "value": texts.get(key).await? })),
+        ("get", _) => return Ok(json!({ "value": any.get(key).await? })),
+        (_, "bytes") => binary.put(key, &bytes(request, "value")?).await?,
+        (_, "text") => texts.put(key, &text(request, "value").to_owned()).await?,
+        _ => any.put(key, &request["value"]).await?,
+    }
+    Ok(json!({}))
+}
+
+fn value(request: &Json) -> Result<Vec<String>> {
+    serde_json::from_value(request["value"].clone())
+        .map_err(|error| Failure::Invalid(format!("value: {error}")))
+}
+
+fn keys(request: &Json) -> Result<Vec<Vec<u8>>> {
+    let keys = request["keys"].as_array().into_iter().flatten();
+    keys.map(|key| bytes(&json!({ "key": key }), "key"))
+        .collect()
+}
+
+fn failed_keys(error: Option<Error>) -> Result {
+    let Some(error) = error else {
+        return Ok(json!({ "failed": [] }));
+    };
+    if error.failed_keys().is_empty() {
+        return Err(error.into());
+    }
+    let failed = error.failed_keys().iter().map(|(key, error)| {
+        let is_certain = error.outcome() == Some(Outcome::NotApplied);
+        json!({ "key": json::base64(key), "outcome": if is_certain { "NOT_APPLIED" } else { "UNKNOWN" } })
+    });
+    Ok(json!({ "failed": failed.collect::<Json>() }))
 }
 
 #[derive(Default, Serialize, Deserialize)]
