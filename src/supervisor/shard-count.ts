@@ -7,17 +7,16 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type Config, ownMember } from '../config/config.ts';
 import { ConfigError } from '../config/config-error.ts';
+import { shardBudgetBytesAdvised } from '../config/memory-budget.ts';
 import { machineOf, shardsMax } from '../core/layout/machines.ts';
 import { pathExists } from '../storage/data-directory/directories.ts';
 import { makeDirectory } from '../storage/data-directory/make-directory.ts';
 import { engineError } from '../storage/engines/engine-failure.ts';
 import { hasStore, hostDirectoryOf, shardIndexesIn, storesIn } from './host-directory.ts';
 
-const budgetBytesOfShard = 512 * 2 ** 20;
-
 /** Implements `--shards auto`. `config` must not have shards yet. */
 export function automaticShards(config: Config, cores: number): number {
-  const fitting = Math.floor(config.memory.budgetBytes / budgetBytesOfShard);
+  const fitting = Math.floor(config.memory.budgetBytes / shardBudgetBytesAdvised);
   return storedShards(config)?.count ?? Math.max(1, Math.min(cores, fitting, shardsMax));
 }
 
