@@ -1,8 +1,8 @@
 /** Checks out earlier releases from git history for compatibility tests. */
 import { existsSync } from 'node:fs';
-import { mkdir, mkdtemp, rename, rm } from 'node:fs/promises';
+import { mkdir, mkdtemp, rename, rm, symlink } from 'node:fs/promises';
 import { join } from 'node:path';
-import { root, runOrThrow } from './command.ts';
+import { root, runCommand, runOrThrow } from './command.ts';
 
 /** The commit of each release, oldest first. These commits have no tags, and 0.2.0 reports its version as 0.1.0. */
 export const releaseCommits = {
@@ -21,6 +21,9 @@ export const releases: readonly Release[] = Object.keys(releaseCommits) as Relea
 /** The releases that can't open a RocksDB directory. */
 export const levelDbReleases: readonly Release[] = releases.slice(0, releases.indexOf('0.4.0'));
 
+/** The releases that can run a machine with shards. */
+export const releasesWithShards: readonly Release[] = releases.slice(releases.indexOf('0.5.0'));
+
 /** The commits of all earlier releases, oldest first. */
 export const untaggedReleases: readonly string[] = Object.values(releaseCommits);
 
@@ -29,11 +32,15 @@ export const untaggedReleases: readonly string[] = Object.values(releaseCommits)
  * installed packages. Rejects if the commit is missing, as in a shallow clone.
  */
 export async function checkoutOfRelease(commit: string): Promise<string> {
-  const kept = join(root, '.releases', commit.slice(0, 12));
+  const kept = join(root, '.releases', commit);
   if (existsSync(kept)) return kept;
   const paths = ['package.json', 'tsconfig.json', 'src', 'clients/typescript/src', 'test'];
+  // A machine starts its shards through the launcher, which release 0.1.0 doesn't have.
+  if ((await runCommand('git', ['ls-tree', commit, 'bin'])).stdout !== '') paths.push('bin');
   // The simulator also loads this file on Node.js 22, which doesn't support `await using`.
   const made = await extractFromRelease(commit, paths);
+  // The launcher requires this folder.
+  await symlink(join('..', '..', 'node_modules'), join(made.path, 'node_modules'), 'dir');
   await rename(made.path, kept).catch(async (error: NodeJS.ErrnoException) => {
     await made[Symbol.asyncDispose]();
     // Another process may have created the folder first.

@@ -20,11 +20,12 @@ const commandMsMax = 3_600_000;
 
 /** Starts nodes with the product's default settings. A cluster without regions has the workload's buckets in addition to `buckets`. */
 export async function startCluster(
-  { nodes, engine, directory }: CampaignOptions,
+  { nodes, shards = 1, engine, directory }: CampaignOptions,
   { buckets = [], ...options }: RealClusterOptions = {},
 ): Promise<RealCluster> {
   return await RealCluster.start({
     nodes,
+    shards,
     engine,
     program,
     productDefaults: true,

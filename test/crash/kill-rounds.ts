@@ -27,11 +27,12 @@ export function killRounds(acknowledged: number): Campaign {
 
 /** Stops at the first round with a violation. */
 async function runKillRounds(options: CampaignOptions, acknowledged: number): Promise<readonly Figure[]> {
-  const { engine, rounds, seed, directory, say } = options;
+  const { engine, shards = 1, rounds, seed, directory, say } = options;
   const random = new SeededRandom(seed);
   const onStart = directory.note.bind(directory);
   await using cluster = await startPartlyMigrated({
     engine,
+    shards,
     directory: directory.path,
     onStart,
     of: () => agedStore,

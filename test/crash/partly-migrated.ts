@@ -6,7 +6,7 @@ export async function startPartlyMigrated(options: RealClusterOptions): Promise<
   if (options.engine !== 'lsm') return await RealCluster.start(options);
   await using onFailure = new AsyncDisposableStack();
   const cluster = onFailure.use(await RealCluster.plan(options));
-  await createLevelDbDirectory(cluster.node(cluster.nodes.length - 1).data);
+  for (const { data } of cluster.node(cluster.nodes.length - 1).members) await createLevelDbDirectory(data);
   for (const node of cluster.nodes) node.start();
   await cluster.ready();
   onFailure.move();

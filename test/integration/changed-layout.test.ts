@@ -16,9 +16,10 @@ import { Node } from '../../src/node/node.ts';
 import type { EngineKind } from '../../src/storage/engine.ts';
 import { openEngine } from '../../src/storage/engines/open-engine.ts';
 import { RecordStore } from '../../src/storage/stores/record-store.ts';
-import { freePorts } from '../../tools/free-ports.ts';
+import { freePortBase, freePorts } from '../../tools/free-ports.ts';
 import { program } from '../support/clusters/program.ts';
 import { quickFlags } from '../support/clusters/real-cluster.ts';
+import { testWithAndWithoutShards } from '../support/clusters/with-shards.ts';
 import { Conversation } from '../support/docs/conversation.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'kindred-layout-'));
@@ -65,49 +66,57 @@ node: n1
   },
 );
 
-test('an empty node adopts a new layout only once the members of the old layout are up', async () => {
-  const ports = await freePorts(9);
-  const ids = ['n1', 'n2', 'n3'];
-  const server = (id: string, weight: number): Conversation => {
-    const members = ids.map(
-      (member, i) =>
-        `{ id: ${member}, host: 127.0.0.1, client_port: ${ports[i]}, peer_port: ${ports[i + 3]}, http_port: ${ports[i + 6]}, weight: ${member === 'n1' ? weight : 1} }`,
+testWithAndWithoutShards(
+  'an empty node adopts a new layout only once the members of the old layout are up',
+  {},
+  async (shards) => {
+    const base = await freePortBase(9);
+    const ids = ['n1', 'n2', 'n3'];
+    const server = (id: string, weight: number): Conversation => {
+      const members = ids.map(
+        (member, i) =>
+          `{ id: ${member}, host: 127.0.0.1, client_port: ${base + 3 * i}, peer_port: ${base + 3 * i + 100}, http_port: ${base + 3 * i + 200}, shards: ${shards}, weight: ${member === 'n1' ? weight : 1} }`,
+      );
+      const settings = ['--set', `members=[${members.join(', ')}]`, '--replication', '2', '--node', id];
+      const args = [
+        program,
+        'server',
+        ...settings,
+        ...quickFlags,
+        '--data',
+        join(directory, id),
+        '--log-format',
+        'json',
+      ];
+      const conversation = new Conversation(process.execPath, args, {});
+      servers.push(conversation);
+      return conversation;
+    };
+    const serves = (line: string): boolean => /node \S+ serves clients/.test(line);
+    const allServe = (node: Conversation) => node.until(() => node.lines.filter(serves).length === shards, 0);
+    const first = ids.map((id) => server(id, 1));
+    await Promise.all(first.map(allServe));
+    await Promise.all(first.map((node) => node.end('SIGTERM')));
+
+    const waiting = server('n1', 5);
+    await waiting.until(
+      (line) => /this node will not serve requests until .*n2.*, n3.* are up/.test(line),
+      0,
     );
-    const settings = ['--set', `members=[${members.join(', ')}]`, '--replication', '2', '--node', id];
-    const args = [
-      program,
-      'server',
-      ...settings,
-      ...quickFlags,
-      '--data',
-      join(directory, id),
-      '--log-format',
-      'json',
-    ];
-    const conversation = new Conversation(process.execPath, args, {});
-    servers.push(conversation);
-    return conversation;
-  };
-  const serves = (line: string): boolean => line.includes('serves clients');
-  const first = ids.map((id) => server(id, 1));
-  await Promise.all(first.map((node) => node.until(serves, 0)));
-  await Promise.all(first.map((node) => node.end('SIGTERM')));
+    // A waiting node must still stop promptly.
+    await waiting.end('SIGTERM');
+    expect(waiting.process.exitCode).toBe(0);
+    expect(waiting.lines.some(serves)).toBe(false);
 
-  const waiting = server('n1', 5);
-  await waiting.until((line) => line.includes('this node will not serve requests until n2, n3 are up'), 0);
-  // A waiting node must still stop promptly.
-  await waiting.end('SIGTERM');
-  expect(waiting.process.exitCode).toBe(0);
-  expect(waiting.lines.some(serves)).toBe(false);
-
-  const second = ids.map((id) => server(id, 5));
-  await Promise.all(second.map((node) => node.until(serves, 0)));
-  await Promise.all(second.map((node) => node.end('SIGTERM')));
-  // The nodes have adopted the new layout, so each one can start alone.
-  const alone = server('n1', 5);
-  await alone.until(serves, 0);
-  await alone.end('SIGTERM');
-});
+    const second = ids.map((id) => server(id, 5));
+    await Promise.all(second.map(allServe));
+    await Promise.all(second.map((node) => node.end('SIGTERM')));
+    // The nodes have adopted the new layout, so each one can start alone.
+    const alone = server('n1', 5);
+    await allServe(alone);
+    await alone.end('SIGTERM');
+  },
+);
 
 /** Writes a record directly to the store, because a put would need the other nodes. */
 async function storeRecord(kind: EngineKind): Promise<void> {

@@ -8,7 +8,7 @@
  */
 
 import { dirname } from 'node:path';
-import { expect, test } from 'vitest';
+import { expect, type TestContext } from 'vitest';
 import { forEachConcurrently } from '../../src/env/async.ts';
 import { measureSpace } from '../../src/storage/data-directory/disk-space.ts';
 import { RunDirectory } from '../campaign/run-directory.ts';
@@ -16,6 +16,7 @@ import { type SmallDisk, smallDisk } from '../chaos/disks.ts';
 import { canMount } from '../chaos/machine.ts';
 import { RealCluster } from '../support/clusters/real-cluster.ts';
 import { waitFor } from '../support/clusters/until.ts';
+import { testWithAndWithoutShards } from '../support/clusters/with-shards.ts';
 import { retryingClient } from '../support/grpc/retrying-client.ts';
 import { MixedLoad, mixedBuckets } from '../support/mixed-load.ts';
 import { preloadRecords, templateValue } from '../support/preload-records.ts';
@@ -29,13 +30,22 @@ const cases = Array.from({ length: runs }, (_, run) => run + 1).flatMap((run) =>
   (['lsm', 'btree'] as const).map((engine) => [engine, run] as const),
 );
 
-test.for(cases)('%s: full disks recover (run %i)', { timeout: 4 * stepMs }, async ([engine], context) => {
+for (const [engine, run] of cases)
+  testWithAndWithoutShards(
+    `${engine}: full disks recover (run ${run})`,
+    { timeout: 4 * stepMs },
+    (shards, context) => fillAndRecover(engine, shards, context),
+  );
+
+async function fillAndRecover(engine: 'lsm' | 'btree', shards: number, context: TestContext): Promise<void> {
+  if (storeMib > 0 && shards > 1) return context.skip('only a node without shards can be preloaded');
   if (!(await canMount())) return context.skip('mounting a tmpfs is not permitted');
   await using directory = new RunDirectory();
   const disks = new Map<string, SmallDisk>();
   for (const id of storeMib > 0 ? ['n1'] : ['n1', 'n2', 'n3']) disks.set(id, await smallDisk(directory, id));
   await using cluster = await RealCluster.start({
     nodes: disks.size,
+    shards,
     engine,
     buckets: mixedBuckets,
     settings: [`cluster.partitions=${partitions}`],
@@ -116,7 +126,7 @@ test.for(cases)('%s: full disks recover (run %i)', { timeout: 4 * stepMs }, asyn
     const key = { bucket: 'default', key: Buffer.from(`preloaded-${number}`) };
     expect((await first.keyValue.get({ key })).versions).toHaveLength(1);
   }
-});
+}
 
 /** Gives the only node a large store, of which a sixth is in the bucket `logs`. Returns the number of records. */
 async function preload(cluster: RealCluster, kind: 'lsm' | 'btree', disk: SmallDisk): Promise<number> {

@@ -9,44 +9,53 @@ import { RunDirectory } from '../campaign/run-directory.ts';
 import { smallDisk } from '../chaos/disks.ts';
 import { canMount } from '../chaos/machine.ts';
 import { RealCluster, until } from '../support/clusters/real-cluster.ts';
+import { testWithAndWithoutShards } from '../support/clusters/with-shards.ts';
 
-test.for([
+for (const [engine, bytes, deleted] of [
   ['lsm', 30_000, 'the bucket'],
   ['lsm', 100_000, 'every other key'],
   ['btree', 100_000, 'the bucket'],
-] as const)(
-  '%s: a node that is full of %i-byte values restarts, and recovers after deleting %s',
-  { tags: 'slow' },
-  async ([engine, bytes, deleted], context) => {
-    if (!(await canMount())) return context.skip('mounting a tmpfs is not permitted');
-    await using directory = new RunDirectory();
-    const { data } = await smallDisk(directory, 'n1');
-    const buckets = [{ name: 'default' }, { name: 'logs' }];
-    await using cluster = await RealCluster.start({ nodes: 1, engine, buckets, of: () => ({ data }) });
-    const node = cluster.node('n1');
-    const keyOf = (number: number, bucket = 'logs') => ({ bucket, key: Buffer.from(`k${number}`) });
-    let count = 0;
-    const put = (bucket?: string) =>
-      node.keyValue.put({ key: keyOf(count++, bucket), value: { data: randomBytes(bytes) } });
-    const fill = async (): Promise<never> => {
-      for (;;) await put();
-    };
-    await Promise.all(
-      Array.from({ length: 16 }, () => expect(fill()).rejects.toThrow(/RESOURCE_EXHAUSTED.*almost full/)),
-    );
+] as const)
+  testWithAndWithoutShards(
+    `${engine}: a node that is full of ${bytes}-byte values restarts, and recovers after deleting ${deleted}`,
+    { tags: 'slow' },
+    async (shards, context) => {
+      if (!(await canMount())) return context.skip('mounting a tmpfs is not permitted');
+      await using directory = new RunDirectory();
+      const { data } = await smallDisk(directory, 'n1');
+      const buckets = [{ name: 'default' }, { name: 'logs' }];
+      await using cluster = await RealCluster.start({
+        nodes: 1,
+        shards,
+        engine,
+        buckets,
+        of: () => ({ data }),
+      });
+      const node = cluster.node('n1');
+      const keyOf = (number: number, bucket = 'logs') => ({ bucket, key: Buffer.from(`k${number}`) });
+      let count = 0;
+      const put = (bucket?: string) =>
+        node.keyValue.put({ key: keyOf(count++, bucket), value: { data: randomBytes(bytes) } });
+      const fill = async (): Promise<never> => {
+        for (;;) await put();
+      };
+      await Promise.all(
+        Array.from({ length: 16 }, () => expect(fill()).rejects.toThrow(/RESOURCE_EXHAUSTED.*almost full/)),
+      );
 
-    await node.kill('SIGKILL');
-    node.start();
-    await cluster.ready();
-    await expect(fill()).rejects.toThrow('almost full');
-    expect((await node.keyValue.get({ key: keyOf(1) })).versions).toHaveLength(1);
+      await node.kill('SIGKILL');
+      node.start();
+      await cluster.ready();
+      await expect(fill()).rejects.toThrow('almost full');
+      expect((await node.keyValue.get({ key: keyOf(1) })).versions).toHaveLength(1);
 
-    if (deleted === 'the bucket') await node.admin.deleteBucket({ name: 'logs' });
-    else for (let number = 0; number < count; number += 2) await node.keyValue.delete({ key: keyOf(number) });
-    await until(async () => (await node.metrics()).sum('kindred_disk_low') === 0);
-    await put('default');
-  },
-);
+      if (deleted === 'the bucket') await node.admin.deleteBucket({ name: 'logs' });
+      else
+        for (let number = 0; number < count; number += 2) await node.keyValue.delete({ key: keyOf(number) });
+      await until(async () => (await node.metrics()).sum('kindred_disk_low') === 0);
+      await put('default');
+    },
+  );
 
 test('a migration that runs out of space frees its copy', { tags: 'slow' }, async (context) => {
   if (!(await canMount())) return context.skip('mounting a tmpfs is not permitted');

@@ -12,6 +12,7 @@ import { freePorts } from '../../tools/free-ports.ts';
 import { pauseFreeEnv } from '../support/clusters/pause-free-env.ts';
 import { RealCluster, type RealNode } from '../support/clusters/real-cluster.ts';
 import { withTolerantSettings } from '../support/clusters/tolerant-settings.ts';
+import { testWithAndWithoutShards } from '../support/clusters/with-shards.ts';
 import { call, keyOf, type Reply, send } from '../support/http/http-client.ts';
 
 const get = (port: number): Promise<Reply> => call(port, 'KeyValueService/Get', { key: keyOf('k') });
@@ -93,16 +94,20 @@ test('a node loads the HTTP libraries only if the API is on', { tags: 'slow' }, 
   expect(node.log).toContain('@connectrpc');
 });
 
-test('the bundled program serves the console, and exits on SIGTERM with a connection open', {
-  tags: 'gate',
-}, async () => {
-  const flags = ['--set', 'http.api=true', '--set', 'http.console=true'];
-  await using cluster = await RealCluster.start({ nodes: 1, engine: 'memory', flags });
-  const node = cluster.nodes[0] as RealNode;
-  const page = await fetch(`http://127.0.0.1:${node.ports.http}/`);
-  expect([page.url, await page.text()]).toEqual([
-    expect.stringMatching(/\/console\/$/),
-    expect.stringContaining('<script'),
-  ]);
-  expect(await node.kill('SIGTERM')).toBe(0);
-});
+testWithAndWithoutShards(
+  'the bundled program serves the console, and exits on SIGTERM with a connection open',
+  {
+    tags: 'gate',
+  },
+  async (shards) => {
+    const flags = ['--set', 'http.api=true', '--set', 'http.console=true'];
+    await using cluster = await RealCluster.start({ nodes: 1, shards, engine: 'memory', flags });
+    const node = cluster.nodes[0] as RealNode;
+    const page = await fetch(`http://127.0.0.1:${node.ports.http}/`);
+    expect([page.url, await page.text()]).toEqual([
+      expect.stringMatching(/\/console\/$/),
+      expect.stringContaining('<script'),
+    ]);
+    expect(await node.kill('SIGTERM')).toBe(0);
+  },
+);

@@ -11,6 +11,7 @@ import { join } from 'node:path';
 import { afterAll, afterEach, expect, test } from 'vitest';
 import { freePortBase } from '../../tools/free-ports.ts';
 import { program } from '../support/clusters/program.ts';
+import { testWithAndWithoutShards } from '../support/clusters/with-shards.ts';
 import { clientsOf } from '../support/grpc/client-port.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'kindred-log-reader-'));
@@ -99,13 +100,29 @@ async function putSiblings(port: number): Promise<void> {
 
 const warnOfTwo = ['--set', 'buckets=[{name: default, siblings_warn: 2}]'];
 
+const readerTest = 'keeps serving while the log reader stalls, disconnects and reconnects';
+
+testWithAndWithoutShards(`${readerTest}: one node, JSON`, {}, (shards) =>
+  disturbReader(`json-${shards}`, (member) => [
+    'server',
+    '--member',
+    `${member}#${shards}`,
+    '--log-format',
+    'json',
+  ]),
+);
+
 test.each([
-  ['one node, JSON', (member: string) => ['server', '--member', member, '--log-format', 'json']],
   ['one node, pretty', (member: string) => ['server', '--member', member, '--log-format', 'pretty']],
   ['several nodes per host', (member: string) => ['server', '--nodes', 'n1', '--member', `${member}/host`]],
   ['dev', (_: string, base: number) => ['dev', '--nodes', '1', '--port-base', `${base}`, '--ephemeral']],
-])('keeps serving while the log reader stalls, disconnects and reconnects: %s', async (name, argumentsOf) => {
-  const base = await freePortBase(1);
+])(`${readerTest}: %s`, disturbReader);
+
+async function disturbReader(
+  name: string,
+  argumentsOf: (member: string, base: number) => string[],
+): Promise<void> {
+  const base = await freePortBase(3);
   const reader = new LogReader(name);
   reader.stall();
   const args = argumentsOf(`n1@127.0.0.1:${base}:${base + 100}:${base + 200}`, base);
@@ -127,7 +144,7 @@ test.each([
   child.kill('SIGHUP');
   child.kill('SIGTERM');
   expect(await ended).toBe(0);
-});
+}
 
 test('a node counts the log lines that its parent lost, and exits with a failure if the parent dies', async () => {
   const base = await freePortBase(1);

@@ -13,6 +13,7 @@ import { BlindWrite } from '../../src/gen/kindred/v1/types.ts';
 import { root } from '../../tools/command.ts';
 import { checkoutOfRelease, levelDbReleases, type Release, releaseCommits } from '../../tools/releases.ts';
 import { quickFlags, RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
+import { testWithAndWithoutShards } from '../support/clusters/with-shards.ts';
 import { runCommandLine } from '../support/fakes/scripted-node.ts';
 import { retryingClient } from '../support/grpc/retrying-client.ts';
 import { Loops } from '../support/loops.ts';
@@ -89,23 +90,27 @@ test('a cluster migrates under load without a failed request', { timeout: 600_00
   for (const check of checks) await check();
 });
 
-test('a machine that cannot load RocksDB uses LevelDB, and never starts empty on a migrated directory', async () => {
-  await using cluster = await RealCluster.plan({ nodes: 1, flags: quickFlags });
-  const node = cluster.node(0);
-  const hook = `const { dlopen } = process;
+testWithAndWithoutShards(
+  'a machine that cannot load RocksDB uses LevelDB, and never starts empty on a migrated directory',
+  {},
+  async (shards) => {
+    await using cluster = await RealCluster.plan({ nodes: 1, shards, flags: quickFlags });
+    const node = cluster.node(0);
+    const hook = `const { dlopen } = process;
     process.dlopen = (...all) => { if (all[1].endsWith("rocksdb-js.node")) throw new Error("old glibc"); dlopen(...all); };`;
-  const oldMachine = { NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(hook)}` };
-  node.environment = oldMachine;
-  await restart(node, root, migrate);
-  expect(node.log).toMatch(/keeps using LevelDB.*RocksDB could not be loaded: old glibc/);
-  expect(readdirSync(node.data)).not.toContain('rocksdb');
+    const oldMachine = { NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(hook)}` };
+    node.environment = oldMachine;
+    await restart(node, root, migrate);
+    expect(node.log).toMatch(/keeps using LevelDB.*RocksDB could not be loaded: old glibc/);
+    for (const { data } of node.members) expect(readdirSync(data)).not.toContain('rocksdb');
 
-  node.environment = {};
-  await restart(node, root, migrate);
-  node.environment = oldMachine;
-  await expect(restart(node, root)).rejects.toThrow('RocksDB could not be loaded');
-  expect(await node.exited).toBe(SERVER_EXIT.storage);
-});
+    node.environment = {};
+    await restart(node, root, migrate);
+    node.environment = oldMachine;
+    await expect(restart(node, root)).rejects.toThrow('RocksDB could not be loaded');
+    expect(await node.exited).toBe(SERVER_EXIT.storage);
+  },
+);
 
 async function restart(node: RealNode, checkout: string, flags: readonly string[] = []): Promise<void> {
   if (node.isRunning) expect(await node.kill('SIGTERM')).toBe(SERVER_EXIT.ok);

@@ -6,11 +6,12 @@
 import { randomBytes } from 'node:crypto';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, test } from 'vitest';
+import { expect } from 'vitest';
 import { ClusterClient } from '../../src/cli/client/client.ts';
 import { KeyValueServiceDefinition } from '../../src/gen/kindred/v1/kv.ts';
 import { ConsistencyLevel, Key, Value, WriteOptions } from '../../src/gen/kindred/v1/types.ts';
 import { quickFlags, RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
+import { testWithAndWithoutShards } from '../support/clusters/with-shards.ts';
 import { Loops } from '../support/loops.ts';
 import { TestAuthority } from '../support/tls/test-authority.ts';
 
@@ -80,12 +81,14 @@ async function put(
 
 /** Waits until a write at ALL succeeds through the node, which proves that it can reach every peer. */
 async function reachesAll(node: RealNode, tls: Tls): Promise<void> {
-  const client = new ClusterClient([node.address], { timeoutMs, tls });
-  await until(async () => {
-    await put(client, 'all', ConsistencyLevel.CONSISTENCY_LEVEL_ALL);
-    return true;
-  });
-  client.close();
+  for (const { address } of node.members) {
+    const client = new ClusterClient([address], { timeoutMs, tls });
+    await until(async () => {
+      await put(client, 'all', ConsistencyLevel.CONSISTENCY_LEVEL_ALL);
+      return true;
+    });
+    client.close();
+  }
 }
 
 async function certify(folder: string, node: RealNode, authority: TestAuthority): Promise<void> {
@@ -94,97 +97,103 @@ async function certify(folder: string, node: RealNode, authority: TestAuthority)
   writeFileSync(join(folder, `${node.id}.crt`), certificate);
 }
 
-test('enables TLS step by step on a running cluster, and then switches to a new CA', {
-  tags: 'slow',
-}, async () => {
-  await using cluster = await RealCluster.start({
-    flags: quickFlags,
-    settings: ['tls.reload_ms=50', 'limits.handshake_ms_max=60000'],
-  });
-  const folder = join(cluster.directory, 'certs');
-  mkdirSync(folder);
-  const [old, next] = [await TestAuthority.create(), await TestAuthority.create()];
-  const ca = join(folder, 'ca.crt');
-  writeFileSync(ca, old.certificate);
-  for (const node of cluster.nodes) await certify(folder, node, old);
-  const shown = await old.issue('client', 'alice');
-  const tls = { ca: old.certificate + next.certificate, cert: shown.certificate, key: shown.key };
-  const settings = (node: RealNode, clients: string, peers: string): string[] =>
-    Object.entries({
-      certificate: join(folder, `${node.id}.crt`),
-      key: join(folder, `${node.id}.key`),
-      ca,
-      clients,
-      peers,
-      client_certificates: 'required',
-    }).flatMap(([name, value]) => ['--set', `tls.${name}=${value}`]);
-
-  const writer = new Writer(cluster.nodes.map(({ address }) => address));
-  const shownTo = new Map<RealNode, Tls>();
-  const restart = async (node: RealNode, clients: string, peers: string): Promise<void> => {
-    expect(await node.kill('SIGTERM')).toBe(0);
-    node.start(settings(node, clients, peers));
-    await node.ready();
-    shownTo.set(node, clients === 'required' ? tls : undefined);
-    // The peers must reconnect to this node before the next one stops.
-    for (const each of cluster.nodes) await reachesAll(each, shownTo.get(each));
-  };
-  for (const node of cluster.nodes) await restart(node, 'optional', 'optional');
-  await writer.move(tls);
-  for (const node of cluster.nodes) await restart(node, 'optional', 'preferred');
-  for (const node of cluster.nodes) await restart(node, 'required', 'required');
-
-  /** Runs `change`, and waits until every node has reloaded its certificates. */
-  const reloaded = async (change: () => Promise<void> | void): Promise<void> => {
-    const taken = (node: RealNode): number => node.log.split('loaded new certificates').length;
-    const before = cluster.nodes.map(taken);
-    await change();
-    await until(async () => cluster.nodes.every((node, index) => taken(node) > (before[index] as number)));
-  };
-  // A write that began during the last restart may still fail over.
-  await writer.acknowledgedMoreThan(writer.acknowledged.length);
-  const failuresOfRestarts = writer.failures.length;
-  for (let round = 1; round <= 20; round++) {
-    await reloaded(async () => {
-      for (const node of cluster.nodes) await certify(folder, node, old);
+testWithAndWithoutShards(
+  'enables TLS step by step on a running cluster, and then switches to a new CA',
+  {
+    tags: 'slow',
+  },
+  async (shards) => {
+    await using cluster = await RealCluster.start({
+      shards,
+      flags: quickFlags,
+      settings: ['tls.reload_ms=50', 'limits.handshake_ms_max=60000'],
     });
-    for (const node of cluster.nodes) {
-      // Use a new connection to a single node, so that failover can't hide an error.
-      const client = new ClusterClient([node.address], { timeoutMs, tls });
-      await put(client, `round ${round}`, ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM);
-      client.close();
-    }
-  }
-  await reloaded(() => writeFileSync(ca, old.certificate + next.certificate));
-  await reloaded(async () => {
-    for (const node of cluster.nodes) await certify(folder, node, next);
-  });
-  const renewed = await next.issue('client', 'alice');
-  const newTls = { ca: next.certificate, cert: renewed.certificate, key: renewed.key };
-  await writer.move(newTls);
-  await reloaded(() => writeFileSync(ca, next.certificate));
-  for (const node of cluster.nodes) await reachesAll(node, newTls);
-  expect(writer.failures.slice(failuresOfRestarts)).toEqual([]);
-  const [first] = cluster.nodes as [RealNode];
-  expect(await first.kill('SIGTERM')).toBe(0);
-  first.start(settings(first, 'required', 'required'));
-  await first.ready();
-  await reachesAll(first, newTls);
-  await expect(put(new ClusterClient([first.address], { timeoutMs, tls }), 'x', 3)).rejects.toThrow(
-    /signed by an untrusted certificate authority/,
-  );
+    const folder = join(cluster.directory, 'certs');
+    mkdirSync(folder);
+    const [old, next] = [await TestAuthority.create(), await TestAuthority.create()];
+    const ca = join(folder, 'ca.crt');
+    writeFileSync(ca, old.certificate);
+    for (const node of cluster.nodes) await certify(folder, node, old);
+    const shown = await old.issue('client', 'alice');
+    const tls = { ca: old.certificate + next.certificate, cert: shown.certificate, key: shown.key };
+    const settings = (node: RealNode, clients: string, peers: string): string[] =>
+      Object.entries({
+        certificate: join(folder, `${node.id}.crt`),
+        key: join(folder, `${node.id}.key`),
+        ca,
+        clients,
+        peers,
+        client_certificates: 'required',
+      }).flatMap(([name, value]) => ['--set', `tls.${name}=${value}`]);
 
-  await writer.acknowledgedMoreThan(100);
-  await writer.stop();
-  const reader = new ClusterClient(
-    cluster.nodes.map(({ address }) => address),
-    { timeoutMs, tls: newTls },
-  );
-  for (const name of writer.acknowledged) {
-    const key = Key.create({ key: Buffer.from(name) });
-    const request = { key, options: undefined };
-    const { state } = await reader.read((node) => node.call(KeyValueServiceDefinition, 'get', request));
-    expect([name, state]).toEqual([name, 1]);
-  }
-  reader.close();
-});
+    const writer = new Writer(cluster.nodes.map(({ address }) => address));
+    const shownTo = new Map<RealNode, Tls>();
+    const restart = async (node: RealNode, clients: string, peers: string): Promise<void> => {
+      expect(await node.kill('SIGTERM')).toBe(0);
+      node.start(settings(node, clients, peers));
+      await node.ready();
+      shownTo.set(node, clients === 'required' ? tls : undefined);
+      // The peers must reconnect to this node before the next one stops.
+      for (const each of cluster.nodes) await reachesAll(each, shownTo.get(each));
+    };
+    for (const node of cluster.nodes) await restart(node, 'optional', 'optional');
+    await writer.move(tls);
+    for (const node of cluster.nodes) await restart(node, 'optional', 'preferred');
+    for (const node of cluster.nodes) await restart(node, 'required', 'required');
+
+    /** Runs `change`, and waits until every node has reloaded its certificates. */
+    const reloaded = async (change: () => Promise<void> | void): Promise<void> => {
+      const taken = (): number[] =>
+        cluster.nodes.flatMap((node) => node.timesLogged('loaded new certificates'));
+      const before = taken();
+      await change();
+      await until(async () => taken().every((count, index) => count > (before[index] as number)));
+    };
+    // A write that began during the last restart may still fail over.
+    await writer.acknowledgedMoreThan(writer.acknowledged.length);
+    const failuresOfRestarts = writer.failures.length;
+    for (let round = 1; round <= 20; round++) {
+      await reloaded(async () => {
+        for (const node of cluster.nodes) await certify(folder, node, old);
+      });
+      for (const node of cluster.nodes) {
+        // Use a new connection to a single node, so that failover can't hide an error.
+        const client = new ClusterClient([node.address], { timeoutMs, tls });
+        await put(client, `round ${round}`, ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM);
+        client.close();
+      }
+    }
+    await reloaded(() => writeFileSync(ca, old.certificate + next.certificate));
+    await reloaded(async () => {
+      for (const node of cluster.nodes) await certify(folder, node, next);
+    });
+    const renewed = await next.issue('client', 'alice');
+    const newTls = { ca: next.certificate, cert: renewed.certificate, key: renewed.key };
+    await writer.move(newTls);
+    await reloaded(() => writeFileSync(ca, next.certificate));
+    for (const node of cluster.nodes) await reachesAll(node, newTls);
+    expect(writer.failures.slice(failuresOfRestarts)).toEqual([]);
+    const [first] = cluster.nodes as [RealNode];
+    expect(await first.kill('SIGTERM')).toBe(0);
+    first.start(settings(first, 'required', 'required'));
+    await first.ready();
+    await reachesAll(first, newTls);
+    await expect(put(new ClusterClient([first.address], { timeoutMs, tls }), 'x', 3)).rejects.toThrow(
+      /signed by an untrusted certificate authority/,
+    );
+
+    await writer.acknowledgedMoreThan(100);
+    await writer.stop();
+    const reader = new ClusterClient(
+      cluster.nodes.map(({ address }) => address),
+      { timeoutMs, tls: newTls },
+    );
+    for (const name of writer.acknowledged) {
+      const key = Key.create({ key: Buffer.from(name) });
+      const request = { key, options: undefined };
+      const { state } = await reader.read((node) => node.call(KeyValueServiceDefinition, 'get', request));
+      expect([name, state]).toEqual([name, 1]);
+    }
+    reader.close();
+  },
+);

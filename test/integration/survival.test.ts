@@ -6,7 +6,7 @@
 import { spawnSync } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { expect, test } from 'vitest';
-import { releases } from '../../tools/releases.ts';
+import { releases, releasesWithShards } from '../../tools/releases.ts';
 import {
   atLeast,
   atMost,
@@ -19,6 +19,7 @@ import {
 import { expectCorrect } from '../campaign/expect-correct.ts';
 import { longestGapMs } from '../support/clusters/availability-probe.ts';
 import { MetricSamples } from '../support/clusters/metric-samples.ts';
+import { testWithAndWithoutShards } from '../support/clusters/with-shards.ts';
 import { hints } from '../survival/absence.ts';
 import { crash } from '../survival/crash.ts';
 import { emptiedDisk } from '../survival/empty-disk.ts';
@@ -37,7 +38,6 @@ const small: readonly (readonly [Campaign, { readonly seconds: number; readonly 
   [partition, { seconds: 0, keys: 100 }],
   [oneKey, { seconds: 0, keys: 1_000 }],
   [histories, { seconds: 1, keys: 3 }],
-  [emptiedDisk, { seconds: 3, keys: 500 }],
   [toShards, { seconds: 1, keys: 0 }],
   [lock, { seconds: 1, keys: 1 }],
 ];
@@ -50,6 +50,16 @@ test.each(small.map(([campaign, size]) => [campaign.name, campaign, size] as con
 
 test.each(releases)('upgrade from %s, with three nodes', { tags: 'slow' }, (from) =>
   expectCorrect(upgrade, { seconds: 0, keys: 0, nodes: 3, from }),
+);
+
+test.each(releasesWithShards)(
+  'upgrade from %s, with three machines of two shards',
+  { tags: ['slow', 'shards'], timeout: 600_000 },
+  (from) => expectCorrect(upgrade, { seconds: 0, keys: 0, nodes: 3, shards: 2, from }),
+);
+
+testWithAndWithoutShards('empty-disk, with three nodes and few keys', { tags: 'slow' }, (shards) =>
+  expectCorrect(emptiedDisk, { seconds: 3, keys: 500, nodes: 3, shards }),
 );
 
 test('the command lists the campaigns and rejects invalid arguments', { tags: 'gate' }, () => {

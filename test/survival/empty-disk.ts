@@ -62,19 +62,24 @@ export const emptiedDisk: Campaign = {
     say(`${victim.id} is voting; killing ${killed.id}`);
     await killed.kill('SIGKILL');
     const gone = await countGone(reader, keys);
-    const copied = [...victim.log.matchAll(/copied (\d+) linearizable keys/g)].at(-1)?.[1] ?? 0;
+    const copied = victim.members.reduce((sum, { id }) => sum + keysCopiedBy(id, victim.log), 0);
     return [
       atLeast('operations completed', operations, 1),
       speedTarget(atLeast('operations per second', operations / seconds, completedPerSecondMin)),
       shown('operations that failed', failures),
       shown('operations not sent because too many were in flight', shed),
-      atLeast('keys copied in bulk', Number(copied), (copiedShareMin * keys * copies) / nodes),
+      atLeast('keys copied in bulk', copied, (copiedShareMin * keys * copies) / nodes),
       speedTarget(atMost('time until the new store votes', ms / 1000, votesWithinSeconds, 's')),
       none('sampled keys missing from the new store when it votes', lacking),
       none('sampled keys lost after another node was killed', gone),
     ];
   },
 };
+
+function keysCopiedBy(id: string, log: string): number {
+  const reports = log.matchAll(new RegExp(`"node":"${id}".*copied (\\d+) linearizable keys`, 'g'));
+  return Number([...reports].at(-1)?.[1] ?? 0);
+}
 
 function sampleOf(keys: number): readonly string[] {
   const step = Math.ceil(keys / sampledKeys);
@@ -86,7 +91,10 @@ async function countLacking(owner: RealNode, keys: number): Promise<number> {
   let lacking = 0;
   for (const key of sampleOf(keys)) {
     const replicas = await storedReplicas(owner, { bucket, key });
-    if (replicas.some(({ node, record }) => node === owner.id && record === undefined)) lacking++;
+    if (
+      replicas.some(({ node, record }) => owner.members.some(({ id }) => id === node) && record === undefined)
+    )
+      lacking++;
   }
   return lacking;
 }

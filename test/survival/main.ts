@@ -67,6 +67,7 @@ ${campaigns.map(({ name, describes }) => `  ${name.padEnd(15)} ${describes}`).jo
   --clients N    number of clients (count, exact, linearizable, lock, machines, transfers)
   --from VERSION the release to upgrade from: ${releases.join(' or ')} (default: all for upgrade, the newest for grow --upgrade)
   --nodes N      cluster size, from 3 to 9 (default: 5, or 3 for grow, machines and to-shards); nodes per region in region-* (default: 3)
+  --shards N     shards of each machine (upgrade, empty-disk; default: 1)
   --engine KIND  lsm or btree (default: lsm)
   --seed N       random seed (default: 1)
 `;
@@ -83,6 +84,7 @@ await runScript(help, async (args) => {
       increments: { type: 'string' },
       clients: { type: 'string' },
       nodes: { type: 'string' },
+      shards: { type: 'string' },
       from: { type: 'string' },
       resize: { type: 'boolean', default: false },
       upgrade: { type: 'boolean', default: false },

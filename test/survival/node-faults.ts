@@ -58,7 +58,11 @@ export async function emptyDisk(cluster: RealCluster, number: number): Promise<n
   rmSync(victim.data, { recursive: true });
   victim.start();
   const tookMs = await waitFor(`${victim.id} votes again`, mapWithinMs, async () => {
-    return Math.min(...(await mapVersionsOf(cluster))) >= before + mapsUntilVote;
+    // The shards of a machine may get their votes in different maps.
+    for (const { diagnostics } of victim.members)
+      if (/cannot vote/.test((await diagnostics.getNodeStatus({})).alarms.join())) return false;
+    const versions = await mapVersionsOf(cluster);
+    return new Set(versions).size === 1 && Math.min(...versions) >= before + mapsUntilVote;
   });
   await cluster.ready();
   return tookMs;
@@ -77,5 +81,7 @@ export async function changeWeight(node: RealNode, weight: number): Promise<void
 }
 
 function mapVersionsOf({ nodes }: RealCluster): Promise<number[]> {
-  return Promise.all(nodes.map(async (node) => (await node.clusterStatus()).mapNumber));
+  return Promise.all(
+    nodes.flatMap(({ members }) => members).map(async (node) => (await node.clusterStatus()).mapNumber),
+  );
 }

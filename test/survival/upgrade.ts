@@ -5,7 +5,13 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
-import { checkoutOfRelease, type Release, releaseCommits, releases } from '../../tools/releases.ts';
+import {
+  checkoutOfRelease,
+  type Release,
+  releaseCommits,
+  releases,
+  releasesWithShards,
+} from '../../tools/releases.ts';
 import type { Campaign, CampaignOptions, Figure } from '../campaign/campaign.ts';
 import { startCluster } from '../campaign/campaign-cluster.ts';
 import { ChaosLoad, findingFigures } from '../chaos/chaos-load.ts';
@@ -23,7 +29,8 @@ export const upgrade: Campaign = {
   defaults: { seconds: 5 },
   async run(options) {
     const figures: Figure[] = [];
-    for (const release of options.from === undefined ? releases : [options.from]) {
+    const all = (options.shards ?? 1) > 1 ? releasesWithShards : releases;
+    for (const release of options.from === undefined ? all : [options.from]) {
       options.say(`starting a cluster of release ${release}`);
       const measured = await upgradeFrom(release, options);
       figures.push(...measured.map((figure) => ({ ...figure, what: `from ${release}: ${figure.what}` })));

@@ -188,7 +188,13 @@ function testStep({ paths, pattern, needs = [], ...step }: TestGroup): Step {
     ...[...excluded].map((path) => `--exclude=${path.endsWith('/') ? `${path}**` : path}`),
     ...(pattern === undefined ? [] : [`--testNamePattern=${pattern}`]),
   ];
-  const command = npm('test:slow', '--tags-filter=slow', ...filters, '--maxWorkers=1');
+  const command = npm(
+    'test:slow',
+    '--tags-filter=slow',
+    '--tags-filter=!shards',
+    ...filters,
+    '--maxWorkers=1',
+  );
   // A change to a test selects its own step.
   const gate = typeof step.gate === 'object' ? [...step.gate, ...paths] : step.gate;
   return { phase: 'clusters', ...step, gate, command, isVitest: true, needs: [...packages, ...needs] };
@@ -249,6 +255,13 @@ export const steps: readonly Step[] = [
     gate: ['tools/packaging/'],
   },
   ...allGroups.map(testStep),
+  {
+    name: 'operations-with-shards',
+    phase: 'clusters',
+    command: npm('test:slow', '--tags-filter=shards', 'test/integration/', '--maxWorkers=1'),
+    isVitest: true,
+    needs: packages,
+  },
   {
     name: 'large-disk-recovery',
     phase: 'clusters',

@@ -19,7 +19,7 @@ import {
 } from '../../../src/gen/kindred/v1/topology.ts';
 import { MetricSamples } from './metric-samples.ts';
 import { settledWithinMs } from './settled.ts';
-import { waitFor } from './until.ts';
+import { until, waitFor } from './until.ts';
 
 const logKept = 200_000;
 const askMs = 30_000;
@@ -85,6 +85,15 @@ export class RealNode {
     return this.#child?.pid;
   }
 
+  /** The processes that hold the stores: the running shards, or else the node itself. */
+  get memberPids(): readonly number[] {
+    if (!this.isRunning) return [];
+    if (this.members.length === 1) return [this.pid as number];
+    const { stdout, error } = spawnSync('pgrep', ['-P', `${this.pid}`], { encoding: 'utf8' });
+    if (error !== undefined) throw error;
+    return stdout.match(/\d+/g)?.map(Number) ?? [];
+  }
+
   get isRunning(): boolean {
     return this.#child?.exitCode === null && this.#child.signalCode === null;
   }
@@ -128,13 +137,11 @@ export class RealNode {
 
   /** SIGKILL, SIGSTOP and SIGCONT simulate faults, so they affect a whole machine. Other signals go only to its supervisor. */
   signal(signal: NodeJS.Signals): void {
-    if (this.members.length > 1 && this.isRunning && /^SIG(KILL|STOP|CONT)$/.test(signal)) {
-      const { stdout, error } = spawnSync('pgrep', ['-P', `${this.pid}`], { encoding: 'utf8' });
-      if (error !== undefined) throw error;
-      const shards = stdout.match(/\d+/g) ?? [];
+    if (this.members.length > 1 && /^SIG(KILL|STOP|CONT)$/.test(signal)) {
+      const shards = this.memberPids;
       // A frozen shard can't exit with its supervisor, so whatever cleans up after this run must know about it.
-      for (const pid of shards) this.onStart?.(Number(pid));
-      for (const pid of shards) signalIfRunning(Number(pid), signal);
+      for (const pid of shards) this.onStart?.(pid);
+      for (const pid of shards) signalIfRunning(pid, signal);
     }
     this.#child?.kill(signal);
   }
@@ -153,6 +160,19 @@ export class RealNode {
     });
     if (!this.isRunning)
       throw new Error(`${this.id} is not ready: exited with ${await this.#exited}\n${this.#log}`);
+  }
+
+  /** Returns the number of log lines with this text, for each member. */
+  timesLogged(text: string): readonly number[] {
+    const lines = this.#log.split('\n').filter((line) => line.includes(text));
+    return this.members.map(({ id }) => lines.filter((line) => line.includes(`"node":"${id}"`)).length);
+  }
+
+  /** Waits until every member has logged this text. */
+  async logged(text: string): Promise<void> {
+    await until(async () => !this.timesLogged(text).includes(0)).catch((cause: unknown) => {
+      throw new Error(`${this.id} did not log "${text}":\n${this.#log}`, { cause });
+    });
   }
 
   async clusterStatus(): Promise<ClusterStatus> {
