@@ -1,13 +1,14 @@
 /** Helpers for commands that call every node of a cluster. */
 
 import type { Command } from 'commander';
-import type { NodeIdentities } from '../../backup/core/cluster-identity.ts';
-import { nodeIdentities } from '../../backup/repository/node-identities.ts';
+import { memberIdentity } from '../../admin/core/discovery.ts';
+import { nodeId } from '../../core/identity.ts';
 import { Semaphore } from '../../env/async.ts';
 import { ClusterServiceDefinition } from '../../gen/kindred/v1/cluster.ts';
 import {
   type NodeState,
   nodeStateToJSON,
+  type PlacementNode,
   Topology,
   TopologyServiceDefinition,
 } from '../../gen/kindred/v1/topology.ts';
@@ -71,19 +72,30 @@ export async function clusterNodes(
 async function verifiedNodes(client: ClusterClient): Promise<readonly ClusterNode[]> {
   const { endpoint, topology } = await reportedTopology(client);
   const { clusterId } = topology;
-  let identities: Promise<NodeIdentities> | undefined;
+  let members: Promise<readonly PlacementNode[]> | undefined;
   const identityOf = async (id: string): Promise<number | undefined> => {
-    identities ??= nodeIdentities(client, clusterId).catch((error: unknown) => {
-      // The identities come with the placement of the default bucket, which may be off limits or deleted.
-      if (['PERMISSION_DENIED', 'NOT_FOUND'].includes(asFailure(error).code)) return {};
-      throw error;
-    });
-    return (await identities)[id];
+    members ??= placedMembers(client);
+    const identity = (await members).find((member) => member.id === id)?.identity;
+    // Loaded on demand, because most commands don't need it.
+    const { hash64 } = await import('../../env/xxhash.ts');
+    // The endpoint reports a placeholder for a member whose store it doesn't know.
+    return identity === memberIdentity(hash64, clusterId, nodeId(id), undefined) ? undefined : identity;
   };
   return routedNodes(topology, endpoint).map((node) => ({
     ...node,
     verify: verifier({ id: node.id, clusterId }, () => identityOf(node.id)),
   }));
+}
+
+/** Returns no members if the default bucket, whose placement lists their identities, is off limits or deleted. */
+async function placedMembers(client: ClusterClient): Promise<readonly PlacementNode[]> {
+  const request = { bucket: 'default', allRegions: true, endpoints: [] };
+  try {
+    return (await client.query(TopologyServiceDefinition, 'getPlacement', request)).nodes;
+  } catch (error) {
+    if (['PERMISSION_DENIED', 'NOT_FOUND', 'UNIMPLEMENTED'].includes(asFailure(error).code)) return [];
+    throw error;
+  }
 }
 
 /** Maps each member's ID to `up`, `suspect` or `failed`, according to the first node that responds. Throws CallFailure. */
