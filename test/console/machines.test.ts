@@ -31,6 +31,17 @@ test('shows one row for each machine, and expands only a shard that is down', {
   await expect.poll(rows('Members'), poll).toEqual(machines);
   await expect.poll(rows('Who sees whom'), poll).toEqual(machines);
 
+  await visit('Cluster');
+  await card('Repairs').getByText('Sync the keys on n1 with').waitFor();
+  await page.getByRole('button', { name: 'Start a repair' }).click();
+  await page.getByRole('dialog').getByRole('button', { name: 'Start', exact: true }).click();
+  // On a busy machine, the repair may skip a peer that looks suspect.
+  await card('Repairs')
+    .getByText(/^(Done|Incomplete)$/)
+    .waitFor();
+  expect(await card('Repairs').locator('strong').allTextContents()).toEqual(['Repair of all buckets on n1']);
+  await visit('Nodes');
+
   const shard = execFileSync('pgrep', ['-P', `${cluster.node(2).pid}`, '-f', 'node n3-1'], {
     encoding: 'utf8',
   });
