@@ -28,8 +28,9 @@ export function requireStoredShards(config: Config): void {
   const { machine, path } = placeOf(config);
   const text = (count: number): string => (count === 1 ? 'no shards' : `${count} shards`);
   throw new ConfigError([
-    `${machine} is configured with ${text(shards)}, but the data in ${path} was written with ${isExact ? '' : 'at least '}${text(stored)}. Undo the change. To use another ` +
-      'number of shards, start a machine with a new ID and an empty directory, and run "kindred cluster plan --replace" (docs/operating/growing.md)',
+    `${machine} is configured with ${text(shards)}, but the data in ${path} was written with ${isExact ? '' : 'at least '}${text(stored)}. Undo the change, or ` +
+      'correct the path if it holds the data of another node or shard. To use another number of shards, start a machine with a new ID ' +
+      'and an empty directory, and run "kindred cluster plan --replace" (docs/operating/growing.md)',
   ]);
 }
 
