@@ -155,6 +155,7 @@ export const testGroups: readonly TestGroup[] = [
     gate: ['src/dev/', 'src/server/', 'src/supervisor/'],
   },
   { name: 'django', paths: integration('django'), needs: ['python'] },
+  { name: 'web-sessions', paths: integration('web-sessions-page'), needs: ['java'] },
   { name: 'released-clients', paths: integration('released-clients'), needs: ['go', 'python'] },
   { name: 'core', paths: ['test/model/', 'test/property/'], phase: 'check', gate: coreFolders },
   {
