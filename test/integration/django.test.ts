@@ -115,7 +115,8 @@ async function startShop(): Promise<(view: string, cookie?: string, status?: num
 
   const address = `127.0.0.1:${await freePortBase(1)}`;
   const flags = ['--preload', '--workers', `${workers}`, '--bind', address, '--timeout', '300'];
-  const gunicorn = spawn('venv/bin/gunicorn', [...flags, '--no-control-socket', 'shop'], {
+  const program = join(folder, 'venv/bin/gunicorn');
+  const gunicorn = spawn(program, [...flags, '--no-control-socket', 'shop'], {
     cwd: folder,
     stdio: ['ignore', 'ignore', 'pipe'],
   });
