@@ -108,6 +108,13 @@ export class OperationDirectory {
       .sort((a, b) => compareTimes(b.startedAt, a.startedAt));
   }
 
+  /** Returns the running operations of each member that responds in time. */
+  async runningOnResponsive({ members }: Subject, deadlineMs: number): Promise<LongRunning[]> {
+    const asked = AskOperations.create({ runningOnly: true });
+    const results = await Promise.allSettled(members.map((node) => this.#ask(node, asked, deadlineMs)));
+    return results.flatMap((one) => (one.status === 'fulfilled' ? one.value.reports.map(operationOf) : []));
+  }
+
   #parse(id: string): { readonly name: string; readonly subject: Subject | undefined } {
     const name = nameIn(id);
     const subject =

@@ -45,6 +45,8 @@ const deletePermission: Permission<StartDeleteRequest> = {
 const watchMs = 200;
 /** The time that a watch waits for each response of the operation's node. */
 const watchCallMs = 5_000;
+/** The longest time that a range deletion waits for the other shards to say whether they are running one. */
+const idleCheckMs = 1_000;
 
 /**
  * The maximum number of concurrent barriers. Callers can't share a running barrier, because it covers only
@@ -55,7 +57,7 @@ const barrierMsDefault = 600_000;
 const barrierMsMax = 86_400_000;
 
 export function operationService(dependencies: OperationServiceDependencies): Service {
-  const { members, layout } = dependencies;
+  const { env, members, layout } = dependencies;
   const directory = new OperationDirectory(dependencies, (request, name) =>
     startRepair(dependencies, request, name),
   );
@@ -63,7 +65,12 @@ export function operationService(dependencies: OperationServiceDependencies): Se
   const checkIdle = async (kind: keyof typeof textOf, call: Call): Promise<void> => {
     const subject = members.subjectOf(call);
     if (subject.members.length === 1) return;
-    const running = (await directory.list(subject, true, call.deadlineMs)).find((one) => one.kind === kind);
+    const nowMs = env.clock.monotonicMs();
+    // A repair runs on every shard. A deletion runs on one, and must not fail because another has crashed or hangs.
+    const operations = await (kind === 'repair'
+      ? directory.list(subject, true, call.deadlineMs)
+      : directory.runningOnResponsive(subject, nowMs + Math.min(idleCheckMs, (call.deadlineMs - nowMs) / 2)));
+    const running = operations.find((one) => one.kind === kind);
     if (running !== undefined) throw alreadyRunning(textOf[kind], running);
   };
   return service(

@@ -212,6 +212,15 @@ describe('administration through any member', { tags: 'slow' }, () => {
     await expect(on('a-1').cancelOperation({ id })).rejects.toThrow('operation not found on a-0');
   });
 
+  test.for(['crashed', 'hung'])('a deletion starts while another shard has just %s', async (fault) => {
+    const cluster = await filledMachines();
+    const others = cluster.ids.filter((id) => id !== 'a-1');
+    if (fault === 'crashed') cluster.node('a-1').kill();
+    else cluster.separate(['a-1'], others);
+    const { operation } = await cluster.node('a-0').operations.startDelete(slowDeletion, about('a'));
+    expect(operation?.state).toBe(State.STATE_RUNNING);
+  });
+
   test("a machine's repair covers all its shards, and is done only if every one is", async () => {
     const cluster = await filledMachines();
     const { operations } = cluster.node('b-0');
