@@ -16,6 +16,8 @@ export type AuditEvent =
       readonly method: string;
       readonly identity: string;
       readonly request: unknown;
+      /** The node or machine that the client named. It may have executed the call, but doesn't log it. */
+      readonly addressedTo?: string;
       readonly outcome: 'done' | 'failed';
     }
   | {

@@ -20,6 +20,7 @@ export function audited(service: Service, audit: Pick<AuditLog, 'record'> | unde
         method: method.name,
         identity,
         request: shown(request),
+        ...(call.node !== undefined && { addressedTo: call.node }),
       } as const;
       try {
         const response = await handle(request, call);

@@ -1,0 +1,27 @@
+import { expect, test } from 'vitest';
+import { partial } from '../../test/support/fakes/partial.ts';
+import type { AuditEvent } from '../access/audit-log.ts';
+import { onCluster } from '../core/permission.ts';
+import { OperationServiceDefinition } from '../gen/kindred/v1/operation.ts';
+import type { Service } from '../grpc-server/service.ts';
+import { audited } from './audited-service.ts';
+
+test('the audit log names the node or machine that a call was addressed to', async () => {
+  const events: AuditEvent[] = [];
+  const operations = partial<Service>({
+    definition: OperationServiceDefinition,
+    handlers: { startRepair: async () => ({}) },
+    permissions: { startRepair: onCluster('operate') },
+  });
+  const { handlers } = audited(operations, { record: (event) => void events.push(event) });
+  await handlers['startRepair']?.({}, { node: 'b' });
+  await handlers['startRepair']?.({}, {});
+  const event = {
+    event: 'administration',
+    method: 'StartRepair',
+    identity: '',
+    request: {},
+    outcome: 'done',
+  };
+  expect(events).toStrictEqual([{ ...event, addressedTo: 'b' }, event]);
+});
