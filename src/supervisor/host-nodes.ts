@@ -226,9 +226,14 @@ export class HostNodes {
   }
 
   #fail(id: string, exitCode: number): void {
-    const [{ config }] = this.#nodes as [HostNode];
+    const { config } = this.#nodes.find((node) => node.id === id) as HostNode;
     const machine = machineOf(ownMember(config));
-    const msg = `machine ${machine} is stopping, because its shard ${id} could not start: see that shard's last log lines`;
+    // A shard's advice is that of a node. Applied to the machine's directory, it would destroy the healthy shards' data.
+    const scope =
+      exitCode === SERVER_EXIT.storage
+        ? `. If they advise an empty data directory, empty only ${config.storage.path}`
+        : '';
+    const msg = `machine ${machine} is stopping, because its shard ${id} could not start: see that shard's last log lines${scope}`;
     this.#say('fatal', msg, { node: id, exitCode });
     this.#failure = exitCode;
     this.#ports?.close();

@@ -205,6 +205,20 @@ test("a shard restarts with its machine's settings and the current certificate",
   for (const line of log.split('\n').slice(0, -1)) expect(JSON.parse(line)).toHaveProperty('msg');
 });
 
+test('a machine names the only directory that a storage failure concerns', async () => {
+  const fails = 'data:text/javascript,if (process.argv.includes("n1-1")) process.exit(3)';
+  await using cluster = await RealCluster.plan({
+    nodes: 1,
+    shards: 2,
+    flags,
+    nodeFlags: ['--import', fails],
+  });
+  const machine = cluster.node(0);
+  machine.start();
+  expect(await machine.exited).toBe(3);
+  expect(machine.log).toContain(`empty only ${machine.members[1]?.data}`);
+});
+
 test("a shard's plain text becomes JSON in the machine's log", async () => {
   const prints =
     'data:text/javascript,if (process.argv.includes("n1-1")) { console.error("\\nno memory"); process.exit(2); }';
