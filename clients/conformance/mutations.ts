@@ -217,13 +217,13 @@ export const mutations: readonly Mutation[] = [
       // Every node must be stale, because the client may fetch the table from a node that it hasn't asked before.
       {
         file: 'src/admin/topology-service.ts',
-        was: 'const { buckets, hash64, placementFor } = layout;',
+        was: 'const { buckets, hash64 } = layout;',
         becomes:
-          'const { buckets, hash64, placementFor } = layout;\n  const first = new Map([...buckets.values()].map((bucket) => [bucket.replication, placementFor(stableClassOf(bucket))]));',
+          'const { buckets, hash64 } = layout;\n  const first = new Map([...buckets.values()].map((bucket) => [bucket.replication, layout.placementFor(stableClassOf(bucket))]));',
       },
       {
         file: 'src/admin/topology-service.ts',
-        was: 'placementMessage(dependencies, placementFor(stableClassOf(bucket)), region, endpoints)',
+        was: 'placementMessage(dependencies, placementOf(bucket), region, endpoints)',
         becomes: 'placementMessage(dependencies, first.get(bucket.replication), region, endpoints)',
       },
     ],
