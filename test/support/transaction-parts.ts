@@ -41,6 +41,10 @@ export function atLeast(name: string, bound: number): Check {
   return Check.create({ key: key(name), test: { $case: 'atLeast', value: { value: String(bound) } } });
 }
 
+export function atMost(name: string, bound: number, ...path: string[]): Check {
+  return { key: key(name), test: { $case: 'atMost', value: { path, value: String(bound) } } };
+}
+
 export function transfer(
   from: string,
   to: string,

@@ -200,14 +200,20 @@ function testOf({ test }: Check, { valueBytesMax }: Bucket): Test {
   const isLower = test.$case === 'atLeast';
   const path = pathOf(test.value.path, isLower ? 'at_least.path' : 'at_most.path');
   const bound = BigInt(test.value.value);
-  return (state) => (isLower ? countOf(state, path) >= bound : countOf(state, path) <= bound);
+  return (state) => {
+    const count = countOf(state, path);
+    // If another kind of value counted as zero, it would pass an upper bound however large it is.
+    return isLower ? (count ?? 0n) >= bound : count !== undefined && count <= bound;
+  };
 }
 
-function countOf({ value }: LinearizableRecord, path: Path): bigint {
+/** Returns zero if there is nothing at the path, and `undefined` if there is only another kind of value. */
+function countOf({ value }: LinearizableRecord, path: Path): bigint | undefined {
   const content = value && decodeContent(value);
-  if (content?.kind !== 'merged') return 0n;
-  const [counter] = valuesOf(content.fields.filter((field) => isSameField(field, { path, type: 'count' })));
-  return counter?.type === 'count' ? counter.value : 0n;
+  if (content === undefined) return 0n;
+  if (content.kind !== 'merged') return undefined;
+  const values = valuesOf(content.fields.filter((field) => isSameField(field, { path, type: field.type })));
+  return values.length === 0 ? 0n : values.find((each) => each.type === 'count')?.value;
 }
 
 function changeOf(

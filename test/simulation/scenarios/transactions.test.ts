@@ -6,6 +6,7 @@ import { ErrorReason, WriteOutcome } from '../../../src/gen/kindred/v1/types.ts'
 import {
   add,
   atLeast,
+  atMost,
   bank,
   check,
   key,
@@ -55,6 +56,15 @@ test('applies all mutations or none, and names the first check that failed', asy
   );
   expect(await scanned()).toEqual(['a', 'n']);
   expect(await scanned(ScanRequest_Content.CONTENT_GROUPS)).toEqual([]);
+});
+
+test("an upper bound doesn't mistake another kind of value for zero", async () => {
+  await cluster.put('n1', 'bank:plain', '500');
+  const changes = [{ path: ['views'], change: { $case: 'countUp', value: '500' } as const }];
+  await via().update({ key: key('map'), changes });
+  const checks = [atMost('plain', 9), atMost('map', 9, 'views'), atMost('map', 9, 'likes'), atMost('new', 9)];
+  const results = await Promise.all(checks.map((each) => via().transact({ checks: [each] })));
+  expect(results.map(({ applied }) => applied)).toEqual([false, false, true, true]);
 });
 
 test('a request ID cannot be reused with another TTL', async () => {
