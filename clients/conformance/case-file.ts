@@ -184,7 +184,11 @@ const checked = {
 };
 
 const reply: z.ZodType<ScriptedReply> = z.union([
-  z.strictObject({ succeed: z.literal(true), paddingBytes: z.number().int().positive().optional() }),
+  z.strictObject({
+    succeed: z.literal(true),
+    paddingBytes: z.number().int().positive().optional(),
+    isLinearizable: z.boolean().optional(),
+  }),
   z.strictObject({
     fail: z.strictObject({
       code: z.string(),

@@ -20,7 +20,13 @@ import {
   ProbeServiceDefinition,
   TopologyServiceDefinition,
 } from '../../src/gen/kindred/v1/topology.ts';
-import { ErrorDetail, ErrorReason, WriteOptions, WriteOutcome } from '../../src/gen/kindred/v1/types.ts';
+import {
+  ConsistencyLevel,
+  ErrorDetail,
+  ErrorReason,
+  WriteOptions,
+  WriteOutcome,
+} from '../../src/gen/kindred/v1/types.ts';
 import { WatchServiceDefinition } from '../../src/gen/kindred/v1/watch.ts';
 import { durationOfMs } from '../../src/grpc-server/protobuf-time.ts';
 import { reject, ScriptedServer } from '../../test/support/grpc/scripted-server.ts';
@@ -33,6 +39,8 @@ export type ScriptedReply =
       readonly succeed: true;
       /** Enlarges a get response with an unknown field, which the testee doesn't have to report back. */
       readonly paddingBytes?: number | undefined;
+      /** Makes a get respond as it does for a new key of a linearizable bucket. */
+      readonly isLinearizable?: boolean | undefined;
     }
   | {
       readonly fail: {
@@ -76,6 +84,10 @@ const unknownField = 1_000;
 const report = { coordinator: 'scripted', topologyEpoch: 1 };
 
 const written = { context, dot: { replica: 1, epoch: 1, counter: 1 }, report, versionsHeld: 1 };
+const linearizableRead = {
+  revision: 0,
+  report: { ...report, achieved: ConsistencyLevel.CONSISTENCY_LEVEL_LINEARIZABLE },
+};
 
 /** Encodes a get response with the padding that the script asks for. */
 const responseType = {
@@ -163,7 +175,10 @@ export class ScriptedNode {
     return (request, call) => {
       this.#record(method, request, call);
       const reply = this.#replies.shift() ?? { succeed: true };
-      if ('succeed' in reply) return { ...respond(request), paddingBytes: reply.paddingBytes };
+      if ('succeed' in reply) {
+        const { paddingBytes, isLinearizable } = reply;
+        return { ...respond(request), ...(isLinearizable && linearizableRead), paddingBytes };
+      }
       const { code, detail } = reply.fail;
       return reject(call, codeOf(code), 'scripted failure', detail && detailOf(detail));
     };

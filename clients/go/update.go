@@ -127,7 +127,7 @@ type update struct {
 	// write's context.
 	versions []Version
 	context  CausalContext
-	// linearizable is true if the last read found a value in a linearizable bucket.
+	// linearizable is true if a read has shown that the bucket is linearizable.
 	linearizable bool
 }
 
@@ -313,10 +313,11 @@ func (u *update) read(ctx context.Context, more ...ReadOption) (*Value, error) {
 			return nil, u.conflict(false, fmt.Errorf("resolver: %w", err))
 		}
 		return merged, nil
-	default:
-		u.versions = nil
-		return nil, nil
+	case *Absent:
+		u.linearizable = r.Report.Achieved == Linearizable
 	}
+	u.versions = nil
+	return nil, nil
 }
 
 // write applies a Change to the key. If the write succeeds, it discards the versions from the last read, which are
@@ -325,6 +326,11 @@ func (u *update) write(ctx context.Context, change Change) (*WriteResult, error)
 	result, err := u.send(ctx, change)
 	if err == nil {
 		u.versions, u.context = nil, result.Context
+	}
+	// A linearizable key's leader replays a write that was applied, so a conflict also rules out the attempts that got
+	// no response.
+	if e, ok := errors.AsType[*Error](err); ok && u.linearizable && e.Reason == ReasonConflict {
+		e.Outcome = OutcomeNotApplied
 	}
 	return result, err
 }

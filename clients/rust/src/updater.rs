@@ -125,6 +125,7 @@ impl<'a> Updater<'a> {
                 Some(ttl) => Some(put_request::Expiry::Ttl(wire_duration(ttl))),
                 None => kept_expiry(&found).filter(|_| self.keep_expiry),
             };
+            let is_linearizable = found.revision().is_some();
             let current = self.resolve(found, false).map_err(not_applied)?;
             let value = match change(current.value.as_ref()).map_err(not_applied)? {
                 Change::Keep => return Ok(current),
@@ -137,9 +138,14 @@ impl<'a> Updater<'a> {
                 .await
             {
                 Ok(written) => return Box::pin(self.resolve_siblings(value, written, races)).await,
-                Err(error) if is_lost_race(&error) => {
+                // A linearizable key's leader replays a write that was applied, so a conflict also rules out the attempts
+                // that got no response.
+                Err(error)
+                    if is_lost_race(&error)
+                        || (is_linearizable && error.reason() == ErrorReason::Conflict) =>
+                {
                     if races.lost + 1 >= self.client.inner.update_attempts || !races.pause().await {
-                        let error = error.with_message(
+                        let error = not_applied(error).with_message(
                             "other clients kept writing the key first, so the update gave up",
                         );
                         return Err(error.after_lost_races(UnresolvedConflict {

@@ -135,7 +135,7 @@ class Update {
       try {
         written = await this.#write(value, found.context, this.#expiry(found));
       } catch (error) {
-        if (!isLostRace(error)) throw error;
+        if (!isLostRace(error) && !isFinalConflict(error, found)) throw error;
         if (this.#attempts >= this.#attemptsMax || !(await this.#pause())) throw this.#lost(found, error);
         continue;
       }
@@ -290,6 +290,11 @@ function isLostRace(error: unknown): boolean {
     error.reason !== undefined &&
     lostRace.has(error.reason)
   );
+}
+
+/** A linearizable key's leader replays a write that was applied, so a conflict also rules out the attempts that got no response. */
+function isFinalConflict(error: unknown, found: GetResult): boolean {
+  return found.revision !== undefined && error instanceof KindredError && error.reason === 'CONFLICT';
 }
 
 /** Reports whether the vector clock covers the dot. */

@@ -114,7 +114,10 @@ def update(
                 write=write,
             )
         except KindredError as error:
-            if not _lost_race(error):
+            # A linearizable key's leader replays a write that was applied, so a conflict also rules out the
+            # attempts that got no response.
+            is_final = seen.revision is not None and error.reason is Reason.CONFLICT
+            if not (is_final or _lost_race(error)):
                 raise
             lost = error
             if (yield from races.pause()):

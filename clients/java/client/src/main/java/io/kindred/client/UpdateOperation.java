@@ -175,7 +175,10 @@ final class UpdateOperation {
   private void writeFailed(KindredException error, GetResult state) {
     boolean lost =
         error.outcome() == WriteOutcome.NOT_APPLIED && LOST_RACE.contains(error.reason());
-    if (!lost) {
+    // A linearizable key's leader replays a write that was applied, so a conflict also rules out
+    // the attempts that got no response.
+    boolean isFinal = state.revision().isPresent() && error.reason() == ErrorReason.CONFLICT;
+    if (!lost && !isFinal) {
       fail(error);
     } else if (begun >= options.attemptsMax() || !pause(this::read)) {
       fail(
