@@ -15,7 +15,7 @@ func TextCodec() Codec[string] { return textCodec{} }
 
 type bytesCodec struct{}
 
-func (bytesCodec) ContentType() string                 { return "application/octet-stream" }
+func (bytesCodec) ContentType() string                 { return "" }
 func (bytesCodec) Encode(value []byte) ([]byte, error) { return value, nil }
 
 // Decode makes a copy, so that an update's function or a resolver can change the value in place.
@@ -25,7 +25,7 @@ var errInvalidText = errors.New("the text is not valid UTF-8")
 
 type textCodec struct{}
 
-func (textCodec) ContentType() string { return "text/plain; charset=utf-8" }
+func (textCodec) ContentType() string { return "" }
 
 func (textCodec) Encode(value string) ([]byte, error) {
 	if !utf8.ValidString(value) {

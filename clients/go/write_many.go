@@ -138,10 +138,11 @@ func summarize(op operation, mutations []Mutation, failed map[string]*Error) *Er
 	summary.Op, summary.RequestID = op.name, RequestID{}
 	summary.Message = fmt.Sprintf("%d of %d writes failed, starting with key %q: %s", len(failed), len(mutations), key, summary.Message)
 	for _, e := range failed {
-		summary.SafeToRetry = summary.SafeToRetry && e.SafeToRetry
 		if e.Outcome != OutcomeNotApplied || len(failed) < len(mutations) {
 			summary.Outcome = OutcomeUnknown
 		}
 	}
+	// A second call has new request IDs, so it could overwrite a later write.
+	summary.SafeToRetry = summary.Outcome == OutcomeNotApplied
 	return &summary
 }

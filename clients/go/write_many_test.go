@@ -27,6 +27,9 @@ func TestPutManyReportsTheOutcomeOfEachKey(t *testing.T) {
 		if !ok || !errors.Is(err, ErrTooLarge) || asError(t, errors.Unwrap(err)).Outcome != want {
 			t.Fatalf("got %v", err)
 		}
+		if safe := asError(t, errors.Unwrap(err)).SafeToRetry; safe != (want == OutcomeNotApplied) {
+			t.Errorf("SafeToRetry is %v for the outcome %v", safe, want)
+		}
 		if f := many.Failed; len(f) != 2 || f["b"].Outcome != OutcomeNotApplied || f["c"].Code != codes.Aborted {
 			t.Errorf("the failed keys are %v", f)
 		}

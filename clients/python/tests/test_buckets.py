@@ -216,6 +216,7 @@ async def test_put_many_reports_the_outcome_of_each_key(client: Any, key: str) -
         await awaited(bucket.put_many({f"{key}a": b"", f"{key}b": bytes(2 << 20), f"{key}c": b""}))
     error = raised.value
     assert (error.reason, error.outcome) == (kindred.Reason.TOO_LARGE, kindred.Outcome.UNKNOWN)
+    assert not error.safe_to_retry
     outcomes = {name: each.outcome.name for name, each in error.failed.items()}
     assert outcomes == {f"{key}b": "NOT_APPLIED", f"{key}c": "NOT_APPLIED"}
     assert await listed(bucket.keys(key)) == [f"{key}a"]

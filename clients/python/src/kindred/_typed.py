@@ -65,9 +65,9 @@ def _encode_bytes(value: bytes) -> bytes:
     return bytes(memoryview(value))
 
 
-BYTES_CODEC: Final[Codec[bytes]] = Codec(_encode_bytes, bytes, "application/octet-stream")
+BYTES_CODEC: Final[Codec[bytes]] = Codec(_encode_bytes, bytes, "")
 """Stores bytes as they are."""
-TEXT_CODEC: Final[Codec[str]] = Codec(str.encode, bytes.decode, "text/plain; charset=utf-8")
+TEXT_CODEC: Final[Codec[str]] = Codec(str.encode, bytes.decode, "")
 """Stores text as UTF-8. Invalid text is an error in both directions."""
 
 

@@ -260,7 +260,8 @@ class WriteManyError(KindredError):
             code=first.code,
             outcome=Outcome.NOT_APPLIED if not_applied == keys else Outcome.UNKNOWN,
             detail=first.detail,
-            safe_to_retry=all(error.safe_to_retry for error in failed.values()),
+            # A second call has new request IDs, so it could overwrite a later write.
+            safe_to_retry=not_applied == keys,
             attempts=first.attempts,
             endpoint=first.endpoint,
         )
