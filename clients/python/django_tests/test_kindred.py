@@ -20,7 +20,7 @@ from django.core.cache import CacheKeyWarning, cache, caches
 from django.core.exceptions import ImproperlyConfigured
 from django.test import SimpleTestCase, override_settings
 
-from kindred import Client, Found, KindredError, Reason
+from kindred import Client, Found, KindredError, Outcome
 from kindred.django.sessions import SessionStore
 
 DEFAULT = settings.CACHES["default"]
@@ -155,13 +155,10 @@ class SessionTests(SimpleTestCase):
                     session.save()
                 self.assertFalse(session.exists(self.key))
 
-    def test_a_save_with_a_forgotten_outcome_is_repeated(self):
-        class ForgottenError(KindredError):
-            reason = Reason.REQUEST_FORGOTTEN
-
+    def test_a_save_with_an_unknown_outcome_is_repeated(self):
         session = self.loaded()
         session["theme"] = "dark"
-        outcomes = [ForgottenError("forgotten", code=grpc.StatusCode.ABORTED), True]
+        outcomes = [KindredError("no response", code=grpc.StatusCode.ABORTED, outcome=Outcome.UNKNOWN), True]
         with mock.patch.object(Client, "compare_and_set", side_effect=outcomes) as write:
             session.save()
         self.assertEqual(write.call_count, 2)
@@ -172,6 +169,17 @@ class SessionTests(SimpleTestCase):
         with self.assertRaises(SessionInterrupted):
             session.cycle_key()
         self.assertTrue(session.is_empty())
+
+    def test_a_new_key_keeps_the_changes_of_a_concurrent_request(self):
+        login, other = self.loaded(), self.loaded()
+        other["cart"].append("milk")
+        del other["coupon"]
+        other.save()
+        login["theme"] = "dark"
+        login.cycle_key()
+        self.assertFalse(login.exists(self.key))
+        expected = {SESSION_KEY: "1", "cart": ["tea", "milk"], "theme": "dark"}
+        self.assertEqual(SessionStore(login.session_key).load(), expected)
 
     def test_a_failed_read_does_not_end_the_session(self):
         unreachable = DEFAULT | {"OPTIONS": {"timeout": 1e-9}}

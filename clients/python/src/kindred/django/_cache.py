@@ -149,8 +149,7 @@ class KindredCache(BaseCache):
     ) -> Any:
         """Changes an existing value atomically, and returns the new one. Without `ttl`, keeps its expiry.
 
-        `Bucket.update` reports an unknown outcome if a node fails while writers race. A write with a
-        revision condition learns that it has lost the race, so it can start over.
+        If `ttl` is 0, it deletes the key instead of storing the new value.
         """
         name, races = self._name(key, version), 0
         deadline = time.monotonic() + self._options.get("timeout", _TIMEOUT_S)
@@ -162,9 +161,14 @@ class KindredCache(BaseCache):
                     raise MissingKeyError(f"Key '{key}' not found")
                 value = change(pickle.loads(read.value.data))
                 stored = Value(_pickled(value), BYTES_CODEC.content_type)
-                if client.compare_and_set(
-                    self._bucket_name, name, stored, revision=read.revision, ttl=ttl, keep_expiry=ttl is None
-                ):
+                bucket, revision = self._bucket_name, read.revision
+                if ttl == 0:
+                    result = client.compare_and_delete(bucket, name, revision=revision)
+                else:
+                    result = client.compare_and_set(
+                        bucket, name, stored, revision=revision, ttl=ttl, keep_expiry=ttl is None
+                    )
+                if result:
                     return value
                 now, races = time.monotonic(), races + 1
                 if now >= deadline:

@@ -18,7 +18,7 @@ from django.contrib.sessions.backends.base import UpdateError
 from django.contrib.sessions.exceptions import SessionInterrupted
 from django.core.exceptions import ImproperlyConfigured
 
-from kindred import KindredError, Reason
+from kindred import KindredError, Outcome
 from kindred.django._cache import KindredCache, MissingKeyError
 
 _EXPIRY = "_session_expiry"
@@ -61,21 +61,28 @@ class SessionStore(cache.SessionStore):
             try:
                 self._save_changes()
             except KindredError as error:
-                if error.reason is not Reason.REQUEST_FORGOTTEN:
+                if error.outcome is not Outcome.UNKNOWN:
                     raise
-                # A node has failed while the session was busy. Saving the same changes twice is harmless.
+                # A node has failed during the write. Saving the same changes twice is harmless.
                 self._save_changes()
         self._saved = _snapshot(self._session)
 
     def cycle_key(self) -> None:
-        data, old_key = self._session, self.session_key
-        was_logged_in = SESSION_KEY in (self._saved or ())
+        data, old_key, saved = self._session, self.session_key, self._saved
         self.create()
-        self._session_cache = data
-        if old_key and not self._cache.delete(self.cache_key_prefix + old_key) and was_logged_in:
-            # The user has logged out, so the session must not live on under its new key.
-            self.flush()
-            raise SessionInterrupted("The session was deleted before the request completed.")
+        if not old_key:
+            return
+        try:
+            last = self._cache._update(self.cache_key_prefix + old_key, lambda stored: stored, 0)
+        except MissingKeyError:
+            if SESSION_KEY in (saved or ()):
+                # The user has logged out, so the session must not live on under its new key.
+                self.flush()
+                raise SessionInterrupted("The session was deleted before the request completed.") from None
+            return
+        if _snapshot(last) != saved:  # A concurrent request has changed the session under its old key.
+            self._session_cache = _merged(last, saved, data)
+            self.save()
 
     async def aload(self) -> Any:
         return await sync_to_async(self.load)()
@@ -90,24 +97,25 @@ class SessionStore(cache.SessionStore):
         data, saved = self._session, self._saved
         if self.session_key is None:  # The session has just been loaded, and it has ended.
             raise UpdateError
-
-        def merge(stored: dict[Any, Any]) -> Any:
-            if saved is None:  # The session was cleared without being loaded.
-                return data
-            removed = saved.keys() - data.keys()
-            changed = {name: data[name] for name, now in _snapshot(data).items() if now != saved.get(name)}
-            return {name: value for name, value in stored.items() if name not in removed} | changed
-
         ttl = self._cache.get_backend_timeout(self.get_expiry_age())
         if ttl == 0:
             self.delete()
             return
         try:
-            merged = self._cache._update(self.cache_key, merge, ttl)
+            merged = self._cache._update(self.cache_key, lambda stored: _merged(stored, saved, data), ttl)
         except MissingKeyError:
             raise UpdateError from None
         if merged.get(_EXPIRY) != data.get(_EXPIRY):  # A concurrent request has called set_expiry.
             self._cache.touch(self.cache_key, self.get_expiry_age(expiry=merged.get(_EXPIRY)))
+
+
+def _merged(stored: dict[Any, Any], saved: dict[Any, bytes] | None, data: dict[Any, Any]) -> dict[Any, Any]:
+    """Applies the changes between `saved` and `data` to `stored`."""
+    if saved is None:  # The session was cleared without being loaded.
+        return data
+    removed = saved.keys() - data.keys()
+    changed = {name: data[name] for name, now in _snapshot(data).items() if now != saved.get(name)}
+    return {name: value for name, value in stored.items() if name not in removed} | changed
 
 
 def _snapshot(data: dict[Any, Any]) -> dict[Any, bytes]:
