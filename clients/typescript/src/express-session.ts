@@ -39,7 +39,7 @@ interface Loaded {
   readonly id: string;
   /** The attributes as the request last loaded or saved them. */
   attributes: Attributes;
-  /** The attributes that changed in saves that are still running or have failed. */
+  /** The attributes that changed in a save that is still running or has failed. */
   readonly unsaved: Set<string>;
 }
 
@@ -54,6 +54,7 @@ export class KindredStore extends Store {
   readonly #ttlMs: number;
   /** The sessions that are known to have been stored. Saving one of them must not re-create it after it has been destroyed. */
   readonly #loaded = new WeakMap<SessionData, Loaded>();
+  readonly #lastSaves = new WeakMap<SessionData, Promise<void>>();
   #isBucketChecked = false;
 
   constructor(options: KindredStoreOptions) {
@@ -87,14 +88,11 @@ export class KindredStore extends Store {
       // Serialize before the first await, because the request can continue to change the session.
       const attributes = attributesOf(session);
       const ttlMs = this.#ttlMsOf(session);
-      const loaded = this.#loaded.get(session);
-      if (loaded?.id === id) return await this.#saveChanges(loaded, attributes, ttlMs);
-      await this.#update(id, ttlMs, async (current) => {
-        await this.#checkBucket();
-        return replaceSession(current, attributes);
-      });
-      // A request can save its new session again, whereas a program may reuse a plain object to create a session again.
-      if (session instanceof Session) this.#loaded.set(session, { id, attributes, unsaved: new Set() });
+      // A request can save again without waiting. Its earlier save must not finish last, and restore older attributes.
+      const run = (): Promise<void> => this.#save(id, session, attributes, ttlMs);
+      const saving = this.#lastSaves.get(session)?.then(run, run) ?? run();
+      this.#lastSaves.set(session, saving);
+      await saving;
     });
   }
 
@@ -162,6 +160,17 @@ export class KindredStore extends Store {
     return session;
   }
 
+  async #save(id: string, session: SessionData, attributes: Attributes, ttlMs: number): Promise<void> {
+    const loaded = this.#loaded.get(session);
+    if (loaded?.id === id) return await this.#saveChanges(loaded, attributes, ttlMs);
+    await this.#update(id, ttlMs, async (current) => {
+      await this.#checkBucket();
+      return replaceSession(current, attributes);
+    });
+    // A request can save its new session again, whereas a program may reuse a plain object to create a session again.
+    if (session instanceof Session) this.#loaded.set(session, { id, attributes, unsaved: new Set() });
+  }
+
   async #saveChanges(loaded: Loaded, attributes: Attributes, ttlMs: number): Promise<void> {
     for (const name of changedNames(loaded.attributes, attributes)) loaded.unsaved.add(name);
     loaded.attributes = attributes;
@@ -170,7 +179,7 @@ export class KindredStore extends Store {
       await this.#checkBucket();
       return current && changeSession(current, attributes, names);
     });
-    if (loaded.attributes === attributes) loaded.unsaved.clear();
+    loaded.unsaved.clear();
   }
 
   /**

@@ -133,6 +133,22 @@ describe.each(['default', 'linearizable'])('in the bucket %s', (bucket) => {
     expect(await get('id')).toMatchObject({ user: 'annie', theme: 'dark' });
   });
 
+  test("a request's second save isn't overwritten by its first", async () => {
+    const { get, set } = await startSite({ bucket });
+    await set('id', sessionData('ann'));
+    const loaded = (await get('id')) as SessionData;
+    const update = server.client.update.bind(server.client);
+    using spy = vi.spyOn(server.client, 'update');
+    // The first save starts only after any save that doesn't wait for it has finished.
+    spy.mockImplementationOnce(async (...args) => {
+      await get('id');
+      await spy.mock.results[1]?.value;
+      return update(...args);
+    });
+    await Promise.all(['light', 'dark'].map((theme) => set('id', Object.assign(loaded, { theme }))));
+    expect((await get('id'))?.theme).toBe('dark');
+  });
+
   test("a request that created a session can't restore it after a logout", async () => {
     const { store, get, set } = await startSite({ bucket });
     const created = Reflect.construct(session.Session, [{ sessionID: 'id' }, sessionData('ann')]);
