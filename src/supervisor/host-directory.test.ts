@@ -13,6 +13,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { exitCodeOf } from '../cli/exit-code.ts';
 import { loadConfig } from '../cli/server-settings.ts';
 import type { Config } from '../config/config.ts';
+import { lockDirectory } from '../storage/data-directory/directory-lock.ts';
 import { requireOwnDirectory } from './host-directory.ts';
 import { planHostNodes } from './host-plan.ts';
 import { automaticShards, requireStoredShards, storeShards } from './shard-count.ts';
@@ -37,9 +38,9 @@ function configOf(data: string, shards: number): Config {
 }
 
 /** Returns the exit code and the message of a failed check. */
-function outcomeOf(check: () => unknown): string {
+async function outcomeOf(check: () => unknown): Promise<string> {
   try {
-    check();
+    await check();
     return 'starts';
   } catch (error) {
     return `${exitCodeOf(error as Error)}: ${(error as Error).message}`;
@@ -66,13 +67,13 @@ test.each([
   ["a machine's disk", 1, 'b.shards=2 b-0 b-1', /^3: .* belongs to machine b, .* for node a,/],
   ['the disk of several nodes', 1, 'a n2', /^3: .* belongs to node a, node n2,/],
   ['its former shards without their file', 1, 'a-0 a-1', /^2: .* written with at least 2 shards/s],
-])('a member on %s, with %i shards', (_, shards, entries, expected) => {
+])('a member on %s, with %i shards', async (_, shards, entries, expected) => {
   const config = configOf(disk(entries), shards);
-  const check = (): void => {
+  const check = async (): Promise<void> => {
     requireStoredShards(config);
-    requireOwnDirectory(config);
+    await requireOwnDirectory(config);
   };
-  expect(outcomeOf(check)).toMatch(expected);
+  expect(await outcomeOf(check)).toMatch(expected);
 });
 
 test.each([
@@ -80,9 +81,21 @@ test.each([
   ['n1', /^starts/],
   ['n3 n4', /^3: .* belongs to node n3, node n4, .* for n1, n2,/],
   ['b.shards=2 b-0', /^3: .* belongs to machine b,/],
-])('--nodes n1,n2 on a disk with "%s"', (entries, expected) => {
+])('--nodes n1,n2 on a disk with "%s"', async (entries, expected) => {
   const flags = { data: disk(entries), member: ['n1@10.0.0.1/h', 'n2@10.0.0.1:8400:8500:8600/h'], set: [] };
-  expect(outcomeOf(() => planHostNodes(['n1', 'n2'], flags, terminal))).toMatch(expected);
+  expect(await outcomeOf(() => planHostNodes(['n1', 'n2'], flags, terminal))).toMatch(expected);
+});
+
+test('a new machine shares a directory with a machine that is running, but not with one that has stopped', async () => {
+  const path = disk('b.shards=2 b-0 b-1');
+  const check = (): Promise<void> => requireOwnDirectory(configOf(path, 2));
+  const lock = await lockDirectory(join(path, 'b-1'));
+  const whileRunning = await outcomeOf(check);
+  await lock.release();
+  expect(whileRunning).toBe('starts');
+  // A crash leaves the holder's process ID behind, and another process may have that ID after a reboot.
+  writeFileSync(join(path, 'b-1', 'lock-holder'), `${process.pid}\n`);
+  expect(await outcomeOf(check)).toMatch(/^3: .* belongs to machine b,/);
 });
 
 test('the stores determine the number of shards if its file is lost', () => {
@@ -94,14 +107,14 @@ test('the stores determine the number of shards if its file is lost', () => {
   expect(readFileSync(join(path, 'a.shards'), 'utf8')).toBe('3\n');
 });
 
-test("a machine reports a disk that isn't mounted as a storage failure", () => {
+test("a machine reports a disk that isn't mounted as a storage failure", async () => {
   const link = join(disk(''), 'data');
   symlinkSync(`${link}-unmounted`, link);
-  expect(outcomeOf(() => storeShards(configOf(link, 2)))).toMatch(/^3: .* Mount the disk/);
+  expect(await outcomeOf(() => storeShards(configOf(link, 2)))).toMatch(/^3: .* Mount the disk/);
 });
 
-test.runIf(existsSync('/dev/full'))('a machine reports a full disk as a storage failure', () => {
+test.runIf(existsSync('/dev/full'))('a machine reports a full disk as a storage failure', async () => {
   const path = disk('');
   symlinkSync('/dev/full', join(path, 'a.shards'));
-  expect(outcomeOf(() => storeShards(configOf(path, 2)))).toMatch(/^3: .* Free up disk space/);
+  expect(await outcomeOf(() => storeShards(configOf(path, 2)))).toMatch(/^3: .* Free up disk space/);
 });

@@ -44,14 +44,14 @@ export function shardIndexesIn(ids: readonly string[], machine: string): number[
   return [...Array(shardsMax).keys()].filter((index) => ids.includes(shardId(machine, index)));
 }
 
-/** Throws IdentityError if the node or machine would start empty next to the data of others, and EngineError if the disk fails. */
-export function requireOwnDirectory(config: Config): void {
+/** Rejects with IdentityError if the node or machine would start empty on the disk of another, and with EngineError if the disk fails. */
+export async function requireOwnDirectory(config: Config): Promise<void> {
   const path = hostDirectoryOf(config);
   if (config.storage.engine === 'memory' || hasStore(path)) return;
   const own = ownMember(config);
   if (own.machine !== undefined) {
     const shards = config.members.filter((member) => machineOf(member) === own.machine).map(({ id }) => id);
-    requireOwnStores(path, shards, `machine ${own.machine}`);
+    await requireOwnStores(path, shards, `machine ${own.machine}`);
     return;
   }
   // An operator may have moved a node's old store into a subdirectory, so only the names of members and shards count.
@@ -61,12 +61,16 @@ export function requireOwnDirectory(config: Config): void {
 }
 
 /**
- * Throws IdentityError if `path` has stores, but none for any of `ids`. Hosts that already share a directory can continue to do so.
- * `host` names the nodes in the message.
+ * Rejects with IdentityError if `path` has stores, but none for any of `ids`. Several hosts may share a directory, so a store that is in
+ * use also passes: a disk that was mounted in the wrong place isn't in use by its owner. `host` names the nodes in the message.
  */
-export function requireOwnStores(path: string, ids: readonly string[], host: string): void {
+export async function requireOwnStores(path: string, ids: readonly string[], host: string): Promise<void> {
   const stores = storesIn(path);
-  if (stores.length > 0 && !stores.some((id) => ids.includes(id))) throw wrongDirectory(path, stores, host);
+  if (stores.length === 0 || stores.some((id) => ids.includes(id))) return;
+  // LevelDB is slow to load, and a supervisor needs it for nothing else.
+  const { isDirectoryLocked } = await import('../storage/data-directory/directory-lock.ts');
+  for (const id of stores) if (await isDirectoryLocked(join(path, id))) return;
+  throw wrongDirectory(path, stores, host);
 }
 
 /** Returns the machine that wrote the store `id`, if the store is a shard's. See shard-count.ts for the file. */

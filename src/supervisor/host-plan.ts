@@ -21,11 +21,11 @@ export interface HostNode {
  * or duplicate IDs, or if the nodes aren't all in the same zone. Throws IdentityError if the directory belongs to other nodes, and
  * EngineError if it can't be read.
  */
-export function planHostNodes(
+export async function planHostNodes(
   ids: readonly string[],
   flags: ServerFlags,
   terminal: Pick<Terminal, 'environment' | 'outIsTerminal'>,
-): readonly HostNode[] {
+): Promise<readonly HostNode[]> {
   if (new Set(ids).size !== ids.length || ids.some((id) => id === ''))
     throw new ConfigError([`--nodes ${ids.join(',')}: list each node once, separated by commas`]);
   if (flags.node !== undefined) throw new ConfigError(['--node and --nodes cannot be used together']);
@@ -49,7 +49,7 @@ export function planHostNodes(
   }
   // By default, each node's directory is named after it. Other hosts' nodes may then have their directories next to it.
   for (const { config } of nodes.filter(({ id, config }) => basename(config.storage.path) !== id))
-    if (config.storage.engine !== 'memory') requireOwnStores(config.storage.path, ids, ids.join(', '));
+    if (config.storage.engine !== 'memory') await requireOwnStores(config.storage.path, ids, ids.join(', '));
   return nodes;
 }
 

@@ -97,7 +97,7 @@ const pollOptions = { timeout: 60_000, interval: 50 };
 test('two hosts with two nodes each: spreads replicas across hosts, restarts a killed node, and stops all on SIGTERM', async () => {
   const { file, clients, http } = await configuration(['h1', 'h1', 'h2', 'h2']);
   const one = new Host('--config', file, '--nodes', 'n1,n2');
-  const two = new Host('--config', file, '--nodes', 'n3, n4', '--data', join(folder, 'h2'));
+  const two = new Host('--config', file, '--nodes', 'n3, n4');
   for (const port of http) await expect.poll(() => isReady(port), pollOptions).toBe(true);
 
   const memory = { machineBytes: totalmem(), containerBytes: process.constrainedMemory(), nodes: 2 };

@@ -60,14 +60,14 @@ export function addServerCommand(program: Command, context: CommandContext): voi
         if (nodes !== undefined) {
           if (shards !== undefined) throw new ConfigError(['--shards and --nodes cannot be used together']);
           const ids = nodes.split(',').map((id) => id.trim());
-          context.exit(await runHost(planHostNodes(ids, flags, terminal), flags));
+          context.exit(await runHost(await planHostNodes(ids, flags, terminal), flags));
           return;
         }
         if (shards !== undefined) flags = withShards(flags, shards, terminal);
         loaded = loadConfig(flags, terminal);
         if (!isPrinting) {
           requireStoredShards(loaded.config);
-          if (!isSupervisedShard(loaded, flags)) requireOwnDirectory(loaded.config);
+          if (!isSupervisedShard(loaded, flags)) await requireOwnDirectory(loaded.config);
         }
         if (!isPrinting && loaded.machine !== undefined) {
           context.exit(await runHost(planShards(loaded.config, flags, terminal), flags));

@@ -43,6 +43,18 @@ export async function lockDirectory(path: string): Promise<DirectoryLock> {
   }
 }
 
+/** Returns true if a process has locked `path`. An unreadable lock counts as free. */
+export async function isDirectoryLocked(path: string): Promise<boolean> {
+  const level = new ClassicLevel(join(path, 'lock'), { createIfMissing: false });
+  try {
+    await level.open();
+  } catch (error) {
+    return engineError(error, '', '').code === 'locked';
+  }
+  await level.close();
+  return false;
+}
+
 async function takeLock(folder: string): Promise<ClassicLevel> {
   try {
     return await openLevel(folder);
