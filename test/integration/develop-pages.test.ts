@@ -23,8 +23,9 @@ interface Sample {
 }
 
 const guides = join(root, 'docs/develop');
+// The examples of web-sessions.md are whole applications, which web-sessions-page.test.ts and django.test.ts run.
 const pages = readdirSync(guides)
-  .filter((name) => name.endsWith('.md'))
+  .filter((name) => name.endsWith('.md') && name !== 'web-sessions.md')
   .map((name) => {
     const text = readFileSync(join(guides, name), 'utf8');
     return { name, text, samples: samplesOf(name, text) };
