@@ -244,6 +244,18 @@ func TestClusterConcurrentCallsKeepTheirOwnResults(t *testing.T) {
 	}
 }
 
+// putToMissingBucket returns the error of a put that took one attempt. A node asks its peers before it denies a bucket.
+// If that is slow, the client resends the put, and can't know the outcome of the attempt that it abandoned.
+func putToMissingBucket(ctx context.Context, client *kindred.Client, key string) (err error) {
+	for range 20 {
+		_, err = client.Put(ctx, "missing", key, kindred.Value{})
+		if e, ok := errors.AsType[*kindred.Error](err); !ok || e.Attempts == 1 {
+			break
+		}
+	}
+	return err
+}
+
 func callConcurrently(t *testing.T, client *kindred.Client) {
 	ctx, prefix := t.Context(), keyOf(t)
 	var callers sync.WaitGroup
@@ -252,7 +264,7 @@ func callConcurrently(t *testing.T, client *kindred.Client) {
 			key := fmt.Sprint(prefix, "/", caller)
 			if caller%4 == 0 {
 				_, err := client.Get(ctx, "default", key)
-				_, rejected := client.Put(ctx, "missing", key, kindred.Value{})
+				rejected := putToMissingBucket(ctx, client, key)
 				if err != nil || !errors.Is(rejected, kindred.ErrBucketUnknown) || errors.Is(rejected, kindred.ErrOutcomeUnknown) {
 					t.Errorf("the get returned %v, and the put to a missing bucket returned %v", err, rejected)
 				}
