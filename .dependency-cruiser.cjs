@@ -1,31 +1,27 @@
 /**
- * Enforces the layering shown in `docs/internals/architecture.md`:
- *
- *   main -> cli -> tools -> node -> RPC handlers -> services -> context -> {storage, peer-link} -> env -> core
- *
- * Every `core` folder is pure, and any other folder may import it. Every shell folder may import `config` and `observe`.
- * The ports may also import `http2` and `tls`.
+ * Enforces the layers in `docs/internals/architecture.md`. A top folder of `src` may import only the folders below it in `layers`.
+ * The other rules forbid some of the imports that this order would allow. For example, every `core` folder must be pure.
  *
  * Each rule's comment explains how to fix a violation, and `test/fences` plants a violation of each rule. dependency-cruiser
  * has two pitfalls. Without @swc/core it can't parse TypeScript 7 and silently passes, so `tools/check.ts` counts the
  * modules. It also reports Node's built-ins without `node:`, so rules match them by dependency type.
  */
 
-/** The features that run in the background or between nodes. Each may import the ones before it. */
-const services = [
-  'membership',
-  'replica',
-  'coordinator',
-  'repair',
-  'linearizable',
-  'transaction',
-  'reconfiguration',
-  'scan',
-  'watch',
+/** The top folders of `src`, from top to bottom. */
+const layers = [
+  ...['main.ts', 'cli'],
+  ...['dev', 'importer', 'backup', 'load', 'lock', 'supervisor', 'server', 'toolkit'],
+  ...['node', 'http-api'],
+  ...['transfer', 'admin', 'watch', 'scan', 'transaction', 'key-value'],
+  ...['reconfiguration', 'linearizable', 'repair', 'coordinator', 'replica', 'membership'],
+  ...['access', 'context'],
+  ...['grpc-server', 'storage', 'peer-link', 'http2', 'tls'],
+  ...['gen', 'observe', 'config', 'env', 'core'],
 ];
 
-/** The programs that commands run. They may use the CLI's client and output, but not its commands. */
-const tools = 'server|dev|supervisor|load|backup|importer|lock';
+/** The features that run in the background or between nodes. */
+const services =
+  '^src/(watch|scan|transaction|reconfiguration|linearizable|repair|coordinator|replica|membership)/';
 
 const core = '^src/(core|[^/]+/core)/';
 /** The features that consist of RPC handlers, and the `api` folders of the others. */
@@ -40,10 +36,28 @@ const sources = (path) => ({ path, pathNot: tests });
 /** Matches the sources outside the given folders and the `core` folders. */
 const outside = (folders) => ({ path: '^src/', pathNot: [`^src/(${folders})/`, core] });
 
+/** Matches everything in the given layers. */
+const inside = (folders) => `^src/(${folders.join('|')})(/|$)`;
+
 const packages = ['npm', 'npm-dev', 'npm-optional', 'npm-peer', 'npm-no-pkg', 'npm-unknown'];
 
 module.exports = {
   forbidden: [
+    ...layers.slice(1).map((layer, at) => ({
+      name: 'layers-keep-their-order',
+      severity: 'error',
+      comment: `${layer} may import only the layers below it: move the shared code down, or take a callback and let node/ pass it in`,
+      from: sources(inside([layer])),
+      to: { path: inside(layers.slice(0, at + 1)) },
+    })),
+    {
+      name: 'every-folder-has-a-layer',
+      severity: 'error',
+      comment:
+        'add the new folder to the layers in .dependency-cruiser.cjs and docs/internals/architecture.md',
+      from: sources('^src/'),
+      to: { path: '^src/', pathNot: inside(layers) },
+    },
     {
       name: 'core-does-no-io',
       severity: 'error',
@@ -66,31 +80,9 @@ module.exports = {
       to: outside('core'),
     },
     {
-      name: 'shared-core-knows-no-feature',
-      severity: 'error',
-      comment:
-        'src/core holds what features share, and cannot import a feature: move the shared code to src/core',
-      from: sources('^src/core/'),
-      to: { path: '^src/[^/]+/core/' },
-    },
-    {
-      name: 'env-stands-on-core',
-      severity: 'error',
-      comment: 'env provides the clock, timers, randomness, disk and network, and cannot import its users',
-      from: sources('^src/env/'),
-      to: outside('env|core'),
-    },
-    {
-      name: 'config-stands-on-env',
-      severity: 'error',
-      comment: 'any folder may import config, so config may import only env and core',
-      from: sources('^src/config/'),
-      to: outside('config|env|core'),
-    },
-    {
       name: 'observe-stands-on-env',
       severity: 'error',
-      comment: 'any folder may import observe, so observe may import only env and core',
+      comment: 'observe gets its settings as arguments, and may import only env and core',
       from: sources('^src/observe/'),
       to: outside('observe|env|core'),
     },
@@ -112,7 +104,7 @@ module.exports = {
       name: 'access-stands-on-config',
       severity: 'error',
       comment: 'access authenticates and authorizes callers, and cannot import ports or messages',
-      from: { path: '^src/access/', pathNot: [handlers, tests] },
+      from: sources('^src/access/'),
       to: outside('access|context|config|observe|env|core'),
     },
     {
@@ -165,14 +157,14 @@ module.exports = {
       severity: 'error',
       comment:
         'RPC handlers convert client messages to internal types: pass those types on, not the messages',
-      from: { path: `^src/(${services.join('|')})/`, pathNot: [handlers, builders, tests] },
+      from: { path: services, pathNot: [handlers, builders, tests] },
       to: { path: '^src/grpc-server/' },
     },
     {
       name: 'services-know-no-handlers',
       severity: 'error',
       comment: 'RPC handlers call the services, not the reverse: take a callback, and let node/ pass it in',
-      from: { path: `^src/(${services.join('|')})/`, pathNot: [handlers, builders, tests] },
+      from: { path: services, pathNot: [handlers, builders, tests] },
       to: { path: handlers, pathNot: core },
     },
     {
@@ -182,13 +174,6 @@ module.exports = {
       from: { path: '^src/gen/' },
       to: { path: '^src/', pathNot: '^src/gen/' },
     },
-    ...services.slice(0, -1).map((service, at) => ({
-      name: 'services-keep-their-order',
-      severity: 'error',
-      comment: `a service may import only those before it (${services.join(', ')}): take a callback, and let node/ pass it in`,
-      from: { path: `^src/${service}/`, pathNot: [handlers, tests] },
-      to: { path: `^src/(${services.slice(at + 1).join('|')})/`, pathNot: core },
-    })),
     {
       name: 'hints-know-no-trees',
       severity: 'error',
@@ -212,21 +197,6 @@ module.exports = {
         'node/ is the composition root: only the CLI, the server and the development cluster may create nodes',
       from: { path: '^src/', pathNot: ['^src/(node/|cli/|server/|dev/|main[.]ts$)', tests] },
       to: { path: '^src/node/' },
-    },
-    {
-      name: 'nobody-imports-cli',
-      severity: 'error',
-      comment: 'the CLI and its tools are the outermost layer: move shared code to a lower layer',
-      from: { path: '^src/', pathNot: [`^src/(cli|${tools})/|^src/main[.]ts$`, tests] },
-      to: { path: `^src/(cli|${tools})/|^src/main[.]ts$` },
-    },
-    {
-      name: 'tools-know-no-commands',
-      severity: 'error',
-      comment:
-        'commands parse and print, and call the tools: move the code that both need out of the command',
-      from: sources(`^src/(${tools})/`),
-      to: { path: '^src/cli/(commands|program)' },
     },
     {
       name: 'sources-import-no-tests',

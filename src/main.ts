@@ -1,10 +1,10 @@
 #!/usr/bin/env node
 
-import { commandLineBytes } from './cli/output/argument-text.ts';
-import { processTerminal } from './cli/output/terminal.ts';
 import { watchOutput } from './cli/process-end.ts';
 import { runKindred } from './cli/program.ts';
 import { softwareVersion } from './config/software-version.ts';
+import { commandLineBytes } from './toolkit/output/argument-text.ts';
+import { processTerminal } from './toolkit/output/terminal.ts';
 
 const exit = watchOutput();
 exit(

@@ -3,7 +3,7 @@
 import { readdir, readFile } from 'node:fs/promises';
 import { join, relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { plainTable } from '../../src/cli/output/table.ts';
+import { plainTable } from '../../src/toolkit/output/table.ts';
 
 interface CpuProfile {
   readonly nodes: readonly {

@@ -1,4 +1,4 @@
-import { plainTable } from '../../src/cli/output/table.ts';
+import { plainTable } from '../../src/toolkit/output/table.ts';
 
 const textColumns = 2;
 

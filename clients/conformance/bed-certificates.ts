@@ -3,7 +3,7 @@
 import { readFileSync } from 'node:fs';
 import { ServerCredentials } from '@grpc/grpc-js';
 import { ChannelCredentials } from 'nice-grpc';
-import { initAuthority, issueInto, pairPaths } from '../../src/cli/certificate-folder.ts';
+import { initAuthority, issueInto, pairPaths } from '../../src/toolkit/certificate-folder.ts';
 
 export type TesteeEnvironment = Readonly<
   Record<'KINDRED_CA' | 'KINDRED_CERT' | 'KINDRED_KEY', string | undefined>

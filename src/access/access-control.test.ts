@@ -4,10 +4,10 @@ import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { clientsOf, failureOf, startClientPort } from '../../test/support/grpc/client-port.ts';
 import { newToken } from '../cli/new-token.ts';
 import type { AccessPolicy, AccessToken, Identity } from '../core/cluster-map/access-policy.ts';
+import type { CallerRights, PresentedCredentials } from '../grpc-server/core/caller-rights.ts';
 import { callerOf } from '../tls/core/caller.ts';
 import { AccessControl, type AccessControlDependencies } from './access-control.ts';
 import type { RejectedAccess } from './access-observer.ts';
-import type { CallerRights, PresentedCredentials } from './core/caller-rights.ts';
 import type { VerifiedToken } from './core/identify-caller.ts';
 
 const identity = (name: string, more: Partial<Identity> = {}): Identity => ({
@@ -16,9 +16,12 @@ const identity = (name: string, more: Partial<Identity> = {}): Identity => ({
   certificates: [],
   ...more,
 });
-const tokenOf = (owner: string, more: Partial<AccessToken> = {}): AccessToken & { readonly text: string } => {
+const tokenOf = (
+  holder: string,
+  more: Partial<AccessToken> = {},
+): AccessToken & { readonly text: string } => {
   const { id, text, hash } = newToken();
-  return { id, identity: owner, hash: Buffer.from(hash).toString('hex'), createdAt: 0, ...more, text };
+  return { id, identity: holder, hash: Buffer.from(hash).toString('hex'), createdAt: 0, ...more, text };
 };
 const alice = tokenOf('alice');
 const enforced: AccessPolicy = {

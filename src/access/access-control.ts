@@ -10,10 +10,14 @@ import {
 import type { Failure } from '../core/failure.ts';
 import { permissionText, type Target, type Verb } from '../core/permission.ts';
 import type { Clock } from '../env/env.ts';
+import type {
+  CallerDescription,
+  CallerRights,
+  PresentedCredentials,
+} from '../grpc-server/core/caller-rights.ts';
 import type { AccessObserver } from './access-observer.ts';
 import { isToken, tokenIdOf } from './bearer-token.ts';
 import { AccessTable } from './core/access-table.ts';
-import type { CallerDescription, CallerRights, PresentedCredentials } from './core/caller-rights.ts';
 import {
   bearerToken,
   type IdentifiedCaller,

@@ -12,6 +12,7 @@ import {
 import { machineEntries } from '../core/cluster-map/shards.ts';
 import { invalid } from '../core/failure.ts';
 import { nodeId } from '../core/identity.ts';
+import { revisionFloor } from '../core/linearizable/revision-floor.ts';
 import { onBucket, onCluster } from '../core/permission.ts';
 import {
   type BucketCopies,
@@ -27,12 +28,11 @@ import {
 import { durationOfMs } from '../grpc-server/protobuf-time.ts';
 import { type Service, service } from '../grpc-server/service.ts';
 import { namedBucket } from '../key-value/named-key.ts';
-import { revisionFloor } from '../linearizable/core/revision-floor.ts';
+import { accepted } from '../reconfiguration/admin/accepted-change.ts';
 import type { MemberStatus, ObservedChange } from '../reconfiguration/admin/administration.ts';
 import type { ClusterAdministration } from '../reconfiguration/admin/cluster-administration.ts';
 import type { ConfirmMap } from '../reconfiguration/admin/confirm-map.ts';
 import { regionLosses } from '../reconfiguration/core/region-loss.ts';
-import { accepted } from './accepted-change.ts';
 import { type MessageSizeLimits, newBucket, newSettings } from './bucket-changes.ts';
 import type { FetchPlan } from './machine-plans.ts';
 import { bucketCopies, changeSpecOf, planMessage } from './plan-messages.ts';

@@ -7,8 +7,8 @@ import {
   clientsOf,
   startClientPort,
 } from '../../test/support/grpc/client-port.ts';
-import type { CallerRights } from '../access/core/caller-rights.ts';
 import { nodeId, replicaId } from '../core/identity.ts';
+import type { CallerRights } from '../grpc-server/core/caller-rights.ts';
 import { encodeValue } from '../key-value/stored-value.ts';
 
 let port: ClientPort;

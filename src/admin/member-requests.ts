@@ -102,7 +102,7 @@ export class MemberRequests {
     return members && { id, members: members.map((member) => member.id) };
   }
 
-  /** Returns what a call is about: the ID in its header, or else the owner of the port that it reached. Throws OperationError. */
+  /** Returns what a call is about: the ID in its header, or else the shard whose port it reached. Throws OperationError. */
   subjectOf({ node, localPort }: Call): Subject {
     if (node !== undefined) {
       const named = this.find(node);

@@ -1,7 +1,7 @@
 /** Asks the endpoints in turn for something that a node can confirm only with its peers. */
 
-import type { ClusterClient, Node } from '../cli/client/client.ts';
-import { asFailure, CallFailure } from '../cli/client/failure.ts';
+import type { ClusterClient, Node } from '../toolkit/client/client.ts';
+import { asFailure, CallFailure } from '../toolkit/client/failure.ts';
 
 export type Endpoints = Pick<ClusterClient, 'read' | 'candidates' | 'at'>;
 

@@ -5,8 +5,8 @@
 
 import { readFile, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { UsageError } from '../cli/output/terminal.ts';
-import type { WorkDirectory } from '../cli/work-directory.ts';
+import { UsageError } from '../toolkit/output/terminal.ts';
+import type { WorkDirectory } from '../toolkit/work-directory.ts';
 import type { NodeIdentities } from './core/cluster-identity.ts';
 import { fileLines } from './line-reader.ts';
 import { crcText, ExportCheck, IncompleteExport, noRecords, withRecord } from './record-lines.ts';

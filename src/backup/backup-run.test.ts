@@ -2,9 +2,9 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
-import type { ClusterClient } from '../cli/client/client.ts';
-import { CallFailure } from '../cli/client/failure.ts';
-import { WorkDirectory } from '../cli/work-directory.ts';
+import type { ClusterClient } from '../toolkit/client/client.ts';
+import { CallFailure } from '../toolkit/client/failure.ts';
+import { WorkDirectory } from '../toolkit/work-directory.ts';
 import type { BackupManifest } from './backup-folder.ts';
 import { runBackup } from './backup-run.ts';
 

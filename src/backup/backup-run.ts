@@ -1,11 +1,11 @@
 /** Exports all buckets of a cluster to a directory, and keeps its manifest up to date. */
 
 import { mkdir, readdir } from 'node:fs/promises';
-import type { ClusterClient } from '../cli/client/client.ts';
-import type { CallFailure } from '../cli/client/failure.ts';
-import { UsageError } from '../cli/output/terminal.ts';
-import { isWorkDirectory, WorkDirectory } from '../cli/work-directory.ts';
 import { systemEnv } from '../env/system-env.ts';
+import type { ClusterClient } from '../toolkit/client/client.ts';
+import type { CallFailure } from '../toolkit/client/failure.ts';
+import { UsageError } from '../toolkit/output/terminal.ts';
+import { isWorkDirectory, WorkDirectory } from '../toolkit/work-directory.ts';
 import {
   type BackupBucket,
   type BackupFile,

@@ -2,10 +2,10 @@
 
 import { rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { ClusterClient } from '../cli/client/client.ts';
-import { CallFailure } from '../cli/client/failure.ts';
-import { UsageError } from '../cli/output/terminal.ts';
-import type { WorkDirectory } from '../cli/work-directory.ts';
+import type { ClusterClient } from '../toolkit/client/client.ts';
+import { CallFailure } from '../toolkit/client/failure.ts';
+import { UsageError } from '../toolkit/output/terminal.ts';
+import type { WorkDirectory } from '../toolkit/work-directory.ts';
 import { type BackupBucket, type BackupFile, fileProblem } from './backup-folder.ts';
 import { type BackupClock, type BackupReach, backupRequest } from './cluster-facts.ts';
 import { CorrectionFile } from './correction-file.ts';

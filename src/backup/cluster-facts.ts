@@ -1,12 +1,12 @@
 /** Reads what a backup records about a cluster, without taking one node's word for it. */
 
-import type { Node } from '../cli/client/client.ts';
-import { asFailure, CallFailure } from '../cli/client/failure.ts';
 import type { Clock } from '../env/env.ts';
 import { AccessServiceDefinition, GetAccessResponse } from '../gen/kindred/v1/access.ts';
 import { ClusterServiceDefinition } from '../gen/kindred/v1/cluster.ts';
 import type { ExportRequest } from '../gen/kindred/v1/export.ts';
 import { NodeState, TopologyServiceDefinition } from '../gen/kindred/v1/topology.ts';
+import type { Node } from '../toolkit/client/client.ts';
+import { asFailure, CallFailure } from '../toolkit/client/failure.ts';
 import { type Endpoints, fromAnyNode, unconfirmed } from './any-node.ts';
 import type { BackupManifest } from './backup-folder.ts';
 import { clusterTimeMs } from './cluster-time.ts';

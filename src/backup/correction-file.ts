@@ -1,8 +1,8 @@
 /** Collects the corrections of an export. Their lines go to a temporary file, so that only their keys take up memory. */
 
 import { type FileHandle, open, rm } from 'node:fs/promises';
-import { UsageError } from '../cli/output/terminal.ts';
 import { ExportedRecord } from '../gen/kindred/v1/export.ts';
+import { UsageError } from '../toolkit/output/terminal.ts';
 import { recordLine } from './record-json.ts';
 
 interface Extent {

@@ -4,9 +4,9 @@ import { type AddressInfo, connect, createServer as createSocketServer, type Soc
 import { createServer, ServerError, Status } from 'nice-grpc';
 import { afterEach, expect, test, vi } from 'vitest';
 import { partial } from '../../test/support/fakes/partial.ts';
-import { ClusterClient } from '../cli/client/client.ts';
-import { CallFailure } from '../cli/client/failure.ts';
 import { ExportProof, ExportRequest, ExportServiceDefinition } from '../gen/kindred/v1/export.ts';
+import { ClusterClient } from '../toolkit/client/client.ts';
+import { CallFailure } from '../toolkit/client/failure.ts';
 import { ExportNode, exportRange, proofOf } from './export-stream.ts';
 import { isTransientFailure } from './retry-budget.ts';
 

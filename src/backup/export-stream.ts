@@ -1,9 +1,6 @@
 /** Wrappers for the streaming RPCs that exports and imports use. */
 
 import { BinaryReader, BinaryWriter } from '@bufbuild/protobuf/wire';
-import type { ClusterClient } from '../cli/client/client.ts';
-import { CallFailure, itemFailure } from '../cli/client/failure.ts';
-import { resumedStream } from '../cli/client/resumed-stream.ts';
 import {
   type ExportRequest,
   ExportResponse,
@@ -18,6 +15,9 @@ import {
 } from '../gen/kindred/v1/kv.ts';
 import type { ItemStatus } from '../gen/kindred/v1/types.ts';
 import { encodeMessage } from '../grpc-server/encode-message.ts';
+import type { ClusterClient } from '../toolkit/client/client.ts';
+import { CallFailure, itemFailure } from '../toolkit/client/failure.ts';
+import { resumedStream } from '../toolkit/client/resumed-stream.ts';
 import { isOutdated, isTransientFailure } from './retry-budget.ts';
 
 /** Records stay encoded here, because only record-json.ts needs their content. */

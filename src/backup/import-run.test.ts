@@ -3,8 +3,8 @@
 import { type AddressInfo, createServer as createSocketServer, type Socket } from 'node:net';
 import { createServer, ServerError, Status } from 'nice-grpc';
 import { afterEach, expect, test } from 'vitest';
-import { ClusterClient } from '../cli/client/client.ts';
 import { ExportServiceDefinition } from '../gen/kindred/v1/export.ts';
+import { ClusterClient } from '../toolkit/client/client.ts';
 import { ImportRun, type ImportTotals } from './import-run.ts';
 import { recordBytes } from './record-json.ts';
 import type { RecordLine } from './record-lines.ts';

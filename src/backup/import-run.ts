@@ -4,10 +4,10 @@
  */
 
 import { setImmediate } from 'node:timers/promises';
-import type { ClusterClient } from '../cli/client/client.ts';
-import { CallFailure, itemFailure } from '../cli/client/failure.ts';
 import type { ImportResponse } from '../gen/kindred/v1/export.ts';
 import { ItemStatus } from '../gen/kindred/v1/types.ts';
+import type { ClusterClient } from '../toolkit/client/client.ts';
+import { CallFailure, itemFailure } from '../toolkit/client/failure.ts';
 import { ExportNode, pieceMessages, recordsMessage } from './export-stream.ts';
 import { recordBytes } from './record-json.ts';
 import type { RecordLine } from './record-lines.ts';

@@ -3,8 +3,8 @@
 import { createReadStream } from 'node:fs';
 import { Readable } from 'node:stream';
 import { createGunzip } from 'node:zlib';
-import { UsageError } from '../cli/output/terminal.ts';
 import { encodingOf } from '../config/text-encoding.ts';
+import { UsageError } from '../toolkit/output/terminal.ts';
 
 /** The maximum line length. It is enough for the largest possible record (256 MiB), even after base64 encoding. */
 const lineBytesMax = 384 * 1024 * 1024;

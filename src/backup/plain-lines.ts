@@ -1,10 +1,10 @@
 /** The plain formats of `kindred export`: one key and its current value per line, without version history. */
 
-import { decodeText, formatBytes, previewBytes } from '../cli/output/bytes-text.ts';
-import { mergedJson } from '../cli/output/merged-text.ts';
-import { timestampText } from '../cli/output/response-text.ts';
 import type { ScanRow } from '../gen/kindred/v1/kv.ts';
 import type { Key, Version } from '../gen/kindred/v1/types.ts';
+import { decodeText, formatBytes, previewBytes } from '../toolkit/output/bytes-text.ts';
+import { mergedJson } from '../toolkit/output/merged-text.ts';
+import { timestampText } from '../toolkit/output/response-text.ts';
 import { ESCAPE_MARKER, escapedRow } from './csv-escape.ts';
 
 export interface PlainOptions {

@@ -1,12 +1,12 @@
 /** Decides whether a restore has to create a bucket, and with which settings. */
 
-import { UsageError } from '../cli/output/terminal.ts';
 import {
   leaderRegionOf,
   type RegionCopies,
   regionCopiesText,
   replicationOf,
 } from '../core/layout/regions.ts';
+import { UsageError } from '../toolkit/output/terminal.ts';
 import type { BucketSettings } from './backup-folder.ts';
 
 /** The parts of `kindred cluster export` that a restore needs. */

@@ -5,8 +5,8 @@ import { copyFile, open, realpath, stat, truncate } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { finished } from 'node:stream/promises';
 import { createGzip } from 'node:zlib';
-import { printData, type Terminal, UsageError } from '../cli/output/terminal.ts';
-import { WorkDirectory } from '../cli/work-directory.ts';
+import { printData, type Terminal, UsageError } from '../toolkit/output/terminal.ts';
+import { WorkDirectory } from '../toolkit/work-directory.ts';
 
 export interface LineOutput {
   /** Resolves when the output can accept more. */

@@ -13,8 +13,8 @@ import {
   toJson,
 } from '@bufbuild/protobuf';
 import { FileDescriptorSetSchema } from '@bufbuild/protobuf/wkt';
-import { UsageError } from '../cli/output/terminal.ts';
 import { descriptors } from '../gen/descriptors.ts';
+import { UsageError } from '../toolkit/output/terminal.ts';
 import { compactJsonEncoder } from './compact-json.ts';
 
 const registry = createFileRegistry(fromBinary(FileDescriptorSetSchema, descriptors));

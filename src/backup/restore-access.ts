@@ -1,7 +1,5 @@
 /** Restores a backup's roles, identities and quotas, unless the cluster has access rules of its own. */
 
-import type { ClusterClient } from '../cli/client/client.ts';
-import { CallFailure } from '../cli/client/failure.ts';
 import {
   AccessChange,
   AccessMode,
@@ -9,6 +7,8 @@ import {
   type BucketQuota,
   GetAccessResponse,
 } from '../gen/kindred/v1/access.ts';
+import type { ClusterClient } from '../toolkit/client/client.ts';
+import { CallFailure } from '../toolkit/client/failure.ts';
 import type { BackupHeader } from './backup-folder.ts';
 
 export type RestoredAccess =

@@ -1,11 +1,11 @@
 /** Tells the user what a restore couldn't bring back as it was, with commands that make up for it. */
 
-import type { ConnectionFlags } from '../cli/client/request-options.ts';
-import { clusterCommand, optionWords } from '../cli/output/suggested-command.ts';
-import { UsageError } from '../cli/output/terminal.ts';
 import { grouped } from '../core/failure.ts';
 import { bucketNameLengthMax } from '../core/layout/record-key.ts';
 import type { AccessChange, BucketQuota } from '../gen/kindred/v1/access.ts';
+import type { ConnectionFlags } from '../toolkit/client/request-options.ts';
+import { clusterCommand, optionWords } from '../toolkit/output/suggested-command.ts';
+import { UsageError } from '../toolkit/output/terminal.ts';
 import { type PlannedBucket, textOf, withoutPlacement } from './planned-bucket.ts';
 import type { RestoredAccess } from './restore-access.ts';
 

@@ -1,10 +1,10 @@
 /** Restores a backup: creates missing buckets and imports their records. See restore-access.ts for roles, identities and quotas. */
 
-import type { ClusterClient } from '../cli/client/client.ts';
-import { CallFailure } from '../cli/client/failure.ts';
 import { ClusterServiceDefinition } from '../gen/kindred/v1/cluster.ts';
 import { ExportedRecord } from '../gen/kindred/v1/export.ts';
 import type { MergedValue } from '../gen/kindred/v1/types.ts';
+import type { ClusterClient } from '../toolkit/client/client.ts';
+import { CallFailure } from '../toolkit/client/failure.ts';
 import type { BackupHeader } from './backup-folder.ts';
 import { ImportRun, type ImportTotals } from './import-run.ts';
 import { type ClusterConfiguration, type PlannedBucket, planBucket } from './planned-bucket.ts';

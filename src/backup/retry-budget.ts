@@ -1,9 +1,9 @@
 /** Limits how long exports and imports keep retrying without making progress. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { CallFailure } from '../cli/client/failure.ts';
 import { Backoff } from '../env/backoff.ts';
 import { systemEnv } from '../env/system-env.ts';
+import type { CallFailure } from '../toolkit/client/failure.ts';
 
 const timeoutMs = 60_000;
 

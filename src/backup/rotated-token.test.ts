@@ -2,9 +2,9 @@
 
 import { createServer, ServerError, Status } from 'nice-grpc';
 import { expect, onTestFinished, test } from 'vitest';
-import { ClusterClient } from '../cli/client/client.ts';
-import type { CallFailure } from '../cli/client/failure.ts';
 import { ExportRequest, ExportServiceDefinition } from '../gen/kindred/v1/export.ts';
+import { ClusterClient } from '../toolkit/client/client.ts';
+import type { CallFailure } from '../toolkit/client/failure.ts';
 import { ExportNode } from './export-stream.ts';
 import { isTransientFailure } from './retry-budget.ts';
 

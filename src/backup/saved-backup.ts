@@ -1,8 +1,8 @@
 /** The interface through which a restore or a rewind reads a backup, and its implementation for a backup directory. */
 
 import { join } from 'node:path';
-import { recordsText } from '../cli/output/progress-line.ts';
-import { UsageError } from '../cli/output/terminal.ts';
+import { recordsText } from '../toolkit/output/progress-line.ts';
+import { UsageError } from '../toolkit/output/terminal.ts';
 import {
   type BackupBucket,
   type BackupHeader,

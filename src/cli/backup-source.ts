@@ -6,11 +6,11 @@ import { openRepository } from '../backup/repository/open-repository.ts';
 import { CorruptBackup, type Repository } from '../backup/repository/repository.ts';
 import { repositoryBackup } from '../backup/repository/repository-backup.ts';
 import { folderBackup, type SavedBackup, type SavedBucket } from '../backup/saved-backup.ts';
-import type { ConnectionFlags } from './client/request-options.ts';
-import { TimeLeft } from './output/progress-line.ts';
-import { clusterCommand } from './output/suggested-command.ts';
-import { UsageError } from './output/terminal.ts';
-import type { CommandRun } from './run-command.ts';
+import type { ConnectionFlags } from '../toolkit/client/request-options.ts';
+import { TimeLeft } from '../toolkit/output/progress-line.ts';
+import { clusterCommand } from '../toolkit/output/suggested-command.ts';
+import { UsageError } from '../toolkit/output/terminal.ts';
+import type { CommandRun } from '../toolkit/run-command.ts';
 
 export interface SourceFlags extends ConnectionFlags {
   readonly repo?: string;

@@ -1,7 +1,7 @@
 import { Command } from 'commander';
-import { ALIAS_HELP } from './aliases.ts';
+import { ALIAS_HELP } from '../toolkit/aliases.ts';
+import { EXIT_CODE_HELP } from '../toolkit/exit-code.ts';
 import type { DevContext } from './commands/dev.ts';
-import { EXIT_CODE_HELP } from './exit-code.ts';
 
 type AddCommands = (program: Command, context: DevContext) => void;
 

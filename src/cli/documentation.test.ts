@@ -3,9 +3,9 @@
 import { readFileSync } from 'node:fs';
 import type { Command } from 'commander';
 import { expect, test } from 'vitest';
+import { CLIENT_EXIT, SERVER_EXIT } from '../toolkit/exit-code.ts';
+import { processTerminal } from '../toolkit/output/terminal.ts';
 import { buildProgram } from './commands.ts';
-import { CLIENT_EXIT, SERVER_EXIT } from './exit-code.ts';
-import { processTerminal } from './output/terminal.ts';
 
 const page = readFileSync(new URL('../../docs/reference/cli.md', import.meta.url), 'utf8');
 

@@ -5,8 +5,8 @@ import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'no
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { escapeControls } from '../core/control-characters.ts';
-import { decodeText } from './output/bytes-text.ts';
-import { type Terminal, UsageError } from './output/terminal.ts';
+import { decodeText } from '../toolkit/output/bytes-text.ts';
+import { type Terminal, UsageError } from '../toolkit/output/terminal.ts';
 
 /** Opens the document in the user's editor. If the result is unusable, keeps the file, prints its path and returns undefined. */
 export function editedText(

@@ -3,7 +3,7 @@
 import { compareDots } from '../core/causality/clocks.ts';
 import { replicaId } from '../core/identity.ts';
 import type { Version } from '../gen/kindred/v1/types.ts';
-import { dataOf } from './output/response-text.ts';
+import { dataOf } from '../toolkit/output/response-text.ts';
 
 /**
  * Returns the value with the latest timestamp, as a read with `--on-conflict latest` does. The dot breaks ties, so that all clients

@@ -3,7 +3,7 @@
 import { writeSync } from 'node:fs';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
-import { CLIENT_EXIT } from './exit-code.ts';
+import { CLIENT_EXIT } from '../toolkit/exit-code.ts';
 
 /** The exit code that shells report for SIGPIPE. */
 const CLOSED_PIPE_EXIT = 141;

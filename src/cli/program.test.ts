@@ -2,7 +2,7 @@ import { spawnSync } from 'node:child_process';
 import { expect, test } from 'vitest';
 import { useScriptedNode } from '../../test/support/fakes/scripted-node.ts';
 import { ConsistencyLevel } from '../gen/kindred/v1/types.ts';
-import { corruptArgument } from './output/argument-text.ts';
+import { corruptArgument } from '../toolkit/output/argument-text.ts';
 
 const { node, run } = useScriptedNode();
 

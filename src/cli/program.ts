@@ -1,7 +1,7 @@
-import { expandAlias } from './aliases.ts';
-import { CLIENT_EXIT } from './exit-code.ts';
-import { corruptArgument } from './output/argument-text.ts';
-import { escapingTerminal, type Terminal } from './output/terminal.ts';
+import { expandAlias } from '../toolkit/aliases.ts';
+import { CLIENT_EXIT } from '../toolkit/exit-code.ts';
+import { corruptArgument } from '../toolkit/output/argument-text.ts';
+import { escapingTerminal, type Terminal } from '../toolkit/output/terminal.ts';
 
 export interface ProgramOptions {
   readonly version: string;
@@ -61,7 +61,7 @@ export async function runKindred(
 
 /** Loads the module on demand, because it imports the gRPC error types. */
 async function usageJson(message: string): Promise<string> {
-  return (await import('./run-command.ts')).usageJson(message);
+  return (await import('../toolkit/run-command.ts')).usageJson(message);
 }
 
 /** Guesses whether a command line that failed to parse requested JSON. For `dev`, `--json` applies only to the log. */

@@ -4,9 +4,9 @@ import { availableParallelism } from 'node:os';
 import { ownMember } from '../config/config.ts';
 import { ConfigError } from '../config/config-error.ts';
 import { shardsMax } from '../core/layout/machines.ts';
+import { loadConfig, type ServerFlags } from '../server/server-settings.ts';
 import { automaticShards } from '../supervisor/shard-count.ts';
-import type { Terminal } from './output/terminal.ts';
-import { loadConfig, type ServerFlags } from './server-settings.ts';
+import type { Terminal } from '../toolkit/output/terminal.ts';
 
 /** Returns flags whose `--member` has the number of shards, so that every shard gets the same number. Throws ConfigError. */
 export function withShards(

@@ -4,9 +4,9 @@ import { MalformedError } from '../core/binary.ts';
 import { countIn, lackingGroup, type ResponseGroup } from '../core/consistency-level.ts';
 import { type ReplicaFailure, reportedReason, type Shortfall, shortfallOf } from '../core/failure.ts';
 import type { NodeId } from '../core/identity.ts';
+import { decodeShownRecord } from '../core/linearizable/shown-record.ts';
 import type { Slowness } from '../core/slowness.ts';
 import { crc32 } from '../env/crc32.ts';
-import { decodeShownRecord } from '../linearizable/core/shown-record.ts';
 import type { ReplicaView, WriteOutcomeResult } from './operation.ts';
 import type { FindResponse, ReplicaClient, ReplicaReadResponse } from './replica-client.ts';
 

@@ -2,7 +2,7 @@
  * Merges an exported record into the key's replicas. This doesn't create a new version, so any node can do it.
  *
  * The import first reads the key from a quorum, because the result depends on what was written since the export
- * (transfer/core/merge-imported.ts). It then sends the merged record to all replicas, and stores hints for those that miss it.
+ * (coordinator/core/merge-imported.ts). It then sends the merged record to all replicas, and stores hints for those that miss it.
  * Retrying is always safe.
  */
 
@@ -16,7 +16,7 @@ import { grouped, invalid, OperationError, requireLevel, tooFewUp, unmetLevel } 
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { crc32 } from '../env/crc32.ts';
-import { mergeImported } from '../transfer/core/merge-imported.ts';
+import { mergeImported } from './core/merge-imported.ts';
 import { WriteCore } from './core/write-core.ts';
 import type { ReadOperation, ReadResult } from './operation.ts';
 import type { ReadRepair } from './read-repair.ts';

@@ -26,8 +26,8 @@ import { digestName64 } from '../env/xxhash.ts';
 import type { Peers } from '../membership/peers.ts';
 import type { CounterSeries } from '../observe/instruments.ts';
 import type { SiblingAlarm } from '../observe/sibling-alarm.ts';
-import type { HintOutcome } from '../repair/core/hint.ts';
 import type { CoordinatedWrite, Queued } from '../replica/core/write-outcome.ts';
+import type { HintOutcome } from '../storage/stores/hint-store.ts';
 import { absentDigest, type Digest } from './core/read-core.ts';
 
 export type MergeOrigin = 'write' | 'hint' | 'read-repair' | 'restore';

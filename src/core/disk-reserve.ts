@@ -7,7 +7,7 @@
 
 import type { VersionedRecord } from './causality/record.ts';
 import { growsRecord } from './causality/record-growth.ts';
-import { isMajority, type OwnerGroups } from './cluster-map/owner-groups.ts';
+import { type AcceptorGroups, isMajority } from './cluster-map/acceptor-groups.ts';
 import { exists } from './crdt/fields.ts';
 import { ordinaryCompactionBytes } from './table-layout.ts';
 
@@ -102,7 +102,7 @@ function hasData(record: VersionedRecord | undefined): boolean {
  */
 export function yieldsForSpace(
   self: number,
-  groups: OwnerGroups,
+  groups: AcceptorGroups,
   hasSpace: (store: number) => boolean,
   isReachable: (store: number) => boolean,
 ): boolean {

@@ -3,8 +3,8 @@
  * store that has adopted it. The numbers are written to disk and sent to peers, and must never change.
  *
  * A store adopts a format in one of three ways:
- * - With a map: the store saves a cluster map that needs the format (cluster-map/map-format.ts).
- * - Negotiated: the members agree on the format when one of them first needs it (membership/storage-format.ts).
+ * - With a map: the store saves a cluster map that needs the format (reconfiguration/core/map-format.ts).
+ * - Negotiated: the members agree on the format when one of them first needs it (membership/core/storage-format.ts).
  * - Local: the store adopts the format alone, and doesn't report it to peers (`IdentityStore.adoptLocalFormat`).
  */
 

@@ -4,7 +4,7 @@
  */
 
 import { type FrameStream, type Listener, type Network, NetworkError } from '../env/network.ts';
-import type { DiskMessage } from '../supervisor/slow-disk.ts';
+import type { DiskMessage } from '../server/slow-disk.ts';
 
 /** The IPC message that describes a node's links. Each message replaces the previous one, and the node echoes it. */
 export interface LinksMessage {

@@ -1,10 +1,10 @@
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
-import { expandHome } from '../cli/home-path.ts';
-import { UsageError } from '../cli/output/terminal.ts';
 import { makeDirectory } from '../storage/data-directory/make-directory.ts';
 import { foundersOf, foundingRegionOf, isDevNode, NODES_MAX, numberOf } from '../supervisor/port-plan.ts';
+import { expandHome } from '../toolkit/home-path.ts';
+import { UsageError } from '../toolkit/output/terminal.ts';
 
 const folderDefault = './.kindred/dev';
 

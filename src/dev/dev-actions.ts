@@ -3,8 +3,8 @@
  * implementation.
  */
 
-import { UsageError } from '../cli/output/terminal.ts';
 import { escapeControls } from '../core/control-characters.ts';
+import { UsageError } from '../toolkit/output/terminal.ts';
 import type { MemberChanges } from './member-changes.ts';
 import type { Conflicts } from './playground/conflicts.ts';
 import type { LoadGenerator } from './playground/load-generator.ts';

@@ -3,8 +3,8 @@
 import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { stringify } from 'yaml';
-import { authorityName, initAuthority, issueInto, pairPaths } from '../cli/certificate-folder.ts';
 import { shellWord } from '../core/shell-words.ts';
+import { authorityName, initAuthority, issueInto, pairPaths } from '../toolkit/certificate-folder.ts';
 
 export const devClusterId = 'dev';
 /** The name in the client certificate that the example commands use. */

@@ -1,10 +1,10 @@
 /** The interactive prompt of `kindred dev`. */
 
 import { createInterface } from 'node:readline';
-import { expandAlias } from '../cli/aliases.ts';
-import { plainTable } from '../cli/output/table.ts';
-import { type Terminal, UsageError } from '../cli/output/terminal.ts';
 import { escapeControls } from '../core/control-characters.ts';
+import { expandAlias } from '../toolkit/aliases.ts';
+import { plainTable } from '../toolkit/output/table.ts';
+import { type Terminal, UsageError } from '../toolkit/output/terminal.ts';
 import type { DevActions } from './dev-actions.ts';
 import { type Action, LOAD_RATE_MAX, NODE_ACTIONS } from './playground/playground-state.ts';
 import { parseDelayMs } from './region-flags.ts';

@@ -1,8 +1,8 @@
 /** The regions of a development cluster, and the proxies that delay the traffic between them. */
 
-import { UsageError } from '../cli/output/terminal.ts';
 import { escapeControls } from '../core/control-characters.ts';
 import { portsOf } from '../supervisor/port-plan.ts';
+import { UsageError } from '../toolkit/output/terminal.ts';
 import type { DataFolder } from './data-folder.ts';
 import { Wan } from './wan.ts';
 

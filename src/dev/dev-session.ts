@@ -3,14 +3,10 @@
 import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { inspect } from 'node:util';
-import { SERVER_EXIT } from '../cli/exit-code.ts';
-import { mainPath } from '../cli/main-path.ts';
-import { type Colors, colorsOf } from '../cli/output/colors.ts';
-import { type Terminal, UsageError } from '../cli/output/terminal.ts';
-import { serverArguments } from '../cli/server-settings.ts';
 import { membersOf } from '../core/cluster-map/cluster-map.ts';
 import { systemEnv } from '../env/system-env.ts';
 import type { LogOutput } from '../observe/log-output.ts';
+import { serverArguments } from '../server/server-settings.ts';
 import { openServingOutput } from '../server/serving-output.ts';
 import { onStopSignal } from '../server/stop-signals.ts';
 import { surviveBrokenConnections } from '../server/uncaught-errors.ts';
@@ -24,6 +20,10 @@ import {
   portsOf,
 } from '../supervisor/port-plan.ts';
 import { type SupervisedNode, Supervisor } from '../supervisor/supervisor.ts';
+import { SERVER_EXIT } from '../toolkit/exit-code.ts';
+import { mainPath } from '../toolkit/main-path.ts';
+import { type Colors, colorsOf } from '../toolkit/output/colors.ts';
+import { type Terminal, UsageError } from '../toolkit/output/terminal.ts';
 import { STOP_MS } from './dev-actions.ts';
 import { DevCertificates } from './dev-certificates.ts';
 import { readCommands } from './dev-prompt.ts';

@@ -1,8 +1,6 @@
 /** The prompt's `add`, `remove` and `replace` commands. They automate the `kindred cluster` steps that an operator would run. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import { endText, planText, progressText } from '../cli/output/cluster-text.ts';
-import { askClusterStatus, watchChange } from '../cli/output/watch-change.ts';
 import {
   ChangeStep,
   type ClusterMember,
@@ -10,6 +8,8 @@ import {
   MemberState,
   PlanChangeRequest,
 } from '../gen/kindred/v1/cluster.ts';
+import { endText, planText, progressText } from '../toolkit/output/cluster-text.ts';
+import { askClusterStatus, watchChange } from '../toolkit/output/watch-change.ts';
 import type { SessionContext } from './session-context.ts';
 
 const pollMs = 200;

@@ -1,7 +1,7 @@
 /** Merges the JSON logs of several nodes into one human-readable log, with a color for each node. */
 
-import type { Colors } from '../cli/output/colors.ts';
 import { escapeControls } from '../core/control-characters.ts';
+import type { Colors } from '../toolkit/output/colors.ts';
 
 export type LineFormatter = (line: string) => string;
 

@@ -1,5 +1,5 @@
 import { join } from 'node:path';
-import type { ServerFlags } from '../cli/server-settings.ts';
+import type { ServerFlags } from '../server/server-settings.ts';
 import { foundersOf, foundingRegionOf, type NodePorts, planPorts, portsOf } from '../supervisor/port-plan.ts';
 import { type DevCertificates, devClusterId } from './dev-certificates.ts';
 

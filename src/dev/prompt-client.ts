@@ -1,11 +1,11 @@
 /** Runs client commands typed at the `kindred dev` prompt, such as `get` and `put`, against the development cluster. */
 
 import { Readable } from 'node:stream';
-import { ClusterClient } from '../cli/client/client.ts';
-import { connectionSettings } from '../cli/client/connection-settings.ts';
-import { CallFailure } from '../cli/client/failure.ts';
-import { failureText } from '../cli/output/failure-text.ts';
-import { type Terminal, UsageError } from '../cli/output/terminal.ts';
+import { ClusterClient } from '../toolkit/client/client.ts';
+import { connectionSettings } from '../toolkit/client/connection-settings.ts';
+import { CallFailure } from '../toolkit/client/failure.ts';
+import { failureText } from '../toolkit/output/failure-text.ts';
+import { type Terminal, UsageError } from '../toolkit/output/terminal.ts';
 import { clientName, type DevCertificates } from './dev-certificates.ts';
 
 /** Runs a `kindred` command line in this process, and returns its exit code. */

@@ -1,9 +1,9 @@
 /** The text that `kindred dev` prints when its nodes are ready. */
 
 import { join } from 'node:path';
-import type { Colors } from '../cli/output/colors.ts';
-import { plainTable } from '../cli/output/table.ts';
 import type { NodePorts } from '../supervisor/port-plan.ts';
+import type { Colors } from '../toolkit/output/colors.ts';
+import { plainTable } from '../toolkit/output/table.ts';
 import { CLIENT_HELP, COMMAND_HELP, EXPERIMENT_HELP, regionHelp } from './dev-prompt.ts';
 import { HOST } from './node-flags.ts';
 import type { SessionContext } from './session-context.ts';

@@ -1,9 +1,9 @@
 /** The `--regions` and `--delay` flags of `kindred dev`. */
 
-import { parseDurationMs } from '../cli/output/duration-text.ts';
-import { UsageError } from '../cli/output/terminal.ts';
 import { escapeControls } from '../core/control-characters.ts';
 import { regionNamePattern, regionNameRule } from '../core/layout/regions.ts';
+import { parseDurationMs } from '../toolkit/output/duration-text.ts';
+import { UsageError } from '../toolkit/output/terminal.ts';
 import { DELAY_MS_MAX } from './playground/playground-state.ts';
 
 /**

@@ -42,8 +42,13 @@ export async function readStoredNode(
   try {
     const engine = await openEngine({ kind: storage.engine, path, integrityCheck: 'quick' });
     try {
-      const owner = { clusterId: cluster.id, nodeId: id as NodeId, partitionCount: cluster.partitions, path };
-      const identity = await readIdentity({ engine, crc32 }, owner);
+      const expected = {
+        clusterId: cluster.id,
+        nodeId: id as NodeId,
+        partitionCount: cluster.partitions,
+        path,
+      };
+      const identity = await readIdentity({ engine, crc32 }, expected);
       if (identity === undefined) return undefined;
       const { clusterMap, replicaId, formerReplicaId } = identity;
       return {

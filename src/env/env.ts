@@ -1,6 +1,6 @@
 /**
- * A node's source of time and randomness. Production uses `systemEnv()`, and the simulator passes its own. Code outside src/env and
- * src/cli must not read a clock, set a timer or generate a random number in any other way.
+ * A node's source of time and randomness. Production uses `systemEnv()`, and the simulator passes its own. Only src/env, the CLI
+ * and its tools may read a clock, set a timer or generate a random number in any other way.
  */
 
 import type { RarePath } from './rare-path.ts';

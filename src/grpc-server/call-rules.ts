@@ -1,8 +1,8 @@
 /** Decides whether a call may start and when it times out, and ends long-lived streams when the node drains. */
 
-import type { CallerRights } from '../access/core/caller-rights.ts';
 import { type Failure, grouped } from '../core/failure.ts';
 import type { Clock } from '../env/env.ts';
+import type { CallerRights } from './core/caller-rights.ts';
 import { type DeadlineOptions, workMs } from './deadline.ts';
 import type { CallHeaders, IncomingCall } from './incoming-call.ts';
 import type { Method } from './method.ts';

@@ -1,9 +1,9 @@
 /** Enforces the permissions that each method requires. Authentication and role lookup happen elsewhere. */
 
-import type { CallerRights, PresentedCredentials } from '../access/core/caller-rights.ts';
 import type { Failure } from '../core/failure.ts';
 import type { Permission } from '../core/permission.ts';
 import { callerAt } from '../tls/connection-caller.ts';
+import type { CallerRights, PresentedCredentials } from './core/caller-rights.ts';
 import type { IncomingCall } from './incoming-call.ts';
 
 export interface CallerAccess {

@@ -6,7 +6,7 @@
 import { status } from '@grpc/grpc-js';
 import { prefixBytes } from '../http2/grpc-framing.ts';
 import { evictionProblem, type RequestMemory } from './request-memory.ts';
-import { needsReservation, Upload, type UploadOwner } from './upload.ts';
+import { needsReservation, Upload, type UploadingCall } from './upload.ts';
 
 const plainTimeout = /^(\d{1,8})([HMSmun])$/;
 const unitMs: Readonly<Record<string, number>> = {
@@ -55,7 +55,7 @@ const callBytes = 2 * 1024;
 const noBytes: Buffer = Buffer.alloc(0);
 
 /** Collects the request message of a unary call that bypasses grpc-js, and tracks when the call ends. Errors match grpc-js. */
-export abstract class PlainCall implements UploadOwner {
+export abstract class PlainCall implements UploadingCall {
   request: Buffer = noBytes;
   abstract readonly connection: object;
   readonly #limits: PlainCallLimits;

@@ -4,8 +4,8 @@
 
 import type { ServerHttp2Stream } from 'node:http2';
 import type { StatusObject, status } from '@grpc/grpc-js';
-import type { CallerRights } from '../access/core/caller-rights.ts';
 import type { TraceCarrier, Tracer } from '../observe/tracing/span.ts';
+import type { CallerRights } from './core/caller-rights.ts';
 
 /** The credentials in a call's headers. Calls with the same headers on one connection may share this object. */
 export interface PresentedCredentials {

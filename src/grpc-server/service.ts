@@ -3,11 +3,11 @@
  * throws OperationError or StatusError. Handlers are independent of HTTP/2.
  */
 
-import type { CallerRights } from '../access/core/caller-rights.ts';
 import type { Permission } from '../core/permission.ts';
 import type { ItemStatus } from '../gen/kindred/v1/types.ts';
 import type { Span } from '../observe/tracing/span.ts';
 import type { Caller } from '../tls/core/caller.ts';
+import type { CallerRights } from './core/caller-rights.ts';
 
 /** A generated message type (ts-proto). */
 export interface MessageType<T> {

@@ -3,7 +3,7 @@
 import { initialWindow } from '../http2/frame.ts';
 import type { RequestHolder, RequestMemory, Reservation } from './request-memory.ts';
 
-export interface UploadOwner extends RequestHolder {
+export interface UploadingCall extends RequestHolder {
   /** Called when a reservation that had to wait is granted. */
   granted(): void;
 }
@@ -22,15 +22,15 @@ export class Upload implements RequestHolder {
   /** A closed node:http2 stream forgets its connection, so the upload remembers it. */
   readonly connection: object;
   readonly #memory: RequestMemory;
-  readonly #owner: UploadOwner;
+  readonly #call: UploadingCall;
   readonly #callBytes: number;
   #reservation: Reservation | undefined;
 
   /** `callBytes` is the memory that the call takes even if it buffers nothing. */
-  constructor(memory: RequestMemory, owner: UploadOwner, callBytes: number) {
-    this.connection = owner.connection;
+  constructor(memory: RequestMemory, call: UploadingCall, callBytes: number) {
+    this.connection = call.connection;
     this.#memory = memory;
-    this.#owner = owner;
+    this.#call = call;
     this.#callBytes = callBytes;
   }
 
@@ -50,7 +50,7 @@ export class Upload implements RequestHolder {
 
   /** Asks for a reservation for the current message, unless it already has, and returns true if it is granted. */
   reserve(bytes: number): boolean {
-    this.#reservation ??= this.#memory.reserve(this, bytes, () => this.#owner.granted());
+    this.#reservation ??= this.#memory.reserve(this, bytes, () => this.#call.granted());
     return this.isGranted;
   }
 
@@ -66,6 +66,6 @@ export class Upload implements RequestHolder {
   }
 
   evict(): void {
-    this.#owner.evict();
+    this.#call.evict();
   }
 }

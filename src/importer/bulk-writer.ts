@@ -9,8 +9,6 @@ import { randomBytes } from 'node:crypto';
 import { EventEmitter, once } from 'node:events';
 import { ExportNode } from '../backup/export-stream.ts';
 import { isOutdated, isTransientFailure, RetryBudget } from '../backup/retry-budget.ts';
-import type { ClusterClient } from '../cli/client/client.ts';
-import { CallFailure, itemFailure } from '../cli/client/failure.ts';
 import { groupedRecordKeyOf, recordKeyOf } from '../core/layout/record-key.ts';
 import { type Hash64, tokenOf } from '../core/layout/token.ts';
 import { RenewedMap } from '../core/renewed-map.ts';
@@ -23,6 +21,8 @@ import {
   WriteOptions,
 } from '../gen/kindred/v1/types.ts';
 import { durationOfMs } from '../grpc-server/protobuf-time.ts';
+import type { ClusterClient } from '../toolkit/client/client.ts';
+import { CallFailure, itemFailure } from '../toolkit/client/failure.ts';
 import type { Entry } from './row-mapping.ts';
 import { WriteQueue } from './write-queue.ts';
 

@@ -2,7 +2,7 @@
 
 import Papa from 'papaparse';
 import { ESCAPE_MARKER, unescapedCell } from '../backup/csv-escape.ts';
-import { UsageError } from '../cli/output/terminal.ts';
+import { UsageError } from '../toolkit/output/terminal.ts';
 import { type Input, lineBreakOf } from './input-text.ts';
 import { type BadRow, type Field, findName, type Note, namesText, type Row, rowLengthMax } from './row.ts';
 

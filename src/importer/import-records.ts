@@ -5,12 +5,12 @@ import { ImportRun, type ImportTotals } from '../backup/import-run.ts';
 import { fileLines, linesOf } from '../backup/line-reader.ts';
 import { recordBytes } from '../backup/record-json.ts';
 import { IncompleteExport, type RecordLine, recordsOf } from '../backup/record-lines.ts';
-import { CLIENT_EXIT } from '../cli/exit-code.ts';
-import { recordsText } from '../cli/output/progress-line.ts';
-import { clusterCommand, optionWords } from '../cli/output/suggested-command.ts';
-import { UsageError } from '../cli/output/terminal.ts';
-import type { CommandRun } from '../cli/run-command.ts';
 import { grouped } from '../core/failure.ts';
+import { CLIENT_EXIT } from '../toolkit/exit-code.ts';
+import { recordsText } from '../toolkit/output/progress-line.ts';
+import { clusterCommand, optionWords } from '../toolkit/output/suggested-command.ts';
+import { UsageError } from '../toolkit/output/terminal.ts';
+import type { CommandRun } from '../toolkit/run-command.ts';
 import type { Input } from './input-text.ts';
 import type { ImportFlags } from './row-options.ts';
 

@@ -1,7 +1,7 @@
 /** Detects the format of an input from its first characters, and starts the reader for that format. */
 
-import { UsageError } from '../cli/output/terminal.ts';
 import { shellWord } from '../core/shell-words.ts';
+import { UsageError } from '../toolkit/output/terminal.ts';
 import type { CsvOptions } from './csv-rows.ts';
 import { dynamodbRow } from './dynamodb-item.ts';
 import type { Input } from './input-text.ts';

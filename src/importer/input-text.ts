@@ -4,8 +4,8 @@ import { createReadStream } from 'node:fs';
 import { stat } from 'node:fs/promises';
 import type { Readable } from 'node:stream';
 import { decompressed, rethrowUnreadable } from '../backup/line-reader.ts';
-import { UsageError } from '../cli/output/terminal.ts';
 import { encodingOf } from '../config/text-encoding.ts';
+import { UsageError } from '../toolkit/output/terminal.ts';
 
 /** An input whose beginning has been read, so that its format can be detected without reading it twice. */
 export interface Input {

@@ -1,6 +1,6 @@
 /** Reads rows from JSON Lines, from a JSON array or object of any size, and from an array inside an object. */
 
-import { UsageError } from '../cli/output/terminal.ts';
+import { UsageError } from '../toolkit/output/terminal.ts';
 import { type Input, lineBreakOf } from './input-text.ts';
 import { compact, fieldOf, JsonReader, membersOf } from './json-text.ts';
 import { type BadRow, type Field, type Row, type RowBatches, rowLengthMax } from './row.ts';

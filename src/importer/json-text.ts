@@ -3,7 +3,7 @@
  * each value, but the import always stores the source text, because parsing and serializing would round large numbers.
  */
 
-import { UsageError } from '../cli/output/terminal.ts';
+import { UsageError } from '../toolkit/output/terminal.ts';
 import { countLineBreaks, type Input } from './input-text.ts';
 import { type Field, rowLengthMax } from './row.ts';
 

@@ -1,8 +1,8 @@
 /** Imports rows from files: reads them, maps them to keys and values, writes them, and tallies the results. */
 
-import { UsageError } from '../cli/output/terminal.ts';
 import { grouped } from '../core/failure.ts';
 import { RenewedSet } from '../core/renewed-map.ts';
+import { UsageError } from '../toolkit/output/terminal.ts';
 import type { BulkWriter, WriteOutcome } from './bulk-writer.ts';
 import {
   detectFormat,

@@ -3,10 +3,10 @@
  * names, so a row is stored the same way wherever it appears.
  */
 
-import { decodeText } from '../cli/output/bytes-text.ts';
-import { UsageError } from '../cli/output/terminal.ts';
 import { grouped } from '../core/failure.ts';
 import { shellWord } from '../core/shell-words.ts';
+import { decodeText } from '../toolkit/output/bytes-text.ts';
+import { UsageError } from '../toolkit/output/terminal.ts';
 import { membersOf } from './json-text.ts';
 import { type BadRow, type Field, findName, namesText, type Row } from './row.ts';
 

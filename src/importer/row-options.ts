@@ -1,5 +1,5 @@
 import { type Command, InvalidArgumentError, Option } from 'commander';
-import { type ConnectionFlags, parseCount } from '../cli/client/request-options.ts';
+import { type ConnectionFlags, parseCount } from '../toolkit/client/request-options.ts';
 import { FORMATS, type Format } from './input-format.ts';
 import type { MappingOptions } from './row-mapping.ts';
 

@@ -1,5 +1,5 @@
-import { requireNoCondition } from '../linearizable/api/linearizable-options.ts';
-import { deleteLinearizable } from '../linearizable/api/linearizable-writes.ts';
+import { requireNoCondition } from './linearizable/linearizable-options.ts';
+import { deleteLinearizable } from './linearizable/linearizable-writes.ts';
 import type { ClientOperation } from './operation.ts';
 import { causalityOf, keepsLaterOf, requestIdOf } from './request-options.ts';
 import { writeResponse } from './write-response.ts';

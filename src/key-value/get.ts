@@ -2,7 +2,7 @@ import type { ReadReport, ReadResult } from '../coordinator/operation.ts';
 import type { ContextTokens } from '../core/causality/record-codec.ts';
 import type { GetResponse } from '../gen/kindred/v1/kv.ts';
 import { ConflictMode as WireConflictMode } from '../gen/kindred/v1/types.ts';
-import { getLinearizable } from '../linearizable/api/linearizable-reads.ts';
+import { getLinearizable } from './linearizable/linearizable-reads.ts';
 import type { ClientOperation } from './operation.ts';
 import { type ConflictMode, getResponseOf, hasSiblings, type ReadView } from './read-response.ts';
 import { achievedMessage, choiceOf } from './request-options.ts';

@@ -1,6 +1,6 @@
 import { invalid } from '../core/failure.ts';
-import { requireNoCondition } from '../linearizable/api/linearizable-options.ts';
-import { putLinearizable } from '../linearizable/api/linearizable-writes.ts';
+import { requireNoCondition } from './linearizable/linearizable-options.ts';
+import { putLinearizable } from './linearizable/linearizable-writes.ts';
 import type { ClientOperation } from './operation.ts';
 import { causalityOf, expiryOf, keepsLaterOf, requestIdOf, requireUpgrade } from './request-options.ts';
 import { checkValue, encodeValue } from './stored-value.ts';

@@ -32,7 +32,7 @@ import { exists } from '../core/crdt/fields.ts';
 import { invalid, OperationError } from '../core/failure.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import type { TouchResponse } from '../gen/kindred/v1/kv.ts';
-import { touchLinearizable } from '../linearizable/api/linearizable-writes.ts';
+import { touchLinearizable } from './linearizable/linearizable-writes.ts';
 import type { ClientOperation, OperationDependencies } from './operation.ts';
 import { readStateOf } from './read-response.ts';
 import { expiryOf, requestIdOf } from './request-options.ts';

@@ -5,12 +5,12 @@
  */
 
 import type { Fields } from '../core/crdt/fields.ts';
+import { decodeContent } from '../core/linearizable/key-content.ts';
 import type { GetResponse } from '../gen/kindred/v1/kv.ts';
 import { Version } from '../gen/kindred/v1/types.ts';
-import { stateResponse } from '../linearizable/api/linearizable-reads.ts';
-import { decodeContent } from '../linearizable/core/key-content.ts';
 import { readRequest } from '../linearizable/core/key-request.ts';
-import { removalsOf } from '../transfer/core/removed-members.ts';
+import { removalsOf } from './core/removed-members.ts';
+import { stateResponse } from './linearizable/linearizable-reads.ts';
 import type { ClientOperation } from './operation.ts';
 
 export const transferGet: ClientOperation<'get'> = {

@@ -5,9 +5,9 @@ import type { Change, Path } from '../core/crdt/fields.ts';
 import type { SetChange } from '../core/crdt/or-set.ts';
 import { grouped, invalid, tooLarge } from '../core/failure.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
+import type { ContentChange } from '../core/linearizable/key-content.ts';
+import type { TotalChange } from '../core/linearizable/running-totals.ts';
 import type { RunningTotal, Change as WireChange, SetChange as WireSetChange } from '../gen/kindred/v1/kv.ts';
-import type { ContentChange } from '../linearizable/core/key-content.ts';
-import type { TotalChange } from '../linearizable/core/running-totals.ts';
 import { checkValue, encodeValue } from './stored-value.ts';
 
 const clientChangesMax = 100;

@@ -11,7 +11,7 @@ import {
 import { updateOfRequest } from '../core/crdt/typed-state.ts';
 import { invalid, OperationError } from '../core/failure.ts';
 import { GetWriteOutcomeResponse_Outcome } from '../gen/kindred/v1/kv.ts';
-import { outcomeOfLinearizable } from '../linearizable/api/linearizable-reads.ts';
+import { outcomeOfLinearizable } from './linearizable/linearizable-reads.ts';
 import type { ClientOperation } from './operation.ts';
 import { requestIdOf } from './request-options.ts';
 

@@ -6,10 +6,10 @@
  * the leader region forwards its requests through the third region.
  */
 
+import type { AskedKey } from '../core/cluster-map/voting-stores.ts';
 import type { NodeId } from '../core/identity.ts';
 import { LeadKey } from '../gen/kindred/peer/v1/peer.ts';
 import { typedOutcome } from '../peer-link/peer-request.ts';
-import type { AskedKey } from './core/owner-query.ts';
 import type { QuorumReadParts } from './quorum-read.ts';
 
 const timeoutMs = 250;

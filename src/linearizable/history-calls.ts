@@ -3,14 +3,14 @@
 import { MalformedError } from '../core/binary.ts';
 import { stableClassOf } from '../core/layout/owner-class.ts';
 import { partitionOf, tokenOf } from '../core/layout/token.ts';
+import { requestsMax } from '../core/linearizable/applied-requests.ts';
+import { absentSince } from '../core/linearizable/linearizable-record.ts';
+import { unreadableHistory } from '../core/linearizable/request-history.ts';
 import { Semaphore } from '../env/async.ts';
 import { type HistoryPage, type ReadHistory, ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
 import { replicaError } from '../peer-link/peer-calls.ts';
 import type { PeerCallHandlers } from '../peer-link/served-calls.ts';
-import { requestsMax } from './core/applied-requests.ts';
 import { type HistoryOffer, offerHistory } from './core/history-copy.ts';
-import { absentSince } from './core/linearizable-record.ts';
-import { unreadableHistory } from './core/request-history.ts';
 import type { HistoryCopyDependencies } from './history-copy.ts';
 
 type Dependencies = Pick<HistoryCopyDependencies, 'layout' | 'store' | 'acceptor'>;

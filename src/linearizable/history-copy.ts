@@ -7,19 +7,18 @@
  */
 
 import type { NodeContext } from '../context/node-context.ts';
-import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
+import type { AskedKey, KeyPartition } from '../core/cluster-map/voting-stores.ts';
 import type { NodeId } from '../core/identity.ts';
 import { keyRanges } from '../core/layout/bucket-ranges.ts';
+import { copySources } from '../core/layout/copy-sources.ts';
 import { stableClassOf } from '../core/layout/owner-class.ts';
+import type { LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
+import type { HistoryGap } from '../core/linearizable/request-history.ts';
 import { forEachConcurrently } from '../env/async.ts';
 import type { ReadHistory } from '../gen/kindred/peer/v1/peer.ts';
 import type { Peers } from '../membership/peers.ts';
 import { isUnsupported, request } from '../peer-link/peer-request.ts';
-import { copySources } from '../reconfiguration/core/copy-sources.ts';
 import { copyBound } from './core/history-copy.ts';
-import type { LinearizableRecord } from './core/linearizable-record.ts';
-import type { AskedKey } from './core/owner-query.ts';
-import type { HistoryGap } from './core/request-history.ts';
 
 export interface HistoryCopyDependencies extends Pick<NodeContext, 'layout' | 'store'> {
   readonly acceptor: { own(key: AskedKey, unread: boolean): LinearizableRecord | undefined };

@@ -1,15 +1,15 @@
 /** Collects tombstones, and deletes expired values that no client has read. Runs on the current or preferred leader. */
 
 import type { NodeContext } from '../context/node-context.ts';
+import type { AskedKey } from '../core/cluster-map/voting-stores.ts';
 import { OperationError } from '../core/failure.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { stableClassOf } from '../core/layout/owner-class.ts';
+import type { LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
 import type { Asking } from './core/key-agreement.ts';
 import { collectDeletion, isCollectable } from './core/key-maintenance.ts';
 import { type KeyRequest, readRequest } from './core/key-request.ts';
 import { Leadership, type LedKey } from './core/leadership.ts';
-import type { LinearizableRecord } from './core/linearizable-record.ts';
-import type { AskedKey } from './core/owner-query.ts';
 import { type BlockedRequest, type ServedRequest, serveRequest } from './core/serve-request.ts';
 import type { KeyLocks } from './key-locks.ts';
 import { drainTimeoutMs, type Leaders } from './leaders.ts';

@@ -9,9 +9,9 @@ import {
 } from '../../test/support/services/leading-node.ts';
 import { roundOf, stampOf } from '../core/cluster-map/stamp.ts';
 import { stableOwnerClass } from '../core/layout/owner-class.ts';
-import { absentSince, type LinearizableRecord } from './core/linearizable-record.ts';
-import { encodeLinearizableRecord } from './core/linearizable-record-codec.ts';
-import type { AskedOwner, AskedResponse } from './core/owner-query.ts';
+import { absentSince, type LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
+import { encodeLinearizableRecord } from '../core/linearizable/linearizable-record-codec.ts';
+import type { AskedAcceptor, AskedResponse } from '../replica/core/acceptor-query.ts';
 
 const rejected: AskedResponse = { kind: 'rejected', round: 9, leader: undefined };
 const passedOn = { replaces: 0, relay: false };
@@ -181,7 +181,7 @@ test('a read of the newest record sees a touch that not all acceptors have store
     value: Uint8Array.of(1),
   };
   const touched = { ...written, stamp: stampOf(1, 2), expiresAt: 2 ** 52 };
-  const shows = (held: LinearizableRecord) => (query: AskedOwner['query']) => {
+  const shows = (held: LinearizableRecord) => (query: AskedAcceptor['query']) => {
     const isWanted = query.kind === 'show' && !query.isStampEnough;
     const record = isWanted ? encodeLinearizableRecord(held, crc32) : undefined;
     return { kind: 'done', stamp: held.stamp, floor: 0, record } as const;

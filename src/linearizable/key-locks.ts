@@ -1,7 +1,7 @@
 /** What a key's leader needs from transactions, which are built on linearizable keys. `BlockedRequests` implements it. */
 
+import type { AskedKey } from '../core/cluster-map/voting-stores.ts';
 import type { KeyRequest } from './core/key-request.ts';
-import type { AskedKey } from './core/owner-query.ts';
 import type { BlockedRequest, ServedRequest } from './core/serve-request.ts';
 import type { KeyOperation } from './key-operation.ts';
 

@@ -19,7 +19,7 @@ test('does not loop on a record that cannot be repaired yet', async () => {
         tended.push(corruption?.corruptionId ?? 0);
         // The local store has the corrupt record, and reports it to this node as the leader.
         maintenance.scheduleRepair(key, stableOwnerClass(3));
-        maintenance.scheduleRepair(key, stableOwnerClass(3), { owner: 1, corruptionId: 7 });
+        maintenance.scheduleRepair(key, stableOwnerClass(3), { acceptor: 1, corruptionId: 7 });
       },
       repairHere: () => expect.unreachable(),
     },

@@ -5,6 +5,7 @@
  */
 
 import type { NodeContext } from '../context/node-context.ts';
+import type { AskedKey } from '../core/cluster-map/voting-stores.ts';
 import { type OwnerClass, stableClassOf } from '../core/layout/owner-class.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
 import { nameOf } from '../env/key-name.ts';
@@ -13,7 +14,6 @@ import { logFailure } from '../storage/log-failure.ts';
 import type { ReportedCorruption } from './core/key-agreement.ts';
 import { repairRecord, rewriteRecord } from './core/key-maintenance.ts';
 import type { KnownLeader } from './core/leadership.ts';
-import type { AskedKey } from './core/owner-query.ts';
 import type { KeyCoordinator } from './key-coordinator.ts';
 
 export interface KeyMaintenanceDependencies extends Pick<NodeContext, 'env' | 'log' | 'layout'> {
@@ -80,9 +80,9 @@ export class KeyMaintenance {
    */
   lead(
     key: AskedKey,
-    { replaces, damagedStore: owner, damage: corruptionId }: LeadKey,
+    { replaces, damagedStore: acceptor, damage: corruptionId }: LeadKey,
   ): Promise<KnownLeader | undefined> {
-    const begin = this.#begin(owner === 0 ? undefined : { owner, corruptionId });
+    const begin = this.#begin(acceptor === 0 ? undefined : { acceptor, corruptionId });
     return this.#deps.keyCoordinator.repairHere(key, replaces, begin, this.#deadlineMs);
   }
 

@@ -1,9 +1,9 @@
 import type { Failure, StartGate } from '../core/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
+import type { LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
 import type { Span } from '../observe/tracing/span.ts';
 import type { KeyRequest } from './core/key-request.ts';
-import type { LinearizableRecord } from './core/linearizable-record.ts';
 
 /** Routing details of an operation that a peer forwarded to this node as the key's leader. See `LeaderRoute`. */
 export interface PassedOn {

@@ -5,7 +5,7 @@ import { putOperation } from '../../test/support/services/leading-node.ts';
 import { partitionId } from '../core/identity.ts';
 import { stableOwnerClass } from '../core/layout/owner-class.ts';
 import { AskOwner, AskOwner_Step, OwnerAnswer_Kind } from '../gen/kindred/peer/v1/peer.ts';
-import type { OwnRecords } from './core/owner-query.ts';
+import type { OwnRecords } from '../replica/core/acceptor-query.ts';
 import { type LinearizableCalls, linearizableHandlers } from './linearizable-calls.ts';
 
 const never = (): never => expect.unreachable();

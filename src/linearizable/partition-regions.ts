@@ -3,7 +3,7 @@
  * without regions, every replica counts as being in the leader region, with a round-trip time of 0.
  */
 
-import { allOwners } from '../core/cluster-map/owner-groups.ts';
+import { allAcceptors } from '../core/cluster-map/acceptor-groups.ts';
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { VotingOwners } from './voting-owners.ts';
@@ -14,7 +14,7 @@ export interface PartitionRegionsDependencies {
   readonly regionOf: (node: NodeId) => string | undefined;
   /** Returns the measured round-trip time to a node's region, or 0 for a node in the local region. */
   readonly roundTripMs: (node: NodeId) => number;
-  /** See `OwnerClient.isResponding`. */
+  /** See `AcceptorClient.isResponding`. */
   readonly isResponding: (node: NodeId) => boolean;
 }
 
@@ -37,7 +37,7 @@ export class PartitionRegions {
     if (!this.hasRegions) return 0;
     const { owners, roundTripMs } = this.#deps;
     let farthestMs = 0;
-    for (const store of allOwners(owners.groupsOf(place))) {
+    for (const store of allAcceptors(owners.groupsOf(place))) {
       const node = owners.nodeOf(store);
       if (node !== undefined) farthestMs = Math.max(farthestMs, roundTripMs(node));
     }

@@ -1,5 +1,6 @@
-import { allOwners } from '../core/cluster-map/owner-groups.ts';
-import type { AskedKey, AskedResponse } from './core/owner-query.ts';
+import { allAcceptors } from '../core/cluster-map/acceptor-groups.ts';
+import type { AskedKey } from '../core/cluster-map/voting-stores.ts';
+import type { AskedResponse } from '../replica/core/acceptor-query.ts';
 import { type QuorumReadParts, quorumReadMs } from './quorum-read.ts';
 
 /**
@@ -11,7 +12,7 @@ export function hasFloor(parts: QuorumReadParts, key: AskedKey, revision: number
   const { promise, resolve } = Promise.withResolvers<boolean>();
   const waitMs = quorumReadMs + regions.allowanceMs(key);
   const timer = env.timers.after(waitMs, () => resolve(false));
-  const stores = allOwners(owners.groupsOf(key));
+  const stores = allAcceptors(owners.groupsOf(key));
   let pending = stores.length;
   const hear = (response: AskedResponse): void => {
     if (response.kind === 'done' && response.floor === revision) resolve(true);

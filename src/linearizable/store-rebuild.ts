@@ -11,11 +11,11 @@
 import type { NodeContext } from '../context/node-context.ts';
 import { isAwaitingVote } from '../core/cluster-map/voting-stores.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
+import type { CopyCounts, CopyRequest } from '../core/layout/copy-sources.ts';
 import { stableClassOf } from '../core/layout/owner-class.ts';
 import { sleep } from '../env/async.ts';
 import { type BackgroundService, TaskGroup } from '../env/background-service.ts';
 import type { Timer } from '../env/env.ts';
-import type { CopyCounts, CopyRequest } from '../reconfiguration/core/copy-sources.ts';
 import { logFailure } from '../storage/log-failure.ts';
 
 export interface StoreRebuildDependencies extends Pick<NodeContext, 'env' | 'log' | 'layout'> {

@@ -1,8 +1,8 @@
 /** Derives from the cluster map which stores are the acceptors of each partition. */
 
 import type { ClusterLayout } from '../config/cluster-layout.ts';
+import type { AcceptorGroups } from '../core/cluster-map/acceptor-groups.ts';
 import type { ClusterMap, VotingStore } from '../core/cluster-map/cluster-map.ts';
-import type { OwnerGroups } from '../core/cluster-map/owner-groups.ts';
 import { type KeyPartition, votingGroups } from '../core/cluster-map/voting-stores.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
@@ -18,7 +18,7 @@ export class VotingOwners {
   #map: VotedLayout['map'] | undefined;
   #voters: ReadonlyMap<NodeId, VotingStore> = new Map();
   #nodes: ReadonlyMap<number, NodeId> = new Map();
-  readonly #groups = new Map<readonly (readonly NodeId[])[], OwnerGroups>();
+  readonly #groups = new Map<readonly (readonly NodeId[])[], AcceptorGroups>();
 
   constructor(layout: VotedLayout) {
     this.#layout = layout;
@@ -40,7 +40,7 @@ export class VotingOwners {
   }
 
   /** Returns the partition's acceptors. The result is the same object for as long as the map is unchanged. */
-  groupsOf({ ownerClass, partition }: KeyPartition): OwnerGroups {
+  groupsOf({ ownerClass, partition }: KeyPartition): AcceptorGroups {
     this.#follow();
     // The layout returns the same object for all partitions with the same replicas.
     const owners = this.#layout.ownersOf(ownerClass, partition).groups;

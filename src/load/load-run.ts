@@ -4,8 +4,6 @@ import { randomBytes } from 'node:crypto';
 import { EventEmitter, once } from 'node:events';
 import { createHistogram } from 'node:perf_hooks';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { ClusterClient } from '../cli/client/client.ts';
-import { asFailure, CallFailure, itemFailure } from '../cli/client/failure.ts';
 import {
   type GetRequest,
   KeyValueServiceDefinition,
@@ -15,6 +13,8 @@ import {
   PutRequest,
 } from '../gen/kindred/v1/kv.ts';
 import { Key, type ReadOptions, Value, type WriteOptions } from '../gen/kindred/v1/types.ts';
+import type { ClusterClient } from '../toolkit/client/client.ts';
+import { asFailure, CallFailure, itemFailure } from '../toolkit/client/failure.ts';
 
 export interface LoadPlan {
   readonly operation: 'put' | 'get';

@@ -1,11 +1,11 @@
 /** The keys that `kindred lock --attach` stores for as long as it holds the lock. */
 
 import { randomBytes } from 'node:crypto';
-import type { ClusterClient } from '../cli/client/client.ts';
-import { asFailure, CallFailure } from '../cli/client/failure.ts';
-import { type KeyFlags, keyOf } from '../cli/client/request-options.ts';
-import { type Terminal, UsageError } from '../cli/output/terminal.ts';
 import { KeyValueServiceDefinition, type Lease, PutRequest, TransactRequest } from '../gen/kindred/v1/kv.ts';
+import type { ClusterClient } from '../toolkit/client/client.ts';
+import { asFailure, CallFailure } from '../toolkit/client/failure.ts';
+import { type KeyFlags, keyOf } from '../toolkit/client/request-options.ts';
+import { type Terminal, UsageError } from '../toolkit/output/terminal.ts';
 
 export class AttachedKeys {
   readonly #client: ClusterClient;

@@ -9,7 +9,7 @@ import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import { expect, onTestFinished, test } from 'vitest';
 import { useScriptedNode } from '../../test/support/fakes/scripted-node.ts';
-import { mainPath } from '../cli/main-path.ts';
+import { mainPath } from '../toolkit/main-path.ts';
 
 const { node } = useScriptedNode();
 const isLinux = process.platform === 'linux';

@@ -3,8 +3,8 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { constants } from 'node:os';
 import type { Lease } from '../../clients/typescript/src/lease.ts';
-import { CLIENT_EXIT } from '../cli/exit-code.ts';
-import type { Terminal } from '../cli/output/terminal.ts';
+import { CLIENT_EXIT } from '../toolkit/exit-code.ts';
+import type { Terminal } from '../toolkit/output/terminal.ts';
 import { GRACE, type LockKey } from './lock-key.ts';
 import type { Watchdog } from './lock-watchdog.ts';
 import { isInForeground, ProcessTree } from './process-tree.ts';

@@ -3,8 +3,6 @@
 import { randomBytes } from 'node:crypto';
 import { hostname } from 'node:os';
 import type { HolderWrite, LeaseKey } from '../../clients/typescript/src/lease.ts';
-import type { ClusterClient } from '../cli/client/client.ts';
-import { asFailure, CallFailure } from '../cli/client/failure.ts';
 import type { Duration } from '../gen/google/protobuf/duration.ts';
 import {
   GetResponse_State,
@@ -14,6 +12,8 @@ import {
 } from '../gen/kindred/v1/kv.ts';
 import { type Key, WriteOptions } from '../gen/kindred/v1/types.ts';
 import { durationOfMs } from '../grpc-server/protobuf-time.ts';
+import type { ClusterClient } from '../toolkit/client/client.ts';
+import { asFailure, CallFailure } from '../toolkit/client/failure.ts';
 
 /** A fraction of the lease's TTL. It is used both as the timeout of one renewal and as the job's grace period for stopping. */
 export const GRACE = 0.1;

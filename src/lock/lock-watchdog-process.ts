@@ -18,8 +18,8 @@ for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGU
 // Ignore write errors, because the processes that read these streams may have died along with `kindred lock`.
 for (const stream of [process.stdout, process.stderr]) stream.on('error', () => {});
 
-const [ownerPid, marker = ''] = process.argv.slice(2);
-const tree = new ProcessTree(Number(ownerPid), marker);
+const [spawnerPid, marker = ''] = process.argv.slice(2);
+const tree = new ProcessTree(Number(spawnerPid), marker);
 let order: WatchdogOrder | undefined;
 let timer: NodeJS.Timeout | undefined;
 let isStopping = false;

@@ -20,18 +20,18 @@ const POLL_MS_MAX = 500;
 
 export class ProcessTree {
   readonly #marker: string;
-  readonly #owner: ProcessEntry | undefined;
+  readonly #spawner: ProcessEntry | undefined;
   /** The start time of each known process in the tree, by PID. A process stays in the tree after its parent exits. */
   readonly #members = new Map<number, number>();
   readonly #signaled = new Set<number>();
 
   /**
-   * `ownerPid` is the process that spawns the root of the tree. It must set the environment variable `marker` in the root process.
+   * `spawnerPid` is the process that spawns the root of the tree. It must set the environment variable `marker` in the root process.
    * On Linux, the inherited variable identifies descendants whose parent has already exited.
    */
-  constructor(ownerPid: number, marker: string) {
+  constructor(spawnerPid: number, marker: string) {
     this.#marker = `${marker}=`;
-    this.#owner = runningProcesses().get(ownerPid);
+    this.#spawner = runningProcesses().get(spawnerPid);
   }
 
   addRoot(pid: number): void {
@@ -78,7 +78,7 @@ export class ProcessTree {
    */
   remaining(): readonly number[] {
     return this.refresh()
-      .filter(({ pid, session }) => session === this.#owner?.session || this.#signaled.has(pid))
+      .filter(({ pid, session }) => session === this.#spawner?.session || this.#signaled.has(pid))
       .map(({ pid }) => pid);
   }
 
@@ -102,7 +102,7 @@ export class ProcessTree {
   }
 
   #hasMarker({ pid, startTime }: ProcessEntry): boolean {
-    if (process.platform !== 'linux' || startTime < (this.#owner?.startTime ?? 0)) return false;
+    if (process.platform !== 'linux' || startTime < (this.#spawner?.startTime ?? 0)) return false;
     return readProc(pid, 'environ')?.includes(this.#marker) === true;
   }
 }

@@ -17,13 +17,13 @@ import {
   isSameAddress,
   type MemberAddress,
 } from '../core/cluster-map/member-address.ts';
+import { isSameProcess } from '../core/store-process.ts';
 import type { Network } from '../env/network.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
 import type { Rejection } from '../peer-link/hello.ts';
 import { identify } from '../peer-link/identify.ts';
 import type { IdentityStore } from '../storage/stores/identity-store.ts';
 import type { CopyGuard } from './copy-guard.ts';
-import { isSameProcess } from './core/store-process.ts';
 
 export interface PeerLocatorDependencies extends Pick<NodeContext, 'env' | 'log' | 'layout'> {
   readonly network: Network;

@@ -3,7 +3,7 @@
  * shows which of its accepted writes are guaranteed to be durable.
  */
 
-import { type HandshakeStore, startedBefore } from './core/store-process.ts';
+import { type HandshakeStore, startedBefore } from '../core/store-process.ts';
 
 type Process = Omit<HandshakeStore, 'formerMark'>;
 

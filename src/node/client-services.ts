@@ -1,4 +1,4 @@
-import { accessService } from '../access/api/access-service.ts';
+import { accessService } from '../admin/access-service.ts';
 import { addressed } from '../admin/addressed-service.ts';
 import { audited } from '../admin/audited-service.ts';
 import { bucketService } from '../admin/bucket-service.ts';
@@ -15,9 +15,9 @@ import { probeService } from '../admin/probe-service.ts';
 import { topologyService } from '../admin/topology-service.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Service } from '../grpc-server/service.ts';
-import { RevisionAdvance } from '../linearizable/api/revision-advance.ts';
 import { linkLimits } from '../peer-link/link-limits.ts';
 import { exportService } from '../transfer/export-service.ts';
+import { RevisionAdvance } from '../transfer/revision-advance.ts';
 import { confirmingBuckets } from './confirming-service.ts';
 import { addressesOfNode, confirmedTimeOfNode, viewOfNode } from './node-view.ts';
 import { regionStatusOf } from './region-status.ts';

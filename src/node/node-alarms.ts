@@ -2,12 +2,12 @@
 
 import type { NodeView } from '../admin/topology-service.ts';
 import { type Alarm, sentenceOf } from '../core/alarm.ts';
+import { clusterRecoveryAdvice } from '../core/cluster-map/recovery-advice.ts';
 import { isAwaitingVote } from '../core/cluster-map/voting-stores.ts';
 import type { NodeId } from '../core/identity.ts';
 import { machineOf, machinesNamed } from '../core/layout/machines.ts';
 import { shellWord } from '../core/shell-words.ts';
 import { stuckMapReason } from '../key-value/stuck-map.ts';
-import { clusterRecoveryAdvice } from '../reconfiguration/core/recovery-advice.ts';
 import { regionAlarms } from './region-status.ts';
 import type { NodeParts } from './wiring.ts';
 

@@ -62,7 +62,7 @@ interface ReceivedFrame {
   readonly mapVersion: number;
 }
 
-export interface StreamOwner {
+export interface StreamServer {
   readonly isBackground: boolean;
   /** Checks the handshake in the first frame, and returns the reply. */
   handshake(hello: Hello | undefined): HelloReply;
@@ -78,7 +78,7 @@ export class IncomingStream {
   readonly #deps: PeerServerDependencies;
   readonly #limits: ServingLimits;
   readonly #counters: PeerServerCounters;
-  readonly #owner: StreamOwner;
+  readonly #server: StreamServer;
   readonly #onUnexpected: (error: unknown) => void;
   #wan: WanTraffic | undefined;
   #callBytesInFlight = 0;
@@ -103,13 +103,13 @@ export class IncomingStream {
     dependencies: PeerServerDependencies,
     limits: ServingLimits,
     counters: PeerServerCounters,
-    owner: StreamOwner,
+    server: StreamServer,
   ) {
     this.#stream = stream;
     this.#deps = dependencies;
     this.#limits = limits;
     this.#counters = counters;
-    this.#owner = owner;
+    this.#server = server;
     this.#onUnexpected = (error) => dependencies.onUnexpected?.(error);
     stream.onFrame((frame) => this.#receive(frame));
     stream.onDrain(() => {
@@ -129,7 +129,7 @@ export class IncomingStream {
     this.#ended = true;
     this.#replies = [];
     this.#replySizes = [];
-    this.#owner.closed();
+    this.#server.closed();
   }
 
   #receive(bytes: Uint8Array): void {
@@ -212,7 +212,7 @@ export class IncomingStream {
       this.#cutOff('calls before its handshake was accepted');
       return;
     }
-    const reply = this.#owner.handshake(hello);
+    const reply = this.#server.handshake(hello);
     this.#send(ExchangeResponse.encode({ replies: [], hello: reply }).finish());
     if (reply.accepted) this.caller = hello;
     else this.close();
@@ -278,7 +278,7 @@ export class IncomingStream {
         node,
         deadlineMs,
         mapVersion,
-        isBackground: this.#owner.isBackground,
+        isBackground: this.#server.isBackground,
         trace,
       });
     } catch (error) {

@@ -7,6 +7,7 @@
 
 import { assert } from '../core/assert.ts';
 import { RenewedMap } from '../core/renewed-map.ts';
+import { startedBefore } from '../core/store-process.ts';
 import { Backoff } from '../env/backoff.ts';
 import type { Env, Timer } from '../env/env.ts';
 import {
@@ -15,7 +16,6 @@ import {
   type Hello,
   type TraceContext,
 } from '../gen/kindred/peer/v1/peer.ts';
-import { startedBefore } from '../membership/core/store-process.ts';
 import { encodeCalls } from './call-frames.ts';
 import type { CallOutcome, LostReason, NotSentReason } from './call-outcome.ts';
 import { incompatibility, newestFormatOf } from './compatibility.ts';

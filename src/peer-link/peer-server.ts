@@ -3,9 +3,9 @@
  * stream per server. A new stream replaces the old one, which is left over from a broken connection or a previous process.
  */
 
+import { isSameProcess, startedBefore } from '../core/store-process.ts';
 import type { FrameStream } from '../env/network.ts';
 import type { Hello, HelloReply } from '../gen/kindred/peer/v1/peer.ts';
-import { isSameProcess, startedBefore } from '../membership/core/store-process.ts';
 import { Acceptor } from './acceptor.ts';
 import { incompatibility } from './compatibility.ts';
 import { firstOccurrences, type Rejection } from './hello.ts';

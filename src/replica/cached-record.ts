@@ -1,8 +1,8 @@
 import type { VersionedRecord } from '../core/causality/record.ts';
+import { deathOfEncoded } from '../core/causality/record-death.ts';
 import { sizeOf } from '../core/crdt/fields.ts';
+import { decodeShownRecord } from '../core/linearizable/shown-record.ts';
 import { digestName64 } from '../env/xxhash.ts';
-import { decodeShownRecord } from '../linearizable/core/shown-record.ts';
-import { deathOfEncoded } from '../repair/core/tombstone.ts';
 
 /** A stored record. Small records also cache their decoded form. */
 export class CachedRecord {

@@ -3,14 +3,14 @@ import { expect, test } from 'vitest';
 import { ControlledEngine } from '../../test/support/fakes/controlled-engine.ts';
 import { recordCacheOf } from '../../test/support/services/record-cache.ts';
 import { stampOf } from '../core/cluster-map/stamp.ts';
+import type { AskedKey } from '../core/cluster-map/voting-stores.ts';
 import { linearizableFormat } from '../core/format-numbers.ts';
 import { partitionId } from '../core/identity.ts';
 import { stableOwnerClass } from '../core/layout/owner-class.ts';
+import { absentSince } from '../core/linearizable/linearizable-record.ts';
+import { encodeLinearizableRecord } from '../core/linearizable/linearizable-record-codec.ts';
+import { noPromise } from '../core/linearizable/partition-promise.ts';
 import { systemEnv } from '../env/system-env.ts';
-import { absentSince } from '../linearizable/core/linearizable-record.ts';
-import { encodeLinearizableRecord } from '../linearizable/core/linearizable-record-codec.ts';
-import type { AskedKey } from '../linearizable/core/owner-query.ts';
-import { noPromise } from '../linearizable/core/partition-promise.ts';
 import { GroupCommit } from '../storage/engines/group-commit.ts';
 import { openPromiseStore } from '../storage/stores/promise-store.ts';
 import { RecordStore } from '../storage/stores/record-store.ts';
@@ -19,7 +19,7 @@ import { LinearizableRecords } from './linearizable-records.ts';
 import { type NewestRecord, PendingRecords } from './pending-records.ts';
 
 /** Opens an acceptor with an empty store. */
-async function openOwner(roundsFrom: () => number = () => 0): Promise<LinearizableRecords> {
+async function openAcceptor(roundsFrom: () => number = () => 0): Promise<LinearizableRecords> {
   const engine = new ControlledEngine();
   const env = systemEnv();
   const shared = { engine, crc32, env, commit: new GroupCommit({ engine, env }) };
@@ -52,69 +52,69 @@ function recordOf(round: number, counter = 1): Uint8Array {
 }
 
 test('an empty store accepts copies from any ballot, in any order', async () => {
-  const owner = await openOwner();
+  const acceptor = await openAcceptor();
   const rounds = [5, 3, 7, 1];
   for (const round of rounds) {
-    const { outcome, stored } = owner.take(keyOf(`k${round}`), recordOf(round));
+    const { outcome, stored } = acceptor.take(keyOf(`k${round}`), recordOf(round));
     expect(outcome).toBe('stored');
     await stored;
   }
   for (const round of rounds)
-    expect(owner.own(keyOf(`k${round}`))).toMatchObject({ stamp: stampOf(round, 1) });
+    expect(acceptor.own(keyOf(`k${round}`))).toMatchObject({ stamp: stampOf(round, 1) });
 });
 
 test('a copy must respect the promise', async () => {
-  const owner = await openOwner();
-  owner.promise(keyOf(''), { kind: 'promise', round: 5, leader: { store: 1, process: 1 } });
-  expect(owner.take(keyOf('k'), recordOf(4)).outcome).toBe('rejected');
-  expect(owner.take(keyOf('k'), recordOf(5)).outcome).toBe('stored');
-  expect(owner.take(keyOf('k'), recordOf(5)).outcome).toBe('known');
+  const acceptor = await openAcceptor();
+  acceptor.promise(keyOf(''), { kind: 'promise', round: 5, leader: { store: 1, process: 1 } });
+  expect(acceptor.take(keyOf('k'), recordOf(4)).outcome).toBe('rejected');
+  expect(acceptor.take(keyOf('k'), recordOf(5)).outcome).toBe('stored');
+  expect(acceptor.take(keyOf('k'), recordOf(5)).outcome).toBe('known');
 });
 
 test('a new store accepts older copies once all leaders that it has promised are gone', async () => {
   let roundsFrom = 0;
-  const owner = await openOwner(() => roundsFrom);
-  owner.promise(keyOf(''), { kind: 'promise', round: 5, leader: { store: 1, process: 1 } });
-  expect(owner.take(keyOf('k'), recordOf(4)).outcome).toBe('rejected');
+  const acceptor = await openAcceptor(() => roundsFrom);
+  acceptor.promise(keyOf(''), { kind: 'promise', round: 5, leader: { store: 1, process: 1 } });
+  expect(acceptor.take(keyOf('k'), recordOf(4)).outcome).toBe('rejected');
   // Most replicas then lose their disks.
   roundsFrom = 100;
-  expect(owner.take(keyOf('k'), recordOf(4)).outcome).toBe('stored');
+  expect(acceptor.take(keyOf('k'), recordOf(4)).outcome).toBe('stored');
 });
 
 test('an absent key has a higher revision floor after a restore or a bucket deletion', async () => {
   let roundsFrom = 0;
-  const owner = await openOwner(() => roundsFrom);
-  const read = () => owner.response(keyOf('k'), { kind: 'show', round: 0, isStampEnough: true }).outcome;
+  const acceptor = await openAcceptor(() => roundsFrom);
+  const read = () => acceptor.response(keyOf('k'), { kind: 'show', round: 0, isStampEnough: true }).outcome;
   expect(read()).toMatchObject({ kind: 'done', floor: 0 });
   roundsFrom = 100;
   expect(read()).toMatchObject({ kind: 'done', floor: stampOf(101, 0) });
 });
 
 test('rejects a write below the ballot of a copied record and reports that ballot to the leader', async () => {
-  const owner = await openOwner();
+  const acceptor = await openAcceptor();
   const key = keyOf('k');
   const leader = { store: 1, process: 1 };
-  await owner.promise(key, { kind: 'promise', round: 4, leader }).stored;
-  await owner.take(key, recordOf(5)).stored;
+  await acceptor.promise(key, { kind: 'promise', round: 4, leader }).stored;
+  await acceptor.take(key, recordOf(5)).stored;
   const rejected = { kind: 'rejected', round: 5, leader: undefined };
-  expect(owner.response(key, { kind: 'store', record: recordOf(4), mends: 0 }).outcome).toEqual(rejected);
-  expect(owner.response(key, { kind: 'show', round: 4, isStampEnough: true }).outcome).toEqual(rejected);
+  expect(acceptor.response(key, { kind: 'store', record: recordOf(4), mends: 0 }).outcome).toEqual(rejected);
+  expect(acceptor.response(key, { kind: 'show', round: 4, isStampEnough: true }).outcome).toEqual(rejected);
   // The leader can still write other keys.
-  expect(owner.response(keyOf('other'), { kind: 'store', record: recordOf(4), mends: 0 }).outcome.kind).toBe(
-    'done',
-  );
-  const late = owner.response(key, { kind: 'store', record: recordOf(3), mends: 0 }).outcome;
+  expect(
+    acceptor.response(keyOf('other'), { kind: 'store', record: recordOf(4), mends: 0 }).outcome.kind,
+  ).toBe('done');
+  const late = acceptor.response(key, { kind: 'store', record: recordOf(3), mends: 0 }).outcome;
   expect(late).toEqual(rejected);
-  const other = owner.response(keyOf('other'), { kind: 'store', record: recordOf(3), mends: 0 }).outcome;
+  const other = acceptor.response(keyOf('other'), { kind: 'store', record: recordOf(3), mends: 0 }).outcome;
   expect(other).toEqual({ kind: 'rejected', round: 4, leader });
 });
 
 /** Creates an acceptor whose disk has transient read errors. */
-function ownerAfterReadErrors() {
+function acceptorAfterReadErrors() {
   const held = new Map<string, NewestRecord>();
   let isFailing = false;
   const nameOf = ({ recordKey }: Pick<AskedKey, 'recordKey'>): string => Buffer.from(recordKey).toString();
-  const owner = new LinearizableRecords({
+  const acceptor = new LinearizableRecords({
     diskGuard: { checkAccept: () => {}, isFull: false, problem: '' },
     pending: {
       newest: (key) =>
@@ -128,35 +128,35 @@ function ownerAfterReadErrors() {
     ...{ crc32, roundsFrom: () => 0, ageMs: () => 0, startedAtMicros: 1 },
   });
   const store = (name: string, counter: number) =>
-    owner.response(keyOf(name), { kind: 'store', record: recordOf(1, counter), mends: 0 }).outcome;
+    acceptor.response(keyOf(name), { kind: 'store', record: recordOf(1, counter), mends: 0 }).outcome;
   const whileFailing = <Result>(act: () => Result): Result => {
     isFailing = true;
     const result = act();
     isFailing = false;
     return result;
   };
-  return { owner, store, whileFailing };
+  return { acceptor, store, whileFailing };
 }
 
 test('a leader does not trust a copy after a transient read error', () => {
-  const { owner, store, whileFailing } = ownerAfterReadErrors();
+  const { acceptor, store, whileFailing } = acceptorAfterReadErrors();
   store('k', 1);
   const first = whileFailing(() => [store('k', 2), store('k', 3)]);
   expect(first).toEqual([2, 2].map((corruptionId) => ({ kind: 'corrupt', corruptionId })));
   // Another replica missed the last write and sends its stale record.
-  expect(owner.take(keyOf('k'), recordOf(1, 2)).outcome).toBe('stored');
-  expect(owner.own(keyOf('k'))).toBeUndefined();
+  expect(acceptor.take(keyOf('k'), recordOf(1, 2)).outcome).toBe('stored');
+  expect(acceptor.own(keyOf('k'))).toBeUndefined();
   // A repair for the first corruption must not overwrite the copy.
   expect(whileFailing(() => store('k', 4))).toEqual({ kind: 'corrupt', corruptionId: 3 });
   store('k', 5);
-  expect(owner.own(keyOf('k'))).toMatchObject({ stamp: stampOf(1, 5) });
+  expect(acceptor.own(keyOf('k'))).toMatchObject({ stamp: stampOf(1, 5) });
 });
 
 test('a leader trusts none of its records after the corruption IDs overflow', () => {
-  const { owner, store, whileFailing } = ownerAfterReadErrors();
+  const { acceptor, store, whileFailing } = acceptorAfterReadErrors();
   store('0', 1);
   whileFailing(() => {
     for (let i = 0; i <= 10_000; i++) store(`${i}`, 2);
   });
-  expect(owner.own(keyOf('0'))).toBeUndefined();
+  expect(acceptor.own(keyOf('0'))).toBeUndefined();
 });

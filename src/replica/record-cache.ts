@@ -7,13 +7,13 @@
  */
 
 import { MalformedError } from '../core/binary.ts';
+import { deathOfEncoded } from '../core/causality/record-death.ts';
 import { hashOfKey } from '../core/flat-map.ts';
 import type { PartitionId } from '../core/identity.ts';
 import type { Hash64, Token } from '../core/layout/token.ts';
 import { RenewedMap } from '../core/renewed-map.ts';
 import { nameOf } from '../env/key-name.ts';
 import { hash64, seededHash64 } from '../env/xxhash.ts';
-import { deathOfEncoded } from '../repair/core/tombstone.ts';
 import { CacheShard } from './cache-shard.ts';
 import type { CachedRecord } from './cached-record.ts';
 import type { CacheLimits } from './core/cache-limits.ts';

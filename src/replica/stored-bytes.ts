@@ -9,22 +9,22 @@
  */
 
 import type { NodeContext } from '../context/node-context.ts';
+import { deathOfEncoded } from '../core/causality/record-death.ts';
 import type { Death } from '../core/crdt/typed-state.ts';
 import type { PartitionId } from '../core/identity.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
-import type { Throttle } from '../core/rate-limit/throttle.ts';
-import { type BackgroundService, TaskGroup } from '../env/background-service.ts';
-import type { Clock } from '../env/env.ts';
 import {
   decodeLinearizableRecord,
   isDependentRecord,
   isLinearizableRecord,
   mayGo,
-} from '../linearizable/core/linearizable-record-codec.ts';
-import { deathOfEncoded } from '../repair/core/tombstone.ts';
+} from '../core/linearizable/linearizable-record-codec.ts';
+import { isStatusKey } from '../core/linearizable/status-key.ts';
+import type { Throttle } from '../core/rate-limit/throttle.ts';
+import { type BackgroundService, TaskGroup } from '../env/background-service.ts';
+import type { Clock } from '../env/env.ts';
 import { logFailure } from '../storage/log-failure.ts';
 import type { RecordStore } from '../storage/stores/record-store.ts';
-import { isStatusKey } from '../transaction/core/status-key.ts';
 import type { RecordPlace } from './record-cache.ts';
 
 export interface StoredBytesDependencies extends Pick<NodeContext, 'env' | 'log' | 'layout'> {

@@ -7,12 +7,12 @@ import type { NodeContext } from '../context/node-context.ts';
 import type { PartitionId } from '../core/identity.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
 import { recordKeysOf } from '../core/layout/record-key.ts';
+import { isStatusKey } from '../core/linearizable/status-key.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
 import { type BackgroundService, TaskGroup } from '../env/background-service.ts';
 import type { BucketSample, BucketUsage } from '../gen/kindred/v1/diagnostic.ts';
 import { logFailure } from '../storage/log-failure.ts';
 import type { RecordStore, StoredEntry } from '../storage/stores/record-store.ts';
-import { isStatusKey } from '../transaction/core/status-key.ts';
 import { isLiveRead } from './partition-pages.ts';
 
 interface BucketSamplerDependencies extends Pick<NodeContext, 'env' | 'log' | 'layout'> {

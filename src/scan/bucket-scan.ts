@@ -1,17 +1,17 @@
 /** Scans a bucket across the cluster by finding the replicas of each partition and reading pages from them. */
 
 import type { NodeContext } from '../context/node-context.ts';
-import { type OwnerGroups, scanQuorums } from '../core/cluster-map/owner-groups.ts';
+import { type AcceptorGroups, scanQuorums } from '../core/cluster-map/acceptor-groups.ts';
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
 import type { Strength } from '../core/consistency-level.ts';
 import { OperationError, requireLevel } from '../core/failure.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
+import { isWithinKeyGroup } from '../core/layout/key-range.ts';
 import { stableClassOf } from '../core/layout/owner-class.ts';
 import { partitionOf, tokenOf } from '../core/layout/token.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
 import type { Peers } from '../membership/peers.ts';
 import type { PeerLink } from '../peer-link/peer-link.ts';
-import { isWithinKeyGroup } from './core/key-range.ts';
 import { GatheredPages } from './gathered-pages.ts';
 import { OwnPages, PeerPages } from './page-calls.ts';
 import type { PageClient, PartitionPages } from './partition-pages.ts';
@@ -21,7 +21,10 @@ import { type ScanBucket, scanRange } from './range-scan.ts';
 export interface BucketScanDependencies extends Pick<NodeContext, 'env' | 'layout'> {
   readonly peers: Peers;
   /** The stores that vote on linearizable keys. `VotingOwners` in production. */
-  readonly voters: { groupsOf(place: KeyPartition): OwnerGroups; nodeOf(store: number): NodeId | undefined };
+  readonly voters: {
+    groupsOf(place: KeyPartition): AcceptorGroups;
+    nodeOf(store: number): NodeId | undefined;
+  };
   /** The replica ID of this node's store. */
   readonly store: number;
   readonly pages: PartitionPages;
@@ -82,7 +85,7 @@ function scannedOwners(
   };
   const { region } = layout;
   const regionOf = region === undefined ? undefined : layout.regionOf;
-  const quorumsOf = (stores: OwnerGroups): ScannedOwners['groups'] =>
+  const quorumsOf = (stores: AcceptorGroups): ScannedOwners['groups'] =>
     witnesses?.quorumsOf(stores) ?? scanQuorums(stores, nodeRunning);
   const groups =
     bucket.conflictPolicy === 'linearizable'

@@ -5,6 +5,7 @@ import { MalformedError } from '../core/binary.ts';
 import { mapKeyOf } from '../core/bytes.ts';
 import type { ReplicaFailureReason } from '../core/failure.ts';
 import type { PartitionId } from '../core/identity.ts';
+import { isInRange, orderOf, rangeAfter } from '../core/layout/key-range.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
 import { WrongLayoutError } from '../core/layout/wrong-layout.ts';
 import {
@@ -18,7 +19,6 @@ import type { PeerLink } from '../peer-link/peer-link.ts';
 import { request } from '../peer-link/peer-request.ts';
 import type { PeerCallHandlers } from '../peer-link/served-calls.ts';
 import { EngineError } from '../storage/engine.ts';
-import { isInRange, orderOf, rangeAfter } from './core/key-range.ts';
 import {
   type FailedPage,
   type PagedRecord,

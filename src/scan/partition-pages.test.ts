@@ -3,6 +3,7 @@ import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { encodeRecord } from '../core/causality/record-codec.ts';
 import { partitionId, replicaId } from '../core/identity.ts';
+import { isInRange } from '../core/layout/key-range.ts';
 import { stableOwnerClass } from '../core/layout/owner-class.ts';
 import { unthrottled } from '../core/rate-limit/throttle.ts';
 import {
@@ -14,7 +15,6 @@ import {
 import type { CallOutcome } from '../peer-link/call-outcome.ts';
 import type { PeerLink } from '../peer-link/peer-link.ts';
 import type { StoredEntry } from '../storage/stores/record-store.ts';
-import { isInRange } from './core/key-range.ts';
 import { PeerPages, pageCalls } from './page-calls.ts';
 import { type PagesRequest, type PartitionPage, PartitionPages } from './partition-pages.ts';
 

@@ -3,17 +3,17 @@
 import { MalformedError } from '../core/binary.ts';
 import type { ReplicaFailureReason } from '../core/failure.ts';
 import type { PartitionId } from '../core/identity.ts';
+import type { RecordRange } from '../core/layout/key-range.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
+import { isDependentRecord } from '../core/linearizable/linearizable-record-codec.ts';
+import { isStatusKey } from '../core/linearizable/status-key.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
 import { Semaphore } from '../env/async.ts';
 import type { Env } from '../env/env.ts';
 import { digestName64 } from '../env/xxhash.ts';
-import { isDependentRecord } from '../linearizable/core/linearizable-record-codec.ts';
 import type { ReplicaTrees } from '../repair/anti-entropy/replica-trees.ts';
 import type { StoredBlock, StoredEntry, StoredRead } from '../storage/stores/record-store.ts';
-import { isStatusKey } from '../transaction/core/status-key.ts';
 import type { ListedPage, ListedRecord } from './core/joined-pages.ts';
-import type { RecordRange } from './core/key-range.ts';
 import { isLiveRecord } from './core/live-record.ts';
 
 export interface PageRequest {

@@ -3,10 +3,10 @@
 import { expect, test } from 'vitest';
 import { partial } from '../../test/support/fakes/partial.ts';
 import { type NodeId, nodeId } from '../core/identity.ts';
+import { isInRange } from '../core/layout/key-range.ts';
 import { stableOwnerClass } from '../core/layout/owner-class.ts';
 import { unthrottled } from '../core/rate-limit/throttle.ts';
 import { systemEnv } from '../env/system-env.ts';
-import { isInRange } from './core/key-range.ts';
 import { GatheredPages } from './gathered-pages.ts';
 import type {
   FailedPage,

@@ -8,7 +8,7 @@
 
 import type { NodeContext } from '../context/node-context.ts';
 import { mapKeyOf } from '../core/bytes.ts';
-import type { OwnerGroups } from '../core/cluster-map/owner-groups.ts';
+import type { AcceptorGroups } from '../core/cluster-map/acceptor-groups.ts';
 import {
   areMajorities,
   countIn,
@@ -25,14 +25,20 @@ import {
   unmetLevel,
 } from '../core/failure.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
+import {
+  firstOfGroups,
+  lastOfThrough,
+  orderOf,
+  type RecordRange,
+  rangeThrough,
+} from '../core/layout/key-range.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
+import { isStatusKey } from '../core/linearizable/status-key.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
 import { sleep } from '../env/async.ts';
 import { digestName64 } from '../env/xxhash.ts';
-import { isStatusKey } from '../transaction/core/status-key.ts';
 import { completeGroups, exportAdvice } from './core/export-replicas.ts';
 import { joinPages } from './core/joined-pages.ts';
-import { firstOfGroups, lastOfThrough, orderOf, type RecordRange, rangeThrough } from './core/key-range.ts';
 import type {
   PageClient,
   PagedRecord,
@@ -60,7 +66,7 @@ export interface PartitionScanDependencies extends Pick<NodeContext, 'env' | 'la
 /** The replicas that a scan of a linearizable bucket must read, instead of any majority. */
 export interface ScanWitnesses {
   /** Returns the witnesses among a partition's voting stores, all of which must respond, or `undefined` if any majority will do. */
-  quorumsOf(groups: OwnerGroups): readonly ResponseGroup[] | undefined;
+  quorumsOf(groups: AcceptorGroups): readonly ResponseGroup[] | undefined;
   drop(node: NodeId, problem: string): void;
 }
 

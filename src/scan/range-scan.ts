@@ -2,7 +2,7 @@
 
 import type { Strength } from '../core/consistency-level.ts';
 import { type NodeId, type PartitionId, partitionId } from '../core/identity.ts';
-import { type RecordRange, rangeAfter } from './core/key-range.ts';
+import { type RecordRange, rangeAfter } from '../core/layout/key-range.ts';
 import type { ScanPosition } from './core/resume-token.ts';
 import { pageRecordsMax } from './partition-pages.ts';
 import {

@@ -1,9 +1,9 @@
 import { existsSync } from 'node:fs';
 import { format } from 'node:util';
-import { SERVER_EXIT } from '../cli/exit-code.ts';
 import type { Config } from '../config/config.ts';
 import { systemEnv } from '../env/system-env.ts';
 import { createLogger, type Logger } from '../observe/log.ts';
+import { SERVER_EXIT } from '../toolkit/exit-code.ts';
 import { openServingOutput } from './serving-output.ts';
 import { surviveBrokenConnections } from './uncaught-errors.ts';
 

@@ -1,4 +1,3 @@
-import { causesOf, exitCodeOf, SERVER_EXIT } from '../cli/exit-code.ts';
 import { type Config, ownMember } from '../config/config.ts';
 import { planMemory } from '../config/memory-budget.ts';
 import type { ParsedConfig } from '../config/parse-config.ts';
@@ -9,13 +8,14 @@ import { systemEnv } from '../env/system-env.ts';
 import type { Node as NodeType } from '../node/node.ts';
 import type { NodeOverrides } from '../node/node-overrides.ts';
 import type { Logger } from '../observe/log.ts';
-import type { ShardMessage } from '../supervisor/shard-channel.ts';
-import type { ShardPorts } from '../supervisor/shard-ports.ts';
+import { causesOf, exitCodeOf, SERVER_EXIT } from '../toolkit/exit-code.ts';
 import { freeMemoryReader } from './available-memory.ts';
 import { compileQuicklyAtFirst } from './compiler-tiers.ts';
 import { tuneGarbageCollection } from './garbage-collection.ts';
 import { limitHeap } from './heap-limits.ts';
 import type { NodeLog } from './node-log.ts';
+import type { ShardMessage } from './shard-channel.ts';
+import type { ShardPorts } from './shard-ports.ts';
 import { onStopSignal } from './stop-signals.ts';
 
 /** The time allowed for closing the stores after the drain deadline, before the process exits anyway. */
@@ -51,7 +51,7 @@ export async function runNode(
         ...links,
         ...ports,
         ...(links.wrapNetwork && {
-          openEngine: (await import('../supervisor/slow-disk.ts')).openSlowableEngine,
+          openEngine: (await import('./slow-disk.ts')).openSlowableEngine,
         }),
         log,
         tracer: tracing?.tracer,
@@ -91,7 +91,7 @@ export async function runNode(
 async function shardPortsOf(config: Config, log: Logger): Promise<ShardPorts | undefined> {
   const own = ownMember(config);
   if (own.machine === undefined) return undefined;
-  const { ShardPorts } = await import('../supervisor/shard-ports.ts');
+  const { ShardPorts } = await import('./shard-ports.ts');
   return new ShardPorts(log, machineEntryOf(own).httpPort);
 }
 

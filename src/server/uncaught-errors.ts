@@ -1,6 +1,6 @@
 /** Handles uncaught errors in `server` and `dev`. */
 
-import { SERVER_EXIT } from '../cli/exit-code.ts';
+import { SERVER_EXIT } from '../toolkit/exit-code.ts';
 
 export interface UncaughtErrorLog {
   /** Logs a connection error. The process keeps running afterward. */

@@ -17,9 +17,9 @@ import {
   reserveOf,
 } from '../core/disk-reserve.ts';
 import { OperationError } from '../core/failure.ts';
-import { decodeLinearizableRecord } from '../linearizable/core/linearizable-record-codec.ts';
+import { decodeLinearizableRecord } from '../core/linearizable/linearizable-record-codec.ts';
+import { isStatusKey } from '../core/linearizable/status-key.ts';
 import type { Logger } from '../observe/log.ts';
-import { isStatusKey } from '../transaction/core/status-key.ts';
 import type { MeasureSpace } from './data-directory/disk-space.ts';
 import { EngineError } from './engine.ts';
 

@@ -1,6 +1,6 @@
 /** Decides what the supervisor of a host does when one of its nodes exits unexpectedly. */
 
-import { SERVER_EXIT } from '../cli/exit-code.ts';
+import { SERVER_EXIT } from '../toolkit/exit-code.ts';
 
 /** A `node` is one of `--nodes`. A `starting-shard` hasn't served clients since its machine started. */
 export type Role = 'node' | 'starting-shard' | 'shard';

@@ -10,10 +10,10 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
-import { exitCodeOf } from '../cli/exit-code.ts';
-import { loadConfig } from '../cli/server-settings.ts';
 import type { Config } from '../config/config.ts';
+import { loadConfig } from '../server/server-settings.ts';
 import { lockDirectory } from '../storage/data-directory/directory-lock.ts';
+import { exitCodeOf } from '../toolkit/exit-code.ts';
 import { requireOwnDirectory } from './host-directory.ts';
 import { planHostNodes } from './host-plan.ts';
 import { automaticShards, requireStoredShards, storeShards } from './shard-count.ts';

@@ -62,7 +62,7 @@ export async function requireOwnDirectory(config: Config): Promise<void> {
 
 /**
  * Rejects with IdentityError if `path` has stores, but none for any of `ids`. Several hosts may share a directory, so a store that is in
- * use also passes: a disk that was mounted in the wrong place isn't in use by its owner. `host` names the nodes in the message.
+ * use also passes: a disk that was mounted in the wrong place isn't in use by its own node. `host` names the nodes in the message.
  */
 export async function requireOwnStores(path: string, ids: readonly string[], host: string): Promise<void> {
   const stores = storesIn(path);
@@ -81,13 +81,13 @@ function machineIn(path: string, id: string): string | undefined {
 
 function wrongDirectory(path: string, stores: readonly string[], host: string): IdentityError {
   const machines = stores.map((id) => machineIn(path, id));
-  const owners = [
+  const nodeNames = [
     ...new Set(stores.map((id, at) => (machines[at] ? `machine ${machines[at]}` : `node ${id}`))),
   ];
-  const more = owners.length > namesShownMax ? `, and ${owners.length - namesShownMax} more` : '';
+  const more = nodeNames.length > namesShownMax ? `, and ${nodeNames.length - namesShownMax} more` : '';
   return new IdentityError(
     'other-node',
-    `the data directory ${path} belongs to ${owners.slice(0, namesShownMax).join(', ')}${more}, whose data is in subdirectories, but ` +
+    `the data directory ${path} belongs to ${nodeNames.slice(0, namesShownMax).join(', ')}${more}, whose data is in subdirectories, but ` +
       `this process is configured for ${host}, which would start empty. Correct the configuration or the path, or give a new member ` +
       'its own empty directory; the data was not modified',
   );

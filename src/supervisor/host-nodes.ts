@@ -4,9 +4,6 @@
  */
 
 import { inspect } from 'node:util';
-import { SERVER_EXIT } from '../cli/exit-code.ts';
-import { mainPath } from '../cli/main-path.ts';
-import { serverArguments } from '../cli/server-settings.ts';
 import { ownMember } from '../config/config.ts';
 import { machineEntryOf } from '../core/cluster-map/shards.ts';
 import { machineOf } from '../core/layout/machines.ts';
@@ -14,14 +11,17 @@ import type { Timer } from '../env/env.ts';
 import { systemEnv } from '../env/system-env.ts';
 import type { LogOutput } from '../observe/log-output.ts';
 import type { LinesLostMessage } from '../server/node-log.ts';
+import { serverArguments } from '../server/server-settings.ts';
 import { openServingOutput } from '../server/serving-output.ts';
+import type { ShardMessage } from '../server/shard-channel.ts';
 import { surviveBrokenConnections } from '../server/uncaught-errors.ts';
+import { SERVER_EXIT } from '../toolkit/exit-code.ts';
+import { mainPath } from '../toolkit/main-path.ts';
 import { afterExit } from './exit-policy.ts';
 import type { HostNode } from './host-plan.ts';
 import { type Level, logLine } from './log-line.ts';
 import { MachinePorts } from './machine-ports.ts';
 import { OrphanKiller } from './orphan-killer.ts';
-import type { ShardMessage } from './shard-channel.ts';
 import { checkIntervalMs, checksUntilRestart, type Hang } from './shard-watchdog.ts';
 import { Supervisor } from './supervisor.ts';
 

@@ -1,12 +1,12 @@
 /** Configures the nodes that host-nodes.ts runs: the shards of a machine, or the nodes in `--nodes`. */
 
 import { basename, dirname, join } from 'node:path';
-import type { Terminal } from '../cli/output/terminal.ts';
-import { loadConfig, type ServerFlags } from '../cli/server-settings.ts';
 import { type Config, ownMember } from '../config/config.ts';
 import { ConfigError } from '../config/config-error.ts';
 import { machineEntryOf } from '../core/cluster-map/shards.ts';
 import { shardId } from '../core/layout/machines.ts';
+import { loadConfig, type ServerFlags } from '../server/server-settings.ts';
+import type { Terminal } from '../toolkit/output/terminal.ts';
 import { hasStore, requireOwnStores } from './host-directory.ts';
 import { storeShards } from './shard-count.ts';
 

@@ -2,8 +2,8 @@ import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import type { Readiness } from '../observe/http.ts';
+import { type ReadinessLevel, ShardChannel } from '../server/shard-channel.ts';
 import { MachinePorts } from './machine-ports.ts';
-import { type ReadinessLevel, ShardChannel } from './shard-channel.ts';
 import { Supervisor } from './supervisor.ts';
 
 /** A machine with three scripted shards. A shard in `stalled` responds to nothing, and one in `exhausted` receives no connections. */

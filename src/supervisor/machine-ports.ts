@@ -7,14 +7,14 @@
 import { once } from 'node:events';
 import { createServer, type Server, type Socket } from 'node:net';
 import type { Readiness } from '../observe/http.ts';
-import { mergedMetrics } from './merged-metrics.ts';
 import {
   type PortName,
   type ReadinessLevel,
   ShardChannel,
   type ShardMessage,
   type Topic,
-} from './shard-channel.ts';
+} from '../server/shard-channel.ts';
+import { mergedMetrics } from './merged-metrics.ts';
 import { checkIntervalMs, type Hang, ShardWatchdog } from './shard-watchdog.ts';
 
 type Send = (shard: string, message: ShardMessage, socket?: Socket) => void;

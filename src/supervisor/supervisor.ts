@@ -8,8 +8,8 @@ import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { DiskMessage } from '../server/slow-disk.ts';
 import type { NodePorts } from './port-plan.ts';
-import type { DiskMessage } from './slow-disk.ts';
 
 export interface SupervisedNode extends NodePorts {
   /** Arguments after `main.ts`. */

@@ -4,20 +4,20 @@
  * table, so they rarely deadlock. All of this state is in memory, and safety depends on none of it.
  */
 
+import type { AskedKey } from '../core/cluster-map/voting-stores.ts';
 import type { NodeId } from '../core/identity.ts';
+import type { Attempt } from '../core/linearizable/linearizable-record.ts';
 import { RenewedMap } from '../core/renewed-map.ts';
 import type { BackgroundService } from '../env/background-service.ts';
 import type { Timer } from '../env/env.ts';
 import { nameOf } from '../env/key-name.ts';
+import { abandonedMs, isOlder } from '../linearizable/core/intent.ts';
 import { type KeyRequest, readRequest } from '../linearizable/core/key-request.ts';
-import type { Attempt } from '../linearizable/core/linearizable-record.ts';
-import type { AskedKey } from '../linearizable/core/owner-query.ts';
+import { checkLease, needsLeaseCheck } from '../linearizable/core/lease.ts';
 import { type BlockedRequest, notSent, type ServedRequest } from '../linearizable/core/serve-request.ts';
 import type { KeyLocks } from '../linearizable/key-locks.ts';
 import type { KeyOperation } from '../linearizable/key-operation.ts';
 import { endAfter } from '../observe/tracing/span.ts';
-import { abandonedMs, isOlder } from './core/intent.ts';
-import { checkLease, needsLeaseCheck } from './core/lease.ts';
 import { ReadHolds } from './core/read-holds.ts';
 import type { KeySteps, LockTable, StepScope } from './key-steps.ts';
 import { LockRecovery, type LockRecoveryDependencies } from './lock-recovery.ts';

@@ -3,10 +3,10 @@
  * those revisions between the passes (Afek et al., 1993). If the keys keep changing, their leaders are asked to delay writers.
  */
 
+import type { Attempt } from '../core/linearizable/linearizable-record.ts';
 import { sleep } from '../env/async.ts';
 import type { Env } from '../env/env.ts';
-import type { Attempt } from '../linearizable/core/linearizable-record.ts';
-import { abandonedMs } from './core/intent.ts';
+import { abandonedMs } from '../linearizable/core/intent.ts';
 import type { KeySteps, StepScope } from './key-steps.ts';
 
 export interface ConsistentRead<State> extends StepScope {

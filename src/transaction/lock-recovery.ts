@@ -3,13 +3,13 @@
  * that stays silent, it resolves the lock from the status record.
  */
 
+import type { AskedKey } from '../core/cluster-map/voting-stores.ts';
 import { OperationError } from '../core/failure.ts';
 import type { NodeId } from '../core/identity.ts';
+import type { Attempt, Intent } from '../core/linearizable/linearizable-record.ts';
 import { TaskGroup } from '../env/background-service.ts';
 import type { Env, Timer } from '../env/env.ts';
 import { nameOf } from '../env/key-name.ts';
-import type { Attempt, Intent } from '../linearizable/core/linearizable-record.ts';
-import type { AskedKey } from '../linearizable/core/owner-query.ts';
 import type { PartitionRegions } from '../linearizable/partition-regions.ts';
 import type { LinearizableMetrics } from '../observe/linearizable-metrics.ts';
 import { LockWatch, tickMs } from './core/lock-watch.ts';

@@ -9,18 +9,18 @@
 import type { NodeContext } from '../context/node-context.ts';
 import { OperationError } from '../core/failure.ts';
 import type { PartitionId } from '../core/identity.ts';
+import type { Lease } from '../core/linearizable/linearizable-record.ts';
+import {
+  decodeLinearizableRecord,
+  isDependentRecord,
+} from '../core/linearizable/linearizable-record-codec.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
 import { forEachConcurrently } from '../env/async.ts';
 import { AbortableTasks, type BackgroundService } from '../env/background-service.ts';
 import { nameOf } from '../env/key-name.ts';
-import type { Lease } from '../linearizable/core/linearizable-record.ts';
-import {
-  decodeLinearizableRecord,
-  isDependentRecord,
-} from '../linearizable/core/linearizable-record-codec.ts';
+import { checkLease } from '../linearizable/core/lease.ts';
 import type { StoredBytes } from '../replica/stored-bytes.ts';
 import type { RecordStore } from '../storage/stores/record-store.ts';
-import { checkLease } from './core/lease.ts';
 import type { KeySteps, StepScope } from './key-steps.ts';
 
 export interface QuotaSweepDependencies extends Pick<NodeContext, 'env' | 'layout'> {

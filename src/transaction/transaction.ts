@@ -1,7 +1,7 @@
 /** A validated transaction, as its coordinator sees it. */
 
 import type { StartGate } from '../core/failure.ts';
-import type { Lease } from '../linearizable/core/linearizable-record.ts';
+import type { Lease } from '../core/linearizable/linearizable-record.ts';
 import type { Span } from '../observe/tracing/span.ts';
 import type { ListedIntent } from './core/status-record.ts';
 import type { KeyPlan, StepScope } from './key-steps.ts';

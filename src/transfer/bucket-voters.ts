@@ -1,7 +1,7 @@
 /** Summarizes the voting stores of all partitions of a linearizable bucket, so that nodes can compare them. */
 
 import type { ClusterLayout } from '../config/cluster-layout.ts';
-import type { OwnerGroups } from '../core/cluster-map/owner-groups.ts';
+import type { AcceptorGroups } from '../core/cluster-map/acceptor-groups.ts';
 import { partitionId } from '../core/identity.ts';
 import { type OwnerClass, stableClassOf } from '../core/layout/owner-class.ts';
 import { digest64 } from '../env/xxhash.ts';
@@ -11,7 +11,7 @@ export interface Voters {
   /** Changes if the voting stores of any partition change. */
   readonly digest: Uint8Array;
   /** The voting stores of the partitions, without duplicates. */
-  readonly groups: readonly OwnerGroups[];
+  readonly groups: readonly AcceptorGroups[];
 }
 
 export class BucketVoters {

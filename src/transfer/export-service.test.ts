@@ -4,13 +4,13 @@ import { clientsOf, startClientPort } from '../../test/support/grpc/client-port.
 import { requestLimits } from '../../test/support/grpc/request-limits.ts';
 import { holdingOwners, leadingNode, putOperation } from '../../test/support/services/leading-node.ts';
 import { memoryScans } from '../../test/support/services/memory-scans.ts';
-import type { CallerRights } from '../access/core/caller-rights.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { ExportRequest, type ExportResponse, ImportRequest } from '../gen/kindred/v1/export.ts';
 import { Admission } from '../grpc-server/admission.ts';
+import type { CallerRights } from '../grpc-server/core/caller-rights.ts';
 import type { StreamingCall } from '../grpc-server/service.ts';
+import { removalsOf } from '../key-value/core/removed-members.ts';
 import type { ScanningNode } from '../scan/api/scan-stream.ts';
-import { removalsOf } from './core/removed-members.ts';
 import { type ExportingNode, exportRecords, exportService } from './export-service.ts';
 import { recordOfExport } from './exported-record.ts';
 import { ImportRecords } from './import-records.ts';

@@ -3,6 +3,8 @@ import { decodeRecord } from '../core/causality/record-codec.ts';
 import { bulkLevelOf, inRegion, type Strength } from '../core/consistency-level.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { splitRecordKey } from '../core/layout/record-key.ts';
+import type { LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
+import { decodeLinearizableRecord } from '../core/linearizable/linearizable-record-codec.ts';
 import { type Permission, rangeTarget } from '../core/permission.ts';
 import { crc32 } from '../env/crc32.ts';
 import {
@@ -18,8 +20,6 @@ import { type Service, type StreamingCall, service } from '../grpc-server/servic
 import { execute, fromClient, fromThisNode, type OperationDependencies } from '../key-value/operation.ts';
 import { forTransfer } from '../key-value/stored-limits.ts';
 import { appendedFields, transferGet } from '../key-value/transfer-get.ts';
-import type { LinearizableRecord } from '../linearizable/core/linearizable-record.ts';
-import { decodeLinearizableRecord } from '../linearizable/core/linearizable-record-codec.ts';
 import { type NamedRange, namedRange } from '../scan/api/named-range.ts';
 import {
   type FoundRow,

@@ -17,20 +17,20 @@ import {
 import { invalid } from '../core/failure.ts';
 import { replicaId } from '../core/identity.ts';
 import { splitRecordKey } from '../core/layout/record-key.ts';
+import { dotOfRevision, type LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
+import { shownRecord } from '../core/linearizable/shown-record.ts';
 import type { ExportedRecord, ExportedVersion } from '../gen/kindred/v1/export.ts';
 import type { GetResponse } from '../gen/kindred/v1/kv.ts';
 import { Value, type VectorClock as WireClock, Version as WireVersion } from '../gen/kindred/v1/types.ts';
 import { microsOfTimestamp, timestampOf } from '../grpc-server/protobuf-time.ts';
+import { changesToRebuild, removalsOf } from '../key-value/core/removed-members.ts';
 import { changesTo, mergedVersion } from '../key-value/merged-value.ts';
 import { versionMessage } from '../key-value/read-response.ts';
 import { requestIdOf } from '../key-value/request-options.ts';
 import { storedLimits } from '../key-value/stored-limits.ts';
 import { checkValue, encodeValue } from '../key-value/stored-value.ts';
 import { changesOf } from '../key-value/update-changes.ts';
-import { dotOfRevision, type LinearizableRecord } from '../linearizable/core/linearizable-record.ts';
-import { shownRecord } from '../linearizable/core/shown-record.ts';
 import { recordProblem } from './core/record-problem.ts';
-import { changesToRebuild, removalsOf } from './core/removed-members.ts';
 import { isSameValue } from './same-value.ts';
 
 const noBytes = new Uint8Array(0);

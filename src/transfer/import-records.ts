@@ -3,12 +3,12 @@
  * reading while it works, so HTTP/2 flow control blocks the client.
  */
 
-import type { CallerRights } from '../access/core/caller-rights.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
 import { type ImportOperation, type ImportResult, importTooLarge } from '../coordinator/record-import.ts';
 import { hasClosed } from '../core/causality/closed-epochs.ts';
 import { growsRecord } from '../core/causality/record-growth.ts';
 import { type Failure, invalid, OperationError, tooLarge } from '../core/failure.ts';
+import { revisionOfContext } from '../core/linearizable/linearizable-record.ts';
 import type { Verb } from '../core/permission.ts';
 import { forEachConcurrently } from '../env/async.ts';
 import {
@@ -19,6 +19,7 @@ import {
 } from '../gen/kindred/v1/export.ts';
 import type { ItemStatus } from '../gen/kindred/v1/types.ts';
 import type { Admission } from '../grpc-server/admission.ts';
+import type { CallerRights } from '../grpc-server/core/caller-rights.ts';
 import { type DeadlineOptions, workMs } from '../grpc-server/deadline.ts';
 import { measureRequest } from '../grpc-server/method.ts';
 import type { DuplexCall, DuplexListener } from '../grpc-server/service.ts';
@@ -33,11 +34,10 @@ import { codeText } from '../grpc-server/status-code.ts';
 import { confirmedError, namedKey, UnknownBucketError } from '../key-value/named-key.ts';
 import { fromClient, type OperationDependencies } from '../key-value/operation.ts';
 import { forTransfer, storedLimits } from '../key-value/stored-limits.ts';
-import type { RevisionAdvance } from '../linearizable/api/revision-advance.ts';
-import { revisionOfContext } from '../linearizable/core/linearizable-record.ts';
 import { recordOfExport } from './exported-record.ts';
 import { GrowingBuffer } from './growing-buffer.ts';
 import { importLinearizable } from './import-linearizable.ts';
+import type { RevisionAdvance } from './revision-advance.ts';
 import { rewindKey } from './rewind-key.ts';
 
 export interface ImportDependencies extends OperationDependencies {

@@ -5,14 +5,14 @@ import { mergeRecords } from '../core/causality/record.ts';
 import { decodeRecord, encodeRecord } from '../core/causality/record-codec.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { partitionOf, tokenOf } from '../core/layout/token.ts';
+import type { LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
+import { decodeLinearizableRecord } from '../core/linearizable/linearizable-record-codec.ts';
 import { crc32 } from '../env/crc32.ts';
 import { hash64 } from '../env/xxhash.ts';
-import type { LinearizableRecord } from '../linearizable/core/linearizable-record.ts';
-import { decodeLinearizableRecord } from '../linearizable/core/linearizable-record-codec.ts';
+import { checkLease, withLeaseExpiry } from '../linearizable/core/lease.ts';
 import type { ScanDependencies } from '../scan/api/scan-stream.ts';
 import type { ReplicaMerge } from '../scan/partition-scan.ts';
 import { scanStart } from '../scan/range-scan.ts';
-import { checkLease, withLeaseExpiry } from '../transaction/core/lease.ts';
 
 /** The newest version of a linearizable key may be uncommitted, so only an incomplete export may use the result for such a bucket. */
 export function replicaMerge({ conflictPolicy }: Bucket, allowsIncomplete: boolean): ReplicaMerge {

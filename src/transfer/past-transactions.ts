@@ -4,10 +4,10 @@
  */
 
 import { OperationError } from '../core/failure.ts';
+import { statusKeyRange } from '../core/linearizable/status-key.ts';
 import type { StatusRecords } from '../scan/partition-pages.ts';
 import type { ReplicaMerge } from '../scan/partition-scan.ts';
 import { type ScanBucket, scanStart } from '../scan/range-scan.ts';
-import { statusKeyRange } from '../transaction/core/status-key.ts';
 
 /** Resolves with `undefined` if a replica's release can't tell, a partition is unavailable or the call is canceled. */
 export async function hasHadTransactions(

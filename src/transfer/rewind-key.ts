@@ -19,6 +19,7 @@ import { encodeMessage } from '../grpc-server/encode-message.ts';
 import { microsOfTimestamp, timestampOf } from '../grpc-server/protobuf-time.ts';
 import { checkFirstWrite } from '../key-value/format-switch.ts';
 import type { ForwardedPut } from '../key-value/forwarded-operation.ts';
+import { tooManyMembers } from '../key-value/linearizable/key-changes.ts';
 import type { NamedKey } from '../key-value/named-key.ts';
 import {
   type Circumstances,
@@ -31,7 +32,6 @@ import { expiryOf, requestIdOf } from '../key-value/request-options.ts';
 import { storedLimits } from '../key-value/stored-limits.ts';
 import { checkValue } from '../key-value/stored-value.ts';
 import { changesOf } from '../key-value/update-changes.ts';
-import { tooManyMembers } from '../linearizable/api/key-changes.ts';
 import { recordOfExport } from './exported-record.ts';
 import { rewindLinearizable } from './rewind-linearizable.ts';
 import { changesOfState } from './state-changes.ts';

@@ -4,16 +4,16 @@ import type { RewindIntent } from '../core/causality/coordinated-rewind.ts';
 import { bytesInPlaceMax } from '../core/causality/record-growth.ts';
 import { OperationError, tooLarge } from '../core/failure.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
+import { encodeContent, updateContent } from '../core/linearizable/key-content.ts';
+import type { LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
 import type { RewindRequest } from '../gen/kindred/v1/export.ts';
 import { PutResponse } from '../gen/kindred/v1/kv.ts';
+import { deleteRejection, replaceRejection, tooManyMembers } from '../key-value/linearizable/key-changes.ts';
+import { writeChoices } from '../key-value/linearizable/linearizable-options.ts';
+import { rejection } from '../key-value/linearizable/linearizable-writes.ts';
 import type { NamedKey } from '../key-value/named-key.ts';
 import type { OperationDependencies, OperationRun } from '../key-value/operation.ts';
-import { deleteRejection, replaceRejection, tooManyMembers } from '../linearizable/api/key-changes.ts';
-import { writeChoices } from '../linearizable/api/linearizable-options.ts';
-import { rejection } from '../linearizable/api/linearizable-writes.ts';
-import { encodeContent, updateContent } from '../linearizable/core/key-content.ts';
 import type { ChangedValue } from '../linearizable/core/key-request.ts';
-import type { LinearizableRecord } from '../linearizable/core/linearizable-record.ts';
 
 interface Target {
   readonly key: NamedKey;

@@ -4,7 +4,7 @@
  */
 
 import type { ClusterLayout } from '../config/cluster-layout.ts';
-import { allOwners, isMajority, type OwnerGroups } from '../core/cluster-map/owner-groups.ts';
+import { type AcceptorGroups, allAcceptors, isMajority } from '../core/cluster-map/acceptor-groups.ts';
 import type { ResponseGroup } from '../core/consistency-level.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Env, Timer } from '../env/env.ts';
@@ -37,7 +37,7 @@ export class WitnessSet implements ScanWitnesses {
   failure: ExportProof | undefined;
   readonly #deps: WitnessSetDependencies;
   readonly #call: Omit<AskWitness, 'step'>;
-  readonly #groups: readonly OwnerGroups[];
+  readonly #groups: readonly AcceptorGroups[];
   /** The node of each witness, by its store. */
   readonly #nodes = new Map<number, NodeId>();
   readonly #problems = new Map<NodeId, string>();
@@ -96,8 +96,8 @@ export class WitnessSet implements ScanWitnesses {
     this.#tellAll(AskWitness_Step.STEP_CLOSE);
   }
 
-  quorumsOf(groups: OwnerGroups): readonly ResponseGroup[] | undefined {
-    const stores = allOwners(groups);
+  quorumsOf(groups: AcceptorGroups): readonly ResponseGroup[] | undefined {
+    const stores = allAcceptors(groups);
     for (const node of this.#nodesOf(stores)) if (!this.#deps.peers.isUp(node)) this.drop(node, 'went down');
     if (!isMajority(groups, (store) => this.#nodes.has(store)))
       this.fail('the replicas of the bucket changed', true);

@@ -6,12 +6,12 @@
 import type { ClusterLayout } from '../config/cluster-layout.ts';
 import { MalformedError } from '../core/binary.ts';
 import { equalBytes } from '../core/bytes.ts';
+import { isInRange, type RecordRange } from '../core/layout/key-range.ts';
 import type { Env } from '../env/env.ts';
 import { bytesOfName, nameOf } from '../env/key-name.ts';
 import { type AskWitness, AskWitness_Step, type WitnessReport } from '../gen/kindred/peer/v1/peer.ts';
 import type { PeerCallHandlers } from '../peer-link/served-calls.ts';
 import type { LinearizableRecords } from '../replica/linearizable-records.ts';
-import { isInRange, type RecordRange } from '../scan/core/key-range.ts';
 import type { TransactionPauses } from '../transaction/transaction-pauses.ts';
 import { BucketVoters } from './bucket-voters.ts';
 

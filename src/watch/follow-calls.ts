@@ -4,6 +4,8 @@ import type { NodeContext } from '../context/node-context.ts';
 import { MalformedError } from '../core/binary.ts';
 import type { ConsistencyLevel, Strength } from '../core/consistency-level.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
+import { isWithinKeyGroup, type RecordRange, rangeAfter } from '../core/layout/key-range.ts';
+import { isStatusKey } from '../core/linearizable/status-key.ts';
 import {
   type FollowChanges,
   FollowChanges_Quorum,
@@ -15,10 +17,8 @@ import {
 import type { Peers } from '../membership/peers.ts';
 import { request } from '../peer-link/peer-request.ts';
 import type { PeerCallHandlers } from '../peer-link/served-calls.ts';
-import { isWithinKeyGroup, type RecordRange, rangeAfter } from '../scan/core/key-range.ts';
 import { EngineError } from '../storage/engine.ts';
 import type { RecordStore } from '../storage/stores/record-store.ts';
-import { isStatusKey } from '../transaction/core/status-key.ts';
 import {
   type ChangeFeed,
   type ChangesQuery,

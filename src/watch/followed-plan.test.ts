@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { scriptedReplicas } from '../../test/support/fakes/scripted-replicas.ts';
 import { nodeId } from '../core/identity.ts';
-import { allKeys, recordRangeOf } from '../scan/core/key-range.ts';
+import { allKeys, recordRangeOf } from '../core/layout/key-range.ts';
 import { FollowedPlans } from './followed-plan.ts';
 import { FollowedShares } from './followed-share.ts';
 

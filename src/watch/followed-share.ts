@@ -6,10 +6,10 @@
 import type { ClusterLayout } from '../config/cluster-layout.ts';
 import type { RegionOf } from '../core/consistency-level.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
+import { isWithinKeyGroup } from '../core/layout/key-range.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
 import { partitionOf, tokenOf } from '../core/layout/token.ts';
-import { isWithinKeyGroup } from '../scan/core/key-range.ts';
 import type { WatchedKeys } from './core/watched-keys.ts';
 
 export interface WatchedLayout {

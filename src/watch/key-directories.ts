@@ -4,12 +4,12 @@
  * that were written since.
  */
 
+import type { RecordRange } from '../core/layout/key-range.ts';
 import { bucketNameOf, recordKeysOf } from '../core/layout/record-key.ts';
+import { isStatusKey } from '../core/linearizable/status-key.ts';
 import type { Env } from '../env/env.ts';
 import { bytesOfName, nameOf } from '../env/key-name.ts';
-import type { RecordRange } from '../scan/core/key-range.ts';
 import type { RecordStore } from '../storage/stores/record-store.ts';
-import { isStatusKey } from '../transaction/core/status-key.ts';
 import type { ChangeFilter } from './change-filter.ts';
 import type { ChangeLog } from './core/change-log.ts';
 import { isTombstone } from './core/visible-change.ts';

@@ -1,11 +1,11 @@
 /** What all watches on a node share: their subscriptions, their calls to the replicas, their plans and one timer. */
 
 import type { NodeId } from '../core/identity.ts';
+import { isWithinKeyGroup } from '../core/layout/key-range.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
 import type { Timer } from '../env/env.ts';
 import { nameOf } from '../env/key-name.ts';
 import { type FollowChanges, FollowChanges_Step } from '../gen/kindred/peer/v1/peer.ts';
-import { isWithinKeyGroup } from '../scan/core/key-range.ts';
 import type { LogPlace } from './core/resume-point.ts';
 import { firstKeyOf } from './core/watched-keys.ts';
 import { PlanCache } from './followed-plan.ts';

@@ -5,8 +5,8 @@ import {
   type ReplicasScript,
   scriptedReplicas,
 } from '../../test/support/fakes/scripted-replicas.ts';
+import { allKeys, recordRangeOf } from '../core/layout/key-range.ts';
 import { FollowChanges_Step as Step } from '../gen/kindred/peer/v1/peer.ts';
-import { allKeys, recordRangeOf } from '../scan/core/key-range.ts';
 import type { ResumePoint } from './core/resume-point.ts';
 import { WatchHub } from './watch-hub.ts';
 import { type Transfer, WatchMemory } from './watch-memory.ts';

@@ -1,6 +1,6 @@
 /** Disk faults: a full disk, fsync errors, and power failures that lose unsynced writes. */
 
-import { SERVER_EXIT } from '../../src/cli/exit-code.ts';
+import { SERVER_EXIT } from '../../src/toolkit/exit-code.ts';
 import type { RealNode } from '../support/clusters/real-cluster.ts';
 import { pickSome } from './chance.ts';
 import type { LoopDisk, SmallDisk } from './disks.ts';

@@ -6,9 +6,9 @@
 
 import { closeSync, existsSync, openSync, readdirSync, readSync, rmSync, statSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
-import { SERVER_EXIT } from '../../src/cli/exit-code.ts';
 import type { ReplicaView } from '../../src/gen/kindred/v1/diagnostic.ts';
 import { ConsistencyLevel, type Version } from '../../src/gen/kindred/v1/types.ts';
+import { SERVER_EXIT } from '../../src/toolkit/exit-code.ts';
 import {
   atLeast,
   type Campaign,

@@ -37,10 +37,10 @@ const plantings: readonly Planting[] = [
   shell('core-knows-no-shell', 'src/core/causality/p5.ts', 'env/env.ts'),
   { rule: 'core-does-no-io', file: 'src/watch/core/p42.ts', imports: 'node:fs', reported: /^fs$/ },
   shell('core-knows-no-shell', 'src/replica/core/p43.ts', 'replica/replica.ts'),
-  shell('shared-core-knows-no-feature', 'src/core/p44.ts', 'watch/core/log.ts'),
-  shell('env-stands-on-core', 'src/env/p6.ts', 'config/config.ts'),
-  shell('config-stands-on-env', 'src/config/p7.ts', 'storage/engine.ts'),
-  shell('config-stands-on-env', 'src/config/p8.ts', 'observe/log.ts'),
+  shell('layers-keep-their-order', 'src/core/p44.ts', 'watch/core/log.ts'),
+  shell('layers-keep-their-order', 'src/env/p6.ts', 'config/config.ts'),
+  shell('layers-keep-their-order', 'src/config/p7.ts', 'storage/engine.ts'),
+  shell('layers-keep-their-order', 'src/config/p8.ts', 'observe/log.ts'),
   shell('observe-stands-on-env', 'src/observe/p9.ts', 'grpc-server/server.ts'),
   shell('storage-stands-on-env', 'src/storage/p10.ts', 'grpc-server/server.ts'),
   shell('storage-stands-on-env', 'src/storage/p11.ts', 'gen/kv.ts'),
@@ -57,14 +57,18 @@ const plantings: readonly Planting[] = [
   shell('services-know-no-handlers', 'src/replica/p30.ts', 'key-value/get.ts'),
   shell('services-know-no-handlers', 'src/watch/p45.ts', 'watch/api/service.ts'),
   shell('gen-stands-alone', 'src/gen/p14.ts', 'core/clock.ts'),
-  shell('services-keep-their-order', 'src/replica/p15.ts', 'coordinator/reader.ts'),
-  shell('services-keep-their-order', 'src/replica/p16.ts', 'repair/hints/hints.ts'),
-  shell('services-keep-their-order', 'src/membership/p17.ts', 'repair/anti-entropy/trees.ts'),
+  shell('layers-keep-their-order', 'src/replica/p15.ts', 'coordinator/reader.ts'),
+  shell('layers-keep-their-order', 'src/replica/p16.ts', 'repair/hints/hints.ts'),
+  shell('layers-keep-their-order', 'src/membership/p17.ts', 'repair/anti-entropy/trees.ts'),
+  shell('layers-keep-their-order', 'src/storage/p61.ts', 'watch/core/log.ts'),
+  shell('layers-keep-their-order', 'src/key-value/p62.ts', 'watch/api/service.ts'),
+  shell('layers-keep-their-order', 'src/cli/p63.ts', 'main.ts'),
+  shell('every-folder-has-a-layer', 'src/node/p64.ts', 'utilities/p65.ts'),
   shell('hints-know-no-trees', 'src/repair/hints/p31.ts', 'repair/anti-entropy/trees.ts'),
   shell('trees-know-no-hints', 'src/repair/anti-entropy/p32.ts', 'repair/hints/hints.ts'),
   shell('nobody-imports-node', 'src/coordinator/p20.ts', 'node/node.ts'),
-  shell('nobody-imports-cli', 'src/membership/p21.ts', 'cli/commands/serve.ts'),
-  shell('tools-know-no-commands', 'src/backup/p46.ts', 'cli/commands/serve.ts'),
+  shell('layers-keep-their-order', 'src/membership/p21.ts', 'cli/commands/serve.ts'),
+  shell('layers-keep-their-order', 'src/backup/p46.ts', 'cli/commands/serve.ts'),
   {
     rule: 'sources-import-no-tests',
     file: 'src/replica/p22.ts',
@@ -97,8 +101,12 @@ function planted(form: 'value' | 'type'): Sources {
   const text = form === 'value' ? 'import * as planted' : 'import type * as planted';
   const use = form === 'value' ? 'export const use: unknown = planted;' : 'export type Use = typeof planted;';
   const sources = plantings.map(({ file, imports }) => [file, `${text} from '${imports}';\n\n${use}\n`]);
-  // This import closes the cycle, which is reported once.
-  return { ...Object.fromEntries(sources), 'src/replica/p25.ts': `${text} from './p24.ts';\n\n${use}\n` };
+  return {
+    ...Object.fromEntries(sources),
+    // This import closes the cycle, which is reported once.
+    'src/replica/p25.ts': `${text} from './p24.ts';\n\n${use}\n`,
+    'src/utilities/p65.ts': 'export const use: number = 1;\n',
+  };
 }
 
 test('a valid tree passes, and every file is checked', async () => {

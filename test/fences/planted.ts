@@ -19,7 +19,7 @@ const configuration = [
   'src/core/tsconfig.json',
 ];
 
-/** A file for each folder, importing everything that the folder is allowed to. */
+/** Files in many layers, with imports that the rules allow. */
 export const lawful: Sources = {
   'src/core/clock.ts': `export const start: number = 0;\n`,
   'src/core/tally.ts': `import { start } from './clock.ts';\n\nexport const tally: number = start + 1;\n`,

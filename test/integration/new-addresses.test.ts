@@ -6,7 +6,7 @@
 import { cpSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'vitest';
-import { SERVER_EXIT } from '../../src/cli/exit-code.ts';
+import { SERVER_EXIT } from '../../src/toolkit/exit-code.ts';
 import { RunDirectory } from '../campaign/run-directory.ts';
 import { quickFlags, RealCluster, type RealClusterOptions } from '../support/clusters/real-cluster.ts';
 import { testWithAndWithoutShards } from '../support/clusters/with-shards.ts';

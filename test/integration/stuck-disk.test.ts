@@ -9,7 +9,7 @@ import { randomBytes } from 'node:crypto';
 import { rmSync, statfsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { SERVER_EXIT } from '../../src/cli/exit-code.ts';
+import { SERVER_EXIT } from '../../src/toolkit/exit-code.ts';
 import { temporaryStore } from '../acceptance/engine/store-files.ts';
 import { quickFlags, RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
 import { testWithAndWithoutShards } from '../support/clusters/with-shards.ts';

@@ -1,6 +1,6 @@
 /** Formats membership results as a text table and an SVG plot. */
 
-import { plainTable } from '../../src/cli/output/table.ts';
+import { plainTable } from '../../src/toolkit/output/table.ts';
 import { linearAxis, linePlot, logAxis, plotColors } from '../../tools/line-plot.ts';
 import type { MembershipResult } from './membership-run.ts';
 

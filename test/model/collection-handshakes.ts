@@ -3,7 +3,7 @@
  * state. An outdated store restarts with an empty disk, and a rolled-back store takes a new ID.
  */
 
-import type { HandshakeStore, StoreProcess } from '../../src/membership/core/store-process.ts';
+import type { HandshakeStore, StoreProcess } from '../../src/core/store-process.ts';
 import { stillHolds } from '../../src/repair/core/peer-exchanges.ts';
 import type { SeededRandom } from '../support/fakes/seeded-random.ts';
 import type { CollectionRules } from './collection-rules.ts';

@@ -10,6 +10,7 @@
 import { dotText, type OwnReplica } from '../../src/core/causality/clocks.ts';
 import { decideWrite } from '../../src/core/causality/coordinated-write.ts';
 import { mergeRecords, type VersionedRecord } from '../../src/core/causality/record.ts';
+import { deathOf } from '../../src/core/causality/record-death.ts';
 import { receiveRecord } from '../../src/core/causality/request-memory.ts';
 import type { Death } from '../../src/core/crdt/typed-state.ts';
 import { replicaId } from '../../src/core/identity.ts';
@@ -22,7 +23,7 @@ import {
   withOwnMark,
 } from '../../src/repair/core/peer-exchanges.ts';
 import { stricterFence } from '../../src/repair/core/store-fence.ts';
-import { deathOf, type TombstoneRules, type TombstoneTimes } from '../../src/repair/core/tombstone.ts';
+import type { TombstoneRules, TombstoneTimes } from '../../src/repair/core/tombstone.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
 import { StoreHandshakes } from './collection-handshakes.ts';
 import type { CollectionRules } from './collection-rules.ts';

@@ -1,14 +1,9 @@
 /** The tombstone rules under test, and planted bugs that each break one rule. The model must find every bug here. */
 
 import type { Death } from '../../src/core/crdt/typed-state.ts';
-import type { HandshakeStore } from '../../src/membership/core/store-process.ts';
-import {
-  type MaturingExchange,
-  matureExchange,
-  type PeerExchanges,
-  stillValid,
-} from '../../src/repair/core/peer-exchanges.ts';
-import { type Fence, isOutdated } from '../../src/repair/core/store-fence.ts';
+import type { HandshakeStore } from '../../src/core/store-process.ts';
+import { matureExchange, stillValid } from '../../src/repair/core/peer-exchanges.ts';
+import { isOutdated } from '../../src/repair/core/store-fence.ts';
 import {
   isAged,
   isCollectable,
@@ -17,6 +12,7 @@ import {
   type TombstoneRules,
   type TombstoneTimes,
 } from '../../src/repair/core/tombstone.ts';
+import type { Fence, MaturingExchange, PeerExchanges } from '../../src/storage/core/stored-exchanges.ts';
 
 /** Decides what a replica returns, lists and collects, which peers it trusts, and which hints it accepts. */
 export interface CollectionRules {

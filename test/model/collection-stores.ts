@@ -3,13 +3,8 @@
 import { crc32 } from 'node:zlib';
 import type { VersionedRecord } from '../../src/core/causality/record.ts';
 import { encodeRecord } from '../../src/core/causality/record-codec.ts';
-import {
-  type HandshakeStore,
-  isSameProcess,
-  type StoreProcess,
-} from '../../src/membership/core/store-process.ts';
-import type { EndedExchange, PeerExchanges } from '../../src/repair/core/peer-exchanges.ts';
-import type { Fence } from '../../src/repair/core/store-fence.ts';
+import { type HandshakeStore, isSameProcess, type StoreProcess } from '../../src/core/store-process.ts';
+import type { EndedExchange, Fence, PeerExchanges } from '../../src/storage/core/stored-exchanges.ts';
 
 export const graceMs = 1_000;
 export const messageMs: number = graceMs / 2;

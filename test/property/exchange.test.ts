@@ -3,6 +3,7 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { compareBytes } from '../../src/core/bytes.ts';
+import { type TreeLevel, treeHashBytes } from '../../src/core/merkle-tree.ts';
 import { digest64 } from '../../src/env/xxhash.ts';
 import { Exchange, parentsMax, type TreeShape } from '../../src/repair/core/exchange.ts';
 import {
@@ -11,7 +12,6 @@ import {
   type ListingPage,
   type ListingSide,
 } from '../../src/repair/core/listing-difference.ts';
-import { type TreeLevel, treeHashBytes } from '../../src/repair/core/merkle-tree.ts';
 
 /** The leaf hashes of every partition, and the inner hashes computed from their children's bytes. */
 class Reference {

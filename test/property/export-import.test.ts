@@ -3,6 +3,7 @@
 import { crc32 } from 'node:zlib';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
+import { mergeImported } from '../../src/coordinator/core/merge-imported.ts';
 import {
   addVersion,
   contextOf,
@@ -15,7 +16,6 @@ import { recordKeyOf } from '../../src/core/layout/record-key.ts';
 import type { ExportedRecord } from '../../src/gen/kindred/v1/export.ts';
 import { Value } from '../../src/gen/kindred/v1/types.ts';
 import { encodeValue } from '../../src/key-value/stored-value.ts';
-import { mergeImported } from '../../src/transfer/core/merge-imported.ts';
 import { exportedRecord, recordOfExport } from '../../src/transfer/exported-record.ts';
 import { anyHistory } from '../support/record-history.ts';
 

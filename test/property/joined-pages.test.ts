@@ -2,8 +2,8 @@
 
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
+import { orderOf } from '../../src/core/layout/key-range.ts';
 import { joinPages, type ListedPage, type ListedRecord } from '../../src/scan/core/joined-pages.ts';
-import { orderOf } from '../../src/scan/core/key-range.ts';
 
 /** Each replica maps one-byte keys to record digests. Digests below 2 are tombstones. */
 const replicas = fc.array(fc.dictionary(fc.nat(40).map(String), fc.nat(3), { maxKeys: 30 }), {

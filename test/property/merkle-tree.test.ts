@@ -1,5 +1,5 @@
 /**
- * Checks the laws listed at the top of `src/repair/core/merkle-tree.ts` against a reference that hashes sets with bigints.
+ * Checks the laws listed at the top of `src/core/merkle-tree.ts` against a reference that hashes sets with bigints.
  *
  * @module-tag slow
  */
@@ -8,7 +8,6 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { type PartitionId, partitionId } from '../../src/core/identity.ts';
 import { partitionOf, type Token } from '../../src/core/layout/token.ts';
-import { loadHash64 } from '../../src/env/xxhash.ts';
 import {
   elementHash,
   leafOf,
@@ -19,7 +18,8 @@ import {
   type TreeHash,
   TreeTable,
   treeHashes,
-} from '../../src/repair/core/merkle-tree.ts';
+} from '../../src/core/merkle-tree.ts';
+import { loadHash64 } from '../../src/env/xxhash.ts';
 
 const hash64 = await loadHash64();
 

@@ -6,34 +6,34 @@ const steps = fc.array(fc.oneof(fc.record({ push: fc.nat({ max: 4 }) }), fc.cons
   maxLength: 200,
 });
 
-test('dequeues each item once, in order per owner, and never serves an owner twice while others wait', () => {
+test('dequeues each item once, in order per sender, and never serves a sender twice while others wait', () => {
   fc.assert(
     fc.property(steps, (commands) => {
-      const owners = Array.from({ length: 5 }, () => ({}));
-      const waiting: number[][] = owners.map(() => []);
-      const queue = new FairQueue<{ owner: number; id: number }>();
+      const senders = Array.from({ length: 5 }, () => ({}));
+      const waiting: number[][] = senders.map(() => []);
+      const queue = new FairQueue<{ sender: number; id: number }>();
       let id = 0;
       let last: number | undefined;
       for (const command of commands) {
         if (command !== 'take') {
           waiting[command.push]?.push(id);
-          queue.push(owners[command.push] as object, { owner: command.push, id: id++ });
+          queue.push(senders[command.push] as object, { sender: command.push, id: id++ });
           continue;
         }
-        const others = waiting.filter((items, owner) => owner !== last && items.length > 0).length;
+        const others = waiting.filter((items, sender) => sender !== last && items.length > 0).length;
         const item = queue.take();
         if (item === undefined) {
           expect(waiting.every((items) => items.length === 0)).toBe(true);
           continue;
         }
-        expect(waiting[item.owner]?.shift()).toBe(item.id);
-        // Any other owner that was already waiting at the previous dequeue goes first.
-        if (last === item.owner && others > 0) {
-          expect(lastTurnOthers.every((owner) => waiting[owner]?.length === 0)).toBe(true);
+        expect(waiting[item.sender]?.shift()).toBe(item.id);
+        // Any other sender that was already waiting at the previous dequeue goes first.
+        if (last === item.sender && others > 0) {
+          expect(lastTurnOthers.every((sender) => waiting[sender]?.length === 0)).toBe(true);
         }
-        last = item.owner;
-        lastTurnOthers = waiting.flatMap((items, owner) =>
-          owner !== item.owner && items.length > 0 ? [owner] : [],
+        last = item.sender;
+        lastTurnOthers = waiting.flatMap((items, sender) =>
+          sender !== item.sender && items.length > 0 ? [sender] : [],
         );
       }
       expect(queue.size).toBe(waiting.reduce((sum, items) => sum + items.length, 0));

@@ -25,8 +25,8 @@ import {
   encodedLength,
   encodeRecord,
 } from '../../src/core/causality/record-codec.ts';
+import { deathOf, deathOfEncoded } from '../../src/core/causality/record-death.ts';
 import { replicaId } from '../../src/core/identity.ts';
-import { deathOf, deathOfEncoded } from '../../src/repair/core/tombstone.ts';
 import { anyHistory, type History } from '../support/record-history.ts';
 
 const numRuns = 1500;

@@ -2,7 +2,7 @@
 
 import { crc32 } from 'node:zlib';
 import { valuesOf } from '../../src/core/crdt/fields.ts';
-import { decodeShownRecord } from '../../src/linearizable/core/shown-record.ts';
+import { decodeShownRecord } from '../../src/core/linearizable/shown-record.ts';
 import type { Violation } from '../checkers/history.ts';
 import { runningTotals } from '../checkers/running-totals.ts';
 import { updatesCount } from '../checkers/updates-count.ts';

@@ -3,6 +3,7 @@
  * it only runs transactions on other keys, with request IDs that the readers use too.
  */
 
+import { slotOf } from '../../src/core/linearizable/status-key.ts';
 import { digest64 } from '../../src/env/xxhash.ts';
 import {
   type Check,
@@ -17,7 +18,6 @@ import {
 } from '../../src/gen/kindred/v1/kv.ts';
 import { ErrorReason, type Key } from '../../src/gen/kindred/v1/types.ts';
 import { WatchRequest } from '../../src/gen/kindred/v1/watch.ts';
-import { slotOf } from '../../src/transaction/core/status-key.ts';
 import type { Violation } from '../checkers/history.ts';
 import { readersChangeNothing } from '../checkers/readers-change-nothing.ts';
 import { check, withId } from '../support/transaction-parts.ts';

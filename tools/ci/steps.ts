@@ -130,7 +130,11 @@ export const testGroups: readonly TestGroup[] = [
   {
     name: 'export',
     paths: [...integration('export', 'restore-limits', 'backup-repository'), 'src/backup/'],
-    gate: ['src/transfer/'],
+    gate: [
+      'src/transfer/',
+      'src/coordinator/core/merge-imported.ts',
+      'src/key-value/core/removed-members.ts',
+    ],
   },
   { name: 'backup-s3', paths: integration('backup-s3'), needs: ['seaweedfs'], gate: ['src/backup/'] },
   {
@@ -147,7 +151,13 @@ export const testGroups: readonly TestGroup[] = [
   {
     name: 'lock-command',
     paths: ['src/cli/commands/lock.test.ts', 'src/lock/'],
-    gate: ['src/cli/', 'src/lock/', 'clients/typescript/src/'],
+    gate: [
+      'src/cli/',
+      'src/toolkit/',
+      'src/server/server-settings.ts',
+      'src/lock/',
+      'clients/typescript/src/',
+    ],
   },
   {
     name: 'dev-cluster',

@@ -1,14 +1,14 @@
 /** Generates the commands and options of docs/reference/cli.md from the help texts of the commander program. */
 
 import { Command, type Option } from 'commander';
+import { buildProgram } from '../../src/cli/commands.ts';
 import {
   addConditionOptions,
   addConnectionOptions,
   addKeyOptions,
   addWriteOptions,
-} from '../../src/cli/client/request-options.ts';
-import { buildProgram } from '../../src/cli/commands.ts';
-import { processTerminal } from '../../src/cli/output/terminal.ts';
+} from '../../src/toolkit/client/request-options.ts';
+import { processTerminal } from '../../src/toolkit/output/terminal.ts';
 import { paragraph, table } from './markdown.ts';
 
 interface OptionGroup {

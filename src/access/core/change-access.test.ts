@@ -14,9 +14,9 @@ const identity = (
   kind: 'identity',
   identity: { name, roles, certificates },
 });
-const token = (id: string, owner: string, more: Partial<AccessToken> = {}): AccessChange => ({
+const token = (id: string, holder: string, more: Partial<AccessToken> = {}): AccessChange => ({
   kind: 'token',
-  token: { id: id.repeat(12), identity: owner, hash: '0a'.repeat(32), createdAt: 1, ...more },
+  token: { id: id.repeat(12), identity: holder, hash: '0a'.repeat(32), createdAt: 1, ...more },
 });
 
 function policyAfter(changes: readonly AccessChange[], before?: AccessPolicy): AccessPolicy {
@@ -35,7 +35,7 @@ const before = policyAfter([
 
 test('keeps lists sorted, and changes are idempotent', () => {
   expect(before.identities.map(({ name }) => name)).toEqual(['alice', 'bob']);
-  expect(before.tokens.map(({ identity: owner }) => owner)).toEqual(['alice', 'bob']);
+  expect(before.tokens.map(({ identity: holder }) => holder)).toEqual(['alice', 'bob']);
   const again = [role('reader'), identity('alice'), token('a', 'alice', { createdAt: 2 })];
   expect(policyAfter(again, before)).toEqual(before);
   expect(policyAfter([{ kind: 'revoke-token', id: 'gone' }], before)).toEqual(before);
@@ -44,7 +44,7 @@ test('keeps lists sorted, and changes are idempotent', () => {
 test('deleting an identity deletes its tokens, and replacing it keeps them', () => {
   expect(policyAfter([identity('bob')], before).tokens).toEqual(before.tokens);
   const after = policyAfter([{ kind: 'delete-identity', name: 'bob' }], before);
-  expect(after.tokens.map(({ identity: owner }) => owner)).toEqual(['alice']);
+  expect(after.tokens.map(({ identity: holder }) => holder)).toEqual(['alice']);
   expect(policyAfter([{ kind: 'delete-role', name: 'reader' }], after).roles).toEqual([]);
 });
 

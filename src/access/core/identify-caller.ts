@@ -6,9 +6,9 @@
 import { type AccessToken, anonymous } from '../../core/cluster-map/access-policy.ts';
 import type { Failure } from '../../core/failure.ts';
 import { permissionText, type Target, type Verb } from '../../core/permission.ts';
+import type { PresentedCredentials } from '../../grpc-server/core/caller-rights.ts';
 import type { Caller } from '../../tls/core/caller.ts';
 import type { AccessTable } from './access-table.ts';
-import type { PresentedCredentials } from './caller-rights.ts';
 import type { Rights } from './rights.ts';
 
 /** The result of authentication, which is valid until `untilMicros`. */

@@ -2,8 +2,8 @@
 
 import { readFileSync } from 'node:fs';
 import { homedir } from 'node:os';
-import { expandHome } from '../../cli/home-path.ts';
-import type { Terminal } from '../../cli/output/terminal.ts';
+import { expandHome } from '../../toolkit/home-path.ts';
+import type { Terminal } from '../../toolkit/output/terminal.ts';
 
 /** A nested setting has a name such as `s3.endpoint_url`. */
 export type AwsProfile = ReadonlyMap<string, string>;

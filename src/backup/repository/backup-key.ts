@@ -1,8 +1,8 @@
 /** Encrypts objects in the age format (https://age-encryption.org/v1). The library is loaded on demand. */
 
 import { writeFile } from 'node:fs/promises';
-import { UsageError } from '../../cli/output/terminal.ts';
 import { readTextFile } from '../../config/text-file.ts';
+import { UsageError } from '../../toolkit/output/terminal.ts';
 
 export const keyFileVariable = 'KINDRED_BACKUP_KEY_FILE';
 

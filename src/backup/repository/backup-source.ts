@@ -1,7 +1,7 @@
 /** What a backup to a repository reads from a cluster. */
 
-import type { ClusterClient } from '../../cli/client/client.ts';
-import { CallFailure } from '../../cli/client/failure.ts';
+import type { ClusterClient } from '../../toolkit/client/client.ts';
+import { CallFailure } from '../../toolkit/client/failure.ts';
 import {
   type BackupReach,
   backupRequest,

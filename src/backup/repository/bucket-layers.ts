@@ -1,7 +1,7 @@
 /** Compares a bucket's export with its inherited layers, and uploads the difference. */
 
-import { CommandError } from '../../cli/output/terminal.ts';
 import { ExportedRecord } from '../../gen/kindred/v1/export.ts';
+import { CommandError } from '../../toolkit/output/terminal.ts';
 import type { Entry } from '../core/index-entries.ts';
 import { type Cursor, takeChanges } from '../core/layer-merge.ts';
 import type { SourcePart } from './backup-source.ts';

@@ -1,7 +1,7 @@
 /** The time of a backup. Pruning trusts the times in a repository, so a wrong clock must not add any. */
 
-import { formatDurationMs } from '../../cli/output/duration-text.ts';
-import { CommandError } from '../../cli/output/terminal.ts';
+import { formatDurationMs } from '../../toolkit/output/duration-text.ts';
+import { CommandError } from '../../toolkit/output/terminal.ts';
 import { clockSkewMsMax } from '../core/chains.ts';
 import type { RepositoryEnv } from './object-store.ts';
 

@@ -14,8 +14,8 @@ import { constants, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { impatientEnv } from '../../../test/support/fakes/scripted-s3.ts';
-import { WorkDirectory } from '../../cli/work-directory.ts';
 import { syncDirectory } from '../../storage/data-directory/directories.ts';
+import { WorkDirectory } from '../../toolkit/work-directory.ts';
 import { FolderStore } from './folder-store.ts';
 import { UnreadableObject } from './object-store.ts';
 

@@ -4,9 +4,9 @@ import { randomUUID } from 'node:crypto';
 import { mkdir, readdir, readFile, rename, rm, rmdir, stat, writeFile } from 'node:fs/promises';
 import { constants } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
-import { CommandError } from '../../cli/output/terminal.ts';
 import { Backoff } from '../../env/backoff.ts';
 import { syncDirectoryIfSupported } from '../../storage/data-directory/directories.ts';
+import { CommandError } from '../../toolkit/output/terminal.ts';
 import { type MountTables, missingMount } from './mount-table.ts';
 import { type ListedObject, type ObjectStore, type RepositoryEnv, UnreadableObject } from './object-store.ts';
 

@@ -10,7 +10,7 @@ import {
   sourcePart,
 } from '../../../test/support/fakes/backup-world.ts';
 import { SeededRandom } from '../../../test/support/fakes/seeded-random.ts';
-import { CommandError } from '../../cli/output/terminal.ts';
+import { CommandError } from '../../toolkit/output/terminal.ts';
 import { decodeEntries } from '../core/index-entries.ts';
 import { backupKey } from './backup-key.ts';
 import { BucketDeleted, type SourcePart } from './backup-source.ts';

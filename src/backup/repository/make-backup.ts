@@ -1,7 +1,7 @@
 /** Adds one backup to a repository. The manifest is written last, so a run that stops early leaves no backup. */
 
-import { CallFailure } from '../../cli/client/failure.ts';
-import { CommandError } from '../../cli/output/terminal.ts';
+import { CallFailure } from '../../toolkit/client/failure.ts';
+import { CommandError } from '../../toolkit/output/terminal.ts';
 import {
   type Chain,
   isOpen,
@@ -21,8 +21,8 @@ import { defaultChunkBytes, LayerWriter } from './layer-writer.ts';
 import { allLayers, type LayeredBucket, type RepositoryManifest, type StoredBackup } from './manifest.ts';
 import { ObjectCheck, readBack, sampleOf } from './object-check.ts';
 import type { RepositoryEnv } from './object-store.ts';
-import { type Claim, checkTakeover, claimRepository, rejectRival } from './ownership.ts';
 import { CorruptBackup, type Repository } from './repository.ts';
+import { type Claim, checkTakeover, claimRepository, rejectRival } from './repository-claim.ts';
 
 /**
  * Stores an incomplete backup if only some buckets are unavailable. Throws the signal's reason if it is aborted, and otherwise

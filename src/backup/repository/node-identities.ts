@@ -1,9 +1,9 @@
 import { memberIdentity } from '../../admin/core/discovery.ts';
-import type { ClusterClient } from '../../cli/client/client.ts';
-import { CallFailure } from '../../cli/client/failure.ts';
 import { nodeId } from '../../core/identity.ts';
 import { hash64 } from '../../env/xxhash.ts';
 import { TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';
+import type { ClusterClient } from '../../toolkit/client/client.ts';
+import { CallFailure } from '../../toolkit/client/failure.ts';
 import type { NodeIdentities } from '../core/cluster-identity.ts';
 
 /** Returns the identities of the members of the cluster named `cluster`. Throws CallFailure. */

@@ -1,8 +1,8 @@
 /** Finds missing, truncated and archived objects from listings, which cost far less than downloading a backup. */
 
-import { UsageError } from '../../cli/output/terminal.ts';
 import { forEachConcurrently } from '../../env/async.ts';
 import type { Random } from '../../env/env.ts';
+import { UsageError } from '../../toolkit/output/terminal.ts';
 import { dataFolder, type ListedBackup, newestSuccesses } from '../core/chains.ts';
 import type { BackupOptions } from './backup-options.ts';
 import { objectsOf, type StoredBackup, type StoredObject } from './manifest.ts';

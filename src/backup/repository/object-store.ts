@@ -1,7 +1,7 @@
 /** The storage behind a repository. Every method rejects with CommandError if the storage fails. */
 
-import { CommandError } from '../../cli/output/terminal.ts';
 import type { Env, Timers } from '../../env/env.ts';
+import { CommandError } from '../../toolkit/output/terminal.ts';
 
 export interface ObjectStore {
   /** Stores the whole object durably, or nothing. If it rejects, the object may still have been stored. */

@@ -1,9 +1,9 @@
 /** Opens the repository that `--repo` names. */
 
 import { statSync } from 'node:fs';
-import { expandHome } from '../../cli/home-path.ts';
-import { type Terminal, UsageError } from '../../cli/output/terminal.ts';
 import { systemEnv } from '../../env/system-env.ts';
+import { expandHome } from '../../toolkit/home-path.ts';
+import { type Terminal, UsageError } from '../../toolkit/output/terminal.ts';
 import { keyFileVariable, readKeyFile } from './backup-key.ts';
 import { FolderStore } from './folder-store.ts';
 import type { RepositoryEnv } from './object-store.ts';

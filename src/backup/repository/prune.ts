@@ -1,7 +1,7 @@
 /** Deletes expired chains, but only after reading back a newer backup. */
 
-import { CommandError, UsageError } from '../../cli/output/terminal.ts';
 import { forEachConcurrently } from '../../env/async.ts';
+import { CommandError, UsageError } from '../../toolkit/output/terminal.ts';
 import {
   backupsIn,
   chainsKept,
@@ -18,8 +18,8 @@ import { deletionsMax } from './layer-writer.ts';
 import { makeBackup } from './make-backup.ts';
 import { objectsOf, type StoredBackup } from './manifest.ts';
 import { backupText, intactSuccesses, readBack } from './object-check.ts';
-import { claimRepository } from './ownership.ts';
 import { CorruptBackup, type Repository } from './repository.ts';
+import { claimRepository } from './repository-claim.ts';
 
 export interface RetentionOptions extends BackupOptions {
   /** If it is `undefined`, nothing is pruned. */

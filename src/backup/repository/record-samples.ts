@@ -4,10 +4,10 @@
  */
 
 import { memberIdentity } from '../../admin/core/discovery.ts';
-import { CallFailure } from '../../cli/client/failure.ts';
 import { nodeId, revisionReplica, storeOf } from '../../core/identity.ts';
 import { hash64 } from '../../env/xxhash.ts';
 import { ExportedRecord } from '../../gen/kindred/v1/export.ts';
+import { CallFailure } from '../../toolkit/client/failure.ts';
 import { identitiesIn, type NodeIdentities } from '../core/cluster-identity.ts';
 import type { BackupDependencies } from './backup-options.ts';
 import { BucketDeleted, type Description } from './backup-source.ts';

@@ -2,7 +2,7 @@
 
 import { hash } from 'node:crypto';
 import { gunzipSync, gzipSync } from 'node:zlib';
-import { CommandError, UsageError } from '../../cli/output/terminal.ts';
+import { CommandError, UsageError } from '../../toolkit/output/terminal.ts';
 import { backupsIn, type Chain, type ListedBackup, manifestsFolder, namedBackup } from '../core/chains.ts';
 import { type BackupKey, keyFileVariable } from './backup-key.ts';
 import type { RepositoryManifest, StoredObject } from './manifest.ts';

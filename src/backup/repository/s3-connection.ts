@@ -4,10 +4,10 @@ import { Agent as HttpAgent } from 'node:http';
 import { Agent as HttpsAgent } from 'node:https';
 import { createSecureContext, getCACertificates, type SecureContext } from 'node:tls';
 import type { S3ClientConfig } from '@aws-sdk/client-s3';
-import { expandHome } from '../../cli/home-path.ts';
-import { type Terminal, UsageError } from '../../cli/output/terminal.ts';
 import { readTextFile } from '../../config/text-file.ts';
 import { certificatesIn, normalizePem } from '../../tls/pem.ts';
+import { expandHome } from '../../toolkit/home-path.ts';
+import { type Terminal, UsageError } from '../../toolkit/output/terminal.ts';
 import { type AwsProfile, readAwsProfile } from './aws-profile.ts';
 import { proxySettings } from './s3-proxy.ts';
 

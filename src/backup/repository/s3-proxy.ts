@@ -2,7 +2,7 @@
 
 import type { ProxyEnv } from 'node:http';
 import { BlockList, isIP } from 'node:net';
-import type { Terminal } from '../../cli/output/terminal.ts';
+import type { Terminal } from '../../toolkit/output/terminal.ts';
 
 export interface ProxySettings {
   /** The option for an agent. It also applies to the SDK's requests for a role's credentials. */

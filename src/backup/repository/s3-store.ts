@@ -11,8 +11,8 @@ import {
   S3Client,
   type S3ClientConfig,
 } from '@aws-sdk/client-s3';
-import { CommandError, type Terminal } from '../../cli/output/terminal.ts';
 import { Backoff } from '../../env/backoff.ts';
+import { CommandError, type Terminal } from '../../toolkit/output/terminal.ts';
 import { type ListedObject, type ObjectStore, type RepositoryEnv, UnreadableObject } from './object-store.ts';
 import { type S3Connection, s3Connection } from './s3-connection.ts';
 import { diagnose, failureText, InvalidResponse, type S3Failure } from './s3-failure.ts';

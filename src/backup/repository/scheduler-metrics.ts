@@ -2,7 +2,7 @@
 
 import { once } from 'node:events';
 import { createServer, type Server } from 'node:http';
-import { UsageError } from '../../cli/output/terminal.ts';
+import { UsageError } from '../../toolkit/output/terminal.ts';
 import type { ScheduleStatus } from './scheduler.ts';
 
 /** Throws UsageError if the address can't be bound. */

@@ -1,17 +1,17 @@
 /** Makes a backup whenever the newest one in the repository is older than the interval. Any number of schedulers may run at once. */
 
-import { CallFailure } from '../../cli/client/failure.ts';
-import { formatDurationMs } from '../../cli/output/duration-text.ts';
-import { CommandError, UsageError } from '../../cli/output/terminal.ts';
 import { sleep } from '../../env/async.ts';
+import { CallFailure } from '../../toolkit/client/failure.ts';
+import { formatDurationMs } from '../../toolkit/output/duration-text.ts';
+import { CommandError, UsageError } from '../../toolkit/output/terminal.ts';
 import type { ListedBackup } from '../core/chains.ts';
 import { hasMostlyNewStores } from '../core/cluster-identity.ts';
 import type { BackupDependencies } from './backup-options.ts';
 import { nowMs } from './checked-time.ts';
 import { backupText, intactSuccesses } from './object-check.ts';
-import { type Claim, claimRepository, ForeignRepository } from './ownership.ts';
 import { backUpAndPrune, type RetentionOptions } from './prune.ts';
 import { repositoryBackup } from './repository-backup.ts';
+import { type Claim, claimRepository, ForeignRepository } from './repository-claim.ts';
 
 export interface ScheduleOptions extends RetentionOptions {
   readonly everyMs: number;

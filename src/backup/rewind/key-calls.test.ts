@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
-import type { ClusterClient } from '../../cli/client/client.ts';
-import { CallFailure, type Outcome } from '../../cli/client/failure.ts';
 import { PutRequest } from '../../gen/kindred/v1/kv.ts';
+import type { ClusterClient } from '../../toolkit/client/client.ts';
+import { CallFailure, type Outcome } from '../../toolkit/client/failure.ts';
 import { clusterCalls } from './key-calls.ts';
 
 const failure = (code: string, reason: string, outcome: Outcome): CallFailure =>

@@ -1,9 +1,6 @@
 /** The calls that a rewind makes to the live cluster. */
 
 import { randomBytes } from 'node:crypto';
-import type { ClusterClient } from '../../cli/client/client.ts';
-import { CallFailure, itemFailure } from '../../cli/client/failure.ts';
-import { resumedScan } from '../../cli/client/resumed-stream.ts';
 import {
   ExportServiceDefinition,
   ImportRequest,
@@ -19,6 +16,9 @@ import {
 } from '../../gen/kindred/v1/kv.ts';
 import type { WriteOptions } from '../../gen/kindred/v1/types.ts';
 import type { RequestOf, ResponseOf } from '../../key-value/operation.ts';
+import type { ClusterClient } from '../../toolkit/client/client.ts';
+import { CallFailure, itemFailure } from '../../toolkit/client/failure.ts';
+import { resumedScan } from '../../toolkit/client/resumed-stream.ts';
 import { isTransientFailure, RetryBudget } from '../retry-budget.ts';
 
 type Write = 'put' | 'delete' | 'update' | 'touch';

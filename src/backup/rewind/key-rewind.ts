@@ -3,13 +3,13 @@
  * a write that races with it survives: as a sibling, as the last write, or by making a condition fail.
  */
 
-import { CallFailure } from '../../cli/client/failure.ts';
 import type { VersionedRecord } from '../../core/causality/record.ts';
 import { type Bucket, ConflictPolicy } from '../../gen/kindred/v1/bucket.ts';
 import type { ExportedRecord } from '../../gen/kindred/v1/export.ts';
 import type { GetResponse } from '../../gen/kindred/v1/kv.ts';
 import { ConsistencyLevel, type Key, ReadOptions, WriteOptions } from '../../gen/kindred/v1/types.ts';
 import { timestampOf } from '../../grpc-server/protobuf-time.ts';
+import { CallFailure } from '../../toolkit/client/failure.ts';
 import { exportedVersions } from '../../transfer/exported-record.ts';
 import { decideRewind, isSameState, type RewindRules, type RewindStep } from '../core/rewind-step.ts';
 import { exceededLimit, type LiveLimits } from './exceeded-limit.ts';

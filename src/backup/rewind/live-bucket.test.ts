@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import type { ClusterClient } from '../../cli/client/client.ts';
 import { Bucket, ConflictPolicy } from '../../gen/kindred/v1/bucket.ts';
+import type { ClusterClient } from '../../toolkit/client/client.ts';
 import { liveBucket } from './live-bucket.ts';
 
 const siblings = { conflictPolicy: ConflictPolicy.CONFLICT_POLICY_SIBLINGS };

@@ -1,8 +1,5 @@
 /** Checks that the live cluster can be rewound, before anything is written. */
 
-import type { ClusterClient } from '../../cli/client/client.ts';
-import { CallFailure } from '../../cli/client/failure.ts';
-import { UsageError } from '../../cli/output/terminal.ts';
 import {
   type Bucket,
   BucketServiceDefinition,
@@ -11,6 +8,9 @@ import {
 } from '../../gen/kindred/v1/bucket.ts';
 import { type Topology, TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';
 import { isOlderRelease } from '../../membership/core/member-releases.ts';
+import type { ClusterClient } from '../../toolkit/client/client.ts';
+import { CallFailure } from '../../toolkit/client/failure.ts';
+import { UsageError } from '../../toolkit/output/terminal.ts';
 import type { BucketSettings } from '../backup-folder.ts';
 
 /** `restoreCommand` is suggested if the bucket is gone. Throws CallFailure and UsageError. */

@@ -4,16 +4,16 @@
  * may have made room. Memory doesn't grow with the size of the bucket.
  */
 
-import { CallFailure } from '../../cli/client/failure.ts';
-import { UsageError } from '../../cli/output/terminal.ts';
 import { OperationError } from '../../core/failure.ts';
+import { isInRange, type RecordRange, recordRangeOf } from '../../core/layout/key-range.ts';
 import { groupedRecordKeyOf, recordKeyOf } from '../../core/layout/record-key.ts';
 import { forEachConcurrently } from '../../env/async.ts';
 import { hash64 } from '../../env/xxhash.ts';
 import { ExportedRecord } from '../../gen/kindred/v1/export.ts';
 import { ScanRequest } from '../../gen/kindred/v1/kv.ts';
 import type { Key, KeyRange } from '../../gen/kindred/v1/types.ts';
-import { isInRange, type RecordRange, recordRangeOf } from '../../scan/core/key-range.ts';
+import { CallFailure } from '../../toolkit/client/failure.ts';
+import { UsageError } from '../../toolkit/output/terminal.ts';
 import { recordOfExport } from '../../transfer/exported-record.ts';
 import { HashWindow } from '../core/hash-window.ts';
 import type { SavedRecord } from '../saved-backup.ts';

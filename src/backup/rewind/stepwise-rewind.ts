@@ -3,8 +3,6 @@
  * such write can replace a CRDT, so the key is deleted first, and stays absent if a later write fails.
  */
 
-import { CallFailure } from '../../cli/client/failure.ts';
-import { keyText } from '../../cli/output/response-text.ts';
 import type { TypedState } from '../../core/crdt/typed-state.ts';
 import type { Bucket } from '../../gen/kindred/v1/bucket.ts';
 import { type Change, type GetResponse, PutRequest, UpdateRequest } from '../../gen/kindred/v1/kv.ts';
@@ -17,6 +15,8 @@ import {
 } from '../../gen/kindred/v1/types.ts';
 import { durationOfMs, timestampOf } from '../../grpc-server/protobuf-time.ts';
 import { ttlMicrosMax } from '../../key-value/request-options.ts';
+import { CallFailure } from '../../toolkit/client/failure.ts';
+import { keyText } from '../../toolkit/output/response-text.ts';
 import { besideRacingWrites, overwrites, updatesFor } from './crdt-updates.ts';
 import { isRace, type KeyCalls } from './key-calls.ts';
 import { crdtChangesOf } from './key-state.ts';

@@ -12,22 +12,22 @@ import {
   type Quota,
 } from '../../gen/kindred/v1/access.ts';
 import { BucketServiceDefinition } from '../../gen/kindred/v1/bucket.ts';
+import type { ClusterClient } from '../../toolkit/client/client.ts';
+import { asFailure, CallFailure } from '../../toolkit/client/failure.ts';
+import { addConnectionOptions, type ConnectionFlags, collect } from '../../toolkit/client/request-options.ts';
+import { CLIENT_EXIT } from '../../toolkit/exit-code.ts';
+import { grantText, parseGrant } from '../../toolkit/output/grant-text.ts';
+import { clusterCommand } from '../../toolkit/output/suggested-command.ts';
+import { plainTable } from '../../toolkit/output/table.ts';
+import { lineColumns, UsageError } from '../../toolkit/output/terminal.ts';
+import { type CommandContext, type CommandRun, clientAction } from '../../toolkit/run-command.ts';
 import {
   type IdentityOptions,
   type QuotaOptions,
   updatedBucketQuota,
   updatedIdentity,
 } from '../access-changes.ts';
-import type { ClusterClient } from '../client/client.ts';
-import { asFailure, CallFailure } from '../client/failure.ts';
-import { addConnectionOptions, type ConnectionFlags, collect } from '../client/request-options.ts';
-import { CLIENT_EXIT } from '../exit-code.ts';
 import { wholeNumber } from '../number-options.ts';
-import { grantText, parseGrant } from '../output/grant-text.ts';
-import { clusterCommand } from '../output/suggested-command.ts';
-import { plainTable } from '../output/table.ts';
-import { lineColumns, UsageError } from '../output/terminal.ts';
-import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
 
 interface RoleFlags extends ConnectionFlags {
   readonly allow: readonly string[];

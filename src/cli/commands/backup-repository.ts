@@ -12,15 +12,15 @@ import { unprovenWarnings } from '../../backup/repository/repository-backup.ts';
 import { Scheduler } from '../../backup/repository/scheduler.ts';
 import { serveMetrics } from '../../backup/repository/scheduler-metrics.ts';
 import { shellWord } from '../../core/shell-words.ts';
-import type { ConnectionFlags } from '../client/request-options.ts';
-import { CLIENT_EXIT } from '../exit-code.ts';
-import { expandHome } from '../home-path.ts';
-import { roundBytesText } from '../output/bytes-text.ts';
-import { formatDurationMs, parseDurationMs } from '../output/duration-text.ts';
-import { bucketProgress, recordsText } from '../output/progress-line.ts';
-import { optionName } from '../output/suggested-command.ts';
-import { CommandError, UsageError } from '../output/terminal.ts';
-import type { CommandRun } from '../run-command.ts';
+import type { ConnectionFlags } from '../../toolkit/client/request-options.ts';
+import { CLIENT_EXIT } from '../../toolkit/exit-code.ts';
+import { expandHome } from '../../toolkit/home-path.ts';
+import { roundBytesText } from '../../toolkit/output/bytes-text.ts';
+import { formatDurationMs, parseDurationMs } from '../../toolkit/output/duration-text.ts';
+import { bucketProgress, recordsText } from '../../toolkit/output/progress-line.ts';
+import { optionName } from '../../toolkit/output/suggested-command.ts';
+import { CommandError, UsageError } from '../../toolkit/output/terminal.ts';
+import type { CommandRun } from '../../toolkit/run-command.ts';
 
 export interface BackupFlags extends ConnectionFlags {
   readonly local?: boolean;

@@ -1,12 +1,12 @@
 import type { Command } from 'commander';
 import { transactionWarnings } from '../../backup/backup-folder.ts';
 import { runBackup, withBackup } from '../../backup/backup-run.ts';
-import { addConnectionOptions, localOption } from '../client/request-options.ts';
-import { CLIENT_EXIT } from '../exit-code.ts';
-import { bucketProgress, recordsText } from '../output/progress-line.ts';
-import { clusterCommand, optionWords } from '../output/suggested-command.ts';
-import { UsageError } from '../output/terminal.ts';
-import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
+import { addConnectionOptions, localOption } from '../../toolkit/client/request-options.ts';
+import { CLIENT_EXIT } from '../../toolkit/exit-code.ts';
+import { bucketProgress, recordsText } from '../../toolkit/output/progress-line.ts';
+import { clusterCommand, optionWords } from '../../toolkit/output/suggested-command.ts';
+import { UsageError } from '../../toolkit/output/terminal.ts';
+import { type CommandContext, type CommandRun, clientAction } from '../../toolkit/run-command.ts';
 import {
   addRepositoryOptions,
   type BackupFlags,

@@ -14,12 +14,12 @@ import {
   replicasOption,
   type StrengthFlags,
   writeOptionsOf,
-} from '../client/request-options.ts';
-import { CLIENT_EXIT } from '../exit-code.ts';
-import { parseDurationMs } from '../output/duration-text.ts';
-import { plainTable } from '../output/table.ts';
-import { UsageError } from '../output/terminal.ts';
-import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
+} from '../../toolkit/client/request-options.ts';
+import { CLIENT_EXIT } from '../../toolkit/exit-code.ts';
+import { parseDurationMs } from '../../toolkit/output/duration-text.ts';
+import { plainTable } from '../../toolkit/output/table.ts';
+import { UsageError } from '../../toolkit/output/terminal.ts';
+import { type CommandContext, type CommandRun, clientAction } from '../../toolkit/run-command.ts';
 
 interface BenchFlags extends ConnectionFlags, StrengthFlags {
   readonly bucket: string;

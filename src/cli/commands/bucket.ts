@@ -8,17 +8,17 @@ import {
   durabilityToJSON,
   handoffToJSON,
 } from '../../gen/kindred/v1/types.ts';
-import type { ClusterClient } from '../client/client.ts';
-import { addConnectionOptions, type ConnectionFlags } from '../client/request-options.ts';
-import { CLIENT_EXIT } from '../exit-code.ts';
-import { bytesText } from '../output/bytes-text.ts';
-import { tellMap, watchToEnd } from '../output/change-progress.ts';
-import { durationMsOf, formatDurationMs } from '../output/duration-text.ts';
-import { enumText } from '../output/enum-text.ts';
-import { clusterCommand } from '../output/suggested-command.ts';
-import { plainTable } from '../output/table.ts';
-import { lineColumns, UsageError } from '../output/terminal.ts';
-import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
+import type { ClusterClient } from '../../toolkit/client/client.ts';
+import { addConnectionOptions, type ConnectionFlags } from '../../toolkit/client/request-options.ts';
+import { CLIENT_EXIT } from '../../toolkit/exit-code.ts';
+import { bytesText } from '../../toolkit/output/bytes-text.ts';
+import { tellMap, watchToEnd } from '../../toolkit/output/change-progress.ts';
+import { durationMsOf, formatDurationMs } from '../../toolkit/output/duration-text.ts';
+import { enumText } from '../../toolkit/output/enum-text.ts';
+import { clusterCommand } from '../../toolkit/output/suggested-command.ts';
+import { plainTable } from '../../toolkit/output/table.ts';
+import { lineColumns, UsageError } from '../../toolkit/output/terminal.ts';
+import { type CommandContext, type CommandRun, clientAction } from '../../toolkit/run-command.ts';
 
 interface SettingFlags extends ConnectionFlags {
   readonly set: Readonly<Record<string, string>>;

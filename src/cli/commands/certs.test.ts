@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, onTestFinished, test, vi } from 'vitest';
 import { useScriptedNode } from '../../../test/support/fakes/scripted-node.ts';
-import { WorkDirectory } from '../work-directory.ts';
+import { WorkDirectory } from '../../toolkit/work-directory.ts';
 
 const { run } = useScriptedNode();
 

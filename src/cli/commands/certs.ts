@@ -1,12 +1,18 @@
 import type { Command } from 'commander';
 import { hostProblem } from '../../config/host.ts';
 import { clientNameProblem } from '../../tls/core/bearer.ts';
-import { authorityName, type Issued, initAuthority, issueInto, pairPaths } from '../certificate-folder.ts';
-import { collect, parseCount } from '../client/request-options.ts';
-import { CLIENT_EXIT } from '../exit-code.ts';
-import { expandHome } from '../home-path.ts';
-import { UsageError } from '../output/terminal.ts';
-import type { CommandContext } from '../run-command.ts';
+import {
+  authorityName,
+  type Issued,
+  initAuthority,
+  issueInto,
+  pairPaths,
+} from '../../toolkit/certificate-folder.ts';
+import { collect, parseCount } from '../../toolkit/client/request-options.ts';
+import { CLIENT_EXIT } from '../../toolkit/exit-code.ts';
+import { expandHome } from '../../toolkit/home-path.ts';
+import { UsageError } from '../../toolkit/output/terminal.ts';
+import type { CommandContext } from '../../toolkit/run-command.ts';
 
 interface CertsFlags {
   readonly folder: string;

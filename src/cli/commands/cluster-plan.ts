@@ -4,12 +4,12 @@ import { type Command, InvalidArgumentError, Option } from 'commander';
 import { parseRegionCopies } from '../../core/layout/regions.ts';
 import { ClusterServiceDefinition, type PlanChangeRequest } from '../../gen/kindred/v1/cluster.ts';
 import { ConsistencyLevel } from '../../gen/kindred/v1/types.ts';
-import { addConnectionOptions, type ConnectionFlags, levelOf } from '../client/request-options.ts';
-import { planJson, planText } from '../output/cluster-text.ts';
-import { lostLagNotes } from '../output/region-loss-text.ts';
-import { clusterCommand } from '../output/suggested-command.ts';
-import { lineColumns, UsageError } from '../output/terminal.ts';
-import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
+import { addConnectionOptions, type ConnectionFlags, levelOf } from '../../toolkit/client/request-options.ts';
+import { planJson, planText } from '../../toolkit/output/cluster-text.ts';
+import { lostLagNotes } from '../../toolkit/output/region-loss-text.ts';
+import { clusterCommand } from '../../toolkit/output/suggested-command.ts';
+import { lineColumns, UsageError } from '../../toolkit/output/terminal.ts';
+import { type CommandContext, type CommandRun, clientAction } from '../../toolkit/run-command.ts';
 
 type Pair = readonly [id: string, value: string];
 

@@ -2,16 +2,16 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from 'commander';
 import { machinesNamed } from '../../core/layout/machines.ts';
 import { type ApplyChangeResponse, ClusterServiceDefinition } from '../../gen/kindred/v1/cluster.ts';
-import { livenessOfMembers } from '../client/cluster-nodes.ts';
-import { asFailure, CallFailure } from '../client/failure.ts';
-import { addConnectionOptions, type ConnectionFlags } from '../client/request-options.ts';
-import { CLIENT_EXIT } from '../exit-code.ts';
-import { tellMap, watchToEnd } from '../output/change-progress.ts';
-import { clusterStatusJson, clusterStatusText, recoveredText } from '../output/cluster-text.ts';
-import { clusterCommand } from '../output/suggested-command.ts';
-import { lineColumns, printData } from '../output/terminal.ts';
-import { askClusterStatus } from '../output/watch-change.ts';
-import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
+import { livenessOfMembers } from '../../toolkit/client/cluster-nodes.ts';
+import { asFailure, CallFailure } from '../../toolkit/client/failure.ts';
+import { addConnectionOptions, type ConnectionFlags } from '../../toolkit/client/request-options.ts';
+import { CLIENT_EXIT } from '../../toolkit/exit-code.ts';
+import { tellMap, watchToEnd } from '../../toolkit/output/change-progress.ts';
+import { clusterStatusJson, clusterStatusText, recoveredText } from '../../toolkit/output/cluster-text.ts';
+import { clusterCommand } from '../../toolkit/output/suggested-command.ts';
+import { lineColumns, printData } from '../../toolkit/output/terminal.ts';
+import { askClusterStatus } from '../../toolkit/output/watch-change.ts';
+import { type CommandContext, type CommandRun, clientAction } from '../../toolkit/run-command.ts';
 import { addPlanCommand, listOption } from './cluster-plan.ts';
 
 interface WatchFlags extends ConnectionFlags {

@@ -1,7 +1,7 @@
 import { script } from '@bomb.sh/tab';
 import tab from '@bomb.sh/tab/commander';
 import type { Command } from 'commander';
-import type { CommandContext } from '../run-command.ts';
+import type { CommandContext } from '../../toolkit/run-command.ts';
 
 /** Must be called after all other commands have been added. */
 export function addCompletionCommand(program: Command, { terminal }: CommandContext): void {

@@ -5,13 +5,13 @@ import { DataFolder, FolderError } from '../../dev/data-folder.ts';
 import { type DevFlags, HOST, serverFlagsOf } from '../../dev/node-flags.ts';
 import type { RunCommandLine } from '../../dev/prompt-client.ts';
 import { parseDelayMs, parseRegions } from '../../dev/region-flags.ts';
+import { loadConfig } from '../../server/server-settings.ts';
 import { busyPorts, foundersOf, NODES_MAX, planPorts, portsOf } from '../../supervisor/port-plan.ts';
 import { childEnvironment } from '../../supervisor/supervisor.ts';
-import { parseCount, repeatableOption } from '../client/request-options.ts';
-import { SERVER_EXIT } from '../exit-code.ts';
-import { UsageError } from '../output/terminal.ts';
-import type { CommandContext } from '../run-command.ts';
-import { loadConfig } from '../server-settings.ts';
+import { parseCount, repeatableOption } from '../../toolkit/client/request-options.ts';
+import { SERVER_EXIT } from '../../toolkit/exit-code.ts';
+import { UsageError } from '../../toolkit/output/terminal.ts';
+import type { CommandContext } from '../../toolkit/run-command.ts';
 
 /** Lets the interactive prompt run other commands. */
 export interface DevContext extends CommandContext {

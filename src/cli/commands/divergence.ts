@@ -9,12 +9,12 @@ import {
   clusterNodes,
   failureLines,
   type NodeResponse,
-} from '../client/cluster-nodes.ts';
-import { addConnectionOptions, type ConnectionFlags } from '../client/request-options.ts';
-import { CLIENT_EXIT } from '../exit-code.ts';
-import { durationMsOf, formatDurationMs } from '../output/duration-text.ts';
-import { plainTable } from '../output/table.ts';
-import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
+} from '../../toolkit/client/cluster-nodes.ts';
+import { addConnectionOptions, type ConnectionFlags } from '../../toolkit/client/request-options.ts';
+import { CLIENT_EXIT } from '../../toolkit/exit-code.ts';
+import { durationMsOf, formatDurationMs } from '../../toolkit/output/duration-text.ts';
+import { plainTable } from '../../toolkit/output/table.ts';
+import { type CommandContext, type CommandRun, clientAction } from '../../toolkit/run-command.ts';
 
 interface DivergenceFlags extends ConnectionFlags {
   readonly node?: string;

@@ -15,15 +15,19 @@ import { grouped } from '../../core/failure.ts';
 import { BucketServiceDefinition, ConflictPolicy } from '../../gen/kindred/v1/bucket.ts';
 import { ScanRequest, ScanRequest_Content } from '../../gen/kindred/v1/kv.ts';
 import { ConflictMode, ConsistencyLevel, KeyRange } from '../../gen/kindred/v1/types.ts';
-import type { ClusterClient } from '../client/client.ts';
-import { clusterTopology } from '../client/cluster-nodes.ts';
-import { addConnectionOptions, type ConnectionFlags, localOption } from '../client/request-options.ts';
-import { resumedScan } from '../client/resumed-stream.ts';
-import { CLIENT_EXIT } from '../exit-code.ts';
-import { recordsText } from '../output/progress-line.ts';
-import { clusterCommand, optionWords } from '../output/suggested-command.ts';
-import { type Terminal, UsageError } from '../output/terminal.ts';
-import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
+import type { ClusterClient } from '../../toolkit/client/client.ts';
+import { clusterTopology } from '../../toolkit/client/cluster-nodes.ts';
+import {
+  addConnectionOptions,
+  type ConnectionFlags,
+  localOption,
+} from '../../toolkit/client/request-options.ts';
+import { resumedScan } from '../../toolkit/client/resumed-stream.ts';
+import { CLIENT_EXIT } from '../../toolkit/exit-code.ts';
+import { recordsText } from '../../toolkit/output/progress-line.ts';
+import { clusterCommand, optionWords } from '../../toolkit/output/suggested-command.ts';
+import { type Terminal, UsageError } from '../../toolkit/output/terminal.ts';
+import { type CommandContext, type CommandRun, clientAction } from '../../toolkit/run-command.ts';
 
 interface ExportFlags extends ConnectionFlags {
   readonly bucket?: string;

@@ -6,10 +6,17 @@ import {
   keyOf,
   type ReadFlags,
   readOptionsOf,
-} from '../client/request-options.ts';
-import { CLIENT_EXIT } from '../exit-code.ts';
-import { bytesText, decodeText, formatBytes, isPlainText, quote, toBase64Url } from '../output/bytes-text.ts';
-import { mergedLines } from '../output/merged-text.ts';
+} from '../../toolkit/client/request-options.ts';
+import { CLIENT_EXIT } from '../../toolkit/exit-code.ts';
+import {
+  bytesText,
+  decodeText,
+  formatBytes,
+  isPlainText,
+  quote,
+  toBase64Url,
+} from '../../toolkit/output/bytes-text.ts';
+import { mergedLines } from '../../toolkit/output/merged-text.ts';
 import {
   dataOf,
   dotsOf,
@@ -18,10 +25,10 @@ import {
   readReportText,
   stateText,
   timestampText,
-} from '../output/response-text.ts';
-import { keyCommand } from '../output/suggested-command.ts';
-import type { Terminal } from '../output/terminal.ts';
-import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
+} from '../../toolkit/output/response-text.ts';
+import { keyCommand } from '../../toolkit/output/suggested-command.ts';
+import type { Terminal } from '../../toolkit/output/terminal.ts';
+import { type CommandContext, type CommandRun, clientAction } from '../../toolkit/run-command.ts';
 
 export function addGetCommand(program: Command, context: CommandContext): void {
   addReadOptions(
@@ -91,7 +98,7 @@ async function printGet(
       break;
     case 'conflict':
       // Loaded on demand, because most reads print no table.
-      terminal.out((await import('../output/table.ts')).siblingTable(response.versions, terminal));
+      terminal.out((await import('../../toolkit/output/table.ts')).siblingTable(response.versions, terminal));
       terminal.err(
         `conflict: the key has ${response.versions.length} siblings. To choose or merge them: ${keyCommand('resolve', keyText, flags)}\n` +
           `Or put the merged value yourself with --context ${toBase64Url(response.context)}\n`,

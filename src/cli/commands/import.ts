@@ -6,10 +6,10 @@ import { shellWord } from '../../core/shell-words.ts';
 import { isKindredExport } from '../../importer/input-format.ts';
 import { type Input, openFile, openStream } from '../../importer/input-text.ts';
 import { addRowOptions, type ImportFlags, rowArguments } from '../../importer/row-options.ts';
-import { addConnectionOptions, parseCount } from '../client/request-options.ts';
-import { clusterCommand } from '../output/suggested-command.ts';
-import { type Terminal, UsageError } from '../output/terminal.ts';
-import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
+import { addConnectionOptions, parseCount } from '../../toolkit/client/request-options.ts';
+import { clusterCommand } from '../../toolkit/output/suggested-command.ts';
+import { type Terminal, UsageError } from '../../toolkit/output/terminal.ts';
+import { type CommandContext, type CommandRun, clientAction } from '../../toolkit/run-command.ts';
 
 const examples = `
 Examples:

@@ -10,12 +10,17 @@ import { AttachedKeys } from '../../lock/attached-keys.ts';
 import { runWhileHeld } from '../../lock/lock-job.ts';
 import { GRACE, LockKey } from '../../lock/lock-key.ts';
 import { Watchdog } from '../../lock/lock-watchdog.ts';
-import { CallFailure } from '../client/failure.ts';
-import { addConnectionOptions, type ConnectionFlags, collect, keyOf } from '../client/request-options.ts';
-import { parseDurationMs } from '../output/duration-text.ts';
-import { clusterCommand } from '../output/suggested-command.ts';
-import { UsageError } from '../output/terminal.ts';
-import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
+import { CallFailure } from '../../toolkit/client/failure.ts';
+import {
+  addConnectionOptions,
+  type ConnectionFlags,
+  collect,
+  keyOf,
+} from '../../toolkit/client/request-options.ts';
+import { parseDurationMs } from '../../toolkit/output/duration-text.ts';
+import { clusterCommand } from '../../toolkit/output/suggested-command.ts';
+import { UsageError } from '../../toolkit/output/terminal.ts';
+import { type CommandContext, type CommandRun, clientAction } from '../../toolkit/run-command.ts';
 
 interface LockFlags extends ConnectionFlags {
   readonly bucket: string;

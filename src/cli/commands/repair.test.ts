@@ -11,10 +11,10 @@ import {
   type StartRepairRequest,
 } from '../../gen/kindred/v1/operation.ts';
 import { TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';
-import { ClusterClient } from '../client/client.ts';
-import type { Terminal } from '../output/terminal.ts';
+import { ClusterClient } from '../../toolkit/client/client.ts';
+import type { Terminal } from '../../toolkit/output/terminal.ts';
+import { CommandRun } from '../../toolkit/run-command.ts';
 import { runKindred } from '../program.ts';
-import { CommandRun } from '../run-command.ts';
 import { type NodeRepair, watchRepair } from './repair.ts';
 
 const watchFlags = { endpoint: [], timeout: '5s' };

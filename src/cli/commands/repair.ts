@@ -6,19 +6,19 @@ import {
   longRunning_StateToJSON,
   OperationServiceDefinition,
 } from '../../gen/kindred/v1/operation.ts';
-import type { ClusterClient } from '../client/client.ts';
-import { addNodeOption, askNode, askNodes, clusterNodes } from '../client/cluster-nodes.ts';
-import type { ClusterNode } from '../client/node-route.ts';
-import { addConnectionOptions, type ConnectionFlags } from '../client/request-options.ts';
-import { CLIENT_EXIT } from '../exit-code.ts';
-import { bytesText } from '../output/bytes-text.ts';
-import { enumText } from '../output/enum-text.ts';
-import { percentText } from '../output/progress-line.ts';
-import { timestampText } from '../output/response-text.ts';
-import { clusterCommand } from '../output/suggested-command.ts';
-import { plainTable } from '../output/table.ts';
-import { lineColumns, type Terminal, unescaped } from '../output/terminal.ts';
-import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
+import type { ClusterClient } from '../../toolkit/client/client.ts';
+import { addNodeOption, askNode, askNodes, clusterNodes } from '../../toolkit/client/cluster-nodes.ts';
+import type { ClusterNode } from '../../toolkit/client/node-route.ts';
+import { addConnectionOptions, type ConnectionFlags } from '../../toolkit/client/request-options.ts';
+import { CLIENT_EXIT } from '../../toolkit/exit-code.ts';
+import { bytesText } from '../../toolkit/output/bytes-text.ts';
+import { enumText } from '../../toolkit/output/enum-text.ts';
+import { percentText } from '../../toolkit/output/progress-line.ts';
+import { timestampText } from '../../toolkit/output/response-text.ts';
+import { clusterCommand } from '../../toolkit/output/suggested-command.ts';
+import { plainTable } from '../../toolkit/output/table.ts';
+import { lineColumns, type Terminal, unescaped } from '../../toolkit/output/terminal.ts';
+import { type CommandContext, type CommandRun, clientAction } from '../../toolkit/run-command.ts';
 
 interface RepairFlags extends ConnectionFlags {
   readonly dryRun?: boolean;

@@ -2,12 +2,18 @@ import type { Command } from 'commander';
 import { DiagnosticServiceDefinition, type InspectKeyResponse } from '../../gen/kindred/v1/diagnostic.ts';
 import { TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';
 import type { Key } from '../../gen/kindred/v1/types.ts';
-import { nodeStateText } from '../client/cluster-nodes.ts';
-import { addKeyOptions, type KeyFlags, keyOf } from '../client/request-options.ts';
-import { bodyPreview, dotsOf, keyJson, ReplicaNames, versionJson } from '../output/response-text.ts';
-import { plainTable } from '../output/table.ts';
-import { previewLength, type Terminal } from '../output/terminal.ts';
-import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
+import { nodeStateText } from '../../toolkit/client/cluster-nodes.ts';
+import { addKeyOptions, type KeyFlags, keyOf } from '../../toolkit/client/request-options.ts';
+import {
+  bodyPreview,
+  dotsOf,
+  keyJson,
+  ReplicaNames,
+  versionJson,
+} from '../../toolkit/output/response-text.ts';
+import { plainTable } from '../../toolkit/output/table.ts';
+import { previewLength, type Terminal } from '../../toolkit/output/terminal.ts';
+import { type CommandContext, type CommandRun, clientAction } from '../../toolkit/run-command.ts';
 
 export function addReplicaCommands(program: Command, context: CommandContext): void {
   addKeyOptions(

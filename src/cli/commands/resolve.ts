@@ -27,7 +27,7 @@ import {
   type PutResponse,
 } from '../../gen/kindred/v1/kv.ts';
 import { type Key, ReadOptions, Value, type Version } from '../../gen/kindred/v1/types.ts';
-import { asFailure, CallFailure } from '../client/failure.ts';
+import { asFailure, CallFailure } from '../../toolkit/client/failure.ts';
 import {
   addWriteOptions,
   causalityOf,
@@ -35,11 +35,9 @@ import {
   parseCount,
   type WriteFlags,
   writeOptionsOf,
-} from '../client/request-options.ts';
-import { editedText } from '../editor.ts';
-import { CLIENT_EXIT } from '../exit-code.ts';
-import { largestOf, latestOf, oldestFirst } from '../merge-versions.ts';
-import { decodeText, toBase64Url } from '../output/bytes-text.ts';
+} from '../../toolkit/client/request-options.ts';
+import { CLIENT_EXIT } from '../../toolkit/exit-code.ts';
+import { decodeText, toBase64Url } from '../../toolkit/output/bytes-text.ts';
 import {
   bodyPreview,
   dataOf,
@@ -51,11 +49,13 @@ import {
   timestampText,
   versionJson,
   writeReportJson,
-} from '../output/response-text.ts';
-import { keyCommand } from '../output/suggested-command.ts';
-import { siblingTable } from '../output/table.ts';
-import { UsageError } from '../output/terminal.ts';
-import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
+} from '../../toolkit/output/response-text.ts';
+import { keyCommand } from '../../toolkit/output/suggested-command.ts';
+import { siblingTable } from '../../toolkit/output/table.ts';
+import { UsageError } from '../../toolkit/output/terminal.ts';
+import { type CommandContext, type CommandRun, clientAction } from '../../toolkit/run-command.ts';
+import { editedText } from '../editor.ts';
+import { largestOf, latestOf, oldestFirst } from '../merge-versions.ts';
 
 type PickRule = 'latest' | 'largest' | 'union';
 

@@ -7,13 +7,13 @@ import { CorruptBackup } from '../../backup/repository/repository.ts';
 import { savedAccess } from '../../backup/restore-access.ts';
 import { grouped } from '../../core/failure.ts';
 import { forEachConcurrently } from '../../env/async.ts';
+import { CLIENT_EXIT } from '../../toolkit/exit-code.ts';
+import { roundBytesText } from '../../toolkit/output/bytes-text.ts';
+import { formatDurationMs } from '../../toolkit/output/duration-text.ts';
+import { plainTable } from '../../toolkit/output/table.ts';
+import { lineColumns, printData, UsageError } from '../../toolkit/output/terminal.ts';
+import type { CommandRun } from '../../toolkit/run-command.ts';
 import { finishedText, type SourceFlags, selectBackup, sourceRepository } from '../backup-source.ts';
-import { CLIENT_EXIT } from '../exit-code.ts';
-import { roundBytesText } from '../output/bytes-text.ts';
-import { formatDurationMs } from '../output/duration-text.ts';
-import { plainTable } from '../output/table.ts';
-import { lineColumns, printData, UsageError } from '../output/terminal.ts';
-import type { CommandRun } from '../run-command.ts';
 
 interface Contents {
   readonly full: boolean;

@@ -27,16 +27,16 @@ import type { SavedBackup, SavedBucket } from '../../backup/saved-backup.ts';
 import { grouped } from '../../core/failure.ts';
 import { copiesMax } from '../../core/layout/owner-class.ts';
 import { shellWord } from '../../core/shell-words.ts';
+import type { ClusterClient } from '../../toolkit/client/client.ts';
+import { CallFailure } from '../../toolkit/client/failure.ts';
+import { addConnectionOptions } from '../../toolkit/client/request-options.ts';
+import { CLIENT_EXIT } from '../../toolkit/exit-code.ts';
+import { recordsText, TimeLeft } from '../../toolkit/output/progress-line.ts';
+import { clusterCommand, optionWords } from '../../toolkit/output/suggested-command.ts';
+import { type Terminal, UsageError } from '../../toolkit/output/terminal.ts';
+import { type CommandContext, type CommandRun, clientAction } from '../../toolkit/run-command.ts';
 import { addSourceOptions, openSource, type SourceFlags, singleValue } from '../backup-source.ts';
-import type { ClusterClient } from '../client/client.ts';
-import { CallFailure } from '../client/failure.ts';
-import { addConnectionOptions } from '../client/request-options.ts';
-import { CLIENT_EXIT } from '../exit-code.ts';
 import { wholeNumber } from '../number-options.ts';
-import { recordsText, TimeLeft } from '../output/progress-line.ts';
-import { clusterCommand, optionWords } from '../output/suggested-command.ts';
-import { type Terminal, UsageError } from '../output/terminal.ts';
-import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
 import { listBackups, printSettings } from './restore-list.ts';
 
 export function addRestoreCommand(program: Command, context: CommandContext): void {

@@ -8,16 +8,16 @@ import { RewindRun, type RewindTotals } from '../../backup/rewind/rewind-run.ts'
 import { grouped } from '../../core/failure.ts';
 import { shellWord } from '../../core/shell-words.ts';
 import type { Key } from '../../gen/kindred/v1/types.ts';
+import { asFailure, CallFailure } from '../../toolkit/client/failure.ts';
+import { addKeyOptions, encodingOf, type RangeFlags, rangeOf } from '../../toolkit/client/request-options.ts';
+import { CLIENT_EXIT } from '../../toolkit/exit-code.ts';
+import { formatBytes } from '../../toolkit/output/bytes-text.ts';
+import { TimeLeft } from '../../toolkit/output/progress-line.ts';
+import { keyJson, keyText } from '../../toolkit/output/response-text.ts';
+import { bucketWords, clusterCommand, optionWords } from '../../toolkit/output/suggested-command.ts';
+import { UsageError } from '../../toolkit/output/terminal.ts';
+import { type CommandContext, type CommandRun, clientAction } from '../../toolkit/run-command.ts';
 import { addSourceOptions, openSource, type SourceFlags, singleValue } from '../backup-source.ts';
-import { asFailure, CallFailure } from '../client/failure.ts';
-import { addKeyOptions, encodingOf, type RangeFlags, rangeOf } from '../client/request-options.ts';
-import { CLIENT_EXIT } from '../exit-code.ts';
-import { formatBytes } from '../output/bytes-text.ts';
-import { TimeLeft } from '../output/progress-line.ts';
-import { keyJson, keyText } from '../output/response-text.ts';
-import { bucketWords, clusterCommand, optionWords } from '../output/suggested-command.ts';
-import { UsageError } from '../output/terminal.ts';
-import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
 
 interface RewindFlags extends RangeFlags, SourceFlags {
   readonly only?: string;

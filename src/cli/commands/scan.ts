@@ -13,9 +13,9 @@ import {
   replicasOption,
   type StrengthFlags,
   strengthOf,
-} from '../client/request-options.ts';
-import { resumedScan } from '../client/resumed-stream.ts';
-import { CLIENT_EXIT } from '../exit-code.ts';
+} from '../../toolkit/client/request-options.ts';
+import { resumedScan } from '../../toolkit/client/resumed-stream.ts';
+import { CLIENT_EXIT } from '../../toolkit/exit-code.ts';
 import {
   decodeText,
   formatBytes,
@@ -23,12 +23,12 @@ import {
   parseBase64,
   previewBytes,
   toBase64Url,
-} from '../output/bytes-text.ts';
-import { percentText } from '../output/progress-line.ts';
-import { bodyPreview, keyJson, stateJson } from '../output/response-text.ts';
-import { bucketWords, clusterCommand, optionWords } from '../output/suggested-command.ts';
-import { lineColumns, UsageError } from '../output/terminal.ts';
-import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
+} from '../../toolkit/output/bytes-text.ts';
+import { percentText } from '../../toolkit/output/progress-line.ts';
+import { bodyPreview, keyJson, stateJson } from '../../toolkit/output/response-text.ts';
+import { bucketWords, clusterCommand, optionWords } from '../../toolkit/output/suggested-command.ts';
+import { lineColumns, UsageError } from '../../toolkit/output/terminal.ts';
+import { type CommandContext, type CommandRun, clientAction } from '../../toolkit/run-command.ts';
 
 interface ScanFlags extends RangeFlags, StrengthFlags {
   readonly resume?: string;

@@ -3,15 +3,20 @@ import { canonicalConfiguration, configurationFile, ownMember } from '../../conf
 import { ConfigError } from '../../config/config-error.ts';
 import type { ParsedConfig } from '../../config/parse-config.ts';
 import { type LinkOverrides, runNode } from '../../server/run-node.ts';
+import {
+  addServerOptions,
+  loadConfig,
+  type ServerFlags,
+  withConfigFile,
+} from '../../server/server-settings.ts';
 import { onStopSignal } from '../../server/stop-signals.ts';
 import { requireOwnDirectory } from '../../supervisor/host-directory.ts';
 import { HostNodes } from '../../supervisor/host-nodes.ts';
 import { type HostNode, planHostNodes, planShards } from '../../supervisor/host-plan.ts';
 import { logLine } from '../../supervisor/log-line.ts';
 import { requireStoredShards } from '../../supervisor/shard-count.ts';
-import { exitCodeOf, SERVER_EXIT } from '../exit-code.ts';
-import type { CommandContext } from '../run-command.ts';
-import { addServerOptions, loadConfig, type ServerFlags, withConfigFile } from '../server-settings.ts';
+import { exitCodeOf, SERVER_EXIT } from '../../toolkit/exit-code.ts';
+import type { CommandContext } from '../../toolkit/run-command.ts';
 import { withShards } from '../shard-flags.ts';
 
 export function addServerCommand(program: Command, context: CommandContext): void {

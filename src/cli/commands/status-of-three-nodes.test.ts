@@ -7,8 +7,8 @@ import { waitForEveryNode } from '../../../test/support/fakes/patient-status.ts'
 import { holdTimers } from '../../../test/support/fakes/process-clock.ts';
 import { DiagnosticServiceDefinition } from '../../gen/kindred/v1/diagnostic.ts';
 import { Node, NodeState, TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';
-import { ClusterClient } from '../client/client.ts';
-import type { Terminal } from '../output/terminal.ts';
+import { ClusterClient } from '../../toolkit/client/client.ts';
+import type { Terminal } from '../../toolkit/output/terminal.ts';
 import { runKindred } from '../program.ts';
 
 const { NODE_STATE_UP: up, NODE_STATE_FAILED: failed } = NodeState;

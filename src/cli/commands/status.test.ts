@@ -2,7 +2,7 @@ import { PassThrough } from 'node:stream';
 import { beforeEach, expect, test } from 'vitest';
 import { waitForEveryNode } from '../../../test/support/fakes/patient-status.ts';
 import { useScriptedNode } from '../../../test/support/fakes/scripted-node.ts';
-import { ClusterClient } from '../client/client.ts';
+import { ClusterClient } from '../../toolkit/client/client.ts';
 import { watchStatus } from './status.ts';
 
 const { node, run } = useScriptedNode();

@@ -3,25 +3,31 @@ import type { Command } from 'commander';
 import { sharedHostWarnings } from '../../config/shared-hosts.ts';
 import { escapeControls } from '../../core/control-characters.ts';
 import { byMachine, machineOf, shortNames } from '../../core/layout/machines.ts';
-import type { ClusterClient } from '../client/client.ts';
-import { CallFailure } from '../client/failure.ts';
-import { addConnectionOptions, type ConnectionFlags } from '../client/request-options.ts';
-import { CLIENT_EXIT } from '../exit-code.ts';
-import { bytesText } from '../output/bytes-text.ts';
+import type { ClusterClient } from '../../toolkit/client/client.ts';
+import { CallFailure } from '../../toolkit/client/failure.ts';
+import { addConnectionOptions, type ConnectionFlags } from '../../toolkit/client/request-options.ts';
+import { CLIENT_EXIT } from '../../toolkit/exit-code.ts';
+import { bytesText } from '../../toolkit/output/bytes-text.ts';
 import {
   clusterStatus,
   type NodeReport,
   type PeerReport,
   type StatusReport,
-} from '../output/cluster-status.ts';
-import { type Colors, colorsOf } from '../output/colors.ts';
-import { formatDurationMs, parseDurationMs } from '../output/duration-text.ts';
-import { failureJson, failureText } from '../output/failure-text.ts';
-import { machineReports } from '../output/machine-rows.ts';
-import { plainTable } from '../output/table.ts';
-import { lineColumns, redrawLine, type Terminal, UsageError, unescaped } from '../output/terminal.ts';
+} from '../../toolkit/output/cluster-status.ts';
+import { type Colors, colorsOf } from '../../toolkit/output/colors.ts';
+import { formatDurationMs, parseDurationMs } from '../../toolkit/output/duration-text.ts';
+import { failureJson, failureText } from '../../toolkit/output/failure-text.ts';
+import { machineReports } from '../../toolkit/output/machine-rows.ts';
+import { plainTable } from '../../toolkit/output/table.ts';
+import {
+  lineColumns,
+  redrawLine,
+  type Terminal,
+  UsageError,
+  unescaped,
+} from '../../toolkit/output/terminal.ts';
+import { type CommandContext, type CommandRun, clientAction } from '../../toolkit/run-command.ts';
 import { regionTable } from '../region/region-table.ts';
-import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
 
 interface StatusFlags extends ConnectionFlags {
   /** `true` if the option was given without an interval. */

@@ -3,7 +3,7 @@ import { createInterface } from 'node:readline';
 import type { Command } from 'commander';
 import { TestClock } from '../../dev/test-server/test-clock.ts';
 import { systemEnv } from '../../env/system-env.ts';
-import type { CommandContext } from '../run-command.ts';
+import type { CommandContext } from '../../toolkit/run-command.ts';
 
 export function addTestServerCommand(program: Command, { terminal }: CommandContext): void {
   program

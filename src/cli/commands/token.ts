@@ -1,14 +1,14 @@
 import type { Command } from 'commander';
 import { AccessServiceDefinition, type AccessToken } from '../../gen/kindred/v1/access.ts';
 import { timestampOf } from '../../grpc-server/protobuf-time.ts';
-import { addConnectionOptions, type ConnectionFlags } from '../client/request-options.ts';
+import { addConnectionOptions, type ConnectionFlags } from '../../toolkit/client/request-options.ts';
+import { parseDurationMs } from '../../toolkit/output/duration-text.ts';
+import { timestampText } from '../../toolkit/output/response-text.ts';
+import { clusterCommand } from '../../toolkit/output/suggested-command.ts';
+import { plainTable } from '../../toolkit/output/table.ts';
+import { lineColumns } from '../../toolkit/output/terminal.ts';
+import { type CommandContext, type CommandRun, clientAction } from '../../toolkit/run-command.ts';
 import { newToken } from '../new-token.ts';
-import { parseDurationMs } from '../output/duration-text.ts';
-import { timestampText } from '../output/response-text.ts';
-import { clusterCommand } from '../output/suggested-command.ts';
-import { plainTable } from '../output/table.ts';
-import { lineColumns } from '../output/terminal.ts';
-import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
 import { changeAccess } from './access.ts';
 
 interface CreateFlags extends ConnectionFlags {

@@ -3,7 +3,7 @@ import { Status as Code, createServer, ServerError } from 'nice-grpc';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { DiagnosticServiceDefinition, GetHotSpotsResponse } from '../../gen/kindred/v1/diagnostic.ts';
 import { TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';
-import type { Terminal } from '../output/terminal.ts';
+import type { Terminal } from '../../toolkit/output/terminal.ts';
 import { runKindred } from '../program.ts';
 
 class BusyNode {

@@ -8,12 +8,16 @@ import {
   clusterNodes,
   failureLines,
   type NodeResponse,
-} from '../client/cluster-nodes.ts';
-import { addConnectionOptions, type ConnectionFlags, parseCount } from '../client/request-options.ts';
-import { CLIENT_EXIT } from '../exit-code.ts';
-import { keyJson, keyText } from '../output/response-text.ts';
-import { plainTable } from '../output/table.ts';
-import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
+} from '../../toolkit/client/cluster-nodes.ts';
+import {
+  addConnectionOptions,
+  type ConnectionFlags,
+  parseCount,
+} from '../../toolkit/client/request-options.ts';
+import { CLIENT_EXIT } from '../../toolkit/exit-code.ts';
+import { keyJson, keyText } from '../../toolkit/output/response-text.ts';
+import { plainTable } from '../../toolkit/output/table.ts';
+import { type CommandContext, type CommandRun, clientAction } from '../../toolkit/run-command.ts';
 
 interface TopFlags extends ConnectionFlags {
   readonly node?: string;

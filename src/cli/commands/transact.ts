@@ -7,13 +7,17 @@ import { KeyValueServiceDefinition } from '../../gen/kindred/v1/kv.ts';
 import type { Key } from '../../gen/kindred/v1/types.ts';
 import { openFile, openStream } from '../../importer/input-text.ts';
 import { parseEncoding } from '../../importer/row-options.ts';
-import { CallFailure } from '../client/failure.ts';
-import { addConnectionOptions, type WriteFlags, writeOptionsOf } from '../client/request-options.ts';
-import { CLIENT_EXIT } from '../exit-code.ts';
-import { expandHome } from '../home-path.ts';
-import { bodyPreview, getJson, keyText } from '../output/response-text.ts';
-import { lineColumns, type Terminal, UsageError } from '../output/terminal.ts';
-import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
+import { CallFailure } from '../../toolkit/client/failure.ts';
+import {
+  addConnectionOptions,
+  type WriteFlags,
+  writeOptionsOf,
+} from '../../toolkit/client/request-options.ts';
+import { CLIENT_EXIT } from '../../toolkit/exit-code.ts';
+import { expandHome } from '../../toolkit/home-path.ts';
+import { bodyPreview, getJson, keyText } from '../../toolkit/output/response-text.ts';
+import { lineColumns, type Terminal, UsageError } from '../../toolkit/output/terminal.ts';
+import { type CommandContext, type CommandRun, clientAction } from '../../toolkit/run-command.ts';
 
 /** A transaction is at most 4 MiB, and JSON needs up to six characters for a byte. */
 const textLengthMax = 32 * 1024 * 1024;

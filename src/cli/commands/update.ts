@@ -3,7 +3,7 @@
 import type { Command } from 'commander';
 import { type Change, KeyValueServiceDefinition, UpdateRequest } from '../../gen/kindred/v1/kv.ts';
 import { Value } from '../../gen/kindred/v1/types.ts';
-import { isSameRegion } from '../client/regions.ts';
+import { isSameRegion } from '../../toolkit/client/regions.ts';
 import {
   addWriteOptions,
   collect,
@@ -12,13 +12,13 @@ import {
   parseContext,
   type WriteFlags,
   writeOptionsOf,
-} from '../client/request-options.ts';
-import { parseBytes, toBase64Url } from '../output/bytes-text.ts';
-import { mergedJson, mergedLines } from '../output/merged-text.ts';
-import { dotJson, keyJson, writeReportJson, writeReportText } from '../output/response-text.ts';
-import { optionName } from '../output/suggested-command.ts';
-import { UsageError } from '../output/terminal.ts';
-import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
+} from '../../toolkit/client/request-options.ts';
+import { parseBytes, toBase64Url } from '../../toolkit/output/bytes-text.ts';
+import { mergedJson, mergedLines } from '../../toolkit/output/merged-text.ts';
+import { dotJson, keyJson, writeReportJson, writeReportText } from '../../toolkit/output/response-text.ts';
+import { optionName } from '../../toolkit/output/suggested-command.ts';
+import { UsageError } from '../../toolkit/output/terminal.ts';
+import { type CommandContext, type CommandRun, clientAction } from '../../toolkit/run-command.ts';
 import { announcedOptions, ttlOf } from './write.ts';
 
 interface UpdateFlags extends WriteFlags {

@@ -2,7 +2,7 @@ import { type Command, Option } from 'commander';
 import { GetResponse } from '../../gen/kindred/v1/kv.ts';
 import { Key } from '../../gen/kindred/v1/types.ts';
 import { WatchRequest, type WatchResponse, WatchServiceDefinition } from '../../gen/kindred/v1/watch.ts';
-import { CallFailure } from '../client/failure.ts';
+import { CallFailure } from '../../toolkit/client/failure.ts';
 import {
   addKeyOptions,
   type KeyFlags,
@@ -12,13 +12,19 @@ import {
   parseCount,
   READ_LEVEL_NAMES,
   rangeOf,
-} from '../client/request-options.ts';
-import { resumedStream } from '../client/resumed-stream.ts';
-import { parseBase64, previewBytes, toBase64Url } from '../output/bytes-text.ts';
-import { bodyPreview, keyJson, keyText, stateJson, timestampText } from '../output/response-text.ts';
-import { bucketWords, clusterCommand, optionWords } from '../output/suggested-command.ts';
-import { lineColumns, UsageError } from '../output/terminal.ts';
-import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
+} from '../../toolkit/client/request-options.ts';
+import { resumedStream } from '../../toolkit/client/resumed-stream.ts';
+import { parseBase64, previewBytes, toBase64Url } from '../../toolkit/output/bytes-text.ts';
+import {
+  bodyPreview,
+  keyJson,
+  keyText,
+  stateJson,
+  timestampText,
+} from '../../toolkit/output/response-text.ts';
+import { bucketWords, clusterCommand, optionWords } from '../../toolkit/output/suggested-command.ts';
+import { lineColumns, UsageError } from '../../toolkit/output/terminal.ts';
+import { type CommandContext, type CommandRun, clientAction } from '../../toolkit/run-command.ts';
 
 interface WatchFlags extends KeyFlags {
   readonly prefix?: string;

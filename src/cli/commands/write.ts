@@ -10,7 +10,7 @@ import {
 } from '../../gen/kindred/v1/kv.ts';
 import type { Key, WriteOptions } from '../../gen/kindred/v1/types.ts';
 import { durationOfMs } from '../../grpc-server/protobuf-time.ts';
-import type { RangeDeletionFlags } from '../client/range-deletion.ts';
+import type { RangeDeletionFlags } from '../../toolkit/client/range-deletion.ts';
 import {
   addConditionOptions,
   addWriteOptions,
@@ -25,14 +25,20 @@ import {
   valueBytesOf,
   type WriteFlags,
   writeOptionsOf,
-} from '../client/request-options.ts';
-import { CLIENT_EXIT } from '../exit-code.ts';
+} from '../../toolkit/client/request-options.ts';
+import { CLIENT_EXIT } from '../../toolkit/exit-code.ts';
+import { toBase64Url } from '../../toolkit/output/bytes-text.ts';
+import { parseDurationMs } from '../../toolkit/output/duration-text.ts';
+import {
+  dotJson,
+  keyJson,
+  ReplicaNames,
+  writeReportJson,
+  writeReportText,
+} from '../../toolkit/output/response-text.ts';
+import { UsageError } from '../../toolkit/output/terminal.ts';
+import { type CommandContext, type CommandRun, clientAction } from '../../toolkit/run-command.ts';
 import { UINT32_MAX, wholeNumber } from '../number-options.ts';
-import { toBase64Url } from '../output/bytes-text.ts';
-import { parseDurationMs } from '../output/duration-text.ts';
-import { dotJson, keyJson, ReplicaNames, writeReportJson, writeReportText } from '../output/response-text.ts';
-import { UsageError } from '../output/terminal.ts';
-import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
 
 interface PutFlags extends WriteFlags, ConditionFlags {
   readonly file?: string;
@@ -153,7 +159,7 @@ async function touch(
 }
 
 async function deleteKeys(run: CommandRun<RangeDeletionFlags>, keyText: string | undefined): Promise<number> {
-  if (keyText === undefined) return (await import('../client/range-deletion.ts')).deleteRange(run);
+  if (keyText === undefined) return (await import('../../toolkit/client/range-deletion.ts')).deleteRange(run);
   const { flags } = run;
   run.key = keyText;
   checkIsOneKey(flags);

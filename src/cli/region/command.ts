@@ -9,15 +9,15 @@ import {
 } from '../../gen/kindred/v1/operation.ts';
 import { ErrorReason } from '../../gen/kindred/v1/types.ts';
 import { durationOfMs } from '../../grpc-server/protobuf-time.ts';
-import type { ClusterClient } from '../client/client.ts';
-import { CallFailure } from '../client/failure.ts';
-import { addConnectionOptions, type ConnectionFlags } from '../client/request-options.ts';
-import { CLIENT_EXIT } from '../exit-code.ts';
-import { parseDurationMs } from '../output/duration-text.ts';
-import { percentText } from '../output/progress-line.ts';
-import { timestampText } from '../output/response-text.ts';
-import { clusterCommand } from '../output/suggested-command.ts';
-import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
+import type { ClusterClient } from '../../toolkit/client/client.ts';
+import { CallFailure } from '../../toolkit/client/failure.ts';
+import { addConnectionOptions, type ConnectionFlags } from '../../toolkit/client/request-options.ts';
+import { CLIENT_EXIT } from '../../toolkit/exit-code.ts';
+import { parseDurationMs } from '../../toolkit/output/duration-text.ts';
+import { percentText } from '../../toolkit/output/progress-line.ts';
+import { timestampText } from '../../toolkit/output/response-text.ts';
+import { clusterCommand } from '../../toolkit/output/suggested-command.ts';
+import { type CommandContext, type CommandRun, clientAction } from '../../toolkit/run-command.ts';
 
 interface WaitFlags extends ConnectionFlags {
   readonly without?: readonly string[];

@@ -1,8 +1,8 @@
 /** The summary of each region in `kindred status`. */
 
-import type { NodeReport } from '../output/cluster-status.ts';
-import { formatDurationMs } from '../output/duration-text.ts';
-import { plainTable } from '../output/table.ts';
+import type { NodeReport } from '../../toolkit/output/cluster-status.ts';
+import { formatDurationMs } from '../../toolkit/output/duration-text.ts';
+import { plainTable } from '../../toolkit/output/table.ts';
 
 /** Returns an empty string if the cluster has no regions. */
 export function regionTable(

@@ -14,9 +14,9 @@ test('a busy caller does not delay other callers', () => {
 
 test('serves a caller again after its queue was empty', () => {
   const queue = new FairQueue<number>();
-  const owner = {};
+  const sender = {};
   for (let i = 0; i < 5_000; i++) {
-    queue.push(owner, i);
+    queue.push(sender, i);
     queue.push({}, -1);
     queue.push({}, -2);
     expect(queue.take()).toBeDefined();
@@ -27,10 +27,10 @@ test('serves a caller again after its queue was empty', () => {
 
 test('releases served items even if their queue never empties', () => {
   const queue = new FairQueue<object>();
-  const owner = {};
-  for (let i = 0; i < 64; i++) queue.push(owner, {});
+  const sender = {};
+  for (let i = 0; i < 64; i++) queue.push(sender, {});
   for (let i = 0; i < 20_000; i++) {
-    queue.push(owner, {});
+    queue.push(sender, {});
     queue.take();
   }
   expect(queue.size).toBe(64);

@@ -1,21 +1,21 @@
 /**
- * A fair queue: each owner has its own queue, and the owners are served round-robin (Nagle, "On Packet Switches With Infinite
- * Storage", RFC 970). An owner that sends far more than the others delays only its own items.
+ * A fair queue: each sender has its own queue, and the senders are served round-robin (Nagle, "On Packet Switches With Infinite
+ * Storage", RFC 970). A sender that sends far more than the others delays only its own items.
  *
- * Invariants (test/property/overload.test.ts): an owner's items keep their order, no owner is served twice in a row while another
+ * Invariants (test/property/overload.test.ts): a sender's items keep their order, no sender is served twice in a row while another
  * is waiting, and no item is lost or duplicated.
  */
 
-interface Owner<Item> {
+interface Sender<Item> {
   items: (Item | undefined)[];
   /** The index of the next item. This avoids `shift`, which takes linear time. */
   next: number;
 }
 
 export class FairQueue<Item> {
-  #owners = new Map<object, Owner<Item>>();
-  /** The owners that have items, in round-robin order. */
-  #turns: Owner<Item>[] = [];
+  #senders = new Map<object, Sender<Item>>();
+  /** The senders that have items, in round-robin order. */
+  #turns: Sender<Item>[] = [];
   #nextTurn = 0;
   #size = 0;
 
@@ -26,39 +26,39 @@ export class FairQueue<Item> {
   /** The number of array slots in use, including those of items already served. Tests check that it stays bounded. */
   get slots(): number {
     let slots = this.#turns.length;
-    for (const owner of this.#owners.values()) slots += owner.items.length;
+    for (const sender of this.#senders.values()) slots += sender.items.length;
     return slots;
   }
 
   push(by: object, item: Item): void {
     this.#size++;
-    let owner = this.#owners.get(by);
-    if (owner === undefined) {
-      owner = { items: [], next: 0 };
-      this.#owners.set(by, owner);
+    let sender = this.#senders.get(by);
+    if (sender === undefined) {
+      sender = { items: [], next: 0 };
+      this.#senders.set(by, sender);
     }
-    if (owner.next === owner.items.length) this.#turns.push(owner);
-    owner.items.push(item);
+    if (sender.next === sender.items.length) this.#turns.push(sender);
+    sender.items.push(item);
   }
 
   take(): Item | undefined {
-    const owner = this.#turns[this.#nextTurn];
-    if (owner === undefined) return undefined;
+    const sender = this.#turns[this.#nextTurn];
+    if (sender === undefined) return undefined;
     this.#nextTurn++;
     this.#size--;
-    const item = owner.items[owner.next] as Item;
-    // Release served items, even if the owner's queue never empties.
-    owner.items[owner.next++] = undefined;
-    if (owner.next >= compactAfter && 2 * owner.next > owner.items.length) {
-      owner.items.splice(0, owner.next);
-      owner.next = 0;
+    const item = sender.items[sender.next] as Item;
+    // Release served items, even if the sender's queue never empties.
+    sender.items[sender.next++] = undefined;
+    if (sender.next >= compactAfter && 2 * sender.next > sender.items.length) {
+      sender.items.splice(0, sender.next);
+      sender.next = 0;
     }
-    if (owner.next < owner.items.length) this.#turns.push(owner);
+    if (sender.next < sender.items.length) this.#turns.push(sender);
     else {
-      owner.items = [];
-      owner.next = 0;
+      sender.items = [];
+      sender.next = 0;
     }
-    // Each owner is a short-lived connection, so discard the per-owner state whenever the queue is empty.
+    // Each sender is a short-lived connection, so discard the per-sender state whenever the queue is empty.
     if (this.#size === 0) this.#clear();
     else if (this.#nextTurn >= compactAfter) this.#compact();
     return item;
@@ -66,7 +66,7 @@ export class FairQueue<Item> {
 
   #clear(): void {
     // Create a new map, because V8 keeps a map's capacity after `clear` (core/renewed-map.ts).
-    this.#owners = new Map();
+    this.#senders = new Map();
     this.#turns = [];
     this.#nextTurn = 0;
   }
@@ -74,7 +74,7 @@ export class FairQueue<Item> {
   #compact(): void {
     this.#turns = this.#turns.slice(this.#nextTurn);
     this.#nextTurn = 0;
-    for (const [by, owner] of this.#owners) if (owner.items.length === 0) this.#owners.delete(by);
+    for (const [by, sender] of this.#senders) if (sender.items.length === 0) this.#senders.delete(by);
   }
 }
 

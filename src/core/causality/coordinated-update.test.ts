@@ -1,6 +1,5 @@
 import { crc32 } from 'node:zlib';
 import { expect, test } from 'vitest';
-import { deathOf, deathOfEncoded } from '../../repair/core/tombstone.ts';
 import { type Change, valuesOf } from '../crdt/fields.ts';
 import { replicaId } from '../identity.ts';
 import type { ConflictPolicy } from '../layout/bucket.ts';
@@ -9,6 +8,7 @@ import { type ClientIntent, decide, type UpdateRules } from './coordinated-updat
 import type { Causality, WriteDecision } from './coordinated-write.ts';
 import { type CausalContext, contextOf, hasLiveState, mergeRecords, type VersionedRecord } from './record.ts';
 import { decodeRecord, encodedLength, encodeRecord } from './record-codec.ts';
+import { deathOf, deathOfEncoded } from './record-death.ts';
 
 const now = 1_000;
 const count = (change: bigint, name?: string): Change => ({

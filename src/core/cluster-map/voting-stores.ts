@@ -1,5 +1,5 @@
 /**
- * Determines which stores vote on linearizable keys. Acceptors are stores, not nodes (see `OwnerGroups`), and only a cluster map
+ * Determines which stores vote on linearizable keys. Acceptors are stores, not nodes (see `AcceptorGroups`), and only a cluster map
  * can give a member's vote to a store.
  * - The first map with a linearizable bucket names every member's store. At that point, no store has state to lose.
  * - A joining member's store is named before it becomes a replica.
@@ -12,8 +12,8 @@
 import { quorumOf } from '../consistency-level.ts';
 import type { NodeId, PartitionId } from '../identity.ts';
 import type { OwnerClass } from '../layout/owner-class.ts';
+import type { AcceptorGroups } from './acceptor-groups.ts';
 import { type ClusterMap, membersOf, type VotingStore } from './cluster-map.ts';
-import type { OwnerGroups } from './owner-groups.ts';
 import { roundMax } from './stamp.ts';
 
 type Buckets = Pick<ClusterMap, 'present' | 'change'>;
@@ -126,7 +126,7 @@ function lostVoters({ voters = [], lost }: Pick<ClusterMap, 'voters' | 'lost'>):
 export function votingGroups(
   owners: readonly (readonly NodeId[])[],
   voters: ReadonlyMap<NodeId, VotingStore>,
-): OwnerGroups {
+): AcceptorGroups {
   const groups: (readonly number[])[] = [];
   for (const nodes of owners) {
     // A member that has no voting store in the map can't vote, but still counts toward the group's size.
@@ -144,4 +144,9 @@ const unnamed = 0;
 export interface KeyPartition {
   readonly ownerClass: OwnerClass;
   readonly partition: PartitionId;
+}
+
+/** A key and its partition. Promises are made per partition. */
+export interface AskedKey extends KeyPartition {
+  readonly recordKey: Uint8Array;
 }

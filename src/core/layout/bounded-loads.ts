@@ -120,7 +120,7 @@ class Assignment {
         const withRoom = this.#nextWithRoom(position);
         walked += withRoom >= position ? withRoom - position : withRoom - position + ring.size;
         if (walked >= ring.size) break;
-        const node = ring.owner[withRoom] as number;
+        const node = ring.memberIndex[withRoom] as number;
         if (fits(node)) this.#take(first + chosen++, node);
         // After many rejections, check once whether any suitable node exists, to avoid walking the whole ring for nothing.
         else if (++rejected === this.#loads.length && !this.#anyHasRoom(fits)) break;
@@ -139,12 +139,12 @@ class Assignment {
    * matters near the end, when almost all nodes are full.
    */
   #nextWithRoom(from: number): number {
-    const { owner } = this.#ring;
+    const { memberIndex } = this.#ring;
     let position = from;
     // This terminates because the bounds add up to at least the total number of copies.
-    while (!this.#hasRoom(owner[position] as number)) {
+    while (!this.#hasRoom(memberIndex[position] as number)) {
       const next = this.#next[position] as number;
-      if (!this.#hasRoom(owner[next] as number)) this.#next[position] = this.#next[next] as number;
+      if (!this.#hasRoom(memberIndex[next] as number)) this.#next[position] = this.#next[next] as number;
       position = this.#next[position] as number;
     }
     return position;

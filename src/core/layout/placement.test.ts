@@ -28,14 +28,14 @@ test.each([
   const ring = buildRing(three, hash);
   expect(ring.size).toBe(size);
   const expected = three
-    .flatMap(({ id, weight }, owner) =>
+    .flatMap(({ id, weight }, memberIndex) =>
       Array.from({ length: virtualNodeCount(weight) }, (_, i) => ({
-        owner,
+        memberIndex,
         token: hash(virtualNodeName(id, i)),
       })),
     )
     .sort((a, b) => compareTokens(a.token, b.token));
-  expect([...ring.owner]).toEqual(expected.map(({ owner }) => owner));
+  expect([...ring.memberIndex]).toEqual(expected.map(({ memberIndex }) => memberIndex));
   expect([...ring.high]).toEqual(expected.map(({ token }) => token.high));
 });
 

@@ -145,12 +145,12 @@ export class Placement {
   }
 
   #walkAll(partition: PartitionId): NodeId[] {
-    const { owner, size } = this.#ring;
+    const { memberIndex, size } = this.#ring;
     const replicas = this.replicas(partition);
     const walked = new Set<readonly LayoutMember[]>();
     let position = firstAtOrAfter(this.#ring, partitionStart(partition, this.layout.partitions));
     for (let step = 0; step < size && walked.size < this.#machines.length; step++) {
-      walked.add(this.#machines[owner[position] as number] as LayoutMember[]);
+      walked.add(this.#machines[memberIndex[position] as number] as LayoutMember[]);
       position = position + 1 === size ? 0 : position + 1;
     }
     const hasReplica = (shards: readonly LayoutMember[]): number =>

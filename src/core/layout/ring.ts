@@ -10,12 +10,12 @@ import type { Hash64 } from './token.ts';
 /** Must be the same on all nodes and must not change during a cluster's lifetime. */
 export const virtualNodesPerWeight = 160;
 
-/** The virtual nodes, sorted by token. `owner` holds indexes into the members that the ring was built from. */
+/** The virtual nodes, sorted by token. `memberIndex` holds indexes into the members that the ring was built from. */
 export interface Ring {
   readonly size: number;
   /** The high 32 bits of each token. */
   readonly high: Uint32Array;
-  readonly owner: Uint16Array;
+  readonly memberIndex: Uint16Array;
 }
 
 export function virtualNodeCount(weight: number): number {
@@ -43,7 +43,7 @@ export function buildRing(members: readonly LayoutMember[], hash: Hash64): Ring 
   for (const member of members) size += virtualNodeCount(member.weight);
   const high = new Uint32Array(size);
   const low = new Uint32Array(size);
-  const owner = new Uint16Array(size);
+  const memberIndex = new Uint16Array(size);
   let next = 0;
   for (const [index, member] of members.entries()) {
     const name = virtualNodeName(ringNameOf(member), 0);
@@ -53,7 +53,7 @@ export function buildRing(members: readonly LayoutMember[], hash: Hash64): Ring 
       const token = hash(name);
       high[next] = token.high;
       low[next] = token.low;
-      owner[next] = index;
+      memberIndex[next] = index;
       next++;
     }
   }
@@ -61,7 +61,7 @@ export function buildRing(members: readonly LayoutMember[], hash: Hash64): Ring 
   return {
     size,
     high: permuted(high, order, new Uint32Array(size)),
-    owner: permuted(owner, order, new Uint16Array(size)),
+    memberIndex: permuted(memberIndex, order, new Uint16Array(size)),
   };
 }
 

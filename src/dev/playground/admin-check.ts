@@ -3,10 +3,10 @@
  * so that it remains available while no node is running.
  */
 
-import { ClusterClient } from '../../cli/client/client.ts';
-import { CallFailure } from '../../cli/client/failure.ts';
-import type { ClientTls } from '../../cli/client/secure-socket.ts';
 import { AccessServiceDefinition, Verb } from '../../gen/kindred/v1/access.ts';
+import { ClusterClient } from '../../toolkit/client/client.ts';
+import { CallFailure } from '../../toolkit/client/failure.ts';
+import type { ClientTls } from '../../toolkit/client/secure-socket.ts';
 
 export type Verdict =
   | { readonly kind: 'allowed' }

@@ -13,9 +13,9 @@ import {
 import { connect, type Socket } from 'node:net';
 import { buffer } from 'node:stream/consumers';
 import { connect as connectTls } from 'node:tls';
-import type { ClientTls } from '../../cli/client/secure-socket.ts';
 import { portsOf } from '../../supervisor/port-plan.ts';
 import type { Supervisor } from '../../supervisor/supervisor.ts';
+import type { ClientTls } from '../../toolkit/client/secure-socket.ts';
 import type { NetworkCuts } from '../network-cuts.ts';
 import { HOST } from '../node-flags.ts';
 import { sessionHeader } from './browser-sessions.ts';

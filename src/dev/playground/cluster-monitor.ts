@@ -3,9 +3,9 @@
  * a poll to see. Counters come from `GetClusterHealth`, which is called only while a page is asking for the state.
  */
 
-import { CallFailure } from '../../cli/client/failure.ts';
 import { DiagnosticServiceDefinition, type MemberHealth } from '../../gen/kindred/v1/diagnostic.ts';
 import { NodeState } from '../../gen/kindred/v1/topology.ts';
+import { CallFailure } from '../../toolkit/client/failure.ts';
 import type { SessionContext } from '../session-context.ts';
 import type { Conflicts } from './conflicts.ts';
 import type { NodeClients } from './node-clients.ts';

@@ -1,9 +1,9 @@
 /** Creates siblings by writing one key through two nodes at once, and reports when a read finds them. */
 
 import { randomBytes } from 'node:crypto';
-import { UsageError } from '../../cli/output/terminal.ts';
 import { GetResponse_State } from '../../gen/kindred/v1/kv.ts';
 import { ConsistencyLevel } from '../../gen/kindred/v1/types.ts';
+import { UsageError } from '../../toolkit/output/terminal.ts';
 import type { NetworkCuts } from '../network-cuts.ts';
 import type { NodeClients } from './node-clients.ts';
 import type { Timeline } from './timeline.ts';

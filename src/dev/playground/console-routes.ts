@@ -1,12 +1,12 @@
 /** Serves the console and the Playground's control API, and proxies the cluster's API. */
 
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { connectionSettings } from '../../cli/client/connection-settings.ts';
 import { slotOf } from '../../env/connection-slots.ts';
 import { BrowserGuard } from '../../http-api/browser-guard.ts';
 import { ConsoleFiles, isConsoleUrl } from '../../http-api/console-files.ts';
 import { Rejection, sendProblem } from '../../http-api/problem.ts';
 import { portsOf } from '../../supervisor/port-plan.ts';
+import { connectionSettings } from '../../toolkit/client/connection-settings.ts';
 import { HOST } from '../node-flags.ts';
 import type { SessionContext } from '../session-context.ts';
 import { AdminCheck } from './admin-check.ts';

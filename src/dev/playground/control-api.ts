@@ -3,11 +3,11 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { text } from 'node:stream/consumers';
 import * as z from 'zod';
-import { CallFailure } from '../../cli/client/failure.ts';
-import { UsageError } from '../../cli/output/terminal.ts';
 import { duplicateProblem, duplicatesIn } from '../../http-api/exact-json.ts';
 import { Rejection, sendProblem } from '../../http-api/problem.ts';
 import { NODES_MAX } from '../../supervisor/port-plan.ts';
+import { CallFailure } from '../../toolkit/client/failure.ts';
+import { UsageError } from '../../toolkit/output/terminal.ts';
 import type { AdminCheck } from './admin-check.ts';
 import type { Playground } from './playground.ts';
 import {

@@ -1,6 +1,6 @@
 /** Reads and rewrites a few keys at a steady rate, through each running node in turn, including nodes that are cut off. */
 
-import { CallFailure } from '../../cli/client/failure.ts';
+import { CallFailure } from '../../toolkit/client/failure.ts';
 import type { NetworkCuts } from '../network-cuts.ts';
 import type { NodeClients } from './node-clients.ts';
 import type { LoadState } from './playground-state.ts';

@@ -1,6 +1,5 @@
 /** Long-lived gRPC connections to the nodes, which use the same identity as the prompt. */
 
-import type { ClusterClient, Node } from '../../cli/client/client.ts';
 import {
   GetRequest,
   type GetResponse,
@@ -10,6 +9,7 @@ import {
 } from '../../gen/kindred/v1/kv.ts';
 import type { ConsistencyLevel } from '../../gen/kindred/v1/types.ts';
 import { portsOf } from '../../supervisor/port-plan.ts';
+import type { ClusterClient, Node } from '../../toolkit/client/client.ts';
 import { HOST } from '../node-flags.ts';
 import type { SessionContext } from '../session-context.ts';
 

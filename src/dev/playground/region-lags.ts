@@ -2,8 +2,8 @@
  * Aggregates the nodes' replication lag by region, and reports when the regions have caught up after a cut.
  */
 
-import { durationMsOf } from '../../cli/output/duration-text.ts';
 import type { RegionStatus } from '../../gen/kindred/v1/topology.ts';
+import { durationMsOf } from '../../toolkit/output/duration-text.ts';
 import type { SessionContext } from '../session-context.ts';
 import type { RegionsState } from './playground-state.ts';
 

@@ -17,7 +17,7 @@ test('every address is unreachable', async () => {
   });
 });
 
-test('a stream that its owner closes reports no error', async () => {
+test('a stream that its caller closes reports no error', async () => {
   const stream = network.dial(address, 'control');
   const closing = closed(stream);
   stream.close();

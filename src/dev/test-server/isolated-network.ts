@@ -15,7 +15,7 @@ export function isolatedNetwork(timers: Pick<Timers, 'endOfTick'>): Network {
         onFrame: () => {},
         onDrain: () => {},
         onClose: (listener) => timers.endOfTick(() => listener(error)),
-        // A stream that its owner closes first has not failed.
+        // A stream that its caller closes first has not failed.
         close: () => {
           error = undefined;
         },

@@ -2,7 +2,6 @@
 
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
-import { exitCodeOf, SERVER_EXIT } from '../../cli/exit-code.ts';
 import { type ConfigFlag, parseConfig } from '../../config/parse-config.ts';
 import type { Clock } from '../../env/env.ts';
 import { systemEnv } from '../../env/system-env.ts';
@@ -11,6 +10,7 @@ import { Node } from '../../node/node.ts';
 import { createLogger } from '../../observe/log.ts';
 import { openServingOutput } from '../../server/serving-output.ts';
 import { surviveBrokenConnections } from '../../server/uncaught-errors.ts';
+import { exitCodeOf, SERVER_EXIT } from '../../toolkit/exit-code.ts';
 import { isolatedNetwork } from './isolated-network.ts';
 
 const host = '127.0.0.1';

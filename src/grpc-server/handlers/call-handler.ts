@@ -1,13 +1,13 @@
 /** The base classes of the handlers, which describe a call and its caller to the services. */
 
 import type { StatusObject } from '@grpc/grpc-js';
-import type { CallerRights } from '../../access/core/caller-rights.ts';
 import type { Failure } from '../../core/failure.ts';
 import type { Span } from '../../observe/tracing/span.ts';
 import { callerAt } from '../../tls/connection-caller.ts';
 import type { Caller } from '../../tls/core/caller.ts';
 import { failCallSpan, startCallSpan } from '../call-span.ts';
 import { addressAt, rightsOf } from '../caller-access.ts';
+import type { CallerRights } from '../core/caller-rights.ts';
 import type {
   IncomingCall,
   IncomingStreamCall,

@@ -11,7 +11,7 @@ import { initialWindow } from '../../http2/frame.ts';
 import { prefixBytes } from '../../http2/grpc-framing.ts';
 import { secondMessage, tooLargeMessage } from '../grpc-protocol.ts';
 import { evictionProblem, type RequestMemory } from '../request-memory.ts';
-import { needsReservation, Upload, type UploadOwner } from '../upload.ts';
+import { needsReservation, Upload, type UploadingCall } from '../upload.ts';
 
 export interface IntakeDependencies {
   readonly env: Pick<Env, 'timers'>;
@@ -45,7 +45,7 @@ const callBytes = 12 * 1024;
 const frameBytesMax = 16 * 1024;
 const noBytes: Buffer = Buffer.alloc(0);
 
-export class MessageIntake implements UploadOwner {
+export class MessageIntake implements UploadingCall {
   readonly #dependencies: IntakeDependencies;
   readonly #call: IntakeCall;
   readonly #upload: Upload;

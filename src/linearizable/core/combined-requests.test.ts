@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest';
 import { emptyHistory } from '../../../test/support/fakes/empty-history.ts';
 import { stampOf } from '../../core/cluster-map/stamp.ts';
-import type { Asking, OwnersCall } from './key-agreement.ts';
+import type { LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
+import type { AcceptorsCall, Asking } from './key-agreement.ts';
 import type { KeyRequest } from './key-request.ts';
 import { Leadership } from './leadership.ts';
-import type { LinearizableRecord } from './linearizable-record.ts';
 import { type BlockedRequest, type ServedRequest, serveRequest } from './serve-request.ts';
 
 /** Adds one byte. */
@@ -52,7 +52,7 @@ class HotKey {
       this.served.push(step.value);
       return;
     }
-    const call: OwnersCall = step.value;
+    const call: AcceptorsCall = step.value;
     if (call.kind === 'wait') this.#waiting.push(steps);
     else if (call.kind === 'write') {
       this.writes.push(call.record);

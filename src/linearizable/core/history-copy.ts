@@ -4,9 +4,15 @@
  */
 
 import { roundOf } from '../../core/cluster-map/stamp.ts';
-import { newestRequestStamp } from './applied-requests.ts';
-import type { LinearizableRecord } from './linearizable-record.ts';
-import { type HistoryEntry, type HistoryGap, historyChange, isPastGaps, reaches } from './request-history.ts';
+import { newestRequestStamp } from '../../core/linearizable/applied-requests.ts';
+import type { LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
+import {
+  type HistoryEntry,
+  type HistoryGap,
+  historyChange,
+  isPastGaps,
+  reaches,
+} from '../../core/linearizable/request-history.ts';
 
 export interface HistoryOffer {
   /** The ranges of version numbers that the source's history doesn't cover. */

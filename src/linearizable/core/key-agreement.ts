@@ -7,19 +7,19 @@
  */
 
 import {
-  allOwners,
+  type AcceptorGroups,
+  allAcceptors,
   isMajority,
   meetsMajorities,
-  type OwnerGroups,
-} from '../../core/cluster-map/owner-groups.ts';
+} from '../../core/cluster-map/acceptor-groups.ts';
 import { roundOf } from '../../core/cluster-map/stamp.ts';
-import { idLength } from './applied-requests.ts';
+import { idLength } from '../../core/linearizable/applied-requests.ts';
+import { absentSince, type LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
+import type { HistoryLookup } from '../../core/linearizable/request-history.ts';
 import type { Leadership, LedKey } from './leadership.ts';
-import { absentSince, type LinearizableRecord } from './linearizable-record.ts';
-import type { HistoryLookup } from './request-history.ts';
 
 /** A request that is sent to all acceptors at once, starting with the local store. */
-export type OwnersCall =
+export type AcceptorsCall =
   /** Reads the key from a quorum. */
   | { readonly kind: 'read' }
   /** Confirms with a quorum of acceptors that they have not promised a higher ballot than this leader's. */
@@ -48,9 +48,9 @@ export type OwnersCall =
   /** Sends nothing. Waits until a write of the key with at least this version number has finished. */
   | { readonly kind: 'wait'; readonly stamp: number };
 
-/** Identifies a corrupt record by its acceptor (`owner`) and its corruption ID. See `HeldRecord`. */
+/** Identifies a corrupt record by its acceptor and its corruption ID. See `HeldRecord`. */
 export interface ReportedCorruption {
-  readonly owner: number;
+  readonly acceptor: number;
   readonly corruptionId: number;
 }
 
@@ -59,16 +59,16 @@ export interface ReportedCorruption {
  * true. If the call times out or the leader's term ends, it resumes with `undefined`. The states include
  * records only if the call requested them.
  */
-export type Asking<Result> = Generator<OwnersCall, Result, readonly ShownState[] | undefined>;
+export type Asking<Result> = Generator<AcceptorsCall, Result, readonly ShownState[] | undefined>;
 
 /**
  * Returns true if enough acceptors have responded. `has` reports whether an acceptor completed the request. For `confirm`, an
  * acceptor with a corrupt record also counts.
  */
 export function hasEnough(
-  kind: Exclude<OwnersCall['kind'], 'wait'>,
-  groups: OwnerGroups,
-  has: (owner: number) => boolean,
+  kind: Exclude<AcceptorsCall['kind'], 'wait'>,
+  groups: AcceptorGroups,
+  has: (acceptor: number) => boolean,
 ): boolean {
   switch (kind) {
     case 'read':
@@ -80,13 +80,13 @@ export function hasEnough(
     case 'compare':
     case 'recall':
     case 'remove':
-      return allOwners(groups).every(has);
+      return allAcceptors(groups).every(has);
   }
 }
 
 /** The state of a key as reported by one acceptor. */
 export interface ShownState {
-  readonly owner: number;
+  readonly acceptor: number;
   /** The record's version number, or 0 if there is no record. */
   readonly stamp: number;
   /** The partition's revision floor. See `absentSince`. */
@@ -104,11 +104,11 @@ export interface NewestState {
   readonly isCommitted: boolean;
 }
 
-export function newestOf(groups: OwnerGroups, shown: readonly ShownState[]): NewestState {
+export function newestOf(groups: AcceptorGroups, shown: readonly ShownState[]): NewestState {
   let stamp = 0;
   for (const state of shown) if (state.stamp > stamp) stamp = state.stamp;
-  const holds = (owner: number): boolean =>
-    shown.some((state) => state.owner === owner && state.stamp === stamp);
+  const holds = (acceptor: number): boolean =>
+    shown.some((state) => state.acceptor === acceptor && state.stamp === stamp);
   return { stamp, floor: floorOf(shown), isCommitted: isMajority(groups, holds) };
 }
 

@@ -1,13 +1,13 @@
 import { expect, test } from 'vitest';
 import { stampOf } from '../../core/cluster-map/stamp.ts';
+import { absentSince, type LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
 import { type Asking, writeRecord } from './key-agreement.ts';
 import { collectDeletion, isCollectable, repairRecord, rewriteRecord } from './key-maintenance.ts';
 import { Leadership } from './leadership.ts';
-import { absentSince, type LinearizableRecord } from './linearizable-record.ts';
 
 const deletion: LinearizableRecord = { ...absentSince(0), stamp: stampOf(1, 5), revision: stampOf(1, 4) };
-const shownBy = (owner: number, record: LinearizableRecord | undefined) => ({
-  ...{ owner, record, stamp: record?.stamp ?? 0, floor: 0 },
+const shownBy = (acceptor: number, record: LinearizableRecord | undefined) => ({
+  ...{ acceptor, record, stamp: record?.stamp ?? 0, floor: 0 },
 });
 const majority = [shownBy(1, deletion), shownBy(2, deletion)];
 
@@ -65,7 +65,7 @@ test('rewrites a tombstone that one acceptor lacks, for a later ballot to collec
 });
 
 test('repairs a corrupt record with a write made after the corruption was reported', () => {
-  const corruption = { owner: 3, corruptionId: 12 };
+  const corruption = { acceptor: 3, corruptionId: 12 };
   const steps = begin((lead) =>
     rewriteRecord(
       lead,
@@ -91,7 +91,7 @@ test('stops tracking a possibly uncommitted key once all acceptors report it', (
     lead.use('k', () => written),
   );
   expect(steps.next().value).toEqual({ kind: 'compare' });
-  expect(steps.next([1, 2, 3].map((owner) => shownBy(owner, written))).done).toBe(true);
+  expect(steps.next([1, 2, 3].map((acceptor) => shownBy(acceptor, written))).done).toBe(true);
   lead.release('k');
   expect(lead.keyCount).toBe(0);
 });

@@ -1,9 +1,9 @@
 /** The leader's background work: collecting tombstones and repairing records. */
 
 import { roundOf } from '../../core/cluster-map/stamp.ts';
+import type { LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
 import { type Asking, latestState, type ReportedCorruption, writeRecord } from './key-agreement.ts';
 import type { Leadership, LedKey } from './leadership.ts';
-import type { LinearizableRecord } from './linearizable-record.ts';
 
 /**
  * A tombstone can be collected only in a later ballot than the one in which it was written. By then, acceptors reject any delayed

@@ -1,8 +1,12 @@
 import { expect, test } from 'vitest';
-import { noRequests, type RequestFingerprint, withRequest } from './applied-requests.ts';
-import { keepsAge } from './expiry.ts';
+import {
+  noRequests,
+  type RequestFingerprint,
+  withRequest,
+} from '../../core/linearizable/applied-requests.ts';
+import { keepsAge } from '../../core/linearizable/expiry.ts';
+import { absentSince, type LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
 import { type Condition, decideRequest, type KeyRequest, type RequestRules } from './key-request.ts';
-import { absentSince, type LinearizableRecord } from './linearizable-record.ts';
 
 const data = Uint8Array.of(1);
 const mark: RequestFingerprint = { id: new Uint8Array(8), body: 5 };

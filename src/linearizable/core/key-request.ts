@@ -1,9 +1,13 @@
-import { findRequest, type RequestFingerprint, withRequest } from './applied-requests.ts';
-import type { ExpiryClock } from './expiry.ts';
-import { touchTime } from './expiry.ts';
-import type { Attempt, Lease, LinearizableRecord } from './linearizable-record.ts';
-import type { RecalledRequest } from './request-history.ts';
-import { isRevisionFloor } from './revision-floor.ts';
+import {
+  findRequest,
+  type RequestFingerprint,
+  withRequest,
+} from '../../core/linearizable/applied-requests.ts';
+import type { ExpiryClock } from '../../core/linearizable/expiry.ts';
+import { touchTime } from '../../core/linearizable/expiry.ts';
+import type { Attempt, Lease, LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
+import type { RecalledRequest } from '../../core/linearizable/request-history.ts';
+import { isRevisionFloor } from '../../core/linearizable/revision-floor.ts';
 
 export interface CheckedLease extends Lease {
   readonly isAlive: boolean;

@@ -1,19 +1,18 @@
 /** How a leader consults the request histories (`request-history.ts`) of its own store and of the other acceptors. */
 
 import { roundOf } from '../../core/cluster-map/stamp.ts';
-import { findRequest, nextEvictedStamp } from './applied-requests.ts';
+import { findRequest, nextEvictedStamp } from '../../core/linearizable/applied-requests.ts';
+import type { LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
+import {
+  isConclusive,
+  type OwnHistory,
+  type RecalledRequest,
+  recallRequest,
+  type ShownHistory,
+} from '../../core/linearizable/request-history.ts';
 import type { Asking } from './key-agreement.ts';
 import type { KeyRequest } from './key-request.ts';
 import type { Leadership, LedKey } from './leadership.ts';
-import type { LinearizableRecord } from './linearizable-record.ts';
-import { isConclusive, type RecalledRequest, recallRequest, type ShownHistory } from './request-history.ts';
-
-/** The local store's view of one key, including queued writes. */
-export interface OwnHistory {
-  /** Returns true if the local record or history contains the request ID. This is cheaper than `show`. */
-  has(id: Uint8Array): boolean;
-  show(id: Uint8Array): ShownHistory;
-}
 
 const queriesMax = 2;
 const unseen: RecalledRequest = { kind: 'unseen' };

@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest';
 import { emptyHistory } from '../../../test/support/fakes/empty-history.ts';
 import { stampOf } from '../../core/cluster-map/stamp.ts';
-import { noRequests, withRequest } from './applied-requests.ts';
-import type { OwnersCall, ShownState } from './key-agreement.ts';
+import { noRequests, withRequest } from '../../core/linearizable/applied-requests.ts';
+import { absentSince, type LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
+import type { AcceptorsCall, ShownState } from './key-agreement.ts';
 import type { KeyRequest } from './key-request.ts';
 import { Leadership, type LedKey } from './leadership.ts';
-import { absentSince, type LinearizableRecord } from './linearizable-record.ts';
 import { type BlockedRequest, type ServedRequest, serveRequest } from './serve-request.ts';
 
 const groups = [[1, 2, 3]];
@@ -20,8 +20,8 @@ const found: LinearizableRecord = {
 };
 const read: KeyRequest = { condition: undefined, change: undefined, mark: undefined, isRetry: false };
 const put: KeyRequest = { ...read, change: () => ({ value: Uint8Array.of(2), expiresAt: undefined }) };
-const shownBy = (owner: number, record: LinearizableRecord | undefined): ShownState => ({
-  ...{ owner, record, stamp: record?.stamp ?? 0, floor: 0 },
+const shownBy = (acceptor: number, record: LinearizableRecord | undefined): ShownState => ({
+  ...{ acceptor, record, stamp: record?.stamp ?? 0, floor: 0 },
 });
 
 const clockAt = (nowMicros: number, ageMs = 0) => ({ wallMicros: () => nowMicros, ageMs: () => ageMs });
@@ -36,10 +36,10 @@ function play(
     nowMicros = 50,
     ageMs,
   }: { readonly own?: LinearizableRecord; readonly nowMicros?: number; readonly ageMs?: number } = {},
-): { readonly asked: readonly OwnersCall[]; readonly served: ServedRequest | BlockedRequest } {
+): { readonly asked: readonly AcceptorsCall[]; readonly served: ServedRequest | BlockedRequest } {
   const key: LedKey = lead.use('k', () => own);
   const steps = serveRequest(lead, key, request, clockAt(nowMicros, ageMs), emptyHistory);
-  const asked: OwnersCall[] = [];
+  const asked: AcceptorsCall[] = [];
   let step = steps.next();
   for (const response of responses) {
     if (step.done === true) break;

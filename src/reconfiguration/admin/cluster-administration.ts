@@ -12,7 +12,6 @@
  */
 
 import type { AccessChange } from '../../access/core/change-access.ts';
-import { mapWithAccess } from '../../access/core/map-with-access.ts';
 import type { NodeContext } from '../../context/node-context.ts';
 import type { AccessPolicy } from '../../core/cluster-map/access-policy.ts';
 import {
@@ -22,6 +21,7 @@ import {
   membersOf,
   targetOf,
 } from '../../core/cluster-map/cluster-map.ts';
+import { clusterRecoveryAdvice } from '../../core/cluster-map/recovery-advice.ts';
 import { hasShards } from '../../core/cluster-map/shards.ts';
 import { quorumOf } from '../../core/consistency-level.ts';
 import type { DiskLevels } from '../../core/disk-reserve.ts';
@@ -32,9 +32,9 @@ import type { NodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { shortNames } from '../../core/layout/machines.ts';
 import { hasSameOwners } from '../../core/layout/same-owners.ts';
+import { revisionFloor } from '../../core/linearizable/revision-floor.ts';
 import { shellWord } from '../../core/shell-words.ts';
 import type { ChangeProgress } from '../../gen/kindred/peer/v1/peer.ts';
-import { revisionFloor } from '../../linearizable/core/revision-floor.ts';
 import { newestFormatOf } from '../../peer-link/compatibility.ts';
 import type { PromiseStore } from '../../storage/stores/promise-store.ts';
 import type { MapFreshness } from '../cluster-map/map-freshness.ts';
@@ -51,7 +51,7 @@ import { planChange, startPlan } from '../core/change-plan.ts';
 import { abortChange, type MapDraft, nextStepOf } from '../core/change-steps.ts';
 import { lowDiskNotes } from '../core/full-replicas.ts';
 import { formatOfMap } from '../core/map-format.ts';
-import { clusterRecoveryAdvice } from '../core/recovery-advice.ts';
+import { mapWithAccess } from '../core/map-with-access.ts';
 import { plannedLosses, regionsGivenUp } from '../core/region-loss.ts';
 import { type Rejection, rejected } from '../core/rejection.ts';
 import { type AskMember, MemberReports } from '../member-calls.ts';
@@ -298,7 +298,7 @@ export class ClusterAdministration {
     return this.#decideChange((map) => advanceRevisions(map, revision, nowMicros));
   }
 
-  /** Changes the access policy. See access/core/map-with-access.ts for `keepsAdministering`. */
+  /** Changes the access policy. See reconfiguration/core/map-with-access.ts for `keepsAdministering`. */
   changeAccess(
     changes: readonly AccessChange[],
     keepsAdministering: (policy: AccessPolicy) => boolean,

@@ -9,6 +9,7 @@ import {
   membersOf,
 } from '../../core/cluster-map/cluster-map.ts';
 import { shardsNamed } from '../../core/cluster-map/shards.ts';
+import { electorateOf } from '../../core/cluster-map/voters.ts';
 import { closedEpochsFormat } from '../../core/format-numbers.ts';
 import type { NodeId } from '../../core/identity.ts';
 import { machineOf, machinesNamed, shortNames } from '../../core/layout/machines.ts';
@@ -20,7 +21,6 @@ import type { MapFetcher } from '../cluster-map/map-fetcher.ts';
 import type { NextMap } from '../cluster-map/next-map.ts';
 import type { MapDraft } from '../core/change-steps.ts';
 import { copiesLeft } from '../core/copies-left.ts';
-import { electorateOf } from '../core/paxos/voters.ts';
 import { recoveredMap } from '../core/recovered-map.ts';
 import { regionsGivenUp } from '../core/region-loss.ts';
 import { type Rejection, rejected } from '../core/rejection.ts';

@@ -4,6 +4,7 @@
  */
 
 import type { NodeContext } from '../../context/node-context.ts';
+import { electorateOf } from '../../core/cluster-map/voters.ts';
 import { quorumOf } from '../../core/consistency-level.ts';
 import type { Failure } from '../../core/failure.ts';
 import { accessFormat } from '../../core/format-numbers.ts';
@@ -12,7 +13,6 @@ import { sleep } from '../../env/async.ts';
 import type { Peers } from '../../membership/peers.ts';
 import { formatOf } from '../../peer-link/compatibility.ts';
 import type { ConfirmMap } from '../admin/confirm-map.ts';
-import { electorateOf } from '../core/paxos/voters.ts';
 import { memberTimeoutMs } from '../member-calls.ts';
 import type { MapFetcher } from './map-fetcher.ts';
 

@@ -1,13 +1,13 @@
 /** Runs Paxos among the current map's voters to choose the next cluster map. */
 
 import { type ClusterMap, decodeMap, encodeMap } from '../../core/cluster-map/cluster-map.ts';
+import { type Electorate, electorateOf, type Voter } from '../../core/cluster-map/voters.ts';
 import type { NodeId } from '../../core/identity.ts';
 import { sleep } from '../../env/async.ts';
 import type { Env } from '../../env/env.ts';
 import type { MapVote } from '../../gen/kindred/peer/v1/peer.ts';
 import type { RequestFailure, RequestOutcome } from '../../peer-link/peer-request.ts';
 import { BallotCount } from '../core/paxos/ballot-count.ts';
-import { type Electorate, electorateOf, type Voter } from '../core/paxos/voters.ts';
 import { type AskMember, memberTimeoutMs } from '../member-calls.ts';
 import type { MapVoter } from './map-voter.ts';
 

@@ -4,6 +4,7 @@
  */
 
 import { type ClusterMap, decodeMap, encodeMap, membersOf } from '../../core/cluster-map/cluster-map.ts';
+import { electorateOf, mayVote } from '../../core/cluster-map/voters.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { MapVote, VoteOnMap } from '../../gen/kindred/peer/v1/peer.ts';
 import type { IdentityStore } from '../../storage/stores/identity-store.ts';
@@ -19,7 +20,6 @@ import {
   withVote,
 } from '../core/paxos/acceptor.ts';
 import { ballotAbove } from '../core/paxos/ballot.ts';
-import { electorateOf, mayVote } from '../core/paxos/voters.ts';
 import { recoveredNumber } from '../core/recovered-map.ts';
 
 export interface MapVoterDependencies {

@@ -10,10 +10,10 @@ import {
   membersOf,
   type VoterEntry,
 } from '../../core/cluster-map/cluster-map.ts';
+import { chooseVoters, electorateOf, isBetterSpread, survivorsOf } from '../../core/cluster-map/voters.ts';
 import { roundsFromOf, votersOf } from '../../core/cluster-map/voting-stores.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { MapDraft } from '../core/change-steps.ts';
-import { chooseVoters, electorateOf, isBetterSpread, survivorsOf } from '../core/paxos/voters.ts';
 import { recoveredNumber } from '../core/recovered-map.ts';
 import type { AskMember } from '../member-calls.ts';
 import type { MapKeeper } from './map-keeper.ts';

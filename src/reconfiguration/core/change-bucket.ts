@@ -16,7 +16,7 @@ import { machineCount } from '../../core/layout/machines.ts';
 import { classForNewBucket, lastClassOf } from '../../core/layout/region-classes.ts';
 import { regionCopiesText, replicationText } from '../../core/layout/regions.ts';
 import { hasSameOwners } from '../../core/layout/same-owners.ts';
-import { ballotBound } from '../../linearizable/core/revision-floor.ts';
+import { ballotBound } from '../../core/linearizable/revision-floor.ts';
 import { beginChange, followedBy, type MapDraft } from './change-steps.ts';
 import { deletedWithNew } from './deleted-buckets.ts';
 import { gainsSecondRegion, regionCopiesProblem, withCopies, withSplitClasses } from './region-copies.ts';

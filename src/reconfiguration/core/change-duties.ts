@@ -1,9 +1,9 @@
 /** Decides what a member must copy, sync and drop during a membership change. */
 
 import type { ChangedPartition, ChangeStep, ClusterMap } from '../../core/cluster-map/cluster-map.ts';
+import { bucketsToForget } from '../../core/cluster-map/released-buckets.ts';
 import type { NodeId, PartitionId } from '../../core/identity.ts';
 import { copiesMax, type OwnerClass } from '../../core/layout/owner-class.ts';
-import { bucketsToForget } from './deleted-buckets.ts';
 
 /** The partitions that a member gains in a change. */
 export interface CopyPlan {

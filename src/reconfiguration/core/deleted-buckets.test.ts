@@ -1,9 +1,10 @@
 import { assert, expect, test } from 'vitest';
 import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
+import { bucketsToForget } from '../../core/cluster-map/released-buckets.ts';
 import { nodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { addBucket, type BucketChange, deleteBucket } from './change-bucket.ts';
-import { bucketsToForget, mapWithFreeNames, unusedNamesMax } from './deleted-buckets.ts';
+import { mapWithFreeNames, unusedNamesMax } from './deleted-buckets.ts';
 
 const id = nodeId('n1');
 const bucketOf = (name: string) => ({ name, replication: 1, conflictPolicy: 'siblings' }) as Bucket;

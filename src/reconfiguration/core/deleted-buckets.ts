@@ -11,10 +11,9 @@
  */
 
 import { type ClusterMap, type DeletedBucket, membersOf } from '../../core/cluster-map/cluster-map.ts';
+import type { Deletions } from '../../core/cluster-map/released-buckets.ts';
 import type { NodeId } from '../../core/identity.ts';
 import { followedBy, type MapDraft, type MemberReport } from './change-steps.ts';
-
-type Deletions = Pick<ClusterMap, 'deleted' | 'forgottenUpTo'>;
 
 /** How many unused names the map remembers. Releases up to 0.5.0 notice only the deletions that the map lists. */
 export const unusedNamesMax = 100;
@@ -60,26 +59,4 @@ export function deletedWithNew({ deleted = [], forgottenUpTo }: Deletions, name:
 /** Returns true if the name of any deleted bucket is still reserved. */
 export function hasNamesInUse({ deleted }: Pick<ClusterMap, 'deleted'>): boolean {
   return deleted?.some(({ isGone }) => !isGone) === true;
-}
-
-/**
- * Returns the names of deleted buckets that have been released for reuse since `before`, the store's previous
- * map. The store may still hold keys from those buckets.
- */
-export function bucketsToForget(
-  map: Deletions & Pick<ClusterMap, 'present'>,
-  before: (Deletions & Pick<ClusterMap, 'present'>) | undefined,
-): readonly string[] {
-  const { deleted = [], forgottenUpTo = 0 } = map;
-  const known = new Map(before?.deleted?.map((bucket) => [bucket.name, bucket]));
-  const forgottenBefore = before?.forgottenUpTo ?? 0;
-  const isDropped = ({ name, by }: DeletedBucket): boolean => {
-    const earlier = known.get(name);
-    return earlier === undefined ? by <= forgottenBefore : earlier.by === by && earlier.isGone;
-  };
-  const released = deleted.filter((bucket) => bucket.isGone && !isDropped(bucket)).map(({ name }) => name);
-  if (before === undefined || forgottenUpTo <= forgottenBefore) return released;
-  const listed = new Set([...map.present.buckets, ...deleted].map(({ name }) => name));
-  const held = [...before.present.buckets, ...[...known.values()].filter(({ isGone }) => !isGone)];
-  return [...released, ...held.map(({ name }) => name).filter((name) => !listed.has(name))];
 }

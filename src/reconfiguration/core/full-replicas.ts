@@ -7,13 +7,8 @@ import type { ChangedPartition, ChangeStep } from '../../core/cluster-map/cluste
 import { quorumOf } from '../../core/consistency-level.ts';
 import type { DiskLevels } from '../../core/disk-reserve.ts';
 import type { NodeId } from '../../core/identity.ts';
+import type { RequiredCopies } from '../../repair/core/exchange.ts';
 import type { PlannedMoves } from './planned-moves.ts';
-
-/** At least `count` of `nodes` must hold a record. */
-export interface RequiredCopies {
-  readonly nodes: readonly NodeId[];
-  readonly count: number;
-}
 
 /** A record that the replica `holder` has, and that the replica `full` has no space for. */
 export interface MissingRecord extends Omit<ChangedPartition, 'partition'> {

@@ -1,9 +1,9 @@
 /** Decides whether the members' reports show that no newer cluster map has taken effect. */
 
 import { type ClusterMap, membersOf } from '../../core/cluster-map/cluster-map.ts';
+import { electorateOf, type Voter } from '../../core/cluster-map/voters.ts';
 import { quorumOf } from '../../core/consistency-level.ts';
 import type { NodeId } from '../../core/identity.ts';
-import { electorateOf, type Voter } from './paxos/voters.ts';
 
 /** See `ChangeProgress` in peer.proto. Release 0.5.0 and earlier report only the first two fields. */
 export interface MapReport {

@@ -1,11 +1,11 @@
 /** Determines what the permanent loss of each region would mean for the buckets and the cluster map. */
 
 import type { Arrangement, ClusterMap, VoterEntry } from '../../core/cluster-map/cluster-map.ts';
+import { chooseVoters } from '../../core/cluster-map/voters.ts';
 import { quorumOf } from '../../core/consistency-level.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { regionsOf } from '../../core/layout/regions.ts';
-import { chooseVoters } from './paxos/voters.ts';
 
 /** The fields are documented under `RegionLoss` in cluster.proto. */
 export interface RegionLoss {

@@ -6,6 +6,7 @@ import {
   type MapMember,
   membersOf,
 } from '../../core/cluster-map/cluster-map.ts';
+import { chooseVoters, isBetterSpread } from '../../core/cluster-map/voters.ts';
 import { nodeId, partitionId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { replicationOf, replicationText } from '../../core/layout/regions.ts';
@@ -22,7 +23,6 @@ import { type ChangeRequest, type Plan, planChange, startPlan } from './change-p
 import { abortChange, type MapDraft, nextStepOf } from './change-steps.ts';
 import { copiesLeft } from './copies-left.ts';
 import { formatOfMap } from './map-format.ts';
-import { chooseVoters, isBetterSpread } from './paxos/voters.ts';
 import { bucketsLeaving } from './region-copies.ts';
 import { plannedLosses, regionLosses } from './region-loss.ts';
 

@@ -4,6 +4,7 @@
  */
 
 import { type ClusterMap, memberIdsOf, membersOf } from '../../core/cluster-map/cluster-map.ts';
+import { electorateOf, mayVote } from '../../core/cluster-map/voters.ts';
 import { hasLinearizableBuckets } from '../../core/cluster-map/voting-stores.ts';
 import type { NodeId } from '../../core/identity.ts';
 import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
@@ -12,7 +13,6 @@ import { AddressRecorder, type AddressRecorderDependencies } from '../cluster-ma
 import type { NextMap } from '../cluster-map/next-map.ts';
 import { followedBy, nextStepOf } from '../core/change-steps.ts';
 import { hasNamesInUse, mapWithFreeNames } from '../core/deleted-buckets.ts';
-import { electorateOf, mayVote } from '../core/paxos/voters.ts';
 import { type AskMember, MemberReports } from '../member-calls.ts';
 
 export interface ChangeDriverDependencies extends AddressRecorderDependencies {

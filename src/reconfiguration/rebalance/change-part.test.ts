@@ -4,11 +4,11 @@ import { partial } from '../../../test/support/fakes/partial.ts';
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import type { ChangeStep, ClusterMap } from '../../core/cluster-map/cluster-map.ts';
 import { type NodeId, nodeId, partitionId } from '../../core/identity.ts';
+import { copySources } from '../../core/layout/copy-sources.ts';
 import { ownerClass } from '../../core/layout/owner-class.ts';
 import { silentLogger } from '../../observe/log.ts';
 import type { ExchangeOutcome } from '../../repair/anti-entropy/exchange-run.ts';
 import type { IdentityStore } from '../../storage/stores/identity-store.ts';
-import { copySources } from '../core/copy-sources.ts';
 import { ChangePart, type ChangePartDependencies } from './change-part.ts';
 
 const nodes = (letters: string) => [...letters].map(nodeId);

@@ -12,6 +12,7 @@ import type { NodeContext } from '../../context/node-context.ts';
 import type { ChangeStep, ClusterMap } from '../../core/cluster-map/cluster-map.ts';
 import type { DiskLevels } from '../../core/disk-reserve.ts';
 import type { NodeId, PartitionId } from '../../core/identity.ts';
+import type { CopyCounts } from '../../core/layout/copy-sources.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
 import { partitionOf, tokenOf } from '../../core/layout/token.ts';
@@ -21,16 +22,11 @@ import { type BackgroundService, TaskGroup } from '../../env/background-service.
 import type { ChangeProgress } from '../../gen/kindred/peer/v1/peer.ts';
 import type { AntiEntropy, WantedExchange } from '../../repair/anti-entropy/anti-entropy.ts';
 import type { ExchangeOutcome } from '../../repair/anti-entropy/exchange-run.ts';
+import type { RequiredCopies } from '../../repair/core/exchange.ts';
 import type { HintTransfer } from '../../repair/hints/hint-transfer.ts';
 import { logFailure } from '../../storage/log-failure.ts';
 import { type CopyPlan, mustCompare, mustRaiseEpochFloor, planCopy } from '../core/change-duties.ts';
-import type { CopyCounts } from '../core/copy-sources.ts';
-import {
-  copiesToStayBehind,
-  diskSpaceAdvice,
-  mayCopyIntoReserve,
-  type RequiredCopies,
-} from '../core/full-replicas.ts';
+import { copiesToStayBehind, diskSpaceAdvice, mayCopyIntoReserve } from '../core/full-replicas.ts';
 import type { DroppedBuckets } from './dropped-buckets.ts';
 import type { LateWrites } from './late-writes.ts';
 import type { CopyPartitions } from './partition-copy.ts';

@@ -11,8 +11,8 @@ import { allocateBytes } from '../../core/byte-slab.ts';
 import { compareBytes } from '../../core/bytes.ts';
 import type { PartitionId } from '../../core/identity.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
+import { leafOf, PartitionTree } from '../../core/merkle-tree.ts';
 import type { ReplicaTrees } from '../../repair/anti-entropy/replica-trees.ts';
-import { leafOf, PartitionTree } from '../../repair/core/merkle-tree.ts';
 import type { PlacedRecords } from '../../replica/placed-records.ts';
 
 export interface CopiedRecordsDependencies extends Pick<NodeContext, 'layout' | 'keyHash64'> {

@@ -3,11 +3,11 @@
  * event-loop lag, and by then clients are already waiting.
  */
 
+import type { CopyRequest } from '../../core/layout/copy-sources.ts';
 import { TokenBucket } from '../../core/rate-limit/token-bucket.ts';
 import { sleep, yieldToEventLoop } from '../../env/async.ts';
 import type { Env } from '../../env/env.ts';
 import type { Peers } from '../../membership/peers.ts';
-import type { CopyRequest } from '../core/copy-sources.ts';
 
 export interface CopyPaceDependencies {
   readonly env: Pick<Env, 'clock' | 'timers'>;

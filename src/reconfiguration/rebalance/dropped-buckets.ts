@@ -5,6 +5,7 @@
 
 import type { NodeContext } from '../../context/node-context.ts';
 import type { ClusterMap, DeletedBucket } from '../../core/cluster-map/cluster-map.ts';
+import { bucketsToForget } from '../../core/cluster-map/released-buckets.ts';
 import { partitionId } from '../../core/identity.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
@@ -12,7 +13,7 @@ import { type BackgroundService, TaskGroup } from '../../env/background-service.
 import type { Replica } from '../../replica/replica.ts';
 import { logFailure } from '../../storage/log-failure.ts';
 import type { SpaceReclaimer } from '../../storage/space-reclaimer.ts';
-import { bucketsToForget, hasNamesInUse } from '../core/deleted-buckets.ts';
+import { hasNamesInUse } from '../core/deleted-buckets.ts';
 
 export interface DroppedBucketsDependencies extends Pick<NodeContext, 'env' | 'log' | 'layout' | 'store'> {
   readonly replica: Replica;

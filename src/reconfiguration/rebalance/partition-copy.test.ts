@@ -2,10 +2,10 @@ import { expect, test } from 'vitest';
 import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
 import { partial } from '../../../test/support/fakes/partial.ts';
 import { type NodeId, nodeId, type PartitionId } from '../../core/identity.ts';
+import type { CopyCounts, CopyRequest } from '../../core/layout/copy-sources.ts';
 import { unthrottled } from '../../core/rate-limit/throttle.ts';
 import type { RangeEntry } from '../../gen/kindred/peer/v1/peer.ts';
 import type { CallOf } from '../../peer-link/peer-calls.ts';
-import type { CopyCounts, CopyRequest } from '../core/copy-sources.ts';
 import { PartitionCopy, type PartitionCopyDependencies } from './partition-copy.ts';
 
 const [n1, n2] = [nodeId('n1'), nodeId('n2')];

@@ -5,12 +5,12 @@
 
 import type { NodeContext } from '../../context/node-context.ts';
 import type { NodeId, PartitionId } from '../../core/identity.ts';
+import { type CopyRequest, copySources } from '../../core/layout/copy-sources.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
 import { forEachConcurrently } from '../../env/async.ts';
 import type { RangeEntry } from '../../gen/kindred/peer/v1/peer.ts';
 import type { Peers } from '../../membership/peers.ts';
 import { request } from '../../peer-link/peer-request.ts';
-import { type CopyRequest, copySources } from '../core/copy-sources.ts';
 import { CopiedRecords, type CopiedRecordsDependencies } from './copied-records.ts';
 import { CopyPace, type CopyPaceDependencies } from './copy-pace.ts';
 

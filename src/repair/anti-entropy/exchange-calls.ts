@@ -1,10 +1,10 @@
 import type { NodeContext } from '../../context/node-context.ts';
 import { type NodeId, nodeId, type PartitionId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
+import { leavesPerPartition, type TreeLevel } from '../../core/merkle-tree.ts';
 import { type ListLeaf, ReplicaError_Kind } from '../../gen/kindred/peer/v1/peer.ts';
 import { type ReplyBody, replicaError } from '../../peer-link/peer-calls.ts';
 import type { PeerCallHandlers } from '../../peer-link/served-calls.ts';
-import { leavesPerPartition, type TreeLevel } from '../core/merkle-tree.ts';
 import type { EpochClosing } from '../epoch-closing.ts';
 import type { PeerPlace } from './exchange-peer.ts';
 import type { ComparedScope } from './held-partitions.ts';

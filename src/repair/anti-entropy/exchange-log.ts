@@ -15,17 +15,16 @@ import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { type ClusterMap, encodeMap } from '../../core/cluster-map/cluster-map.ts';
 import { type NodeId, storeOf } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
+import type { HandshakeStore } from '../../core/store-process.ts';
 import { digest64 } from '../../env/xxhash.ts';
-import type { HandshakeStore } from '../../membership/core/store-process.ts';
 import type { KnownMark } from '../../membership/liveness/heartbeats.ts';
+import type { EndedExchange, Fence, PeerExchanges } from '../../storage/core/stored-exchanges.ts';
 import type { ExchangeStore, StoredExchangeLog } from '../../storage/stores/exchange-store.ts';
 import type { IdentityStore } from '../../storage/stores/identity-store.ts';
 import {
   collectableBefore,
-  type EndedExchange,
   matureExchange,
   noExchanges,
-  type PeerExchanges,
   relyOn,
   settledExchange,
   stillHolds,
@@ -35,7 +34,6 @@ import {
 } from '../core/peer-exchanges.ts';
 import {
   completeFence,
-  type Fence,
   type FencedStore,
   isOutdated,
   newestOpenFence,

@@ -6,7 +6,9 @@
 import type { NodeContext } from '../../context/node-context.ts';
 import type { PartitionId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
+import type { TreeLevel } from '../../core/merkle-tree.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
+import type { StoreProcess } from '../../core/store-process.ts';
 import { sleep } from '../../env/async.ts';
 import {
   type ComparisonEnded,
@@ -15,7 +17,6 @@ import {
   ReplicaError_Kind,
   type TreeHashes,
 } from '../../gen/kindred/peer/v1/peer.ts';
-import type { StoreProcess } from '../../membership/core/store-process.ts';
 import type { CallOutcome } from '../../peer-link/call-outcome.ts';
 import {
   type CallBody,
@@ -28,7 +29,6 @@ import {
 import type { PeerLink } from '../../peer-link/peer-link.ts';
 import { type RequestOutcome, typedOutcome } from '../../peer-link/peer-request.ts';
 import type { ListingPage } from '../core/listing-difference.ts';
-import type { TreeLevel } from '../core/merkle-tree.ts';
 import type { ComparedScope } from './held-partitions.ts';
 import type { KeyWindow } from './key-window.ts';
 

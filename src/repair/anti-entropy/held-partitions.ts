@@ -8,7 +8,7 @@ import type { NodeContext } from '../../context/node-context.ts';
 import type { NodeId, PartitionId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { inBoth } from '../../core/layout/partition-lists.ts';
-import { PartitionTree, type PartitionTrees, TreeTable } from '../core/merkle-tree.ts';
+import { PartitionTree, type PartitionTrees, TreeTable } from '../../core/merkle-tree.ts';
 import { BucketTrees } from './bucket-trees.ts';
 import type { TreeRebuild } from './tree-rebuild.ts';
 

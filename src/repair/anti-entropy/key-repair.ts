@@ -6,9 +6,9 @@
 import { equalBytes } from '../../core/bytes.ts';
 import { mergeRecords } from '../../core/causality/record.ts';
 import { decodeRecord } from '../../core/causality/record-codec.ts';
+import { isLinearizableRecord, stampOfRecord } from '../../core/linearizable/linearizable-record-codec.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { digest64 } from '../../env/xxhash.ts';
-import { isLinearizableRecord, stampOfRecord } from '../../linearizable/core/linearizable-record-codec.ts';
 import type { PlacedRecords } from '../../replica/placed-records.ts';
 import type { StoredRead } from '../../storage/stores/record-store.ts';
 import type { TombstonePolicy } from '../tombstones/tombstone-policy.ts';

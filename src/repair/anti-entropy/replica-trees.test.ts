@@ -13,9 +13,9 @@ import {
 } from '../../../test/support/services/tree-node.ts';
 import { nodeId, partitionId } from '../../core/identity.ts';
 import { stableOwnerClass } from '../../core/layout/owner-class.ts';
+import { leafOf, leavesPerPartition, type TreeLevel } from '../../core/merkle-tree.ts';
 import { digest64, loadHash64 } from '../../env/xxhash.ts';
 import type { ListedKey } from '../core/listing-difference.ts';
-import { leafOf, leavesPerPartition, type TreeLevel } from '../core/merkle-tree.ts';
 import { BucketTrees } from './bucket-trees.ts';
 
 const hash64 = await loadHash64();

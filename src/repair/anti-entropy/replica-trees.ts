@@ -1,6 +1,6 @@
 /**
  * Maintains the Merkle trees of this node's records on every write. Each owner class in use has its own set
- * of trees, because it has its own replicas. repair/core/merkle-tree.ts defines the tree, and
+ * of trees, because it has its own replicas. core/merkle-tree.ts defines the tree, and
  * held-partitions.ts tracks the partitions.
  */
 
@@ -9,12 +9,6 @@ import { mapKeyOf } from '../../core/bytes.ts';
 import type { NodeId, PartitionId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { partitionOf, tokenOf } from '../../core/layout/token.ts';
-import { yieldToEventLoop } from '../../env/async.ts';
-import type { BackgroundService } from '../../env/background-service.ts';
-import type { Timer } from '../../env/env.ts';
-import { digest64 } from '../../env/xxhash.ts';
-import type { TreeStore } from '../../storage/stores/tree-store.ts';
-import type { ListedKey, ListingPage } from '../core/listing-difference.ts';
 import {
   corruptDigest,
   elementHash,
@@ -22,7 +16,13 @@ import {
   type PartitionTree,
   type TreeLevel,
   treeHashes,
-} from '../core/merkle-tree.ts';
+} from '../../core/merkle-tree.ts';
+import { yieldToEventLoop } from '../../env/async.ts';
+import type { BackgroundService } from '../../env/background-service.ts';
+import type { Timer } from '../../env/env.ts';
+import { digest64 } from '../../env/xxhash.ts';
+import type { TreeStore } from '../../storage/stores/tree-store.ts';
+import type { ListedKey, ListingPage } from '../core/listing-difference.ts';
 import {
   assignAll,
   type ComparedScope,

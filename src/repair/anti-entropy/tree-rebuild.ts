@@ -7,10 +7,10 @@ import { mapKeyOf } from '../../core/bytes.ts';
 import type { PartitionId } from '../../core/identity.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
 import type { Hash64 } from '../../core/layout/token.ts';
+import { corruptDigest, elementHash, leafOf, PartitionTree, type TreeHash } from '../../core/merkle-tree.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
 import type { PendingChange } from '../../replica/record-cache.ts';
 import type { RecordStore, StoredRead } from '../../storage/stores/record-store.ts';
-import { corruptDigest, elementHash, leafOf, PartitionTree, type TreeHash } from '../core/merkle-tree.ts';
 
 export interface TreeRebuildDependencies {
   readonly records: Pick<RecordStore, 'isEmpty' | 'entries'>;

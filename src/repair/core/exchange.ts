@@ -16,7 +16,7 @@ import { assert } from '../../core/assert.ts';
 import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
 import { isAwaitingVote } from '../../core/cluster-map/voting-stores.ts';
 import type { NodeId } from '../../core/identity.ts';
-import { type TreeLevel, treeHashBytes } from './merkle-tree.ts';
+import { type TreeLevel, treeHashBytes } from '../../core/merkle-tree.ts';
 
 /** The shape of the tree over the partitions that two replicas share. */
 export interface TreeShape {
@@ -212,4 +212,10 @@ export function isTransferring({ change }: Pick<ClusterMap, 'change'>): boolean 
 /** Whether an exchange must send this node's Paxos promises to `node`, because `node` may become an acceptor for the same keys. */
 export function needsPromises(map: Pick<ClusterMap, 'voters' | 'change'>, node: NodeId): boolean {
   return map.voters !== undefined && (isAwaitingVote(map, node) || isTransferring(map));
+}
+
+/** At least `count` of `nodes` must hold a record. */
+export interface RequiredCopies {
+  readonly nodes: readonly NodeId[];
+  readonly count: number;
 }

@@ -4,9 +4,6 @@ import type { ClusterMap, PartitionOwners } from '../../core/cluster-map/cluster
 import { quorumOf } from '../../core/consistency-level.ts';
 import type { NodeId } from '../../core/identity.ts';
 
-/** The result of storing a hint: either the hint is on disk, or the node has no room and definitely stored nothing. */
-export type HintOutcome = { readonly kind: 'stored' } | { readonly kind: 'full' };
-
 /**
  * The result of sending a hint.
  * - `confirmed`: the record is durable on the target.
@@ -116,12 +113,6 @@ export function isResident(
   const isNear = (node: NodeId): boolean => layout.regionOf(node) === layout.region;
   return owners !== undefined && (owners.replicas.some(isNear) || owners.learners.some(isNear));
 }
-
-/**
- * Hints for other regions may use this fraction of each limit, so that a long outage between regions leaves
- * room for local hints.
- */
-export const remoteShare = 0.5;
 
 /** Durable watermarks of the store that receives a hint. */
 export interface HintMarks {

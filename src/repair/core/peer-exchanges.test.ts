@@ -1,11 +1,13 @@
 import { expect, test } from 'vitest';
 import {
-  collectableBefore,
   type EndedExchange,
   exchangesKeptMax,
+  type PeerExchanges,
+} from '../../storage/core/stored-exchanges.ts';
+import {
+  collectableBefore,
   matureExchange,
   noExchanges,
-  type PeerExchanges,
   relyOn,
   settledExchange,
   stillHolds,

@@ -16,52 +16,14 @@
  * reject the rolled-back store.
  */
 
+import { type HandshakeStore, isSameProcess } from '../../core/store-process.ts';
 import {
-  type HandshakeStore,
-  isSameProcess,
-  type StoreProcess,
-} from '../../membership/core/store-process.ts';
-
-/** A successful exchange. */
-export interface EndedExchange {
-  /**
-   * A timestamp taken just before the exchange read its first hash. All records that arrived earlier were already on disk when that
-   * hash was read.
-   */
-  readonly startedAtMs: number;
-  readonly endedAtMs: number;
-  /** The peer process that served the whole exchange. */
-  readonly process: StoreProcess;
-  /** The peer's durable watermark at the end of the exchange. The peer flushed all the compared data before persisting it. */
-  readonly peerMark: number;
-}
-
-/** An exchange that is waiting out the grace period. */
-export interface MaturingExchange extends EndedExchange {
-  /**
-   * The watermark that this store recorded half a grace period after the exchange ended, or 0 if it hasn't recorded one yet. Once
-   * tombstone collection relies on the exchange, hints that predate this watermark are rejected. `ownMarkAtMs` is when the
-   * watermark was recorded.
-   */
-  readonly ownMark: number;
-  readonly ownMarkAtMs: number;
-}
-
-/** An exchange that tombstone collection relies on. */
-export interface ReliedExchange extends MaturingExchange {
-  readonly reliedAtMs: number;
-}
-
-/** The retained exchanges with one peer for one owner class. This structure is persisted. */
-export interface PeerExchanges {
-  /** Oldest first. */
-  readonly maturing: readonly MaturingExchange[];
-  /**
-   * The exchanges that tombstone collection relies on, oldest first. The newest one determines which records are collectable, and
-   * the newest settled one determines which are deletable.
-   */
-  readonly relied: readonly ReliedExchange[];
-}
+  type EndedExchange,
+  exchangesKeptMax,
+  type MaturingExchange,
+  type PeerExchanges,
+  type ReliedExchange,
+} from '../../storage/core/stored-exchanges.ts';
 
 export const noExchanges: PeerExchanges = { maturing: [], relied: [] };
 
@@ -72,8 +34,6 @@ const spacingPart = 1 / 16;
  * The confirmed records become deletable after this delay.
  */
 const settlePart = 1 / 8;
-/** The maximum length of the `maturing` and `relied` lists. Given the minimum spacing, this covers more than 1.5 grace periods. */
-export const exchangesKeptMax = 64;
 
 /**
  * Adds an exchange that just ended. Returns `kept` unchanged if the exchange started too soon after the previous one, or if the

@@ -7,18 +7,8 @@
  */
 
 import type { NodeId } from '../../core/identity.ts';
-import {
-  type HandshakeStore,
-  isSameProcess,
-  type StoreProcess,
-} from '../../membership/core/store-process.ts';
-
-/** The minimum watermark that a store must have. */
-export interface Fence {
-  /** The process that reported the watermark. */
-  readonly process: StoreProcess;
-  readonly mark: number;
-}
+import { type HandshakeStore, isSameProcess } from '../../core/store-process.ts';
+import type { Fence } from '../../storage/core/stored-exchanges.ts';
 
 /** A fence, and the node that the fenced store belongs to or once belonged to. */
 export interface FencedStore extends Fence {

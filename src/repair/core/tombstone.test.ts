@@ -2,16 +2,9 @@ import { crc32 } from 'node:zlib';
 import { expect, test } from 'vitest';
 import type { Version } from '../../core/causality/record.ts';
 import { encodeRecord } from '../../core/causality/record-codec.ts';
+import { deathOf, deathOfEncoded } from '../../core/causality/record-death.ts';
 import { replicaId } from '../../core/identity.ts';
-import {
-  deathOf,
-  deathOfEncoded,
-  isAged,
-  isCollectable,
-  isDeletable,
-  isSettled,
-  type TombstoneTimes,
-} from './tombstone.ts';
+import { isAged, isCollectable, isDeletable, isSettled, type TombstoneTimes } from './tombstone.ts';
 
 const graceMs = 1_000;
 const dot = { replica: replicaId(7), epoch: 1, counter: 1 };

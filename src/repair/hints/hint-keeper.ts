@@ -19,7 +19,8 @@ import type { Peers } from '../../membership/peers.ts';
 import type { ReplyBody } from '../../peer-link/peer-calls.ts';
 import { logFailure } from '../../storage/log-failure.ts';
 import type { HintStore } from '../../storage/stores/hint-store.ts';
-import { isLeaving, isRemoteTarget, isResident, remoteShare } from '../core/hint.ts';
+import { remoteShare } from '../../storage/stores/hint-store.ts';
+import { isLeaving, isRemoteTarget, isResident } from '../core/hint.ts';
 
 /** The reason that a hint was dropped. Anti-entropy must then deliver the write to the hint's target. */
 export type DroppedHint =

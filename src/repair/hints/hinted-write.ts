@@ -22,8 +22,8 @@ import type { Peers } from '../../membership/peers.ts';
 import type { HintedWrite } from '../../replica/core/write-outcome.ts';
 import type { ReplicaOptions } from '../../replica/replica.ts';
 import { EngineError } from '../../storage/engine.ts';
-import type { HintStore } from '../../storage/stores/hint-store.ts';
-import { type HintOutcome, isLeaving, isResident } from '../core/hint.ts';
+import type { HintOutcome, HintStore } from '../../storage/stores/hint-store.ts';
+import { isLeaving, isResident } from '../core/hint.ts';
 
 export interface HintedWriterDependencies extends Pick<NodeContext, 'env' | 'layout'> {
   readonly hints: HintStore;

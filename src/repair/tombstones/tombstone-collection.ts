@@ -6,23 +6,23 @@
 
 import type { NodeContext } from '../../context/node-context.ts';
 import { MalformedError } from '../../core/binary.ts';
+import { deathOfEncoded } from '../../core/causality/record-death.ts';
 import type { PartitionId } from '../../core/identity.ts';
 import { stableClassOf } from '../../core/layout/owner-class.ts';
-import type { Throttle } from '../../core/rate-limit/throttle.ts';
-import { yieldToEventLoop } from '../../env/async.ts';
-import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
-import { expires, remainingMicros } from '../../linearizable/core/expiry.ts';
+import { expires, remainingMicros } from '../../core/linearizable/expiry.ts';
 import {
   decodeLinearizableRecord,
   isLinearizableRecord,
   mayGo,
-} from '../../linearizable/core/linearizable-record-codec.ts';
+} from '../../core/linearizable/linearizable-record-codec.ts';
+import type { Throttle } from '../../core/rate-limit/throttle.ts';
+import { yieldToEventLoop } from '../../env/async.ts';
+import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
 import type { PlacedRecords } from '../../replica/placed-records.ts';
 import type { PlacedKey, Replica } from '../../replica/replica.ts';
 import type { Collected, IndexedTombstone, TombstoneStore } from '../../storage/stores/tombstone-store.ts';
 import type { ExchangeLog } from '../anti-entropy/exchange-log.ts';
 import { CollectionSchedule } from '../core/collection-schedule.ts';
-import { deathOfEncoded } from '../core/tombstone.ts';
 import type { TombstonePolicy } from './tombstone-policy.ts';
 
 export interface TombstoneCollectionDependencies extends Pick<NodeContext, 'env' | 'layout'> {

@@ -7,6 +7,7 @@ import type { NodeContext } from '../../context/node-context.ts';
 import { equalBytes, mapKeyOf } from '../../core/bytes.ts';
 import type { Actor, HybridClock } from '../../core/causality/clocks.ts';
 import { decodeRecord, decodeRecordClock } from '../../core/causality/record-codec.ts';
+import { deathOfEncoded } from '../../core/causality/record-death.ts';
 import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
 import { isSettled as isActorSettled } from '../../core/cluster-map/settled-stores.ts';
 import { type NodeId, type PartitionId, storeOf } from '../../core/identity.ts';
@@ -15,21 +16,20 @@ import { stableClassOf } from '../../core/layout/owner-class.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
 import { hasSameOwners } from '../../core/layout/same-owners.ts';
 import { partitionOf, tokenOf } from '../../core/layout/token.ts';
-import { crc32 } from '../../env/crc32.ts';
-import { digest64 } from '../../env/xxhash.ts';
-import { keepsAge } from '../../linearizable/core/expiry.ts';
+import { keepsAge } from '../../core/linearizable/expiry.ts';
 import {
   decodeLinearizableRecord,
   isLinearizableRecord,
   mayGo,
-} from '../../linearizable/core/linearizable-record-codec.ts';
+} from '../../core/linearizable/linearizable-record-codec.ts';
+import { crc32 } from '../../env/crc32.ts';
+import { digest64 } from '../../env/xxhash.ts';
 import type { IdentityStore } from '../../storage/stores/identity-store.ts';
 import type { Collected, TombstoneStore } from '../../storage/stores/tombstone-store.ts';
 import type { ExchangeLog, ExchangeLogDependencies, ReplicasCompared } from '../anti-entropy/exchange-log.ts';
 import { isHintOutdated } from '../core/hint.ts';
 import { SteadyClock } from '../core/steady-clock.ts';
 import {
-  deathOfEncoded,
   isAged,
   isCollectable,
   isDeletable,

@@ -10,6 +10,7 @@ import {
   type Strength,
 } from '../../core/consistency-level.ts';
 import { grouped, invalid } from '../../core/failure.ts';
+import { fractionDone } from '../../core/layout/key-range.ts';
 import { splitRecordKey } from '../../core/layout/record-key.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
 import { sleep } from '../../env/async.ts';
@@ -21,7 +22,6 @@ import type { ForwardedOperations } from '../../key-value/forwarded-operation.ts
 import type { OperationDependencies } from '../../key-value/operation.ts';
 import { levelMessage } from '../../key-value/request-options.ts';
 import { type OperationRun, slowerThrottle } from '../../repair/operations.ts';
-import { fractionDone } from '../core/key-range.ts';
 import type { FoundKey } from '../partition-scan.ts';
 import { scanStart } from '../range-scan.ts';
 import { type NamedRange, namedRange } from './named-range.ts';

@@ -1,9 +1,9 @@
 import { invalid, tooLarge } from '../../core/failure.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
+import { type RecordRange, recordRangeOf } from '../../core/layout/key-range.ts';
 import { groupLengthMax } from '../../core/layout/record-key.ts';
 import type { KeyRange } from '../../gen/kindred/v1/types.ts';
 import { type KeyLimits, namedBucket } from '../../key-value/named-key.ts';
-import { type RecordRange, recordRangeOf } from '../core/key-range.ts';
 
 export interface NamedRange {
   readonly bucket: Bucket;

@@ -4,14 +4,14 @@ import { MalformedError } from '../../core/binary.ts';
 import { decodeRecord } from '../../core/causality/record-codec.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { splitRecordKey } from '../../core/layout/record-key.ts';
+import { decodeLinearizableRecord } from '../../core/linearizable/linearizable-record-codec.ts';
+import { shownRecord } from '../../core/linearizable/shown-record.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { type GetResponse, GetResponse_State } from '../../gen/kindred/v1/kv.ts';
 import { ReadOptions } from '../../gen/kindred/v1/types.ts';
 import { conflictModeOf, get } from '../../key-value/get.ts';
 import { execute, fromThisNode, type OperationDependencies } from '../../key-value/operation.ts';
 import { getResponseOf, hasSiblings } from '../../key-value/read-response.ts';
-import { decodeLinearizableRecord } from '../../linearizable/core/linearizable-record-codec.ts';
-import { shownRecord } from '../../linearizable/core/shown-record.ts';
 import type { FoundKey } from '../partition-scan.ts';
 
 /** The timeout for reading a key whose replicas differ. */

@@ -3,6 +3,7 @@
 import type { Strength } from '../../core/consistency-level.ts';
 import { OperationError } from '../../core/failure.ts';
 import { partitionId } from '../../core/identity.ts';
+import { endOfGroup, endOfRange, fractionDone } from '../../core/layout/key-range.ts';
 import { sleep } from '../../env/async.ts';
 import type { Env } from '../../env/env.ts';
 import type { StreamingCall } from '../../grpc-server/service.ts';
@@ -11,7 +12,6 @@ import { codeText } from '../../grpc-server/status-code.ts';
 import { confirmedError } from '../../key-value/named-key.ts';
 import type { OperationDependencies } from '../../key-value/operation.ts';
 import { strengthText } from '../../key-value/request-options.ts';
-import { endOfGroup, endOfRange, fractionDone } from '../core/key-range.ts';
 import type { ScanPosition, ScanTokens } from '../core/resume-token.ts';
 import type { FoundKey, ScannedContent } from '../partition-scan.ts';
 import { type ScanBucket, scanStart } from '../range-scan.ts';

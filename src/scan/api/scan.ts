@@ -1,5 +1,6 @@
 import type { Strength } from '../../core/consistency-level.ts';
 import { invalid } from '../../core/failure.ts';
+import { groupsOf, isWithinKeyGroup } from '../../core/layout/key-range.ts';
 import { type RecordName, splitRecordKey } from '../../core/layout/record-key.ts';
 import { type Permission, rangeTarget } from '../../core/permission.ts';
 import {
@@ -14,10 +15,9 @@ import { ConflictMode, ReadOptions } from '../../gen/kindred/v1/types.ts';
 import { encodeMessage } from '../../grpc-server/encode-message.ts';
 import type { StreamingCall } from '../../grpc-server/service.ts';
 import { conflictModeOf } from '../../key-value/get.ts';
+import { checkReadOptions } from '../../key-value/linearizable/linearizable-options.ts';
 import type { OperationDependencies } from '../../key-value/operation.ts';
 import { choiceOf, strengthOf } from '../../key-value/request-options.ts';
-import { checkReadOptions } from '../../linearizable/api/linearizable-options.ts';
-import { groupsOf, isWithinKeyGroup } from '../core/key-range.ts';
 import type { FoundKey } from '../partition-scan.ts';
 import { type NamedRange, namedRange } from './named-range.ts';
 import { ScanResponses } from './scan-responses.ts';

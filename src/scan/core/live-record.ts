@@ -2,13 +2,13 @@
 
 import { isLive, type VersionedRecord } from '../../core/causality/record.ts';
 import { decodeRecord } from '../../core/causality/record-codec.ts';
+import { deathOfEncoded } from '../../core/causality/record-death.ts';
 import { isLiveState } from '../../core/crdt/typed-state.ts';
 import {
   isDependentRecord,
   isLinearizableRecord,
-} from '../../linearizable/core/linearizable-record-codec.ts';
-import { decodeShownRecord } from '../../linearizable/core/shown-record.ts';
-import { deathOfEncoded } from '../../repair/core/tombstone.ts';
+} from '../../core/linearizable/linearizable-record-codec.ts';
+import { decodeShownRecord } from '../../core/linearizable/shown-record.ts';
 
 /** Returns true if a read may find a value. The caller must have verified the checksum. Throws MalformedError. */
 export function isLiveRecord(bytes: Uint8Array, nowMicros: number): boolean {

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { nodeId } from '../../core/identity.ts';
 import { stableOwnerClass } from '../../core/layout/owner-class.ts';
 import { systemEnv } from '../../env/system-env.ts';
-import type { PeerExchanges } from '../../repair/core/peer-exchanges.ts';
+import type { PeerExchanges } from '../core/stored-exchanges.ts';
 import { GroupCommit } from '../engines/group-commit.ts';
 import { openMemoryEngine } from '../engines/memory.ts';
 import { ExchangeStore } from './exchange-store.ts';

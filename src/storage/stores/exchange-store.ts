@@ -19,13 +19,13 @@
 import { equalBytes } from '../../core/bytes.ts';
 import { type NodeId, nodeId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
+import type { Fence } from '../core/stored-exchanges.ts';
 import {
   exchangesKeptMax,
   type MaturingExchange,
   type PeerExchanges,
   type ReliedExchange,
-} from '../../repair/core/peer-exchanges.ts';
-import type { Fence } from '../../repair/core/store-fence.ts';
+} from '../core/stored-exchanges.ts';
 import { number64, readNumber64, writeNumber64 } from '../number64.ts';
 import { openValue, sealValue } from '../value-envelope.ts';
 import { classBytes, readClass } from './class-bytes.ts';

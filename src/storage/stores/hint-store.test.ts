@@ -5,11 +5,11 @@ import type { VersionedRecord } from '../../core/causality/record.ts';
 import { decodeRecord, encodeRecord } from '../../core/causality/record-codec.ts';
 import { type NodeId, nodeId, replicaId } from '../../core/identity.ts';
 import { systemEnv } from '../../env/system-env.ts';
-import type { HintOutcome } from '../../repair/core/hint.ts';
 import type { StorageEngine } from '../engine.ts';
 import { openMemoryEngine } from '../engines/memory.ts';
 import { sealValue } from '../value-envelope.ts';
 import { type HintOrder, orderKeyOf } from './hint-format.ts';
+import type { HintOutcome } from './hint-store.ts';
 import { type HintKeeping, type HintStore, openHintStore } from './hint-store.ts';
 
 const n2 = nodeId('n2');

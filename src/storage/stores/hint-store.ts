@@ -11,7 +11,6 @@ import type { NodeId } from '../../core/identity.ts';
 import type { ConflictPolicy } from '../../core/layout/bucket.ts';
 import { yieldToEventLoop } from '../../env/async.ts';
 import type { Env } from '../../env/env.ts';
-import { type HintOutcome, remoteShare } from '../../repair/core/hint.ts';
 import type { StorageEngine } from '../engine.ts';
 import { GroupCommit } from '../engines/group-commit.ts';
 import { removeRange } from '../remove-range.ts';
@@ -31,6 +30,15 @@ import {
   targetOf,
 } from './hint-format.ts';
 import type { StoreDependencies } from './store-dependencies.ts';
+
+/** The result of storing a hint: either the hint is on disk, or the node has no room and definitely stored nothing. */
+export type HintOutcome = { readonly kind: 'stored' } | { readonly kind: 'full' };
+
+/**
+ * Hints for other regions may use this fraction of each limit, so that a long outage between regions leaves
+ * room for local hints.
+ */
+export const remoteShare = 0.5;
 
 export interface HintStoreOptions {
   /**

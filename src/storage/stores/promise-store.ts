@@ -1,5 +1,5 @@
 /**
- * This store's Paxos promises for linearizable keys (linearizable/core/partition-promise.ts). They are also cached in memory,
+ * This store's Paxos promises for linearizable keys (core/linearizable/partition-promise.ts). They are also cached in memory,
  * because every request from a leader is checked against a promise.
  *
  * Engine key, which must not change: 0x08, owner class, partition (2 bytes, big-endian). See `class-bytes.ts` for the class.
@@ -10,8 +10,8 @@ import { linearizableFormat } from '../../core/format-numbers.ts';
 import { type PartitionId, partitionId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { PartitionTable } from '../../core/layout/partition-table.ts';
-import { noPromise, type PartitionPromise } from '../../linearizable/core/partition-promise.ts';
-import { decodePromise, encodePromise } from '../../linearizable/core/partition-promise-codec.ts';
+import { noPromise, type PartitionPromise } from '../../core/linearizable/partition-promise.ts';
+import { decodePromise, encodePromise } from '../../core/linearizable/partition-promise-codec.ts';
 import type { StorageEngine } from '../engine.ts';
 import { type Crc32, openValue, sealValue } from '../value-envelope.ts';
 import { classBytes, readClass } from './class-bytes.ts';

@@ -1,8 +1,8 @@
 import { crc32 } from 'node:zlib';
 import { expect, test } from 'vitest';
 import { partitionId } from '../../core/identity.ts';
+import { retryWindowMs, unreadableHistory } from '../../core/linearizable/request-history.ts';
 import { systemEnv } from '../../env/system-env.ts';
-import { retryWindowMs, unreadableHistory } from '../../linearizable/core/request-history.ts';
 import { GroupCommit } from '../engines/group-commit.ts';
 import { openMemoryEngine } from '../engines/memory.ts';
 import { openRequestStore, type RequestStore } from './request-store.ts';

@@ -1,5 +1,5 @@
 /**
- * This store's request history for linearizable keys (linearizable/core/request-history.ts). Entries are written to the current
+ * This store's request history for linearizable keys (core/linearizable/request-history.ts). Entries are written to the current
  * generation and read from the last two, so old entries can be deleted without an index. Earlier releases ignore these entries.
  *
  * The layout must not change. A "key" is the bucket name, 0x00, the partition (4 bytes) and the record key's digest (8 bytes).
@@ -13,12 +13,10 @@
  */
 
 import { ByteReader, ByteWriter, varintLength } from '../../core/binary.ts';
+import type { AskedKey } from '../../core/cluster-map/voting-stores.ts';
 import { type PartitionId, partitionId } from '../../core/identity.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
-import { SharedWait } from '../../core/shared-wait.ts';
-import { digest64 } from '../../env/xxhash.ts';
-import { idLength } from '../../linearizable/core/applied-requests.ts';
-import type { AskedKey } from '../../linearizable/core/owner-query.ts';
+import { idLength } from '../../core/linearizable/applied-requests.ts';
 import {
   type HistoryChange,
   type HistoryEntry,
@@ -27,7 +25,9 @@ import {
   overlap,
   retryWindowMs,
   unreadableHistory,
-} from '../../linearizable/core/request-history.ts';
+} from '../../core/linearizable/request-history.ts';
+import { SharedWait } from '../../core/shared-wait.ts';
+import { digest64 } from '../../env/xxhash.ts';
 import type { KeyRange } from '../engine.ts';
 import { openValue, sealValue } from '../value-envelope.ts';
 import type { SharedStorage } from './store-dependencies.ts';

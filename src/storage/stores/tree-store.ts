@@ -9,7 +9,7 @@
  */
 
 import { type PartitionId, partitionId } from '../../core/identity.ts';
-import { leavesPerPartition, PartitionTree, treeHashBytes } from '../../repair/core/merkle-tree.ts';
+import { leavesPerPartition, PartitionTree, treeHashBytes } from '../../core/merkle-tree.ts';
 import { removeRange } from '../remove-range.ts';
 import { openValue, sealValue } from '../value-envelope.ts';
 import type { SharedStorage } from './store-dependencies.ts';

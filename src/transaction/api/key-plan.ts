@@ -8,6 +8,8 @@ import { equalBytes, mapKeyOf } from '../../core/bytes.ts';
 import { isSameField, type Path, valuesOf } from '../../core/crdt/fields.ts';
 import { invalid, OperationError, prefixed } from '../../core/failure.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
+import { decodeContent, encodeContent } from '../../core/linearizable/key-content.ts';
+import type { Lease, LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
 import {
   type Check,
   type Mutation,
@@ -18,16 +20,14 @@ import {
 import { ItemStatus, type Key } from '../../gen/kindred/v1/types.ts';
 import { encodeMessage } from '../../grpc-server/encode-message.ts';
 import { itemStatusOf } from '../../grpc-server/status.ts';
+import { putRejection, putValue, updatedValue } from '../../key-value/linearizable/key-changes.ts';
+import { conditionOf } from '../../key-value/linearizable/linearizable-options.ts';
 import { type NamedKey, namedKey } from '../../key-value/named-key.ts';
 import type { OperationDependencies } from '../../key-value/operation.ts';
 import { expiryOf, requireUpgrade } from '../../key-value/request-options.ts';
 import { checkValue, encodeValue } from '../../key-value/stored-value.ts';
 import { changesOf, pathOf } from '../../key-value/update-changes.ts';
-import { putRejection, putValue, updatedValue } from '../../linearizable/api/key-changes.ts';
-import { conditionOf } from '../../linearizable/api/linearizable-options.ts';
-import { decodeContent, encodeContent } from '../../linearizable/core/key-content.ts';
 import { type ChangedValue, holds } from '../../linearizable/core/key-request.ts';
-import type { Lease, LinearizableRecord } from '../../linearizable/core/linearizable-record.ts';
 import type { Evaluation, KeyPlan } from '../key-steps.ts';
 import type { TransactionKey } from '../transaction.ts';
 

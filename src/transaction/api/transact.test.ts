@@ -10,7 +10,7 @@ import {
   testBucket,
 } from '../../../test/support/grpc/client-port.ts';
 import { add, bank, check, key, put, remove } from '../../../test/support/transaction-parts.ts';
-import type { CallerRights } from '../../access/core/caller-rights.ts';
+import type { CallerRights } from '../../grpc-server/core/caller-rights.ts';
 import { reasonText } from '../../grpc-server/status.ts';
 
 type Request = Parameters<Clients['keyValue']['transact']>[0];

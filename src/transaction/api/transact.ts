@@ -1,4 +1,5 @@
 import { invalid, OperationError, tooLarge } from '../../core/failure.ts';
+import type { RequestFingerprint } from '../../core/linearizable/applied-requests.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { digest64 } from '../../env/xxhash.ts';
 import type { Duration } from '../../gen/google/protobuf/duration.ts';
@@ -7,14 +8,13 @@ import { ItemStatus, type Value } from '../../gen/kindred/v1/types.ts';
 import { encodeMessage } from '../../grpc-server/encode-message.ts';
 import type { Call } from '../../grpc-server/service.ts';
 import { itemStatusOf, StatusError } from '../../grpc-server/status.ts';
+import { bodySum, checkWriteOptions } from '../../key-value/linearizable/linearizable-options.ts';
 import { hasRequestId } from '../../key-value/operation.ts';
 import { requestIdOf } from '../../key-value/request-options.ts';
 import { encodeValue } from '../../key-value/stored-value.ts';
 import { fingerprintOf } from '../../key-value/update.ts';
 import { WriteStart } from '../../key-value/write-start.ts';
-import { bodySum, checkWriteOptions } from '../../linearizable/api/linearizable-options.ts';
-import type { RequestFingerprint } from '../../linearizable/core/applied-requests.ts';
-import type { OwnedRequest } from '../core/request-owner.ts';
+import type { TaggedRequest } from '../core/request-tag.ts';
 import { outcomes } from '../core/status-record.ts';
 import type { TransactionResult } from '../transaction.ts';
 import { type PlannedTransaction, planTransaction } from './key-plan.ts';
@@ -63,7 +63,11 @@ export function transact(
     if (!node.intents.isOpen) await node.intents.open(deadlineMs);
     const result = await node.transactions.execute(
       { ...transaction, gate, isBucketFull: node.storedBytes.isFull(bucket.name) },
-      { ...withOwner(fingerprint, call), expiries: expiriesSum(request), isIdShared: node.hasOlderMember() },
+      {
+        ...withIdentity(fingerprint, call),
+        expiries: expiriesSum(request),
+        isIdShared: node.hasOlderMember(),
+      },
     );
     return responseOf(result, request, node);
   });
@@ -122,12 +126,12 @@ function durationText({ seconds, nanos }: Duration): string {
   return `${seconds}s${nanos}`;
 }
 
-/** The owner is the caller's identity, which stays the same when its token or certificate is replaced. */
-function withOwner(fingerprint: RequestFingerprint, { rights }: Call): OwnedRequest {
+/** The caller's identity stays the same when its token or certificate is replaced. */
+function withIdentity(fingerprint: RequestFingerprint, { rights }: Call): TaggedRequest {
   const identity = rights?.describe().identity ?? '';
   if (identity === '') return fingerprint;
   const hash = digest64(Buffer.concat([fingerprint.id, Buffer.from(identity)]));
-  return { ...fingerprint, owner: Buffer.from(hash).readUInt32BE() };
+  return { ...fingerprint, identityHash: Buffer.from(hash).readUInt32BE() };
 }
 
 function mutationSum({ op }: Mutation): number {

@@ -3,8 +3,8 @@
  * is counted in ticks, so the timeouts stretch if the leader itself is starved of CPU time.
  */
 
-import type { Attempt } from '../../linearizable/core/linearizable-record.ts';
-import { abandonedMs, isOlder } from './intent.ts';
+import type { Attempt } from '../../core/linearizable/linearizable-record.ts';
+import { abandonedMs, isOlder } from '../../linearizable/core/intent.ts';
 
 export const tickMs = 20;
 /** The time between pushes, unless an older transaction is waiting. */

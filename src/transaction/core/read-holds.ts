@@ -3,9 +3,9 @@
  * Losing one can't cause a wrong result, because the read still compares two passes.
  */
 
+import type { Attempt } from '../../core/linearizable/linearizable-record.ts';
+import { isOlder } from '../../linearizable/core/intent.ts';
 import type { KeyRequest } from '../../linearizable/core/key-request.ts';
-import type { Attempt } from '../../linearizable/core/linearizable-record.ts';
-import { isOlder } from './intent.ts';
 
 interface Hold {
   readonly reader: Attempt;

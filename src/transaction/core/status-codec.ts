@@ -1,7 +1,7 @@
 /**
  * The value of a status record. Its encoding must never change:
  *
- *     u8 0                         marks an opaque value; see linearizable/key-content.ts
+ *     u8 0                         marks an opaque value; see core/linearizable/key-content.ts
  *     varint sequence, process, milliseconds
  *     varint receipts, then each:  8 bytes request ID hash, u32 body checksum, varint attempt ID, outcome, age
  *     varint decisions, then each: varint attempt ID
@@ -9,8 +9,8 @@
  */
 
 import { ByteMeter, ByteReader, type ByteSink, ByteWriter, MalformedError } from '../../core/binary.ts';
-import { idLength } from '../../linearizable/core/applied-requests.ts';
-import { readSized, writeSized } from './intent-codec.ts';
+import { idLength } from '../../core/linearizable/applied-requests.ts';
+import { readSized, writeSized } from '../../core/linearizable/intent-codec.ts';
 import { emptyStatus, type Status } from './status-record.ts';
 
 export function encodeStatus(status: Status): Uint8Array {

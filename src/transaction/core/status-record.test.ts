@@ -2,8 +2,8 @@ import { expect, test } from 'vitest';
 import { toHex } from '../../../test/support/hex.ts';
 import { MalformedError } from '../../core/binary.ts';
 import { groupedRecordKeyOf, recordKeyOf } from '../../core/layout/record-key.ts';
+import { isStatusKey, statusKeyOf } from '../../core/linearizable/status-key.ts';
 import { decodeStatus, encodeStatus } from './status-codec.ts';
-import { isStatusKey, statusKeyOf } from './status-key.ts';
 import {
   committed,
   committedStamp,

@@ -6,8 +6,8 @@
  */
 
 import { equalBytes } from '../../core/bytes.ts';
-import type { RequestFingerprint } from '../../linearizable/core/applied-requests.ts';
-import type { Attempt } from '../../linearizable/core/linearizable-record.ts';
+import type { RequestFingerprint } from '../../core/linearizable/applied-requests.ts';
+import type { Attempt } from '../../core/linearizable/linearizable-record.ts';
 
 export interface Status {
   /** The record's revision can't serve this purpose, because the revision of an absent key differs between replicas. */

@@ -7,7 +7,7 @@
  */
 
 import { mapKeyOf } from '../../core/bytes.ts';
-import type { Lease } from '../../linearizable/core/linearizable-record.ts';
+import type { Lease } from '../../core/linearizable/linearizable-record.ts';
 
 export interface AttachedKey {
   readonly recordKey: Uint8Array;

@@ -1,4 +1,4 @@
-import { deathOfEncoded } from '../../repair/core/tombstone.ts';
+import { deathOfEncoded } from '../../core/causality/record-death.ts';
 
 /**
  * Returns true if an encoded record has values, and all of them have expired. Such a record stays on disk until it is collected like a

@@ -3,9 +3,9 @@
  * start over. It drops its batch while it waits, so that it holds none of the memory that other watches need.
  */
 
-import type { CallerRights } from '../../access/core/caller-rights.ts';
 import { sleep } from '../../env/async.ts';
 import type { Env } from '../../env/env.ts';
+import type { CallerRights } from '../../grpc-server/core/caller-rights.ts';
 import type { Transfer } from '../watch-memory.ts';
 
 export interface PacedWatch {

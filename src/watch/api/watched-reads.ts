@@ -5,9 +5,9 @@ import { splitRecordKey } from '../../core/layout/record-key.ts';
 import type { GetResponse } from '../../gen/kindred/v1/kv.ts';
 import { ReadOptions } from '../../gen/kindred/v1/types.ts';
 import { StatusError } from '../../grpc-server/status.ts';
+import { stateResponse } from '../../key-value/linearizable/linearizable-reads.ts';
 import type { NamedKey } from '../../key-value/named-key.ts';
 import { decodeResult, encodeOperation, type OperationDependencies } from '../../key-value/operation.ts';
-import { stateResponse } from '../../linearizable/api/linearizable-reads.ts';
 import { readRequest } from '../../linearizable/core/key-request.ts';
 
 /** Reads a linearizable key through its leader. */

@@ -6,8 +6,8 @@ import {
   decodeLinearizableRecord,
   isDependentRecord,
   isLinearizableRecord,
-} from '../../linearizable/core/linearizable-record-codec.ts';
-import { isStatusKey } from '../../transaction/core/status-key.ts';
+} from '../../core/linearizable/linearizable-record-codec.ts';
+import { isStatusKey } from '../../core/linearizable/status-key.ts';
 
 /** Returns false if the write can't change what a client reads. */
 export function isVisibleChange(

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest';
 import { equalBytes, mapKeyOf } from '../../core/bytes.ts';
 import { partitionId } from '../../core/identity.ts';
+import { allKeys, type KeyRange, recordRangeOf } from '../../core/layout/key-range.ts';
 import { groupedRecordKeyOf, placingPart, recordKeyOf } from '../../core/layout/record-key.ts';
-import { allKeys, type KeyRange, recordRangeOf } from '../../scan/core/key-range.ts';
 import { ChangeWaits, firstKeyOf, isWatched, prefixOf, type WatchedKeys, widened } from './watched-keys.ts';
 
 const text = (from: string): Uint8Array => new TextEncoder().encode(from);

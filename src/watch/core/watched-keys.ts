@@ -1,7 +1,7 @@
 import { compareBytes, equalBytes } from '../../core/bytes.ts';
 import type { PartitionId } from '../../core/identity.ts';
+import { allKeys, isInRange, type RecordRange, recordRangeOf } from '../../core/layout/key-range.ts';
 import { bucketNameOf, placingPart, recordKeysOf } from '../../core/layout/record-key.ts';
-import { allKeys, isInRange, type RecordRange, recordRangeOf } from '../../scan/core/key-range.ts';
 import { type NameRange, RangeIndex } from './range-index.ts';
 
 export type WatchedKeys =

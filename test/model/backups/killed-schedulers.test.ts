@@ -4,8 +4,8 @@ import { objectsOf } from '../../../src/backup/repository/manifest.ts';
 import type { ListedObject, ObjectStore } from '../../../src/backup/repository/object-store.ts';
 import { Repository } from '../../../src/backup/repository/repository.ts';
 import { Scheduler } from '../../../src/backup/repository/scheduler.ts';
-import { CommandError } from '../../../src/cli/output/terminal.ts';
 import { sleep } from '../../../src/env/async.ts';
+import { CommandError } from '../../../src/toolkit/output/terminal.ts';
 import { BackupWorld, type Contents, hourMs, minuteMs, pass } from '../../support/fakes/backup-world.ts';
 import { SeededRandom } from '../../support/fakes/seeded-random.ts';
 

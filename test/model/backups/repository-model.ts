@@ -11,9 +11,9 @@
 import { isDeepStrictEqual } from 'node:util';
 import { clusterLabel } from '../../../src/backup/core/cluster-identity.ts';
 import { objectsOf, type StoredBackup } from '../../../src/backup/repository/manifest.ts';
-import { ForeignRepository } from '../../../src/backup/repository/ownership.ts';
-import { CallFailure } from '../../../src/cli/client/failure.ts';
-import { CommandError, UsageError } from '../../../src/cli/output/terminal.ts';
+import { ForeignRepository } from '../../../src/backup/repository/repository-claim.ts';
+import { CallFailure } from '../../../src/toolkit/client/failure.ts';
+import { CommandError, UsageError } from '../../../src/toolkit/output/terminal.ts';
 import { BackupWorld, type Contents, hourMs } from '../../support/fakes/backup-world.ts';
 import { SeededRandom } from '../../support/fakes/seeded-random.ts';
 

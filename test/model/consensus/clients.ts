@@ -107,8 +107,8 @@ export class Clients {
       if (node.lead !== undefined && node.lead.round > (to?.lead?.round ?? 0)) to = node;
     }
     if (to === undefined || !this.#world.chance(weather.steady)) {
-      const owner = random.pick(newestLayout.groups.at(-1) as readonly number[]);
-      to = (random.percent(50) ? this.#world.nodeWith(owner) : undefined) ?? random.pick(nodes);
+      const acceptor = random.pick(newestLayout.groups.at(-1) as readonly number[]);
+      to = (random.percent(50) ? this.#world.nodeWith(acceptor) : undefined) ?? random.pick(nodes);
     }
     if (this.#world.chance(weather.loss)) return;
     const message: Message = { kind: 'request', to, operation, attempt: operation.attempt };

@@ -1,5 +1,6 @@
 /** A randomized model of one linearizable key. `README.md` describes the faults, the checks and the assumptions. */
 
+import { serveCall } from './acceptor.ts';
 import { Clients, serveClient } from './clients.ts';
 import type { ConsensusBug } from './consensus-bugs.ts';
 import { corruptRecord, crash } from './faults.ts';
@@ -7,8 +8,7 @@ import { History } from './history.ts';
 import { nextLayout, requestNewReplicas } from './layouts.ts';
 import { takeRound } from './leader.ts';
 import type { LineageViolation } from './lineage.ts';
-import { anyOwner, collect, handOver, mend, repair, repairAll, report } from './maintenance.ts';
-import { serveCall } from './owner.ts';
+import { anyAcceptor, collect, handOver, mend, repair, repairAll, report } from './maintenance.ts';
 import { endWait, receiveResponse } from './waits.ts';
 import { type Counts, type Node, type Trace, World } from './world.ts';
 
@@ -56,7 +56,7 @@ function act(world: World, node: Node, clients: Clients): void {
   const corrupt = world.nodes.find((each) => each.held.corruptionId > 0);
   if (corrupt !== undefined && world.chance(weather.reports)) report(world, corrupt);
   if (world.chance(weather.repairs)) {
-    const to = anyOwner(world, node);
+    const to = anyAcceptor(world, node);
     if (to !== undefined) repair(world, node, to);
     if (random.percent(20)) repairAll(world, node);
   }

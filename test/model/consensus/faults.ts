@@ -1,6 +1,6 @@
 import { roundOf } from '../../../src/core/cluster-map/stamp.ts';
 import { Leadership } from '../../../src/linearizable/core/leadership.ts';
-import { type Node, newOwner, recordText, type World } from './world.ts';
+import { type Node, newAcceptor, recordText, type World } from './world.ts';
 
 /** Returns true if every earlier loss has been repaired. The model assumes one loss at a time. */
 function isWhole({ newestLayout: { step, groups }, nodes }: World): boolean {
@@ -33,8 +33,8 @@ export function crash(world: World, node: Node): void {
     node.lead = new Leadership(lead.round, lead.groups, lead.options);
   if (!isWhole(world) || !world.chance(weather.disksLost)) return;
   const store = bug === 'lost-disk-votes' ? disk.store : world.newStore();
-  node.disk = newOwner(store);
-  node.held = newOwner(store);
+  node.disk = newAcceptor(store);
+  node.held = newAcceptor(store);
   world.trace?.(`the node also loses its disk and gets the new store ${store}`);
 }
 

@@ -1,6 +1,6 @@
 /** Chooses the next layout. `test/model/growing` models how a real cluster agrees on it. */
 
-import type { Layout, OwnerState, World } from './world.ts';
+import type { AcceptorState, Layout, World } from './world.ts';
 
 export function nextLayout(world: World): void {
   const { newestLayout, weather, wanted, nodes, bug, swept } = world;
@@ -24,7 +24,7 @@ export function nextLayout(world: World): void {
       return;
     case 'cleanup': {
       // A node that has this layout rejects records that were sent under an earlier one.
-      const isDropped = ({ record, layout }: OwnerState): boolean =>
+      const isDropped = ({ record, layout }: AcceptorState): boolean =>
         record === undefined && layout === number;
       // Check the disk too, because a crash could otherwise bring the record back.
       const isClean = nodes.every(

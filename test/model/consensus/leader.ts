@@ -1,16 +1,16 @@
 /** The leader role, which acquires ballots and executes the steps yielded by the generators in `src/linearizable/core`. */
 
-import { allOwners, type OwnerGroups } from '../../../src/core/cluster-map/owner-groups.ts';
-import type { OwnerCall } from '../../../src/linearizable/core/acceptor.ts';
+import { type AcceptorGroups, allAcceptors } from '../../../src/core/cluster-map/acceptor-groups.ts';
+import type { LinearizableRecord } from '../../../src/core/linearizable/linearizable-record.ts';
 import {
+  type AcceptorsCall,
   type Asking,
   hasEnough,
-  type OwnersCall,
   type ShownState,
 } from '../../../src/linearizable/core/key-agreement.ts';
 import { Leadership, type LedKey } from '../../../src/linearizable/core/leadership.ts';
-import type { LinearizableRecord } from '../../../src/linearizable/core/linearizable-record.ts';
-import { serveCall } from './owner.ts';
+import type { AcceptorCall } from '../../../src/replica/core/acceptor.ts';
+import { serveCall } from './acceptor.ts';
 import { endWait } from './waits.ts';
 import {
   type CallMessage,
@@ -25,11 +25,11 @@ import {
 type Shown = readonly ShownState[] | undefined;
 
 export interface Query {
-  readonly call: (owner: number) => OwnerCall | PromiseCall;
+  readonly call: (acceptor: number) => AcceptorCall | PromiseCall;
   readonly record?: LinearizableRecord;
   /** The responses required. See `hasEnough`. */
   readonly needs: Parameters<typeof hasEnough>[0];
-  readonly recall?: Extract<OwnersCall, { readonly kind: 'recall' }>;
+  readonly recall?: Extract<AcceptorsCall, { readonly kind: 'recall' }>;
   readonly isForced?: boolean;
 }
 
@@ -37,7 +37,7 @@ export interface Query {
 export function askOwners(
   world: World,
   node: Node,
-  groups: OwnerGroups,
+  groups: AcceptorGroups,
   { call, record, needs, recall, isForced = false }: Query,
   end: (shown: Shown) => void,
 ): void {
@@ -52,7 +52,7 @@ export function askOwners(
   };
   node.waits.add(wait);
   const messages: CallMessage[] = [];
-  for (const store of allOwners(groups)) {
+  for (const store of allAcceptors(groups)) {
     const to = world.nodeWith(store);
     if (to === undefined) continue;
     const { process, held } = node;
@@ -93,7 +93,7 @@ export function lead<Result>(
 export function takeRound(world: World, node: Node, end?: (lead: Leadership | undefined) => void): void {
   const { groups } = world.layoutOf(node);
   const { store, promise } = node.held;
-  if (!allOwners(groups).includes(store) || node.isTakingRound) {
+  if (!allAcceptors(groups).includes(store) || node.isTakingRound) {
     end?.(undefined);
     return;
   }
@@ -163,7 +163,7 @@ function executeCall(
   world: World,
   node: Node,
   { lead: { round, groups }, key }: { readonly lead: Leadership; readonly key: LedKey },
-  call: OwnersCall,
+  call: AcceptorsCall,
   end: (shown: Shown) => void,
 ): void {
   const { bug } = world;
@@ -176,7 +176,7 @@ function executeCall(
       }
       const { record, promise } = node.held;
       const own = { stamp: record?.stamp ?? 0, floor: promise.floor, record };
-      end(allOwners(groups).map((owner) => ({ owner, ...own })));
+      end(allAcceptors(groups).map((acceptor) => ({ acceptor, ...own })));
       return;
     }
     case 'confirm':
@@ -220,7 +220,7 @@ function executeCall(
 function write(
   world: World,
   key: LedKey,
-  { record, mends }: Extract<OwnersCall, { readonly kind: 'write' }>,
+  { record, mends }: Extract<AcceptorsCall, { readonly kind: 'write' }>,
   ask: (query: Query) => void,
   end: (shown: Shown) => void,
 ): void {
@@ -243,10 +243,10 @@ function write(
   }
   world.trace?.(`sends ${recordText(sent)}`);
   ask({
-    call: (owner) => ({
+    call: (acceptor) => ({
       kind: 'write',
       stamp: sent.stamp,
-      mends: mends?.owner === owner ? mends.corruptionId : 0,
+      mends: mends?.acceptor === acceptor ? mends.corruptionId : 0,
     }),
     record: sent,
     needs: 'write',
@@ -254,13 +254,13 @@ function write(
   });
 }
 
-function areSame(one: OwnerGroups, other: OwnerGroups): boolean {
+function areSame(one: AcceptorGroups, other: AcceptorGroups): boolean {
   return (
     one === other ||
     (one.length === other.length &&
       one.every((group, at) => {
         const rest = other[at] as readonly number[];
-        return group.length === rest.length && group.every((owner, index) => owner === rest[index]);
+        return group.length === rest.length && group.every((acceptor, index) => acceptor === rest[index]);
       }))
   );
 }

@@ -1,4 +1,5 @@
-import { allOwners } from '../../../src/core/cluster-map/owner-groups.ts';
+import { allAcceptors } from '../../../src/core/cluster-map/acceptor-groups.ts';
+import type { LinearizableRecord } from '../../../src/core/linearizable/linearizable-record.ts';
 import { type Asking, floorOf, latestState, settle } from '../../../src/linearizable/core/key-agreement.ts';
 import {
   collectDeletion,
@@ -7,7 +8,6 @@ import {
   rewriteRecord,
 } from '../../../src/linearizable/core/key-maintenance.ts';
 import type { Leadership, LedKey } from '../../../src/linearizable/core/leadership.ts';
-import type { LinearizableRecord } from '../../../src/linearizable/core/linearizable-record.ts';
 import type { Clients } from './clients.ts';
 import { lead } from './leader.ts';
 import type { Message, Node, World } from './world.ts';
@@ -66,26 +66,26 @@ export function repairAll(world: World, node: Node): void {
 }
 
 /** Picks a random acceptor from the node's layout, or a node that is copying from those acceptors. */
-export function anyOwner(world: World, node: Node): Node | undefined {
+export function anyAcceptor(world: World, node: Node): Node | undefined {
   const { step, groups } = world.layoutOf(node);
   if (step === 'copy' && world.random.percent(50)) return world.nodes[world.random.pick(world.wanted)];
-  return world.nodeWith(world.random.pick(allOwners(groups)));
+  return world.nodeWith(world.random.pick(allAcceptors(groups)));
 }
 
 export function report(world: World, { held }: Node): void {
-  const { store: owner, corruptionId } = held;
+  const { store: acceptor, corruptionId } = held;
   if (corruptionId > 0)
-    world.send({ kind: 'damage', to: world.random.pick(world.nodes), owner, corruptionId });
+    world.send({ kind: 'damage', to: world.random.pick(world.nodes), acceptor, corruptionId });
 }
 
 export function mend(
   world: World,
-  { to, owner, corruptionId }: Extract<Message, { readonly kind: 'damage' }>,
+  { to, acceptor, corruptionId }: Extract<Message, { readonly kind: 'damage' }>,
 ): void {
   lead(
     world,
     to,
-    (present, key) => rewriteRecord(present, key, { owner, corruptionId }),
+    (present, key) => rewriteRecord(present, key, { acceptor, corruptionId }),
     () => undefined,
   );
 }

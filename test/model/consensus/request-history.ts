@@ -1,14 +1,14 @@
 /** An acceptor's request history. Nothing expires, because a run is shorter than the retry window. */
 
-import { requestWithId } from '../../../src/linearizable/core/applied-requests.ts';
-import type { LinearizableRecord } from '../../../src/linearizable/core/linearizable-record.ts';
-import type { OwnHistory } from '../../../src/linearizable/core/recall.ts';
+import { requestWithId } from '../../../src/core/linearizable/applied-requests.ts';
+import type { LinearizableRecord } from '../../../src/core/linearizable/linearizable-record.ts';
+import type { OwnHistory } from '../../../src/core/linearizable/request-history.ts';
 import {
   type HistoryLookup,
   historyChange,
   unreadableHistory,
-} from '../../../src/linearizable/core/request-history.ts';
-import type { Node, OwnerState, World } from './world.ts';
+} from '../../../src/core/linearizable/request-history.ts';
+import type { AcceptorState, Node, World } from './world.ts';
 
 /** Queues the change to the history that precedes replacing or removing the node's record. */
 export function extendHistory(world: World, node: Node, after: LinearizableRecord | undefined): void {
@@ -20,7 +20,7 @@ export function extendHistory(world: World, node: Node, after: LinearizableRecor
     world.enqueue(node, { evicted: [...evicted, ...change.evicted] });
 }
 
-export function lookUp({ corruptionId, evicted, gaps }: OwnerState, id: Uint8Array): HistoryLookup {
+export function lookUp({ corruptionId, evicted, gaps }: AcceptorState, id: Uint8Array): HistoryLookup {
   return corruptionId > 0 ? unreadableHistory : { found: requestWithId(evicted, id), gaps };
 }
 

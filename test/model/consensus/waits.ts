@@ -29,10 +29,10 @@ export function receiveResponse(
 
 function count(node: Node, wait: Wait, shown: ShownState): void {
   const { answered: responded, isEnough } = wait;
-  if (responded.has(shown.owner)) return;
-  responded.add(shown.owner);
+  if (responded.has(shown.acceptor)) return;
+  responded.add(shown.acceptor);
   wait.shown.push(shown);
-  if (isEnough((owner) => responded.has(owner))) endWait(node, wait, wait.shown);
+  if (isEnough((acceptor) => responded.has(acceptor))) endWait(node, wait, wait.shown);
 }
 
 /** `shown` is `undefined` if the caller times out. */

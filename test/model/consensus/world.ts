@@ -1,17 +1,17 @@
 /** The state of one run: nodes, disks, in-flight messages and the sequence of layouts. */
 
-import type { OwnerGroups } from '../../../src/core/cluster-map/owner-groups.ts';
-import type { OwnerCall, OwnerResponse } from '../../../src/linearizable/core/acceptor.ts';
-import type { AppliedRequest } from '../../../src/linearizable/core/applied-requests.ts';
-import type { ShownState } from '../../../src/linearizable/core/key-agreement.ts';
-import type { Leadership, LedKey } from '../../../src/linearizable/core/leadership.ts';
-import type { LinearizableRecord } from '../../../src/linearizable/core/linearizable-record.ts';
+import type { AcceptorGroups } from '../../../src/core/cluster-map/acceptor-groups.ts';
+import type { AppliedRequest } from '../../../src/core/linearizable/applied-requests.ts';
+import type { LinearizableRecord } from '../../../src/core/linearizable/linearizable-record.ts';
 import {
   type Leader,
   noPromise,
   type PartitionPromise,
-} from '../../../src/linearizable/core/partition-promise.ts';
-import type { HistoryGap } from '../../../src/linearizable/core/request-history.ts';
+} from '../../../src/core/linearizable/partition-promise.ts';
+import type { HistoryGap } from '../../../src/core/linearizable/request-history.ts';
+import type { ShownState } from '../../../src/linearizable/core/key-agreement.ts';
+import type { Leadership, LedKey } from '../../../src/linearizable/core/leadership.ts';
+import type { AcceptorCall, AcceptorResponse } from '../../../src/replica/core/acceptor.ts';
 import { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import { type ConsensusBug, scenariosOfBugs } from './consensus-bugs.ts';
 import { Lineage } from './lineage.ts';
@@ -22,10 +22,10 @@ import { drawWeather, type Weather } from './weather.ts';
 export interface Layout {
   readonly number: number;
   readonly step: 'settled' | 'copy' | 'joint' | 'cleanup';
-  readonly groups: OwnerGroups;
+  readonly groups: AcceptorGroups;
 }
 
-export interface OwnerState {
+export interface AcceptorState {
   /** The replica ID of the acceptor's store. */
   readonly store: number;
   /** The number of the acceptor's current layout. */
@@ -40,7 +40,7 @@ export interface OwnerState {
 }
 
 interface QueuedChange {
-  readonly change: Partial<OwnerState>;
+  readonly change: Partial<AcceptorState>;
   readonly stored: (() => void) | undefined;
 }
 
@@ -49,7 +49,7 @@ export interface Wait {
   /** The stores of the acceptors that responded successfully. */
   readonly answered: Set<number>;
   readonly shown: ShownState[];
-  readonly isEnough: (has: (owner: number) => boolean) => boolean;
+  readonly isEnough: (has: (acceptor: number) => boolean) => boolean;
   readonly countsCorrupt: boolean;
   /** The request ID that the acceptors look up in their histories. */
   readonly recalls?: Uint8Array | undefined;
@@ -65,8 +65,8 @@ export interface Node {
   /** Incremented on each restart. */
   process: number;
   /** The process's view of its state, including queued disk writes. */
-  held: OwnerState;
-  disk: OwnerState;
+  held: AcceptorState;
+  disk: AcceptorState;
   queue: QueuedChange[];
   lead: Leadership | undefined;
   isTakingRound: boolean;
@@ -90,7 +90,7 @@ export interface CallMessage {
   readonly store: number;
   /** The layout that routed the call. */
   readonly layout: number;
-  readonly call: OwnerCall | PromiseCall;
+  readonly call: AcceptorCall | PromiseCall;
   /** Set only for writes. */
   readonly record: LinearizableRecord | undefined;
   /** `undefined` if no response is expected. */
@@ -100,7 +100,7 @@ export interface CallMessage {
 }
 
 export type Response =
-  | OwnerResponse
+  | AcceptorResponse
   /** The acceptor has this newer layout. */
   | { readonly kind: 'wrong-layout'; readonly layout: number };
 
@@ -114,7 +114,7 @@ export type Message =
       readonly response: Response;
       readonly shown: ShownState;
     }
-  | { readonly kind: 'damage'; readonly to: Node; readonly owner: number; readonly corruptionId: number }
+  | { readonly kind: 'damage'; readonly to: Node; readonly acceptor: number; readonly corruptionId: number }
   | {
       readonly kind: 'request';
       readonly to: Node;
@@ -174,7 +174,7 @@ export class World {
     this.weather = drawWeather(this.random, bug && scenariosOfBugs[bug]);
     const { nodes, copies } = this.weather;
     this.#stores = nodes;
-    this.nodes = Array.from({ length: nodes }, (_, index) => newNode(index, newOwner(index + 1)));
+    this.nodes = Array.from({ length: nodes }, (_, index) => newNode(index, newAcceptor(index + 1)));
     this.wanted = this.nodes.slice(0, copies).map(({ index }) => index);
     this.layouts = [{ number: 0, step: 'settled', groups: [this.wanted.map((index) => index + 1)] }];
   }
@@ -243,13 +243,13 @@ export class World {
   }
 
   /** Applies a change in memory immediately, queues it for the disk, and calls `stored` once it is durable. */
-  change(node: Node, change: Partial<OwnerState>, stored?: () => void): void {
+  change(node: Node, change: Partial<AcceptorState>, stored?: () => void): void {
     this.enqueue(node, change, stored);
     if (!this.chance(this.weather.diskLag)) this.flush(node, node.queue.length);
   }
 
   /** Like `change`, but never flushes. A flush runs callbacks, which must not interrupt a step that has more changes to queue. */
-  enqueue(node: Node, change: Partial<OwnerState>, stored?: () => void): void {
+  enqueue(node: Node, change: Partial<AcceptorState>, stored?: () => void): void {
     Object.assign(node.held, change);
     node.queue.push({ change, stored });
   }
@@ -261,17 +261,17 @@ export class World {
   }
 }
 
-export function newOwner(store: number): OwnerState {
+export function newAcceptor(store: number): AcceptorState {
   return { store, layout: 0, promise: noPromise, record: undefined, corruptionId: 0, evicted: [], gaps: [] };
 }
 
-function newNode(index: number, owner: OwnerState): Node {
+function newNode(index: number, acceptor: AcceptorState): Node {
   return {
     index,
     isUp: true,
     process: 1,
-    held: owner,
-    disk: { ...owner },
+    held: acceptor,
+    disk: { ...acceptor },
     queue: [],
     lead: undefined,
     isTakingRound: false,

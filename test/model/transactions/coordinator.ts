@@ -1,6 +1,6 @@
 /** The node that receives a client's call. It changes status records with the production rules. */
 
-import type { Attempt } from '../../../src/linearizable/core/linearizable-record.ts';
+import type { Attempt } from '../../../src/core/linearizable/linearizable-record.ts';
 import {
   committed,
   type Decision,

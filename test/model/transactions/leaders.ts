@@ -1,7 +1,7 @@
 /** What a key's leader does about intents and leases. Every step is resent until it succeeds. */
 
-import type { Attempt } from '../../../src/linearizable/core/linearizable-record.ts';
-import { isOlder } from '../../../src/transaction/core/intent.ts';
+import type { Attempt } from '../../../src/core/linearizable/linearizable-record.ts';
+import { isOlder } from '../../../src/linearizable/core/intent.ts';
 import { committedStamp, fenced, type Status } from '../../../src/transaction/core/status-record.ts';
 import { leaseKey } from '../../checkers/strictly-serializable.ts';
 import { type KeyRecord, Partition } from './registers.ts';

@@ -1,6 +1,6 @@
 /** Linearizable keys in miniature, with one ballot for each partition and one record for each key. A counter replaces the election. */
 
-import type { Attempt } from '../../../src/linearizable/core/linearizable-record.ts';
+import type { Attempt } from '../../../src/core/linearizable/linearizable-record.ts';
 import { emptyStatus, type Status } from '../../../src/transaction/core/status-record.ts';
 import type { Content, Outcome } from '../../checkers/strictly-serializable.ts';
 import type { ModelNode, Task, World } from './world.ts';

@@ -8,7 +8,11 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     bug: 'a storage quota rejects no write to a linearizable bucket',
     repeats: 'limits that a second write path forgets to check',
     patches: [
-      { file: 'src/linearizable/api/key-changes.ts', was: 'node.storedBytes.isFull(name)', becomes: 'false' },
+      {
+        file: 'src/key-value/linearizable/key-changes.ts',
+        was: 'node.storedBytes.isFull(name)',
+        becomes: 'false',
+      },
     ],
   },
   {

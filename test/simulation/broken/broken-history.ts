@@ -2,7 +2,7 @@
 
 import type { BrokenVersion } from './broken-version.ts';
 
-const expiry = 'src/linearizable/core/expiry.ts';
+const expiry = 'src/core/linearizable/expiry.ts';
 
 export const brokenHistory: readonly BrokenVersion[] = [
   {

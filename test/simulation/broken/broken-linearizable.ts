@@ -2,13 +2,13 @@
 
 import type { BrokenVersion } from './broken-version.ts';
 
-const totals = 'src/linearizable/core/running-totals.ts';
-const acceptor = 'src/linearizable/core/acceptor.ts';
+const totals = 'src/core/linearizable/running-totals.ts';
+const acceptor = 'src/replica/core/acceptor.ts';
 const agreement = 'src/linearizable/core/key-agreement.ts';
 const leadership = 'src/linearizable/core/leadership.ts';
 const request = 'src/linearizable/core/key-request.ts';
 const serve = 'src/linearizable/core/serve-request.ts';
-const owner = 'src/linearizable/owner-client.ts';
+const client = 'src/linearizable/acceptor-client.ts';
 const promises = 'src/storage/stores/promise-store.ts';
 const reader = 'src/linearizable/quorum-read.ts';
 const records = 'src/replica/linearizable-records.ts';
@@ -46,7 +46,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     repeats: 'writes that are acknowledged before they are flushed',
     patches: [
       {
-        file: owner,
+        file: client,
         was: 'if (queued.stored === undefined) done(queued.outcome);',
         becomes: 'if (queued !== undefined) done(queued.outcome);',
       },

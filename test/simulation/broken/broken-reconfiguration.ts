@@ -186,7 +186,7 @@ export const brokenReconfiguration: readonly BrokenVersion[] = [
     profile: 'machines',
     patches: [
       {
-        file: 'src/reconfiguration/core/paxos/voters.ts',
+        file: 'src/core/cluster-map/voters.ts',
         was: 'const machines = byMachine(members);',
         becomes: 'const machines = members.map((member) => [member]);',
       },

@@ -83,7 +83,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     repeats: 'cursors that do not record their direction',
     patches: [
       {
-        file: 'src/scan/core/key-range.ts',
+        file: 'src/core/layout/key-range.ts',
         was: 'if (range.reverse === true) return { ...range, to: compareBytes(recordKey, to) < 0 ? recordKey : to };',
         becomes: '',
       },

@@ -8,7 +8,7 @@ import {
   backupRequest,
   clusterFacts,
 } from '../../../src/backup/cluster-facts.ts';
-import type { Node } from '../../../src/cli/client/client.ts';
+import type { Node } from '../../../src/toolkit/client/client.ts';
 import { releaseCommits } from '../../../tools/releases.ts';
 import { exportedValues } from '../../support/exported-values.ts';
 import { bank, key, put } from '../../support/transaction-parts.ts';

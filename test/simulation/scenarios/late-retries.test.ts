@@ -5,8 +5,8 @@
  */
 
 import { expect, test } from 'vitest';
+import { requestsMax } from '../../../src/core/linearizable/applied-requests.ts';
 import { ErrorReason, WriteOutcome } from '../../../src/gen/kindred/v1/types.ts';
-import { requestsMax } from '../../../src/linearizable/core/applied-requests.ts';
 import { releaseCommits } from '../../../tools/releases.ts';
 import { releasedProgram, thisRelease } from '../world/node-program.ts';
 import { collect, increment, keyOf, names, ttl } from './harness/requests.ts';

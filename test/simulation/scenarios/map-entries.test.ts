@@ -2,8 +2,8 @@
 
 import { expect, test } from 'vitest';
 import { MergedValue as ClientMergedValue } from '../../../clients/typescript/src/gen/kindred/v1/types.ts';
-import { mergedJson } from '../../../src/cli/output/merged-text.ts';
 import { MergedValue } from '../../../src/gen/kindred/v1/types.ts';
+import { mergedJson } from '../../../src/toolkit/output/merged-text.ts';
 import { collect, increment, keyOf } from './harness/requests.ts';
 import { locks } from './harness/settings.ts';
 import { SimulatedCluster } from './harness/simulated-cluster.ts';

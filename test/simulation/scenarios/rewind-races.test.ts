@@ -1,8 +1,8 @@
 /** A write that races with a rewind survives, and the rewind reports it. */
 
 import { expect, test } from 'vitest';
-import { itemFailure } from '../../../src/cli/client/failure.ts';
 import { ErrorReason, ItemStatus } from '../../../src/gen/kindred/v1/types.ts';
+import { itemFailure } from '../../../src/toolkit/client/failure.ts';
 import { increment, names, textOf } from './harness/requests.ts';
 import {
   assign,

@@ -2,8 +2,8 @@
 
 import { crc32 } from 'node:zlib';
 import { beforeEach, expect, test } from 'vitest';
+import { allKeys, recordRangeOf } from '../../../src/core/layout/key-range.ts';
 import { digest64 } from '../../../src/env/xxhash.ts';
-import { allKeys, recordRangeOf } from '../../../src/scan/core/key-range.ts';
 import { StreamTokens } from '../../../src/scan/core/stream-tokens.ts';
 import { watchTokenForm } from '../../../src/watch/core/resume-point.ts';
 import { clusterId } from '../world/node-config.ts';

@@ -1,10 +1,10 @@
 /** Lets the code of `kindred backup` call simulated nodes. */
 
 import type { Endpoints } from '../../../src/backup/any-node.ts';
-import type { ClusterClient, Node } from '../../../src/cli/client/client.ts';
-import { asFailure, CallFailure, itemFailure } from '../../../src/cli/client/failure.ts';
 import type { ErrorDetail } from '../../../src/gen/kindred/v1/types.ts';
 import { codeText } from '../../../src/grpc-server/status-code.ts';
+import type { ClusterClient, Node } from '../../../src/toolkit/client/client.ts';
+import { asFailure, CallFailure, itemFailure } from '../../../src/toolkit/client/failure.ts';
 
 /** Tries the nodes in order, and moves on from one that is unreachable, like `ClusterClient`. Their calls throw CallFailure. */
 export function backupEndpoints(nodes: readonly Node[]): Endpoints & Pick<ClusterClient, 'query'> {

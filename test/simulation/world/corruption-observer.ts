@@ -7,8 +7,8 @@
 
 import { crc32 } from 'node:zlib';
 import { splitRecordKey } from '../../../src/core/layout/record-key.ts';
+import { isStatusKey } from '../../../src/core/linearizable/status-key.ts';
 import { openValue } from '../../../src/storage/value-envelope.ts';
-import { isStatusKey } from '../../../src/transaction/core/status-key.ts';
 import { attemptText } from '../../checkers/attempt-text.ts';
 import { lossesOfReplicas, quorumOf } from '../../checkers/copies-left.ts';
 import type { MemoryLoss, Violation } from '../../checkers/history.ts';

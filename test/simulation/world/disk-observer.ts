@@ -7,12 +7,12 @@ import { hasClosed } from '../../../src/core/causality/closed-epochs.ts';
 import type { Version, VersionedRecord } from '../../../src/core/causality/record.ts';
 import { decodeRecord } from '../../../src/core/causality/record-codec.ts';
 import { splitRecordKey } from '../../../src/core/layout/record-key.ts';
-import { Value } from '../../../src/gen/kindred/v1/types.ts';
 import {
   decodeLinearizableRecord,
   isLinearizableRecord,
-} from '../../../src/linearizable/core/linearizable-record-codec.ts';
-import { shownRecord } from '../../../src/linearizable/core/shown-record.ts';
+} from '../../../src/core/linearizable/linearizable-record-codec.ts';
+import { shownRecord } from '../../../src/core/linearizable/shown-record.ts';
+import { Value } from '../../../src/gen/kindred/v1/types.ts';
 import { readNumber64 } from '../../../src/storage/number64.ts';
 import { openValue } from '../../../src/storage/value-envelope.ts';
 import type {

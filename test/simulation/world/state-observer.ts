@@ -6,9 +6,9 @@ import { splitRecordKey } from '../../../src/core/layout/record-key.ts';
 import {
   decodeLinearizableRecord,
   isLinearizableRecord,
-} from '../../../src/linearizable/core/linearizable-record-codec.ts';
+} from '../../../src/core/linearizable/linearizable-record-codec.ts';
+import { isStatusKey, slotOf } from '../../../src/core/linearizable/status-key.ts';
 import { openValue } from '../../../src/storage/value-envelope.ts';
-import { isStatusKey, slotOf } from '../../../src/transaction/core/status-key.ts';
 import type { StoredState } from '../../checkers/readers-change-nothing.ts';
 import { textOfKey } from '../../workload/key-text.ts';
 import { keyPrefix, type SimulatedDisk } from './simulated-disk.ts';

@@ -11,17 +11,17 @@ import {
   type LayoutChange,
   type MapMember,
 } from '../../../src/core/cluster-map/cluster-map.ts';
-import { quorumOf } from '../../../src/core/consistency-level.ts';
-import { type NodeId, nodeId, replicaId } from '../../../src/core/identity.ts';
-import type { MapVote, VoteOnMap } from '../../../src/gen/kindred/peer/v1/peer.ts';
-import { MapKeeper } from '../../../src/reconfiguration/cluster-map/map-keeper.ts';
-import { proposeMap } from '../../../src/reconfiguration/cluster-map/map-proposal.ts';
 import {
   chooseVoters,
   type Electorate,
   electorateOf,
   survivorsOf,
-} from '../../../src/reconfiguration/core/paxos/voters.ts';
+} from '../../../src/core/cluster-map/voters.ts';
+import { quorumOf } from '../../../src/core/consistency-level.ts';
+import { type NodeId, nodeId, replicaId } from '../../../src/core/identity.ts';
+import type { MapVote, VoteOnMap } from '../../../src/gen/kindred/peer/v1/peer.ts';
+import { MapKeeper } from '../../../src/reconfiguration/cluster-map/map-keeper.ts';
+import { proposeMap } from '../../../src/reconfiguration/cluster-map/map-proposal.ts';
 import { recoveredMap, recoveredNumber } from '../../../src/reconfiguration/core/recovered-map.ts';
 import type { AskMember } from '../../../src/reconfiguration/member-calls.ts';
 import { SeededRandom } from '../fakes/seeded-random.ts';

@@ -19,11 +19,11 @@ import { backUpAndPrune, type RetentionOptions } from '../../../src/backup/repos
 import { entryOf } from '../../../src/backup/repository/record-entry.ts';
 import { Repository } from '../../../src/backup/repository/repository.ts';
 import { repositoryBackup } from '../../../src/backup/repository/repository-backup.ts';
-import { CallFailure } from '../../../src/cli/client/failure.ts';
-import { CommandError } from '../../../src/cli/output/terminal.ts';
 import { nodeId } from '../../../src/core/identity.ts';
 import { hash64 } from '../../../src/env/xxhash.ts';
 import { ExportedRecord, ExportResponse } from '../../../src/gen/kindred/v1/export.ts';
+import { CallFailure } from '../../../src/toolkit/client/failure.ts';
+import { CommandError } from '../../../src/toolkit/output/terminal.ts';
 import { FakeEnv } from './fake-env.ts';
 
 export const minuteMs = 60_000;

@@ -1,6 +1,5 @@
 /** Membership changes without other nodes. Plans, layouts and the client port are real, and the test advances the phases. */
 
-import { mapWithAccess } from '../../../src/access/core/map-with-access.ts';
 import { clusterService } from '../../../src/admin/cluster-service.ts';
 import { type TopologyDependencies, topologyService } from '../../../src/admin/topology-service.ts';
 import { ClusterLayout } from '../../../src/config/cluster-layout.ts';
@@ -38,6 +37,7 @@ import {
 } from '../../../src/reconfiguration/core/change-bucket.ts';
 import { planChange } from '../../../src/reconfiguration/core/change-plan.ts';
 import { copiesLeft } from '../../../src/reconfiguration/core/copies-left.ts';
+import { mapWithAccess } from '../../../src/reconfiguration/core/map-with-access.ts';
 import { recoveredMap } from '../../../src/reconfiguration/core/recovered-map.ts';
 import type { Rejection } from '../../../src/reconfiguration/core/rejection.ts';
 import { partial } from './partial.ts';

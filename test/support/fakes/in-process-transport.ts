@@ -32,7 +32,7 @@ import {
 import { Admission } from '../../../src/grpc-server/admission.ts';
 import type { DuplexCall, DuplexListener, StreamingCall } from '../../../src/grpc-server/service.ts';
 import { StatusError } from '../../../src/grpc-server/status.ts';
-import { keyValueService } from '../../../src/key-value/key-value-service.ts';
+import { keyValueService } from '../../../src/node/key-value-service.ts';
 import { Metrics } from '../../../src/observe/metrics.ts';
 import type { CallOptions, CallResult, ClientTransport } from '../../workload/client-transport.ts';
 import { contextTokens } from '../context-tokens.ts';

@@ -1,5 +1,5 @@
 import { onTestFinished, vi } from 'vitest';
-import { ClusterClient } from '../../../src/cli/client/client.ts';
+import { ClusterClient } from '../../../src/toolkit/client/client.ts';
 
 /** `kindred status` gives each node two seconds, regardless of `--timeout`. This function lifts that limit for the current test. */
 export function waitForEveryNode(): void {

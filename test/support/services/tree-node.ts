@@ -9,17 +9,12 @@ import { type OwnerClass, stableOwnerClass } from '../../../src/core/layout/owne
 import { Placement } from '../../../src/core/layout/placement.ts';
 import { recordKeyOf, splitRecordKey } from '../../../src/core/layout/record-key.ts';
 import { partitionOf } from '../../../src/core/layout/token.ts';
+import { corruptDigest, elementHash, leafOf, leavesPerPartition } from '../../../src/core/merkle-tree.ts';
 import { unthrottled } from '../../../src/core/rate-limit/throttle.ts';
 import type { Env } from '../../../src/env/env.ts';
 import { systemEnv } from '../../../src/env/system-env.ts';
 import { loadHash64 } from '../../../src/env/xxhash.ts';
 import { ReplicaTrees } from '../../../src/repair/anti-entropy/replica-trees.ts';
-import {
-  corruptDigest,
-  elementHash,
-  leafOf,
-  leavesPerPartition,
-} from '../../../src/repair/core/merkle-tree.ts';
 import { PendingRecords } from '../../../src/replica/pending-records.ts';
 import type { RecordCache, RecordPlace } from '../../../src/replica/record-cache.ts';
 import type { StorageEngine } from '../../../src/storage/engine.ts';

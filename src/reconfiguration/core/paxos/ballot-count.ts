@@ -3,9 +3,9 @@
  * highest ballot, because that map may already have been chosen. It proposes its own map only if no voter has accepted one.
  */
 
+import { type Electorate, mayVote } from '../../../core/cluster-map/voters.ts';
 import type { NodeId } from '../../../core/identity.ts';
 import type { AcceptedMap } from './acceptor.ts';
-import { type Electorate, mayVote } from './voters.ts';
 
 export type BallotStep =
   | { readonly kind: 'prepare' }

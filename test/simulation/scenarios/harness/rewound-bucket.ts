@@ -3,11 +3,11 @@
 import { expect } from 'vitest';
 import type { KeyCalls } from '../../../../src/backup/rewind/key-calls.ts';
 import { type RewindOptions, RewindRun } from '../../../../src/backup/rewind/rewind-run.ts';
-import { itemFailure } from '../../../../src/cli/client/failure.ts';
 import { Bucket, conflictPolicyFromJSON } from '../../../../src/gen/kindred/v1/bucket.ts';
 import { ExportedRecord } from '../../../../src/gen/kindred/v1/export.ts';
 import type { Change, GetResponse } from '../../../../src/gen/kindred/v1/kv.ts';
 import { BlindWrite, ItemStatus, KeyRange, Version } from '../../../../src/gen/kindred/v1/types.ts';
+import { itemFailure } from '../../../../src/toolkit/client/failure.ts';
 import { at, collect, keyOf, names, textOf, ttl } from './requests.ts';
 import { type ClusterOptions, SimulatedCluster } from './simulated-cluster.ts';
 

@@ -1,0 +1,99 @@
+import { expect, test } from 'vitest';
+import { allWrites, type Dot } from '../../core/causality/clocks.ts';
+import { lastEpoch } from '../../core/causality/closed-epochs.ts';
+import type { Version, VersionedRecord } from '../../core/causality/record.ts';
+import { replicaId } from '../../core/identity.ts';
+import { recordProblem } from '../../transfer/core/record-problem.ts';
+import { mergeImported } from './merge-imported.ts';
+
+function dot(replica: number, counter: number, epoch = 1): Dot {
+  return { replica: replicaId(replica), epoch, counter };
+}
+
+function version(at: Dot, text: string, more: Partial<Version> = {}): Version {
+  const value = Buffer.from(text);
+  return { dot: at, clock: [], value, writtenAt: 5, expiresAt: undefined, requestId: undefined, ...more };
+}
+
+const red = version(dot(1, 1), 'red');
+const blue = version(dot(2, 1), 'blue', { writtenAt: 6 });
+const siblings: VersionedRecord = { clock: [red.dot, blue.dot], versions: [red, blue] };
+
+test('keeps writes that were made after the export', () => {
+  const green = version(dot(1, 2), 'green', { clock: siblings.clock });
+  const resolved = { clock: [green.dot, blue.dot], versions: [green] };
+  expect(mergeImported(resolved, siblings, 'siblings')).toEqual({ kind: 'contained' });
+  expect(mergeImported(siblings, resolved, 'siblings')).toEqual({ kind: 'merge', record: resolved });
+  expect(mergeImported(siblings, structuredClone(siblings), 'siblings')).toEqual({ kind: 'contained' });
+});
+
+test('a last-write-wins bucket keeps only one of the siblings', () => {
+  expect(mergeImported(undefined, siblings, 'siblings')).toEqual({ kind: 'merge', record: siblings });
+  const last = { clock: siblings.clock, versions: [blue] };
+  expect(mergeImported(undefined, siblings, 'last-write-wins')).toEqual({ kind: 'merge', record: last });
+  expect(mergeImported(last, siblings, 'last-write-wins')).toEqual({ kind: 'contained' });
+});
+
+test('rejects an edited write that the key already has, so that replicas do not diverge', () => {
+  const changes: readonly Partial<Version>[] = [
+    { value: Buffer.from('pink') },
+    { value: undefined },
+    { expiresAt: 9 },
+    { writtenAt: 7 },
+    { requestId: new Uint8Array(16) },
+  ];
+  for (const change of changes) {
+    const edited = { ...siblings, versions: [red, { ...blue, ...change }] };
+    expect(mergeImported(siblings, edited, 'siblings')).toEqual({ kind: 'differs', dot: blue.dot });
+    expect(mergeImported(undefined, edited, 'siblings').kind).toBe('merge');
+  }
+});
+
+test('recognizes the same write if one side has compacted the epochs in its clock', () => {
+  const seen = [dot(1, 3, 1), dot(1, 2, 2)];
+  const open = { clock: [...seen, blue.dot], versions: [{ ...blue, clock: seen }] };
+  const closed = {
+    clock: [dot(1, allWrites, 1), dot(1, 2, 2), blue.dot],
+    versions: [{ ...blue, clock: [dot(1, 2, 2)] }],
+  };
+  expect(mergeImported(closed, open, 'siblings')).toEqual({ kind: 'contained' });
+  expect(mergeImported(open, closed, 'siblings')).toEqual({ kind: 'merge', record: closed });
+});
+
+test('rejects a write that the compacted epochs cover but the key never had', () => {
+  // The key is a copy. Its store opened epoch 3 in the copy and continued epoch 1 in the original.
+  const old = version(dot(1, 4), 'old');
+  const copy = { clock: [dot(1, allWrites, 2), dot(1, 1, 3)], versions: [old] };
+  const next = version(dot(1, 5), 'next', { clock: [old.dot], writtenAt: 8 });
+  const exported = { clock: [next.dot], versions: [next] };
+  expect(mergeImported(copy, exported, 'siblings')).toEqual({ kind: 'forgotten', dot: next.dot });
+  expect(mergeImported(copy, exported, 'last-write-wins').kind).toBe('merge');
+
+  // Here a client has overwritten the value.
+  const latest = version(dot(1, 2, 3), 'latest', { writtenAt: 9 });
+  const replaced = { clock: [dot(1, allWrites, 2), latest.dot], versions: [latest] };
+  expect(mergeImported(replaced, exported, 'siblings')).toEqual({ kind: 'contained' });
+});
+
+test('rejects an invalid record and names the field', () => {
+  const fieldOf = (record: VersionedRecord): string | undefined => recordProblem(record)?.field;
+  expect(fieldOf(siblings)).toBeUndefined();
+  expect(fieldOf({ clock: [dot(1, allWrites, lastEpoch)], versions: [red] })).toBeUndefined();
+  expect(fieldOf({ ...siblings, clock: [] })).toBe('clock');
+  expect(fieldOf({ ...siblings, clock: [red.dot] })).toBe('versions[1].version.dot');
+  expect(fieldOf({ ...siblings, clock: [blue.dot, red.dot] })).toBe('clock.entries[1]');
+  expect(fieldOf({ ...siblings, clock: [dot(1, allWrites), dot(1, 1, 2)] })).toBe('versions[1].version.dot');
+  expect(fieldOf({ clock: [dot(1, 1), dot(1, allWrites, 2)], versions: [] })).toBe('clock.entries[1]');
+  expect(fieldOf({ clock: [dot(2, 2 ** 49)], versions: [] })).toBe('clock.entries[0]');
+  expect(fieldOf({ clock: [dot(0, 1)], versions: [] })).toBe('clock.entries[0]');
+  expect(fieldOf({ ...siblings, versions: [blue, red] })).toBe('versions[1].version.dot');
+  expect(fieldOf({ ...siblings, versions: [{ ...red, writtenAt: 0 }] })).toBe(
+    'versions[0].version.written_at',
+  );
+  expect(fieldOf({ ...siblings, versions: [{ ...red, expiresAt: -1 }] })).toBe(
+    'versions[0].version.expire_time',
+  );
+  expect(fieldOf({ ...siblings, versions: [{ ...red, clock: [dot(3, 1)] }] })).toBe(
+    'versions[0].version.clock',
+  );
+});

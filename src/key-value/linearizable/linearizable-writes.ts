@@ -1,0 +1,188 @@
+import { invalid, OperationError } from '../../core/failure.ts';
+import { encodeContent } from '../../core/linearizable/key-content.ts';
+import {
+  contextOfRevision,
+  dotOfRevision,
+  type LinearizableRecord,
+} from '../../core/linearizable/linearizable-record.ts';
+import { shownRecord } from '../../core/linearizable/shown-record.ts';
+import type {
+  DeleteRequest,
+  DeleteResponse,
+  PutRequest,
+  PutResponse,
+  TouchRequest,
+  TouchResponse,
+} from '../../gen/kindred/v1/kv.ts';
+import { ConsistencyLevel, type Value, type WriteReport } from '../../gen/kindred/v1/types.ts';
+import type { ChangedValue } from '../../linearizable/core/key-request.ts';
+import type { KeyReport, KeyResult } from '../../linearizable/key-operation.ts';
+import type { NamedKey } from '../named-key.ts';
+import { hasRequestId, type OperationRun } from '../operation.ts';
+import { expiryOf } from '../request-options.ts';
+import { encodeValue } from '../stored-value.ts';
+import { deleteRejection, putRejection, putValue, rewriteRejection } from './key-changes.ts';
+import { bodySum, expiresAt, type WriteChoices, writeChoices } from './linearizable-options.ts';
+import { stateResponse } from './linearizable-reads.ts';
+
+export async function putLinearizable(
+  request: PutRequest,
+  value: Value,
+  key: NamedKey,
+  run: OperationRun<'put'>,
+): Promise<PutResponse> {
+  const { node, how } = run;
+  if (showsValue(request)) run.requireRead();
+  // An invalid expiry is rejected before the request goes to the leader.
+  expiryOf(request.expiry, key.bucket, node.env.clock.wallMicros());
+  const encoded = encodeValue(value);
+  // The checksum is only used to recognize retries, so skip it if there is no request ID.
+  const body = hasRequestId(request) ? bodySum('put', encoded) : 0;
+  const choices = writeChoices(request, key, { tokens: node.tokens, isRetry: how.isRetry, body });
+  const content = encodeContent({ kind: 'plain', value: encoded });
+  let error: OperationError | undefined;
+  const change = (state: LinearizableRecord, _stamp: number, nowMicros: number): ChangedValue | undefined => {
+    error = putRejection(state, content, key.bucket, node);
+    return error === undefined ? putValue(state, content, request.expiry, key.bucket, nowMicros) : undefined;
+  };
+  const { condition, mark, isRetry } = choices;
+  const result = await node.keyOperations.execute(
+    run.keyOperation(key, { condition, change, mark, isRetry }),
+  );
+  if (result.kind === 'forwarded') return run.forwarded(result);
+  node.metrics.valueBytes.observe(value.data.length);
+  if (error !== undefined && result.kind === 'unchanged') throw error;
+  return writeResponse(result, choices, request.returnCurrent === true, key, run);
+}
+
+export async function deleteLinearizable(
+  request: DeleteRequest,
+  key: NamedKey,
+  run: OperationRun<'delete'>,
+): Promise<DeleteResponse> {
+  const { node, how } = run;
+  if (showsValue(request)) run.requireRead();
+  const body = bodySum('delete');
+  const choices = writeChoices(request, key, { tokens: node.tokens, isRetry: how.isRetry, body });
+  let error: OperationError | undefined;
+  const change = (state: LinearizableRecord): ChangedValue | undefined => {
+    error = deleteRejection(state, node);
+    return error === undefined ? { value: undefined, expiresAt: undefined } : undefined;
+  };
+  const result = await node.keyOperations.execute(run.keyOperation(key, { ...choices, change }));
+  if (result.kind === 'forwarded') return run.forwarded(result);
+  if (error !== undefined && result.kind === 'unchanged') throw error;
+  return writeResponse(result, choices, request.returnCurrent === true, key, run);
+}
+
+/**
+ * A touch keeps the key's revision. The TTL counts from the moment when the leader applies the touch, so a delayed renewal with the same
+ * TTL can only extend a lock.
+ */
+export async function touchLinearizable(
+  { context, expiry, options }: TouchRequest,
+  key: NamedKey,
+  run: OperationRun<'touch'>,
+): Promise<TouchResponse> {
+  const { node, how } = run;
+  const { tokens, metrics } = node;
+  const causality = { $case: 'context', value: context } as const;
+  const asked = { tokens, isRetry: how.isRetry, body: bodySum('touch') };
+  const choices = writeChoices({ causality, options }, key, asked);
+  // Use the condition only if it comes from a context. The blind write mode REJECT also implies a condition (that the key is
+  // absent), but that condition must not apply to a touch.
+  const condition = choices.from === 'context' ? choices.condition : undefined;
+  let error: OperationError | undefined;
+  const change = (state: LinearizableRecord, _stamp: number, nowMicros: number): ChangedValue | undefined => {
+    const { value } = state;
+    if (value === undefined || state.lease !== undefined) return undefined;
+    error = rewriteRejection(state, value, node);
+    if (error !== undefined) return undefined;
+    return { value, expiresAt: expiresAt(expiry, key.bucket, state, nowMicros), keepsRevision: true };
+  };
+  const result = await node.keyOperations.execute(run.keyOperation(key, { ...choices, condition, change }));
+  if (result.kind === 'forwarded') return run.forwarded(result);
+  if (result.kind === 'unchanged') {
+    if (error !== undefined) throw error;
+    const { state } = result;
+    if (state.lease !== undefined)
+      throw invalid(
+        'key',
+        'is attached to a lease, so it has no TTL of its own; touch the lease key instead',
+      );
+    if (state.value !== undefined) throw rejection('conflict', state);
+    const seen = tokens.encode(contextOfRevision(state.revision), key.recordKey);
+    return { applied: false, context: seen, report: undefined };
+  }
+  const { revision, isReplayed, report } = result;
+  if (isReplayed) metrics.replayedWrites.add();
+  return {
+    applied: true,
+    context: tokens.encode(contextOfRevision(revision), key.recordKey),
+    report: reportMessage(report, isReplayed),
+  };
+}
+
+/** Returns whether the response can reveal the key's value. */
+function showsValue({ condition, returnCurrent }: PutRequest | DeleteRequest): boolean {
+  return returnCurrent === true || condition?.test?.$case === 'data';
+}
+
+/**
+ * Builds the response to a put or delete. If the write was not applied and has no explicit condition, throws OperationError
+ * instead, because a client that sets no condition might not check `applied`.
+ */
+function writeResponse(
+  result: Exclude<KeyResult, { readonly kind: 'forwarded' }>,
+  { from }: WriteChoices,
+  returnCurrent: boolean,
+  key: NamedKey,
+  { node }: Pick<OperationRun<'put'>, 'node'>,
+): PutResponse {
+  const { tokens, metrics } = node;
+  if (result.kind === 'written') {
+    const { revision, isReplayed, report } = result;
+    if (isReplayed) metrics.replayedWrites.add();
+    return {
+      applied: true,
+      context: tokens.encode(contextOfRevision(revision), key.recordKey),
+      dot: dotOfRevision(revision),
+      report: reportMessage(report, isReplayed),
+      versionsHeld: isReplayed ? 0 : 1,
+      revision,
+    };
+  }
+  const { state, report } = result;
+  if (from !== 'condition') throw rejection(from === 'reject' ? 'key-exists' : 'conflict', state);
+  const { revision } = state;
+  return {
+    applied: false,
+    context: tokens.encode(contextOfRevision(revision), key.recordKey),
+    dot: undefined,
+    report: undefined,
+    versionsHeld: 0,
+    revision,
+    ...(returnCurrent && { current: stateResponse(state, report, false, key, node) }),
+  };
+}
+
+export function reportMessage({ acked, coordinator, mapVersion }: KeyReport, replayed: boolean): WriteReport {
+  return {
+    achieved: ConsistencyLevel.CONSISTENCY_LEVEL_LINEARIZABLE,
+    acked,
+    hinted: 0,
+    synced: acked,
+    replayed,
+    coordinator,
+    topologyEpoch: mapVersion,
+  };
+}
+
+/** Returns the error for a write that conflicts with the key's current state. The error includes the key's context. */
+export function rejection(kind: 'key-exists' | 'conflict', state: LinearizableRecord): OperationError {
+  const problem =
+    kind === 'conflict'
+      ? 'the key has changed since the context was read'
+      : 'the key already exists, and the blind write mode is REJECT';
+  return new OperationError({ kind, record: shownRecord(state), problem });
+}

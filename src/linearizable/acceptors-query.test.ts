@@ -1,0 +1,35 @@
+import { expect, test } from 'vitest';
+import { leadingNode, putOperation } from '../../test/support/services/leading-node.ts';
+import { stableOwnerClass } from '../core/layout/owner-class.ts';
+import { AcceptorsQuery, type Shown } from './acceptors-query.ts';
+
+const stamps = { stamp: 1, revision: 1 };
+
+/** Queries acceptors that initially have a newer map. Resolves with their states and the number of requests sent. */
+async function ask(needs: 'remove' | 'write'): Promise<{ readonly shown: Shown; readonly asked: number }> {
+  let asked = 0;
+  const { parts, coordinator } = leadingNode({
+    others: () => {
+      asked++;
+      return asked <= 2 ? { kind: 'wrong-layout' } : { kind: 'done', stamp: 1, floor: 0, record: undefined };
+    },
+  });
+  const key = coordinator.keyOf(putOperation.recordKey, stableOwnerClass(3));
+  const groups = parts.owners.groupsOf(key);
+  const query =
+    needs === 'remove'
+      ? ({ kind: needs, round: 1, ...stamps } as const)
+      : ({ kind: 'show', round: 1, isStampEnough: true } as const);
+  const ignore = (): void => {};
+  const options = { key, groups, needs, queryOf: () => query, deadlineMs: 1_000 };
+  const listeners = { onRejected: ignore, onCorrupt: ignore, onOwnFailure: ignore };
+  const shown = await new Promise<Shown>((resolve) => {
+    new AcceptorsQuery(parts, { ...options, ...listeners }, resolve).start();
+  });
+  return { shown, asked };
+}
+
+test('retries a query under a newer map, unless it removes a tombstone', async () => {
+  expect(await ask('write')).toMatchObject({ shown: [{ acceptor: 1 }, { acceptor: 2 }] });
+  expect(await ask('remove')).toEqual({ shown: undefined, asked: 2 });
+});

@@ -1,0 +1,49 @@
+/** Builds the key-value service. */
+
+import type { NodeContext } from '../context/node-context.ts';
+import { HotSpots } from '../core/traffic/hot-spots.ts';
+import { stuckMapReason } from '../key-value/stuck-map.ts';
+import type { ClusterState } from '../membership/build-membership.ts';
+import type { ReplicaParts } from '../replica/build-replica.ts';
+import type { ScanParts } from '../scan/build-scan.ts';
+import type { TransactionParts } from '../transaction/build-transaction.ts';
+import { type KeyValueDependencies, type KeyValueService, keyValueService } from './key-value-service.ts';
+
+export interface KeyValueParts {
+  readonly keyValue: KeyValueService;
+  readonly hotSpots: HotSpots;
+}
+
+export function buildKeyValue(
+  node: NodeContext & ClusterState & ReplicaParts & TransactionParts & ScanParts,
+  operations: Pick<
+    KeyValueDependencies,
+    'coordination' | 'keyOperations' | 'audit' | 'decodeOther' | 'confirmMap'
+  >,
+): KeyValueParts {
+  const { env, layout, store, background, metrics, admission, tracer, tokens, diskGuard, reportIncident } =
+    node;
+  const { dataTypes, groups, intents, storedBytes, transactions, scans } = node;
+  const { limits, timeouts } = node.config;
+  const hotSpots = new HotSpots(env.clock.monotonicMs());
+  // Every request reads this object, so it holds only what operations need.
+  const shared = { env, metrics, admission, tracer, tokens, diskGuard, reportIncident, hotSpots };
+  const features = { dataTypes, groups, intents, storedBytes, transactions, scans };
+  const keyValue = keyValueService(
+    {
+      ...shared,
+      ...features,
+      ...operations,
+      membersMax: node.config.dataTypes.membersMax,
+      stuckReason: () => stuckMapReason(layout, store.load),
+      hybridClock: node.clock,
+      arrivedMs: () => background.arrivedMs,
+      hasOlderMember: node.releases.hasOlderMember,
+      buckets: layout.buckets,
+      mapVersion: () => layout.version,
+      region: () => layout.region,
+    },
+    { ...timeouts, limits, pipelineOperationsMax: limits.pipelineOperationsMax },
+  );
+  return { keyValue, hotSpots };
+}

@@ -1,0 +1,70 @@
+/** The requests to an acceptor and its responses. Local and remote acceptors use the same types. */
+
+import type { AskedKey, KeyPartition } from '../../core/cluster-map/voting-stores.ts';
+import type { Leader } from '../../core/linearizable/partition-promise.ts';
+import type { HistoryLookup } from '../../core/linearizable/request-history.ts';
+import type { Queued } from './write-outcome.ts';
+
+/** Like `AcceptorCall`, but with encoded records. */
+export type AcceptorQuery =
+  /** If `recalls` is set, the acceptor also looks up that request ID in its history. */
+  | {
+      readonly kind: 'show';
+      readonly round: number;
+      readonly isStampEnough: boolean;
+      readonly recalls?: Uint8Array | undefined;
+    }
+  | { readonly kind: 'store'; readonly record: Uint8Array; readonly mends: number }
+  | {
+      readonly kind: 'remove';
+      readonly round: number;
+      readonly stamp: number;
+      readonly revision: number;
+    };
+
+export interface PromiseQuery {
+  readonly kind: 'promise';
+  readonly round: number;
+  readonly leader: Leader;
+}
+
+export type AcceptorReply =
+  | {
+      readonly kind: 'done';
+      /** The version number of the record that the acceptor held before the request, or 0. */
+      readonly stamp: number;
+      /** See `absentSince`. */
+      readonly floor: number;
+      /** Undefined if there is no record, or if it was not requested. */
+      readonly record: Uint8Array | undefined;
+      readonly history?: HistoryLookup | undefined;
+    }
+  /** See `AcceptorResponse`. `leader` is the holder of the ballot, if known. */
+  | { readonly kind: 'rejected'; readonly round: number; readonly leader: Leader | undefined }
+  /** See `HeldRecord`. */
+  | { readonly kind: 'corrupt'; readonly corruptionId: number }
+  /** The request was addressed to a store that the node no longer has. */
+  | { readonly kind: 'other-store' };
+
+/** A request to one store. A promise request applies to the key's whole partition. */
+export interface AskedAcceptor {
+  readonly key: AskedKey;
+  readonly store: number;
+  readonly query: AcceptorQuery | PromiseQuery;
+}
+
+export type AskedResponse =
+  | AcceptorReply
+  /** The acceptor uses a different cluster map and ignored the request. */
+  | { readonly kind: 'wrong-layout' }
+  /** The acceptor is reachable but overloaded, and ignored the request. */
+  | { readonly kind: 'busy' }
+  /** The acceptor may have executed the request, unless `isSent` is false. */
+  | { readonly kind: 'unanswered'; readonly isSent: boolean };
+
+/** This node's own store. Its methods throw EngineError if the storage engine fails. */
+export interface OwnRecords {
+  promise(place: KeyPartition, query: PromiseQuery): Queued<AcceptorReply>;
+  /** `isSpare` returns true if the other acceptors have enough disk space to commit without this one. */
+  response(key: AskedKey, query: AcceptorQuery, isSpare?: () => boolean): Queued<AcceptorReply>;
+}
