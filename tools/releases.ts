@@ -27,6 +27,21 @@ export const releasesWithShards: readonly Release[] = releases.slice(releases.in
 /** The commits of all earlier releases, oldest first. */
 export const untaggedReleases: readonly string[] = Object.values(releaseCommits);
 
+/** Resolves a name to a commit hash. Checkouts are cached by name, and the meaning of a name such as `HEAD~1` changes. */
+export async function hashOf(name: string): Promise<string> {
+  const { exitCode, output } = await runCommand('git', [
+    'rev-parse',
+    '--verify',
+    '--quiet',
+    `${name}^{commit}`,
+  ]);
+  if (exitCode !== 0)
+    throw new Error(
+      `${name} is not a commit in this checkout; if the clone is shallow, run git fetch --unshallow`,
+    );
+  return output.trim();
+}
+
 /**
  * Returns a folder with a release's sources. The folder is cached in `.releases` inside this checkout, so that it can use the
  * installed packages. Rejects if the commit is missing, as in a shallow clone.

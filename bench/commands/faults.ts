@@ -3,7 +3,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { SlowCause } from '../../src/gen/kindred/v1/topology.ts';
 import type { RealNode } from '../../test/support/clusters/real-cluster.ts';
-import { checkoutOfRelease } from '../../tools/releases.ts';
+import { checkoutOfRelease, hashOf } from '../../tools/releases.ts';
 import {
   type Fault,
   faultTitles,
@@ -22,7 +22,6 @@ import { atLeast, atMost } from '../report/results.ts';
 import { alternating, ratioOf } from '../report/rounds.ts';
 import { Scorecard } from '../report/scorecard.ts';
 import { type Session, say } from '../session.ts';
-import { hashOf } from './earlier.ts';
 
 export const faultRowNames = [
   'chart',

@@ -7,14 +7,13 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import type { RealNode } from '../../test/support/clusters/real-cluster.ts';
 import { root } from '../../tools/command.ts';
-import { checkoutOfRelease } from '../../tools/releases.ts';
+import { checkoutOfRelease, hashOf } from '../../tools/releases.ts';
 import { median } from '../report/median.ts';
 import { alternating, pairedRatioOf } from '../report/rounds.ts';
 import { columnTable } from '../report/table.ts';
 import { notify, type Session, say } from '../session.ts';
 import type { Cluster } from '../targets/cluster.ts';
 import { startKindred } from '../targets/cluster-kindred.ts';
-import { hashOf } from './earlier.ts';
 
 export interface RestoreOptions {
   readonly keys: number;

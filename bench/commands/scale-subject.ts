@@ -1,6 +1,6 @@
 /** The filled clusters that the rows of `bench scale` measure, each with its own Go client. */
 
-import { checkoutOfRelease } from '../../tools/releases.ts';
+import { checkoutOfRelease, hashOf } from '../../tools/releases.ts';
 import { installOrThrow } from '../real-clients/install.ts';
 import { type Figures, type Job, LoadProgram, uniformJob } from '../real-clients/load-program.ts';
 import { whole } from '../report/format.ts';
@@ -8,7 +8,6 @@ import type { Scorecard } from '../report/scorecard.ts';
 import type { Session } from '../session.ts';
 import type { Cluster } from '../targets/cluster.ts';
 import { type FilledOptions, startFilledKindred } from '../targets/filled-clusters.ts';
-import { hashOf } from './earlier.ts';
 
 export interface Context {
   readonly session: Session;

@@ -3,7 +3,7 @@
 import { readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import type { RealNode } from '../../test/support/clusters/real-cluster.ts';
-import { levelDbReleases, releaseCommits } from '../../tools/releases.ts';
+import { hashOf, levelDbReleases, releaseCommits } from '../../tools/releases.ts';
 import { createInjector } from '../faults/injector.ts';
 import { keyName } from '../load/request-template.ts';
 import { untilWarm } from '../profiling/cache-usage.ts';
@@ -18,7 +18,6 @@ import { alternating, pairedRatioOf, ratioOf } from '../report/rounds.ts';
 import { Scorecard } from '../report/scorecard.ts';
 import { notify, type Session, say } from '../session.ts';
 import { startKindred } from '../targets/cluster-kindred.ts';
-import { hashOf } from './earlier.ts';
 import { fill } from './load.ts';
 import { exportHits, growth, largeBudget, restart, smallBudget } from './scale-caches.ts';
 import {

@@ -6,15 +6,16 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { WorkProbes } from '../profiling/work-counts.ts';
 import { type CommandLine, installOrThrow } from '../real-clients/install.ts';
 import { LoadProgram, type StoreName, storedValueBytes } from '../real-clients/load-program.ts';
 import { whole } from '../report/format.ts';
 import { median } from '../report/median.ts';
-import { alternating, pairedRatioOf } from '../report/rounds.ts';
+import { alternating, type PairedRatio, pairedRatioOf } from '../report/rounds.ts';
 import { columnTable } from '../report/table.ts';
 import { notify, type Session, say } from '../session.ts';
 import { startEtcd } from '../targets/cluster-etcd.ts';
-import { linkCounts, machinesBucket, memberPids, startMachines } from '../targets/cluster-machines.ts';
+import { machinesBucket, startMachines } from '../targets/cluster-machines.ts';
 import { CpuQuota } from '../targets/cpu-quota.ts';
 import { cpuMicrosOf } from '../targets/server-process.ts';
 
@@ -68,10 +69,10 @@ export interface Point extends Figures {
   readonly cluster: ClusterShape;
   readonly row: ClientRow;
   readonly operation: 'get' | 'put';
-  /** The rate of each round. */
-  readonly rounds: readonly number[];
   /** The rate relative to the first row of the first cluster, as the median of pairs of rounds. */
-  readonly relative: number;
+  readonly relative: PairedRatio;
+  /** The CPU time per call, relative in the same way. */
+  readonly relativeCpu: number;
 }
 
 interface Subject {
@@ -96,8 +97,8 @@ const warmUpTurnsMax = 60;
 /** A turn that costs less than this fraction of the best turn so far means that V8 is still optimizing. */
 const cheaperShare = 0.95;
 const turnsWithoutGain = 2;
-/** The length of the unmeasured load under the quota, in measurement windows. */
-const settleWindows = 8;
+/** The length of the unmeasured load under the quota, as a share of the measured rounds. */
+const settleShare = 3 / 4;
 const idleSeconds = 20;
 /** The share of the machine that the quotas may add up to. */
 const coreShareMax = 0.7;
@@ -178,18 +179,17 @@ async function start(session: Session, shape: ClusterShape, resources: Disposabl
     return { endpoints, quotas, usage };
   }
   const { engine } = session;
-  const { endpoints } = await session.own(name, () => startMachines({ directory, engine, machines, shards }));
-  const pids = await memberPids(directory);
+  const probes = new WorkProbes(directory);
+  const { endpoints } = await session.own(name, () =>
+    startMachines({ directory, engine, machines, shards, probes }),
+  );
+  const { pids } = probes;
   if (pids.length !== quotas.length)
     throw new Error(`the cluster ${name} started ${pids.length} members instead of ${quotas.length}`);
   for (const [at, pid] of pids.entries()) quotas[at]?.add(pid);
   const usage = async (): Promise<Usage> => {
-    const counts = await Promise.all(pids.map((pid) => linkCounts(directory, pid)));
-    return {
-      cpuMicros: sum(pids, (pid) => cpuMicrosOf(pid) ?? Number.NaN),
-      peerCalls: sum(counts, ({ peerCalls }) => peerCalls),
-      frames: sum(counts, ({ frames }) => frames),
-    };
+    const { peerCalls, frames } = await probes.counts();
+    return { cpuMicros: sum(pids, (pid) => cpuMicrosOf(pid) ?? Number.NaN), peerCalls, frames };
   };
   return { endpoints, quotas, usage };
 }
@@ -284,7 +284,7 @@ async function measure(
     ) as [Load[], Load[]];
     // The quota makes other code paths hot, and V8 needs a while to compile them within it.
     if (cluster.system === 'kindred')
-      for (const load of own) await load.run((settleWindows * seconds) / own.length);
+      for (const load of own) await load.run((settleShare * rounds * seconds) / own.length);
     const measured = await alternating([...first, ...own], rounds, (load) => figuresOf(load, seconds, quota));
     for (const [at, { row }] of own.entries()) {
       const figures = measured[first.length + at] as Figures[];
@@ -292,14 +292,12 @@ async function measure(
       const medians = Object.fromEntries(
         names.map((name) => [name, median(figures.map((each) => each[name]))]),
       );
-      const rates = figures.map(({ perSecond }) => perSecond);
-      const relative = pairedRatioOf('perSecond', figures, measured[0]).value;
       points.push({
         cluster,
         row,
         operation,
-        rounds: rates,
-        relative,
+        relative: pairedRatioOf('perSecond', figures, measured[0]),
+        relativeCpu: pairedRatioOf('cpuMicros', figures, measured[0]).value,
         ...(medians as Record<keyof Figures, number>),
       });
     }
@@ -310,7 +308,7 @@ async function measure(
 async function figuresOf(load: Load, seconds: number, quota: number): Promise<Figures> {
   const { usage, quotas } = load.subject;
   // Let the clients adapt to this load.
-  await load.run(0.5);
+  await load.run(seconds / 4);
   const before = await usage();
   const { calls, perSecond, clientMicros } = await load.run(seconds);
   const after = await usage();
@@ -328,18 +326,18 @@ async function figuresOf(load: Load, seconds: number, quota: number): Promise<Fi
 function tableOf(points: readonly Point[]): string {
   const fixed = (figure: number): string => (Number.isNaN(figure) ? '' : figure.toFixed(2));
   const rows = points.map((point) => {
-    const { cluster, row, operation, perSecond, rounds } = point;
+    const { cluster, row, operation, perSecond, relative } = point;
     return [
       cluster.name,
       `${operation}, ${row}`,
       whole(perSecond),
-      `${whole(Math.min(...rounds))} to ${whole(Math.max(...rounds))}`,
-      fixed(point.relative),
+      fixed(relative.value),
+      Number.isFinite(relative.margin) ? `±${whole(100 * relative.margin)}%` : '',
       ...[point.cpuMicros, point.quotaPercent, point.clientMicros].map(whole),
       ...[point.peerCalls, point.frames].map(fixed),
     ];
   });
-  const rates = ['per second', 'rounds', 'relative'];
+  const rates = ['per second', 'relative', 'margin'];
   return columnTable(
     ['cluster', '', ...rates, 'CPU us', '% of quota', 'client us', 'peer calls', 'frames'],
     rows,

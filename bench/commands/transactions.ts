@@ -1,4 +1,4 @@
-/** `bench transactions` compares transactions with etcd's, and measures how soon watches report expired keys and leases. */
+/** `bench transactions` measures transactions under contention and backups, and how soon watches report expired keys and leases. */
 
 import { randomBytes } from 'node:crypto';
 import { readFileSync } from 'node:fs';
@@ -28,7 +28,7 @@ import { contention, regions } from './transaction-contention.ts';
 
 export const transactionRowNames = [
   'backups',
-  'speed',
+  'idle',
   'contention',
   'regions',
   'expiry',
@@ -54,11 +54,6 @@ interface Context extends TransactionsOptions {
 
 const linearizable = 'linearizable';
 const value = { data: randomBytes(storedValueBytes) };
-const speedTargets = [
-  { what: 'two checks and two puts', operation: 'check-and-put', callers: 48, timesEtcd: 0.2 },
-  { what: 'consistent read of two keys', operation: 'get-together', callers: 48, timesEtcd: 0.4 },
-  { what: 'orders from one stock counter', operation: 'order', callers: 12, timesEtcd: 0.5 },
-];
 const expiringKeys = 1_000;
 const ttlSeconds = 2;
 const leaseSeconds = 5;
@@ -71,7 +66,7 @@ export async function runTransactions(session: Session, options: TransactionsOpt
   );
   const nodes = cluster.nodes as Context['nodes'];
   const card = new Scorecard();
-  const rows = { backups, speed, contention, regions, expiry, lease, replay, kill };
+  const rows = { backups, idle, contention, regions, expiry, lease, replay, kill };
   await settled(nodes);
   // `backups` would save the keys of the other rows, and `kill` leaves a node down, so the order is fixed.
   for (const row of transactionRowNames.filter((name) => options.rows.includes(name)))
@@ -79,40 +74,25 @@ export async function runTransactions(session: Session, options: TransactionsOpt
   return await card.conclude(session, 'transactions', options);
 }
 
-async function speed({ session, card, cluster, keys, rounds, seconds }: Context): Promise<void> {
-  const etcdCluster = await session.cluster('etcd');
-  if (etcdCluster === undefined)
-    throw new Error('etcd is not on the PATH; bench/README.md says how to get it');
+async function idle({ session, card, cluster, keys, rounds, seconds }: Context): Promise<void> {
   const data = { bucket: linearizable, keys, valueBytes: storedValueBytes };
   await fill(cluster, { ...data, target: 'kindred' });
-  await fill(etcdCluster, { ...data, target: 'etcd' });
-  const command = await installOrThrow('go');
-  using kindred = new LoadProgram(command, 'kindred', cluster);
-  using etcd = new LoadProgram(command, 'etcd', etcdCluster);
-  const job = (operation: string, callers: number, length = seconds) => ({
+  using kindred = new LoadProgram(await installOrThrow('go'), 'kindred', cluster);
+  const job = (operation: string, callers: number, length: number) => ({
     ...uniformJob(session.directory, { ...data, seconds: length, putPercent: 0 }),
     operations: [operation],
     callers,
   });
-  await kindred.run(job('check-and-put', 48, 5 * seconds));
-  for (const { what, operation, callers, timesEtcd } of speedTargets) {
-    const sides = await alternating([kindred, etcd], rounds + 1, (program) =>
-      program.run(job(operation, callers), 1),
-    );
-    // The first round is a warm-up.
-    const ratio = ratioOf('perSecond', sides[0]?.slice(1), sides[1]?.slice(1));
-    card.add(atLeast(`${what}, ${callers} callers: rate / etcd`, ratio.value, timesEtcd, ratio.detail));
-    card.expectNoErrors(what, sides.flat());
-  }
+  await kindred.run(job('check-and-put', 48, 10 * seconds));
   // The pause lets each transaction finish its background work before the next one starts.
-  const idle = await alternating(['check-and-put', 'put'], rounds, (name) =>
+  const runs = await alternating(['check-and-put', 'put'], rounds, (name) =>
     kindred.run({ ...job(name, 1, seconds / 2), pauseMs: 5 }, 0),
   );
-  const ratio = ratioOf('p50Ms', idle[0], idle[1]);
+  const ratio = ratioOf('p50Ms', runs[0], runs[1]);
   card.add(
     atMost('idle cluster: median of a transaction / a linearizable put', ratio.value, 3, ratio.detail),
   );
-  card.expectNoErrors('idle cluster', idle.flat());
+  card.expectNoErrors('idle cluster', runs.flat());
 }
 
 async function expiry({ card, nodes }: Context): Promise<void> {

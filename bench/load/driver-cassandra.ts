@@ -138,6 +138,5 @@ function samplesOf({ mix }: LoadJob, figures: CassandraFigures): LoadSamples {
     shed: 0,
     sendLagP99Ms: 0,
     generatorCpuMicros: operations === 0 ? 0 : cpuMicros / operations,
-    slowest: [],
   };
 }

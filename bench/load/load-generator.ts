@@ -6,7 +6,6 @@
 import { LatencyHistogram } from '../../src/load/load-run.ts';
 import { kindChooser, type OperationKind } from '../commands/ycsb.ts';
 import { epochMs, type Window } from '../measurement.ts';
-import type { SlowRequest } from '../profiling/slow-causes.ts';
 import { type KeyChooser, keyChooser, seededRandom, shuffled } from './key-chooser.ts';
 import { type LoadJob, type LoadSamples, txnOperations } from './load-job.ts';
 import { openPipelineWorker } from './pipeline-worker.ts';
@@ -63,12 +62,6 @@ interface Due {
   readonly dueMs: number;
 }
 
-interface Sent extends Due {
-  readonly sentMs: number;
-  /** The index of the operation's connection. */
-  readonly worker: number;
-}
-
 class LoadGenerator {
   readonly #job: LoadJob;
   readonly #workers: readonly Worker[];
@@ -82,8 +75,6 @@ class LoadGenerator {
   readonly #sendLag = new LatencyHistogram();
   readonly #failures: Record<string, number> = {};
   readonly #messages: Record<string, string> = {};
-  /** Every request in the window, if the job reports the slowest ones. */
-  readonly #each: SlowRequest[] = [];
   #operations = 0;
   #shed = 0;
   #inFlight = 0;
@@ -204,11 +195,10 @@ class LoadGenerator {
 
   #send(worker: Worker, operation: Due): void {
     this.#inFlight++;
-    const sent = { ...operation, sentMs: epochMs(), worker: this.#workers.indexOf(worker) };
     worker.send(operation.kind, operation.key, (failure, message) => {
       this.#inFlight--;
       if (failure !== undefined && message !== undefined) this.#messages[failure] ??= message;
-      this.#responded(sent, failure);
+      this.#responded(operation, failure);
       // After a failure, a closed loop backs off so that it doesn't flood the node. An open loop keeps its rate.
       if (failure === undefined || this.#job.arrivals.kind === 'open') this.#goOn(worker);
       else setTimeout(() => this.#goOn(worker), restMs);
@@ -240,7 +230,7 @@ class LoadGenerator {
     }
   }
 
-  #responded({ kind, key, dueMs, sentMs, worker }: Sent, failure: string | undefined): void {
+  #responded({ kind, key, dueMs }: Due, failure: string | undefined): void {
     const nowMs = epochMs();
     const tookMs = nowMs - dueMs;
     // Include failed inserts, or no later key would ever be read. Reads of that key also fail, and both failures are counted.
@@ -253,10 +243,6 @@ class LoadGenerator {
     if (!this.#counts(this.#job.arrivals.kind === 'open' ? dueMs : nowMs)) return;
     this.#operations += this.#perCall;
     this.#all.add(tookMs);
-    if (this.#job.slowestShare !== undefined) {
-      const node = worker % this.#job.endpoints.length;
-      this.#each.push({ isWrite: kind !== 'read', node, dueMs, sentMs, respondedMs: nowMs });
-    }
     let histogram = this.#byKind.get(kind);
     if (histogram === undefined) {
       histogram = new LatencyHistogram();
@@ -296,14 +282,7 @@ class LoadGenerator {
       shed: this.#shed,
       sendLagP99Ms: this.#sendLag.quantileMs(0.99),
       generatorCpuMicros: this.#operations === 0 ? 0 : cpuMicros / this.#operations,
-      slowest: this.#slowest(),
     };
-  }
-
-  #slowest(): readonly SlowRequest[] {
-    const count = Math.ceil(this.#each.length * (this.#job.slowestShare ?? 0));
-    const tookMs = ({ dueMs, respondedMs }: SlowRequest): number => respondedMs - dueMs;
-    return this.#each.sort((a, b) => tookMs(b) - tookMs(a)).slice(0, count);
   }
 }
 

@@ -3,7 +3,6 @@
 import type { ConsistencyLevel, Durability } from '../../src/gen/kindred/v1/types.ts';
 import type { Mix, OperationKind } from '../commands/ycsb.ts';
 import type { Samples } from '../measurement.ts';
-import type { SlowRequest } from '../profiling/slow-causes.ts';
 
 /** The system and API that receives the load. */
 export type Target =
@@ -60,8 +59,6 @@ export interface LoadJob {
   readonly seed?: number;
   /** Deadline of each call. */
   readonly timeoutMs?: number;
-  /** The fraction of the window's slowest operations to report individually. Defaults to none. */
-  readonly slowestShare?: number;
 }
 
 export interface LoadSamples extends Samples {
@@ -80,6 +77,4 @@ export interface LoadSamples extends Samples {
   readonly sendLagP99Ms: number;
   /** The generator's CPU time per operation. */
   readonly generatorCpuMicros: number;
-  /** Sorted slowest first. See `LoadJob.slowestShare`. */
-  readonly slowest: readonly SlowRequest[];
 }

@@ -4,7 +4,12 @@ import { existsSync, watch } from 'node:fs';
 import { join } from 'node:path';
 import { epochMs } from '../measurement.ts';
 import type { Cluster } from '../targets/cluster.ts';
-import type { Span } from './slow-causes.ts';
+
+/** A period, in epoch milliseconds. */
+interface Span {
+  readonly fromMs: number;
+  readonly untilMs: number;
+}
 
 /** Returns a function that stops watching, and returns the period in which each node wrote each of its new tables. */
 export function watchTableWrites({ nodes = [] }: Cluster): () => Span[][] {

@@ -5,12 +5,13 @@ import { Client } from '../../clients/typescript/src/index.ts';
 import { Wan } from '../../src/dev/wan.ts';
 import { openLevelDbEngine } from '../../src/storage/engines/leveldb/leveldb.ts';
 import { RealCluster, type RealNode } from '../../test/support/clusters/real-cluster.ts';
-import { checkoutOfRelease } from '../../tools/releases.ts';
-import { compareWithEarlier, hashOf } from '../commands/earlier.ts';
+import { checkoutOfRelease, hashOf } from '../../tools/releases.ts';
+import { compareWithEarlier } from '../commands/earlier.ts';
 import { fill } from '../commands/load.ts';
 import { keyName } from '../load/request-template.ts';
 import { drawKeys, LoadProgram } from '../real-clients/load-program.ts';
-import { atLeast, atMost, type Result } from '../report/results.ts';
+import { atMost, type Result } from '../report/results.ts';
+import { Scorecard } from '../report/scorecard.ts';
 import { valueBytes } from './options.ts';
 import { clusterOf, nodeOptions, type Setup } from './testbed.ts';
 
@@ -51,19 +52,14 @@ export async function singleRegion(setup: Setup): Promise<Result[]> {
   const { session, options } = setup;
   const commit = await hashOf(options.commit);
   const compatibility = await rollBack(setup, await checkoutOfRelease(commit));
-  // With ten pairs of one second, two runs of the same commit differed by up to 6%, which is more than the target allows.
-  const times = options.quick
-    ? { rounds: 1, warmUpMs: 150, windowMs: 500 }
-    : { rounds: 30, warmUpMs: 300, windowMs: 2_000 };
-  const { rows, failures } = await compareWithEarlier(session, { ...times, commits: [commit] });
+  const card = new Scorecard();
+  await compareWithEarlier(session, card, {
+    commits: [commit],
+    rounds: options.quick ? 2 : 60,
+    seconds: 0.5,
+  });
   await session.stopAll();
-  return [
-    ...rows.map(({ name, commit: earlier, rate }) =>
-      atLeast(`single region: ${name} / earlier`, rate, 0.97, earlier),
-    ),
-    atMost('single region: errors', failures, 0),
-    ...compatibility,
-  ];
+  return [...card.results, ...compatibility];
 }
 
 /** Starts the earlier commit on the files that this checkout wrote. A release refuses to open a newer format. */

@@ -10,6 +10,10 @@ export class Scorecard {
   figures: object | undefined;
   readonly #results: Result[] = [];
 
+  get results(): readonly Result[] {
+    return this.#results;
+  }
+
   add(...results: readonly Result[]): void {
     for (const result of results) say(resultLine(result));
     this.#results.push(...results);

@@ -1,12 +1,10 @@
 /** Kindred machines on loopback in three zones, each with one or more shards. The members report their peer calls and frames. */
 
-import { mkdir, readdir, writeFile } from 'node:fs/promises';
-import { connect } from 'node:net';
+import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { json } from 'node:stream/consumers';
 import type { EngineKind } from '../../src/storage/engine.ts';
 import { freePortBase } from '../../tools/free-ports.ts';
-import type { LinkCounts } from '../profiling/link-probe.ts';
+import type { WorkProbes } from '../profiling/work-counts.ts';
 import { type Cluster, startAll } from './cluster.ts';
 import { responds, ServerProcess } from './server-process.ts';
 
@@ -15,6 +13,7 @@ export interface MachinesOptions {
   readonly engine: EngineKind;
   readonly machines: number;
   readonly shards: number;
+  readonly probes: WorkProbes;
 }
 
 /** The only bucket of the cluster. */
@@ -30,8 +29,8 @@ export async function startMachines({
   engine,
   machines,
   shards,
+  probes,
 }: MachinesOptions): Promise<Cluster> {
-  await mkdir(probesIn(directory), { recursive: true });
   const base = await freePortBase(machines * (shards + 1));
   const members = Array.from({ length: machines }, (_, at) => {
     const port = base + at * (shards + 1);
@@ -48,8 +47,6 @@ export async function startMachines({
   };
   // JSON is valid YAML.
   await writeFile(configPath, JSON.stringify(config));
-  const probe = new URL('../profiling/link-probe.ts', import.meta.url);
-  probe.searchParams.set('in', probesIn(directory));
   const processes = members.map(
     ({ id }) =>
       new ServerProcess({
@@ -63,7 +60,7 @@ export async function startMachines({
           ...['--data', join(directory, id), '--engine', engine],
         ],
         // Shards inherit the environment of their supervisor.
-        environment: { NODE_OPTIONS: `--import=${probe.href}` },
+        environment: { NODE_OPTIONS: probes.nodeFlag },
         logPath: join(directory, `${id}.log`),
         ipc: true,
       }),
@@ -73,17 +70,4 @@ export async function startMachines({
     processes,
     (at) => responds(`http://${host}:${members[at]?.http_port}/readyz?strict`),
   );
-}
-
-/** Returns the process IDs of all members. Supervisors aren't members. */
-export async function memberPids(directory: string): Promise<number[]> {
-  return (await readdir(probesIn(directory))).map(Number);
-}
-
-export async function linkCounts(directory: string, pid: number): Promise<LinkCounts> {
-  return (await json(connect(join(probesIn(directory), String(pid))))) as LinkCounts;
-}
-
-function probesIn(directory: string): string {
-  return join(directory, 'probes');
 }

@@ -10,7 +10,7 @@
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { complaintsOf, type MeasuredResult, plotOf, tableOf, withResults } from './membership-report.ts';
+import { complaintsOf, type MeasuredResult, tableOf, withResults } from './membership-report.ts';
 import { runMembership } from './membership-run.ts';
 
 const documents = join(import.meta.dirname, '../../docs/internals');
@@ -35,7 +35,6 @@ async function main(args: readonly string[]): Promise<number> {
   if (options.write) {
     const file = join(documents, 'gossip.md');
     await writeFile(file, withResults(await readFile(file, 'utf8'), results));
-    await writeFile(join(documents, 'membership.svg'), plotOf(results));
   }
   return results.every((result) => complaintsOf(result).length === 0) ? 0 : 1;
 }

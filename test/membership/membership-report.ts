@@ -1,7 +1,6 @@
-/** Formats membership results as a text table and an SVG plot. */
+/** Formats membership results as a text table. */
 
 import { plainTable } from '../../src/toolkit/output/table.ts';
-import { linearAxis, linePlot, logAxis, plotColors } from '../../tools/line-plot.ts';
 import type { MembershipResult } from './membership-run.ts';
 
 /** A result and its CPU cost. */
@@ -53,51 +52,6 @@ export function withResults(document: string, results: readonly MeasuredResult[]
   const to = document.indexOf(end);
   if (from < 0 || to < from) throw new Error(`the document has no ${begin} before ${end}`);
   return `${document.slice(0, from + begin.length)}\n\n\`\`\`text\n${tableOf(results)}\n\`\`\`\n\n${document.slice(to)}`;
-}
-
-/** Plots the median and worst number of gossip rounds against the cluster size on a log scale, with log2 N for reference. */
-export function plotOf(results: readonly MeasuredResult[]): string {
-  const points = results.flatMap((result) => {
-    const rounds = known(result.failures.map(({ rounds }) => rounds));
-    if (rounds.length === 0) return [];
-    return [{ nodes: result.nodes, rounds, median: median(rounds), most: Math.max(...rounds) }];
-  });
-  const x = logAxis('nodes', [1, ...results.map(({ nodes }) => nodes)]);
-  const y = linearAxis('rounds', [Math.log2(x.to), ...points.map(({ most }) => most)], 10);
-  const [teal, red] = plotColors;
-  return linePlot({
-    title: 'Rounds of gossip until every live node has heard of a failure',
-    x,
-    y,
-    series: [
-      {
-        name: 'log2 of the nodes',
-        color: '#777777',
-        style: 'dashed',
-        points: [
-          [1, 0],
-          [x.to, Math.log2(x.to)],
-        ],
-      },
-      {
-        name: 'each failure, and the slowest',
-        color: red,
-        style: 'thin',
-        points: points.map(({ nodes, most }) => [nodes, most] as const),
-      },
-      {
-        color: red,
-        style: 'dots',
-        points: points.flatMap(({ nodes, rounds }) => rounds.map((each) => [nodes, each] as const)),
-      },
-      {
-        name: 'median',
-        color: teal,
-        style: 'line',
-        points: points.map(({ nodes, median }) => [nodes, median] as const),
-      },
-    ],
-  });
 }
 
 /** Returns one line for each problem. */

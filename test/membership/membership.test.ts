@@ -1,7 +1,7 @@
 // @module-tag gate
 
 import { expect, test } from 'vitest';
-import { complaintsOf, median, plotOf, tableOf, withResults } from './membership-report.ts';
+import { complaintsOf, median, tableOf, withResults } from './membership-report.ts';
 import { runMembership } from './membership-run.ts';
 
 test.each([3, 10])('%d nodes: every live node learns of each failure in O(log N) rounds', async (nodes) => {
@@ -54,5 +54,4 @@ test('the report has a row for each size, and a plot', async () => {
   );
   expect(written).not.toContain('old');
   expect(() => withResults('nothing', [result])).toThrow('has no');
-  expect(plotOf([result])).toMatch(/^<svg (.|\n)*<\/svg>\n$/);
 });
