@@ -4,6 +4,7 @@ import type { Machine } from '../machine.ts';
 import type { Chart } from '../report/chart.ts';
 import { whole } from '../report/format.ts';
 import type { Result } from '../report/results.ts';
+import type { PairedRatio } from '../report/rounds.ts';
 import type { Versions } from '../session.ts';
 import type { Table } from './page.ts';
 
@@ -31,6 +32,15 @@ export type Format = (value: number) => string;
 
 export const times: Format = (value) => value.toFixed(2);
 export const percent: Format = (share) => `${whole(100 * share)}%`;
+
+/** The page shows only ratios that are known to within 20%. JSON saves an infinite margin as `null`. */
+export function isPrecise({ margin }: Pick<PairedRatio, 'margin'>): boolean {
+  return Number.isFinite(margin) && margin <= 0.2;
+}
+
+export function withMargin({ value, margin }: Pick<PairedRatio, 'value' | 'margin'>): string {
+  return margin === 0 ? times(value) : `${times(value)} ±${percent(margin)}`;
+}
 
 /** Keeps one decimal place of a small figure. */
 export function inUnit(unit: string): Format {

@@ -2,7 +2,7 @@
 
 import type { Point } from '../commands/scaling.ts';
 import { whole } from '../report/format.ts';
-import { inUnit, type SavedRun, type Section, times } from './saved-run.ts';
+import { isPrecise, type SavedRun, type Section, times, withMargin } from './saved-run.ts';
 
 const operations = ['get', 'put'] as const;
 /** The cluster that the estimate is for, and the share of its cores that requests may use. */
@@ -12,38 +12,29 @@ export const scalingSection: Section = {
   image: 'scaling.svg',
   tables(runs) {
     const clusters = clustersOf(runs);
+    const [reference] = clusters as [ClusterPoints];
     const kindred = clusters.filter(({ get }) => get.cluster.system === 'kindred');
-    const largest = kindred.filter((each) => coresOf(each) === Math.max(...kindred.map(coresOf)));
     return [
       [
-        [
-          'Cluster',
-          'Cores',
-          'Gets per second',
-          'Relative',
-          'CPU per get',
-          'Puts per second',
-          'Relative',
-          'CPU per put',
-        ],
+        ['Cluster', 'Cores', 'Gets', 'CPU per get', 'Puts', 'CPU per put'],
         ...clusters.map((each) => [
           nameOf(each),
           String(coresOf(each)),
-          ...operations.flatMap((operation) => {
-            const { perSecond, relative, cpuMicros } = each[operation];
-            return [whole(perSecond), times(relative), inUnit('µs')(cpuMicros)];
-          }),
+          ...operations.flatMap((name) => [withMargin(each[name].relative), times(each[name].relativeCpu)]),
         ]),
       ],
       [
-        ['If a call costs as much as on', 'Estimated gets per second', 'Estimated puts per second'],
-        ...largest.map((each) => [
-          nameOf(each),
-          ...operations.map((operation) => {
-            const perSecond = (estimate.cores * estimate.busyShare * 1e6) / each[operation].cpuMicros;
-            return whole(Number(perSecond.toPrecision(2)));
-          }),
-        ]),
+        ['Call', 'Highest measured CPU time', 'Estimated calls per second'],
+        ...operations.map((name) => {
+          const micros =
+            reference[name].cpuMicros * Math.max(...kindred.map((each) => each[name].relativeCpu));
+          const perSecond = (estimate.cores * estimate.busyShare * 1e6) / micros;
+          return [
+            name === 'get' ? 'Get' : 'Put',
+            `${whole(micros)} µs`,
+            whole(Number(perSecond.toPrecision(1))),
+          ];
+        }),
       ],
     ];
   },
@@ -59,7 +50,7 @@ export const scalingSection: Section = {
       lines: Object.values(series).map((includes) =>
         clusters
           .filter(({ get }) => includes(get))
-          .map((each) => [coresOf(each), each[operation].relative] as const),
+          .map((each) => [coresOf(each), each[operation].relative.value] as const),
       ),
     }));
     return {
@@ -78,13 +69,14 @@ export const scalingSection: Section = {
 
 type ClusterPoints = Readonly<Record<Point['operation'], Point>>;
 
-/** Returns the first row of clients for each cluster. */
+/** Returns the first row of clients for each cluster, and drops the clusters whose figures are too uncertain. */
 function clustersOf([run]: readonly SavedRun[]): ClusterPoints[] {
   const { points } = run as SavedRun<{ points: readonly Point[] }>;
-  return [...Map.groupBy(points, ({ cluster }) => cluster.name).values()].map((own) => {
+  const clusters = [...Map.groupBy(points, ({ cluster }) => cluster.name).values()].map((own) => {
     const [get, put] = operations.map((name) => own.find(({ operation }) => operation === name));
     return { get, put } as ClusterPoints;
   });
+  return clusters.filter((each) => operations.every((name) => isPrecise(each[name].relative)));
 }
 
 function coresOf({ get: { cluster } }: ClusterPoints): number {

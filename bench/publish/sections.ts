@@ -151,21 +151,6 @@ const transactions: Section = {
   tables: (runs) => [
     testTable(runs, 'Test on three nodes', [
       [
-        'Rate of transactions with two checks and two puts from 48 callers, relative to etcd',
-        /^two checks .* rate/,
-        times,
-      ],
-      [
-        'Rate of consistent reads of two keys from 48 callers, relative to etcd',
-        /^consistent read .* rate/,
-        times,
-      ],
-      [
-        'Rate of orders against one stock counter from 12 callers, relative to etcd',
-        /^orders .* rate/,
-        times,
-      ],
-      [
         'Latency of a two-key write on an idle cluster, relative to a linearizable put',
         /^idle cluster: median/,
         times,

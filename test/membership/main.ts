@@ -3,7 +3,7 @@
  *
  *   node test/membership/main.ts [--nodes 3,10,100,1000] [--seconds 60] [--seed 1] [--json] [--write]
  *
- * `--write` updates the table and plot of docs/internals/gossip.md. The exit code is 1 if a node missed a failure or declared a
+ * `--write` updates the table of docs/internals/gossip.md. The exit code is 1 if a node missed a failure or declared a
  * live node failed, and 2 if a flag is invalid.
  */
 

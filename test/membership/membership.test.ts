@@ -41,7 +41,7 @@ test('failures spread by gossip when nodes monitor only their neighbors', { tags
   expect(result.gossipFrameBytesMax).toBeLessThanOrEqual(64 * 1024);
 });
 
-test('the report has a row for each size, and a plot', async () => {
+test('the report has a row for each size', async () => {
   const result = { ...(await runMembership({ nodes: 3, seconds: 20, seed: 1 })), cpuSeconds: 1.25 };
   const lines = tableOf([result, { ...result, nodes: 1_000, failures: [] }]).split('\n');
   expect(lines).toHaveLength(3);
