@@ -1,5 +1,5 @@
 /**
- * Guarantee 1 (docs/concepts/consistency.md, "Guarantees"): an acknowledged write that was not superseded is readable after the
+ * Guarantee 1 (docs/guarantees.md): an acknowledged write that was not superseded is readable after the
  * faults, and is on every replica at the end of the run.
  *
  * A write may disappear only if a chain of superseding writes leads from it to a version that still exists. The chain is built from

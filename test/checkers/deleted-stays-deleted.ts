@@ -1,5 +1,5 @@
 /**
- * Guarantee 5 (docs/concepts/consistency.md): a deleted key stays deleted. Versions that an acknowledged delete had seen never
+ * Guarantee 5 (docs/guarantees.md): a deleted key stays deleted. Versions that an acknowledged delete had seen never
  * reappear (see `reappearance.ts`), and an expired value is never read as live.
  *
  * A blind delete at a majority level has seen every write that a read at its level must return.

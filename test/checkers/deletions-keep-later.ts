@@ -1,5 +1,5 @@
 /**
- * Checks StartDelete with `written_before` (docs/develop/expiry.md, "Delete many keys"): a value written at or after that time
+ * Checks StartDelete with `written_before` (docs/reference/keys.md, "Range deletions"): a value written at or after that time
  * survives, even if the deletion had already read its key. `KeptValues` assumes that clocks are correct, that one client writes
  * each key sequentially, and that nothing else deletes the keys.
  */

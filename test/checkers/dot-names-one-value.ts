@@ -1,5 +1,5 @@
 /**
- * Guarantee 6 (docs/concepts/consistency.md): a dot always identifies the same value (docs/internals/causality.md, "Dots, actors
+ * Guarantee 6 (docs/guarantees.md): a dot always identifies the same value (docs/internals/causality.md, "Dots, actors
  * and epochs").
  *
  * A dot has the same value, clock, timestamp and expiry time on every disk and in every response. The dot returned for a write

@@ -1,5 +1,5 @@
 /**
- * Guarantee 2 (docs/concepts/consistency.md): a write reported as NOT_APPLIED is never read or stored.
+ * Guarantee 2 (docs/guarantees.md): a write reported as NOT_APPLIED is never read or stored.
  *
  * Every value that is read or stored must come from an attempt that succeeded or had an unknown outcome. NOT_APPLIED describes one
  * attempt only, so another attempt with the same request ID can account for the value. Deletes and touches have no value and are

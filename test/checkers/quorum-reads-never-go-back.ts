@@ -1,5 +1,5 @@
 /**
- * Guarantee 4 (docs/concepts/consistency.md): consecutive QUORUM reads never go back in time, and a read of R replicas sees an
+ * Guarantee 4 (docs/guarantees.md): consecutive QUORUM reads never go back in time, and a read of R replicas sees an
  * earlier write acknowledged by W replicas if R + W > N.
  *
  * A read at a quorum or higher repairs before it responds, so as many replicas as its level requires hold its result. The second

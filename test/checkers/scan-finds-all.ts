@@ -1,5 +1,5 @@
 /**
- * Checks the scan guarantees (docs/develop/scans.md, "Guarantees"). A scan returns a key exactly once if the key was written before
+ * Checks the scan guarantees (docs/guarantees.md). A scan returns a key exactly once if the key was written before
  * the scan at an intersecting level and was not deleted. The rows of a group arrive in the requested order. Rows are recorded as
  * QUORUM reads, so the other checkers verify their contents.
  *

@@ -1,5 +1,5 @@
 /**
- * Guarantee 3 (docs/concepts/consistency.md): a version superseded by an acknowledged put or touch never returns, and neither do
+ * Guarantee 3 (docs/guarantees.md): a version superseded by an acknowledged put or touch never returns, and neither do
  * other attempts of the same request (docs/internals/causality.md, "Request ids"). See `reappearance.ts` for the rules, and
  * `deleted-stays-deleted` for deletes.
  *

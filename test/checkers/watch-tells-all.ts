@@ -1,5 +1,5 @@
 /**
- * Checks one watcher's events against the watch guarantees (docs/develop/watches.md, "Guarantees"):
+ * Checks one watcher's events against the watch guarantees (docs/reference/keys.md, "Watches"):
  *
  * - A watch reports every change or a gap, so once the replicas converge, the watcher knows the state of every key. After a gap, it
  *   starts over from the events up to `synced` or from its own reads.

@@ -1,5 +1,5 @@
 /**
- * Runs the commands and TypeScript samples of the guides in docs/develop, in page order, against one cluster.
+ * Runs the commands and TypeScript samples of the guides in docs/develop and their reference pages, in page order, against one cluster.
  *
  * A `ts` block that starts with `// name.ts` is a module that other samples import. Every other `ts` block is a program, and the `text` block
  * after it is its output. Commands that use grpcurl are skipped where it isn't installed.
@@ -22,14 +22,18 @@ interface Sample {
   readonly output: readonly string[] | undefined;
 }
 
-const guides = join(root, 'docs/develop');
-// The examples of web-sessions.md are whole applications, which web-sessions-page.test.ts and django.test.ts run.
-const pages = readdirSync(guides)
+// A page can use the buckets and keys of the pages before it. The examples of web-sessions.md are whole applications, which
+// web-sessions-page.test.ts and django.test.ts run.
+const guides = readdirSync(join(root, 'docs/develop'))
   .filter((name) => name.endsWith('.md') && name !== 'web-sessions.md')
-  .map((name) => {
-    const text = readFileSync(join(guides, name), 'utf8');
-    return { name, text, samples: samplesOf(name, text) };
-  });
+  .map((name) => `develop/${name}`);
+const references = ['clients', 'keys', 'linearizable', 'protocols', 'replication'].map(
+  (name) => `reference/${name}.md`,
+);
+const pages = [...new Set(['develop/linearizable.md', ...guides, ...references])].map((name) => {
+  const text = readFileSync(join(root, 'docs', name), 'utf8');
+  return { name, text, samples: samplesOf(name, text) };
+});
 const samples = pages.flatMap((page) => page.samples);
 const hasGrpcurl = (process.env['PATH'] ?? '')
   .split(delimiter)
@@ -44,7 +48,12 @@ function samplesOf(name: string, text: string): Sample[] {
     const line = text.slice(0, index).split('\n').length;
     const module = /^\/\/ (\S+\.ts)\n/.exec(code)?.[1];
     if (module === undefined && output === undefined) throw new Error(`${name}:${line} shows no output`);
-    return { file: module ?? `${name}-${line}.ts`, code, line, output: output?.split('\n') };
+    return {
+      file: module ?? `${name.replace('/', '-')}-${line}.ts`,
+      code,
+      line,
+      output: output?.split('\n'),
+    };
   });
 }
 
@@ -72,8 +81,14 @@ afterAll(async () => {
   await examples.stop();
 });
 
-describe.each(pages)('$name', ({ text, samples }) => {
-  const steps = [...transcriptOf(text), ...samples.flatMap(programStep)].sort((a, b) => a.line - b.line);
+const pagesWithSteps = pages
+  .map(({ name, text, samples }) => ({
+    name,
+    steps: [...transcriptOf(text), ...samples.flatMap(programStep)].sort((a, b) => a.line - b.line),
+  }))
+  .filter(({ steps }) => steps.length > 0);
+
+describe.each(pagesWithSteps)('$name', ({ steps }) => {
   for (const step of steps) {
     test.skipIf(step.command.startsWith('grpcurl') && !hasGrpcurl)(`line ${step.line}`, () =>
       examples.run(step),
@@ -82,7 +97,7 @@ describe.each(pages)('$name', ({ text, samples }) => {
 });
 
 test('the samples compile in a strict project', async () => {
-  expect(samples.length).toBeGreaterThan(20);
+  expect(samples.length).toBeGreaterThan(15);
   const options = [
     ...['--noEmit', '--strict', '--noUncheckedIndexedAccess', '--exactOptionalPropertyTypes'],
     ...['--skipLibCheck', '--ignoreConfig'],

@@ -1,14 +1,13 @@
 /**
  * Runs the examples of the READMEs, "Get started" and "Concepts" against one `kindred dev` cluster, and compares their output with the pages.
- * Only the ports and timeouts differ, and programs use the client's source instead of an installed package. The grpcurl examples are skipped if grpcurl
- * is not on the PATH.
+ * Only the ports and timeouts differ, and programs use the client's source instead of an installed package.
  *
  * @module-tag slow
  */
 
-import { existsSync, globSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { globSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { delimiter, join } from 'node:path';
+import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { freePortBase } from '../../tools/free-ports.ts';
@@ -18,12 +17,9 @@ import { Conversation } from '../support/docs/conversation.ts';
 import { Bindings, mismatch, type TranscriptStep, transcriptOf } from '../support/docs/transcript.ts';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
-/**
- * The order matters. The first page shows a table of dots, whose column widths match only in a new cluster. The last two pages kill a node.
- */
+/** The last two pages kill a node. */
 const pages = [
-  'docs/concepts/versions-and-siblings.md',
-  'docs/concepts/partitions-and-replicas.md',
+  'docs/concepts/how-kindred-works.md',
   'docs/concepts/consistency.md',
   'docs/concepts/bucket-types.md',
   'README.md',
@@ -32,9 +28,6 @@ const pages = [
   'docs/get-started/first-application.md',
 ].map((file) => ({ file, text: readFileSync(join(root, file), 'utf8') }));
 const readme = readFileSync(`${root}/README.md`, 'utf8');
-const hasGrpcurl = (process.env['PATH'] ?? '')
-  .split(delimiter)
-  .some((folder) => existsSync(join(folder, 'grpcurl')));
 
 let project: string;
 let portBase: number;
@@ -67,7 +60,7 @@ afterAll(async () => {
 describe.each(pages)('$file', ({ text }) => {
   // A page without examples fails, because Vitest rejects an empty suite.
   for (const step of transcriptOf(text)) {
-    test.skipIf(step.command.startsWith('grpcurl') && !hasGrpcurl)(`line ${step.line}`, async () => {
+    test(`line ${step.line}`, async () => {
       if (step.prompt === 'cluster') await runInCluster(step);
       else await runInShell(step);
     });
