@@ -10,11 +10,11 @@ imagePullSecrets: []
 nodes: 3
 
 # The number of shards in each pod, usually one per core. Raise the resources to match: each shard needs a core and about 700Mi. You
-# can't change this number after the cluster has data, but you can move the data to a new release. See docs/operating/deploying.md.
+# can't change this number after the cluster has data, but you can move the data to a new release. See docs/operating/kubernetes.md.
 shards: 1
 
 # Nodes that join the running cluster. They store nothing until you add them, and you must remove them from the cluster before you
-# lower this number. See docs/operating/deploying.md.
+# lower this number. See docs/operating/kubernetes.md.
 addedNodes: 0
 
 # The values of the topology.kubernetes.io/zone label across which the nodes are divided evenly. Set this if there are more nodes

@@ -410,7 +410,7 @@ export const settings = z.strictObject({
     path: text().optional(),
     /**
      * The ID of the cluster that the data directory was copied from, when you
-     * [clone a cluster](docs/operating/running.md#cloning-a-cluster). If the directory still belongs to that cluster, the node
+     * [clone a cluster](docs/reference/nodes.md#cloning-a-cluster). If the directory still belongs to that cluster, the node
      * permanently assigns it to `cluster.id`, which must be different. The setting has no effect on any other directory.
      * @default none
      */

@@ -1,4 +1,4 @@
-/** A problem that needs an operator's attention. docs/operating/monitoring.md explains each one. */
+/** A problem that needs an operator's attention. docs/reference/monitoring.md explains each one. */
 export interface Alarm {
   /** One line for `kindred status` and the log. Operators search for this text, so keep it stable. */
   readonly summary: string;

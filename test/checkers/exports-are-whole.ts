@@ -1,5 +1,5 @@
 /**
- * Checks exports and imports (docs/operating/backup.md) after the replicas have converged. An export contains what the replicas
+ * Checks exports and imports (docs/reference/backups.md) after the replicas have converged. An export contains what the replicas
  * hold. An import stores everything that it reported as merged, and nothing that wasn't sent.
  */
 

@@ -1,4 +1,4 @@
-/** The Helm chart on a real control plane with real nodes. The procedures come from docs/operating/deploying.md. */
+/** The Helm chart on a real control plane with real nodes. The procedures come from docs/operating/kubernetes.md. */
 
 import { mkdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -9,7 +9,7 @@ import { ControlPlane, type Shell } from './control-plane.ts';
 import { FakeKubelet, type ScheduledPod } from './fake-kubelet.ts';
 import { needProgram } from './tools.ts';
 
-const page = readFileSync(join(root, 'docs/operating/deploying.md'), 'utf8');
+const page = readFileSync(join(root, 'docs/operating/kubernetes.md'), 'utf8');
 const options = { tags: 'slow', timeout: 1_200_000, concurrent: true };
 const small = '--set config.cluster.partitions=64';
 const untilReady = '--wait --timeout=10m';

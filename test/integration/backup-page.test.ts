@@ -1,5 +1,6 @@
 /**
- * Runs the examples of the backup guide, the backup reference and the import guide against `kindred dev`, in order.
+ * Starts three nodes on one computer as docs/operating/running.md describes. Then runs the examples of the pages about monitoring,
+ * backups and imports against them, in order.
  *
  * @module-tag slow
  */
@@ -14,13 +15,23 @@ import { program } from '../support/clusters/program.ts';
 import { PageExamples } from '../support/docs/page-examples.ts';
 import { transcriptOf } from '../support/docs/transcript.ts';
 
-const steps = ['operating/backup.md', 'reference/backups.md', 'operating/import.md'].flatMap((page) =>
-  transcriptOf(readFileSync(join(root, 'docs', page), 'utf8')).map((step) => ({ page, ...step })),
-);
+const read = (page: string): string => readFileSync(join(root, 'docs', page), 'utf8');
+const steps = [
+  'operating/monitoring.md',
+  'operating/backup.md',
+  'reference/backups.md',
+  'internals/storage-format.md',
+  'operating/import.md',
+].flatMap((page) => transcriptOf(read(page)).map((step) => ({ page, ...step })));
+const [, config = '', command = ''] =
+  /^## Try it on one computer\n.*?```yaml\n(.*?)```.*?```sh\n(.*?)\n```/ms.exec(
+    read('operating/running.md'),
+  ) ?? [];
 /** The page tells the reader to start an empty cluster before this step. */
 const restoreIntoNewCluster = steps.find(({ command }) => /restore --repo \S+ -e /.test(command));
 const files = mkdtempSync(join(tmpdir(), 'kindred-page-files-'));
-const startCluster = (): Promise<PageExamples> => PageExamples.start({ nodes: 3, data: '.kindred/dev' });
+const startCluster = (): Promise<PageExamples> =>
+  PageExamples.start({ nodes: 3, data: './data', server: { config, command } });
 /** The page's label for the lost cluster. The real one is random. */
 const pageLabel = 'dev/3fa9c2d1';
 let examples: PageExamples;
@@ -40,10 +51,10 @@ afterAll(async () => {
   rmSync(files, { recursive: true });
 });
 
-test('the pages include examples of backup, restore, export and import', () => {
+test('the pages include examples of status, backup, restore, export and import', () => {
   const commands = steps.map(({ command }) => command).join('\n');
-  for (const name of ['backup', 'restore', 'export', 'import'])
-    expect(commands).toContain(`npx kindred ${name} `);
+  for (const name of ['status', 'backup', 'restore', 'export', 'import'])
+    expect(commands).toContain(`kindred ${name}`);
   for (const option of ['--list', '--settings', '--check', `--take-over ${pageLabel}`])
     expect(commands).toContain(`/repository ${option}`);
   expect(restoreIntoNewCluster).toBeDefined();

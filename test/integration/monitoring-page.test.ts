@@ -1,4 +1,4 @@
-/** docs/operating/monitoring.md must explain every alarm in the source code and every alert in the Prometheus rules. */
+/** docs/reference/monitoring.md must explain every alarm in the source code and every alert in the Prometheus rules. */
 
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -6,8 +6,8 @@ import { expect, test } from 'vitest';
 
 const root = join(import.meta.dirname, '../..');
 const read = (path: string): string => readFileSync(join(root, path), 'utf8');
-const page = read('docs/operating/monitoring.md');
-const alarmSection = page.slice(page.indexOf('\n## Alarms\n'));
+const page = read('docs/reference/monitoring.md');
+const alarmSection = page.slice(page.indexOf('\n## Alarms\n'), page.indexOf('\n## Traces\n'));
 
 /** A top-level function, a string constant, a getter or a private method. */
 interface Declaration {
@@ -106,7 +106,7 @@ test('finds a new alarm even if its text comes from another function', () => {
 
 test('the page lists exactly the Prometheus alerts, with their severities', () => {
   const rules = read('deploy/monitoring/alerts.yaml').matchAll(/- alert: (\w+).*?severity: (\w+)/gs);
-  const rows = page.matchAll(/^\| `(Kindred\w+)` \| (\w+) \|/gm);
+  const rows = page.matchAll(/^\| \[`(Kindred\w+)`\]\(\S+\) \| (\w+) \|/gm);
   const entries = (matches: Iterable<RegExpMatchArray>): string[] =>
     [...matches].map(([, name, severity]) => `${name} ${severity?.toLowerCase()}`).sort();
   expect(entries(rows)).toEqual(entries(rules));

@@ -1,5 +1,5 @@
 /**
- * Runs the examples of the monitoring, troubleshooting and disaster recovery pages in order, against one `kindred dev` cluster.
+ * Runs the examples of the troubleshooting and disaster recovery pages in order, against one `kindred dev` cluster.
  *
  * @module-tag slow
  */
@@ -19,7 +19,6 @@ afterAll(() => examples.stop());
 
 // Disaster recovery comes last, because it replaces two of the nodes.
 describe.each([
-  ['monitoring.md', 'kindred status'],
   ['troubleshooting.md', 'kill n3'],
   ['disaster-recovery.md', 'cluster recover'],
 ])('%s', (name, mainCommand) => {

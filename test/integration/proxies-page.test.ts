@@ -15,6 +15,7 @@ import { Conversation } from '../support/docs/conversation.ts';
 import { call, headOf, keyOf, RawConnection, send } from '../support/http/http-client.ts';
 
 const page = readFileSync(new URL('../../docs/operating/proxies.md', import.meta.url), 'utf8');
+const pathPrefix = '### Use a path prefix';
 
 interface Proxy {
   /** The name of the program, and the language of its code block on the page. */
@@ -55,12 +56,28 @@ beforeAll(async () => {
 });
 afterAll(() => cluster.stop());
 
-/** Returns the page's configuration with this test's ports substituted. `httpPort` replaces the HTTP ports of all nodes. */
-function blockOf({ name }: Proxy, proxyPort: number, section: string, httpPort?: number): string {
-  const block = new RegExp(`^\`\`\`${name}\\n(.*?)^\`\`\``, 'ms').exec(
+/** Returns the first code block in a language after `section`. */
+function codeAfter(section: string, language: string): string {
+  const block = new RegExp(`^\`\`\`${language}\\n(.*?)^\`\`\``, 'ms').exec(
     page.slice(page.indexOf(section)),
   )?.[1];
-  if (block === undefined) throw new Error(`the page has no ${name} block`);
+  if (block === undefined) throw new Error(`the page has no ${language} block`);
+  return block;
+}
+
+/** Applies the changes that the page lists for a path prefix to its HTTP configuration. */
+function withPathPrefix(): string {
+  let block = codeAfter('## The HTTP API', 'nginx');
+  for (const [, before = '', after = ''] of codeAfter(pathPrefix, 'diff').matchAll(/^-(.*)\n\+(.*)$/gm)) {
+    expect(block).toContain(before);
+    block = block.replace(before, () => after);
+  }
+  return codeAfter(pathPrefix, 'nginx') + block;
+}
+
+/** Returns the page's configuration with this test's ports substituted. `httpPort` replaces the HTTP ports of all nodes. */
+function blockOf({ name }: Proxy, proxyPort: number, section: string, httpPort?: number): string {
+  const block = section === pathPrefix ? withPathPrefix() : codeAfter(section, name);
   expect(new Set(block.match(/[\w.]+(?=:\d)/g))).toEqual(new Set(['127.0.0.1']));
   const ports = new Map([['8400', proxyPort]]);
   for (const [index, { node }] of cluster.nodes.entries()) {
@@ -122,7 +139,7 @@ test('a large put from the console and a watch pass through nginx over HTTP', as
 });
 
 test('the API and its OpenAPI document work under a path prefix', async (context) => {
-  const port = await startProxy(proxies[0] as Proxy, '### Use a path prefix', context);
+  const port = await startProxy(proxies[0] as Proxy, pathPrefix, context);
   const documentPath = '/kindred/v1/openapi.json';
   await expect.poll(() => send(port, documentPath)).toMatchObject({ status: 200 });
   const { servers } = (await send(port, documentPath)).json;
@@ -145,7 +162,7 @@ test('the API and its OpenAPI document work under a path prefix', async (context
 
 test.for([
   { section: '## The HTTP API', prefix: '' },
-  { section: '### Use a path prefix', prefix: '/kindred' },
+  { section: pathPrefix, prefix: '/kindred' },
 ])(
   'nginx makes an EventSource reconnect while the nodes are down: $section',
   async ({ section, prefix }, context) => {

@@ -1,6 +1,6 @@
 /**
- * Validates the configurations and server commands of docs/operating/running.md. They refer to other machines, so no node is
- * started.
+ * Validates the configurations and server commands of docs/operating/running.md that refer to other machines, without starting a
+ * node. backup-page.test.ts starts the page's cluster for one computer.
  */
 
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -17,11 +17,12 @@ function findAll(name: string, pattern: RegExp): string[] {
   return readFileSync(join(root, 'docs/operating', name), 'utf8').match(pattern) ?? [];
 }
 
-const serverArguments = /(?<=^kindred )server .*$/gm;
-const [threeNodes = '', withShards = ''] = findAll('running.md', /(?<=^```yaml\n).*?(?=^```)/gms);
-const [startOne = ''] = findAll('running.md', serverArguments);
-const startMachine = findAll('running.md', serverArguments).find((text) => text.endsWith('--node a')) ?? '';
-const [joinCluster = ''] = findAll('growing.md', serverArguments);
+const yamlBlocks = /(?<=^```yaml\n).*?(?=^```)/gms;
+const serverArguments = /(?<=^kindred |`kindred )server [^`\n]*/gm;
+const [threeNodes = '', , withShards = ''] = findAll('running.md', yamlBlocks);
+const [startOne = '', , startMachine = ''] = findAll('running.md', serverArguments);
+const [withRegions = ''] = findAll('regions.md', yamlBlocks);
+const [joinCluster = ''] = findAll('growing.md', /(?<=`kindred )server --join [^`]*/g);
 
 test.each([
   ['three nodes', threeNodes, startOne, { node: 'n1', members: { length: 3 } }],
@@ -36,6 +37,12 @@ test.each([
     threeNodes,
     `${joinCluster} --config shop-eu.yaml`,
     { node: 'n4', members: [{ zone: 'rack-d' }], join: [{ host: '10.0.0.1' }] },
+  ],
+  [
+    'two regions, as in regions.md',
+    withRegions,
+    'server --config shop-eu.yaml --node u1',
+    { node: 'u1', members: { length: 6 } },
   ],
 ])('%s', async (_name, file, command, expected) => {
   const path = join(directory, 'shop-eu.yaml');

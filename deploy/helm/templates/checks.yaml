@@ -32,7 +32,7 @@
 {{- if and $deployed.members (not (has (include "kindred.config" . | sha256sum) $readyConfigs)) }}
 {{- $shards := (first $deployed.members).shards | default 1 | int }}
 {{- if ne $shards (include "kindred.shards" . | default 1 | int) }}
-{{- fail (printf "shards can't change after the cluster has formed, because the pods couldn't use their data. Keep shards=%d. To use another number, install a second release and restore a backup into it. See 'Change the number of shards' in docs/operating/deploying.md" $shards) }}
+{{- fail (printf "shards can't change after the cluster has formed, because the pods couldn't use their data. Keep shards=%d. To use another number, install a second release and restore a backup into it. See 'Change the number of shards' in docs/operating/kubernetes.md" $shards) }}
 {{- end }}
 {{- end }}
 {{- range $set := include "kindred.sets" . | fromJsonArray }}

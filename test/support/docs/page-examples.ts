@@ -3,10 +3,11 @@
  * so read-only commands are retried until their output matches the page.
  */
 
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'vitest';
+import { parse, stringify } from 'yaml';
 import { freePortBase } from '../../../tools/free-ports.ts';
 import { program } from '../clusters/program.ts';
 import { devSettled } from '../clusters/settled.ts';
@@ -15,6 +16,7 @@ import { Shell } from './shell.ts';
 import { Bindings, mismatch, type TranscriptStep } from './transcript.ts';
 
 const withinMs = 60_000;
+const usualPorts = { client_port: 7400, peer_port: 7500, http_port: 7600 };
 
 export interface PageOptions {
   /** The number of nodes that `kindred dev` starts, in each region if there are regions. */
@@ -25,6 +27,13 @@ export interface PageOptions {
   readonly nodesMax?: number;
   /** The data directory used in the page. */
   readonly data: string;
+  /** Starts the nodes with a page's `kindred server` command and its configuration file, instead of `kindred dev`. */
+  readonly server?: ServerExample;
+}
+
+export interface ServerExample {
+  readonly command: string;
+  readonly config: string;
 }
 
 /** A cluster and a shell for one page. Translates the page's default ports and fixed directory to the cluster's own. */
@@ -40,11 +49,7 @@ export class PageExamples {
     this.#page = page;
     this.#portBase = portBase;
     this.#data = mkdtempSync(join(tmpdir(), 'kindred-page-'));
-    const nodes = ['--nodes', String(page.nodes), '--data', this.#data, '--port-base', String(portBase)];
-    if (page.regions !== undefined) nodes.push('--regions', page.regions);
-    this.#cluster = new Conversation(process.execPath, [program, 'dev', '--commands', ...nodes], {
-      NO_COLOR: '1',
-    });
+    this.#cluster = page.server === undefined ? this.#startDev() : this.#startServer(page.server);
     this.#shell = new Shell({
       KINDRED_ENDPOINT: `127.0.0.1:${portBase}`,
       NO_COLOR: '1',
@@ -55,7 +60,8 @@ export class PageExamples {
 
   static async start(page: PageOptions): Promise<PageExamples> {
     const examples = new PageExamples(page, await freePortBase(page.nodesMax ?? page.nodes));
-    await examples.#cluster.until((line) => line.startsWith('Kindred is ready'), 0);
+    if (page.server === undefined)
+      await examples.#cluster.until((line) => line.startsWith('Kindred is ready'), 0);
     await devSettled(examples.#portBase, page.nodes * (page.regions?.split(',').length ?? 1));
     return examples;
   }
@@ -72,6 +78,24 @@ export class PageExamples {
       await this.#cluster.end('SIGTERM');
       rmSync(this.#data, { recursive: true, force: true });
     }
+  }
+
+  #startDev(): Conversation {
+    const { nodes, regions } = this.#page;
+    const flags = ['--nodes', String(nodes), '--data', this.#data, '--port-base', String(this.#portBase)];
+    if (regions !== undefined) flags.push('--regions', regions);
+    return new Conversation(process.execPath, [program, 'dev', '--commands', ...flags], { NO_COLOR: '1' });
+  }
+
+  #startServer({ command, config }: ServerExample): Conversation {
+    const settings = parse(config);
+    for (const member of settings.members) {
+      for (const [name, usual] of Object.entries(usualPorts))
+        member[name] = (member[name] ?? usual) - usualPorts.client_port + this.#portBase;
+    }
+    const [, file = ''] = /--config (\S+)/.exec(command) ?? [];
+    writeFileSync(join(this.#data, file), stringify(settings));
+    return new Conversation('bash', ['-c', `cd ${this.#data} && ${this.#toCluster(command)}`], {});
   }
 
   async #runInShell(step: TranscriptStep): Promise<void> {
@@ -106,9 +130,9 @@ export class PageExamples {
         })
         .replaceAll(this.#page.data, this.#data)
         // A background job must be the node itself, so that it receives the shell's signals.
-        .replaceAll('npx kindred server', 'exec npx kindred server')
+        .replace(/^(?:npx )?kindred server/, 'exec kindred server')
         // The bundle starts several times faster. tour.test.ts runs the real npx.
-        .replaceAll('npx kindred', `${process.execPath} ${program}`)
+        .replaceAll(/npx kindred|(?<=^|^exec |\$\(|\| )kindred(?= )/g, `${process.execPath} ${program}`)
     );
   }
 
@@ -126,7 +150,8 @@ export class PageExamples {
  */
 function mayBeRepeated({ command }: TranscriptStep): boolean {
   return (
-    /^npx kindred (status|get|divergence|repair|region wait|cluster (status|plan|recover))/.test(command) ||
-    /^curl -s "\$KEYS\?[^"]*"$/.test(command)
+    /^(npx )?kindred (status|get|divergence|repair|region wait|cluster (status|plan|recover))/.test(
+      command,
+    ) || /^curl -s "\$KEYS\?[^"]*"$/.test(command)
   );
 }
