@@ -13,6 +13,24 @@ test('api.md is up to date', async () => {
 });
 
 test('every field and enum value has a description', () => {
-  const lines = apiReference().join('\n').split('\n');
-  expect(lines.filter((line) => line.endsWith('|  |'))).toEqual([]);
+  const items =
+    apiReference()
+      .join('\n')
+      .match(/^ *- \*\*.*/gm) ?? [];
+  expect(items.length).toBeGreaterThan(700);
+  expect(items.filter((item) => item.endsWith('): '))).toEqual([]);
+});
+
+test('the application API comes first, and links only to its own types', () => {
+  const [, application = '', administration = ''] = apiReference()
+    .join('\n')
+    .split(/^## \w+ API$/m);
+  const anchors = [...application.matchAll(/^#+ (.*)/gm)].map(([, heading = '']) =>
+    heading.toLowerCase().replaceAll('.', ''),
+  );
+  const fieldTypes = [...application.matchAll(/\(#(\w+)\)\): /g)].map(([, anchor = '']) => anchor);
+  expect(fieldTypes).toContain('readoptions');
+  expect(fieldTypes.filter((anchor) => !anchors.includes(anchor))).toEqual([]);
+  expect(anchors).toEqual(expect.arrayContaining(['get', 'watch', 'errordetail']));
+  expect(administration).toContain('\n### ClusterService\n');
 });

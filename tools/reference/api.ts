@@ -23,8 +23,10 @@ import { paragraph, table } from './markdown.ts';
 type Type = DescMessage | DescEnum;
 
 const apiPackage = 'kindred.v1';
-/** The files whose services applications use come first. The others follow in alphabetical order. */
-const firstFiles = ['kv', 'watch', 'bucket', 'topology'].map((name) => `kindred/v1/${name}`);
+/** The files whose services applications use, in the order of the page. All other services belong to the administration API. */
+const applicationFiles = ['kv', 'watch', 'bucket', 'topology'].map((name) => `kindred/v1/${name}`);
+/** The linter requires a comment on every message. An opening sentence of this form only repeats what the method does. */
+const restatement = /^(A request (to|for)|The (result of|response to a probe|requested))\b[^.,]*\.\s*/;
 
 const registry = createFileRegistry(fromBinary(FileDescriptorSetSchema, descriptors));
 const files = [...registry.files]
@@ -37,31 +39,57 @@ const comments = new Map(files.flatMap((file) => commentsOf(file.proto)));
 const anchors = anchorsByName();
 
 export function apiReference(): string[] {
-  const listedWithMethods = new Set<Type>(methods.flatMap((method) => [method.input, method.output]));
+  const application = services.filter(({ file }) => applicationFiles.includes(file.name));
+  const administration = services.filter((service) => !application.includes(service));
+  const listedWithMethods = new Set(typesOfMethods(services));
   const others = types
     .filter((type) => !listedWithMethods.has(type))
     .sort((a, b) => nameOf(a).localeCompare(nameOf(b), 'en'));
+  // Any call can return an ErrorDetail in a trailer.
+  const errorDetail = types.filter((type) => type.name === 'ErrorDetail');
+  const usedByApplications = withFieldTypes([...typesOfMethods(application), ...errorDetail]);
+  const tiers = [
+    ['Application', application, others.filter((type) => usedByApplications.has(type))],
+    ['Administration', administration, others.filter((type) => !usedByApplications.has(type))],
+  ] as const;
   return [
     '## Services',
-    table(
-      ['Service', 'Methods'],
-      services.map((service) => [
-        link(service.name),
-        service.methods.map((method) => link(method.name)).join(', '),
-      ]),
-    ),
-    ...services.flatMap(serviceSection),
-    '## Messages',
-    ...others.filter((type) => type.kind === 'message').flatMap((type) => typeSection(type, '###')),
-    '## Enums',
-    ...others.filter((type) => type.kind === 'enum').flatMap((type) => typeSection(type, '###')),
+    ...tiers.map(([tier, services]) => table([`${tier} API`, 'Methods'], services.map(serviceRow))),
+    ...tiers.flatMap(([tier, services, types]) => [
+      `## ${tier} API`,
+      ...services.flatMap(serviceSection),
+      `### ${tier} messages`,
+      ...types.filter((type) => type.kind === 'message').flatMap(typeSection),
+      `### ${tier} enums`,
+      ...types.filter((type) => type.kind === 'enum').flatMap(typeSection),
+    ]),
   ];
+}
+
+function typesOfMethods(services: readonly DescService[]): Type[] {
+  return services.flatMap((service) => service.methods).flatMap(({ input, output }) => [input, output]);
+}
+
+/** Returns the given types and all types that their fields refer to, directly or indirectly. */
+function withFieldTypes(roots: readonly Type[]): Set<Type> {
+  const found = new Set(roots);
+  for (const type of found) {
+    for (const field of type.kind === 'message' ? type.fields : []) {
+      const named = field.message ?? field.enum;
+      if (named !== undefined) found.add(named);
+    }
+  }
+  return found;
+}
+
+function serviceRow(service: DescService): string[] {
+  return [link(service.name), service.methods.map((method) => link(method.name)).join(', ')];
 }
 
 function serviceSection(service: DescService): string[] {
   const source = `${service.file.name}.proto`;
   return [
-    `## ${service.name}`,
+    `### ${service.name}`,
     ...paragraphsOf(service).map(paragraph),
     `Source: [\`${source}\`](../../proto/${source})`,
     ...service.methods.flatMap(methodSection),
@@ -72,32 +100,51 @@ function methodSection(method: DescMethod): string[] {
   const { name, input, output, proto } = method;
   const request = `${proto.clientStreaming ? 'stream ' : ''}${input.name}`;
   const response = `${proto.serverStreaming ? 'stream ' : ''}${output.name}`;
+  const signature = `\`\`\`proto\nrpc ${name}(${request}) returns (${response});\n\`\`\``;
   return [
-    `### ${name}`,
-    `\`\`\`proto\nrpc ${name}(${request}) returns (${response});\n\`\`\``,
+    `#### ${name}`,
+    ...(method.methodKind === 'unary' ? [] : [signature]),
     ...paragraphsOf(method).map(paragraph),
-    ...typeSection(input, '####'),
-    ...typeSection(output, '####'),
+    ...methodMessageSection(input, proto.clientStreaming),
+    ...methodMessageSection(output, proto.serverStreaming),
   ];
 }
 
-function typeSection(type: Type, headingLevel: string): string[] {
-  const introduction = [`${headingLevel} ${nameOf(type)}`, ...paragraphsOf(type).map(paragraph)];
-  if (type.kind === 'enum') {
-    const rows = type.values.map((value) => [`\`${value.name}\``, String(value.number), cellOf(value)]);
-    return [...introduction, table(['Value', 'Number', 'Description'], rows)];
-  }
-  if (type.fields.length === 0) return [...introduction, 'This message has no fields.'];
-  const rows = type.members.flatMap((member) => {
-    if (member.kind === 'field') return [fieldRow(member)];
-    return [[`*${member.name}*`, '', 'oneof', cellOf(member)], ...member.fields.map(fieldRow)];
-  });
-  return [...introduction, table(['Field', 'Number', 'Type', 'Description'], rows)];
+/** A streamed message keeps its whole comment, which explains what one message of the stream stands for. */
+function methodMessageSection(message: DescMessage, isStreamed: boolean): string[] {
+  const [first = '', ...rest] = paragraphsOf(message);
+  const paragraphs = [isStreamed ? first : first.replace(restatement, ''), ...rest];
+  return [
+    `##### ${nameOf(message)}`,
+    ...paragraphs.filter((text) => text !== '').map(paragraph),
+    memberList(message),
+  ];
 }
 
-function fieldRow(field: DescField): string[] {
-  const name = `${field.oneof === undefined ? '' : '↳&nbsp;'}\`${field.name}\``;
-  return [name, String(field.number), fieldType(field), cellOf(field)];
+function typeSection(type: Type): string[] {
+  return [`#### ${nameOf(type)}`, ...paragraphsOf(type).map(paragraph), memberList(type)];
+}
+
+function memberList(type: Type): string {
+  if (type.kind === 'enum') return type.values.map((value) => item(value, `${value.number}`)).join('\n');
+  if (type.fields.length === 0) return 'This message has no fields.';
+  const fieldItem = (field: DescField): string =>
+    item(field, `${field.number}, ${fieldType(field)}`, field.oneof === undefined ? '' : '  ');
+  return type.members
+    .flatMap((member) =>
+      member.kind === 'field'
+        ? [fieldItem(member)]
+        : [item(member, 'oneof'), ...member.fields.map(fieldItem)],
+    )
+    .join('\n');
+}
+
+function item(
+  element: { readonly name: string; readonly proto: object },
+  details: string,
+  indent = '',
+): string {
+  return `${indent}- **\`${element.name}\`** (${details}): ${paragraphsOf(element).join('<br><br>')}`;
 }
 
 function fieldType(field: DescField): string {
@@ -118,10 +165,6 @@ function paragraphsOf(element: { readonly proto: object }): string[] {
     .trim()
     .split(/\n\s*\n\s*/)
     .map((text) => text.replaceAll(/\s+/g, ' ').replaceAll(/`([^`]+)`/g, (_, name: string) => link(name)));
-}
-
-function cellOf(element: { readonly proto: object }): string {
-  return paragraphsOf(element).join('<br><br>');
 }
 
 /** Returns a code span that links to the section for `name`, if the page has one. */
@@ -171,6 +214,6 @@ function nameOf(type: Type): string {
 }
 
 function rankOf(file: DescFile): number {
-  const rank = firstFiles.indexOf(file.name);
-  return rank === -1 ? firstFiles.length : rank;
+  const rank = applicationFiles.indexOf(file.name);
+  return rank === -1 ? applicationFiles.length : rank;
 }

@@ -6,17 +6,44 @@ import { paragraph, table } from './markdown.ts';
 
 const comments = docComments(readFileSync(new URL('../../src/config/settings.ts', import.meta.url), 'utf8'));
 
+/** The sections that operators are likely to change. All other sections are advanced. */
+const commonSections = [
+  'cluster',
+  'node',
+  'members',
+  'join',
+  'buckets',
+  'listen',
+  'http',
+  'tracing',
+  'tls',
+  'access',
+  'memory',
+  'storage',
+  'log',
+];
+
 export function configurationReference(): string[] {
   const sections = Map.groupBy(knobs(), ({ path }) => path.replace(/[.[].*/, ''));
-  return [...sections].flatMap(([name, settings]) => {
-    const { description, remarks } = documentationOf(name);
-    const hasFields = settings.some(({ path }) => path !== name);
-    return [
-      `### \`${name}\``,
-      ...(hasFields ? [paragraph(remarks ?? description)] : []),
-      table(['Setting', 'Default', 'Description'], settings.map(row)),
-    ];
-  });
+  const advancedSections = [...sections.keys()].filter((name) => !commonSections.includes(name));
+  const sectionNamed = (name: string): string[] => section(name, sections.get(name) ?? []);
+  return [
+    '## Common settings',
+    ...commonSections.flatMap(sectionNamed),
+    '## Advanced settings',
+    'Change these settings only to solve a specific problem.',
+    ...advancedSections.flatMap(sectionNamed),
+  ];
+}
+
+function section(name: string, settings: readonly Setting[]): string[] {
+  const { description, remarks } = documentationOf(name);
+  const hasFields = settings.some(({ path }) => path !== name);
+  return [
+    `### \`${name}\``,
+    ...(hasFields ? [paragraph(remarks ?? description)] : []),
+    table(['Setting', 'Default', 'Description'], settings.map(row)),
+  ];
 }
 
 function row(setting: Setting): string[] {

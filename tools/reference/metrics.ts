@@ -1,5 +1,6 @@
 /** Generates the tables of docs/reference/metrics.md from the metrics that a node registers. */
 
+import { readFileSync } from 'node:fs';
 import type { Declaration, Reading } from '../../src/observe/instruments.ts';
 import { Metrics } from '../../src/observe/metrics.ts';
 import { table } from './markdown.ts';
@@ -19,11 +20,21 @@ const sections: Readonly<Record<string, RegExp>> = {
   'Security and quotas': /^kindred_(certificate|jwt|connections|access|identity|bucket)/,
 };
 
+/** The metrics that the included dashboard and alerts use. A histogram appears under the names of its series. */
+const monitored = new Set(
+  ['dashboard.json', 'alerts.yaml']
+    .map((name) => readFileSync(new URL(`../../deploy/monitoring/${name}`, import.meta.url), 'utf8'))
+    .flatMap((text) => text.match(/\bkindred_\w+/g) ?? [])
+    .flatMap((series) => [series, series.replace(/_(bucket|count|sum)$/, '')]),
+);
+
 export function metricsReference(): string[] {
   const { registry } = new Metrics({ processMetrics: false });
   const metrics = (registry.getMetricsAsArray() as unknown as Pick<Reading, 'declaration'>[])
     .map(({ declaration }) => declaration)
-    .sort((a, b) => (a.name < b.name ? -1 : 1));
+    .sort(
+      (a, b) => Number(monitored.has(b.name)) - Number(monitored.has(a.name)) || (a.name < b.name ? -1 : 1),
+    );
   const bySection = Map.groupBy(metrics, sectionOf);
   return Object.keys(sections).flatMap((title) => [
     `## ${title}`,
@@ -38,5 +49,6 @@ function sectionOf({ name }: Declaration): string {
 }
 
 function row({ name, type, labelNames, help }: Declaration): string[] {
-  return [`\`${name}\``, type, labelNames.map((label) => `\`${label}\``).join(', '), help];
+  const labels = labelNames.map((label) => `\`${label}\``).join(', ');
+  return [`${monitored.has(name) ? '★&nbsp;' : ''}\`${name}\``, type, labels, help];
 }
