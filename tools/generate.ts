@@ -93,8 +93,7 @@ function declared(name: string, text: string, declaration: string): string {
 
 const scratch = mkdtempSync(join(tmpdir(), 'kindred-generate-'));
 try {
-  // A package provides the health service, so its proto file is used only for reflection.
-  buf('generate', '--exclude-path', 'proto/grpc', '--output', scratch);
+  buf('generate', '--output', scratch);
   const generated = join(scratch, 'src/gen');
   speedUp(generated);
   keepOwnMapEntries(generated);

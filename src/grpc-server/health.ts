@@ -1,14 +1,12 @@
 /** The standard health service (grpc.health.v1). It reports SERVING for the server and each service until the node drains. */
 
 import { status } from '@grpc/grpc-js';
-import { HealthDefinition } from 'nice-grpc-server-health';
+import {
+  HealthDefinition,
+  HealthCheckResponse_ServingStatus as ServingStatus,
+} from '../gen/grpc/health/v1/health.ts';
 import { type Service, type StreamingCall, service } from './service.ts';
 import { StatusError } from './status.ts';
-
-// The wire values of grpc.health.v1.HealthCheckResponse.ServingStatus, which the package does not export. They must not change.
-const serving = 1;
-const notServing = 2;
-const serviceUnknown = 3;
 
 export class Health {
   readonly #names: ReadonlySet<string>;
@@ -39,7 +37,7 @@ export class Health {
       {
         check: ({ service: name }) => {
           const known = this.#response(name);
-          if (known !== serviceUnknown) return Promise.resolve({ status: known });
+          if (known !== ServingStatus.SERVICE_UNKNOWN) return Promise.resolve({ status: known });
           const message = 'unknown service name';
           return Promise.reject(new StatusError({ code: status.NOT_FOUND, message, detail: undefined }));
         },
@@ -51,13 +49,13 @@ export class Health {
     );
   }
 
-  #response(name: string): number {
-    if (!this.#names.has(name)) return serviceUnknown;
-    return this.#serving ? serving : notServing;
+  #response(name: string): ServingStatus {
+    if (!this.#names.has(name)) return ServingStatus.SERVICE_UNKNOWN;
+    return this.#serving ? ServingStatus.SERVING : ServingStatus.NOT_SERVING;
   }
 
-  async #watch(name: string, call: StreamingCall<{ status: number }>): Promise<void> {
-    let last: number | undefined;
+  async #watch(name: string, call: StreamingCall<{ status: ServingStatus }>): Promise<void> {
+    let last: ServingStatus | undefined;
     let wake: (() => void) | undefined;
     const changed = (): void => wake?.();
     this.#watches.add(changed);
