@@ -2,6 +2,7 @@ import { Command } from 'commander';
 import { ALIAS_HELP } from '../toolkit/aliases.ts';
 import { EXIT_CODE_HELP } from '../toolkit/exit-code.ts';
 import type { DevContext } from './commands/dev.ts';
+import { addExamples, helpLayout } from './help.ts';
 
 type AddCommands = (program: Command, context: DevContext) => void;
 
@@ -12,46 +13,64 @@ const buckets = async (): Promise<AddCommands> => (await import('./commands/buck
 const writes = async (): Promise<AddCommands> => (await import('./commands/write.ts')).addWriteCommands;
 
 /**
- * The loader of each command, in `--help` order. Only the requested command is loaded, because loading all of them takes almost a
- * second.
+ * The loader of each command, in the groups and the order of `--help`. Only the requested command is loaded, because loading all of
+ * them takes almost a second.
  */
-const commands = {
-  server: async () => (await import('./commands/server.ts')).addServerCommand,
-  dev: async () => (await import('./commands/dev.ts')).addDevCommand,
-  'test-server': async () => (await import('./commands/test-server.ts')).addTestServerCommand,
-  get: async () => (await import('./commands/get.ts')).addGetCommand,
-  inspect: replicas,
-  locate: replicas,
-  status: async () => (await import('./commands/status.ts')).addStatusCommand,
-  top: async () => (await import('./commands/top.ts')).addTopCommand,
-  cluster: async () => (await import('./commands/cluster.ts')).addClusterCommand,
-  region: async () => (await import('./region/command.ts')).addRegionCommand,
-  buckets,
-  bucket: buckets,
-  put: writes,
-  delete: writes,
-  touch: writes,
-  update: async () => (await import('./commands/update.ts')).addUpdateCommand,
-  transact: async () => (await import('./commands/transact.ts')).addTransactCommand,
-  resolve: async () => (await import('./commands/resolve.ts')).addResolveCommand,
-  scan: scans,
-  count: scans,
-  watch: async () => (await import('./commands/watch.ts')).addWatchCommand,
-  lock: async () => (await import('./commands/lock.ts')).addLockCommand,
-  repair: async () => (await import('./commands/repair.ts')).addRepairCommand,
-  export: async () => (await import('./commands/export.ts')).addExportCommand,
-  import: async () => (await import('./commands/import.ts')).addImportCommand,
-  backup: async () => (await import('./commands/backup.ts')).addBackupCommand,
-  restore: async () => (await import('./commands/restore.ts')).addRestoreCommand,
-  rewind: async () => (await import('./commands/rewind.ts')).addRewindCommand,
-  divergence: async () => (await import('./commands/divergence.ts')).addDivergenceCommand,
-  bench: async () => (await import('./commands/bench.ts')).addBenchCommand,
-  access: async () => (await import('./commands/access.ts')).addAccessCommand,
-  token: async () => (await import('./commands/token.ts')).addTokenCommand,
-  certs: async () => (await import('./commands/certs.ts')).addCertsCommand,
-  completion: async () => (await import('./commands/completion.ts')).addCompletionCommand,
-} as const satisfies Readonly<Record<string, () => Promise<AddCommands>>>;
-type CommandName = keyof typeof commands;
+const groups: Readonly<Record<string, Readonly<Record<string, () => Promise<AddCommands>>>>> = {
+  Start: {
+    dev: async () => (await import('./commands/dev.ts')).addDevCommand,
+    server: async () => (await import('./commands/server.ts')).addServerCommand,
+  },
+  Keys: {
+    put: writes,
+    get: async () => (await import('./commands/get.ts')).addGetCommand,
+    delete: writes,
+    scan: scans,
+    count: scans,
+    watch: async () => (await import('./commands/watch.ts')).addWatchCommand,
+    update: async () => (await import('./commands/update.ts')).addUpdateCommand,
+    touch: writes,
+    resolve: async () => (await import('./commands/resolve.ts')).addResolveCommand,
+    transact: async () => (await import('./commands/transact.ts')).addTransactCommand,
+    lock: async () => (await import('./commands/lock.ts')).addLockCommand,
+  },
+  'Data in bulk': {
+    import: async () => (await import('./commands/import.ts')).addImportCommand,
+    export: async () => (await import('./commands/export.ts')).addExportCommand,
+    backup: async () => (await import('./commands/backup.ts')).addBackupCommand,
+    restore: async () => (await import('./commands/restore.ts')).addRestoreCommand,
+    rewind: async () => (await import('./commands/rewind.ts')).addRewindCommand,
+  },
+  Cluster: {
+    status: async () => (await import('./commands/status.ts')).addStatusCommand,
+    buckets,
+    bucket: buckets,
+    cluster: async () => (await import('./commands/cluster.ts')).addClusterCommand,
+    region: async () => (await import('./region/command.ts')).addRegionCommand,
+    repair: async () => (await import('./commands/repair.ts')).addRepairCommand,
+  },
+  Diagnostics: {
+    top: async () => (await import('./commands/top.ts')).addTopCommand,
+    inspect: replicas,
+    locate: replicas,
+    divergence: async () => (await import('./commands/divergence.ts')).addDivergenceCommand,
+    bench: async () => (await import('./commands/bench.ts')).addBenchCommand,
+  },
+  Security: {
+    certs: async () => (await import('./commands/certs.ts')).addCertsCommand,
+    access: async () => (await import('./commands/access.ts')).addAccessCommand,
+    token: async () => (await import('./commands/token.ts')).addTokenCommand,
+  },
+  Other: {
+    'test-server': async () => (await import('./commands/test-server.ts')).addTestServerCommand,
+    completion: async () => (await import('./commands/completion.ts')).addCompletionCommand,
+  },
+};
+const commands = new Map(
+  Object.entries(groups).flatMap(([group, loaders]) =>
+    Object.entries(loaders).map(([name, load]) => [name, { heading: `${group}:`, load }]),
+  ),
+);
 
 /** Builds the program with only the named command, or with all commands if the name is missing or unknown. */
 export async function buildProgram(context: DevContext, version: string, name?: string): Promise<Command> {
@@ -62,17 +81,20 @@ export async function buildProgram(context: DevContext, version: string, name?: 
         'Start a cluster with "kindred dev", then try "kindred put KEY VALUE" and "kindred get KEY".',
     )
     .version(version, '-V, --version')
+    .configureHelp(helpLayout([...commands.keys()]))
     .showHelpAfterError('(use --help for more information)')
     .addHelpText('after', ALIAS_HELP)
     .addHelpText('after', EXIT_CODE_HELP)
     .configureOutput({ writeOut: (text) => terminal.out(text), writeErr: (text) => terminal.err(text) })
     .exitOverride();
-  const loaders =
-    name !== undefined && Object.hasOwn(commands, name)
-      ? [commands[name as CommandName]]
-      : Object.values(commands);
+  const requested = commands.get(name ?? '');
+  const loaders = requested === undefined ? [...commands.values()].map(({ load }) => load) : [requested.load];
   for (const load of new Set(loaders)) (await load())(program, context);
+  addExamples(program);
+  // This follows the loaders, or their subcommands would inherit the group of `help`.
+  program.commandsGroup('Other:').helpCommand(true);
   for (const command of program.commands) {
+    command.helpGroup(commands.get(command.name())?.heading ?? '');
     command.configureOutput({
       outputError: (text, write) =>
         write(shortened(text) + dashAdvice(command, text) + patternAdvice(command, text)),

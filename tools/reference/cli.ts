@@ -1,81 +1,101 @@
 /** Generates the commands and options of docs/reference/cli.md from the help texts of the commander program. */
 
-import { Command, type Option } from 'commander';
+import type { Command, Option } from 'commander';
 import { buildProgram } from '../../src/cli/commands.ts';
-import {
-  addConditionOptions,
-  addConnectionOptions,
-  addKeyOptions,
-  addWriteOptions,
-} from '../../src/toolkit/client/request-options.ts';
+import { OWN_OPTIONS } from '../../src/cli/help.ts';
 import { processTerminal } from '../../src/toolkit/output/terminal.ts';
 import { paragraph, table } from './markdown.ts';
 
-interface OptionGroup {
-  readonly name: string;
-  readonly options: readonly Option[];
-}
-
-/** The page lists these options once instead of under every command that accepts them. */
-function sharedGroups(): OptionGroup[] {
-  const adders = {
-    connection: addConnectionOptions,
-    key: addKeyOptions,
-    write: addWriteOptions,
-    condition: addConditionOptions,
-  };
-  const groups: OptionGroup[] = [];
-  for (const [name, add] of Object.entries(adders)) {
-    groups.push({ name, options: without(add(new Command()).options, groups) });
-  }
-  return groups;
-}
+/** A command that has at least this many options in common with an earlier one links to it instead of repeating them. */
+const repeatedOptionsMin = 3;
 
 export async function cliReference(): Promise<string[]> {
   const context = { terminal: processTerminal(), exit: () => {}, runCommandLine: async () => 0 };
   const commands = subcommands(await buildProgram(context, '0'));
-  const groups = sharedGroups();
+  const all = commands.flatMap(withSubcommands);
+  const groups = Map.groupBy(commands, (command) => command.helpGroup().replace(':', ''));
+  const shared = Map.groupBy(all.flatMap(sharedOptions), groupOf);
   return [
     '## Commands',
     table(
-      ['Command', 'Description'],
-      commands.map((command) => [
-        `[\`${command.name()}\`](#kindred-${command.name()})`,
-        sentence(command.description()),
+      ['Group', 'Commands'],
+      [...groups].map(([group, members]) => [
+        group,
+        members.map((each) => link(each, each.name())).join(', '),
       ]),
     ),
-    ...commands.flatMap((command) => commandSection(command, `kindred ${command.name()}`, '###', groups)),
+    ...all.flatMap((command, index) => commandSection(command, all.slice(0, index))),
     '## Shared options',
-    ...groups.flatMap(({ name, options }) => [
-      `### ${capitalized(name)} options`,
-      table(['Option', 'Description'], options.map(optionRow)),
+    ...[...shared].flatMap(([group, options]) => [
+      `### ${group} options`,
+      table(['Option', 'Description'], [...new Map(options.map(optionRow))]),
     ]),
   ];
 }
 
-function commandSection(command: Command, name: string, heading: string, all: OptionGroup[]): string[] {
-  const options = command.options.filter((option) => !option.hidden);
-  const groups = all.filter((group) => group.options.every((option) => includes(options, option)));
+function commandSection(command: Command, earlier: readonly Command[]): string[] {
+  const path = pathOf(command);
+  const model = earlier.find((other) => optionsInCommon(command, other).length >= repeatedOptionsMin);
+  const repeated = model === undefined ? [] : optionsInCommon(command, model);
   const rows = [
     ...command.registeredArguments
       .filter((argument) => argument.description !== '')
       .map((argument) => [`\`${argument.name()}\``, sentence(argument.description)]),
-    ...without(options, groups).map(optionRow),
+    ...ownOptions(command)
+      .filter((option) => !repeated.includes(option))
+      .map(optionRow),
   ];
-  const links = groups.map((group) => `[${group.name}](#${group.name}-options)`);
+  const groups = [...new Set(sharedOptions(command).map((option) => groupOf(option).toLowerCase()))];
+  const references: string[] = [];
+  if (model !== undefined) {
+    const flags = new Intl.ListFormat('en').format(repeated.map(({ long }) => `\`${long}\``));
+    references.push(`${flags} work as in ${link(model, pathOf(model).join(' '))}.`);
+  }
+  if (groups.length > 0)
+    references.push(`Shared options: ${groups.map((group) => `[${group}](#${group}-options)`).join(', ')}.`);
   return [
-    `${heading} \`${name}\``,
+    `#${'#'.repeat(path.length)} \`${path.join(' ')}\``,
     paragraph(sentence(command.description())),
-    `\`\`\`text\n${name} ${command.usage()}\n\`\`\``,
-    ...notes(command),
-    ...(rows.length > 0 ? [table(['Argument or option', 'Description'], rows)] : []),
-    ...(links.length > 0
-      ? [paragraph(`This command accepts the ${new Intl.ListFormat('en').format(links)} options.`)]
+    ...(command.registeredArguments.length > 0
+      ? [`\`\`\`text\n${path.join(' ')} ${command.usage()}\n\`\`\``]
       : []),
-    ...subcommands(command).flatMap((child) =>
-      commandSection(child, `${name} ${child.name()}`, `${heading}#`, all),
-    ),
+    ...notes(command),
+    ...(rows.length > 0 ? [table(['Name', 'Description'], rows)] : []),
+    ...(references.length > 0 ? [paragraph(references.join(' '))] : []),
   ];
+}
+
+function pathOf(command: Command): string[] {
+  return [...(command.parent === null ? [] : pathOf(command.parent)), command.name()];
+}
+
+function link(command: Command, text: string): string {
+  return `[\`${text}\`](#${pathOf(command).join('-')})`;
+}
+
+function groupOf(option: Option): string {
+  return (option.helpGroupHeading ?? '').replace(' options:', '');
+}
+
+function isOwn(option: Option): boolean {
+  return (option.helpGroupHeading ?? OWN_OPTIONS) === OWN_OPTIONS;
+}
+
+function ownOptions(command: Command): Option[] {
+  return command.options.filter((option) => !option.hidden && isOwn(option));
+}
+
+function sharedOptions(command: Command): Option[] {
+  return command.options.filter((option) => !option.hidden && !isOwn(option));
+}
+
+function optionsInCommon(command: Command, other: Command): Option[] {
+  const rows = ownOptions(other).map((option) => optionRow(option).join());
+  return ownOptions(command).filter((option) => rows.includes(optionRow(option).join()));
+}
+
+function withSubcommands(command: Command): Command[] {
+  return [command, ...subcommands(command).flatMap(withSubcommands)];
 }
 
 function subcommands(command: Command): Command[] {
@@ -110,7 +130,7 @@ function optionRow({
   argChoices,
   defaultValue,
   defaultValueDescription,
-}: Option): string[] {
+}: Option): [string, string] {
   const [, text = description, describedDefault] = /^(.*) \(default: (.*)\)$/.exec(description) ?? [];
   const plainDefault = String(defaultValue ?? '');
   const shownDefault =
@@ -119,14 +139,6 @@ function optionRow({
   if (argChoices !== undefined) parts.push(`Values: \`${argChoices.join('`, `')}\`.`);
   if (shownDefault !== 'none') parts.push(`Default: ${markdown(shownDefault)}.`);
   return [`\`${flags}\``, parts.join(' ')];
-}
-
-function without(options: readonly Option[], groups: readonly OptionGroup[]): Option[] {
-  return options.filter((option) => !groups.some((group) => includes(group.options, option)));
-}
-
-function includes(options: readonly Option[], { flags, description }: Option): boolean {
-  return options.some((option) => option.flags === flags && option.description === description);
 }
 
 function sentence(text: string): string {

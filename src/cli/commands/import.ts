@@ -11,14 +11,6 @@ import { clusterCommand } from '../../toolkit/output/suggested-command.ts';
 import { type Terminal, UsageError } from '../../toolkit/output/terminal.ts';
 import { type CommandContext, type CommandRun, clientAction } from '../../toolkit/run-command.ts';
 
-const examples = `
-Examples:
-  kindred import users.csv --dry-run
-  kindred import users.csv --key-field email --bucket users
-  kindred import orders.jsonl --key-template 'order:{id}' --value-field total
-  etcdctl get '' --prefix -w json | kindred import
-`;
-
 export function addImportCommand(program: Command, context: CommandContext): void {
   const command: Command = program
     .command('import')
@@ -32,7 +24,6 @@ export function addImportCommand(program: Command, context: CommandContext): voi
   addConnectionOptions(addRowOptions(command))
     .option('--skip <count>', 'skip this many rows or records, to resume an import', parseCount)
     .option('--incomplete', 'accept a Kindred export that was truncated or edited')
-    .addHelpText('after', examples)
     .hook('preAction', () => {
       const flags = command.opts<ImportFlags>();
       if (

@@ -42,8 +42,7 @@ export function addLockCommand(program: Command, context: CommandContext): void 
         '\nThe lock is held until the command and its background processes have exited. If the lock is lost, or if\n' +
           'kindred is killed or suspended, they are stopped before the lock expires. Waiting continues through node restarts.\n\n' +
           'The command receives the fencing token in $KINDRED_LOCK_TOKEN. The exit code is that of the command, or 1\n' +
-          'if the lock was lost.\n\n' +
-          'Examples:\n  kindred lock reports -- make-reports --all',
+          'if the lock was lost.',
       )
       .option('-b, --bucket <name>', 'linearizable bucket that stores the lock', 'locks')
       .option('--ttl <duration>', 'time until the lock expires if this process dies', '10s')

@@ -26,10 +26,7 @@ export function addServerCommand(program: Command, context: CommandContext): voi
       .description('run a node')
       .addHelpText(
         'after',
-        '\nThe node prints only its log. On SIGTERM, it finishes the requests in flight and exits.\n\n' +
-          'Examples:\n' +
-          '  kindred server --config kindred.yaml --node n1\n' +
-          '  kindred server --member n4@10.0.0.4 --join 10.0.0.1:7500',
+        '\nThe node prints only its log. On SIGTERM, it finishes the requests in flight and exits.',
       ),
   )
     .option(

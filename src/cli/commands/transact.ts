@@ -25,11 +25,7 @@ const textLengthMax = 32 * 1024 * 1024;
 const help = `
 The command reads JSON from FILE, or from standard input. If a check fails, nothing is written and the
 exit code is 1. A check has a "key" and one of "absent", "present", "revision", "value", "atLeast"
-and "atMost". A write has a "key" and one of "put", "delete" and "add".
-
-Examples:
-  echo '{"checks": [{"key": "ann", "atLeast": 30}], "writes": [{"key": "ann", "add": -30}, {"key": "ben", "add": 30}]}' | kindred transact --bucket bank
-  echo '{"get": ["ann", "ben"]}' | kindred transact --bucket bank`;
+and "atMost". A write has a "key" and one of "put", "delete" and "add".`;
 
 export function addTransactCommand(program: Command, context: CommandContext): void {
   addConnectionOptions(

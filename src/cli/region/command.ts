@@ -18,6 +18,7 @@ import { percentText } from '../../toolkit/output/progress-line.ts';
 import { timestampText } from '../../toolkit/output/response-text.ts';
 import { clusterCommand } from '../../toolkit/output/suggested-command.ts';
 import { type CommandContext, type CommandRun, clientAction } from '../../toolkit/run-command.ts';
+import { OWN_OPTIONS } from '../help.ts';
 
 interface WaitFlags extends ConnectionFlags {
   readonly without?: readonly string[];
@@ -52,7 +53,7 @@ export function addRegionCommand(program: Command, context: CommandContext): voi
   );
   const timeout = wait.options.find(({ long }) => long === '--timeout');
   if (timeout === undefined) throw new Error('assertion failed: the connection options include --timeout');
-  timeout.default('10m').description = 'how long to wait, up to 1h';
+  timeout.helpGroup(OWN_OPTIONS).default('10m').description = 'how long to wait, up to 1h';
   wait.setOptionValueWithSource('timeout', timeout.defaultValue, 'default');
   wait.action(clientAction(context, waitForRegion));
 }

@@ -84,8 +84,12 @@ const TIMEOUT_MS_MAX = 3_600_000;
 /** The hard limit, which no bucket setting can raise. */
 const VALUE_BYTES_MAX = 1024 * 1024;
 
+/** Ends a group of shared options, so that `--help` lists later options as the command's own. */
+const noGroup = '';
+
 export function addConnectionOptions(command: Command): Command {
   return command
+    .optionsGroup('Connection options:')
     .addOption(
       repeatableOption(
         '-e, --endpoint <host:port>',
@@ -106,15 +110,18 @@ export function addConnectionOptions(command: Command): Command {
       'request timeout, up to 1h; nodes cap it at their timeouts.request_ms_max',
       '5s',
     )
-    .option('--json', 'print the result as JSON in a stable format');
+    .option('--json', 'print the result as JSON in a stable format')
+    .optionsGroup(noGroup);
 }
 
 export function addKeyOptions(command: Command): Command {
   return addConnectionOptions(command)
+    .optionsGroup('Key options:')
     .option('-b, --bucket <name>', 'bucket to use', 'default')
     .option('--group <group>', 'key group; the keys of a group are stored together in byte order')
     .addOption(new Option('--base64', 'read and print keys and values as base64').conflicts('hex'))
-    .addOption(new Option('--hex', 'read and print keys and values as hex').conflicts('base64'));
+    .addOption(new Option('--hex', 'read and print keys and values as hex').conflicts('base64'))
+    .optionsGroup(noGroup);
 }
 
 export function addReadOptions(command: Command): Command {
@@ -133,6 +140,7 @@ export function addReadOptions(command: Command): Command {
 
 export function addWriteOptions(command: Command): Command {
   return addKeyOptions(command)
+    .optionsGroup('Write options:')
     .addOption(levelOption("consistency level of the write (default: the bucket's setting)", LEVEL_NAMES))
     .addOption(replicasOption())
     .option(
@@ -149,7 +157,8 @@ export function addWriteOptions(command: Command): Command {
     .option(
       '--request-id <id>',
       'request ID of 32 hex digits; a retry with the same ID is applied only once (default: random)',
-    );
+    )
+    .optionsGroup(noGroup);
 }
 
 /** Creates `--level`, which also accepts the API's spelling, such as `LOCAL_QUORUM` for `local-quorum`. */
@@ -210,7 +219,7 @@ export function addConditionOptions(command: Command): Command {
   ];
   for (const option of options) {
     const others = CONDITION_NAMES.filter((name) => name !== option.attributeName());
-    command.addOption(option.conflicts(['context', 'blind', ...others]));
+    command.addOption(option.helpGroup('Condition options:').conflicts(['context', 'blind', ...others]));
   }
   return command;
 }
