@@ -6,7 +6,7 @@ import { root, runOrThrow } from '../../tools/command.ts';
 import { releaseCommits } from '../../tools/releases.ts';
 import { cacheUsage, hitRate, untilWarm } from '../profiling/cache-usage.ts';
 import { loadIntoPageCache } from '../profiling/page-cache.ts';
-import { peak, withMemory } from '../profiling/server-usage.ts';
+import { peak, untilIdle, withMemory } from '../profiling/server-usage.ts';
 import { type Figures, medianFigures, uniformJob } from '../real-clients/load-program.ts';
 import { whole } from '../report/format.ts';
 import { atLeast, atMost } from '../report/results.ts';
@@ -40,6 +40,7 @@ const growthMiBPerGroupMin = 8;
 const smallBudgetMiB = 256;
 /** The hot set is read so slowly that an export through the cache would evict each key between two of its reads. */
 const hotSet = { keysMax: 40_000, shareMax: 1 / 25, perSecond: 1_000, warmUpJobsMax: 15 } as const;
+const compactionSecondsMax = 1_800;
 const exportMsMax = 3_600_000;
 
 export function largeBudget(context: Context): Promise<void> {
@@ -141,7 +142,12 @@ interface GrowthWindow extends Figures {
 
 /** The same cluster is measured while its cache grows and then when it is steady, because two such clusters may not fit in memory. */
 export async function growth(context: Context): Promise<void> {
-  const { card, largest, rounds } = context;
+  const { session, card, largest, rounds } = context;
+  // The bulk load leaves compactions behind, which would compete with the first gets.
+  const loaded = await open(context, largest, { settings: [budgetSetting(smallBudgetMiB)], isCold: true });
+  if (!(await untilIdle(loaded.cluster, compactionSecondsMax)))
+    throw new Error(`the nodes are still compacting after ${compactionSecondsMax} seconds`);
+  await session.stop(loaded.name);
   const subject = await open(context, largest, { settings: [budgetSetting(growthBudgetMiB)], isCold: true });
   const growing = await growthWindows(context, subject, context.seconds * growthPauseShare, (windows) => {
     const [before = 0, now = 0] = [windows.at(-1 - windowsPerGroup)?.cacheMiB, windows.at(-1)?.cacheMiB];

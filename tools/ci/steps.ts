@@ -82,7 +82,13 @@ export const testGroups: readonly TestGroup[] = [
     name: 'developer-docs',
     paths: integration('tour', 'develop-pages'),
     needs: otherClients,
-    gate: ['docs/get-started/', 'docs/develop/', 'docs/concepts/'],
+    gate: [
+      'get-started/',
+      'develop/',
+      'concepts/',
+      'reference/linearizable.md',
+      'reference/protocols.md',
+    ].map((path) => `docs/${path}`),
   },
   {
     name: 'operator-docs',
