@@ -15,15 +15,23 @@ export interface CommandResult {
 export function runCommand(
   program: string,
   args: readonly string[],
-  options: { readonly folder?: string; readonly timeoutMs?: number } = {},
+  options: {
+    readonly folder?: string;
+    readonly timeoutMs?: number;
+    readonly environment?: NodeJS.ProcessEnv;
+  } = {},
 ): Promise<CommandResult> {
-  const { folder = root, timeoutMs = 240_000 } = options;
+  const { folder = root, timeoutMs = 240_000, environment } = options;
   return new Promise((resolve) => {
     const child = spawn(program, args, {
       cwd: folder,
       stdio: ['ignore', 'pipe', 'pipe'],
       // Make the tools' shebangs resolve to the Node in node_modules, not the system one.
-      env: { ...process.env, PATH: join(root, 'node_modules', '.bin') + delimiter + process.env['PATH'] },
+      env: {
+        ...process.env,
+        ...environment,
+        PATH: join(root, 'node_modules', '.bin') + delimiter + process.env['PATH'],
+      },
     });
     let stdout = '';
     let output = '';

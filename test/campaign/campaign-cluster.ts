@@ -15,7 +15,7 @@ import { workloadBuckets } from '../workload/workload-buckets.ts';
 import type { CampaignOptions } from './campaign.ts';
 
 /** Under Vitest, the nodes run the bundle. Otherwise, they start through the launcher, which sets the V8 flags that users get. */
-const program = process.env[programVariable] ?? join(root, 'bin/kindred.js');
+export const program: string = process.env[programVariable] ?? join(root, 'bin/kindred.js');
 const commandMsMax = 3_600_000;
 
 /** Starts nodes with the product's default settings. A cluster without regions has the workload's buckets in addition to `buckets`. */
@@ -63,9 +63,20 @@ export async function metricSum({ nodes }: RealCluster, name: string, labels = {
 }
 
 /** Runs the command-line tool against these nodes, and returns its stdout. Throws if it fails. */
-export async function runKindred(nodes: readonly RealNode[], ...args: readonly string[]): Promise<string> {
+export function runKindred(nodes: readonly RealNode[], ...args: readonly string[]): Promise<string> {
+  return runKindredWith({}, nodes, args);
+}
+
+export async function runKindredWith(
+  environment: NodeJS.ProcessEnv,
+  nodes: readonly RealNode[],
+  args: readonly string[],
+): Promise<string> {
   const all = [program, ...args, ...nodes.flatMap(({ address }) => ['--endpoint', address])];
-  const { exitCode, stdout, output } = await runCommand(process.execPath, all, { timeoutMs: commandMsMax });
+  const { exitCode, stdout, output } = await runCommand(process.execPath, all, {
+    timeoutMs: commandMsMax,
+    environment,
+  });
   if (exitCode !== 0) throw new Error(`kindred ${args.join(' ')} exited with ${exitCode}:\n${output}`);
   return stdout;
 }

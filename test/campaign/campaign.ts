@@ -25,7 +25,7 @@ export interface CampaignOptions {
   readonly rounds: number;
   readonly increments?: number;
   readonly clients?: number;
-  /** Makes each node a machine with this many shards. Only `upgrade`, `empty-disk` and `kill` support it. */
+  /** Makes each node a machine with this many shards. Only `upgrade`, `empty-disk`, `endurance` and `kill` support it. */
   readonly shards?: number;
   /** The release that an upgrade starts from. */
   readonly from?: Release;

@@ -9,6 +9,7 @@ import { busy } from './busy.ts';
 import { count } from './count.ts';
 import { crash } from './crash.ts';
 import { emptiedDisk } from './empty-disk.ts';
+import { endurance } from './endurance/endurance.ts';
 import { exact } from './exact.ts';
 import { exportAndImport } from './export.ts';
 import { grow, growResize, growUpgraded } from './grow.ts';
@@ -54,6 +55,7 @@ const campaigns: readonly Campaign[] = [
   watch,
   regionCut,
   regionLoss,
+  endurance,
 ];
 
 const help = `npm run survive -- [NAME...] [options]     run the named campaigns (default: all)
@@ -66,8 +68,8 @@ ${campaigns.map(({ name, describes }) => `  ${name.padEnd(15)} ${describes}`).jo
   --increments N number of increments (count)
   --clients N    number of clients (count, exact, linearizable, lock, machines, transfers)
   --from VERSION the release to upgrade from: ${releases.join(' or ')} (default: all for upgrade, the newest for grow --upgrade)
-  --nodes N      cluster size, from 3 to 9 (default: 5, or 3 for grow, machines and to-shards); nodes per region in region-* (default: 3)
-  --shards N     shards of each machine (upgrade, empty-disk; default: 1)
+  --nodes N      cluster size, from 3 to 9 (default: 5, or 3 for endurance, grow, machines and to-shards); nodes per region in region-* (default: 3)
+  --shards N     shards of each machine (upgrade, empty-disk, endurance; default: 1, or 2 for endurance)
   --engine KIND  lsm or btree (default: lsm)
   --seed N       random seed (default: 1)
 `;
@@ -102,7 +104,8 @@ await runScript(help, async (args) => {
     ...(from !== undefined && { from: oneOf('--from', from, releases) }),
     engine: oneOf('--engine', engine, ['lsm', 'btree']),
   };
-  return { runs: (chosen.length === 0 ? campaigns : chosen).map((campaign) => ({ campaign, sizes })) };
+  const usual = campaigns.filter((campaign) => campaign !== endurance);
+  return { runs: (chosen.length === 0 ? usual : chosen).map((campaign) => ({ campaign, sizes })) };
 });
 
 function positive(flag: string, text: string): number {

@@ -28,6 +28,11 @@ export class MetricSamples {
     return new MetricSamples(samples);
   }
 
+  /** The number of series. */
+  get count(): number {
+    return this.#samples.length;
+  }
+
   /** Sums all series of the metric that have these labels. Returns 0 if there are none. */
   sum(name: string, labels: Readonly<Record<string, string>> = {}): number {
     return this.#samples
