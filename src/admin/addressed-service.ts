@@ -4,6 +4,7 @@ import { invalid } from '../core/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import type {
   GetHotSpotsRequest,
+  GetHotSpotsResponse,
   MeasureDivergenceRequest,
   MeasureDivergenceResponse,
 } from '../gen/kindred/v1/diagnostic.ts';
@@ -11,13 +12,13 @@ import { nodeHeader } from '../grpc-server/incoming-call.ts';
 import type { Call, MethodDefinition, Service } from '../grpc-server/service.ts';
 import { hotSpotsLimit, hotSpotsMax, sampleSize } from './diagnostic-service.ts';
 import { machineDivergence, machineHotSpots } from './machine-results.ts';
-import type { MemberRequests } from './member-requests.ts';
+import type { MemberRequests, ShardResponses } from './member-requests.ts';
 
 /** Runs a method on a machine's shards and combines their responses. */
 type ForMachine = (
   request: never,
-  shards: { readonly up: readonly NodeId[]; readonly down: readonly NodeId[] },
-  ask: <Response>(node: NodeId, request: unknown) => Promise<Response>,
+  shards: number,
+  askAll: <Response>(request: unknown) => Promise<ShardResponses<Response>>,
 ) => Promise<unknown>;
 
 /**
@@ -29,28 +30,26 @@ const methods: ReadonlyMap<string, ForMachine | undefined> = new Map<string, For
   ['getNodeStatus', undefined],
   [
     'getHotSpots',
-    async (request: GetHotSpotsRequest, { up }, ask) => {
+    async (request: GetHotSpotsRequest, _, askAll) => {
       const limit = hotSpotsLimit(request);
       // A key that is busy on the machine may rank low on each shard.
-      return machineHotSpots(
-        await Promise.all(up.map((node) => ask<never>(node, { limit: hotSpotsMax }))),
-        limit,
-      );
+      const { responses } = await askAll<GetHotSpotsResponse>({ limit: hotSpotsMax });
+      return machineHotSpots(responses, limit);
     },
   ],
   [
     'measureDivergence',
-    async (request: MeasureDivergenceRequest, { up, down }, ask) => {
-      const sampleKeys = Math.ceil(sampleSize(request) / (up.length + down.length));
-      const parts = up.map((node) => ask<MeasureDivergenceResponse>(node, { ...request, sampleKeys }));
-      const missing = down.map((node) => ({
+    async (request: MeasureDivergenceRequest, shards, askAll) => {
+      const sampleKeys = Math.ceil(sampleSize(request) / shards);
+      const { responses, missing } = await askAll<MeasureDivergenceResponse>({ ...request, sampleKeys });
+      const unknown = missing.map((node) => ({
         sampled: 0,
         divergent: 0,
         unknown: sampleKeys,
         oldestDivergence: undefined,
         unansweredBy: [node],
       }));
-      return machineDivergence([...(await Promise.all(parts)), ...missing]);
+      return machineDivergence([...responses, ...unknown]);
     },
   ],
 ]);
@@ -64,15 +63,14 @@ export function addressed(service: Service, members: MemberRequests): Service {
     );
     const addressedHandler = async (request: never, call: Call): Promise<unknown> => {
       if (forMachine === undefined && call.node === undefined) return await handle(request, call);
-      const { id, members: ids } = members.subjectOf(call);
-      const [first] = ids as [NodeId];
-      if (first === id) return await ask(first, request, call.deadlineMs);
+      const subject = members.subjectOf(call);
+      const [first] = subject.members as [NodeId];
+      if (first === subject.id) return await ask(first, request, call.deadlineMs);
       if (forMachine === undefined)
         throw invalid(nodeHeader, `must name one node, such as the shard ${first}`);
-      const down = ids.filter(members.isFailed);
-      // If the whole machine is down, ask anyway, so that the call fails with the reason.
-      const up = down.length === ids.length ? ids : ids.filter((node) => !down.includes(node));
-      return await forMachine(request, { up, down }, (node, part) => ask(node, part, call.deadlineMs));
+      return await forMachine(request, subject.members.length, (part) =>
+        members.askAll(subject, call.deadlineMs, (node, untilMs) => ask(node, part, untilMs)),
+      );
     };
     return [name, addressedHandler];
   });

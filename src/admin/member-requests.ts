@@ -44,8 +44,16 @@ export type AskMember<Request, Response> = (
   deadlineMs: number,
 ) => Promise<Response>;
 
+export interface ShardResponses<Response> {
+  readonly responses: readonly Response[];
+  /** The shards that are down, are starting or didn't respond in time. */
+  readonly missing: readonly NodeId[];
+}
+
 /** The share of the time that a member spends on a request. The rest is left for its reply. */
 const deadlineShare = 0.9;
+/** The share of the time that a machine's shards have to respond. The rest is left for reporting the responses that have arrived. */
+const shardsDeadlineShare = 0.8;
 const noBytes = new Uint8Array(0);
 const read = {
   kind: 'read',
@@ -62,13 +70,11 @@ export class MemberRequests {
       value: await this.#serve(method, bytes, deadlineMs),
     }),
   };
-  readonly isFailed: MemberRequestsDependencies['isFailed'];
   readonly #deps: MemberRequestsDependencies;
   readonly #methods = new Map<string, (request: Uint8Array, deadlineMs: number) => Promise<Uint8Array>>();
 
   constructor(dependencies: MemberRequestsDependencies) {
     this.#deps = dependencies;
-    this.isFailed = dependencies.isFailed;
   }
 
   /** Serves a method to the other members, and returns the function that calls it. */
@@ -76,13 +82,13 @@ export class MemberRequests {
     { name, requestType, responseType }: MemberMethod<Request, Response>,
     handle: (request: Request, deadlineMs: number) => Promise<Response>,
   ): AskMember<Request, Response> {
-    const { self, env, peers } = this.#deps;
+    const { self, env, peers, isFailed } = this.#deps;
     this.#methods.set(name, async (bytes, deadlineMs) =>
       responseType.encode(await handle(decoded(requestType, bytes), deadlineMs)).finish(),
     );
     return async (node, value, deadlineMs) => {
       if (node === self) return await handle(value, deadlineMs);
-      if (this.isFailed(node)) throw unavailable(`${node} is down or unreachable from ${self}`);
+      if (isFailed(node)) throw unavailable(`${node} is down or unreachable from ${self}`);
       const timeoutMs = Math.max(1, Math.floor(deadlineMs - env.clock.monotonicMs()));
       const call = { method: name, request: requestType.encode(value).finish() };
       const outcome = await request(peers.link(node), 'adminCall', call, { timeoutMs });
@@ -90,6 +96,25 @@ export class MemberRequests {
       if (outcome.value.status !== undefined) throw new StatusError(outcome.value.status);
       return responseType.decode(outcome.value.response);
     };
+  }
+
+  /**
+   * Asks all of a subject's members. A shard that has just crashed or hangs counts as missing, like one that has been declared failed.
+   * Rejects if no member responds, or if one rejects the request.
+   */
+  async askAll<Response>(
+    { members }: Subject,
+    deadlineMs: number,
+    ask: (node: NodeId, deadlineMs: number) => Promise<Response>,
+  ): Promise<ShardResponses<Response>> {
+    const nowMs = this.#deps.env.clock.monotonicMs();
+    const untilMs = members.length === 1 ? deadlineMs : nowMs + (deadlineMs - nowMs) * shardsDeadlineShare;
+    const results = await Promise.allSettled(members.map((node) => ask(node, untilMs)));
+    const responses = results.flatMap((one) => (one.status === 'fulfilled' ? [one.value] : []));
+    for (const one of results)
+      if (one.status === 'rejected' && (responses.length === 0 || !isUnreachable(one.reason)))
+        throw one.reason;
+    return { responses, missing: members.filter((_, index) => results[index]?.status === 'rejected') };
   }
 
   /** Returns the member or the machine with this ID, if there is one. */
@@ -146,6 +171,12 @@ export function decoded<Message>(type: MessageType<Message>, bytes: Uint8Array):
 export function unavailable(message: string, code: status = status.UNAVAILABLE): StatusError {
   const detail = ErrorDetail.create({ reason: ErrorReason.ERROR_REASON_REPLICA_FAILURE, safeToRetry: true });
   return new StatusError({ code, message, detail });
+}
+
+function isUnreachable(error: unknown): boolean {
+  return (
+    error instanceof StatusError && [status.UNAVAILABLE, status.DEADLINE_EXCEEDED].includes(error.item.code)
+  );
 }
 
 function errorOf(node: NodeId, failure: RequestFailure): StatusError {

@@ -122,17 +122,16 @@ export class OperationDirectory {
     return { name, subject };
   }
 
-  /** Skips the shards that are down, unless all of them are. */
+  /** Skips the shards that don't respond, unless none does. */
   async #reports(
-    { members: all }: Subject,
+    subject: Subject,
     asked: Partial<AskOperations>,
     deadlineMs: number,
   ): Promise<OperationReport[]> {
-    const up = all.filter((node) => !this.#deps.members.isFailed(node));
-    const asking = (up.length > 0 ? up : all).map((node) =>
-      this.#ask(node, AskOperations.create(asked), deadlineMs),
+    const { responses } = await this.#deps.members.askAll(subject, deadlineMs, (node, untilMs) =>
+      this.#ask(node, AskOperations.create(asked), untilMs),
     );
-    return (await Promise.all(asking)).flatMap(({ reports }) => reports);
+    return responses.flatMap(({ reports }) => reports);
   }
 }
 
