@@ -13,7 +13,7 @@ import type { PeerLocatorDependencies } from './peer-locator.ts';
 export interface PeersDependencies
   extends JoiningDependencies,
     Omit<PeerLocatorDependencies, 'identity' | 'copies'>,
-    Omit<HeartbeatsDependencies, 'detector' | 'admit' | 'onCopy' | 'onMark'> {
+    Omit<HeartbeatsDependencies, 'detector' | 'admit' | 'isUp' | 'onCopy' | 'onMark'> {
   readonly identity: PeerLocatorDependencies['identity'] & CopyGuardDependencies['identity'];
   /** Returns the configuration digest that this node sends in its handshakes. */
   readonly layoutDigest: () => string;

@@ -147,7 +147,12 @@ export class Peers {
         if (entries.some(({ key }) => key === addressEntry)) this.#locator.search(node);
     });
     this.#heartbeats = new Heartbeats(
-      { ...dependencies, detector: this.#detector, admit: this.#admit },
+      {
+        ...dependencies,
+        detector: this.#detector,
+        admit: this.#admit,
+        isUp: (node) => this.isUp(node as NodeId),
+      },
       {
         opened: (node) => {
           this.#livenessLog.started(node);
@@ -284,6 +289,11 @@ export class Peers {
   isUp(node: NodeId): boolean {
     if (node === this.#config.node) return true;
     return this.#detector.isUp(node) && this.link(node).connected;
+  }
+
+  /** Returns the peers that send this process no requests yet, although they respond to it. */
+  pollUnnoticed(): readonly string[] {
+    return this.#heartbeats.pollUnnoticed();
   }
 
   /** The handshake of a member's current process, or `undefined` if the member is down. */

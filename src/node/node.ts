@@ -86,10 +86,8 @@ export class Node {
     const { env, metrics, layout, security, slots } = foundation;
     const endOfTick = (): Promise<void> => yieldToEventLoop(env.timers);
     let node: Node | undefined;
-    const readiness = (isStrict = true): Readiness => {
-      const reason = node === undefined ? 'the node is opening its store' : node.#unreadyReason(isStrict);
-      return reason === undefined ? { kind: 'ready' } : { kind: 'unready', reason };
-    };
+    const readiness = (isStrict = true): Readiness =>
+      node?.readiness(isStrict) ?? { kind: 'unready', reason: 'the node is opening its store' };
     metrics.ready.readWith(() => (readiness().kind === 'ready' ? 1 : 0));
     const api = config.http.api
       ? await loadHttpApi(config, foundation, readiness, slots.apiConnectionsMax)
@@ -152,7 +150,19 @@ export class Node {
     return { client: this.#server?.port ?? 0, http: this.#http?.port ?? 0 };
   }
 
-  /** The reason that this node can't serve all keys, or `undefined` if it passes the strict readiness check. */
+  /**
+   * The response of `/readyz`. The strict check also waits until the peers use this process, because a rolling restart then stops the
+   * next node, and the others need this one for their quorums.
+   */
+  readiness(isStrict: boolean): Readiness {
+    const reason = this.#unreadyReason(isStrict);
+    if (reason !== undefined) return { kind: 'unready', reason };
+    const unaware = isStrict ? this.#parts.peers.pollUnnoticed() : [];
+    if (unaware.length === 0) return { kind: 'ready' };
+    return { kind: 'unready', reason: `the node is waiting for ${unaware.join(', ')} to see it as up` };
+  }
+
+  /** The reason that this node can't serve all keys, or `undefined` if it can. */
   get unreadyReason(): string | undefined {
     return this.#unreadyReason(true);
   }

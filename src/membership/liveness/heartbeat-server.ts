@@ -11,6 +11,8 @@ export interface HeartbeatServerDependencies extends AcceptorDependencies, Heart
    * Probes a node and calls `done` once, asynchronously. Returns false and never calls `done` if this node doesn't monitor `node`.
    */
   readonly probe?: (node: string, done: (reached: boolean) => void) => boolean;
+  /** Returns true if this node sends requests to `node`. */
+  readonly isUp?: (node: string) => boolean;
 }
 
 interface Connection {
@@ -54,8 +56,9 @@ export class HeartbeatServer {
     const hello = isFirst
       ? this.acceptor.handshake(stream, request.hello, (caller) => this.#checkStore(caller))
       : undefined;
-    this.#respond(connection, { sequence: request.sequence, hello });
     const caller = this.acceptor.callerOn(stream);
+    const isDown = caller !== undefined && this.#deps.isUp?.(caller.nodeId) === false;
+    this.#respond(connection, { sequence: request.sequence, hello, callerDown: isDown || undefined });
     if (caller === undefined) {
       this.acceptor.close(stream);
       return;

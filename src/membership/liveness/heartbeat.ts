@@ -114,6 +114,7 @@ export class Heartbeat {
   #sequence = 0;
   readonly #waiting = new Set<Waiting>();
   #respondedMs = 0;
+  #wasSeenUp = false;
   /** Sends the periodic heartbeats while connected. */
   #timer: Timer | undefined;
 
@@ -144,6 +145,16 @@ export class Heartbeat {
   /** The handshake of the process on the current connection, or `undefined` if no process has responded yet. */
   get peer(): Hello | undefined {
     return this.#dialer.peer;
+  }
+
+  /**
+   * Returns true if the peer responds, but has yet to treat this process as up. It then also asks the peer again, so that a caller that
+   * polls doesn't wait for the next periodic heartbeat.
+   */
+  pollUnnoticed(): boolean {
+    if (this.#wasSeenUp || this.peer === undefined) return false;
+    this.#send({ regular: false });
+    return true;
   }
 
   /** Starts sending heartbeats, and keeps reconnecting until `close` is called. */
@@ -222,6 +233,7 @@ export class Heartbeat {
     if (sent === undefined || sent.sequence !== response.sequence) return;
     this.#outstanding[response.sequence % outstandingMax] = undefined;
     this.#respondedMs = this.#deps.env.clock.monotonicMs();
+    this.#wasSeenUp ||= response.callerDown !== true;
     const { env, onResponse } = this.#deps;
     const middleMicros = (sent.wallMicros + env.clock.wallMicros()) / 2;
     onResponse({

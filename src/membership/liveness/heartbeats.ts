@@ -27,6 +27,8 @@ export interface HeartbeatsDependencies
   /** Selects the peers to monitor, and evaluates their responses. */
   readonly detector: AccrualLiveness;
   readonly admit: Admit;
+  /** Returns true if this node sends requests to `node`. */
+  readonly isUp: (node: string) => boolean;
   /** Called for every caller whose handshake is incompatible with this node. */
   readonly onMismatch: (caller: Hello) => void;
   /** The watermarks that peers reported before this process started. */
@@ -82,6 +84,7 @@ export class Heartbeats {
       hello,
       isMember: (id) => layout.isMember(id),
       admit: dependencies.admit,
+      isUp: dependencies.isUp,
       onMismatch,
       probe: (node, done) => {
         // Use a shorter timeout than the requester does, so that a negative result reaches the requester in time. A requester that
@@ -138,6 +141,13 @@ export class Heartbeats {
 
   redial(node: NodeId): void {
     this.#listening.get(node)?.heartbeat.redial();
+  }
+
+  /** Returns the peers that haven't failed, but have yet to treat this process as up. See `Heartbeat.pollUnnoticed`. */
+  pollUnnoticed(): string[] {
+    return [...this.#listening].flatMap(([node, { heartbeat }]) =>
+      this.#deps.detector.isUp(node) && heartbeat.pollUnnoticed() ? node : [],
+    );
   }
 
   askToProbe(node: string, probers: readonly string[]): void {

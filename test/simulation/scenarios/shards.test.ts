@@ -115,6 +115,22 @@ test('reads, writes and map changes continue while any one machine has no power'
   for (const key of keys) expect(machinesOf(cluster.holders(key))).toEqual(['a', 'b', 'c']);
 });
 
+test('a rolling restart that waits only for the strict readiness check causes no error', {
+  tags: 'slow',
+}, async () => {
+  const cluster = await foundMachines(2);
+  const isReady = (machine: string): boolean =>
+    cluster.select(machine).every(({ process }) => process.node?.readiness(true).kind === 'ready');
+  // Peers wait for more heartbeats from a node that has recovered recently.
+  for (let restart = 0; restart < 2; restart++) await cluster.restart('a-');
+  await cluster.stop('a-');
+  for (const shard of cluster.select('a-')) shard.start();
+  await cluster.until(() => isReady('a-'));
+  for (const shard of cluster.select('b-')) shard.stop();
+  await cluster.until(() => cluster.select('b-').every(({ process }) => !process.isRunning));
+  for (const key of keys) await cluster.put('c-0', key, 'written');
+});
+
 test('a machine is added, a lost one is replaced, and one is removed, all by their names', {
   tags: 'slow',
 }, async () => {
@@ -214,11 +230,29 @@ describe('administration through any member', { tags: 'slow' }, () => {
 
   test.for(['crashed', 'hung'])('a deletion starts while another shard has just %s', async (fault) => {
     const cluster = await filledMachines();
-    const others = cluster.ids.filter((id) => id !== 'a-1');
     if (fault === 'crashed') cluster.node('a-1').kill();
-    else cluster.separate(['a-1'], others);
+    else cluster.separate(['a-1'], ['a-0', 'b-', 'c-']);
     const { operation } = await cluster.node('a-0').operations.startDelete(slowDeletion, about('a'));
     expect(operation?.state).toBe(State.STATE_RUNNING);
+  });
+
+  test.for(['crashed', 'hung'])('a machine is inspected while a shard has just %s', async (fault) => {
+    const cluster = await filledMachines();
+    const { operations, diagnostic } = cluster.node('a-0');
+    const deletion = (await operations.startDelete(slowDeletion)).operation?.id;
+    const repair = (await operations.startRepair({}, about('a'))).operation?.id ?? '';
+    if (fault === 'crashed') cluster.node('a-1').kill();
+    else cluster.separate(['a-1'], ['a-0', 'b-', 'c-']);
+    const [listed, followed, , divergence] = await Promise.all([
+      operations.listOperations({}, about('a')),
+      operations.getOperation({ id: repair }),
+      diagnostic.getHotSpots({}, about('a')),
+      diagnostic.measureDivergence({}, about('a')),
+    ]);
+    expect(listed.operations.map(({ id }) => id)).toContain(deletion);
+    expect([State.STATE_RUNNING, State.STATE_FAILED]).toContain(followed.operation?.state);
+    expect(divergence).toMatchObject({ unknown: 500, unansweredBy: ['a-1'] });
+    await expect(diagnostic.measureDivergence({ bucket: 'none' }, about('a'))).rejects.toThrow(/^NOT_FOUND/);
   });
 
   test("a machine's repair covers all its shards, and is done only if every one is", async () => {
