@@ -47,7 +47,7 @@ export function addDivergenceCommand(program: Command, context: CommandContext):
 
 async function measureDivergence(run: CommandRun<DivergenceFlags>, bucket = ''): Promise<number> {
   const { client, flags } = run;
-  const responses = await askNodes(client, await clusterNodes(client, flags.node), (node) =>
+  const responses = await askNodes(client, await clusterNodes(client, flags.node, 'inspect'), (node) =>
     node.call(DiagnosticServiceDefinition, 'measureDivergence', { bucket, sampleKeys: flags.sample }),
   );
   for (const one of responses)

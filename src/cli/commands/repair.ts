@@ -64,7 +64,7 @@ export function addRepairCommand(program: Command, context: CommandContext): voi
 
 async function repair(run: CommandRun<RepairFlags>, bucket = ''): Promise<number> {
   const { client, flags } = run;
-  const nodes = await clusterNodes(client, flags.node);
+  const nodes = await clusterNodes(client, flags.node, 'act');
   if (flags.cancel === true) return await cancelAll(run, nodes);
   const started = await start(run, nodes, bucket);
   // Always wait for a dry run to finish, because its only purpose is to report the number of differences.

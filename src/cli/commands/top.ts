@@ -39,7 +39,7 @@ export function addTopCommand(program: Command, context: CommandContext): void {
 async function top(run: CommandRun<TopFlags>): Promise<number> {
   const { client, flags } = run;
   // Request as many entries as possible, because a key that is hot cluster-wide may rank low on each individual node.
-  const responses = await askNodes(client, await clusterNodes(client, flags.node), (node) =>
+  const responses = await askNodes(client, await clusterNodes(client, flags.node, 'inspect'), (node) =>
     node.call(DiagnosticServiceDefinition, 'getHotSpots', { limit: askedMax }),
   );
   const spots = joined(responses, flags.count);

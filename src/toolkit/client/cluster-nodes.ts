@@ -4,6 +4,7 @@ import type { Command } from 'commander';
 import { memberIdentity } from '../../admin/core/discovery.ts';
 import { nodeId } from '../../core/identity.ts';
 import { Semaphore } from '../../env/async.ts';
+import { BucketServiceDefinition } from '../../gen/kindred/v1/bucket.ts';
 import { ClusterServiceDefinition } from '../../gen/kindred/v1/cluster.ts';
 import {
   type NodeState,
@@ -16,7 +17,7 @@ import { enumText } from '../output/enum-text.ts';
 import { UsageError } from '../output/terminal.ts';
 import type { ClusterClient, Node } from './client.ts';
 import { asFailure, CallFailure } from './failure.ts';
-import { type ClusterNode, reachNode, routedNodes, verifier } from './node-route.ts';
+import { type ClusterNode, canForward, reachNode, routedNodes, verifier } from './node-route.ts';
 
 export type NodeResponse<Response> =
   | { readonly kind: 'answer'; readonly node: ClusterNode; readonly response: Response }
@@ -44,58 +45,96 @@ export function reportedTopology(
   });
 }
 
-/** Returns all nodes, or those listed in `chosen`, where a machine stands for its shards. Throws CallFailure, or UsageError for an unknown ID. */
+/**
+ * Returns all nodes, or those listed in `chosen`, where a machine stands for its shards. If a node's identity is unknown, a command may
+ * inspect it after checking its names, but may not act on it. Throws CallFailure, or UsageError for an unknown ID.
+ */
 export async function clusterNodes(
   client: ClusterClient,
   chosen: string | undefined,
+  purpose: 'inspect' | 'act',
 ): Promise<readonly ClusterNode[]> {
-  const all = await verifiedNodes(client);
+  const all = await verifiedNodes(client, purpose);
   if (chosen === undefined) return all;
   const names = chosen.split(',').map((name) => name.trim());
-  const mayNameMachine = names.some((name) => all.some(({ id }) => id === `${name}-0`));
-  const { status } = mayNameMachine
+  const mayNeedMachines =
+    names.some((name) => !all.some(({ id }) => id === name)) && all.some(({ id }) => id.endsWith('-0'));
+  const { status } = mayNeedMachines
     ? await client.query(ClusterServiceDefinition, 'getClusterStatus', {})
     : {};
-  const ids = names.flatMap((name) => {
-    const shards = status?.members.filter(({ machine }) => machine === name) ?? [];
-    return shards.length === 0 ? name : shards.map(({ id }) => id);
-  });
+  const shards = status?.members.filter(({ id, machine }) => machine && all.some((one) => one.id === id));
+  const machines = Map.groupBy(shards ?? [], ({ machine }) => machine);
+  const ids = names.flatMap((name) => machines.get(name)?.map(({ id }) => id) ?? name);
   return [...new Set(ids)].map((id) => {
     const node = all.find((one) => one.id === id);
     if (node !== undefined) return node;
+    const machineList =
+      machines.size === 0 ? '' : `the machines are ${[...machines.keys()].join(', ')}, and `;
     throw new UsageError(
-      `--node: unknown node "${id}"; the nodes are ${all.map((one) => one.id).join(', ')}`,
+      `--node: unknown node "${id}"; ${machineList}the nodes are ${all.map((one) => one.id).join(', ')}`,
     );
   });
 }
 
-async function verifiedNodes(client: ClusterClient): Promise<readonly ClusterNode[]> {
+async function verifiedNodes(
+  client: ClusterClient,
+  purpose: 'inspect' | 'act',
+): Promise<readonly ClusterNode[]> {
   const { endpoint, topology } = await reportedTopology(client);
   const { clusterId } = topology;
-  let members: Promise<readonly PlacementNode[]> | undefined;
-  const identityOf = async (id: string): Promise<number | undefined> => {
-    members ??= placedMembers(client);
-    const identity = (await members).find((member) => member.id === id)?.identity;
-    // Loaded on demand, because most commands don't need it.
-    const { hash64 } = await import('../../env/xxhash.ts');
-    // The endpoint reports a placeholder for a member whose store it doesn't know.
-    return identity === memberIdentity(hash64, clusterId, nodeId(id), undefined) ? undefined : identity;
-  };
-  return routedNodes(topology, endpoint).map((node) => ({
-    ...node,
-    verify: verifier({ id: node.id, clusterId }, () => identityOf(node.id)),
-  }));
+  const identities = await memberIdentities(client, topology);
+  const forwarder = canForward(topology) ? endpoint : undefined;
+  return routedNodes(topology, endpoint).map((node) => {
+    const identity = identities?.get(node.id);
+    // The user vouches for the endpoints, and a release without identities offers nothing but names.
+    const mustReject =
+      purpose === 'act' &&
+      identities !== undefined &&
+      identity === undefined &&
+      !client.endpoints.includes(node.address);
+    const verify = verifier({ id: node.id, clusterId }, identity ?? (mustReject ? 'reject' : 'names-only'));
+    return { ...node, verify, via: mustReject ? forwarder : node.via };
+  });
 }
 
-/** Returns no members if the default bucket, whose placement lists their identities, is off limits or deleted. */
-async function placedMembers(client: ClusterClient): Promise<readonly PlacementNode[]> {
-  const request = { bucket: 'default', allRegions: true, endpoints: [] };
-  try {
-    return (await client.query(TopologyServiceDefinition, 'getPlacement', request)).nodes;
-  } catch (error) {
-    if (['PERMISSION_DENIED', 'NOT_FOUND', 'UNIMPLEMENTED'].includes(asFailure(error).code)) return [];
-    throw error;
-  }
+/** Returns the identities that an endpoint knows, or undefined if its release has none. */
+async function memberIdentities(
+  client: ClusterClient,
+  { clusterId, nodes }: Topology,
+): Promise<ReadonlyMap<string, number | undefined> | undefined> {
+  const members = await placedMembers(client);
+  if (members === undefined)
+    return nodes.some(({ version }) => /^0\.[0-4]\./.test(version)) ? undefined : new Map();
+  if (members.every(({ identity }) => identity === undefined)) return undefined;
+  // Loaded on demand, because most commands don't need it.
+  const { hash64 } = await import('../../env/xxhash.ts');
+  // The endpoint reports a placeholder for a member that it has no connection to.
+  const known = members.filter(
+    ({ id, identity }) => identity !== memberIdentity(hash64, clusterId, nodeId(id), undefined),
+  );
+  return new Map(known.map(({ id, identity }) => [id, identity]));
+}
+
+/** The placement of any bucket lists the members' identities. Returns undefined if the caller can't get one. */
+async function placedMembers(client: ClusterClient): Promise<readonly PlacementNode[] | undefined> {
+  const membersOf = async (bucket: string): Promise<readonly PlacementNode[]> =>
+    (
+      await client.query(TopologyServiceDefinition, 'getPlacement', {
+        bucket,
+        allRegions: true,
+        endpoints: [],
+      })
+    ).nodes;
+  const unavailable = (error: unknown): undefined => {
+    if (!['PERMISSION_DENIED', 'NOT_FOUND', 'UNIMPLEMENTED'].includes(asFailure(error).code)) throw error;
+  };
+  const members = await membersOf('default').catch(unavailable);
+  if (members !== undefined) return members;
+  const listed = await client
+    .query(BucketServiceDefinition, 'listBuckets', { pageSize: 1, pageToken: '' })
+    .catch(unavailable);
+  const [bucket] = listed?.buckets ?? [];
+  return bucket && (await membersOf(bucket.name).catch(unavailable));
 }
 
 /** Maps each member's ID to `up`, `suspect` or `failed`, according to the first node that responds. Throws CallFailure. */

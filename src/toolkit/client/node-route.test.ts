@@ -60,10 +60,10 @@ test.for([
 
 test.for([
   ['the same store', 7, ['shop', 'n1', 7], 'done'],
-  ['a node whose identity the cluster has not learned', undefined, ['shop', 'n1', 8], 'done'],
+  ['a node whose identity the cluster has not learned', 'names-only', ['shop', 'n1', 8], 'done'],
   ['a release without identities', 7, ['shop', 'n1', undefined], 'done'],
   ['another node', 7, ['shop', 'n2', 8], 'leads to n2, not to n1'],
-  ['another node without an identity', undefined, ['shop', 'n2', undefined], 'leads to n2, not to n1'],
+  ['another node without an identity', 'names-only', ['shop', 'n2', undefined], 'leads to n2, not to n1'],
   ['another cluster', 7, ['staging', 'n1', 8], 'leads to a node of the cluster "staging"'],
   ['a cluster with the same names', 7, ['shop', 'n1', 8], 'leads to another node called n1'],
 ] as const)('an address that leads to %s', async ([, wanted, [clusterId, self, identity], result]) => {
@@ -72,7 +72,7 @@ test.for([
   const client = partial<ClusterClient>({
     at: (endpoint: string, _: boolean, ask: Ask) => ask({ endpoint, call: call as Node['call'] }),
   });
-  const verify = verifier({ id: 'n1', clusterId: 'shop' }, async () => wanted);
+  const verify = verifier({ id: 'n1', clusterId: 'shop' }, wanted);
   const reached = reachNode(client, { id: 'n1', address: 'n1:7400', verify }, async () => 'done');
   expect(await reached.catch((error: Error) => error.message)).toContain(result);
 });

@@ -26,16 +26,20 @@ export interface ClusterNode {
 /** The reasons with which an endpoint fails if it can't forward a call. */
 const forwardingReasons: readonly string[] = ['CONNECTION', 'NODE_DRAINING', 'REPLICA_FAILURE'];
 
+/** An earlier release would ignore the request to forward a call, and run it itself. An endpoint may lead to any member. */
+export function canForward({ nodes }: Pick<Topology, 'nodes'>): boolean {
+  return nodes.every(({ version }) => !/^0\.[0-5]\./.test(version));
+}
+
 /** Returns the nodes of the topology that `endpoint` reported. */
 export function routedNodes({ nodes }: Pick<Topology, 'nodes'>, endpoint: string): ClusterNode[] {
-  // An earlier release would ignore the request to forward a call, and run it itself. The endpoint may lead to any member.
-  const canForward = nodes.every(({ version }) => !/^0\.[0-5]\./.test(version));
+  const forwarder = canForward({ nodes }) ? endpoint : undefined;
   const placeOf = ({ id, address }: ClusterNode): string =>
     `${id.replace(/-\d+$/, '')} ${address.replace(/\d+$/, '')}`;
   const places = Map.groupBy(nodes, placeOf);
   return nodes.map(({ id, address }) => {
     const mayBeShard = (places.get(placeOf({ id, address }))?.length ?? 0) > 1;
-    return { id, address, mayBeShard, via: mayBeShard && canForward ? endpoint : undefined };
+    return { id, address, mayBeShard, via: mayBeShard ? forwarder : undefined };
   });
 }
 
@@ -63,30 +67,37 @@ export async function reachNode<Response>(
   }
 }
 
-/** Returns a check of a node's identity. `identity` resolves with undefined if it's unknown, and only the names are compared then. */
+/** Returns a check of a node's identity. `wanted` is that identity, or says what to do because it's unknown. */
 export function verifier(
   expected: { readonly id: string; readonly clusterId: string },
-  identity: () => Promise<number | undefined>,
+  wanted: number | 'names-only' | 'reject',
 ): (direct: Node) => Promise<void> {
   let isVerified = false;
   return async (direct) => {
     if (isVerified) return;
-    const wanted = await identity();
-    const found = wanted && (await direct.call(ProbeServiceDefinition, 'probe', {})).identity;
-    if (wanted === undefined || found !== wanted) {
+    const found =
+      wanted === 'names-only'
+        ? undefined
+        : (await direct.call(ProbeServiceDefinition, 'probe', {}).catch(withoutProbe)).identity;
+    if (found !== wanted) {
       const { topology } = await direct.call(TopologyServiceDefinition, 'getTopology', {
         includeTokens: false,
       });
       checkNames(expected, direct.endpoint, topology);
       // Releases before 0.5.0 report no identity.
       if (found !== undefined)
-        throw wrongNode(
-          direct.endpoint,
-          `another node called ${expected.id}, which the cluster doesn't know`,
-        );
+        throw wanted === 'reject'
+          ? unverified(direct.endpoint, expected.id)
+          : wrongNode(direct.endpoint, `another node called ${expected.id}, which the cluster doesn't know`);
     }
     isVerified = true;
   };
+}
+
+/** The earliest releases have no ProbeService. */
+function withoutProbe(error: unknown): { readonly identity?: undefined } {
+  if (asFailure(error).code !== 'UNIMPLEMENTED') throw error;
+  return {};
 }
 
 /** Throws CallFailure unless the expected node reported this topology. Only the responding node has no reason for its state. */
@@ -106,5 +117,12 @@ export function checkNames(
 
 function wrongNode(endpoint: string, found: string): CallFailure {
   const message = `${endpoint} leads to ${found}: check the members' addresses and any port mappings`;
+  return new CallFailure({ message, code: 'UNAVAILABLE', outcome: 'not-a-write', endpoint });
+}
+
+function unverified(endpoint: string, id: string): CallFailure {
+  const message =
+    `the cluster cannot confirm that ${endpoint} leads to its member ${id}, and not to another node with the same names. ` +
+    `If you are sure that it does, run the command with --endpoint ${endpoint} --node ${id}`;
   return new CallFailure({ message, code: 'UNAVAILABLE', outcome: 'not-a-write', endpoint });
 }
