@@ -44,6 +44,26 @@ test('an update is flagged as a retry on every later attempt', async () => {
   expect(node.asked.updates).toMatchObject([{ options: { retry: true } }]);
 });
 
+test.for([
+  { safeToRetry: true, answered: 0, attempts: 2, code: 0 },
+  { safeToRetry: false, answered: 0, attempts: 1, code: 3 },
+  { safeToRetry: true, answered: 1, attempts: 1, code: 3 },
+])('a write moves on only if it was lost with the replica that it was forwarded to: %j', async (row) => {
+  const { attempts, code, ...detail } = row;
+  const fail = failureOf(Code.ABORTED, 'too many replicas failed', {
+    reason: ErrorReason.ERROR_REASON_REPLICA_FAILURE,
+    writeOutcome: WriteOutcome.WRITE_OUTCOME_UNKNOWN,
+    ...detail,
+  });
+  node.failure = (context) => {
+    node.failure = undefined;
+    return fail(context);
+  };
+  const alias = node.endpoint.replace('127.0.0.1', 'localhost');
+  const result = await run(['put', 'k', 'v', '-e', `${node.endpoint},${alias}`]);
+  expect([node.asked.puts.length, result.code]).toEqual([attempts, code]);
+});
+
 test('the outcome stays unknown if a later attempt is rejected', async () => {
   node.failure = () => {
     node.failure = failureOf(Code.UNAVAILABLE, 'too few', {

@@ -381,6 +381,7 @@ export class ClusterClient {
             tried.delete(last as Endpoint);
             return;
           }
+          if (failure.wasLostInForwarding) return;
           // NODE_OVERLOADED covers both an overloaded node and one that can't load the identity provider's keys.
           if (!failure.isEndpointSpecific && failure.reason !== 'NODE_OVERLOADED') throw reported;
         },

@@ -63,6 +63,12 @@ export class CallFailure extends Error {
     return this.reason === 'CONNECTION' || this.reason === 'NODE_DRAINING' || this.hasNewToken;
   }
 
+  /** True if the replica that got a forwarded write has stopped, and the write may be resent. Shards forward most writes. */
+  get wasLostInForwarding(): boolean {
+    const { reason, outcome, detail } = this;
+    return reason === 'REPLICA_FAILURE' && outcome === 'unknown' && detail?.answered === 0 && detail.safeToRetry;
+  }
+
   /** True if the failure may go away with time, so a long-running command should retry. */
   get isTransient(): boolean {
     const { code, reason } = this;
