@@ -438,7 +438,7 @@ export const settings = z.strictObject({
      * The free disk space that the node keeps for compactions and deletes. With less than this, the node
      * [rejects new data](docs/operating/troubleshooting.md#a-disk-is-full). 0 lets the disk fill up, which stops the node. The shards
      * of a machine share one reserve.
-     * @default 5% of the disk, from 512 MiB to 2 GiB, and at least 256 MiB per shard, but at most 60% of the disk; more if RocksDB's compactions need it, up to 2,432 MiB per shard
+     * @default 5% of the disk, from 512 MiB to 2 GiB, but at most 60% of the disk; more if compactions need it, up to 512 MiB plus 1,920 MiB per shard
      */
     reserve_bytes: integer(0, 1024 * gib).optional(),
   }),

@@ -43,12 +43,18 @@ test('a configured reserve does not grow with the tables', () => {
 });
 
 test.each([
-  [2, 10_240, 0, 512],
-  [16, 102_400, 0, 4_096],
-  [16, 1_000, 0, 600],
-  [4, 102_400, 1_200, 4 * 1_040],
-  [16, 1_000_000, 50_000, 16 * 2_432],
-])('%i stores on a disk of %i MiB with %i MiB of tables each reserve %i MiB', (stores, disk, tables, low) => {
-  const { lowBytes } = reserveOf(disk * 2 ** 20, tables * 2 ** 20, undefined, stores);
-  expect(Math.round((stores * lowBytes) / 2 ** 20)).toBe(low);
-});
+  [2, 10_240, 0, 0, 512],
+  [16, 10_240, 0, 0, 512],
+  [64, 102_400, 0, 0, 2_048],
+  [16, 102_400, 40, 5_000, 2_048],
+  [32, 102_400, 10, 5_000, 32 * 128],
+  [16, 1_000, 0, 64, 600],
+  [4, 102_400, 1_200, 0, 4 * (864 + 64)],
+  [16, 1_000_000, 50_000, 0, 16 * 1_920 + 512],
+])(
+  '%i stores on a disk of %i MiB, each with %i MiB of tables and %i MiB of value files, reserve %i MiB',
+  (stores, disk, tables, values, low) => {
+    const { lowBytes } = reserveOf(disk * 2 ** 20, tables * 2 ** 20, undefined, stores, values * 2 ** 20);
+    expect(Math.round((stores * lowBytes) / 2 ** 20)).toBe(low);
+  },
+);

@@ -26,12 +26,18 @@ export interface DiskLevels {
 }
 
 const mib = 2 ** 20;
+/** A store starts a new value file at this size. */
+export const valueFileBytesMax: number = 64 * mib;
 /** To leave a level, a disk needs this much more space than the level's threshold. Otherwise, every compaction would flip it. */
 export const recoveryFactor = 1.125;
 
-/** Returns the least default reserve of a whole disk: 5% of it, within the bounds that its stores' flushes and value files need. */
-export function defaultReserveBytes(diskBytes: number, diskStores = 1): number {
-  const bytes = Math.max(Math.min(0.05 * diskBytes, 2_048 * mib), 512 * mib, diskStores * 256 * mib);
+/**
+ * Returns the least default reserve of a whole disk: 5% of it, within the bounds that flushes and value files need. `valueFileBytes` is
+ * the size of each store's value files. All stores must have room to rewrite one of them at once.
+ */
+export function defaultReserveBytes(diskBytes: number, diskStores = 1, valueFileBytes = 0): number {
+  const rewriteBytes = diskStores * 2 * Math.min(valueFileBytes, valueFileBytesMax);
+  const bytes = Math.max(Math.min(0.05 * diskBytes, 2_048 * mib), 512 * mib, rewriteBytes);
   return Math.floor(Math.min(bytes, 0.6 * diskBytes));
 }
 
@@ -53,14 +59,16 @@ export function reserveOf(
   tableBytes: number,
   configuredBytes: number | undefined,
   diskStores = 1,
+  valueFileBytes = 0,
 ): Reserve {
-  const leastBytes = (configuredBytes ?? defaultReserveBytes(diskBytes, diskStores)) / diskStores;
+  const leastBytes =
+    (configuredBytes ?? defaultReserveBytes(diskBytes, diskStores, valueFileBytes)) / diskStores;
   if (configuredBytes !== undefined) return { lowBytes: leastBytes, fullBytes: leastBytes / 2 };
   const fullBytes = Math.max(leastBytes / 2, compactionReserveBytes(tableBytes));
-  // A low disk still stores what other nodes send, and a larger store needs more room for that.
+  // A low disk still stores what other nodes send, and a larger store needs more room for that. One such margin serves the whole disk.
   const lowBandBytes = Math.max(
     Math.min(leastBytes / 8, 64 * mib),
-    Math.min(fullBytes / 2 - 256 * mib, 512 * mib),
+    Math.min(fullBytes / 2 - 256 * mib, 512 * mib) / diskStores,
   );
   return { lowBytes: Math.max(leastBytes, fullBytes + lowBandBytes), fullBytes };
 }

@@ -59,6 +59,7 @@ async function openAsItIs(
   await diskGuard.open(
     () => store.reusableBytes(),
     () => store.compaction?.tableBytes() ?? 0,
+    () => store.valueFileBytes(),
   );
   background.onMeasurement(
     (nowMs) => void diskGuard.poll(nowMs).catch(logFailure(log, 'measuring the free disk space')),

@@ -99,6 +99,8 @@ export interface DataStore {
   reclaimValues(limits: ReclaimLimits, signal: AbortSignal): Promise<void>;
   /** See `StorageEngine.reusableBytes`. Throws EngineError. */
   reusableBytes(): number;
+  /** See `StorageEngine.valueFileBytes`. */
+  valueFileBytes(): number;
   /** Drains the queue, rejects later writes, records a clean shutdown and unlocks the directory. */
   close(): Promise<void>;
 }
@@ -213,6 +215,7 @@ async function openStores(
     compaction: engine.compaction,
     reclaimValues: (limits, signal) => commit.written().then(() => engine.reclaimValues?.(limits, signal)),
     reusableBytes: () => engine.reusableBytes?.() ?? 0,
+    valueFileBytes: () => engine.valueFileBytes?.() ?? 0,
     async close() {
       await requests.close();
       // Record a clean shutdown. At the next start, this proves that every dot sent to a peer also reached the local disk.

@@ -51,6 +51,7 @@ export class DiskGuard {
   readonly #options: DiskGuardOptions;
   #reusableBytes: () => number = () => 0;
   #tableBytes: () => number = () => 0;
+  #valueFileBytes: () => number = () => 0;
   #onLevel: ((level: DiskLevel) => void) | undefined;
   #level: DiskLevel = 'ok';
   #freeBytes = Number.POSITIVE_INFINITY;
@@ -101,7 +102,12 @@ export class DiskGuard {
   }
 
   /** Takes the first measurement. `reusableBytes` returns the free space inside the engine's files, and `tableBytes` the size of RocksDB's tables. */
-  open(reusableBytes: () => number, tableBytes: () => number = () => 0): Promise<void> {
+  open(
+    reusableBytes: () => number,
+    tableBytes: () => number = () => 0,
+    valueFileBytes: () => number = () => 0,
+  ): Promise<void> {
+    this.#valueFileBytes = valueFileBytes;
     this.#tableBytes = tableBytes;
     this.#reusableBytes = reusableBytes;
     return this.poll(0);
@@ -116,7 +122,9 @@ export class DiskGuard {
     const tableBytes = this.#tableBytes();
     const { reserveBytes, diskStores } = this.#options;
     this.#reserve =
-      space === undefined ? noReserve : reserveOf(space.size, tableBytes, reserveBytes, diskStores);
+      space === undefined
+        ? noReserve
+        : reserveOf(space.size, tableBytes, reserveBytes, diskStores, this.#valueFileBytes());
     this.#warnOfSmallReserve(compactionReserveBytes(tableBytes));
     const freeBytes =
       space === undefined ? Number.POSITIVE_INFINITY : space.free / diskStores + this.#reusableBytes();

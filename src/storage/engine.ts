@@ -126,6 +126,8 @@ export interface StorageEngine {
   reclaimValues?(limits: ReclaimLimits, signal: AbortSignal): Promise<void>;
   /** Returns the free space inside the engine's files. This method is absent if the engine doesn't reuse space. */
   reusableBytes?(): number;
+  /** Returns the total size of the files of large values. This method is absent if the engine has none. */
+  valueFileBytes?(): number;
   /**
    * Iterates over a snapshot taken at the first `next()`, by default in ascending byte order. The caller owns the bytes. If an entry
    * can't be read, this rejects with EngineError before it yields any later entry, so the caller may stop at any point.

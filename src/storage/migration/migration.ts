@@ -167,7 +167,10 @@ async function requireSpace(summary: Summary, options: MigrationOptions): Promis
   const space = await options.measureSpace();
   if (space === undefined) return;
   const tableBytes = Math.min(summary.tableBytes, await directorySizeBytes(join(options.path, 'lsm')));
-  const { diskStores = 1, reserveBytes = defaultReserveBytes(space.size, diskStores) } = options;
+  const {
+    diskStores = 1,
+    reserveBytes = defaultReserveBytes(space.size, diskStores, summary.valueFileBytes),
+  } = options;
   const neededBytes = diskStores * (tableGrowth * tableBytes + summary.valueFileBytes) + reserveBytes;
   if (space.free >= neededBytes) return;
   const subject =

@@ -6,7 +6,7 @@
  * or deleted. A dangling pointer therefore means corruption, and is treated like a value that fails its checksum.
  */
 
-import { rewriteRoomBytes } from '../../core/disk-reserve.ts';
+import { rewriteRoomBytes, valueFileBytesMax } from '../../core/disk-reserve.ts';
 import type { Timer, Timers } from '../../env/env.ts';
 import type {
   DirectoryMark,
@@ -46,7 +46,6 @@ type Entry = readonly [Uint8Array, Uint8Array];
 type Lsm = StorageEngine & Required<Pick<StorageEngine, 'blocks' | 'removeRange'>>;
 
 const usualValueBytesMin = 4 * 1024;
-const usualFileBytesMax = 64 * 1024 * 1024;
 /** The `blocks` method starts a new block once the values in the current block reach this total size. */
 const blockBytes = 256 * 1024;
 const pollIntervalMs = 60_000;
@@ -54,7 +53,7 @@ const allKeys: KeyRange = { from: new Uint8Array(0), to: Uint8Array.of(0xff) };
 
 /** Wraps an open LSM with value files. Closing the result also closes the LSM. Throws EngineError. */
 export async function withLargeValues(lsm: Lsm, options: LargeValueOptions): Promise<StorageEngine> {
-  const { folder, valueBytesMin = usualValueBytesMin, fileBytesMax = usualFileBytesMax } = options;
+  const { folder, valueBytesMin = usualValueBytesMin, fileBytesMax = valueFileBytesMax } = options;
   try {
     const files = await ValueFiles.open(folder, fileBytesMax);
     return new LargeValueEngine(lsm, files, { ...options, valueBytesMin, fileBytesMax });
@@ -286,6 +285,10 @@ class LargeValueEngine implements StorageEngine {
 
   indexBytes(): number {
     return this.#lsm.indexBytes?.() ?? 0;
+  }
+
+  valueFileBytes(): number {
+    return this.#files.bytes;
   }
 
   async sizeBytes(): Promise<number> {
