@@ -37,6 +37,7 @@ async function listen(id: string): Promise<void> {
           state: peer === 'n3' ? failed : up,
           stateReason: peer === 'n3' ? `both channels of ${id} are broken` : '',
           clockSkew: { seconds: 0, nanos: 3_000_000 },
+          upSince: { seconds: peer === id ? 0 : 86_400, nanos: 0 },
           phi: peer === 'n3' ? 9.5 : 0.004,
         }),
       );
@@ -106,6 +107,19 @@ test('prints one line for a failed peer with its observers, and shows which node
   expect(out.match(/n3 is failed/g)).toHaveLength(1);
   expect(out).toContain('! n1: the disk of n1 is slow\n! n2: the disk of n2 is slow\n! n3: request failed');
   expect(err).toBe('\r\u001b[Kwaiting for n3 ...\r\u001b[K');
+});
+
+test('takes the uptime from each node that responds, so that it is the same at every endpoint', async () => {
+  waitForEveryNode();
+  n3Hangs.resolve();
+  const { nodes } = JSON.parse((await run(false, 'status', '--json')).out) as {
+    nodes: { upSince: string }[];
+  };
+  expect(nodes.map(({ upSince }) => upSince.slice(0, 10))).toEqual([
+    '1970-01-01',
+    '1970-01-01',
+    '1970-01-02',
+  ]);
 });
 
 test('shows disabled and pending anti-entropy, and no measurements for a failed node', async () => {

@@ -267,7 +267,9 @@ export class PeerSuspicion {
   }
 
   #fail(nowMs: number, timeoutFactor: number): SuspicionStep {
-    const { through, reachedBy } = this.#probe as Probe;
+    const { through: asked, silent, reachedBy } = this.#probe as Probe;
+    // A prober that didn't respond may have failed too, as the shards of one machine often do.
+    const through = asked.filter((prober) => !silent.has(prober));
     const silence = this.#silence(nowMs, timeoutFactor);
     const others =
       reachedBy !== undefined

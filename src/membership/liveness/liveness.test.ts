@@ -29,7 +29,7 @@ test('a silent peer is suspect within 3 s, and failed within 4 s if no indirect 
   expect(at[1]).toBeLessThanOrEqual(4_000);
   expect(changes[0]?.reason).toMatch(/^no heartbeat response for \d+ ms \(phi [5-7]\.\d\)$/);
   expect(changes[1]?.reason).toMatch(
-    /^no heartbeat response for \d+ ms \(phi \d+\.\d\), and neither n3 nor n4 reaches it$/,
+    /^no heartbeat response for \d+ ms \(phi \d+\.\d\), and no other node was available to probe it$/,
   );
   expect(liveness.isUp('n2')).toBe(false);
   liveness.heartbeatResponded('n2', sample);
@@ -39,6 +39,18 @@ test('a silent peer is suspect within 3 s, and failed within 4 s if no indirect 
     to: 'up',
     reason: 'it responded to a heartbeat',
   });
+});
+
+test('the reason for a failure cites only the probers that responded', () => {
+  const { liveness, pass } = livenessWorld(['n2', 'n3', 'n4']);
+  pass(5_000, ['n2', 'n3', 'n4']);
+  liveness.channelBroken('n2', 'data', 'reset');
+  liveness.channelBroken('n2', 'control', 'reset');
+  liveness.probed('n2', 'n4', false);
+  pass(2_000, ['n4']);
+  expect(liveness.viewOf('n2')?.reason).toBe(
+    'both channels are broken (reset), and n4 cannot reach it either',
+  );
 });
 
 test('two failed indirect probes mark the peer as failed before the probe timeout', () => {

@@ -36,6 +36,7 @@ export interface NodeReport {
   readonly ownedFraction: number;
   readonly weight: number;
   readonly version: string;
+  /** When the node started. If it didn't respond, when the endpoint in `seenFrom` saw it come up. */
   readonly upSince: string | null;
   readonly clockSkewMs: number | null;
   /** Reported by the node itself. */
@@ -126,7 +127,8 @@ async function machinesOf(
   return new Map(response.status?.members.map(({ id, machine }) => [id, machine]));
 }
 
-type SelfReport = Pick<NodeReport, 'alarms' | 'gauges' | 'sees' | 'error' | 'lags'>;
+type SelfReport = Pick<NodeReport, 'alarms' | 'gauges' | 'sees' | 'error' | 'lags'> &
+  Partial<Pick<NodeReport, 'upSince'>>;
 
 function nodeReport(node: Node, own: SelfReport): NodeReport {
   return {
@@ -165,7 +167,15 @@ async function selfReport(
       lagMs: durationMsOf(lag) ?? null,
     }));
     const shown = all ? sees : sees.filter(({ state }) => state !== 'up');
-    return { alarms, gauges, sees: shown, error: null, ...(lags && { lags }) };
+    const started = topology?.nodes.find(({ id }) => id === node.id)?.upSince;
+    return {
+      alarms,
+      gauges,
+      sees: shown,
+      error: null,
+      ...(lags && { lags }),
+      ...(started && { upSince: timestampText(started) }),
+    };
   } catch (error) {
     return { alarms: [], gauges: {}, sees: [], error: asFailure(error).message };
   } finally {

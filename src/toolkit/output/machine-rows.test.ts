@@ -12,6 +12,7 @@ test('a machine with a failed shard is degraded, and has the totals and the wors
       address: `[::1]:${7401 + index}`,
       state,
       ownedFraction: 0.25,
+      upSince: state === 'up' ? `2026-01-0${9 - index}T00:00:00Z` : null,
       gauges: { hints_pending: 5, comparison_oldest_ms: 100 * index },
     }) as Partial<NodeReport> as NodeReport;
   expect(machineReports([shard(1, 'up'), shard(0, 'failed'), shard(2, 'up')])).toMatchObject([
@@ -22,6 +23,7 @@ test('a machine with a failed shard is degraded, and has the totals and the wors
       shards: 3,
       shardsUp: 2,
       ownedFraction: 0.75,
+      upSince: '2026-01-07T00:00:00Z',
       gauges: { hints_pending: 15, comparison_oldest_ms: 200 },
     },
   ]);

@@ -30,6 +30,10 @@ export function machineReports(nodes: readonly NodeReport[]): MachineReport[] {
       address: machineAddress(first),
       state: machineState(shards.map(({ state }) => state)),
       ownedFraction: sum(shards, ({ ownedFraction }) => ownedFraction),
+      // The machine has been up for as long as its oldest shard.
+      upSince:
+        shards.flatMap(({ upSince }) => upSince ?? []).sort((a, b) => Date.parse(a) - Date.parse(b))[0] ??
+        null,
       gauges,
     };
   });
