@@ -42,6 +42,8 @@ export interface ConfigSources {
   readonly resolvePath?: ResolvePath | undefined;
   /** Determines the default for `memory.budget_bytes`. Defaults to a large machine. */
   readonly memory?: AvailableMemory | undefined;
+  /** True if the caller needs only what all members share. `node` then defaults to the first member. */
+  readonly isForAnyMember?: boolean | undefined;
 }
 
 export type ResolvePath = (
@@ -82,12 +84,14 @@ export function parseConfig(sources: ConfigSources): ParsedConfig {
     );
   }
   const problems: Problem[] = [];
-  const raw = shape.raw.join.length === 0 ? shape.raw : joiningNode(shape.raw, problems);
+  const isJoining = shape.raw.join.length > 0;
+  const node = shape.raw.node ?? (sources.isForAnyMember === true ? shape.raw.members[0]?.id : undefined);
+  const raw = isJoining ? joiningNode(shape.raw, problems) : { ...shape.raw, node };
   const config = raw && checkedConfig(raw, sources, problems);
   if (raw === undefined || config === undefined || problems.length > 0) {
     throw new ConfigError(problems.map((problem) => withOrigin(problem, gathered.origin)));
   }
-  const founding = raw === shape.raw ? undefined : foundingPart(shape.raw, config.node, sources);
+  const founding = isJoining ? foundingPart(shape.raw, config.node, sources) : undefined;
   const budget = budgetOf(raw, sources);
   const { machine, shards = 1, host } = ownMember(config);
   const nodesOnHost = isLoopback(host) ? 1 : (sources.memory?.nodes ?? 1);
@@ -100,7 +104,7 @@ export function parseConfig(sources: ConfigSources): ParsedConfig {
       ...gathered.warnings,
       ...warningsOf(config, raw, sources.file),
       // A node that only joins gets the number of partitions from the cluster.
-      ...partitionWarnings(raw === shape.raw ? config : founding),
+      ...partitionWarnings(isJoining ? founding : config),
       ...memoryWarnings(config, budget, shards, sources.memory),
     ],
   };

@@ -15,7 +15,7 @@ import type { Network } from '../env/network.ts';
 import { systemEnv } from '../env/system-env.ts';
 import { Admission } from '../grpc-server/admission.ts';
 import type { HttpPort, Readiness } from '../observe/http.ts';
-import type { Logger } from '../observe/log.ts';
+import { createLogger, type Logger } from '../observe/log.ts';
 import { Metrics } from '../observe/metrics.ts';
 import { GrpcNetwork } from '../peer-link/grpc-network.ts';
 import { routedSockets } from '../peer-link/peer-sockets.ts';
@@ -34,6 +34,8 @@ import { requireMember, requireShards } from './stored-map.ts';
 
 /** How long a founding member waits for a seed that accepts the connection but doesn't respond. */
 const seedsResponseMs = 3_000;
+/** How long a seed has to confirm that a node is new. It may be starting at the same time. */
+const confirmationMs = 30_000;
 
 export interface JoinedCluster {
   /** The node's configuration, with the members and buckets taken from the cluster. */
@@ -50,6 +52,8 @@ export interface JoinClusterOptions
   readonly log: Logger;
   /** Serves `/healthz` and `/readyz` while the node waits. */
   readonly openHttpPort?: OpenHttpPort;
+  /** Called when the cluster has responded, and doesn't include this node. */
+  readonly onWaiting?: () => void;
 }
 
 /**
@@ -58,7 +62,7 @@ export interface JoinClusterOptions
  */
 export async function joinCluster(
   config: Config,
-  { log, env = systemEnv(), network, wrapNetwork, openEngine, openHttpPort }: JoinClusterOptions,
+  { log, env = systemEnv(), network, wrapNetwork, openEngine, openHttpPort, onWaiting }: JoinClusterOptions,
   givenUp: Promise<unknown>,
 ): Promise<JoinedCluster> {
   const self = ownMember(config);
@@ -109,10 +113,12 @@ export async function joinCluster(
           ? `${config.storage.path} contains data from a node that was started without --join. To add ${self.id} to the cluster, ` +
             'start it with an empty directory. To keep using this data, omit --join'
           : undefined,
-        onWaiting: ({ clusterId: found }) =>
+        onWaiting: ({ clusterId: found }) => {
           log.info(
             `${machineOf(self)} is waiting to be added to ${found}. To add it, run: kindred cluster plan --add ${shellWord(machineOf(self))}`,
-          ),
+          );
+          onWaiting?.();
+        },
         onUnreachable: ({ host, port }, reason) =>
           log.warn(`cannot join through ${host}:${port}; retrying: ${reason}`),
       },
@@ -123,6 +129,24 @@ export async function joinCluster(
     await http?.close();
     security?.certificates.stop();
     if (own instanceof GrpcNetwork) await own.close();
+  }
+}
+
+/** Returns true if a seed confirms in time that the node isn't a member. Doesn't touch the disk. Rejects with JoinError. */
+export async function isWaitingToJoin(config: Config): Promise<boolean> {
+  const env = systemEnv();
+  const log = createLogger({ ...config.log, level: 'silent' }, { node: config.node, target: process.stdout });
+  const confirmed = Promise.withResolvers<boolean>();
+  const timer = env.timers.after(confirmationMs, () => confirmed.resolve(false));
+  try {
+    const diskless = { ...config, storage: { ...config.storage, engine: 'memory' } } as const;
+    await joinCluster(diskless, { log, env, onWaiting: () => confirmed.resolve(true) }, confirmed.promise);
+    return false;
+  } catch (error) {
+    if (error instanceof JoinAbortedError) return await confirmed.promise;
+    throw error;
+  } finally {
+    timer.cancel();
   }
 }
 

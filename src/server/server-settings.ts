@@ -6,6 +6,7 @@ import { ConfigError } from '../config/config-error.ts';
 import { type ConfigFile, decodeConfigFile } from '../config/config-file.ts';
 import {
   type ConfigFlag,
+  type ConfigSources,
   type ParsedConfig,
   parseConfig,
   parseJoinFlag,
@@ -113,7 +114,7 @@ export function withConfigFile<Flags extends ServerFlags>(
 
 /** Merges the flags, the environment and the configuration file. Throws ConfigError. */
 export function loadConfig(
-  flags: ServerFlags,
+  flags: ServerFlags & Pick<ConfigSources, 'isForAnyMember'>,
   terminal: Pick<Terminal, 'environment' | 'outIsTerminal'>,
 ): ParsedConfig {
   const nodes = Number(flags.nodesOnHost ?? 1);
@@ -126,6 +127,7 @@ export function loadConfig(
     terminal: terminal.outIsTerminal,
     resolvePath: resolveDataPath,
     memory: availableMemory(nodes),
+    isForAnyMember: flags.isForAnyMember,
   });
 }
 

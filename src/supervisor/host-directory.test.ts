@@ -71,7 +71,7 @@ test.each([
   const config = configOf(disk(entries), shards);
   const check = async (): Promise<void> => {
     requireStoredShards(config);
-    await requireOwnDirectory(config);
+    await requireOwnDirectory(config, async () => false);
   };
   expect(await outcomeOf(check)).toMatch(expected);
 });
@@ -83,12 +83,22 @@ test.each([
   ['b.shards=2 b-0', /^3: .* belongs to machine b,/],
 ])('--nodes n1,n2 on a disk with "%s"', async (entries, expected) => {
   const flags = { data: disk(entries), member: ['n1@10.0.0.1/h', 'n2@10.0.0.1:8400:8500:8600/h'], set: [] };
-  expect(await outcomeOf(() => planHostNodes(['n1', 'n2'], flags, terminal))).toMatch(expected);
+  expect(await outcomeOf(() => planHostNodes(['n1', 'n2'], flags, terminal, async () => false))).toMatch(
+    expected,
+  );
+});
+
+test('--nodes shares a directory with stopped members only if all its nodes are new', async () => {
+  const flags = { data: disk('n3'), member: ['n1@10.0.0.1/h', 'n2@10.0.0.1:8400:8500:8600/h'], set: [] };
+  const outcomeWith = (...added: string[]): Promise<string> =>
+    outcomeOf(() => planHostNodes(['n1', 'n2'], flags, terminal, async ({ node }) => added.includes(node)));
+  expect(await outcomeWith('n1', 'n2')).toBe('starts');
+  expect(await outcomeWith('n1')).toMatch(/^3: .* start the other member first/);
 });
 
 test('a new machine shares a directory with a machine that is running, but not with one that has stopped', async () => {
   const path = disk('b.shards=2 b-0 b-1');
-  const check = (): Promise<void> => requireOwnDirectory(configOf(path, 2));
+  const check = (): Promise<void> => requireOwnDirectory(configOf(path, 2), async () => false);
   const lock = await lockDirectory(join(path, 'b-1'));
   const whileRunning = await outcomeOf(check);
   await lock.release();

@@ -17,6 +17,9 @@ const storeFolders = ['lsm', 'btree', 'rocksdb'];
 const nodeIdPattern = /^[a-z0-9-]{1,63}$/;
 const namesShownMax = 4;
 
+/** Resolves with true if a running cluster confirms that the host isn't a member yet. Such a host has no disk of its own to miss. */
+export type IsNewHost = () => Promise<boolean>;
+
 export function hasStore(path: string): boolean {
   return storeFolders.some((folder) => existsSync(join(path, folder)));
 }
@@ -45,13 +48,13 @@ export function shardIndexesIn(ids: readonly string[], machine: string): number[
 }
 
 /** Rejects with IdentityError if the node or machine would start empty on the disk of another, and with EngineError if the disk fails. */
-export async function requireOwnDirectory(config: Config): Promise<void> {
+export async function requireOwnDirectory(config: Config, isNew: IsNewHost): Promise<void> {
   const path = hostDirectoryOf(config);
   if (config.storage.engine === 'memory' || hasStore(path)) return;
   const own = ownMember(config);
   if (own.machine !== undefined) {
     const shards = config.members.filter((member) => machineOf(member) === own.machine).map(({ id }) => id);
-    await requireOwnStores(path, shards, `machine ${own.machine}`);
+    await requireOwnStores(path, shards, `machine ${own.machine}`, isNew);
     return;
   }
   // An operator may have moved a node's old store into a subdirectory, so only the names of members and shards count.
@@ -62,15 +65,27 @@ export async function requireOwnDirectory(config: Config): Promise<void> {
 
 /**
  * Rejects with IdentityError if `path` has stores, but none for any of `ids`. Several hosts may share a directory, so a store that is in
- * use also passes: a disk that was mounted in the wrong place isn't in use by its own node. `host` names the nodes in the message.
+ * use also passes: a disk that was mounted in the wrong place isn't in use by its own node. A new host passes too.
+ * `host` names the nodes in the message.
  */
-export async function requireOwnStores(path: string, ids: readonly string[], host: string): Promise<void> {
+export async function requireOwnStores(
+  path: string,
+  ids: readonly string[],
+  host: string,
+  isNew: IsNewHost,
+): Promise<void> {
   const stores = storesIn(path);
   if (stores.length === 0 || stores.some((id) => ids.includes(id))) return;
   // LevelDB is slow to load, and a supervisor needs it for nothing else.
   const { isDirectoryLocked } = await import('../storage/data-directory/directory-lock.ts');
   for (const id of stores) if (await isDirectoryLocked(join(path, id))) return;
-  throw wrongDirectory(path, stores, host);
+  if (await isNew()) return;
+  throw wrongDirectory(
+    path,
+    stores,
+    host,
+    'To share the directory on purpose, start the other member first. ',
+  );
 }
 
 /** Returns the machine that wrote the store `id`, if the store is a shard's. See shard-count.ts for the file. */
@@ -79,7 +94,7 @@ function machineIn(path: string, id: string): string | undefined {
   return machine !== undefined && existsSync(join(path, `${machine}.shards`)) ? machine : undefined;
 }
 
-function wrongDirectory(path: string, stores: readonly string[], host: string): IdentityError {
+function wrongDirectory(path: string, stores: readonly string[], host: string, sharing = ''): IdentityError {
   const machines = stores.map((id) => machineIn(path, id));
   const nodeNames = [
     ...new Set(stores.map((id, at) => (machines[at] ? `machine ${machines[at]}` : `node ${id}`))),
@@ -89,6 +104,6 @@ function wrongDirectory(path: string, stores: readonly string[], host: string): 
     'other-node',
     `the data directory ${path} belongs to ${nodeNames.slice(0, namesShownMax).join(', ')}${more}, whose data is in subdirectories, but ` +
       `this process is configured for ${host}, which would start empty. Correct the configuration or the path, or give a new member ` +
-      'its own empty directory; the data was not modified',
+      `its own empty directory. ${sharing}The data was not modified`,
   );
 }

@@ -25,6 +25,7 @@ export async function planHostNodes(
   ids: readonly string[],
   flags: ServerFlags,
   terminal: Pick<Terminal, 'environment' | 'outIsTerminal'>,
+  isNewMember: (config: Config) => Promise<boolean>,
 ): Promise<readonly HostNode[]> {
   if (new Set(ids).size !== ids.length || ids.some((id) => id === ''))
     throw new ConfigError([`--nodes ${ids.join(',')}: list each node once, separated by commas`]);
@@ -47,9 +48,14 @@ export async function planHostNodes(
         'in that case, start each node separately with --node',
     ]);
   }
+  const areNew = async (): Promise<boolean> =>
+    (await Promise.all(nodes.map(({ config }) => isNewMember(config)))).every(Boolean);
   // By default, each node's directory is named after it. Other hosts' nodes may then have their directories next to it.
-  for (const { config } of nodes.filter(({ id, config }) => basename(config.storage.path) !== id))
-    if (config.storage.engine !== 'memory') await requireOwnStores(config.storage.path, ids, ids.join(', '));
+  const nested = nodes.filter(
+    ({ id, config: { storage } }) => storage.engine !== 'memory' && basename(storage.path) !== id,
+  );
+  for (const path of new Set(nested.map(({ config }) => config.storage.path)))
+    await requireOwnStores(path, ids, ids.join(', '), areNew);
   return nodes;
 }
 

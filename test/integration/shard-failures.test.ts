@@ -137,6 +137,30 @@ test("a machine doesn't start on the disk of another", async () => {
   expect(JSON.parse(machine.log).msg).toContain('belongs to machine n1');
 });
 
+test("a joining machine shares a stopped machine's directory, unless it is already a member", async () => {
+  await using cluster = await RealCluster.start({ nodes: 2, shards: 2, flags });
+  const [seed, machine] = cluster.nodes as [RealNode, RealNode];
+  await machine.kill('SIGTERM');
+  const { client, peer, http } = machine.ports;
+  const joinAs = (id: string): void =>
+    machine.start([
+      '--join',
+      `127.0.0.1:${seed.ports.peer}`,
+      '--node',
+      id,
+      '--member',
+      `${id}@127.0.0.1:${client}:${peer}:${http}#2`,
+    ]);
+  joinAs('n3');
+  await until(async () => !machine.isRunning || machine.log.includes('n3 is waiting to be added'));
+  expect(await machine.kill('SIGTERM'), machine.log).toBe(0);
+
+  for (const { data } of machine.members) renameSync(data, `${data}-other`);
+  joinAs('n2');
+  expect(await machine.exited).toBe(3);
+  expect(machine.log).toContain('which would start empty');
+});
+
 test('a machine exits with 0 if it is stopped while its shards are loading', async () => {
   const waitsForever =
     'data:text/javascript,if (process.argv.includes("n1-1")) await new Promise(() => setInterval(Date, 1000))';

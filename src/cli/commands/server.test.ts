@@ -35,3 +35,13 @@ test('server prints its configuration, and rejects an invalid one with exit code
     'there is no field timeouts.drain',
   );
 });
+
+test('server prints the shared settings without being told which member it is', async () => {
+  const members = ['--member', 'a@10.0.0.1#2', '--member', 'b@10.0.0.2'];
+  const { code, out } = await run(['server', '--print-agreement', ...members]);
+  expect([code, out]).toEqual([
+    0,
+    (await run(['server', '--print-agreement', '--node', 'b', ...members])).out,
+  ]);
+  expect((await run(['server', '--print-config', ...members])).code).toBe(2);
+});

@@ -1,5 +1,5 @@
 import { type Command, Option } from 'commander';
-import { canonicalConfiguration, configurationFile, ownMember } from '../../config/config.ts';
+import { type Config, canonicalConfiguration, configurationFile, ownMember } from '../../config/config.ts';
 import { ConfigError } from '../../config/config-error.ts';
 import type { ParsedConfig } from '../../config/parse-config.ts';
 import { type LinkOverrides, runNode } from '../../server/run-node.ts';
@@ -62,14 +62,15 @@ export function addServerCommand(program: Command, context: CommandContext): voi
         if (nodes !== undefined) {
           if (shards !== undefined) throw new ConfigError(['--shards and --nodes cannot be used together']);
           const ids = nodes.split(',').map((id) => id.trim());
-          context.exit(await runHost(await planHostNodes(ids, flags, terminal), flags));
+          context.exit(await runHost(await planHostNodes(ids, flags, terminal, isNewMember), flags));
           return;
         }
         if (shards !== undefined) flags = withShards(flags, shards, terminal);
-        loaded = loadConfig(flags, terminal);
+        loaded = loadConfig({ ...flags, isForAnyMember: isPrinting && given.printConfig !== true }, terminal);
         if (!isPrinting) {
-          requireStoredShards(loaded.config);
-          if (!isSupervisedShard(loaded, flags)) await requireOwnDirectory(loaded.config);
+          const { config } = loaded;
+          requireStoredShards(config);
+          if (!isSupervisedShard(loaded, flags)) await requireOwnDirectory(config, () => isNewMember(config));
         }
         if (!isPrinting && loaded.machine !== undefined) {
           context.exit(await runHost(planShards(loaded.config, flags, terminal), flags));
@@ -108,6 +109,12 @@ export function addServerCommand(program: Command, context: CommandContext): voi
       context.exit(await runNode(loaded, nodeLog, flags.exitWithParent === true, links));
     },
   );
+}
+
+async function isNewMember(config: Config): Promise<boolean> {
+  if (config.join.length === 0) return false;
+  const { isWaitingToJoin } = await import('../../node/join-cluster.ts');
+  return await isWaitingToJoin(config);
 }
 
 /** Returns the exit code. Rethrows an error that an operator can't act on. */
