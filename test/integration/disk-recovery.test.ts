@@ -38,7 +38,6 @@ for (const [engine, run] of cases)
   );
 
 async function fillAndRecover(engine: 'lsm' | 'btree', shards: number, context: TestContext): Promise<void> {
-  if (storeMib > 0 && shards > 1) return context.skip('only a node without shards can be preloaded');
   if (!(await canMount())) return context.skip('mounting a tmpfs is not permitted');
   await using directory = new RunDirectory();
   const disks = new Map<string, SmallDisk>();
@@ -128,23 +127,36 @@ async function fillAndRecover(engine: 'lsm' | 'btree', shards: number, context: 
   }
 }
 
-/** Gives the only node a large store, of which a sixth is in the bucket `logs`. Returns the number of records. */
+/** Gives the only node or machine a large store, of which a sixth is in the bucket `logs`. Returns the number of records. */
 async function preload(cluster: RealCluster, kind: 'lsm' | 'btree', disk: SmallDisk): Promise<number> {
   const node = cluster.node('n1');
-  await node.keyValue.put({ key: { key: Buffer.from('template') }, value: { data: templateValue } });
+  const { nodes, homes } = await node.topology.getPlacement({});
+  const templates = new Map<string | undefined, string>();
+  for (let number = 0; templates.size < node.members.length; number++) {
+    const key = { key: Buffer.from(`template-${number}`) };
+    await node.keyValue.put({ key, value: { data: templateValue } });
+    templates.set((await node.topology.locate({ key })).replicas[0]?.nodeId, `template-${number}`);
+  }
   await node.kill('SIGKILL');
   await disk.resize(4 * storeMib);
-  const bucketOf = (number: number): string => (number % 6 === 0 ? 'logs' : 'default');
-  const records = await preloadRecords({
-    kind,
-    path: disk.data,
-    partitions,
-    bytes: storeMib * mib,
-    bucketOf,
-  });
+  let records = Number.POSITIVE_INFINITY;
+  for (const { id, data } of node.members) {
+    const count = await preloadRecords({
+      kind,
+      path: data,
+      partitions,
+      bytes: storeMib * mib,
+      bucketOf: (number) => (number % 6 === 0 ? 'logs' : 'default'),
+      template: templates.get(id) as string,
+      owns: (partition) => nodes[homes[partition] as number]?.id === id,
+    });
+    records = Math.min(records, count);
+  }
   // Leave about 80 MiB more than the reserve.
   const { usedMib } = await usageOf(disk);
-  await disk.resize(usedMib + Math.round(kind === 'lsm' ? Math.max(512, (2 / 3) * usedMib + 128) : 512) + 80);
+  const stores = node.members.length;
+  const reserveMib = kind === 'lsm' ? Math.max(512 * stores, (2 / 3) * usedMib + 128 * stores) : 512;
+  await disk.resize(usedMib + Math.round(reserveMib) + 80);
   node.start();
   await cluster.ready();
   return records;

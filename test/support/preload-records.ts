@@ -19,14 +19,19 @@ export interface Preload {
   readonly bytes: number;
   /** Returns the bucket of the key `preloaded-NUMBER`. */
   readonly bucketOf: (number: number) => string;
+  /** The key in the bucket `default` whose record is copied. */
+  readonly template: string;
+  /** Returns true for the partitions of this store. `bytes` also covers the other partitions. */
+  readonly owns: (partition: number) => boolean;
 }
 
-/** Put this under the key `template` in the bucket `default` first. It is just small enough to stay out of the value files. */
+/** Put this under the key `Preload.template` first. It is just small enough to stay out of the value files. */
 export const templateValue: Buffer = Buffer.alloc(1_900, 'x');
 const recordsPerBatch = 1_000;
 
-/** Returns the number of records. Kill the node beforehand, so that it rebuilds its Merkle trees. */
-export async function preloadRecords({ kind, path, partitions, bytes, bucketOf }: Preload): Promise<number> {
+/** Returns the number of records in all partitions. Kill the node beforehand, so that it rebuilds its Merkle trees. */
+export async function preloadRecords(preload: Preload): Promise<number> {
+  const { kind, path, partitions, bytes, bucketOf, template, owns } = preload;
   const hash = await loadHash64();
   const keyOf = (bucket: string, name: string): Buffer => {
     const key = recordKeyOf(bucket, Buffer.from(name));
@@ -34,7 +39,7 @@ export async function preloadRecords({ kind, path, partitions, bytes, bucketOf }
   };
   const engine = await openEngine({ kind, path, integrityCheck: 'quick' });
   try {
-    const templateKey = keyOf('default', 'template');
+    const templateKey = keyOf('default', template);
     const stored = engine.get(templateKey);
     const opened = stored && openValue(crc32, templateKey, stored);
     assert(opened instanceof Uint8Array, 'the template is missing');
@@ -48,9 +53,10 @@ export async function preloadRecords({ kind, path, partitions, bytes, bucketOf }
       return encodeRecord({ ...record, versions }, crc32);
     });
     // In key order, RocksDB moves its tables down without rewriting them.
-    const keys = Array.from({ length: Math.ceil(bytes / opened.length) }, (_, number) =>
-      keyOf(bucketOf(number), `preloaded-${number}`).toString('latin1'),
-    ).sort();
+    const count = Math.ceil(bytes / opened.length);
+    const keys = Array.from({ length: count }, (_, number) => keyOf(bucketOf(number), `preloaded-${number}`))
+      .flatMap((key) => (owns(key.readUInt16BE(1)) ? key.toString('latin1') : []))
+      .sort();
     for (let first = 0; first < keys.length; first += recordsPerBatch) {
       const batch = keys.slice(first, first + recordsPerBatch).map((text, at): EngineOperation => {
         const key = Buffer.from(text, 'latin1');
@@ -60,7 +66,7 @@ export async function preloadRecords({ kind, path, partitions, bytes, bucketOf }
     }
     // An old store has full tables in its last level.
     await engine.reclaim?.({ from: Uint8Array.of(), to: Uint8Array.of(0xff) });
-    return keys.length;
+    return count;
   } finally {
     await engine.close();
   }
