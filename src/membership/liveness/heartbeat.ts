@@ -153,6 +153,8 @@ export class Heartbeat {
    */
   pollUnnoticed(): boolean {
     if (this.#wasSeenUp || this.peer === undefined) return false;
+    // A node that starts later must not make the running ones unready.
+    if (this.peer.generation > this.#deps.hello().generation) return false;
     this.#send({ regular: false });
     return true;
   }

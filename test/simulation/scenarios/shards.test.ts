@@ -131,6 +131,15 @@ test('a rolling restart that waits only for the strict readiness check causes no
   for (const key of keys) await cluster.put('c-0', key, 'written');
 });
 
+test('a machine stays strictly ready while a later one connects to it', { tags: 'slow' }, async () => {
+  const cluster = await foundMachines(2);
+  await cluster.stop('c-');
+  await cluster.restart('a-');
+  const readiness = () => cluster.node('a-0').server.readiness(true);
+  await cluster.until(() => readiness().kind === 'ready');
+  await cluster.during(cluster.start('c-'), 1, async () => expect(readiness()).toEqual({ kind: 'ready' }));
+});
+
 test('a machine is added, a lost one is replaced, and one is removed, all by their names', {
   tags: 'slow',
 }, async () => {
