@@ -66,7 +66,9 @@ export class CallFailure extends Error {
   /** True if the replica that got a forwarded write has stopped, and the write may be resent. Shards forward most writes. */
   get wasLostInForwarding(): boolean {
     const { reason, outcome, detail } = this;
-    return reason === 'REPLICA_FAILURE' && outcome === 'unknown' && detail?.answered === 0 && detail.safeToRetry;
+    return (
+      reason === 'REPLICA_FAILURE' && outcome === 'unknown' && detail?.answered === 0 && detail.safeToRetry
+    );
   }
 
   /** True if the failure may go away with time, so a long-running command should retry. */
