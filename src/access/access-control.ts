@@ -144,7 +144,7 @@ class PresentedCaller implements CallerRights {
     return known.kind === 'known' && known.rights.allow(verb, target);
   }
 
-  begin(bucket: string, keys = 1): Failure | undefined {
+  begin(bucket: string, keys = 1, renewalBytes?: number): Failure | undefined {
     const table = this.#isTrusted ? undefined : this.#control.table;
     if (table === undefined) return undefined;
     const identity = this.#nameIn(table);
@@ -154,6 +154,7 @@ class PresentedCaller implements CallerRights {
     for (const { name, quota } of users) {
       const retryAfterMs = quotas.waitMs(name, quota, nowMs);
       if (retryAfterMs === 0) continue;
+      if (renewalBytes !== undefined && quotas.overdraw(name, renewalBytes, nowMs)) continue;
       const problem = `the quota of ${name} is used up on this node; the request was not executed`;
       return { kind: 'overloaded', retryAfterMs, problem };
     }

@@ -20,6 +20,8 @@ const usersMax = 20_000;
 /** This node's usage of one limit of one quota. */
 interface Meter {
   readonly allowance: Allowance;
+  /** Limits the renewals that are admitted while `allowance` is used up. */
+  overdraft?: Allowance;
   /** The limit of the whole cluster. */
   perSecond: number;
   /** The fraction of the limit that this node may use, if that is more than an equal share. */
@@ -66,6 +68,25 @@ export class Quotas {
     use.operations = this.#meter(use.operations, operations, nowMs);
     use.bytes = this.#meter(use.bytes, bytes, nowMs);
     return use;
+  }
+
+  /**
+   * Returns true if the renewal of a lease may start although `waitMs` has just returned a delay. The renewal still counts toward the
+   * quota, so other requests wait longer. Overdrafts have the same rate limit as the quota, which bounds the debt.
+   */
+  overdraw(user: string, renewalBytes: number, nowMs: number): boolean {
+    const use = this.#uses.get(user);
+    const overdrafts = [use?.operations, use?.bytes].map((meter) => {
+      if (meter === undefined) return undefined;
+      const perSecond = this.#rateOf(meter);
+      meter.overdraft ??= new Allowance(perSecond, nowMs);
+      return { allowance: meter.overdraft, waitMs: meter.overdraft.waitMs(perSecond, nowMs) };
+    });
+    if (overdrafts.some((overdraft) => overdraft !== undefined && overdraft.waitMs > 0)) return false;
+    const [operations, bytes] = overdrafts;
+    operations?.allowance.use(1);
+    bytes?.allowance.use(renewalBytes);
+    return true;
   }
 
   begun(user: string, operations = 1): void {
@@ -115,10 +136,14 @@ export class Quotas {
 
   #waitMs(meter: Meter | undefined, nowMs: number): number {
     if (meter === undefined) return 0;
-    const { allowance, perSecond, share } = meter;
-    const waitMs = allowance.waitMs(Math.max(perSecond / this.#members(), perSecond * share), nowMs);
+    const waitMs = meter.allowance.waitMs(this.#rateOf(meter), nowMs);
     if (waitMs > 0) meter.wanted = Number.POSITIVE_INFINITY;
     return waitMs;
+  }
+
+  /** Returns this node's part of the limit. */
+  #rateOf({ perSecond, share }: Meter): number {
+    return Math.max(perSecond / this.#members(), perSecond * share);
   }
 }
 

@@ -18,6 +18,23 @@ test('requests and responses share the byte budget, and a lone one always fits',
   expect([admission.requests, admission.bytes, admission.tight]).toEqual([1, 40, false]);
 });
 
+test('renewals have a limited reserve, which takes no room from other requests', () => {
+  const admission = new Admission({ env: new FakeEnv() }, { requestsInFlightMax: 4, bytesInFlightMax: 100 });
+  expect([admission.enterReserve(), admission.enterReserve()]).toEqual([true, false]);
+  expect(Array.from({ length: 5 }, () => admission.enter(25))).toEqual([true, true, true, true, false]);
+  admission.leaveReserve();
+  expect([admission.enter(0), admission.enterReserve(), admission.requests]).toEqual([false, true, 5]);
+});
+
+test('the reserve closes if unread responses pile up', () => {
+  const bytesInFlightMax = 64 * 2 ** 20;
+  const admission = new Admission({ env: new FakeEnv() }, { requestsInFlightMax: 100, bytesInFlightMax });
+  admission.hold(bytesInFlightMax);
+  expect([admission.enter(1), admission.enterReserve()]).toEqual([false, true]);
+  admission.hold(5 * 2 ** 20);
+  expect(admission.enterReserve()).toBe(false);
+});
+
 test('resumes waiters in order, and only when there is capacity', () => {
   const admission = new Admission({ env: new FakeEnv() }, { requestsInFlightMax: 2, bytesInFlightMax: 1000 });
   admission.enter(1);

@@ -22,6 +22,10 @@ const unauthenticatedBytesMin = 4 * 1024 * 1024;
 const unadmittedBytesMin = 8 * 1024 * 1024;
 /** The minimum of `decodedBytesMax`, which fits a full batch unless its lists have hundreds of thousands of tiny items. */
 const decodedBytesMin = 32 * 1024 * 1024;
+/** The size of the reserve for lease renewals, as a fraction of `requestsInFlightMax`. */
+const reserveShare = 1 / 4;
+/** How far unread responses may exceed their limit before the reserve closes. */
+const reserveResponseBytes = 4 * 1024 * 1024;
 /** The number of responses in the moving average of the response size. */
 const responsesRemembered = 16;
 
@@ -31,6 +35,8 @@ export class Admission {
   readonly #env: Env;
   readonly #options: AdmissionOptions;
   #requests = 0;
+  /** The portion of `#requests` that is in the reserve, and doesn't count toward the limit. */
+  #renewals = 0;
   #bytes = 0;
   /** The portion of `#bytes` held by unread responses and partial requests. */
   #responseBytes = 0;
@@ -84,13 +90,30 @@ export class Admission {
     // Injecting a rejection is safe because no work has started. Inject one only while another request is in flight, because a
     // paused pipeline doesn't resume until a request completes.
     const rarely = this.#requests > 0 && this.#env.rarePath('admission-refuses');
-    if (tooMuch || rarely || this.#requests >= requestsInFlightMax) {
+    if (tooMuch || rarely || this.#requests - this.#renewals >= requestsInFlightMax) {
       this.#full();
       return false;
     }
     this.#requests++;
     this.#bytes += bytes;
     return true;
+  }
+
+  /**
+   * Admits the renewal of a lease into a reserve that other requests can't use. If this returns true, call `leaveReserve` once.
+   * Otherwise, the renewal must `enter` like any other request. The request must be small, because its bytes aren't counted.
+   */
+  enterReserve(): boolean {
+    if (this.#renewals >= this.#options.requestsInFlightMax * reserveShare) return false;
+    if (this.isFlooded(reserveResponseBytes)) return false;
+    this.#renewals++;
+    this.#requests++;
+    return true;
+  }
+
+  leaveReserve(): void {
+    this.#renewals--;
+    this.leave(0);
   }
 
   /** Counts work that continues after the response to its request. Call `leave(0)` when the work ends. */
@@ -188,7 +211,7 @@ export class Admission {
     const { requestsInFlightMax, bytesInFlightMax } = this.#options;
     // A pipeline that still can't be admitted rejoins the end of the queue, so one pass is enough.
     for (let left = this.#waiting.length; left > 0; left--) {
-      if (this.#requests >= requestsInFlightMax || this.#bytes >= bytesInFlightMax) return;
+      if (this.#requests - this.#renewals >= requestsInFlightMax || this.#bytes >= bytesInFlightMax) return;
       const before = this.#waiting.length;
       const resume = this.#waiting.shift();
       // The queue may already be empty, because a resumed pipeline can end other pipelines and so reenter this method.

@@ -19,6 +19,7 @@ const method: Method = {
   fullName: 'test.Service/Get',
   writes: false,
   watches: false,
+  isRenewal: (request) => String(request).startsWith('renew'),
   alwaysOn: false,
   permission: 'none',
   requestType: text,
@@ -141,6 +142,41 @@ test('a standing queue rejects late calls, but a burst is served', () => {
   tick(10);
   expect(begun.at(-1)).toBe('later');
   expect(later.code).not.toBe(8);
+});
+
+test('an overloaded node with slow ticks rejects other calls, but no renewals', () => {
+  const connection = {};
+  const others: { code?: number }[] = [];
+  const renewals: { code?: number }[] = [];
+  for (let i = 0; i < 20; i++) {
+    for (let k = 0; k < 100; k++) others.push(call('get', connection));
+    for (let k = 0; k < 60; k++) renewals.push(call('renew', connection));
+    tick(400);
+  }
+  expect(others.filter(({ code }) => code === 8).length).toBeGreaterThan(500);
+  expect(begun.filter((name) => name === 'renew')).toHaveLength(renewals.length);
+});
+
+test('a flood of renewals is shed, and starves neither other calls nor the renewals of other connections', () => {
+  const [greedy, modest] = [{}, {}];
+  const flood: { code?: number }[] = [];
+  for (let i = 0; i < 60; i++) {
+    for (let k = 0; k < 200; k++) flood.push(call('renew greedily', greedy));
+    for (let k = 0; k < 30; k++) call('get', modest);
+    call('renew', modest);
+    tick(100);
+  }
+  const count = (name: string): number => begun.filter((each) => each === name).length;
+  expect([count('get'), count('renew')]).toEqual([30 * 60, 60]);
+  const waiting = flood.length - count('renew greedily') - flood.filter(({ code }) => code === 8).length;
+  expect(waiting).toBeLessThanOrEqual(11 * 200);
+});
+
+test('a queue that is full of large requests accepts a limited number of renewals', () => {
+  queue.add({ connection: {}, requestBytes: 1e9, arrivedMs: 0, begin: () => {} }, false);
+  expect(call('get', {}).code).toBe(8);
+  const renewals = Array.from({ length: 1_100 }, () => call('renew', {}));
+  expect(renewals.findIndex(({ code }) => code === 8)).toBe(1_024);
 });
 
 test('calls queued during a process pause do not count as overload', () => {

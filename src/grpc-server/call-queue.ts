@@ -41,6 +41,26 @@ const burstMs = 100;
 const bytesPerTick = 32 * 1024 * 1024;
 const callsPerTickMin = 4;
 const watchesPerTick = 8;
+/**
+ * Renewals arrive at a fixed rate, however long the ticks of a busy node take, so many more of them may start. The limit keeps a flood of
+ * renewals from starving other calls.
+ */
+const renewalsPerTick = 128;
+/** A renewal is worth serving for much longer than other calls, because a lost lease costs more than a slow response. */
+const renewalQueueMsMax = 1_000;
+/** This many renewals may wait even if other requests have filled the queue. */
+const renewalsReserved = 1_024;
+
+/** Calls that wait together, and are shed if they arrive faster than they are served. */
+interface Backlog {
+  readonly calls: FairQueue<QueuedCall>;
+  readonly delay: ControlledDelay;
+}
+
+function backlog(queueMsMax: number): Backlog {
+  const delay = new ControlledDelay({ standingMsMax: queueMsMax, burstMs: Math.max(burstMs, queueMsMax) });
+  return { calls: new FairQueue(), delay };
+}
 
 type QueueAdmission = Pick<Admission, 'expectedResponseBytes' | 'queuedBytesMax'>;
 
@@ -49,10 +69,10 @@ export class CallQueue {
   readonly #admission: QueueAdmission;
   readonly #bytesMax: number;
   #bytes = 0;
-  readonly #delay: ControlledDelay;
   /** Calls to services that bypass admission control, such as health checks. They start first and are never rejected. */
   #urgent: QueuedCall[] = [];
-  readonly #waiting = new FairQueue<QueuedCall>();
+  readonly #renewals: Backlog;
+  readonly #waiting: Backlog;
   /** Watches have their own queue, so that a storm of reconnects never makes requests late. They are never rejected for waiting. */
   readonly #watches = new FairQueue<QueuedCall>();
   #isScheduled = false;
@@ -64,14 +84,23 @@ export class CallQueue {
     this.#env = env;
     this.#admission = admission;
     this.#bytesMax = admission.queuedBytesMax;
-    this.#delay = new ControlledDelay({ standingMsMax: queueMsMax, burstMs: Math.max(burstMs, queueMsMax) });
+    this.#renewals = backlog(Math.max(renewalQueueMsMax, queueMsMax));
+    this.#waiting = backlog(queueMsMax);
   }
 
   /** Starts the call at the end of this tick, or later if there is a backlog. An urgent call skips the backlog. */
   add(call: QueuedCall, isUrgent: boolean): void {
     if (!this.#enter(call, isUrgent)) return;
     if (isUrgent) this.#urgent.push(call);
-    else this.#waiting.push(call.connection, call);
+    else this.#waiting.calls.push(call.connection, call);
+    this.#beginLater();
+  }
+
+  /** Queues the renewal of a lease, which skips the backlog of other calls. */
+  addRenewal(call: QueuedCall): void {
+    const { calls } = this.#renewals;
+    if (!this.#enter(call, calls.size < renewalsReserved)) return;
+    calls.push(call.connection, call);
     this.#beginLater();
   }
 
@@ -112,17 +141,21 @@ export class CallQueue {
     const urgent = this.#urgent;
     this.#urgent = [];
     for (const call of urgent) this.#leave(call)?.begin();
+    if (this.#renewals.calls.size > 0) this.#beginFrom(this.#renewals, renewalsPerTick);
+    const fitting = Math.floor(bytesPerTick / Math.max(1, this.#admission.expectedResponseBytes));
+    this.#beginFrom(this.#waiting, Math.min(callsPerTick, Math.max(callsPerTickMin, fitting)));
+  }
+
+  #beginFrom({ calls, delay }: Backlog, callsMax: number): void {
     const { clock } = this.#env;
     const nowMs = clock.monotonicMs();
-    const fitting = Math.floor(bytesPerTick / Math.max(1, this.#admission.expectedResponseBytes));
-    const callsMax = Math.min(callsPerTick, Math.max(callsPerTickMin, fitting));
     let rejected = 0;
     for (let begun = 0; begun < callsMax && rejected < rejectionsPerTick; ) {
       // If the whole backlog fits in this tick, the node is not overloaded.
-      const isAlmostEmpty = begun + this.#waiting.size <= callsMax;
-      const call = this.#leave(this.#waiting.take());
+      const isAlmostEmpty = begun + calls.size <= callsMax;
+      const call = this.#leave(calls.take());
       if (call === undefined) break;
-      if (!isAlmostEmpty && call.rejectLate !== undefined && this.#delay.isTooLate(call.arrivedMs, nowMs)) {
+      if (!isAlmostEmpty && call.rejectLate !== undefined && delay.isTooLate(call.arrivedMs, nowMs)) {
         call.rejectLate();
         rejected++;
       } else {
@@ -130,9 +163,9 @@ export class CallQueue {
         begun++;
       }
     }
-    if (this.#waiting.size === 0) this.#delay.emptied();
+    if (calls.size === 0) delay.emptied();
     else {
-      this.#delay.left(clock.monotonicMs(), this.#waiting.size);
+      delay.left(clock.monotonicMs(), calls.size);
       this.#beginLater();
     }
   }

@@ -14,6 +14,8 @@ export interface Method {
   readonly watches: boolean;
   /** See `Service.selfLimited`. */
   readonly selfLimited?: boolean;
+  /** See `Service.renewals`. */
+  readonly isRenewal?: ((request: unknown) => boolean) | undefined;
   readonly alwaysOn: boolean;
   // biome-ignore lint/suspicious/noExplicitAny: checked by `service`
   readonly permission: Permission<any>;
@@ -66,6 +68,13 @@ export function decodeRequest<Q>(method: Method, bytes: Uint8Array): Q | Failure
         "cannot be parsed as this method's request type. Check that the client and the server use compatible proto files, and that no revision, time or other 64-bit number exceeds 2^53 - 1",
     };
   }
+}
+
+/** Returns true if the encoded request renews a lease. */
+export function renewsLease(method: Method, bytes: Uint8Array): boolean {
+  if (method.isRenewal === undefined || bytes.length > smallRequestBytes) return false;
+  const request = decodeRequest(method, bytes);
+  return !isFailure(request) && method.isRenewal(request);
 }
 
 let lastResponse: unknown;

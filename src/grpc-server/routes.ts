@@ -33,7 +33,7 @@ export interface Route {
 
 export function routesOf(
   parts: HandlerParts,
-  { definition, handlers, permissions, writes, watches, selfLimited, alwaysOn }: Service,
+  { definition, handlers, permissions, writes, watches, selfLimited, renewals, alwaysOn }: Service,
 ): readonly Route[] {
   return Object.entries(definition.methods).map(([key, described]) => {
     const handler = handlers[key];
@@ -43,6 +43,7 @@ export function routesOf(
       writes: writes.has(described.name),
       watches: watches.has(described.name),
       selfLimited: selfLimited.has(described.name),
+      isRenewal: renewals[key],
       alwaysOn,
       permission: permissions[key] as Permission<unknown>,
       requestType: described.requestType,

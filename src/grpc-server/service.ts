@@ -138,6 +138,9 @@ export interface Service {
    * control, and `send` applies backpressure until the response has been written.
    */
   readonly selfLimited: ReadonlySet<string>;
+  /** Tells which requests of a unary method renew a lease. They are queued and admitted separately, so that they are shed last. */
+  // biome-ignore lint/suspicious/noExplicitAny: checked by `service`
+  readonly renewals: Readonly<Record<string, ((request: any) => boolean) | undefined>>;
   /** True if the service bypasses admission control and keeps responding while the node drains. */
   readonly alwaysOn: boolean;
 }
@@ -151,6 +154,9 @@ export function service<D extends ServiceDefinition>(
     readonly writes?: readonly string[];
     readonly watches?: readonly string[];
     readonly selfLimited?: readonly string[];
+    readonly renewals?: {
+      readonly [M in keyof D['methods']]?: (request: RequestOf<D['methods'][M]>) => boolean;
+    };
     readonly alwaysOn?: boolean;
   } = {},
 ): Service {
@@ -161,6 +167,7 @@ export function service<D extends ServiceDefinition>(
     writes: new Set(options.writes),
     watches: new Set(options.watches),
     selfLimited: new Set(options.selfLimited),
+    renewals: options.renewals ?? {},
     alwaysOn: options.alwaysOn ?? false,
   };
 }

@@ -57,6 +57,10 @@ export const touch: ClientOperation<'touch'> = {
   name: 'touch',
   kind: 'write',
   verb: 'write',
+  isRenewal: ({ key, context, expiry }, { buckets }) =>
+    context.length > 0 &&
+    expiry?.$case === 'ttl' &&
+    buckets.get(key?.bucket || 'default')?.conflictPolicy === 'linearizable',
   async execute(request, run) {
     const { node } = run;
     const { coordination, tokens, env } = node;

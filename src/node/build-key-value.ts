@@ -2,7 +2,9 @@
 
 import type { NodeContext } from '../context/node-context.ts';
 import { HotSpots } from '../core/traffic/hot-spots.ts';
+import { RenewalBatches } from '../key-value/linearizable/renewal-batches.ts';
 import { stuckMapReason } from '../key-value/stuck-map.ts';
+import type { LinearizableParts } from '../linearizable/build-linearizable.ts';
 import type { ClusterState } from '../membership/build-membership.ts';
 import type { ReplicaParts } from '../replica/build-replica.ts';
 import type { ScanParts } from '../scan/build-scan.ts';
@@ -15,7 +17,7 @@ export interface KeyValueParts {
 }
 
 export function buildKeyValue(
-  node: NodeContext & ClusterState & ReplicaParts & TransactionParts & ScanParts,
+  node: NodeContext & ClusterState & ReplicaParts & LinearizableParts & TransactionParts & ScanParts,
   operations: Pick<
     KeyValueDependencies,
     'coordination' | 'keyOperations' | 'audit' | 'decodeOther' | 'confirmMap'
@@ -34,6 +36,7 @@ export function buildKeyValue(
       ...shared,
       ...features,
       ...operations,
+      renewals: new RenewalBatches(node),
       membersMax: node.config.dataTypes.membersMax,
       stuckReason: () => stuckMapReason(layout, store.load),
       hybridClock: node.clock,

@@ -120,6 +120,7 @@ export function keyValueService(
       {
         // A scan can take hours, so it doesn't count as an in-flight request.
         watches: ['Scan'],
+        renewals: { touch: (request) => touch.isRenewal?.(request, node) === true },
         writes: [
           ...writes.map(({ name }) => KeyValueServiceDefinition.methods[name].name),
           'BatchWrite',

@@ -28,8 +28,11 @@ export interface CallerRights {
   allows(verb: Verb | 'any', target: Target): boolean;
   /** Like `allows`, but also returns false in `report` mode if the caller lacks the permission. */
   holds(verb: Verb | 'any', target: Target): boolean;
-  /** Starts an operation in the bucket, or returns a failure if a quota is exhausted. Each key counts as one operation. */
-  begin(bucket: string, keys?: number): Failure | undefined;
+  /**
+   * Starts an operation in the bucket, or returns a failure if a quota is exhausted. Each key counts as one operation. For the renewal
+   * of a lease, pass its size as `renewalBytes`. It then fails only if renewals alone exceed the quota.
+   */
+  begin(bucket: string, keys?: number, renewalBytes?: number): Failure | undefined;
   /** Returns how long to wait until the byte quotas allow more bytes, or 0 if they do now. */
   byteWaitMs(bucket: string): number;
   /** True if this caller's bytes must be counted for quota enforcement. */

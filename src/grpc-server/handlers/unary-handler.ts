@@ -5,7 +5,15 @@ import type { QueuedCall } from '../call-queue.ts';
 import { endCallSpan, traceQueue } from '../call-span.ts';
 import { rejectionOf, whenVerified } from '../caller-access.ts';
 import type { CallStream, IncomingUnaryCall, TakeUnaryCall } from '../incoming-call.ts';
-import { decodeRequest, encodeResponse, isFailure, type Method, measureRequest } from '../method.ts';
+import {
+  decodeRequest,
+  encodeResponse,
+  isFailure,
+  type Method,
+  measureRequest,
+  renewsLease,
+  smallRequestBytes,
+} from '../method.ts';
 import type { Call } from '../service.ts';
 import { RequestHandler } from './call-handler.ts';
 import type { HandlerParts } from './handler-parts.ts';
@@ -24,9 +32,11 @@ export function unaryHandler<Q, A>(
 ): TakeUnaryCall {
   const { access, queue } = parts;
   return (incoming) =>
-    whenVerified(access, incoming, () =>
-      queue.add(new UnaryHandler(parts, method, handle, incoming), method.alwaysOn),
-    );
+    whenVerified(access, incoming, () => {
+      const call = new UnaryHandler(parts, method, handle, incoming);
+      if (call.isRenewal) queue.addRenewal(call);
+      else queue.add(call, method.alwaysOn);
+    });
 }
 
 class UnaryHandler<Q, A>
@@ -34,11 +44,13 @@ class UnaryHandler<Q, A>
   implements Call, QueuedCall, UnreadResponse
 {
   sinceMs = 0;
+  readonly isRenewal: boolean;
   readonly #handle: HandleUnary<Q, A>;
 
   constructor(parts: HandlerParts, method: Method, handle: HandleUnary<Q, A>, incoming: IncomingUnaryCall) {
     super(parts, method, incoming);
     this.#handle = handle;
+    this.isRenewal = renewsLease(method, incoming.request);
   }
 
   get cancelled(): boolean {
@@ -83,7 +95,8 @@ class UnaryHandler<Q, A>
     const isCounted = !method.alwaysOn;
     const reserved =
       Math.max(bytes, incoming.bodyBytes ?? 0) + (method.writes ? 0 : admission.expectedResponseBytes);
-    if (isCounted && !admission.enter(reserved)) {
+    const usesReserve = this.isRenewal && reserved <= smallRequestBytes && admission.enterReserve();
+    if (isCounted && !usesReserve && !admission.enter(reserved)) {
       this.reject(failures.full());
       return;
     }
@@ -96,20 +109,25 @@ class UnaryHandler<Q, A>
         : decodeRequest<Q>(method, incoming.request);
     const problem = isFailure(request) ? request : rejectionOf(method.permission, request, rights);
     if (problem !== undefined) {
-      if (isCounted) admission.leave(reserved);
+      this.#leave(usesReserve, reserved);
       this.reject(problem);
       return;
     }
     this.#handle(request as Q, this).then(
       (response) => {
-        if (isCounted) admission.leave(reserved);
+        this.#leave(usesReserve, reserved);
         this.#response(response);
       },
       (error: unknown) => {
-        if (isCounted) admission.leave(reserved);
+        this.#leave(usesReserve, reserved);
         this.fail(failures.failed(method, error, incoming, incoming.request));
       },
     );
+  }
+
+  #leave(usesReserve: boolean, reserved: number): void {
+    if (usesReserve) this.parts.admission.leaveReserve();
+    else if (!this.definition.alwaysOn) this.parts.admission.leave(reserved);
   }
 
   #response(response: A): void {

@@ -80,12 +80,13 @@ export async function deleteLinearizable(
  * TTL can only extend a lock.
  */
 export async function touchLinearizable(
-  { context, expiry, options }: TouchRequest,
+  request: TouchRequest,
   key: NamedKey,
   run: OperationRun<'touch'>,
 ): Promise<TouchResponse> {
   const { node, how } = run;
   const { tokens, metrics } = node;
+  const { context, expiry, options } = request;
   const causality = { $case: 'context', value: context } as const;
   const asked = { tokens, isRetry: how.isRetry, body: bodySum('touch') };
   const choices = writeChoices({ causality, options }, key, asked);
@@ -100,7 +101,10 @@ export async function touchLinearizable(
     if (error !== undefined) return undefined;
     return { value, expiresAt: expiresAt(expiry, key.bucket, state, nowMicros), keepsRevision: true };
   };
-  const result = await node.keyOperations.execute(run.keyOperation(key, { ...choices, condition, change }));
+  const operation = run.keyOperation(key, { ...choices, condition, change });
+  if (how.caller.kind === 'client' && condition?.kind === 'revision')
+    await node.renewals?.wait(key, request, condition.revision, how.deadlineMs);
+  const result = await node.keyOperations.execute(operation);
   if (result.kind === 'forwarded') return run.forwarded(result);
   if (result.kind === 'unchanged') {
     if (error !== undefined) throw error;
