@@ -20,6 +20,7 @@ import { encodeReplies } from './call-frames.ts';
 import {
   type CallBody,
   callBytes,
+  headroomOf,
   peerCalls,
   type ReplyBody,
   replicaError,
@@ -251,10 +252,11 @@ export class IncomingStream {
     }
     const bytes = callBytes(call);
     const held = this.#callBytesInFlight + this.#replyBytesWaiting;
+    const headroom = headroomOf(call.$case, bytes);
     if (
-      this.callsInFlight >= this.#limits.callsInFlightMax ||
+      this.callsInFlight >= this.#limits.callsInFlightMax * headroom ||
       // A call that is larger than the limit is accepted when nothing else is in flight. Otherwise, it could never run.
-      (held > 0 && held + bytes > this.#limits.bytesInFlightMax) ||
+      (held > 0 && held + bytes > this.#limits.bytesInFlightMax * headroom) ||
       // Fault injection is safe here, because the call hasn't started, and OVERLOADED tells the caller that it wasn't executed.
       env.rarePath('replica-overloaded')
     ) {

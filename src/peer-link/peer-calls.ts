@@ -85,6 +85,16 @@ export function replicaError(kind: ReplicaError_Kind, message: string, mapVersio
   return { $case: 'error', value: { kind, message, layoutVersion: mapVersion } };
 }
 
+const smallCallBytes = 4096;
+
+/**
+ * Returns the factor by which a call may exceed the limits of a full link. Small calls about linearizable keys get some headroom, so
+ * that bulk traffic can't make a lease expire or a leader step down.
+ */
+export function headroomOf(name: CallName, bytes: number): number {
+  return (name === 'askOwner' || name === 'leadKey') && bytes <= smallCallBytes ? 9 / 8 : 1;
+}
+
 /** An upper bound on the ID, timeout, tags and lengths of one call or reply. It also covers the small fields of a read or a merge. */
 const envelopeBytes = 48;
 

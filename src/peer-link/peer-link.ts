@@ -25,7 +25,7 @@ import { PeerSilence } from './core/peer-silence.ts';
 import { Dialer, type Disconnect, type DisconnectReason } from './dialer.ts';
 import { firstOccurrences } from './hello.ts';
 import { linkDefaults, type PeerLinkDependencies, type PeerLinkOptions } from './link-options.ts';
-import { type CallBody, type CallName, callBytes, peerCalls } from './peer-calls.ts';
+import { type CallBody, type CallName, callBytes, headroomOf, peerCalls } from './peer-calls.ts';
 import { type Call, remainingMs } from './pending-call.ts';
 import { type WanTraffic, wanWindowBytes } from './wan-traffic.ts';
 
@@ -200,7 +200,7 @@ export class PeerLink {
       'background calls must use the background channel',
     );
     const bytes = callBytes(body, trace);
-    const rejection = this.#rejectionOf(bytes);
+    const rejection = this.#rejectionOf(bytes, headroomOf(body.$case, bytes));
     if (rejection !== undefined) {
       this.#fail(callback, { kind: 'not-sent', reason: rejection });
       return;
@@ -243,13 +243,13 @@ export class PeerLink {
     this.#expire();
   }
 
-  #rejectionOf(bytes: number): NotSentReason | undefined {
+  #rejectionOf(bytes: number, headroom: number): NotSentReason | undefined {
     if (!this.connected) return this.#dialer.isClosed ? 'closed' : 'not-connected';
     if (bytes > this.#options.callBytesMax) return 'too-large';
-    if (this.#calls.size >= this.#options.callsInFlightMax) return 'queue-full';
+    if (this.#calls.size >= this.#options.callsInFlightMax * headroom) return 'queue-full';
     // A call that is larger than the limit is accepted when the queue is empty. Otherwise, it could never be sent.
-    if (this.#queuedBytes > 0 && this.#queuedBytes + bytes > this.#options.queueBytesMax) return 'queue-full';
-    return undefined;
+    const bytesMax = this.#options.queueBytesMax * headroom;
+    return this.#queuedBytes > 0 && this.#queuedBytes + bytes > bytesMax ? 'queue-full' : undefined;
   }
 
   /** Defers the callback to the end of the tick, because the caller may still be sending to other replicas. */

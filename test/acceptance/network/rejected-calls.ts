@@ -2,6 +2,7 @@
 
 import { describe, expect, test } from 'vitest';
 import {
+  AskOwner,
   ExchangeRequest,
   ExchangeResponse,
   ReplicaError_Kind,
@@ -180,6 +181,29 @@ export function rejectedCalls({ harness, listen, serve, link }: NetworkBed): voi
       await harness.until(() => outcomes.length === 5, 'the replies');
       expect(server.callsInFlight).toBe(0);
     });
+
+    test.each([
+      ['sender', {}, { queueBytesMax: 16_000 }],
+      ['sender', {}, { callsInFlightMax: 16 }],
+      ['receiver', { bytesInFlightMax: 16_000 }, {}],
+      ['receiver', { callsInFlightMax: 16 }, {}],
+    ])(
+      'a full %s still takes a few small calls about linearizable keys (%j, %j)',
+      async (_, serving, sending) => {
+        const replica = new Replica();
+        replica.responding = false;
+        let [served, rejected] = [0, 0];
+        const askOwner = (): Promise<never> => new Promise(() => served++);
+        const { route } = await serve(replica, { handlers: { ...replica.handlers, askOwner } }, serving);
+        const peer = link(route.address, {}, sending);
+        await harness.until(() => peer.connected, 'the connection');
+        const small = { $case: 'askOwner', value: AskOwner.create({ record: new Uint8Array(900) }) } as const;
+        for (let i = 0; i < 20; i++) peer.call(merge(900), 5_000, () => rejected++);
+        for (let i = 0; i < 20; i++) peer.call(small, 5_000, () => rejected++);
+        await harness.until(() => replica.asked.length + served + rejected === 40, 'the calls');
+        expect([replica.asked.length, served]).toEqual([16, 2]);
+      },
+    );
 
     test('replaces read replies that would exceed the memory limit with overload errors', async () => {
       const replica = new Replica();
