@@ -21,7 +21,7 @@ const absent = async () => GetResponse.create({ state: GetResponse_State.STATE_A
 function watching(count: number, read: ExpiringKeysDependencies['read'] = absent) {
   const env = new FakeEnv();
   const total = { cost: count * stateCost };
-  const keys = new ExpiringKeys({ env, total, read });
+  const keys = new ExpiringKeys({ env, total, read, peek: () => Promise.resolve(undefined) });
   /** Adds a watch whose client has stopped reading. */
   const watch = () => {
     const queued: (() => readonly ExpiringState[])[] = [];

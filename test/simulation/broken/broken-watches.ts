@@ -4,6 +4,7 @@ import type { BrokenVersion } from './broken-version.ts';
 
 const feed = 'src/watch/change-feed.ts';
 const expiryScenarios = 'test/simulation/scenarios/watch-expiry.test.ts';
+const leaseScenarios = 'test/simulation/scenarios/leases.test.ts';
 
 const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
   {
@@ -138,8 +139,49 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     patches: [
       {
         file: 'src/watch/api/expiring-keys.ts',
-        was: 'await unlessFailed(read(new Uint8Array(bytesOfName(state.name))));',
+        was: 'await unlessFailed(read(recordKeyOf(state)));',
         becomes: '{ state: GetResponse_State.STATE_ABSENT, versions: [] };',
+      },
+    ],
+  },
+  {
+    name: 'lease-ends-on-one-replica',
+    bug: 'a watch reports the end of a lease because the nearest replica shows no renewal',
+    repeats: 'follower reads that decide an expiry',
+    caughtBy: leaseScenarios,
+    patches: [
+      {
+        file: 'src/watch/api/expiring-keys.ts',
+        was: 'if (renewedMs !== undefined) return renewedMs;',
+        becomes: `if (renewedMs !== undefined) return renewedMs;
+          if (stored !== undefined)
+            for (const state of [...lease.attached]) for (const each of [...state.listeners]) each.expired(state);`,
+      },
+    ],
+  },
+  {
+    name: 'uncommitted-renewal-delays-expiry',
+    bug: 'a watch postpones the expiry of a lease because of a renewal that only a deposed leader has stored',
+    repeats: 'dirty reads on a deposed leader',
+    caughtBy: leaseScenarios,
+    patches: [
+      {
+        file: 'src/linearizable/committed-reads.ts',
+        was: ' || !this.#commitsLocalRecord(leader, key)',
+        becomes: '',
+      },
+    ],
+  },
+  {
+    name: 'late-renewal-waits',
+    bug: 'a renewal waits for its batch although the lease is about to expire',
+    repeats: 'batching that ignores deadlines',
+    caughtBy: leaseScenarios,
+    patches: [
+      {
+        file: 'src/key-value/linearizable/renewal-batches.ts',
+        was: 'if (!mayWait(renewal, local.state, local.ageMs, nowMicros)) return undefined;',
+        becomes: '',
       },
     ],
   },
