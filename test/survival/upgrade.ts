@@ -1,6 +1,6 @@
 /**
  * Upgrades an earlier release node by node under load, rolls it back and upgrades it again. The simulator's checkers verify the
- * clients' history.
+ * clients' history. From release 0.5.0 on, the load includes transfers, consistent reads and leases.
  */
 
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -17,11 +17,18 @@ import { startCluster } from '../campaign/campaign-cluster.ts';
 import { ChaosLoad, findingFigures } from '../chaos/chaos-load.ts';
 import type { RealCluster } from '../support/clusters/real-cluster.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
+import { Loops } from '../support/loops.ts';
 import { linearizableBucket } from '../workload/workload-buckets.ts';
+import { Bank } from './bank.ts';
+import { LeasedKeys } from './leased-keys.ts';
 import { changeWeight } from './node-faults.ts';
 
 /** The root of this checkout. */
 export const present: string = fileURLToPath(new URL('../..', import.meta.url));
+
+/** Few enough that an audit can be a joint read. */
+const accounts = 16;
+const pauseMs = 100;
 
 export const upgrade: Campaign = {
   name: 'upgrade',
@@ -54,6 +61,9 @@ async function upgradeFrom(release: Release, options: CampaignOptions): Promise<
   // Until the last node is upgraded, the cluster writes nothing that the earlier release can't read.
   const allButOne = options.nodes - 1;
   await load.startRound(1);
+  // Earlier releases have no transactions, or their consistent reads can time out during an upgrade.
+  const hasTransactions = releases.indexOf(release) >= releases.indexOf('0.5.0');
+  await using transactions = hasTransactions ? await startTransactions(cluster, options) : undefined;
   if (hasMaps) {
     await changeWeight(cluster.node(0), 2);
     options.say(`release ${release} has changed the cluster map`);
@@ -67,7 +77,30 @@ async function upgradeFrom(release: Release, options: CampaignOptions): Promise<
     await changeWeight(cluster.node(0), 1);
     options.say('this release has changed the cluster map');
   }
-  return findingFigures(await load.check(options.say), load.counts);
+  const totals = (await transactions?.finish()) ?? [];
+  return [...findingFigures(await load.check(options.say), load.counts), ...totals];
+}
+
+async function startTransactions(
+  { nodes }: RealCluster,
+  { seed }: CampaignOptions,
+): Promise<AsyncDisposable & { finish(): Promise<Figure[]> }> {
+  const random = new SeededRandom(seed);
+  const bank = new Bank(nodes, accounts, random);
+  const leases = new LeasedKeys(nodes, random);
+  await bank.open();
+  const steps = [() => bank.audit(), () => bank.transfer(), () => leases.holdOne()];
+  const loops = new Loops(2 * steps.length, async (loop) => {
+    await steps[loop % steps.length]?.();
+    await sleep(pauseMs);
+  });
+  return {
+    async finish() {
+      await loops.stop();
+      return [...(await bank.figures()), ...leases.figures()];
+    },
+    [Symbol.asyncDispose]: () => loops.stop(),
+  };
 }
 
 /** Restarts the first `count` nodes with a different checkout, one at a time. */
