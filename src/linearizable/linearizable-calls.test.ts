@@ -40,6 +40,22 @@ test.each([{ partition: 8 }, { replication: 2 ** 31 }])('rejects a prepare reque
   expect(() => askOwner(AskOwner.fromJSON(asked), context)).toThrow(/a prepare request needs/);
 });
 
+test.each([{ round: 5 }, { stampOnly: false }, { otherKeys: Array.from({ length: 32 }, () => 'AA==') }])(
+  'rejects an invalid joint read (%#)',
+  (changes) => {
+    const { askOwner } = handlers({ promise: never, response: never }, false);
+    const asked = {
+      step: AskOwner_Step.STEP_SHOW,
+      store: 2,
+      stampOnly: true,
+      otherKeys: ['AA=='],
+      ...changes,
+    };
+    const context = { node: 'n1', deadlineMs: 100, mapVersion: 1 };
+    expect(() => askOwner(AskOwner.fromJSON(asked), context)).toThrow(/a joint read gets only/);
+  },
+);
+
 test('a store that abstains promises nothing', () => {
   const records = { promise: never, response: never };
   const { askOwner } = handlers(records, true);

@@ -40,7 +40,8 @@ function callOf({
     }
     case 'show': {
       const { round, isStampEnough: stampOnly, recalls } = query;
-      return { ...unsaid, step: AskOwner_Step.STEP_SHOW, store, key, round, stampOnly, recalls };
+      const otherKeys = query.others?.map(({ recordKey }) => recordKey) ?? unsaid.otherKeys;
+      return { ...unsaid, step: AskOwner_Step.STEP_SHOW, store, key, round, stampOnly, recalls, otherKeys };
     }
     case 'store': {
       const { record, mends } = query;
@@ -75,10 +76,17 @@ function responseOf(outcome: RequestOutcome<'askOwner'>): AskedResponse {
 }
 
 function replyOf(response: OwnerAnswer): AskedResponse {
-  const { kind, stamp, record, floor, round, damage: corruptionId, history } = response;
+  const { kind, stamp, record, floor, round, damage: corruptionId, history, others } = response;
   switch (kind) {
     case OwnerAnswer_Kind.KIND_DONE:
-      return { kind: 'done', stamp, floor, record: record.length === 0 ? undefined : record, history };
+      return {
+        kind: 'done',
+        stamp,
+        floor,
+        record: record.length === 0 ? undefined : record,
+        history,
+        others,
+      };
     case OwnerAnswer_Kind.KIND_REFUSED:
       return { kind: 'rejected', round, leader: leaderOf(response) };
     case OwnerAnswer_Kind.KIND_DAMAGED:

@@ -3,13 +3,19 @@
 import type { Coordination } from '../coordinator/operation.ts';
 import { OperationError } from '../core/failure.ts';
 import { WrongLayoutError } from '../core/layout/wrong-layout.ts';
-import { ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
+import { type AskOwner, ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
 import type { KeyOperations } from '../linearizable/key-operation.ts';
 import { type ReplyBody, replicaError } from '../peer-link/peer-calls.ts';
-import type { PeerCallHandler, PeerCallHandlers, ServedLayout } from '../peer-link/served-calls.ts';
+import type {
+  CallContext,
+  PeerCallHandler,
+  PeerCallHandlers,
+  ServedLayout,
+} from '../peer-link/served-calls.ts';
 import type { RecordPrefetcher } from '../replica/record-prefetcher.ts';
 
-type Prefetcher = Pick<RecordPrefetcher, 'wait' | 'hasDigest'>;
+type Prefetcher = Pick<RecordPrefetcher, 'wait' | 'waitForAll' | 'hasDigest'>;
+type Wait = ReturnType<Prefetcher['wait']>;
 
 interface KeyedOperation {
   readonly recordKey: Uint8Array;
@@ -44,15 +50,19 @@ export function prefetchingCalls(
   layout: Pick<ServedLayout, 'serving'>,
   handlers: PeerCallHandlers,
 ): PeerCallHandlers {
+  const waitForKey = ({ key }: { readonly key: Uint8Array }, context: CallContext): Wait =>
+    key.length === 0 ? undefined : prefetcher.wait(key, context.deadlineMs, context.isBackground);
+  const waitForKeys = (call: AskOwner, context: CallContext): Wait =>
+    call.otherKeys.length === 0
+      ? waitForKey(call, context)
+      : prefetcher.waitForAll([call.key, ...call.otherKeys], context.deadlineMs);
   const delayed =
     <Call extends { readonly key: Uint8Array }, Response>(
       handler: PeerCallHandler<Call, Response>,
+      waitFor: (call: Call, context: CallContext) => Wait = waitForKey,
     ): PeerCallHandler<Call, Response | ReplyBody> =>
     (call, context) => {
-      const wait =
-        call.key.length === 0
-          ? undefined
-          : prefetcher.wait(call.key, context.deadlineMs, context.isBackground);
+      const wait = waitFor(call, context);
       if (wait === undefined) return handler(call, context);
       return wait.then(async (result) => {
         if (result === 'expired')
@@ -72,7 +82,7 @@ export function prefetchingCalls(
         : delayedRead(call, context),
     merge: delayed(merge),
     find: delayed(find),
-    ...(askOwner && { askOwner: delayed(askOwner) }),
+    ...(askOwner && { askOwner: delayed(askOwner, waitForKeys) }),
     ...(relay && { relay: delayed(relay) }),
   };
 }

@@ -14,7 +14,7 @@ import type { PlacedKey, Replica } from './replica.ts';
 export interface RecordBatchesDependencies {
   readonly replica: Pick<Replica, 'pending' | 'queueNew' | 'queueMerge'>;
   readonly records: Pick<PlacedRecords, 'place' | 'read'>;
-  readonly prefetcher: Pick<RecordPrefetcher, 'wait'>;
+  readonly prefetcher: Pick<RecordPrefetcher, 'waitForAll'>;
   readonly layout: { readonly serving: number };
   readonly disk: Pick<DiskLoad, 'isBacklogged'>;
   readonly diskGuard: { readonly isFull: boolean };
@@ -42,8 +42,8 @@ export function recordBatchCalls(dependencies: RecordBatchesDependencies): Recor
     { deadlineMs, mapVersion }: Context,
     work: () => ReplyBody | Promise<ReplyBody>,
   ): Promise<ReplyBody> {
-    const waits = keys.flatMap((key) => prefetcher.wait(key, deadlineMs, true) ?? []);
-    if (waits.length > 0 && (await Promise.all(waits)).includes('expired')) return expired;
+    const wait = prefetcher.waitForAll(keys, deadlineMs, true);
+    if (wait !== undefined && (await wait) === 'expired') return expired;
     if (mapVersion !== layout.serving)
       throw new WrongLayoutError('the batch was routed with another cluster map');
     return await work();

@@ -56,6 +56,17 @@ export class RecordPrefetcher {
     });
   }
 
+  /** Like `wait`, for a request that reads several keys in one step. */
+  waitForAll(
+    recordKeys: readonly Uint8Array[],
+    deadlineMs: number,
+    isBackground = false,
+  ): Promise<'ready' | 'expired'> | undefined {
+    const waits = recordKeys.flatMap((key) => this.wait(key, deadlineMs, isBackground) ?? []);
+    if (waits.length === 0) return undefined;
+    return Promise.all(waits).then((results) => (results.includes('expired') ? 'expired' : 'ready'));
+  }
+
   #start(recordKey: Uint8Array, isBackground: boolean): Promise<void> | undefined {
     const { records, cache, layout, hash64 } = this.#deps;
     if (!records.areReadsSlow || this.#reads.size >= keysMax || (!isBackground && cache.has(recordKey)))

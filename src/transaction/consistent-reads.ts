@@ -1,12 +1,15 @@
 /**
  * Reads several keys at a single instant, without writing anything. If two consecutive passes return the same revisions, all keys had
  * those revisions between the passes (Afek et al., 1993). If the keys keep changing, their leaders are asked to delay writers.
+ *
+ * A joint read (linearizable/core/joint-read.ts) takes only one round trip, so it is tried first.
  */
 
 import type { Attempt } from '../core/linearizable/linearizable-record.ts';
 import { sleep } from '../env/async.ts';
 import type { Env } from '../env/env.ts';
 import { abandonedMs } from '../linearizable/core/intent.ts';
+import type { JointReads, JointResult } from '../linearizable/joint-reads.ts';
 import type { KeySteps, StepScope } from './key-steps.ts';
 
 export interface ConsistentRead<State> extends StepScope {
@@ -16,6 +19,14 @@ export interface ConsistentRead<State> extends StepScope {
   readonly pass: () => Promise<readonly State[]>;
   /** If set, the instant of the read comes after this promise resolves. The first pass doesn't wait for it. */
   readonly after?: Promise<unknown> | undefined;
+  /** If set, a joint read is tried first, and this function converts its result. It must not be combined with `after`. */
+  readonly ofJointRead?: (result: JointResult) => readonly State[];
+}
+
+export interface ConsistentReadDependencies {
+  readonly env: Pick<Env, 'clock' | 'timers'>;
+  readonly steps: Pick<KeySteps, 'hold'>;
+  readonly jointReads: Pick<JointReads, 'read'>;
 }
 
 export interface Revised {
@@ -30,13 +41,17 @@ const renewalMs = abandonedMs / 2;
 
 /** `release` is called at the end if any keys were held. Rejects with OperationError. */
 export async function readConsistently<State extends Revised>(
-  { steps, env }: { readonly steps: Pick<KeySteps, 'hold'>; readonly env: Pick<Env, 'clock' | 'timers'> },
+  { env, steps, jointReads }: ConsistentReadDependencies,
   read: ConsistentRead<State>,
   attempt: Attempt,
   release: () => void,
 ): Promise<readonly State[]> {
-  let before: readonly State[] = [];
   const startedMs = env.clock.monotonicMs();
+  if (read.ofJointRead !== undefined) {
+    const result = await jointReads.read(read);
+    if (result !== undefined) return read.ofJointRead(result);
+  }
+  let before: readonly State[] = [];
   let isHolding = false;
   let renewalError: unknown;
   const hold = (recordKey: Uint8Array): Promise<void> => steps.hold(read, recordKey, attempt);

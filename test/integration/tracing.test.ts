@@ -150,11 +150,13 @@ test('CRDT updates and linearizable operations show their replicas', { tags: 'ga
   await treeOf(get).toMatch(/n1 acceptor\/read to|n1 \S+ to (n\d)\n(.*\n)* +\1 acceptor\/read to/);
 });
 
-test('a transaction and a consistent read have a span for each key', { tags: 'gate' }, async () => {
+test('a transaction and a consistent read have spans for their keys', { tags: 'gate' }, async () => {
   const write = await traced(() => client.transaction('locks').add('a', 1).add('b', 1).commit());
   await treeOf(write).toMatch(/n1 Transact locks\n((.*\n)* {4}n1 lock key\n){2}/);
-  const read = await traced(() => client.getTogether('locks', ['a', 'b']));
-  await treeOf(read).toMatch(/n1 TransactGet locks\n((.*\n)* {4}n1 read key\n){2}/);
+  const read = await traced(() => client.getTogether('locks', ['a']));
+  await treeOf(read).toMatch(/n1 TransactGet locks\n {4}n1 read key\n/);
+  const joint = await traced(() => client.getTogether('locks', ['c', 'd']));
+  await treeOf(joint).toMatch(/ {4}n1 read keys\n(.*\n)* {6}n1 acceptor\/read to (n\d)\n +\2 acceptor\/read/);
 });
 
 test('each operation of a pipeline, and each automatically batched call, continues its own trace', {

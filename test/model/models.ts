@@ -1,7 +1,7 @@
 import { type BackupBug, backupBugs } from './backups/backup-bugs.ts';
 import { runBackupModel } from './backups/backup-model.ts';
-import { type ConsensusBug, consensusBugs } from './consensus/consensus-bugs.ts';
-import { runConsensusModel } from './consensus/consensus-model.ts';
+import { type ConsensusBug, consensusBugs, jointReadBugs } from './consensus/consensus-bugs.ts';
+import { runConsensusModel, runJointReadModel } from './consensus/consensus-model.ts';
 import { type GrowingBug, growingBugs } from './growing/growing-bugs.ts';
 import { runGrowingModel } from './growing/growing-model.ts';
 import { runHistoryModel } from './history-model.ts';
@@ -62,6 +62,12 @@ export const models: Readonly<Record<string, Model>> = {
       if (violation !== undefined) trace?.(violation);
       return violation;
     },
+  },
+  'joint-reads': {
+    about: 'the consensus model, with the real logic of reads that take several keys in one pass',
+    runs: 300_000,
+    bugs: Object.keys(jointReadBugs),
+    play: (seed, bug, trace) => runJointReadModel(seed, bug as ConsensusBug | undefined, trace).violation,
   },
   regions: {
     about: 'one key in three regions, with relays, hints, tombstones, the lag and the barrier',

@@ -13,6 +13,8 @@ export type AcceptorQuery =
       readonly round: number;
       readonly isStampEnough: boolean;
       readonly recalls?: Uint8Array | undefined;
+      /** For a reader, more keys to report at the same instant. */
+      readonly others?: readonly AskedKey[] | undefined;
     }
   | { readonly kind: 'store'; readonly record: Uint8Array; readonly mends: number }
   | {
@@ -28,17 +30,22 @@ export interface PromiseQuery {
   readonly leader: Leader;
 }
 
+export interface ShownKey {
+  /** The version number of the record that the acceptor held before the request, or 0. */
+  readonly stamp: number;
+  /** See `absentSince`. */
+  readonly floor: number;
+  /** Undefined if there is no record, or if it was not requested. */
+  readonly record?: Uint8Array | undefined;
+}
+
 export type AcceptorReply =
-  | {
+  | (ShownKey & {
       readonly kind: 'done';
-      /** The version number of the record that the acceptor held before the request, or 0. */
-      readonly stamp: number;
-      /** See `absentSince`. */
-      readonly floor: number;
-      /** Undefined if there is no record, or if it was not requested. */
-      readonly record: Uint8Array | undefined;
       readonly history?: HistoryLookup | undefined;
-    }
+      /** The states of the query's other keys. Release 0.5.0 omits them. */
+      readonly others?: readonly ShownKey[] | undefined;
+    })
   /** See `AcceptorResponse`. `leader` is the holder of the ballot, if known. */
   | { readonly kind: 'rejected'; readonly round: number; readonly leader: Leader | undefined }
   /** See `HeldRecord`. */

@@ -95,7 +95,14 @@ function reply(world: World, message: CallMessage, answer: Response, state: Acce
   if (wait === undefined) return;
   const { store: acceptor, record, promise } = state;
   const history = wait.recalls && lookUp(state, wait.recalls);
-  const shown = { acceptor, stamp: record?.stamp ?? 0, floor: promise.floor, record, history };
+  const shown = {
+    acceptor,
+    stamp: record?.stamp ?? 0,
+    floor: promise.floor,
+    record,
+    history,
+    step: world.step,
+  };
   const response: Message = { kind: 'answer', to: from, process, wait, response: answer, shown };
   const send = (): void => {
     if (from === node) receiveResponse(world, response);

@@ -8,6 +8,7 @@ import {
   serveRequest,
 } from '../../../src/linearizable/core/serve-request.ts';
 import type { History } from './history.ts';
+import { jointRead } from './joint-read.ts';
 import { askOwners, lead } from './leader.ts';
 import type { Client, ClientOperation, OperationResult, Seen } from './operations.ts';
 import { ownHistory } from './request-history.ts';
@@ -133,12 +134,13 @@ export class Clients {
       if (kind !== 'read') this.#history.add(operation, undefined, 0, calledAt, never);
       return;
     }
-    const { isApplied, state } = result;
+    const { isApplied, state, step } = result;
     client.seen = state;
     // A rejection applies only to the last attempt. An earlier attempt may still take effect.
     const isUncertain = kind !== 'read' && !isApplied && attempt > 1 && condition !== 'revision';
     if (isUncertain) this.#history.add(operation, undefined, 0, calledAt, never);
-    this.#history.add(operation, isApplied, state.write, isUncertain ? sentAt : calledAt, this.#world.step);
+    const earliest = step ?? (isUncertain ? sentAt : calledAt);
+    this.#history.add(operation, isApplied, state.write, earliest, step ?? this.#world.step);
   }
 }
 
@@ -154,9 +156,20 @@ export function serveClient(
     if (result === undefined || world.chance(world.weather.loss)) return;
     world.messages.push({ kind: 'response', operation, attempt, result });
   };
-  if (operation.kind === 'read' && world.chance(world.weather.quorumReads))
-    readQuorum(world, node, operation, response);
-  else askLeader(world, node, operation, attempt, response);
+  if (operation.kind !== 'read' || !world.chance(world.weather.quorumReads))
+    askLeader(world, node, operation, attempt, response);
+  else if (!world.weather.readsJointly) readQuorum(world, node, operation, response);
+  else
+    jointRead(world, node, (read) => {
+      if (read === undefined) readQuorum(world, node, operation, response);
+      else
+        response({
+          kind: 'answered',
+          isApplied: true,
+          state: seenOf(world, read.state.revision),
+          step: read.step,
+        });
+    });
 }
 
 /** Reads without the leader if a majority agrees. */

@@ -38,7 +38,14 @@ export const consensusBugs = {
   'history-gaps-ignored': 'an acceptor that skipped versions of the key reports its history as complete',
 } as const;
 
-export type ConsensusBug = keyof typeof consensusBugs;
+export const jointReadBugs = {
+  'own-store-read-once': 'the reader does not read its own store again after the peer has responded',
+  'new-acceptors-read-jointly':
+    'during a membership change, the two stores are a majority of only the new acceptors',
+  'new-store-reads-jointly': 'a node that has lost its disk counts its new store as an acceptor',
+} as const;
+
+export type ConsensusBug = keyof typeof consensusBugs | keyof typeof jointReadBugs;
 
 /** The scenario to use for each bug that is too rare in the other scenarios. */
 export const scenariosOfBugs: Readonly<Partial<Record<ConsensusBug, Theme>>> = {
@@ -60,4 +67,7 @@ export const scenariosOfBugs: Readonly<Partial<Record<ConsensusBug, Theme>>> = {
   'collected-in-its-own-round': 'stragglers',
   'evicted-requests-dropped': 'retries',
   'history-gaps-ignored': 'retries',
+  'own-store-read-once': 'repairs',
+  'new-acceptors-read-jointly': 'handover',
+  'new-store-reads-jointly': 'races',
 };

@@ -5,7 +5,7 @@ import { runConsensusModel } from './consensus-model.ts';
 const runs = 1_200;
 const bugRuns = 400;
 /** The bugs that are found fastest. `npm run model -- --model consensus --measure` covers all of them. */
-const soonFound: readonly ConsensusBug[] = [
+const soonFound: readonly (keyof typeof consensusBugs)[] = [
   'damage-taken-for-absence',
   'round-promised-twice',
   'queue-not-shown',

@@ -10,7 +10,7 @@ import { takeRound } from './leader.ts';
 import type { LineageViolation } from './lineage.ts';
 import { anyAcceptor, collect, handOver, mend, repair, repairAll, report } from './maintenance.ts';
 import { endWait, receiveResponse } from './waits.ts';
-import { type Counts, type Node, type Trace, World } from './world.ts';
+import { type Counts, type JointReadCounts, type Node, type Trace, World } from './world.ts';
 
 const steps = 1_500;
 const messagesPerStep = 4;
@@ -21,8 +21,21 @@ export interface ConsensusRun {
   readonly counts: Counts;
 }
 
+export interface JointReadRun extends ConsensusRun {
+  readonly jointReads: JointReadCounts;
+}
+
 export function runConsensusModel(seed: number, bug?: ConsensusBug, trace?: Trace): ConsensusRun {
-  const world = new World(seed, bug, trace);
+  return run(new World(seed, bug, trace, false));
+}
+
+/** Like `runConsensusModel`, but every read tries a joint read first. */
+export function runJointReadModel(seed: number, bug?: ConsensusBug, trace?: Trace): JointReadRun {
+  const world = new World(seed, bug, trace, true);
+  return { ...run(world), jointReads: world.jointReads };
+}
+
+function run(world: World): ConsensusRun {
   const history = new History();
   const clients = new Clients(world, history);
   for (; world.step < steps && !clients.areDone; world.step++) {
@@ -38,7 +51,7 @@ export function runConsensusModel(seed: number, bug?: ConsensusBug, trace?: Trac
     deliverSome(world, clients);
   }
   clients.giveUpAll();
-  const { counts, repeatedRevision, lineage } = world;
+  const { counts, repeatedRevision, lineage, trace } = world;
   const isLinearizable = history.isLinearizable;
   if (trace !== undefined) for (const line of history.describe()) trace(line);
   if (!isLinearizable) return { violation: 'not linearizable', counts };

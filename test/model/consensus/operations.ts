@@ -28,7 +28,8 @@ export interface ClientOperation {
 }
 
 export type OperationResult =
-  | { readonly kind: 'answered'; readonly isApplied: boolean; readonly state: Seen }
+  /** If `step` is set, the operation must have taken effect at exactly that step. */
+  | { readonly kind: 'answered'; readonly isApplied: boolean; readonly state: Seen; readonly step?: number }
   | { readonly kind: 'forgotten' };
 
 export interface Client {

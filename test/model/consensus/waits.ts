@@ -1,7 +1,7 @@
 /** Collects the responses of acceptors for waiting callers. */
 
 import type { ShownState } from '../../../src/linearizable/core/key-agreement.ts';
-import type { Message, Node, Wait, World } from './world.ts';
+import type { Message, Node, TimedState, Wait, World } from './world.ts';
 
 export function receiveResponse(
   world: World,
@@ -27,7 +27,7 @@ export function receiveResponse(
   }
 }
 
-function count(node: Node, wait: Wait, shown: ShownState): void {
+function count(node: Node, wait: Wait, shown: TimedState): void {
   const { answered: responded, isEnough } = wait;
   if (responded.has(shown.acceptor)) return;
   responded.add(shown.acceptor);

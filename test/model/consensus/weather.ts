@@ -62,6 +62,8 @@ export interface Weather {
   readonly steady: number;
   /** The fraction of reads that try to bypass the leader. */
   readonly quorumReads: number;
+  /** True if those reads are joint reads. */
+  readonly readsJointly: boolean;
   /** The number of requests that a record remembers. */
   readonly requestsKept: number;
 }
@@ -158,6 +160,13 @@ export function drawWeather(random: SeededRandom, wanted: Theme | undefined): We
   return { ...any, disksLost, ...themes[any.theme], nodes };
 }
 
+/** A joint read needs three acceptors. More operations give it time to overlap with membership changes and lost disks. */
+export function drawJointReadWeather(random: SeededRandom, wanted: Theme | undefined): Weather {
+  const weather = drawWeather(random, wanted);
+  const nodes = Math.max(4, weather.nodes);
+  return { ...weather, nodes, copies: 3, clients: 4, operations: 16, quorumReads: 1, readsJointly: true };
+}
+
 function drawAny(random: SeededRandom, theme: Theme): Omit<Weather, 'nodes'> {
   const part = (): number => random.below(1_000_000) / 1_000_000;
   /** Returns a rate of up to `most` in `percent` percent of runs, and 0 otherwise. */
@@ -185,6 +194,7 @@ function drawAny(random: SeededRandom, theme: Theme): Omit<Weather, 'nodes'> {
     news: random.percent(50) ? 0.1 : 0.004,
     steady: some(50, 1),
     quorumReads: 0.7,
+    readsJointly: false,
     requestsKept: theme === 'retries' || random.percent(40) ? random.pick([1, 1, 2, 3]) : allRequests,
     readErrors: some(20, 0.2),
   };

@@ -16,7 +16,7 @@ import { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import { type ConsensusBug, scenariosOfBugs } from './consensus-bugs.ts';
 import { Lineage } from './lineage.ts';
 import type { ClientOperation, OperationResult } from './operations.ts';
-import { drawWeather, type Weather } from './weather.ts';
+import { drawJointReadWeather, drawWeather, type Weather } from './weather.ts';
 
 /** The key's acceptors. All nodes agree on one numbered sequence of layouts. */
 export interface Layout {
@@ -44,11 +44,16 @@ interface QueuedChange {
   readonly stored: (() => void) | undefined;
 }
 
+export interface TimedState extends ShownState {
+  /** The step at which the acceptor had this state. */
+  readonly step: number;
+}
+
 /** A caller that is waiting for responses from the acceptors. */
 export interface Wait {
   /** The stores of the acceptors that responded successfully. */
   readonly answered: Set<number>;
-  readonly shown: ShownState[];
+  readonly shown: TimedState[];
   readonly isEnough: (has: (acceptor: number) => boolean) => boolean;
   readonly countsCorrupt: boolean;
   /** The request ID that the acceptors look up in their histories. */
@@ -112,7 +117,7 @@ export type Message =
       readonly process: number;
       readonly wait: Wait;
       readonly response: Response;
-      readonly shown: ShownState;
+      readonly shown: TimedState;
     }
   | { readonly kind: 'damage'; readonly to: Node; readonly acceptor: number; readonly corruptionId: number }
   | {
@@ -141,6 +146,8 @@ export interface Counts {
   quorumReads: number;
 }
 
+export type JointReadCounts = Record<'all' | 'duringChanges' | 'afterLostDisks', number>;
+
 export class World {
   readonly lineage: Lineage = new Lineage();
   readonly random: SeededRandom;
@@ -150,6 +157,8 @@ export class World {
   readonly nodes: readonly Node[];
   readonly layouts: Layout[];
   readonly counts: Counts = { rounds: 0, collected: 0, repaired: 0, changes: 0, quorumReads: 0 };
+  /** The joint reads that succeeded. */
+  readonly jointReads: JointReadCounts = { all: 0, duringChanges: 0, afterLostDisks: 0 };
   readonly messages: Message[] = [];
   /** Messages delayed until a later step. */
   readonly late: { readonly at: number; readonly message: Message }[] = [];
@@ -167,11 +176,12 @@ export class World {
   #stores: number;
   #corruptionIds = 0;
 
-  constructor(seed: number, bug: ConsensusBug | undefined, trace: Trace | undefined) {
+  constructor(seed: number, bug: ConsensusBug | undefined, trace: Trace | undefined, readsJointly: boolean) {
     this.random = new SeededRandom(seed);
     this.bug = bug;
     this.trace = trace && ((line) => trace(`${this.step} ${line}`));
-    this.weather = drawWeather(this.random, bug && scenariosOfBugs[bug]);
+    const draw = readsJointly ? drawJointReadWeather : drawWeather;
+    this.weather = draw(this.random, bug && scenariosOfBugs[bug]);
     const { nodes, copies } = this.weather;
     this.#stores = nodes;
     this.nodes = Array.from({ length: nodes }, (_, index) => newNode(index, newAcceptor(index + 1)));

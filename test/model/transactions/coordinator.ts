@@ -78,7 +78,25 @@ export class Coordinator {
 
   *read(request: Request): Task<readonly KeyRecord[] | undefined> {
     if (this.#world.bug === 'one-batch-per-group') return yield* this.#batch(request, (states) => states);
-    return yield* this.#readTogether(request.keys, (key) => this.#leaders.get(this.#node, key));
+    const joint = request.keys.length > 1 ? yield* this.#readJointly(request.keys) : undefined;
+    return joint ?? (yield* this.#readTogether(request.keys, (key) => this.#leaders.get(this.#node, key)));
+  }
+
+  /** Returns `undefined` if the keys must be read separately. */
+  *#readJointly(keys: readonly string[]): Task<readonly KeyRecord[] | undefined> {
+    const [world, leaders, node] = [this.#world, this.#leaders, this.#node];
+    const held = (store: ModelNode) => keys.map((key) => leaders.partitionOf(key).held(store, key));
+    const before = held(node);
+    const ignoresIntents = world.bug === 'joint-read-ignores-intent';
+    if (before.some(({ intent, lease }) => lease !== undefined || (intent !== undefined && !ignoresIntents)))
+      return undefined;
+    const peer = world.random.pick(world.nodes.filter((other) => other !== node));
+    const theirs = yield* world.call(node, peer, 200, function* () {
+      yield* world.sleep(1);
+      return held(peer);
+    });
+    const after = held(node);
+    return before.every((state, at) => state === theirs?.[at] && state === after[at]) ? before : undefined;
   }
 
   /** Holds only help a read to finish, so the model leaves them out. */

@@ -73,13 +73,13 @@ export class Partition {
     return this.#terms.get(node.process)?.latest.get(key);
   }
 
+  held(node: ModelNode, key: string): KeyRecord {
+    return this.#stores.get(node)?.records.get(key) ?? absent;
+  }
+
   /** Reads a key without its leader. Returns `undefined` unless a majority agrees. */
   *readQuorum(node: ModelNode, key: string): Task<KeyRecord | undefined> {
-    const [one, other] =
-      (yield* this.#world.majority(
-        node,
-        (acceptor) => this.#stores.get(acceptor)?.records.get(key) ?? absent,
-      )) ?? [];
+    const [one, other] = (yield* this.#world.majority(node, (acceptor) => this.held(acceptor, key))) ?? [];
     return one === other ? one : undefined;
   }
 

@@ -15,6 +15,8 @@ export const transactionBugs = {
     'a transaction changes two keys after a read has seen one of them, and before it sees the other',
   'checks-read-before-locking':
     'a checked key changes after it was read, and before the transaction has locked its other keys',
+  'joint-read-ignores-intent':
+    'a transaction has resolved one key, and a joint read returns it with the old value of another',
 } as const;
 
 export type TransactionBug = keyof typeof transactionBugs;

@@ -107,8 +107,11 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     patches: [
       {
         file: 'src/linearizable/key-coordinator.ts',
-        was: 'this.#mayHaveExpired(key, read.state)) return undefined;',
-        becomes: 'this.#mayHaveExpired(key, read.state)) read.state = { ...read.state, value: undefined };',
+        was: 'this.needsLeader(key, read.state)) return undefined;',
+        becomes: `this.needsLeader(key, read.state)) {
+          if (dependsOnOtherKey(read.state)) return undefined;
+          read.state = { ...read.state, value: undefined };
+        }`,
       },
     ],
   },
