@@ -12,7 +12,7 @@
 
   <artifactId>kindred-db-testee</artifactId>
   <name>Kindred testee</name>
-  <description>The program that the conformance suite and the benchmark drive.</description>
+  <description>The program that the conformance suite drives.</description>
 
   <properties>
     <maven.install.skip>true</maven.install.skip>

@@ -1,1 +1,0 @@
-"""Measures the client's overhead compared with the raw stub, and the gain from pipelining."""
