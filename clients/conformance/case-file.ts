@@ -188,6 +188,7 @@ const reply: z.ZodType<ScriptedReply> = z.union([
     succeed: z.literal(true),
     paddingBytes: z.number().int().positive().optional(),
     isLinearizable: z.boolean().optional(),
+    hasSiblings: z.boolean().optional(),
   }),
   z.strictObject({
     fail: z.strictObject({

@@ -11,6 +11,7 @@ import { ClusterServiceDefinition } from '../../src/gen/kindred/v1/cluster.ts';
 import {
   type GetRequest,
   GetResponse,
+  GetResponse_State,
   KeyValueServiceDefinition,
   type PutRequest,
 } from '../../src/gen/kindred/v1/kv.ts';
@@ -39,8 +40,10 @@ export type ScriptedReply =
       readonly succeed: true;
       /** Enlarges a get response with an unknown field, which the testee doesn't have to report back. */
       readonly paddingBytes?: number | undefined;
-      /** Makes a get respond as it does for a new key of a linearizable bucket. */
+      /** Makes a get respond as it does for a new key of a linearizable bucket, and a put as if its condition were false. */
       readonly isLinearizable?: boolean | undefined;
+      /** Makes a get return two empty JSON arrays as siblings, and a put report that it has created a sibling. */
+      readonly hasSiblings?: boolean | undefined;
     }
   | {
       readonly fail: {
@@ -84,9 +87,20 @@ const unknownField = 1_000;
 const report = { coordinator: 'scripted', topologyEpoch: 1 };
 
 const written = { context, dot: { replica: 1, epoch: 1, counter: 1 }, report, versionsHeld: 1 };
-const linearizableRead = {
+const linearizable = {
+  applied: false,
   revision: 0,
   report: { ...report, achieved: ConsistencyLevel.CONSISTENCY_LEVEL_LINEARIZABLE },
+};
+const withSiblings = {
+  state: GetResponse_State.STATE_CONFLICT,
+  versionsHeld: 2,
+  versions: [2, 3].map((replica) => ({
+    body: { $case: 'value', value: { data: Buffer.from('[]') } },
+    dot: { replica, epoch: 1, counter: 1 },
+    clock: {},
+    writtenAt: { seconds: 1 },
+  })),
 };
 
 /** Encodes a get response with the padding that the script asks for. */
@@ -114,6 +128,7 @@ export class ScriptedNode {
     get: this.#handler('Get', () => ({ state: 3, context, report })),
     put: this.#handler('Put', () => written),
     delete: this.#handler('Delete', () => written),
+    touch: this.#handler('Touch', () => ({ applied: true, context, report })),
     update: this.#handler('Update', () => ({ context, report, value: {} })),
     probe: (_: unknown, call: CallContext): object =>
       this.#features.hasClock
@@ -176,8 +191,9 @@ export class ScriptedNode {
       this.#record(method, request, call);
       const reply = this.#replies.shift() ?? { succeed: true };
       if ('succeed' in reply) {
-        const { paddingBytes, isLinearizable } = reply;
-        return { ...respond(request), ...(isLinearizable && linearizableRead), paddingBytes };
+        const { paddingBytes, isLinearizable, hasSiblings } = reply;
+        const changes = { ...(isLinearizable && linearizable), ...(hasSiblings && withSiblings) };
+        return { ...respond(request), ...changes, paddingBytes };
       }
       const { code, detail } = reply.fail;
       return reject(call, codeOf(code), 'scripted failure', detail && detailOf(detail));

@@ -168,7 +168,7 @@ func (b *Bucket[T]) Touch(ctx context.Context, key string, expiry TouchOption) (
 		if err == nil {
 			return touched.Applied, nil
 		}
-		if !errors.Is(err, ErrConflict) || touches == touchesMax {
+		if !errors.Is(err, ErrConflict) || errors.Is(err, ErrOutcomeUnknown) || touches == touchesMax {
 			return false, err
 		}
 		u := b.client.newUpdate(Key{b.name, key}, nil, nil)
@@ -180,7 +180,11 @@ func (b *Bucket[T]) Touch(ctx context.Context, key string, expiry TouchOption) (
 			return Store(*merged), nil
 		}
 		u.resolver, u.expiry = b.resolver(true), WithKeptExpiry()
-		if result, err := u.run(ctx); err != nil || result.Value == nil {
+		result, err := u.run(ctx)
+		if conflict, ok := errors.AsType[*ConflictError](err); ok && conflict.Applied {
+			continue // Only the merge was applied, so this error must not be reported as that of the touch.
+		}
+		if err != nil || result.Value == nil {
 			return false, err
 		}
 	}

@@ -166,8 +166,11 @@ impl<T: 'static> Bucket<T> {
                         && error.outcome() == Some(Outcome::NotApplied) => {}
                 touched => return Ok(touched?.is_applied()),
             }
-            if !Box::pin(self.merge_siblings(key)).await? {
-                return Ok(false);
+            match Box::pin(self.merge_siblings(key)).await {
+                Ok(true) => {}
+                // Only the merge was applied, so its error must not be reported as that of the touch.
+                Err(error) if error.conflict().is_some_and(|conflict| conflict.applied) => {}
+                absent_or_failed => return absent_or_failed,
             }
         }
         Ok(self

@@ -286,7 +286,12 @@ export class Bucket<T> {
           error instanceof KindredError && error.reason === 'CONFLICT' && error.outcome === 'NOT_APPLIED';
         if (!hasSiblings || touches === TOUCHES_MAX) throw error;
       }
-      if (!(await this.#mergeSiblings(key, { signal, timeoutMs, attempts, write }))) return false;
+      try {
+        if (!(await this.#mergeSiblings(key, { signal, timeoutMs, attempts, write }))) return false;
+      } catch (error) {
+        // Only the merge was applied, so its error must not be reported as that of the touch.
+        if (!(error instanceof ConflictError && error.outcome === 'APPLIED')) throw error;
+      }
     }
   }
 

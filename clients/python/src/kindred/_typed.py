@@ -200,10 +200,16 @@ class TypedOperations(Generic[V]):
                 touched = yield from self.operations.touch(self.name, name, ttl=ttl, expire_time=expire_time)
                 return touched.applied
             except KindredError as error:
-                if error.reason is not Reason.CONFLICT or touches == _TOUCHES_MAX:
+                has_siblings = error.reason is Reason.CONFLICT and error.outcome is Outcome.NOT_APPLIED
+                if not has_siblings or touches == _TOUCHES_MAX:
                     raise
-            if not (yield from self._merge_siblings(key)):
-                break
+            try:
+                if not (yield from self._merge_siblings(key)):
+                    break
+            except ConflictError as error:
+                # Only the merge was applied, so its error must not be reported as that of the touch.
+                if not error.applied:
+                    raise
         return False
 
     def _merge_siblings(self, key: str | bytes) -> Steps[bool]:

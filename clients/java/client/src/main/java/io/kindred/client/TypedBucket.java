@@ -287,12 +287,21 @@ public final class TypedBucket<T> {
       try {
         return client.touch(key(key), expiry).applied();
       } catch (KindredException e) {
-        if (e.reason() != ErrorReason.CONFLICT || touches == TOUCHES_MAX) {
+        boolean hasSiblings =
+            e.reason() == ErrorReason.CONFLICT && e.outcome() == WriteOutcome.NOT_APPLIED;
+        if (!hasSiblings || touches == TOUCHES_MAX) {
           throw e;
         }
       }
-      if (mergeSiblings(key(key)).isEmpty()) {
-        return false;
+      try {
+        if (mergeSiblings(key(key)).isEmpty()) {
+          return false;
+        }
+      } catch (ConflictException e) {
+        // Only the merge was applied, so its error must not be reported as that of the touch.
+        if (!e.applied()) {
+          throw e;
+        }
       }
     }
   }
