@@ -1,6 +1,6 @@
 /** A session store for express-session, which must be installed. */
 
-import { callbackify } from 'node:util';
+import { callbackify, promisify } from 'node:util';
 import { Session, type SessionData, Store } from 'express-session';
 import { checkAdapterOptions } from './adapter-options.ts';
 import type { Client } from './client.ts';
@@ -16,7 +16,8 @@ import {
   mergeSessions,
   replaceSession,
 } from './session-attributes.ts';
-import { deletion, type UpdateFunction } from './update.ts';
+import { isSuccessorsKey, SessionSuccessors } from './session-successors.ts';
+import { deletion, type UpdateFunction, type UpdateOptions } from './update.ts';
 import type { Value } from './value.ts';
 import { compareWritten, type ValueVersion, type Version } from './version.ts';
 
@@ -33,6 +34,8 @@ export interface KindredStoreOptions {
 }
 
 type Callback<Result> = (error: unknown, result?: Result) => void;
+type Request = Parameters<Store['regenerate']>[0];
+type Generate = (request: Request) => void;
 
 /** What a request knows about a stored session. */
 interface Loaded {
@@ -45,7 +48,8 @@ interface Loaded {
 
 /**
  * Stores each session as a JSON value that expires with its cookie. A request saves only the top-level attributes that it changed, so
- * concurrent requests keep each other's changes. Destroying a session wins over every request that loaded it.
+ * concurrent requests keep each other's changes. Destroying a session wins over every request that loaded it, even one that
+ * regenerates it. Saving and then regenerating a session counts as destroying it, because that is how Passport logs a user out.
  */
 export class KindredStore extends Store {
   readonly #client: Client;
@@ -55,8 +59,15 @@ export class KindredStore extends Store {
   /** The sessions that are known to have been stored. Saving one of them must not re-create it after it has been destroyed. */
   readonly #loaded = new WeakMap<SessionData, Loaded>();
   readonly #lastSaves = new WeakMap<SessionData, Promise<void>>();
+  /** The sessions on which the application has called `save`. */
+  readonly #saved = new WeakSet<SessionData>();
+  /** For a generated session, the ID that its request had before. That ID may have successors. */
+  readonly #previousIds = new WeakMap<SessionData, string>();
+  readonly #successors = new SessionSuccessors((...args) => this.#updateWithRetries(...args));
+  #generate: Generate | undefined;
   #isBucketChecked = false;
 
+  /** Starts checking the bucket, and emits a process warning if it is a last-write-wins bucket. */
   constructor(options: KindredStoreOptions) {
     super();
     checkAdapterOptions(options, ['ttlMs']);
@@ -68,6 +79,15 @@ export class KindredStore extends Store {
     this.#bucket = bucket;
     this.#prefix = prefix;
     this.#ttlMs = ttlMs;
+    // express-session assigns this function. It is the only call that shows which ID a request without a session has sent.
+    Object.defineProperty(this, 'generate', {
+      configurable: true,
+      get: () => this.#generate,
+      set: (generate: Generate) => {
+        this.#generate = (request) => this.#generateSession(request, generate);
+      },
+    });
+    void this.#warnOfWrongBucket();
   }
 
   override createSession(...args: Parameters<Store['createSession']>): Session & SessionData {
@@ -85,33 +105,38 @@ export class KindredStore extends Store {
 
   override set(id: string, session: SessionData, callback?: Callback<void>): void {
     finish(callback, async () => {
-      // Serialize before the first await, because the request can continue to change the session.
-      const attributes = attributesOf(session);
-      const ttlMs = this.#ttlMsOf(session);
-      // A request can save again without waiting. Its earlier save must not finish last, and restore older attributes.
-      const run = (): Promise<void> => this.#save(id, session, attributes, ttlMs);
-      const saving = this.#lastSaves.get(session)?.then(run, run) ?? run();
-      this.#lastSaves.set(session, saving);
-      await saving;
+      this.#saved.add(session);
+      await this.#saveInOrder(id, session);
+    });
+  }
+
+  override regenerate(request: Request, callback: Callback<void>): void {
+    const { sessionID: oldId, session: old } = request;
+    this.#generate?.(request);
+    const { sessionID: id, session } = request;
+    finish(callback, async () => {
+      if (this.#saved.has(old)) await this.#logOut(oldId, this.#previousIds.get(old));
+      else if (this.#loaded.has(old) && id !== oldId) await this.#replace(oldId, id, session);
+      else await this.#delete(oldId);
     });
   }
 
   override touch(id: string, session: SessionData, callback?: Callback<void>): void {
     finish(callback, async () => {
       const ttlMs = this.#ttlMsOf(session);
-      if (ttlMs <= 0) return await this.#destroy(id);
+      if (ttlMs <= 0) return await this.#logOut(id);
       try {
         await this.#client.touch(this.#bucket, this.#prefix + id, { ttlMs });
       } catch (error) {
         if (!((error instanceof KindredError && error.reason === 'CONFLICT') || wasOvertaken(error)))
           throw error;
-        await this.#updateWithRetries(id, ttlMs, (current) => current ?? deletion);
+        await this.#updateWithRetries(id, (current) => current ?? deletion, { resolver, ttlMs });
       }
     });
   }
 
   override destroy(id: string, callback?: Callback<void>): void {
-    finish(callback, () => this.#destroy(id));
+    finish(callback, () => this.#logOut(id));
   }
 
   /** Returns all sessions by ID. This scans the bucket. */
@@ -120,7 +145,7 @@ export class KindredStore extends Store {
       const sessions = new Map<string, SessionData>();
       const rows = this.#client.scanValues(this.#bucket, { ...everyVersion, prefix: this.#prefix });
       for await (const { text, state } of rows) {
-        const session = sessionOf(state);
+        const session = isSuccessorsKey(text) ? undefined : sessionOf(state);
         if (session !== undefined) sessions.set(text.slice(this.#prefix.length), session);
       }
       return Object.fromEntries(sessions);
@@ -133,8 +158,8 @@ export class KindredStore extends Store {
       let count = 0;
       // `client.count` would include destroyed sessions that still have a sibling.
       const options = { ...everyVersion, omitData: true, prefix: this.#prefix };
-      for await (const { state } of this.#client.scanValues(this.#bucket, options)) {
-        if (liveVersions(versionsOf(state)).length > 0) count += 1;
+      for await (const { text, state } of this.#client.scanValues(this.#bucket, options)) {
+        if (!isSuccessorsKey(text) && liveVersions(versionsOf(state)).length > 0) count += 1;
       }
       return count;
     });
@@ -145,7 +170,7 @@ export class KindredStore extends Store {
     finish(callback, async () => {
       // A range deletion would skip the sessions that requests touch while it runs.
       let ids: string[] = [];
-      const destroyAll = (): Promise<unknown> => Promise.all(ids.map((id) => this.#destroy(id)));
+      const destroyAll = (): Promise<unknown> => Promise.all(ids.map((id) => this.#delete(id)));
       for await (const { text } of this.#client.scan(this.#bucket, { prefix: this.#prefix })) {
         if (ids.push(text.slice(this.#prefix.length)) < concurrencyMax) continue;
         await destroyAll();
@@ -160,13 +185,63 @@ export class KindredStore extends Store {
     return session;
   }
 
+  /** Lets the new session log out of the previous ID, which a concurrent request may have just regenerated. */
+  #generateSession(request: Request, generate: Generate): void {
+    const previousId = request.sessionID;
+    generate.call(this, request);
+    if (!previousId) return;
+    const { session } = request;
+    this.#previousIds.set(session, previousId);
+    const destroyOwn = promisify(session.destroy.bind(session));
+    const destroy = (callback?: Callback<void>): Session => {
+      finish(callback, async () => {
+        await Promise.all([destroyOwn(), this.#logOut(previousId)]);
+      });
+      return session;
+    };
+    Object.defineProperty(session, 'destroy', { configurable: true, writable: true, value: destroy });
+  }
+
+  async #replace(oldId: string, id: string, session: SessionData): Promise<void> {
+    // Store the new session now, because a logout can't delete it before it exists.
+    await this.#saveInOrder(id, session);
+    await this.#successors.add(oldId, id);
+    if (await this.#delete(oldId)) return;
+    // Another request may have replaced the session without logging out, as when a login form is submitted twice.
+    const { ids, hasLogout } = await this.#successors.read(oldId);
+    if (hasLogout || ids.every((one) => one === id)) await this.#logOut(oldId);
+  }
+
+  /** Deletes sessions along with their successors. */
+  async #logOut(...ids: (string | undefined)[]): Promise<void> {
+    const pending = new Set(ids.filter((id) => id !== undefined));
+    for (const id of pending) {
+      await this.#delete(id);
+      await this.#successors.addLogout(id);
+      for (const successor of (await this.#successors.read(id)).ids) pending.add(successor);
+    }
+  }
+
+  #saveInOrder(id: string, session: SessionData): Promise<void> {
+    // Serialize now, because the request can continue to change the session.
+    const attributes = attributesOf(session);
+    const ttlMs = this.#ttlMsOf(session);
+    // A request can save again without waiting. Its earlier save must not finish last, and restore older attributes.
+    const run = (): Promise<void> => this.#save(id, session, attributes, ttlMs);
+    const saving = this.#lastSaves.get(session)?.then(run, run) ?? run();
+    this.#lastSaves.set(session, saving);
+    return saving;
+  }
+
   async #save(id: string, session: SessionData, attributes: Attributes, ttlMs: number): Promise<void> {
+    if (!(ttlMs > 0)) return await this.#logOut(id);
     const loaded = this.#loaded.get(session);
     if (loaded?.id === id) return await this.#saveChanges(loaded, attributes, ttlMs);
-    await this.#update(id, ttlMs, async (current) => {
+    const create: UpdateFunction = async (current) => {
       await this.#checkBucket();
       return replaceSession(current, attributes);
-    });
+    };
+    await this.#client.update(this.#bucket, this.#prefix + id, create, { resolver, ttlMs });
     // A request can save its new session again, whereas a program may reuse a plain object to create a session again.
     if (session instanceof Session) this.#loaded.set(session, { id, attributes, unsaved: new Set() });
   }
@@ -175,11 +250,23 @@ export class KindredStore extends Store {
     for (const name of changedNames(loaded.attributes, attributes)) loaded.unsaved.add(name);
     loaded.attributes = attributes;
     const names = [...loaded.unsaved];
-    await this.#updateWithRetries(loaded.id, ttlMs, async (current) => {
+    const change: UpdateFunction = async (current) => {
       await this.#checkBucket();
       return current && changeSession(current, attributes, names);
-    });
+    };
+    await this.#updateWithRetries(loaded.id, change, { resolver, ttlMs });
     loaded.unsaved.clear();
+  }
+
+  async #warnOfWrongBucket(): Promise<void> {
+    try {
+      await this.#client.get(this.#bucket, this.#prefix);
+      await this.#checkBucket();
+    } catch (error) {
+      // The cluster or the bucket may not be ready yet. The first save repeats the check, and reports any failure.
+      if (error instanceof KindredError && error.message.includes(wrongBucket))
+        process.emitWarning(`KindredStore can't save sessions: ${error.message}`, 'KindredWarning');
+    }
   }
 
   /**
@@ -195,32 +282,33 @@ export class KindredStore extends Store {
       this.#isBucketChecked = true;
       return;
     }
-    throw new InvalidArgument(
-      'bucket',
-      `"${this.#bucket}" is a last-write-wins bucket, which can lose a logout; use a bucket that keeps siblings or is linearizable`,
-    ).toError(true);
+    throw new InvalidArgument('bucket', `"${this.#bucket}" ${wrongBucket}`).toError(true);
   }
 
-  #destroy(id: string): Promise<void> {
-    return this.#updateWithRetries(id, 0, () => deletion);
+  /** Returns true if the session existed. */
+  async #delete(id: string): Promise<boolean> {
+    let existed = false;
+    const change: UpdateFunction = (current) => {
+      existed ||= current !== undefined;
+      return deletion;
+    };
+    await this.#updateWithRetries(id, change, { resolver });
+    return existed;
   }
 
   /** Runs a change that is safe to apply twice. Creating a session isn't, because it may have been destroyed in between. */
-  async #updateWithRetries(id: string, ttlMs: number, change: UpdateFunction): Promise<void> {
+  async #updateWithRetries(
+    id: string,
+    change: UpdateFunction,
+    options: UpdateOptions,
+  ): Promise<Value | undefined> {
     for (let attempt = 1; ; attempt++) {
       try {
-        return await this.#update(id, ttlMs, change);
+        return (await this.#client.update(this.#bucket, this.#prefix + id, change, options)).value;
       } catch (error) {
         if (!wasOvertaken(error) || attempt === attemptsMax) throw error;
       }
     }
-  }
-
-  /** Changes a session, or deletes it if its cookie has already expired. */
-  async #update(id: string, ttlMs: number, change: UpdateFunction): Promise<void> {
-    const key = this.#prefix + id;
-    if (ttlMs > 0) await this.#client.update(this.#bucket, key, change, { resolver, ttlMs });
-    else await this.#client.update(this.#bucket, key, () => deletion, { resolver });
   }
 
   #ttlMsOf({ cookie }: SessionData): number {
@@ -230,6 +318,8 @@ export class KindredStore extends Store {
 
 const concurrencyMax = 32;
 const attemptsMax = 3;
+const wrongBucket =
+  'is a last-write-wins bucket, which can lose a logout; use a bucket that keeps siblings or is linearizable';
 
 /** If a node fails during a write and another request writes next, the client can't tell whether the write was applied. */
 function wasOvertaken(error: unknown): boolean {

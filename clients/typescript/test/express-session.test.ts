@@ -34,8 +34,13 @@ async function startSite(options: Partial<KindredStoreOptions>, cookie: CookieOp
   const prefix = `site-${++sites}/`;
   const store = new KindredStore({ client: server.client, prefix, ...options });
   const slow = { entered: Promise.withResolvers<void>(), released: Promise.withResolvers<void>() };
+  const pause = (): Promise<void> => {
+    slow.entered.resolve();
+    return slow.released.promise;
+  };
   const listener = express()
     .use(session({ store, cookie, secret: 'test', resave: false, saveUninitialized: false }))
+    .use((request, _, next) => ('waits' in request.query ? pause().then(next) : next()))
     .get('/user', (request, response) => response.send(request.session.user ?? 'nobody'))
     .get('/id', (request, response) => response.send(request.sessionID))
     .get('/logout', (request, response) => request.session.destroy((error) => response.send(error ?? 'bye')))
@@ -43,14 +48,25 @@ async function startSite(options: Partial<KindredStoreOptions>, cookie: CookieOp
       request.session.user = request.params.user;
       response.send('hello');
     })
+    .get('/passport-logout', async (request, response) => {
+      delete request.session.user;
+      await promisify(request.session.save.bind(request.session))();
+      request.session.regenerate((error) => response.send(error ?? 'bye'));
+    })
+    .get('/renew', async (request, response) => {
+      const { user } = request.session;
+      if (request.query['pause'] === 'before') await pause();
+      await promisify(request.session.regenerate.bind(request.session))();
+      if (request.query['pause'] === 'after') await pause();
+      response.send(Object.assign(request.session, { user }).id);
+    })
     .get('/theme{/:theme}', (request, response) => {
       if (request.params.theme === undefined) delete request.session.theme;
       else request.session.theme = request.params.theme;
       response.send('done');
     })
     .get('/slow{/:user}', async (request, response) => {
-      slow.entered.resolve();
-      await slow.released.promise;
+      await pause();
       if (request.params.user !== undefined) request.session.user = request.params.user;
       response.send('done');
     })
@@ -105,6 +121,47 @@ describe.each(['default', 'linearizable'])('in the bucket %s', (bucket) => {
     await request;
     expect(await ann('/user')).toBe('nobody');
     expect(await length()).toBe(0);
+  });
+
+  describe.each(['/logout', '/passport-logout'])('%s ends a session that is regenerated', (logout) => {
+    test.each([
+      ['after the logout', '/renew?pause=before', logout],
+      ['before the logout arrives', '/renew?pause=after', logout],
+      ['after the logout has loaded it', `${logout}?waits`, '/renew'],
+    ])('%s', async (_, slowPath, path) => {
+      const { logIn, slow, all } = await startSite({ bucket });
+      const ann = await logIn('ann');
+      const request = ann(slowPath);
+      await slow.entered.promise;
+      const response = await ann(path);
+      slow.released.resolve();
+      expect([await request, response]).toContain('bye');
+      expect(Object.values((await all()) ?? {}).filter(({ user }) => user !== undefined)).toEqual([]);
+    });
+
+    test('twice, once on each side of the logout', async () => {
+      const { logIn, slow, get } = await startSite({ bucket });
+      const ann = await logIn('ann');
+      const second = ann('/renew?pause=before');
+      await slow.entered.promise;
+      const first = await ann('/renew');
+      await ann(logout);
+      slow.released.resolve();
+      expect([await get(first), await get(await second)]).toEqual([null, null]);
+    });
+  });
+
+  test('two concurrent requests can regenerate a session, and its old ID has access to neither result', async () => {
+    const { logIn, slow, get, length } = await startSite({ bucket });
+    const ann = await logIn('ann');
+    const second = ann('/renew?pause=before');
+    await slow.entered.promise;
+    const first = await ann('/renew');
+    slow.released.resolve();
+    const ids = [first, await second];
+    expect([await ann('/user'), await length()]).toEqual(['nobody', 2]);
+    await ann('/login/eve');
+    for (const id of ids) expect((await get(id))?.user).toBe('ann');
   });
 
   test.each([
@@ -326,7 +383,9 @@ test.each(['CONFLICT', 'REQUEST_FORGOTTEN'])(
 
 test('rejects a last-write-wins bucket, which could lose a logout', async () => {
   await server.client.ensureBucket('latest', { conflictPolicy: 'LAST_WRITE_WINS' });
+  using emitWarning = vi.spyOn(process, 'emitWarning').mockImplementation(() => {});
   const { store, length } = await startSite({ bucket: 'latest' });
+  await expect.poll(() => emitWarning.mock.calls.join()).toContain('can lose a logout');
   await expect(promisify(store.set.bind(store))('id', sessionData('ann'))).rejects.toThrow(
     'can lose a logout',
   );
