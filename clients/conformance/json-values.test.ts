@@ -1,5 +1,5 @@
 /**
- * Checks the JSON contract (docs/develop/clients.md) by letting each client read and update what the others wrote.
+ * Checks the JSON contract (docs/reference/clients.md) by letting each client read and update what the others wrote.
  * `JSON_RECORDS` and `PROPERTY_SEED` select the generated values.
  */
 

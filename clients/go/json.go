@@ -18,7 +18,7 @@ const (
 	jsonDepthMax = 128
 )
 
-// jsonCodec is the default codec. It follows "JSON values" in docs/develop/clients.md.
+// jsonCodec is the default codec. It follows "JSON values" in docs/reference/clients.md.
 type jsonCodec[T any] struct{}
 
 func (jsonCodec[T]) ContentType() string { return "application/json" }

@@ -1,4 +1,4 @@
-/** Converts JSON without changing values, as "JSON values" in docs/develop/clients.md specifies. */
+/** Converts JSON without changing values, as "JSON values" in docs/reference/clients.md specifies. */
 
 import { randomUUID } from 'node:crypto';
 

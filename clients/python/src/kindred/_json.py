@@ -1,4 +1,4 @@
-"""The default codec of typed buckets, which follows "JSON values" in docs/develop/clients.md."""
+"""The default codec of typed buckets, which follows "JSON values" in docs/reference/clients.md."""
 
 from __future__ import annotations
 

@@ -28,7 +28,7 @@ import java.util.regex.Pattern;
 
 /**
  * The JSON forms of times, durations, bytes and doubles, as "JSON values" in
- * docs/develop/clients.md specifies. Each adapter also reads what earlier releases stored.
+ * docs/reference/clients.md specifies. Each adapter also reads what earlier releases stored.
  */
 final class JsonForms {
 
