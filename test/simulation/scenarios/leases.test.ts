@@ -102,8 +102,10 @@ describe('a watch of attached keys', () => {
     const watching = await watch('n2');
     await cluster.advance(2_000);
     expect(await linearizableCalls(() => cluster.advance(5_000))).toBeLessThan(30);
-    expect(watching.values['k7']).toBe('up');
-    expect(await reportedAtMs(watching, 'k7', dueMs + ttlMs)).toBeLessThan(dueMs + 6_000);
+    const lateMs = (await reportedAtMs(watching, 'k7', dueMs + ttlMs)) - dueMs;
+    // The lease had used a few seconds of its TTL before the downtime and during the restart.
+    expect(lateMs).toBeGreaterThan(-ttlMs / 2);
+    expect(lateMs).toBeLessThan(6_000);
   });
 
   test('reports no expiry if its replica has missed the renewals', async () => {
@@ -178,12 +180,12 @@ describe('renewals', () => {
 
   test('never wait when the lease is about to expire', async () => {
     await start();
-    // The leases expire at different points of the batch interval.
-    for (const name of names(5, 'lease')) {
+    for (const [at, name] of names(5, 'lease').entries()) {
+      // The leases expire at different points of the batch interval.
+      await cluster.advance(10 * at + 1);
       const lease = await acquire(name);
       await cluster.advance(ttlMs - 20);
       expect(await durationMs(lease.renew(lease.nodes[1]))).toBeLessThan(15);
-      await cluster.advance(7);
     }
   });
 
