@@ -70,14 +70,24 @@ export async function emptyDisk(cluster: RealCluster, number: number): Promise<n
 
 /** Changes a node's weight, which moves keys between nodes. Resolves when the change is complete. */
 export async function changeWeight(node: RealNode, weight: number): Promise<void> {
-  const inTime = { signal: AbortSignal.timeout(upWithinMs) };
-  const { plan } = await node.admin.planChange({ weights: { [node.id]: weight } }, inTime);
-  if (plan === undefined) throw new Error('assertion failed: the response has no plan');
-  await node.admin.applyChange({ planId: plan.id }, inTime);
+  const plannedAt = await applyWeight(node, weight, AbortSignal.timeout(upWithinMs));
   await waitFor(`${node.id} has weight ${weight}`, mapWithinMs, async () => {
     const { mapNumber, change } = await node.clusterStatus();
-    return mapNumber > plan.mapNumber && change?.state === ClusterChange_State.STATE_DONE;
+    return mapNumber > plannedAt && change?.state === ClusterChange_State.STATE_DONE;
   });
+}
+
+/** Returns the map version that the plan was based on. Plans again if the cluster has just changed its own map, as a new one does. */
+async function applyWeight(node: RealNode, weight: number, signal: AbortSignal): Promise<number> {
+  const { plan } = await node.admin.planChange({ weights: { [node.id]: weight } }, { signal });
+  if (plan === undefined) throw new Error('assertion failed: the response has no plan');
+  try {
+    await node.admin.applyChange({ planId: plan.id }, { signal });
+    return plan.mapNumber;
+  } catch (error) {
+    if (!String(error).includes('plan again')) throw error;
+    return await applyWeight(node, weight, signal);
+  }
 }
 
 function mapVersionsOf({ nodes }: RealCluster): Promise<number[]> {
