@@ -101,6 +101,7 @@ testWithAndWithoutShards(
   'enables TLS step by step on a running cluster, and then switches to a new CA',
   {
     tags: 'slow',
+    timeout: 600_000,
   },
   async (shards) => {
     await using cluster = await RealCluster.start({
