@@ -14,6 +14,7 @@ import { folderOf, missingFor } from '../../clients/conformance/languages.ts';
 import { root, runCommand, runOrThrow } from '../../tools/command.ts';
 import { freePortBase } from '../../tools/free-ports.ts';
 import { quickFlags, RealCluster, until } from '../support/clusters/real-cluster.ts';
+import { fetchDespiteStall } from '../support/fetch-despite-stall.ts';
 
 const client = folderOf('python');
 const workers = 3;
@@ -45,7 +46,9 @@ describe.skipIf((await missingFor('python')) !== undefined)('Django', { timeout:
 
   test('keeps a user logged in while each node is killed, and a logout is final', async () => {
     const get = await startShop();
-    const cookie = (await get('login')).headers.getSetCookie()[0]?.split(';')[0];
+    const logIn = async (): Promise<string | undefined> =>
+      (await get('login')).headers.getSetCookie()[0]?.split(';')[0];
+    let cookie = await logIn();
     const text = async (view: string): Promise<string> => (await get(view, cookie)).text();
 
     const seen = new Set<string | null>();
@@ -69,12 +72,15 @@ describe.skipIf((await missingFor('python')) !== undefined)('Django', { timeout:
       await cluster.ready();
     }
 
-    const slow = get('slow', cookie, 400);
-    await until(async () => (await text('paused')) === 'True');
-    await get('logout', cookie);
-    await get('resume');
-    await slow;
-    expect(await text('user')).toBe('');
+    for (const view of ['slow', 'renew']) {
+      const slow = get(view, cookie, 400);
+      await until(async () => (await text('paused')) === 'True');
+      await get('logout', cookie);
+      await get('resume');
+      await slow;
+      expect(await text('user')).toBe('');
+      cookie = await logIn();
+    }
   });
 });
 
@@ -106,12 +112,7 @@ async function startShop(): Promise<(view: string, cookie?: string, status?: num
   const page = readFileSync(join(root, 'docs/develop/web-sessions.md'), 'utf8');
   const settings = /^```python\n(.*?)^```/ms.exec(page)?.[1] ?? '';
   expect(settings).toContain('kindred://');
-  // The tests' nodes tolerate a busy machine, so they take longer than usual to replace a leader.
-  const patience = 'CACHES["default"]["OPTIONS"] = {"timeout": 60, "attempts": 100}\n';
-  writeFileSync(
-    join(folder, 'documented_settings.py'),
-    settings.replace(/kindred:\/\/[^"]+/, url) + patience,
-  );
+  writeFileSync(join(folder, 'documented_settings.py'), settings.replace(/kindred:\/\/[^"]+/, url));
 
   const address = `127.0.0.1:${await freePortBase(1)}`;
   const flags = ['--preload', '--workers', `${workers}`, '--bind', address, '--timeout', '300'];
@@ -131,7 +132,8 @@ async function startShop(): Promise<(view: string, cookie?: string, status?: num
   });
 
   const get = async (view: string, cookie = '', status = 200): Promise<Response> => {
-    const response = await fetch(`http://${address}/${view}`, { headers: { cookie } }).catch((cause) => {
+    const send = status === 200 ? fetchDespiteStall : fetch;
+    const response = await send(`http://${address}/${view}`, { headers: { cookie } }).catch((cause) => {
       throw new Error(`gunicorn didn't respond:\n${log}`, { cause });
     });
     expect(response.status, log).toBe(status);

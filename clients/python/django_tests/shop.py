@@ -76,6 +76,11 @@ def slow(request):
     return HttpResponse()
 
 
+def renew(request):
+    request.session.cycle_key()
+    return slow(request)
+
+
 def paused(request):
     return HttpResponse(cache.has_key("paused"))
 
@@ -85,5 +90,6 @@ def resume(request):
 
 
 urlpatterns = [
-    path(view.__name__, view) for view in (login, logout, user, async_user, visit, slow, paused, resume)
+    path(view.__name__, view)
+    for view in (login, logout, user, async_user, visit, slow, renew, paused, resume)
 ]

@@ -12,6 +12,6 @@ CACHES = {
         "BACKEND": "kindred.django.KindredCache",
         "LOCATION": os.environ["KINDRED_URL"],
         # The test machine may be busy.
-        "OPTIONS": {"timeout": 60, "attempts": 100},
+        "OPTIONS": {"timeout": 60},
     }
 }

@@ -7,10 +7,11 @@ import threading
 import warnings
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timedelta, timezone
+from itertools import product
 from unittest import mock
 
 import grpc
-from asgiref.sync import ThreadSensitiveContext
+from asgiref.sync import ThreadSensitiveContext, async_to_sync
 from django.conf import settings
 from django.contrib.auth import SESSION_KEY
 from django.contrib.sessions.backends.base import UpdateError
@@ -20,14 +21,17 @@ from django.core.cache import CacheKeyWarning, cache, caches
 from django.core.exceptions import ImproperlyConfigured
 from django.test import SimpleTestCase, override_settings
 
-from kindred import Client, Found, KindredError, Outcome
+from kindred import Bucket, Client, ConflictError, Found, KindredError, Outcome
+from kindred._blocking import Connections
+from kindred._failure import Failure
+from kindred._steps import Call
 from kindred.django.sessions import SessionStore
 
 DEFAULT = settings.CACHES["default"]
 
 
 def connect():
-    return Client(DEFAULT["LOCATION"], **DEFAULT["OPTIONS"])
+    return Client(DEFAULT["LOCATION"], attempts=100, **DEFAULT["OPTIONS"])
 
 
 def time_left(key):
@@ -163,12 +167,93 @@ class SessionTests(SimpleTestCase):
             session.save()
         self.assertEqual(write.call_count, 2)
 
+    def test_a_save_outlasts_a_change_of_leader(self):
+        session, execute = self.loaded(), Connections._execute
+        failures = [Failure(grpc.StatusCode.UNAVAILABLE, "the leader has failed")] * 6
+
+        def fail_first(connections, step, cancellation):
+            fails = failures and isinstance(step, Call) and step.method == "Get"
+            return failures.pop() if fails else execute(connections, step, cancellation)
+
+        session["theme"] = "dark"
+        with mock.patch.object(Connections, "_execute", fail_first):
+            session.save()
+        self.assertEqual((failures, self.loaded()["theme"]), ([], "dark"))
+
+    def test_slow_calls_do_not_make_a_save_give_up_after_a_few_races(self):
+        session = self.loaded()
+        with mock.patch("kindred.django._cache.time") as clock:
+            clock.monotonic.side_effect = range(0, 100_000, 100)
+            with mock.patch.object(Client, "compare_and_set", side_effect=[False] * 5 + [True]):
+                session.save()
+            with mock.patch.object(Client, "compare_and_set", return_value=False):
+                self.assertRaises(ConflictError, session.save)
+
     def test_a_new_key_does_not_undo_a_logout(self):
         session = self.loaded()
         self.loaded().flush()
         with self.assertRaises(SessionInterrupted):
             session.cycle_key()
         self.assertTrue(session.is_empty())
+
+    def test_a_logout_ends_the_keys_that_a_concurrent_request_has_created(self):
+        for loads_first, flush in product(
+            [True, False], [SessionStore.flush, async_to_sync(SessionStore.aflush)]
+        ):
+            with self.subTest(loads_first=loads_first, flush=flush):
+                self.setUp()
+                logout, other = self.loaded() if loads_first else SessionStore(self.key), self.loaded()
+                other.cycle_key()
+                other.cycle_key()
+                self.assertEqual(SESSION_KEY in logout, loads_first)
+                flush(logout)
+                self.assertFalse(other.exists(other.session_key))
+                self.assertRaises(UpdateError, other.save)
+
+    def test_a_logout_is_final_before_each_write_of_a_new_key(self):
+        # The writes create the new key, list it as a successor, and delete the old key.
+        for write in ("put_if_absent", "compare_and_set", "compare_and_delete"):
+            with self.subTest(write):
+                self.setUp()
+                logout, other = self.loaded(), self.loaded()
+                owner = Bucket if write == "put_if_absent" else Client
+                original, pending = getattr(owner, write), [logout]
+
+                def log_out_first(*args, original=original, pending=pending, **options):
+                    if pending:
+                        pending.pop().flush()
+                    return original(*args, **options)
+
+                with mock.patch.object(owner, write, log_out_first), self.assertRaises(SessionInterrupted):
+                    other.cycle_key()
+                self.assertTrue(other.is_empty())
+
+    def test_without_django_auth_a_new_key_survives_another_one_but_not_a_logout(self):
+        session = SessionStore()
+        session["member"] = "ann"
+        session.save()
+        first, second = SessionStore(session.session_key), SessionStore(session.session_key)
+        self.assertEqual(dict(first), dict(second))
+        first.cycle_key()
+        second.cycle_key()
+        SessionStore(second.session_key).flush()
+        self.assertRaises(SessionInterrupted, second.cycle_key)
+
+    def test_a_request_that_loses_the_race_for_a_new_key_spares_the_winner(self):
+        winner, loser = self.loaded(), self.loaded()
+        winner.cycle_key()
+        self.assertRaises(SessionInterrupted, loser.cycle_key)
+        self.assertTrue(winner.exists(winner.session_key))
+
+    def test_an_old_key_cannot_read_or_change_the_new_session(self):
+        session = self.loaded()
+        session.cycle_key()
+        old = SessionStore(self.key)
+        self.assertEqual(dict(old), {})
+        old["theme"] = "dark"
+        old.save()
+        self.assertNotIn(old.session_key, (self.key, session.session_key))
+        self.assertEqual(SessionStore(session.session_key).load(), dict(session))
 
     def test_a_new_key_keeps_the_changes_of_a_concurrent_request(self):
         login, other = self.loaded(), self.loaded()

@@ -23,6 +23,11 @@ _PREFIX = b"django/"
 _KEY_BYTES_MAX = 1024
 _TTL_MIN_S, _TTL_MAX_S = 0.001, 100 * 365 * 86_400
 _TIMEOUT_S = 5.0
+# The client's four attempts can be spent in a tenth of a second, but replacing a leader can take two seconds.
+# With this many, only the timeout ends the retries.
+_ATTEMPTS = 100
+# A node failure can use up an update's timeout in a race or two, so it may always lose this many.
+_RACES_MIN = 20
 _PAUSE_MAX_S = 0.5
 _SESSION_KEY = re.compile(r"django\.contrib\.sessions\.cache[a-z0-9]{32}")
 
@@ -37,13 +42,13 @@ class KindredCache(BaseCache):
     """A cache whose `add` and `incr` are atomic. ``LOCATION`` is a URL, or empty for ``KINDRED_ENDPOINT``.
 
     ``OPTIONS`` can name a ``bucket``, which defaults to ``django`` and is created at the first use. The other
-    options are passed to `Client.from_env`.
+    options are passed to `Client.from_env`. By default, a call is retried until its timeout.
     """
 
     def __init__(self, location: str | Iterable[str], params: dict[str, Any]) -> None:
         super().__init__(params)
         self._location = location
-        self._options = dict(params.get("OPTIONS", {}))
+        self._options = {"attempts": _ATTEMPTS, **params.get("OPTIONS", {})}
         self._bucket_name: str = self._options.pop("bucket", "django")
         # Django's Redis and Memcached backends don't cull either.
         for culling in ("MAX_ENTRIES", "CULL_FREQUENCY"):
@@ -145,11 +150,17 @@ class KindredCache(BaseCache):
         return 0 if seconds <= 0 else min(max(seconds, _TTL_MIN_S), _TTL_MAX_S)
 
     def _update(
-        self, key: Any, change: Callable[[Any], Any], ttl: float | None, version: int | None = None
+        self,
+        key: Any,
+        change: Callable[[Any], Any],
+        ttl: float | None,
+        version: int | None = None,
+        initial: Any = None,
     ) -> Any:
-        """Changes an existing value atomically, and returns the new one. Without `ttl`, keeps its expiry.
+        """Changes a value atomically, and returns the new one. Without `ttl`, keeps its expiry.
 
-        If `ttl` is 0, it deletes the key instead of storing the new value.
+        If `ttl` is 0, it deletes the key instead of storing the new value. The key must exist, unless there
+        is an `initial` value.
         """
         name, races = self._name(key, version), 0
         deadline = time.monotonic() + self._options.get("timeout", _TIMEOUT_S)
@@ -157,9 +168,9 @@ class KindredCache(BaseCache):
             while True:
                 started = time.monotonic()
                 read = client.get(self._bucket_name, name)
-                if not isinstance(read, Found):
+                if not isinstance(read, Found) and initial is None:
                     raise MissingKeyError(f"Key '{key}' not found")
-                value = change(pickle.loads(read.value.data))
+                value = change(pickle.loads(read.value.data) if isinstance(read, Found) else initial)
                 stored = Value(_pickled(value), BYTES_CODEC.content_type)
                 bucket, revision = self._bucket_name, read.revision
                 if ttl == 0:
@@ -171,9 +182,10 @@ class KindredCache(BaseCache):
                 if result:
                     return value
                 now, races = time.monotonic(), races + 1
-                if now >= deadline:
+                if now >= deadline and races >= _RACES_MIN:
                     message = f"other clients wrote first {races} times"
-                    raise ConflictError(message, versions=(read.version,), context=read.context)
+                    versions = (read.version,) if isinstance(read, Found) else ()
+                    raise ConflictError(message, versions=versions, context=read.context)
                 time.sleep(random.uniform(0, min(_PAUSE_MAX_S, (now - started) * 2 ** min(races, 10))))
 
     def _name(self, key: Any, version: int | None) -> bytes:

@@ -2,6 +2,11 @@
 
 Unlike that engine, it saves only the attributes that a request has changed, and it doesn't mistake a failed
 read for a session that has ended.
+
+A logout also ends the *successors* of a session, which are the keys that `cycle_key` has recently given it.
+`cycle_key` lists the new key before it deletes the old one, and a logout reads that list after its own
+deletion. So either the logout finds the new key, or `cycle_key` finds that the session has ended. Only
+deletions read the list, so an old key never gives access to the new session.
 """
 
 from __future__ import annotations
@@ -22,6 +27,8 @@ from kindred import KindredError, Outcome
 from kindred.django._cache import KindredCache, MissingKeyError
 
 _EXPIRY = "_session_expiry"
+# This must outlast concurrent requests. Until it ends, the holder of an old key can log the user out.
+_SUCCESSORS_TTL_S = 300
 
 
 class SessionStore(cache.SessionStore):
@@ -34,6 +41,8 @@ class SessionStore(cache.SessionStore):
         super().__init__(session_key)
         self._saved: dict[Any, bytes] | None = None
         """The pickled attributes as this object last loaded or saved them."""
+        self._missing_key: str | None = None
+        """The key that the browser sent, if it has no session. It may have successors."""
         alias, backend = settings.SESSION_CACHE_ALIAS, type(self._cache)
         if not issubclass(backend, KindredCache):
             raise ImproperlyConfigured(
@@ -50,7 +59,7 @@ class SessionStore(cache.SessionStore):
             logging.getLogger("kindred").warning("A session can't be unpickled, so it ends", exc_info=True)
             data = None
         if data is None:
-            self._session_key, data = None, {}
+            self._missing_key, self._session_key, data = self.session_key, None, {}
         self._saved = _snapshot(data)
         return data
 
@@ -72,17 +81,33 @@ class SessionStore(cache.SessionStore):
         self.create()
         if not old_key:
             return
+        successors, new = self._successors_key(old_key), {self.session_key}
+        self._cache._update(successors, lambda keys: keys | new, _SUCCESSORS_TTL_S, initial=set())
         try:
             last = self._cache._update(self.cache_key_prefix + old_key, lambda stored: stored, 0)
         except MissingKeyError:
-            if SESSION_KEY in (saved or ()):
-                # The user has logged out, so the session must not live on under its new key.
+            # The session must not survive a logout under its new key. An anonymous one may have been replaced
+            # instead, as when a login form is submitted twice.
+            if saved and (SESSION_KEY in saved or self._cache.get(successors) == new):
                 self.flush()
                 raise SessionInterrupted("The session was deleted before the request completed.") from None
             return
         if _snapshot(last) != saved:  # A concurrent request has changed the session under its old key.
             self._session_cache = _merged(last, saved, data)
             self.save()
+
+    def delete(self, session_key: str | None = None) -> None:
+        key = self.session_key if session_key is None else session_key
+        pending = [] if key is None else [key]
+        while pending:
+            key = pending.pop()
+            super().delete(key)
+            pending += self._cache.get(self._successors_key(key), ())
+
+    def flush(self) -> None:
+        super().flush()
+        if self._missing_key is not None:
+            self.delete(self._missing_key)
 
     async def aload(self) -> Any:
         return await sync_to_async(self.load)()
@@ -92,6 +117,16 @@ class SessionStore(cache.SessionStore):
 
     async def acycle_key(self) -> None:
         await sync_to_async(self.cycle_key)()
+
+    async def adelete(self, session_key: str | None = None) -> None:
+        await sync_to_async(self.delete)(session_key)
+
+    async def aflush(self) -> None:
+        await sync_to_async(self.flush)()
+
+    def _successors_key(self, key: str) -> str:
+        # A browser can send any key, so no session's name may start with this prefix.
+        return f"successors/{self.cache_key_prefix}{key}"
 
     def _save_changes(self) -> None:
         data, saved = self._session, self._saved
