@@ -14,6 +14,7 @@ import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { root, runCommand, runOrThrow } from '../../tools/command.ts';
 import { freePortBase } from '../../tools/free-ports.ts';
 import { quickFlags, RealCluster } from '../support/clusters/real-cluster.ts';
+import { fetchDespiteStall } from '../support/fetch-despite-stall.ts';
 
 /** Builds an application in a folder, and returns the command that starts it. */
 type Build = (folder: string) => Promise<readonly [string, ...string[]]>;
@@ -51,9 +52,7 @@ function example(section: string, language: string): string {
   const text = page.split(/^## /m).find((part) => part.startsWith(`${section}\n`)) ?? '';
   const code = new RegExp(`^\`\`\`${language}\n(.*?)^\`\`\`$`, 'ms').exec(text)?.[1];
   if (code === undefined) throw new Error(`the section ${section} has no ${language} example`);
-  // On a busy machine, a JVM's first request can exceed the client's default timeout.
-  const patient = 'KindredClient.builder().fromEnv().timeout(java.time.Duration.ofMinutes(1)).build()';
-  return code.replace('KindredClient.fromEnv()', patient);
+  return code;
 }
 
 const buildExpress: Build = async (folder) => {
@@ -141,6 +140,7 @@ afterAll(() => cluster?.[Symbol.asyncDispose]());
 
 test.for<[string, Build]>([
   ['Express', buildExpress],
+  ['Spring Boot 3.5', buildSpring('3.5.16')],
   ['Spring Boot 4', buildSpring('4.2.0', 'session')],
 ])(
   '%s keeps a user logged in while a node is killed, until the logout',
@@ -148,7 +148,8 @@ test.for<[string, Build]>([
   async ([, build]) => {
     const origin = await startApplication(build);
     const post = async (path: string, cookie = ''): Promise<{ text: string; cookie: string }> => {
-      const response = await fetch(origin + path, { method: 'POST', headers: { cookie } });
+      const send = path.startsWith('/slow') ? fetch : fetchDespiteStall;
+      const response = await send(origin + path, { method: 'POST', headers: { cookie } });
       const text = await response.text();
       expect(response.status, `${path}: ${text}`).toBe(200);
       return { text, cookie: response.headers.get('set-cookie')?.split(';')[0] ?? cookie };

@@ -139,7 +139,14 @@ async function packageRust(source: string, version: string): Promise<Built> {
 
 async function packageJava(source: string, version: string): Promise<Built> {
   const client = join(source, 'clients/java');
-  const options = ['--batch-mode', '--quiet', '--projects=testing', '--also-make', '-Dmaven.test.skip=true'];
+  const options = [
+    '--batch-mode',
+    '--quiet',
+    '-Pspring',
+    '--projects=testing,spring-session',
+    '--also-make',
+    '-Dmaven.test.skip=true',
+  ];
   const sbom = [
     'org.cyclonedx:cyclonedx-maven-plugin:2.9.1:makeBom',
     '-DoutputFormat=json',
@@ -150,7 +157,7 @@ async function packageJava(source: string, version: string): Promise<Built> {
   await copyFile(join(client, 'pom.xml'), parent);
   const files = [parent];
   const components: Component[] = [];
-  for (const module of ['protocol', 'client', 'testing']) {
+  for (const module of ['protocol', 'client', 'testing', 'spring-session']) {
     const stem = join(client, module, `target/kindred-db-${module}-${version}`);
     await copyFile(join(client, module, 'pom.xml'), `${stem}.pom`);
     files.push(`${stem}.pom`, `${stem}.jar`, `${stem}-sources.jar`);

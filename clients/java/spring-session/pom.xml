@@ -19,11 +19,16 @@
       <groupId>io.github.kindred-db</groupId>
       <artifactId>kindred-db-client</artifactId>
     </dependency>
-    <!-- Spring Boot replaces these two versions with its own. -->
+    <!-- Spring Boot replaces these three versions with its own. -->
     <dependency>
       <groupId>org.springframework.session</groupId>
       <artifactId>spring-session-core</artifactId>
       <version>3.5.7</version>
+    </dependency>
+    <dependency>
+      <groupId>org.springframework</groupId>
+      <artifactId>spring-beans</artifactId>
+      <version>6.2.19</version>
     </dependency>
     <dependency>
       <groupId>org.springframework</groupId>

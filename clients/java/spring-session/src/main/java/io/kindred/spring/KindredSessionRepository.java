@@ -21,6 +21,7 @@ import java.util.List;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.atomic.AtomicReference;
+import org.springframework.beans.factory.InitializingBean;
 import org.springframework.core.serializer.support.DeserializingConverter;
 import org.springframework.core.serializer.support.SerializingConverter;
 import org.springframework.session.MapSession;
@@ -35,7 +36,8 @@ import org.springframework.util.ClassUtils;
  *
  * <p>Call the setters before the first request. After that, this class is thread-safe.
  */
-public final class KindredSessionRepository implements SessionRepository<Session> {
+public final class KindredSessionRepository
+    implements SessionRepository<Session>, InitializingBean {
 
   private static final UpdateOptions MERGING =
       UpdateOptions.DEFAULT.withResolver(KindredSessionRepository::resolve);
@@ -88,6 +90,23 @@ public final class KindredSessionRepository implements SessionRepository<Session
    */
   public void setAttributeCodec(ValueCodec<Object> codec) {
     this.codec = Objects.requireNonNull(codec, "codec");
+  }
+
+  /**
+   * Connects to the cluster and checks the bucket while the application starts. Otherwise, the
+   * first request would spend its timeout on loading and starting gRPC.
+   *
+   * @throws IllegalStateException if the bucket is a last-write-wins bucket
+   */
+  @Override
+  public void afterPropertiesSet() {
+    try {
+      checkBucket(keyOf(SessionIds.create()).orElseThrow());
+    } catch (KindredException e) {
+      // The application may start before the cluster does. The first save repeats the check.
+      System.getLogger(getClass().getName())
+          .log(System.Logger.Level.WARNING, "Could not check the session bucket " + bucket, e);
+    }
   }
 
   @Override

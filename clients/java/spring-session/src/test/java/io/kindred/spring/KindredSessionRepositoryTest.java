@@ -229,11 +229,21 @@ class KindredSessionRepositoryTest {
   @Test
   void rejectsALastWriteWinsBucketAndCreatesNoMissingOne() {
     repository = new KindredSessionRepository(client, "last");
+    assertThrows(IllegalStateException.class, repository::afterPropertiesSet);
     Exception rejected = assertThrows(IllegalStateException.class, () -> logIn(Race.IN_ORDER));
     assertTrue(rejected.getMessage().contains("can lose a logout"));
     repository = new KindredSessionRepository(client, "missing");
     KindredException failure = assertThrows(KindredException.class, () -> logIn(Race.IN_ORDER));
     assertEquals(ErrorReason.BUCKET_UNKNOWN, failure.reason());
+  }
+
+  @Test
+  void aLogoutEndsASessionWhoseIdHasChangedTwice() {
+    String old = logIn(Race.IN_ORDER);
+    Session other = repository.findById(old);
+    saving(Session::changeSessionId).andThen(saving(Session::changeSessionId)).accept(other);
+    repository.deleteById(old);
+    assertNull(repository.findById(other.getId()));
   }
 
   private String logIn(Race race) {
