@@ -1,0 +1,63 @@
+/** Keeps the manual short enough to read. Details belong in docs/reference, and differences between releases in the upgrade pages. */
+
+import { globSync, readFileSync } from 'node:fs';
+import { join, posix } from 'node:path';
+import { expect, test } from 'vitest';
+import { root } from './command.ts';
+
+const read = (page: string): string => readFileSync(join(root, page), 'utf8');
+
+/** Counts words as `wc -w` does, including examples. */
+function wordsIn(...pages: string[]): number {
+  return pages.flatMap((page) => read(page).match(/\S+/g) ?? []).length;
+}
+
+const contents = read('docs/README.md');
+/** The pages that a new user reads in order, which the table of contents lists by number. */
+const path = [...contents.matchAll(/^\d+\. \[.+\]\((.+)\)$/gm)].map(([, link = '']) =>
+  posix.join('docs', link),
+);
+const guides = globSync('docs/{get-started,concepts,develop,operating}/*.md', { cwd: root }).sort();
+
+/** Matches a version of Kindred, or a phrase such as "an earlier release". A number in an address such as 127.0.0.1 doesn't match. */
+const releaseComparison =
+  /(?<![\w.-])0\.[1-9]\d*\.\d+(?![\w-]|\.\d)|\b(earlier|older|previous) releases?\b/gi;
+
+test('the path can be read in about an hour', () => {
+  expect(path).toContain('README.md');
+  expect(wordsIn(...path)).toBeLessThanOrEqual(13_000);
+});
+
+test('each page of the path links to the next one', () => {
+  const deadEnds = path.slice(0, -1).filter((page, index) => {
+    const next = posix.relative(posix.dirname(page), path[index + 1] as string);
+    return !read(page).includes(`](${next})`);
+  });
+  expect(deadEnds).toEqual([]);
+});
+
+test('the table of contents lists every guide', () => {
+  expect(guides.filter((page) => !contents.includes(`](${posix.relative('docs', page)})`))).toEqual([]);
+});
+
+test('all guides together have at most 40,000 words', () => {
+  expect(wordsIn(...guides)).toBeLessThanOrEqual(40_000);
+});
+
+test('each guide except the one for troubleshooting has at most 1,200 words', () => {
+  const tooLong = guides.filter((page) => !page.endsWith('/troubleshooting.md') && wordsIn(page) > 1200);
+  expect(tooLong).toEqual([]);
+});
+
+test('only the upgrade pages compare releases', () => {
+  const comparisons = guides
+    .filter((page) => !page.startsWith('docs/operating/upgrading'))
+    .flatMap((page) => {
+      // An example may install the current version, and a link may name an upgrade page.
+      const prose = read(page)
+        .replaceAll(/^```.*?^```|`[^`]*`|\[[^\]]*\]\([^)]*upgrading[^)]*\)/gms, '')
+        .replaceAll(/\s+/g, ' ');
+      return (prose.match(releaseComparison) ?? []).map((phrase) => `${page}: ${phrase}`);
+    });
+  expect(comparisons).toEqual([]);
+});
