@@ -1,4 +1,4 @@
-/** Tests the service configs in docs/develop/grpc.md against the automatic retries of two gRPC libraries. */
+/** Tests the service configs in docs/reference/protocols.md against the automatic retries of two gRPC libraries. */
 
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';

@@ -1,5 +1,5 @@
 /**
- * Checks linearizable counters (docs/develop/linearizable.md). For each client, a counter includes the total from its last
+ * Checks linearizable counters (docs/reference/linearizable.md). For each client, a counter includes the total from its last
  * successful call, or from a later call that got no response. Duplicate messages have no effect, however late they arrive.
  *
  * The clients are in test/workload/profiles/counter-profile.ts.

@@ -1,6 +1,6 @@
 /**
  * `kindred lock` stores the lock as a key in a linearizable bucket. The key expires if its holder dies. See
- * docs/develop/linearizable.md.
+ * docs/develop/leases.md.
  */
 
 import { randomBytes } from 'node:crypto';
