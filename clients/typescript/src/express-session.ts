@@ -57,12 +57,12 @@ export class KindredStore extends Store {
   readonly #prefix: string;
   readonly #ttlMs: number;
   /** The sessions that are known to have been stored. Saving one of them must not re-create it after it has been destroyed. */
-  readonly #loaded = new WeakMap<SessionData, Loaded>();
+  readonly #loaded = new WeakMap<object, Loaded>();
   readonly #lastSaves = new WeakMap<SessionData, Promise<void>>();
   /** The sessions on which the application has called `save`. */
-  readonly #saved = new WeakSet<SessionData>();
+  readonly #saved = new WeakSet<object>();
   /** For a generated session, the ID that its request had before. That ID may have successors. */
-  readonly #previousIds = new WeakMap<SessionData, string>();
+  readonly #previousIds = new WeakMap<object, string>();
   readonly #successors = new SessionSuccessors((...args) => this.#updateWithRetries(...args));
   #generate: Generate | undefined;
   #isBucketChecked = false;
@@ -116,7 +116,7 @@ export class KindredStore extends Store {
     const { sessionID: id, session } = request;
     finish(callback, async () => {
       if (this.#saved.has(old)) await this.#logOut(oldId, this.#previousIds.get(old));
-      else if (this.#loaded.has(old) && id !== oldId) await this.#replace(oldId, id, session);
+      else if (this.#loaded.has(old) && id !== oldId) await this.#replace(oldId, id, session as SessionData);
       else await this.#delete(oldId);
     });
   }
