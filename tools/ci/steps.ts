@@ -265,12 +265,7 @@ export const steps: readonly Step[] = [
       gate: inputsOf(client),
     }),
   ),
-  {
-    name: 'release-packages',
-    phase: 'clients',
-    command: npm('release', '--check'),
-    gate: ['tools/packaging/'],
-  },
+  { name: 'release-packages', phase: 'clients', command: npm('release', '--check') },
   ...allGroups.map(testStep),
   {
     name: 'operations-with-shards',
