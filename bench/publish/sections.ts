@@ -150,6 +150,9 @@ const faults: Section = {
 const transactions: Section = {
   tables: (runs) => [
     testTable(runs, 'Test on three nodes', [
+      ['Rate of transactions with two checks and two puts, relative to etcd', /^Transaction .* rate/, times],
+      ['Rate of consistent reads of two keys, relative to etcd', /^Consistent read .* rate/, times],
+      ['Rate of orders against one stock counter, relative to etcd', /^Order .* rate/, times],
       [
         'Latency of a two-key write on an idle cluster, relative to a linearizable put',
         /^idle cluster: median/,
