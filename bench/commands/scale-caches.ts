@@ -10,14 +10,13 @@ import { peak, untilIdle, withMemory } from '../profiling/server-usage.ts';
 import { type Figures, medianFigures, uniformJob } from '../real-clients/load-program.ts';
 import { whole } from '../report/format.ts';
 import { atLeast, atMost } from '../report/results.ts';
-import { alternating, pairedRatioOf, ratioOf } from '../report/rounds.ts';
+import { alternating, noSlowerShare, pairedRatioOf, ratioOf } from '../report/rounds.ts';
 import { notify, say } from '../session.ts';
 import {
   bucket,
   budgetSetting,
   type Context,
   idleSecondsMax,
-  noSlowerShare,
   open,
   type Subject,
   summary,

@@ -37,8 +37,6 @@ export interface Subject {
 export const bucket = 'default';
 /** The clusters share the cores, so the compactions of one must end before another is measured. */
 export const idleSecondsMax = 10;
-/** A ratio of rates above this value is within the noise of 1. */
-export const noSlowerShare = 0.95;
 
 export async function open(
   { session, nodes, stack }: Context,

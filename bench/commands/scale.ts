@@ -14,7 +14,7 @@ import { type Figures, LoadProgram, medianFigures, uniformJob } from '../real-cl
 import type { Chart } from '../report/chart.ts';
 import { whole } from '../report/format.ts';
 import { atLeast, atMost } from '../report/results.ts';
-import { alternating, pairedRatioOf, ratioOf } from '../report/rounds.ts';
+import { alternating, noSlowerShare, pairedRatioOf, ratioOf } from '../report/rounds.ts';
 import { Scorecard } from '../report/scorecard.ts';
 import { notify, type Session, say } from '../session.ts';
 import { startKindred } from '../targets/cluster-kindred.ts';
@@ -25,7 +25,6 @@ import {
   budgetSetting,
   type Context,
   idleSecondsMax,
-  noSlowerShare,
   open,
   type Subject,
   summary,

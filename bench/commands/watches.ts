@@ -1,4 +1,4 @@
-/** `bench watches` measures thousands of watches. Each row starts its own cluster, and runs first on etcd for comparison. */
+/** `bench watches` measures thousands of watches. Each row starts its own cluster, and also runs on etcd for comparison. */
 
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -17,6 +17,7 @@ import type { Cluster } from '../targets/cluster.ts';
 import { defaultTimingFlags, startEtcd } from '../targets/cluster-etcd.ts';
 import { otherBucketTypes, startKindred } from '../targets/cluster-kindred.ts';
 import { fill } from './load.ts';
+import { compareServices, registry } from './services.ts';
 
 export const watchRowNames = ['memory', 'puts', 'services', 'kill', 'stalled'] as const;
 type RowName = (typeof watchRowNames)[number];
@@ -25,7 +26,8 @@ export interface WatchesOptions {
   readonly rows: readonly RowName[];
   readonly rounds: number;
   readonly seconds: number;
-  readonly quick?: boolean;
+  /** The `services` row also compares with this commit. */
+  readonly commit?: string;
 }
 
 interface Context extends WatchesOptions {
@@ -46,13 +48,6 @@ const idleWatches = {
   prefixes: 10_000,
   count: 10_000,
 } as const;
-const registry = {
-  step: 'open',
-  bucket: 'linearizable',
-  prefix: 'service/',
-  prefixes: 100,
-  current: true,
-} as const;
 /** The change log must be gone before a round without watches. */
 const keepMs = 6_000;
 
@@ -64,9 +59,9 @@ function settingsOf(row: RowName): readonly string[] {
 export async function runWatches(session: Session, options: WatchesOptions): Promise<number> {
   const command = await installOrThrow('go');
   const card = new Scorecard();
-  const rows = { memory, puts, services, kill, stalled };
+  const rows = { memory, puts, kill, stalled };
   if (session.versions.etcd === undefined) notify('etcd is not on the PATH, so only Kindred is measured');
-  const measure = async (row: RowName, store: Context['store']): Promise<readonly Result[]> => {
+  const measure = async (row: keyof typeof rows, store: Context['store']): Promise<readonly Result[]> => {
     const name = `${row}-${store}`;
     const directory = join(session.directory, name);
     const cluster = await session.own(name, () =>
@@ -88,6 +83,10 @@ export async function runWatches(session: Session, options: WatchesOptions): Pro
   };
   for (const row of options.rows)
     await card.measure(row, async () => {
+      if (row === 'services')
+        return card.add(
+          ...(await compareServices(session, { ...options, command, settings: settingsOf(row) })),
+        );
       const etcd = session.versions.etcd === undefined ? [] : await measure(row, 'etcd');
       for (const [at, result] of (await measure(row, 'kindred')).entries())
         card.add(withEtcd(result, etcd[at]));
@@ -151,27 +150,6 @@ async function puts({ directory, store, cluster, command, rounds, seconds }: Con
       `${rate.detail}; CPU per put x${cpu}`,
     ),
     noErrors('puts beside idle watches: errors', [...opened, ...(watched ?? []), ...(alone ?? [])]),
-  ];
-}
-
-async function services({ store, cluster, command, quick }: Context): Promise<Result[]> {
-  const seconds = quick === true ? 20 : 600;
-  using watchers = new WatchProgram(command, store, cluster.endpoints);
-  const opened = await watchers.run({ ...registry, count: 2_000, leaseSeconds: 15 });
-  const cpuBefore = totalCpuMicros(cluster);
-  const run = await watchers.run({ step: 'events', count: 10 * seconds, seconds });
-  const cores = ((totalCpuMicros(cluster) - cpuBefore) / run.seconds / 1e6).toFixed(2);
-  const last = await watchers.run({ step: 'reach', seconds: 30 });
-  return [
-    atMost(`2,000 services: leases lost in ${seconds} s`, last.lostLeases, 0, `the nodes use ${cores} cores`),
-    atMost(
-      '2,000 services: p99 ms from the start of a put to its event',
-      run.events === 0 ? Number.NaN : run.p99Ms,
-      200,
-      `median ${run.p50Ms.toFixed(1)} of ${whole(run.events)} events`,
-    ),
-    atMost('2,000 services: watches that missed the last event', last.behind, 0, `${last.gaps} gaps`),
-    noErrors('2,000 services: errors', [opened, run, last]),
   ];
 }
 

@@ -6,6 +6,7 @@ import type { LoadRowResult } from '../interleaved.ts';
 import type { Line } from '../real-clients/tables.ts';
 import { whole } from '../report/format.ts';
 import { systemNames } from '../session.ts';
+import { coordinationSection } from './coordination-section.ts';
 import {
   cellOf,
   etcdTable,
@@ -42,16 +43,19 @@ const caches: Section = {
         times,
       ],
       [
-        'p99 of 1,000 gets per second from startup until the caches reach 2 GiB, relative to the steady p99',
-        /^p99 of all/,
-        whole,
-      ],
-      ['The same ratio for a typical four-second window', /^p99 of the median window/, times],
-      [
         'Hit rate of a hot set during an export of a large bucket',
         /hits in the hot set/,
         (hits) => `${hits.toFixed(1)}%`,
       ],
+    ]),
+  ],
+};
+
+const cacheWarmUp: Section = {
+  tables: (runs) => [
+    testTable(runs, 'p99 of 1,000 gets per second, relative to the steady p99', [
+      ['From startup until the caches reach 2 GiB', /^p99 of all/, times],
+      ['In a typical four-second window of that time', /^p99 of the median window/, times],
     ]),
   ],
 };
@@ -104,7 +108,7 @@ const moreData: Section = {
   ],
 };
 
-const etcd: Section = {
+const latencyAndMemory: Section = {
   tables: ([run]) => [
     [
       ['Workload', 'Store', 'Calls per second', 'p50', 'p99', 'CPU per call', 'Memory', 'With mapped files'],
@@ -150,9 +154,6 @@ const faults: Section = {
 const transactions: Section = {
   tables: (runs) => [
     testTable(runs, 'Test on three nodes', [
-      ['Rate of transactions with two checks and two puts, relative to etcd', /^Transaction .* rate/, times],
-      ['Rate of consistent reads of two keys, relative to etcd', /^Consistent read .* rate/, times],
-      ['Rate of orders against one stock counter, relative to etcd', /^Order .* rate/, times],
       [
         'Latency of a two-key write on an idle cluster, relative to a linearizable put',
         /^idle cluster: median/,
@@ -198,8 +199,6 @@ const watches: Section = {
         /^put rate/,
         times,
       ],
-      ['Leases that 2,000 services lose in ten minutes', /leases lost/, whole],
-      ['p99 time from the start of a put to its event at those services', /services: p99/, ms],
       [
         'Time until all watches are current after a node with 3,000 of them is killed',
         /until all are current/,
@@ -211,6 +210,16 @@ const watches: Section = {
         /rejected of 100/,
         whole,
       ],
+    ]),
+  ],
+};
+
+const leases: Section = {
+  tables: (runs) => [
+    etcdTable(runs, '2,000 services', [
+      ['Cores that the three nodes use', /cores that the nodes use/, times],
+      ['p99 time from the start of a put to its event', /p99 ms from the start/, ms],
+      ['Leases lost while two busy loops compete for the cores', /leases lost with/, whole],
     ]),
   ],
 };
@@ -284,13 +293,16 @@ const moreNodes: Section = {
 export const sections: Readonly<Record<string, Section>> = {
   'More cores': scalingSection,
   'More nodes': moreNodes,
-  'Compared with etcd': etcd,
+  'Compared with etcd': coordinationSection,
+  'Latency and memory': latencyAndMemory,
   'Compared with Cassandra': cassandra,
   Caches: caches,
+  'Cache warm-up': cacheWarmUp,
   'Many keys': manyKeys,
   'More data than memory': moreData,
   'One faulty node': faults,
   Transactions: transactions,
   Watches: watches,
+  Leases: leases,
   'Several regions': regions,
 };

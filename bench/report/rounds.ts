@@ -1,5 +1,8 @@
 import { median } from './median.ts';
 
+/** A ratio of rates above this value is within the noise of 1. */
+export const noSlowerShare = 0.95;
+
 /** Measures each side once per round, and returns the rounds of each side. The order alternates, because the machine's speed drifts. */
 export async function alternating<Side, Figures>(
   sides: readonly Side[],
