@@ -25,7 +25,14 @@ import { PeerSilence } from './core/peer-silence.ts';
 import { Dialer, type Disconnect, type DisconnectReason } from './dialer.ts';
 import { firstOccurrences } from './hello.ts';
 import { linkDefaults, type PeerLinkDependencies, type PeerLinkOptions } from './link-options.ts';
-import { type CallBody, type CallName, callBytes, headroomOf, peerCalls } from './peer-calls.ts';
+import {
+  type CallBody,
+  type CallName,
+  callBytes,
+  flushDelayOf,
+  headroomOf,
+  peerCalls,
+} from './peer-calls.ts';
 import { type Call, remainingMs } from './pending-call.ts';
 import { type WanTraffic, wanWindowBytes } from './wan-traffic.ts';
 
@@ -72,7 +79,8 @@ export class PeerLink {
   #queue: Call[] = [];
   #queuedBytes = 0;
   #nextId = 1;
-  #flushPlanned = false;
+  /** The event-loop iterations that the planned flush still waits, or `undefined` if no flush is planned. */
+  #flushDelay: number | undefined;
   #failed: { readonly callback: (outcome: CallOutcome) => void; readonly outcome: CallOutcome }[] = [];
   #deadlineTimer: Timer | undefined;
   readonly #silence: PeerSilence;
@@ -227,7 +235,7 @@ export class PeerLink {
     this.#queuedBytes += bytes;
     if (deadlineMs < this.#earliestDeadlineMs) this.#earliestDeadlineMs = deadlineMs;
     this.#watchDeadlines(startedMs);
-    this.#planFlush();
+    this.#planFlush(flushDelayOf(call.name));
   }
 
   /** Sends a call that the peer rejects without doing any work. Any reply shows that the peer is responsive. */
@@ -265,19 +273,26 @@ export class PeerLink {
 
   // ---- Sending
 
-  #planFlush(): void {
-    if (this.#flushPlanned || !this.#dialer.isWritable) return;
-    this.#flushPlanned = true;
+  #planFlush(delay: number): void {
+    if (!this.#dialer.isWritable) return;
+    if (this.#flushDelay === undefined) this.#env.timers.endOfTick(this.#flushWhenDue);
+    this.#flushDelay = Math.min(delay, this.#flushDelay ?? delay);
+  }
+
+  readonly #flushWhenDue = (): void => {
+    const delay = this.#flushDelay ?? 0;
     const flush = (): void => {
-      this.#flushPlanned = false;
+      this.#flushDelay = undefined;
       this.#flush();
     };
-    this.#env.timers.endOfTick(() => {
-      // It's safe to inject a delay here, because callers wait for a round trip anyway and the queue preserves order.
-      if (this.#env.rarePath('peer-flush-late')) this.#env.timers.endOfTick(flush);
-      else flush();
-    });
-  }
+    if (delay > 0) {
+      this.#flushDelay = delay - 1;
+      this.#env.timers.endOfTick(this.#flushWhenDue);
+    }
+    // It's safe to inject a delay here, because callers wait for a round trip anyway and the queue preserves order.
+    else if (this.#env.rarePath('peer-flush-late')) this.#env.timers.endOfTick(flush);
+    else flush();
+  };
 
   #flush(): void {
     const dialer = this.#dialer;
