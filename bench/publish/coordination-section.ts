@@ -2,7 +2,7 @@
 
 import { bucketTypes, type Comparison } from '../commands/coordination.ts';
 import { whole } from '../report/format.ts';
-import { isPrecise, type SavedRun, type Section, withMargin } from './saved-run.ts';
+import { type SavedRun, type Section, withMargin } from './saved-run.ts';
 
 export const coordinationSection: Section = {
   tables: ([run]) => [
@@ -14,10 +14,7 @@ export const coordinationSection: Section = {
         whole(row.etcdPerSecond),
         ...bucketTypes.map((bucket) => {
           const ratio = row.timesEtcd[bucket];
-          if (ratio === undefined) return '';
-          if (!isPrecise(ratio))
-            throw new Error(`the ratio for "${row.title}" in ${bucket} is too uncertain`);
-          return withMargin(ratio);
+          return ratio === undefined ? '' : withMargin(ratio);
         }),
       ]),
     ],

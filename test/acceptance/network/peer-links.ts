@@ -2,9 +2,10 @@
 
 import { describe, expect, test } from 'vitest';
 import { MalformedError } from '../../../src/core/binary.ts';
+import { yieldToEventLoop } from '../../../src/env/async.ts';
 import type { Env } from '../../../src/env/env.ts';
 import type { FrameStream } from '../../../src/env/network.ts';
-import { ExchangeResponse, ReplicaError_Kind } from '../../../src/gen/kindred/peer/v1/peer.ts';
+import { AskOwner, ExchangeResponse, ReplicaError_Kind } from '../../../src/gen/kindred/peer/v1/peer.ts';
 import type { CallOutcome } from '../../../src/peer-link/call-outcome.ts';
 import type { CallBody } from '../../../src/peer-link/peer-calls.ts';
 import type { LinkState } from '../../../src/peer-link/peer-link.ts';
@@ -67,6 +68,26 @@ export function peerLinks({ harness, listen, serve, link }: NetworkBed): void {
       expect(peer.counters.framesSent - before.framesSent).toBe(1);
       expect(peer.counters.framesReceived - before.framesReceived).toBeLessThanOrEqual(2);
       expect(server.counters.calls).toBe(1_000);
+    });
+
+    test('linearizable calls of consecutive ticks share a frame, but they delay no other call', async () => {
+      const { route } = await serve(new Replica());
+      const peer = link(route.address);
+      await harness.until(() => peer.connected, 'the connection');
+      const { framesSent } = peer.counters;
+      const ask: CallBody = { $case: 'askOwner', value: AskOwner.create() };
+      const sendForOneTick = async (...calls: CallBody[]) => {
+        for (const call of calls) peer.call(call, 5_000, () => {});
+        await yieldToEventLoop(harness.env.timers);
+        return peer.counters.framesSent - framesSent;
+      };
+      const frames: number[] = [];
+      const sent = (async () => {
+        for (const calls of [[ask], [ask], [], [ask], [read(1)]]) frames.push(await sendForOneTick(...calls));
+      })();
+      await harness.until(() => frames.length === 5, 'five ticks');
+      await sent;
+      expect(frames).toEqual([0, 0, 1, 1, 2]);
     });
 
     test('delivers every call in order when fault injection shortens the frames', async () => {
