@@ -1,6 +1,6 @@
 /** The real clock, timers and randomness of this machine. */
 
-import { randomBytes } from 'node:crypto';
+import { randomInt } from 'node:crypto';
 import type { Env } from './env.ts';
 
 /** Node fires a timer immediately if its delay is longer than this. */
@@ -42,8 +42,8 @@ export function systemEnv(): Env {
       fraction: () => Math.random(),
       id53() {
         for (;;) {
-          const bytes = randomBytes(8);
-          const id = bytes.readUInt32LE(0) + (bytes.readUInt32LE(4) & 0x1fffff) * 0x1_0000_0000;
+          // Unlike `randomBytes`, `randomInt` has a buffer, so it rarely calls into OpenSSL.
+          const id = randomInt(2 ** 21) * 2 ** 32 + randomInt(2 ** 32);
           if (id !== 0) return id;
         }
       },
