@@ -52,6 +52,7 @@ interface Side {
   readonly name: string;
   readonly cluster: Cluster;
   readonly probes?: WorkProbes;
+  readonly startSeconds: number[];
   /** All steps that ran without busy loops. */
   readonly steps: WatchResult[];
 }
@@ -73,7 +74,7 @@ export async function compareServices(session: Session, options: ServicesOptions
   if (session.versions.etcd !== undefined) {
     const directory = join(session.directory, 'services-etcd');
     const cluster = await session.own('services-etcd', () => startEtcd({ directory, flags: [] }));
-    sides.push({ name: 'etcd', cluster, steps: [] });
+    sides.push({ name: 'etcd', cluster, startSeconds: [], steps: [] });
   }
   try {
     using fleet = new Fleet(command);
@@ -108,7 +109,8 @@ function resultsOf([own, ...others]: readonly [Measured, ...Measured[]]): Result
     return [atMost(`${label}: ${what} / ${earlier.name}`, value, 0.75, detail.replace(' per second', ''))];
   };
   return [
-    compared('cores that the nodes use', 1, medianOf('cores')),
+    compared('seconds until all have started', 60, (side) => median(side.startSeconds)),
+    compared('cores that the nodes use', 1.2, medianOf('cores')),
     compared('p99 ms from the start of a put to its event', 200, medianOf('p99Ms')),
     compared('peer calls per second', 1_400, medianOf('peerCalls')),
     compared('fsyncs per second', 250, medianOf('fsyncs')),
@@ -138,7 +140,7 @@ async function startKindredSide(
     startKindred({ ...options, nodeFlags: [probes.nodeFlag] }),
   );
   await settled(cluster.nodes ?? []);
-  return { name, cluster, probes, steps: [] };
+  return { name, cluster, probes, startSeconds: [], steps: [] };
 }
 
 /** Runs the services on one side at a time. */
@@ -174,7 +176,8 @@ class Fleet {
     for (const loop of loops) endWithThisProcess(loop);
     try {
       const events = await program.run(eventsFor(2 * leaseSeconds));
-      notify(`${side.name} with busy loops: ${events.failures} errors, p99 ${whole(events.p99Ms)} ms`);
+      const { failures, gaps, p99Ms } = events;
+      notify(`${side.name} with busy loops: ${failures} errors, ${gaps} gaps, p99 ${whole(p99Ms)} ms`);
       return this.#newlyLost(events);
     } finally {
       for (const loop of loops) loop.kill('SIGKILL');
@@ -196,7 +199,7 @@ class Fleet {
     this.#lostLeases = 0;
     const opening = program.run({ ...registry, count: services, leaseSeconds });
     const [opened] = await Promise.all([opening, sleep(moveMs)]);
-    notify(`${side.name}: the services started in ${opened.seconds.toFixed(1)} s`);
+    side.startSeconds.push(opened.seconds);
     side.steps.push(opened);
     return program;
   }

@@ -217,6 +217,7 @@ const watches: Section = {
 const leases: Section = {
   tables: (runs) => [
     etcdTable(runs, '2,000 services', [
+      ['Time until all have started', /until all have started/, seconds],
       ['Cores that the three nodes use', /cores that the nodes use/, times],
       ['p99 time from the start of a put to its event', /p99 ms from the start/, ms],
       ['Leases lost while two busy loops compete for the cores', /leases lost with/, whole],

@@ -40,6 +40,8 @@ type watchResult struct {
 const (
 	watchesPerClient = 90
 	openingMax       = 2000
+	// Services start a few at a time, as in a rolling deployment.
+	startingServicesMax = 16
 )
 
 // A crowd is a set of watchers. Each event's value starts with the time at which its put began.
@@ -133,10 +135,12 @@ func (c *crowd) open(j watchJob) {
 		}
 		group.Wait()
 	}
+	opening := openingMax
 	if j.LeaseSeconds > 0 {
-		each(16, func(s store, n int) { c.check(c.register(s, n)) })
+		opening = startingServicesMax
+		each(opening, func(s store, n int) { c.check(c.register(s, n)) })
 	}
-	each(openingMax, func(s store, n int) {
+	each(opening, func(s store, n int) {
 		synced := make(chan struct{})
 		onSynced := sync.OnceFunc(func() { close(synced) })
 		go func() {
