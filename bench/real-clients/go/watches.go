@@ -40,8 +40,8 @@ type watchResult struct {
 const (
 	watchesPerClient = 90
 	openingMax       = 2000
-	// Services start a few at a time, as in a rolling deployment.
-	startingServicesMax = 16
+	// Services start a tenth at a time, as in a rolling deployment.
+	startingServicesMax = 200
 )
 
 // A crowd is a set of watchers. Each event's value starts with the time at which its put began.
@@ -138,7 +138,7 @@ func (c *crowd) open(j watchJob) {
 	opening := openingMax
 	if j.LeaseSeconds > 0 {
 		opening = startingServicesMax
-		each(opening, func(s store, n int) { c.check(c.register(s, n)) })
+		each(16, func(s store, n int) { c.check(c.register(s, n)) })
 	}
 	each(opening, func(s store, n int) {
 		synced := make(chan struct{})
