@@ -26,7 +26,7 @@
 
 import { attemptText, violationOf } from './attempt-text.ts';
 import { ClockFloor, counterIn, coversParts, partsOf } from './clock-floor.ts';
-import { collectedDots, withCollected } from './collected.ts';
+import { collectedDots, withAged, withCollected } from './collected.ts';
 import { copiesOf, lossesOfReplicas, responsesOf } from './copies-left.ts';
 import type {
   ClockEntries,
@@ -283,13 +283,9 @@ function checkContexts(key: KeyHistory, known: KnownVersions, violations: Violat
   const reported = new Set<number>();
   for (const [write, versions] of known.byWrite) {
     const attempts = known.attemptsOf.get(write) ?? [];
-    const contexts: SeenContext[] = [];
-    for (const attempt of attempts) {
-      const sight = sightOf(attempt);
-      if (sight !== undefined) contexts.push(sight);
-    }
-    if (contexts.length === 0 || contexts.length < attempts.length) continue;
     for (const { dot, clock } of versions) {
+      const contexts = attempts.flatMap((attempt) => sightOf(key, attempt, dot) ?? []);
+      if (contexts.length < attempts.length) continue;
       const allowed = contexts.some((context) => excessOf(clock, context) === undefined);
       if (allowed) continue;
       const [attempt] = attempts;
@@ -301,7 +297,7 @@ function checkContexts(key: KeyHistory, known: KnownVersions, violations: Violat
   }
   for (const write of known.doneWrites) {
     const { dot, context } = write.outcome;
-    const sent = sightOf(write);
+    const sent = dot === undefined ? undefined : sightOf(key, write, dot);
     if (sent === undefined || dot === undefined || reported.has(write.write)) continue;
     const own = partsOf(dot);
     const before = counterIn(sent.clock, own.replica, own.epoch);
@@ -320,10 +316,16 @@ function checkContexts(key: KeyHistory, known: KnownVersions, violations: Violat
   }
 }
 
-/** Returns what the writer declared it had seen, or `undefined` if it replaces whatever the coordinating replica holds. */
-function sightOf({ causality, context }: WriteAttempt): SeenContext | undefined {
+/**
+ * Returns what the writer declared it had seen, or `undefined` if it replaces whatever the coordinating replica holds. A context also
+ * covers a settled tombstone, because reads may have stopped reporting it.
+ */
+function sightOf(key: KeyHistory, write: WriteAttempt, dot: DotName): SeenContext | undefined {
+  const { causality, context, returnedMs } = write;
   if (causality === 'add-sibling') return nothingSeen;
-  return causality === 'context' ? context : undefined;
+  return causality === 'context' && context !== undefined
+    ? withAged(key, context, dot, returnedMs)
+    : undefined;
 }
 
 const nothingSeen: SeenContext = { clock: [], dots: [] };

@@ -7,7 +7,7 @@ import type { KeyHistory, MortalRecord, RunHistory } from './history.ts';
 import { quorumReadsNeverGoBack } from './quorum-reads-never-go-back.ts';
 import { replicasConverge } from './replicas-converge.ts';
 
-const tombstone: MortalRecord = { dots: [dot('b1')], clock: clock('a2 b1'), mayGoMs: 500 };
+const tombstone: MortalRecord = { dots: [dot('b1')], clock: clock('a2 b1'), agedMs: 400, mayGoMs: 500 };
 
 function withTombstone(run: RunHistory, mortal: MortalRecord = tombstone): readonly [KeyHistory, RunHistory] {
   const [key] = run.keys;
@@ -51,6 +51,19 @@ test('collection excuses a deleted write but not a concurrent one', () => {
   const [violation, ...others] = acknowledgedNotLost(...withTombstone(raced.run()));
   expect(violation?.message).toContain('put 4');
   expect(others).toEqual([]);
+});
+
+test('a write may supersede an unread tombstone only after the grace period', () => {
+  const writtenAt = (atMs: number) =>
+    new HandMadeHistory()
+      .put('v1', 0, 5, 'a1')
+      .delete(10, 15, 'b1', { context: seen('a1') })
+      .put('v2', atMs, atMs + 5, undefined, { context: seen('a1') })
+      .witness({ dot: 'c1', clock: 'a1 b1', value: 'v2' }, atMs + 1)
+      .run();
+  expect(acknowledgedNotLost(...withTombstone(writtenAt(395)))).toEqual([]);
+  const [violation] = acknowledgedNotLost(...withTombstone(writtenAt(390)));
+  expect(violation?.message).toContain('its writer had not read that');
 });
 
 test('never excuses a resurrected value', () => {

@@ -6,12 +6,21 @@
  */
 
 import { coversParts, partsOf } from './clock-floor.ts';
-import type { ClockEntries, DotName, KeyHistory, SeenContext } from './history.ts';
+import type { ClockEntries, DotName, KeyHistory, MortalRecord, SeenContext } from './history.ts';
 
 /** Extends the context with the clocks of records that may have been collected by `atMs`. */
 export function withCollected(key: KeyHistory, context: SeenContext, atMs: number): SeenContext {
-  const gone = key.mortal?.filter(({ mayGoMs }) => mayGoMs <= atMs) ?? [];
-  if (gone.length === 0) return context;
+  return withRecords(context, key.mortal?.filter(({ mayGoMs }) => mayGoMs <= atMs) ?? []);
+}
+
+/** Extends the context of the write that created `dot` with the earlier records that have been dead for the grace period. */
+export function withAged(key: KeyHistory, context: SeenContext, dot: DotName, atMs: number): SeenContext {
+  const aged = key.mortal?.filter(({ agedMs, clock }) => agedMs <= atMs && !coversParts(clock, partsOf(dot)));
+  return withRecords(context, aged ?? []);
+}
+
+function withRecords(context: SeenContext, records: readonly MortalRecord[]): SeenContext {
+  if (records.length === 0) return context;
   const counters = new Map<string, readonly [number, number, number]>();
   const raise = (clock: ClockEntries): void => {
     for (const entry of clock) {
@@ -21,7 +30,7 @@ export function withCollected(key: KeyHistory, context: SeenContext, atMs: numbe
   };
   raise(context.clock);
   const dots = new Set(context.dots);
-  for (const record of gone) {
+  for (const record of records) {
     raise(record.clock);
     for (const dot of record.dots) dots.add(dot);
   }

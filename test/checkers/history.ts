@@ -172,6 +172,8 @@ export interface ReplicaState {
 export interface MortalRecord {
   readonly dots: readonly DotName[];
   readonly clock: ClockEntries;
+  /** The earliest time at which the record has been dead for the grace period, according to the fastest clock. */
+  readonly agedMs: number;
   /** The earliest time at which the record may be collected, according to the fastest clock. */
   readonly mayGoMs: number;
 }

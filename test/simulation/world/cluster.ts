@@ -557,6 +557,7 @@ export class Cluster {
       .map(({ dots, clock, deadSinceMicros: since, firstStoredMs }) => ({
         dots,
         clock,
+        agedMs: Math.max(this.#mayGoMs(since), firstStoredMs),
         // Whatever the wall clocks say, a replica must first hold the record for the grace period.
         mayGoMs: Math.max(this.#mayGoMs(since), heldLongEnoughMs(firstStoredMs, this.#graceMs ?? dayMs)),
       }));
