@@ -46,6 +46,8 @@ const stallMs = 1_000;
 const deadlineStepMs = 10;
 /** While calls are pending, the link checks for silence this many times per `silentMsMax`. */
 const silenceChecks = 25;
+/** A call that has been queued for this long stops waiting for others. The iterations of an overloaded node take much longer. */
+const flushDelayMsMax = 10;
 
 export class PeerLink {
   /** Totals since the link was created. `unknownReplies` counts replies to calls that had already ended or never existed. */
@@ -285,7 +287,7 @@ export class PeerLink {
       this.#flushDelay = undefined;
       this.#flush();
     };
-    if (delay > 0) {
+    if (delay > 0 && this.#env.clock.monotonicMs() - (this.#queue[0]?.startedMs ?? 0) < flushDelayMsMax) {
       this.#flushDelay = delay - 1;
       this.#env.timers.endOfTick(this.#flushWhenDue);
     }

@@ -70,24 +70,26 @@ export function peerLinks({ harness, listen, serve, link }: NetworkBed): void {
       expect(server.counters.calls).toBe(1_000);
     });
 
-    test('linearizable calls of consecutive ticks share a frame, but they delay no other call', async () => {
+    test('linearizable calls of consecutive ticks share a frame, unless the ticks are slow or another call is waiting', async () => {
       const { route } = await serve(new Replica());
-      const peer = link(route.address);
+      const { env, time } = withManualClock(harness.env);
+      const peer = link(route.address, { env });
       await harness.until(() => peer.connected, 'the connection');
       const { framesSent } = peer.counters;
-      const ask: CallBody = { $case: 'askOwner', value: AskOwner.create() };
-      const sendForOneTick = async (...calls: CallBody[]) => {
-        for (const call of calls) peer.call(call, 5_000, () => {});
-        await yieldToEventLoop(harness.env.timers);
-        return peer.counters.framesSent - framesSent;
-      };
+      const send = (call: CallBody) => () => peer.call(call, 5_000, () => {});
+      const ask = send({ $case: 'askOwner', value: AskOwner.create() });
+      const ticks = [ask, ask, () => {}, ask, send(read(1)), ask, () => time.advance(10)];
       const frames: number[] = [];
       const sent = (async () => {
-        for (const calls of [[ask], [ask], [], [ask], [read(1)]]) frames.push(await sendForOneTick(...calls));
+        for (const tick of ticks) {
+          tick();
+          await yieldToEventLoop(env.timers);
+          frames.push(peer.counters.framesSent - framesSent);
+        }
       })();
-      await harness.until(() => frames.length === 5, 'five ticks');
+      await harness.until(() => frames.length === ticks.length, 'the last tick');
       await sent;
-      expect(frames).toEqual([0, 0, 1, 1, 2]);
+      expect(frames).toEqual([0, 0, 1, 1, 2, 2, 3]);
     });
 
     test('delivers every call in order when fault injection shortens the frames', async () => {
