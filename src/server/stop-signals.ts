@@ -1,4 +1,5 @@
 import { isatty } from 'node:tty';
+import { sameKeypressMs } from '../toolkit/keypress.ts';
 
 const standardStreams = [0, 1, 2];
 
@@ -17,12 +18,18 @@ export function onStopSignal(stop: (signal: string) => void): () => void {
     hungUp = true;
     stop(signal);
   };
+  let interruptedAtMs = Number.NEGATIVE_INFINITY;
+  const onInterrupt = (signal: string): void => {
+    if (performance.now() - interruptedAtMs < sameKeypressMs) return;
+    stop(signal);
+    interruptedAtMs = performance.now();
+  };
   process.on('SIGTERM', stop);
-  process.on('SIGINT', stop);
+  process.on('SIGINT', onInterrupt);
   process.on('SIGHUP', onHangup);
   return () => {
     process.off('SIGTERM', stop);
-    process.off('SIGINT', stop);
+    process.off('SIGINT', onInterrupt);
     process.off('SIGHUP', onHangup);
   };
 }

@@ -6,6 +6,7 @@ import type { ClusterClient } from './client/client.ts';
 import { CallFailure } from './client/failure.ts';
 import { type ConnectionFlags, openClient, requestIdText } from './client/request-options.ts';
 import { CLIENT_EXIT } from './exit-code.ts';
+import { sameKeypressMs } from './keypress.ts';
 import { ProgressLine } from './output/progress-line.ts';
 import { CommandError, type Terminal, UsageError } from './output/terminal.ts';
 
@@ -37,6 +38,8 @@ export class CommandRun<Flags extends ConnectionFlags = ConnectionFlags> {
   soFar?: () => object | undefined;
   readonly #interruption = new AbortController();
   #onInterrupt = (): void => {};
+  /** While this listener is registered, SIGINT doesn't end the process. */
+  readonly #ignore = (): void => {};
 
   constructor(client: ClusterClient, flags: Flags, terminal: Terminal) {
     this.client = client;
@@ -61,7 +64,11 @@ export class CommandRun<Flags extends ConnectionFlags = ConnectionFlags> {
 
   /** Returns a signal that is aborted on the first Ctrl-C. A second Ctrl-C terminates the process as usual. */
   catchInterrupt(): AbortSignal {
-    this.#handleInterrupt(() => this.#interruption.abort());
+    this.#handleInterrupt(() => {
+      setTimeout(() => process.off('SIGINT', this.#ignore), sameKeypressMs).unref();
+      this.#interruption.abort();
+    });
+    process.on('SIGINT', this.#ignore);
     return this.interrupted;
   }
 
@@ -86,13 +93,13 @@ export class CommandRun<Flags extends ConnectionFlags = ConnectionFlags> {
   }
 
   close(): void {
-    process.off('SIGINT', this.#onInterrupt);
+    process.off('SIGINT', this.#onInterrupt).off('SIGINT', this.#ignore);
     this.progress.clear();
     this.client.close();
   }
 
   #handleInterrupt(listener: () => void): void {
-    process.off('SIGINT', this.#onInterrupt).once('SIGINT', listener);
+    process.off('SIGINT', this.#onInterrupt).off('SIGINT', this.#ignore).once('SIGINT', listener);
     this.#onInterrupt = listener;
   }
 }

@@ -425,7 +425,7 @@ describe('process lifecycle', { tags: 'slow' }, () => {
     }
   });
 
-  test('removes --ephemeral data on a second Ctrl-C, or on the next start after kill -9', async () => {
+  test('removes --ephemeral data on a second signal, or on the next start after kill -9', async () => {
     const base = await freePortBase(1);
     const args = ['dev', '--nodes', '1', '--port-base', String(base), '--ephemeral'];
     const folderOf = (dev: Kindred): string => /\S*kindred-dev-\d+-[^/\s]+/.exec(dev.output)?.[0] as string;
@@ -441,7 +441,7 @@ describe('process lifecycle', { tags: 'slow' }, () => {
     expect(existsSync(folderOf(dev))).toBe(true);
     dev.process.kill('SIGINT');
     await dev.until(/stopping all nodes/);
-    dev.process.kill('SIGINT');
+    dev.process.kill('SIGTERM');
     await dev.ended;
     expect(existsSync(folderOf(dev))).toBe(false);
   });
