@@ -182,7 +182,9 @@ async function restoreBuckets(
   } finally {
     run.progress.clear();
     if (json !== true) reportBuckets(report, terminal);
-    if (interrupted.aborted) unfinished = 'interrupted. It is safe to run the restore again';
+    if (interrupted.aborted)
+      unfinished =
+        'interrupted, so more records may be stored than are counted. It is safe to run the restore again';
     if (!isWhole && report.buckets.length > 0)
       run.note(`${unfinished}: ${restoreCommand(backup.words, flags)}`);
   }
