@@ -103,8 +103,6 @@ const lostRace: ReadonlySet<ErrorReason> = new Set([
 /** Read options that override the client's defaults. An update must read the data of every version that it will supersede. */
 const whole = { onConflict: 'RETURN_ALL', omitData: false } as const;
 
-const neverAborted = new AbortController().signal;
-
 class Update {
   readonly #key: KeyOperations;
   readonly #options: UpdateSettings;
@@ -257,7 +255,8 @@ class Update {
     const nowMs = performance.now();
     const waitMs = raceBackoffMs(this.#races, Math.random(), nowMs - this.#roundBeganMs);
     if (waitMs >= this.#deadlineMs - nowMs) return false;
-    await pause(waitMs, this.#options.signal ?? neverAborted);
+    // Node.js 20 prints a warning if many pauses share one signal.
+    await pause(waitMs, this.#options.signal ?? new AbortController().signal);
     return true;
   }
 
