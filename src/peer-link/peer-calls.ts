@@ -95,15 +95,6 @@ export function headroomOf(name: CallName, bytes: number): number {
   return (name === 'askOwner' || name === 'leadKey') && bytes <= smallCallBytes ? 9 / 8 : 1;
 }
 
-/**
- * Returns the number of extra event-loop iterations that a call waits for others to share its frame. A node both forwards linearizable
- * writes and leads them, and those calls arise in consecutive iterations. Waiting saves about 30% of their frames, and costs an idle
- * node only microseconds.
- */
-export function flushDelayOf(name: CallName): number {
-  return name === 'askOwner' || name === 'leadKey' ? 2 : 0;
-}
-
 /** An upper bound on the ID, timeout, tags and lengths of one call or reply. It also covers the small fields of a read or a merge. */
 const envelopeBytes = 48;
 

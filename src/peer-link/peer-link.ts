@@ -23,16 +23,10 @@ import { LatencyWindow } from './core/latency-window.ts';
 import { PeerPace } from './core/peer-pace.ts';
 import { PeerSilence } from './core/peer-silence.ts';
 import { Dialer, type Disconnect, type DisconnectReason } from './dialer.ts';
+import { FlushPlanner } from './flush-planner.ts';
 import { firstOccurrences } from './hello.ts';
 import { linkDefaults, type PeerLinkDependencies, type PeerLinkOptions } from './link-options.ts';
-import {
-  type CallBody,
-  type CallName,
-  callBytes,
-  flushDelayOf,
-  headroomOf,
-  peerCalls,
-} from './peer-calls.ts';
+import { type CallBody, type CallName, callBytes, headroomOf, peerCalls } from './peer-calls.ts';
 import { type Call, remainingMs } from './pending-call.ts';
 import { type WanTraffic, wanWindowBytes } from './wan-traffic.ts';
 
@@ -46,8 +40,6 @@ const stallMs = 1_000;
 const deadlineStepMs = 10;
 /** While calls are pending, the link checks for silence this many times per `silentMsMax`. */
 const silenceChecks = 25;
-/** A call that has been queued for this long stops waiting for others. The iterations of an overloaded node take much longer. */
-const flushDelayMsMax = 10;
 
 export class PeerLink {
   /** Totals since the link was created. `unknownReplies` counts replies to calls that had already ended or never existed. */
@@ -81,8 +73,7 @@ export class PeerLink {
   #queue: Call[] = [];
   #queuedBytes = 0;
   #nextId = 1;
-  /** The event-loop iterations that the planned flush still waits, or `undefined` if no flush is planned. */
-  #flushDelay: number | undefined;
+  readonly #flushes: FlushPlanner;
   #failed: { readonly callback: (outcome: CallOutcome) => void; readonly outcome: CallOutcome }[] = [];
   #deadlineTimer: Timer | undefined;
   readonly #silence: PeerSilence;
@@ -96,6 +87,7 @@ export class PeerLink {
     this.#env = deps.env;
     this.#options = { ...linkDefaults, ...options };
     const { silentMsMax, backoffMsMin, backoffMsMax } = this.#options;
+    this.#flushes = new FlushPlanner(this.#env, () => this.#flush());
     this.#silence = new PeerSilence(silentMsMax);
     const backoff = new Backoff(deps.env, { msMin: backoffMsMin, msMax: backoffMsMax });
     this.#dialer = new Dialer(
@@ -237,7 +229,7 @@ export class PeerLink {
     this.#queuedBytes += bytes;
     if (deadlineMs < this.#earliestDeadlineMs) this.#earliestDeadlineMs = deadlineMs;
     this.#watchDeadlines(startedMs);
-    this.#planFlush(flushDelayOf(call.name));
+    if (this.#dialer.isWritable) this.#flushes.plan(call.name, startedMs);
   }
 
   /** Sends a call that the peer rejects without doing any work. Any reply shows that the peer is responsive. */
@@ -274,27 +266,6 @@ export class PeerLink {
   }
 
   // ---- Sending
-
-  #planFlush(delay: number): void {
-    if (!this.#dialer.isWritable) return;
-    if (this.#flushDelay === undefined) this.#env.timers.endOfTick(this.#flushWhenDue);
-    this.#flushDelay = Math.min(delay, this.#flushDelay ?? delay);
-  }
-
-  readonly #flushWhenDue = (): void => {
-    const delay = this.#flushDelay ?? 0;
-    const flush = (): void => {
-      this.#flushDelay = undefined;
-      this.#flush();
-    };
-    if (delay > 0 && this.#env.clock.monotonicMs() - (this.#queue[0]?.startedMs ?? 0) < flushDelayMsMax) {
-      this.#flushDelay = delay - 1;
-      this.#env.timers.endOfTick(this.#flushWhenDue);
-    }
-    // It's safe to inject a delay here, because callers wait for a round trip anyway and the queue preserves order.
-    else if (this.#env.rarePath('peer-flush-late')) this.#env.timers.endOfTick(flush);
-    else flush();
-  };
 
   #flush(): void {
     const dialer = this.#dialer;
