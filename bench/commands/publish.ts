@@ -72,7 +72,8 @@ async function measure(commit: string, command: readonly string[]): Promise<Save
 function rewrite(heading: string, runs: readonly SavedRun[]): void {
   const section = sections[heading] as Section;
   const { commit, machine, chart } = runs[0] as SavedRun;
-  const origin = `commit \`${commit.slice(0, 8)}\`, with ${machine.cores} ${machine.cpu} cores and Node.js ${machine.node.slice(1)}`;
+  const cpu = machine.cpu.replace(/\(R\)| Processor.*/g, '');
+  const origin = `commit \`${commit.slice(0, 8)}\`, with ${machine.cores} ${cpu} cores and Node.js ${machine.node.slice(1)}`;
   writeFileSync(pagePath, withTables(readFileSync(pagePath, 'utf8'), heading, section.tables(runs), origin));
   if (section.image !== undefined)
     writeFileSync(
