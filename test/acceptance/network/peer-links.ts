@@ -2,7 +2,6 @@
 
 import { describe, expect, test } from 'vitest';
 import { MalformedError } from '../../../src/core/binary.ts';
-import { yieldToEventLoop } from '../../../src/env/async.ts';
 import type { Env } from '../../../src/env/env.ts';
 import type { FrameStream } from '../../../src/env/network.ts';
 import { AskOwner, ExchangeResponse, ReplicaError_Kind } from '../../../src/gen/kindred/peer/v1/peer.ts';
@@ -80,15 +79,14 @@ export function peerLinks({ harness, listen, serve, link }: NetworkBed): void {
       const ask = send({ $case: 'askOwner', value: AskOwner.create() });
       const ticks = [ask, ask, () => {}, ask, send(read(1)), ask, () => time.advance(10)];
       const frames: number[] = [];
-      const sent = (async () => {
-        for (const tick of ticks) {
-          tick();
-          await yieldToEventLoop(env.timers);
-          frames.push(peer.counters.framesSent - framesSent);
-        }
-      })();
+      const runNextTick = () => {
+        ticks[frames.length]?.();
+        env.timers.endOfTick(() => {
+          if (frames.push(peer.counters.framesSent - framesSent) < ticks.length) runNextTick();
+        });
+      };
+      runNextTick();
       await harness.until(() => frames.length === ticks.length, 'the last tick');
-      await sent;
       expect(frames).toEqual([0, 0, 1, 1, 2, 2, 3]);
     });
 
