@@ -16,7 +16,9 @@ const (
 	lateMargin  = 25 * time.Millisecond
 	distanceMax = 200 * time.Millisecond
 	// silentMargin is much longer than lateMargin, so that a node that is merely busy gets to finish its calls.
-	silentMargin        = 300 * time.Millisecond
+	silentMargin = 300 * time.Millisecond
+	// Moving a watch is expensive. If thousands of them left after a short pause, they would overload the next node.
+	downSilence         = 3 * time.Second
 	ticksToEject        = 2
 	ticksToReadmit      = 8
 	streamProbeInterval = 250 * time.Millisecond
@@ -30,6 +32,8 @@ type endpointHealth struct {
 	ejected atomic.Bool
 	// unresponsive is true if the endpoint's calls should move to another one.
 	unresponsive bool
+	// down is true if the endpoint's watches should move too.
+	down bool
 	// The caller sets hasWaitingCall and hasStream before each tick.
 	hasWaitingCall, hasStream bool
 
@@ -67,7 +71,7 @@ func judge(now time.Time, all []*endpointHealth) {
 	}
 	for _, h := range all {
 		roundTrip, silence, ejected := h.roundTrip, now.Sub(cmp.Or(h.silentSince, now)), h.ejected.Load()
-		if h.roundTrip, h.unresponsive = 0, false; fastest == 0 {
+		if h.roundTrip, h.unresponsive, h.down = 0, false, false; fastest == 0 {
 			continue
 		}
 		if late := max(roundTrip, silence) > lateFactor*fastest+lateMargin+h.distance; late || roundTrip > 0 {
@@ -84,6 +88,7 @@ func judge(now time.Time, all []*endpointHealth) {
 		}
 		h.ejected.Store(ejected)
 		h.unresponsive = ejected && silent
+		h.down = h.unresponsive && silence > downSilence
 	}
 }
 

@@ -16,7 +16,7 @@ func TestEjectionPolicy(t *testing.T) {
 		Ticks           []struct {
 			Times                                         int
 			Calls, Streams, Ejected, Unresponsive, Probes string
-			Successes                                     string
+			Successes, Down                               string
 			RoundTripsMs                                  map[string]time.Duration
 		}
 	}
@@ -40,9 +40,9 @@ func TestEjectionPolicy(t *testing.T) {
 				due := dueForProbe(now, all, false)
 				for i, name := range c.Endpoints {
 					h, in := all[i], func(names string) bool { return strings.ContainsRune(names, name) }
-					got := [3]bool{h.ejected.Load(), h.unresponsive, slices.Contains(due, i)}
-					if got != [3]bool{in(tick.Ejected), in(tick.Unresponsive), in(tick.Probes)} {
-						t.Errorf("%s, step %d: %c is ejected, unresponsive, probed: %v", c.Name, step, name, got)
+					got := [4]bool{h.ejected.Load(), h.unresponsive, h.down, slices.Contains(due, i)}
+					if got != [4]bool{in(tick.Ejected), in(tick.Unresponsive), in(tick.Down), in(tick.Probes)} {
+						t.Errorf("%s, step %d: %c is ejected, unresponsive, down, probed: %v", c.Name, step, name, got)
 					}
 					if in(tick.Successes) {
 						h.succeededAt = now

@@ -26,6 +26,7 @@ var errUnresponsive = status.Error(codes.Unavailable, "the node stopped respondi
 type flight struct {
 	endpoint *endpoint
 	stream   bool
+	watch    bool
 	// cancel is nil unless the flight is safe to resend, which it is after window.
 	cancel    context.CancelFunc
 	window    time.Duration
@@ -149,7 +150,7 @@ func (m *monitor) tick() (again bool) {
 		h, waited := &f.endpoint.health, now.Sub(f.startedAt)
 		h.hasStream = h.hasStream || f.stream
 		h.hasWaitingCall = h.hasWaitingCall || !f.stream && waited >= lateMargin
-		if h.unresponsive && f.cancel != nil && waited >= f.window {
+		if (h.down || h.unresponsive && !f.watch) && f.cancel != nil && waited >= f.window {
 			f.abandoned = true
 			f.cancel()
 		}

@@ -198,7 +198,7 @@ func (s *Scan[T]) All(ctx context.Context) iter.Seq2[T, error] {
 }
 
 func (s *Scan[T]) follow(ctx context.Context, yield func(T, error) bool) error {
-	return follow(ctx, s.client, operation{name: "scan"}, scanSilenceMax, s.open, func(m *kindredv1.ScanResponse) bool {
+	return follow(ctx, s.client, operation{name: "scan"}, scanKind, s.open, func(m *kindredv1.ScanResponse) bool {
 		for _, row := range m.GetRows() {
 			if !yield(s.item(row), nil) {
 				return false

@@ -15,19 +15,25 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// A stream reconnects if it has waited this long for a message. A proxy responds to keepalive pings itself, so only
-// silence reveals a frozen node behind it. A node sends a watch's heartbeat every 10 seconds, and normally reports a
-// scan's progress every second.
-const (
-	watchSilenceMax = 30 * time.Second
-	scanSilenceMax  = 60 * time.Second
+// A streamKind says when a stream moves to another endpoint.
+type streamKind struct {
+	// The stream reconnects if it has waited silenceMax for a message. A proxy responds to keepalive pings itself, so
+	// only silence reveals a frozen node behind it.
+	silenceMax time.Duration
+	watch      bool
+}
+
+// A node sends a watch's heartbeat every 10 seconds, and normally reports a scan's progress every second.
+var (
+	watchKind = streamKind{silenceMax: 30 * time.Second, watch: true}
+	scanKind  = streamKind{silenceMax: 60 * time.Second}
 )
 
 // follow reads a resumable stream and calls take() for each message until it returns false. The stream is created by
-// open(), which must resume after the last message received. If the stream breaks or is silent for silenceMax, follow
+// open(), which must resume after the last message received. If the stream breaks or is silent for too long, follow
 // reopens it on the next endpoint, and gives up if it cannot do so within the client's timeout.
 func follow[Message any](
-	ctx context.Context, c *Client, op operation, silenceMax time.Duration,
+	ctx context.Context, c *Client, op operation, kind streamKind,
 	open opener[Message], take func(*Message) (more bool),
 ) error {
 	ctx, cancel := context.WithCancel(ctx)
@@ -45,7 +51,7 @@ func follow[Message any](
 		a.endpoint = c.routeOperation(op, a.endpoint)
 		a.count++
 		delivered := false
-		err := readInRegion(c.options.traced(ctx), c.monitor, view, a.endpoint, silenceMax, open, func(message *Message) bool {
+		err := readInRegion(c.options.traced(ctx), c.monitor, view, a.endpoint, kind, open, func(message *Message) bool {
 			a.count, a.misconfigured, delivered = 1, "", true
 			return take(message)
 		})
@@ -80,16 +86,16 @@ type opener[Message any] func(context.Context, grpc.ClientConnInterface) (grpc.S
 
 // readInRegion is like readStream, but interrupts the stream when the client leaves the view's region.
 func readInRegion[Message any](
-	ctx context.Context, m *monitor, view *regionView, e *endpoint, silenceMax time.Duration,
+	ctx context.Context, m *monitor, view *regionView, e *endpoint, kind streamKind,
 	open opener[Message], take func(*Message) bool,
 ) error {
 	if view == nil {
-		return readStream(ctx, m, e, silenceMax, open, take)
+		return readStream(ctx, m, e, kind, open, take)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(view.stay, cancel)()
-	err := readStream(ctx, m, e, silenceMax, open, take)
+	err := readStream(ctx, m, e, kind, open, take)
 	if err != nil && view.stay.Err() != nil {
 		return status.Error(codes.Unavailable, "the client switched to another region")
 	}
@@ -97,9 +103,9 @@ func readInRegion[Message any](
 }
 
 // readStream opens a stream on one of the endpoint's stream channels, and reads it until it fails or take returns false.
-// The time that take needs doesn't count toward silenceMax.
+// The time that take needs doesn't count as silence.
 func readStream[Message any](
-	ctx context.Context, m *monitor, e *endpoint, silenceMax time.Duration, open opener[Message], take func(*Message) bool,
+	ctx context.Context, m *monitor, e *endpoint, kind streamKind, open opener[Message], take func(*Message) bool,
 ) (err error) {
 	conn, release, err := e.streams.acquire()
 	if err != nil {
@@ -108,10 +114,10 @@ func readStream[Message any](
 	defer release()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	f := &flight{endpoint: e, stream: true, cancel: func() { cancel(errUnresponsive) }}
+	f := &flight{endpoint: e, stream: true, watch: kind.watch, cancel: func() { cancel(errUnresponsive) }}
 	m.begin(f)
 	defer func() { err = m.end(f, err) }()
-	silence := time.AfterFunc(silenceMax, f.cancel)
+	silence := time.AfterFunc(kind.silenceMax, f.cancel)
 	defer silence.Stop()
 	stream, err := open(ctx, conn)
 	for err == nil {
@@ -121,7 +127,7 @@ func readStream[Message any](
 			if !take(message) {
 				return nil
 			}
-			silence.Reset(silenceMax)
+			silence.Reset(kind.silenceMax)
 		}
 	}
 	if errors.Is(context.Cause(ctx), errUnresponsive) {

@@ -132,7 +132,7 @@ func (w *Watch) All(ctx context.Context) iter.Seq2[WatchEvent, error] {
 		err := w.invalid
 		if err == nil {
 			op := operation{name: "watch", spread: true}
-			err = follow(ctx, w.client, op, watchSilenceMax, w.open, func(m *kindredv1.WatchResponse) bool {
+			err = follow(ctx, w.client, op, watchKind, w.open, func(m *kindredv1.WatchResponse) bool {
 				if w.request.GetReportExpiry() && !m.GetReportExpiry() {
 					yield(nil, notStarted(operation{name: "watch"}, codes.Unimplemented, errNoExpiry))
 					return false

@@ -23,8 +23,13 @@ def test_ejection_policy(case: Any) -> None:
         judge(now, [*named.values()])
         due = due_for_probe(now, [*named.values()], needs_other=False)
         for name, health in named.items():
-            expected = [name in tick[field] for field in ("ejected", "unresponsive", "probes")]
-            assert [health.ejected, health.unresponsive, health in due] == expected, (count, name)
+            expected = [
+                name in tick.get(field, "") for field in ("ejected", "unresponsive", "down", "probes")
+            ]
+            assert [health.ejected, health.unresponsive, health.down, health in due] == expected, (
+                count,
+                name,
+            )
             if name in tick.get("successes", ""):
                 health.succeeded_at = now
             if health in due:

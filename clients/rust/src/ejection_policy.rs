@@ -12,6 +12,8 @@ pub(crate) const LATE_MARGIN: Duration = Duration::from_millis(25);
 const DISTANCE_MAX: Duration = Duration::from_millis(200);
 /// This margin is much longer, so that a node that is merely busy gets to finish its calls.
 const SILENT_MARGIN: Duration = Duration::from_millis(300);
+/// Moving a watch is expensive. If thousands of them left after a short pause, they would overload the next node.
+const DOWN_SILENCE: Duration = Duration::from_secs(3);
 const TICKS_TO_EJECT: u32 = 2;
 const TICKS_TO_READMIT: u32 = 8;
 const STREAM_PROBE_INTERVAL: Duration = Duration::from_millis(250);
@@ -52,6 +54,14 @@ pub(crate) struct Health {
 }
 
 impl Health {
+    /// Returns true if the endpoint's watches should move too.
+    pub(crate) fn is_down(&self, now: Instant) -> bool {
+        self.is_unresponsive
+            && self
+                .silent_since
+                .is_some_and(|since| now - since > DOWN_SILENCE)
+    }
+
     pub(crate) fn probe_sent(&mut self, now: Instant) {
         self.is_probing = true;
         self.sent_at = Some(now);

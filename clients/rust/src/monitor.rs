@@ -56,6 +56,7 @@ struct Watched {
     load: Load,
     started_at: Instant,
     window: Option<Duration>,
+    is_watch: bool,
     /// Dropping the sender cancels the flight.
     _alive: oneshot::Sender<()>,
 }
@@ -73,6 +74,14 @@ pub(crate) struct Flight<'a> {
 impl Flight<'_> {
     pub(crate) fn succeeded(&self) {
         self.endpoint.health().succeeded_at = Some(Instant::now());
+    }
+
+    /// Keeps the flight on its endpoint until that endpoint is down.
+    pub(crate) fn mark_as_watch(&self) {
+        let Some((id, _)) = &self.watched else { return };
+        if let Some(watched) = self.monitor.state().flights.get_mut(id) {
+            watched.is_watch = true;
+        }
     }
 
     /// Waits until the flight should move to another endpoint, and returns the error that makes it do so.
@@ -139,6 +148,7 @@ impl Monitor {
                 load,
                 started_at: Instant::now(),
                 window,
+                is_watch: false,
                 _alive: sender,
             };
             let mut state = self.state();
@@ -222,7 +232,8 @@ impl Monitor {
             if waited >= LATE_MARGIN {
                 health.load = health.load.max(flight.load);
             }
-            !health.is_unresponsive || flight.window.is_none_or(|window| waited < window)
+            let is_stuck = health.is_down(now) || (health.is_unresponsive && !flight.is_watch);
+            !is_stuck || flight.window.is_none_or(|window| waited < window)
         });
         let needs_clock = self.clock().tick(now);
         let mut all = lock_all();

@@ -35,6 +35,8 @@ pub(crate) trait Resumable: Send + Sync + 'static {
     /// only silence reveals a frozen node behind it.
     const SILENCE_MAX: Duration;
 
+    const IS_WATCH: bool = false;
+
     fn open(
         &self,
         transport: Transport,
@@ -270,6 +272,9 @@ async fn forward<R: Resumable>(
     let silence = || reader.waited(R::SILENCE_MAX);
     let (regions, monitor) = (&endpoints.regions, &endpoints.monitor);
     let flight = &mut monitor.begin(&connection.endpoint, Load::Stream, Some(Duration::ZERO));
+    if R::IS_WATCH {
+        flight.mark_as_watch();
+    }
     let reservation = unless_moved(
         regions,
         flight,

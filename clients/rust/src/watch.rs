@@ -198,6 +198,8 @@ impl Resumable for WatchRequest {
     // A node sends a heartbeat every 10 seconds.
     const SILENCE_MAX: Duration = Duration::from_secs(30);
 
+    const IS_WATCH: bool = true;
+
     async fn open(
         &self,
         transport: Transport,

@@ -6,6 +6,8 @@ export const LATE_MARGIN_MS = 25;
 const DISTANCE_MS_MAX = 200;
 /** This margin is much longer, so that a node that is merely busy gets to finish its calls. */
 const SILENT_MARGIN_MS = 300;
+/** Moving a watch is expensive. If thousands of them left after a short pause, they would overload the next node. */
+const DOWN_MS = 3000;
 const TICKS_TO_EJECT = 2;
 const TICKS_TO_READMIT = 8;
 const STREAM_PROBE_INTERVAL_MS = 250;
@@ -18,6 +20,8 @@ export class EndpointHealth {
   isEjected = false;
   /** True if the endpoint's calls should move to another one. */
   isUnresponsive = false;
+  /** True if the endpoint's watches should move too. */
+  isDown = false;
   /** The caller sets this field and the next before each tick. */
   hasWaitingCall = false;
   hasStream = false;
@@ -60,6 +64,7 @@ export function judge(nowMs: number, all: readonly EndpointHealth[]): void {
     const { roundTripMs, silentSinceMs = nowMs, distanceMs = 0, isEjected } = health;
     health.roundTripMs = undefined;
     health.isUnresponsive = false;
+    health.isDown = false;
     if (fastestMs === undefined) continue;
     const silenceMs = nowMs - silentSinceMs;
     const isLate =
@@ -69,6 +74,7 @@ export function judge(nowMs: number, all: readonly EndpointHealth[]): void {
     if (isLate || roundTripMs !== undefined) count(health, isLate, isSilent || room > 0);
     if (health.isEjected && !isEjected) room -= 1;
     health.isUnresponsive = health.isEjected && isSilent;
+    health.isDown = health.isUnresponsive && silenceMs > DOWN_MS;
   }
 }
 

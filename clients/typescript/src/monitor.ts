@@ -32,7 +32,7 @@ export interface Monitored {
 /** An attempt or a stream that is in progress. */
 export interface Flight {
   readonly health: EndpointHealth;
-  readonly kind: 'call' | 'key-write' | 'stream';
+  readonly kind: 'call' | 'key-write' | 'stream' | 'watch';
   readonly startedMs: number;
   /** How long the flight must run before it is safe to resend. */
   readonly windowMs: number;
@@ -58,7 +58,7 @@ export class Monitor {
   begin({ health }: Monitored, kind: Flight['kind'], cancel?: () => void, windowMs = 0): Flight {
     const flight = { health, kind, startedMs: performance.now(), windowMs, cancel, isAbandoned: false };
     this.#flights.add(flight);
-    if (kind !== 'stream') this.clock.calls += 1;
+    if (!isStream(flight)) this.clock.calls += 1;
     this.#keepRunning();
     return flight;
   }
@@ -66,7 +66,7 @@ export class Monitor {
   end(flight: Flight | undefined, hasSucceeded = false): void {
     if (flight === undefined || !this.#flights.delete(flight)) return;
     if (hasSucceeded) flight.health.succeededMs = performance.now();
-    if (flight.kind !== 'stream') this.clock.calls -= 1;
+    if (!isStream(flight)) this.clock.calls -= 1;
     if (flight.kind === 'key-write' && !flight.health.isEjected)
       this.clock.slowestMs = Math.max(this.clock.slowestMs, performance.now() - flight.startedMs);
   }
@@ -143,11 +143,16 @@ export class Monitor {
   }
 }
 
+function isStream({ kind }: Flight): boolean {
+  return kind === 'stream' || kind === 'watch';
+}
+
 function inspect(flight: Flight, waitedMs: number): void {
   const { health, cancel } = flight;
-  if (flight.kind === 'stream') health.hasStream = true;
+  if (isStream(flight)) health.hasStream = true;
   else if (waitedMs >= LATE_MARGIN_MS) health.hasWaitingCall = true;
-  if (!health.isUnresponsive || cancel === undefined || waitedMs < flight.windowMs) return;
+  const isStuck = flight.kind === 'watch' ? health.isDown : health.isUnresponsive;
+  if (!isStuck || cancel === undefined || waitedMs < flight.windowMs) return;
   flight.isAbandoned = true;
   cancel();
 }

@@ -91,7 +91,7 @@ export async function* resumedStream<Message>(
     let call: StubCall | undefined;
     const ended = new AbortController();
     const callSignal = AbortSignal.any([signal, ended.signal, ...(switched ? [switched] : [])]);
-    const flight = monitor?.begin(endpoint, 'stream', () => ended.abort());
+    const flight = monitor?.begin(endpoint, isWatch ? 'watch' : 'stream', () => ended.abort());
     // The `finally` block doesn't run if the caller abandons the iterator.
     callSignal.addEventListener('abort', () => monitor?.end(flight), { once: true });
     try {

@@ -5,6 +5,7 @@ import { dueForProbe, EndpointHealth, judge } from '../src/ejection-policy.ts';
 type Tick = Record<'calls' | 'streams' | 'ejected' | 'unresponsive' | 'probes', string> & {
   times: number;
   successes?: string;
+  down?: string;
   roundTripsMs: Record<string, number>;
 };
 
@@ -24,9 +25,10 @@ test.each(cases)('$name', ({ endpoints, ticks }) => {
     }
     judge(nowMs, all);
     const due = dueForProbe(nowMs, all, false);
-    expect(tick).toMatchObject({
+    expect({ down: '', ...tick }).toMatchObject({
       ejected: names((one) => one.isEjected),
       unresponsive: names((one) => one.isUnresponsive),
+      down: names((one) => one.isDown),
       probes: names((one) => due.includes(one)),
     });
     for (const one of due) one.probeSent(nowMs);

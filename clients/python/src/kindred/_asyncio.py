@@ -242,7 +242,7 @@ class Connections:
             for step in stream._wait_for_region():
                 await self._execute(step)
             request = stream._begin(self._load)
-            flight = Flight(stream._endpoint, is_stream=True)
+            flight = Flight(stream._endpoint, is_stream=True, is_watch=stream._method == "Watch")
             flight.expect_message(stream._silence_max)
             try:
                 async with self.stream(stream._endpoint, flight) as methods:

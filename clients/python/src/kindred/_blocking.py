@@ -231,7 +231,7 @@ class Connections:
             for step in stream._wait_for_region():
                 self._execute(step, cancellation)
             request = stream._begin(self._streams.load)
-            flight = Flight(stream._endpoint, is_stream=True)
+            flight = Flight(stream._endpoint, is_stream=True, is_watch=stream._method == "Watch")
             flight.expect_message(stream._silence_max)
             try:
                 with self.stream(stream._endpoint, flight) as methods:

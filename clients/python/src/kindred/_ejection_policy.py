@@ -12,6 +12,9 @@ LATE_MARGIN_S = 0.025
 _DISTANCE_MAX_S = 0.2
 # This margin is much longer, so that a node that is merely busy gets to finish its calls.
 _SILENT_MARGIN_S = 0.3
+# Moving a watch is expensive. If thousands of them left after a short pause, they would overload the
+# next node.
+_DOWN_S = 3.0
 _TICKS_TO_EJECT = 2
 _TICKS_TO_READMIT = 8
 _STREAM_PROBE_INTERVAL_S = 0.25
@@ -27,6 +30,8 @@ class EndpointHealth:
     """True if the endpoint is a last resort."""
     unresponsive: bool = False
     """True if the endpoint's calls should move to another one."""
+    down: bool = False
+    """True if the endpoint's watches should move too."""
     has_waiting_call: bool = False
     """The caller sets this field and the next before each tick."""
     has_stream: bool = False
@@ -62,7 +67,8 @@ def judge(now: float, endpoints: Sequence[EndpointHealth]) -> None:
     _, fastest = min(responses, default=(False, 0.0))
     room = max(1, len(endpoints) // 3) - sum(each.ejected for each in endpoints)
     for health in endpoints:
-        round_trip, health.round_trip, health.unresponsive = health.round_trip, 0.0, False
+        round_trip, health.round_trip = health.round_trip, 0.0
+        health.unresponsive = health.down = False
         if not fastest:
             continue
         silence = 0.0 if health.silent_since is None else now - health.silent_since
@@ -77,6 +83,7 @@ def judge(now: float, endpoints: Sequence[EndpointHealth]) -> None:
             health.ejected, health.streak = True, 0
             room -= 1
         health.unresponsive = health.ejected and silent
+        health.down = health.unresponsive and silence > _DOWN_S
 
 
 def due_for_probe(

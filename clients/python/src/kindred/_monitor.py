@@ -35,13 +35,25 @@ _SILENT_CODES = frozenset({"UNAVAILABLE", "DEADLINE_EXCEEDED", "CANCELLED", "UNK
 class Flight:
     """An attempt or a stream that is in progress."""
 
-    __slots__ = ("abandoned", "cancel", "endpoint", "is_stream", "message_due_at", "started_at", "window")
+    __slots__ = (
+        "abandoned",
+        "cancel",
+        "endpoint",
+        "is_stream",
+        "is_watch",
+        "message_due_at",
+        "started_at",
+        "window",
+    )
 
-    def __init__(self, endpoint: int, window: float = 0.0, is_stream: bool = False) -> None:
+    def __init__(
+        self, endpoint: int, window: float = 0.0, is_stream: bool = False, is_watch: bool = False
+    ) -> None:
         self.endpoint = endpoint
         self.window = window
         """How long the flight must run before it is safe to resend."""
         self.is_stream = is_stream
+        self.is_watch = is_watch
         self.started_at = time.monotonic()
         self.cancel: Callable[[], object] | None = None
         self.abandoned = False
@@ -164,7 +176,8 @@ class Monitor(ABC):
                 )
                 health.has_stream |= flight.is_stream
                 health.has_waiting_call |= not flight.is_stream and waited >= LATE_MARGIN_S
-                is_stuck = health.unresponsive and waited >= flight.window
+                is_silent = health.down if flight.is_watch else health.unresponsive
+                is_stuck = is_silent and waited >= flight.window
                 if cancel is not None and (is_stuck or now >= flight.message_due_at):
                     flight.abandoned = True
                     cancel()

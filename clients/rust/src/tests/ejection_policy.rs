@@ -18,7 +18,7 @@ fn passes_the_shared_cases() {
         let mut now = Instant::now();
         let ticks = case["ticks"].as_array().unwrap().iter();
         for tick in ticks.flat_map(|tick| (0..tick["times"].as_u64().unwrap()).map(move |_| tick)) {
-            let lists = |field: &str, name| tick[field].as_str().unwrap().contains(name);
+            let lists = |field: &str, name| tick[field].as_str().unwrap_or_default().contains(name);
             now += Duration::from_millis(100);
             judge(now, &mut all);
             for (health, name) in all.iter_mut().zip(names.clone()) {
@@ -33,11 +33,13 @@ fn passes_the_shared_cases() {
                 let got = [
                     health.is_ejected,
                     health.is_unresponsive,
+                    health.is_down(now),
                     due.contains(&index),
                 ];
-                let wanted = ["ejected", "unresponsive", "probes"].map(|field| lists(field, name));
+                let wanted =
+                    ["ejected", "unresponsive", "down", "probes"].map(|field| lists(field, name));
                 assert_eq!(got, wanted, "{}: {name} at {tick}", case["name"]);
-                if tick["successes"].is_string() && lists("successes", name) {
+                if lists("successes", name) {
                     health.succeeded_at = Some(now);
                 }
                 if due.contains(&index) {

@@ -23,6 +23,12 @@ final class EndpointHealth {
   /** This margin is much longer, so that a node that is merely busy gets to finish its calls. */
   private static final long SILENT_MARGIN = 300_000_000;
 
+  /**
+   * Moving a watch is expensive. If thousands of them left after a short pause, they would overload
+   * the next node.
+   */
+  private static final long DOWN_SILENCE = 3_000_000_000L;
+
   private static final int TICKS_TO_EJECT = 2;
   private static final int TICKS_TO_READMIT = 8;
   private static final long STREAM_PROBE_INTERVAL = 250_000_000;
@@ -32,6 +38,7 @@ final class EndpointHealth {
 
   private volatile boolean ejected;
   private boolean unresponsive;
+  private boolean down;
   private boolean hasWaitingCall;
   private boolean hasStream;
 
@@ -76,6 +83,7 @@ final class EndpointHealth {
     for (EndpointHealth health : all) {
       boolean wasEjected = health.ejected;
       health.unresponsive = false;
+      health.down = false;
       if (fastest > 0) {
         health.compare(now, LATE_FACTOR * fastest, room > 0);
       }
@@ -125,6 +133,11 @@ final class EndpointHealth {
     return unresponsive;
   }
 
+  /** Returns true if the endpoint's watches should move too. */
+  boolean isDown() {
+    return down;
+  }
+
   /** Records what is in flight during this tick. */
   void addLoad(boolean waitingCall, boolean stream) {
     hasWaitingCall |= waitingCall;
@@ -165,5 +178,6 @@ final class EndpointHealth {
       streak = 0;
     }
     unresponsive = ejected && longSilent;
+    down = unresponsive && silence > DOWN_SILENCE;
   }
 }

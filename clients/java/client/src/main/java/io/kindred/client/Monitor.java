@@ -65,11 +65,11 @@ final class Monitor {
 
   /** Watches an attempt, which is safe to resend after {@code windowNanos}. */
   Flight call(Endpoint endpoint, long windowNanos, Runnable cancel) {
-    return begin(new Flight(endpoint, false, windowNanos, cancel));
+    return begin(new Flight(endpoint, false, false, windowNanos, cancel));
   }
 
-  Flight stream(Endpoint endpoint, long windowNanos, Runnable cancel) {
-    return begin(new Flight(endpoint, true, windowNanos, cancel));
+  Flight stream(Endpoint endpoint, boolean watch, Runnable cancel) {
+    return begin(new Flight(endpoint, true, watch, 0, cancel));
   }
 
   boolean isIdle() {
@@ -140,7 +140,8 @@ final class Monitor {
     for (Flight flight : flights) {
       long waited = now - flight.startedNanos;
       flight.health.addLoad(!flight.stream && waited >= EndpointHealth.LATE_MARGIN, flight.stream);
-      if (flight.health.isUnresponsive() && waited >= flight.windowNanos) {
+      boolean stuck = flight.watch ? flight.health.isDown() : flight.health.isUnresponsive();
+      if (stuck && waited >= flight.windowNanos) {
         flight.abandoned = true;
         actions.add(flight.cancel);
       }
@@ -171,14 +172,17 @@ final class Monitor {
   final class Flight {
     private final EndpointHealth health;
     private final boolean stream;
+    private final boolean watch;
     private final long windowNanos;
     private final Runnable cancel;
     private final long startedNanos = System.nanoTime();
     private volatile boolean abandoned;
 
-    private Flight(Endpoint endpoint, boolean stream, long windowNanos, Runnable cancel) {
+    private Flight(
+        Endpoint endpoint, boolean stream, boolean watch, long windowNanos, Runnable cancel) {
       this.health = endpoint.health();
       this.stream = stream;
+      this.watch = watch;
       this.windowNanos = windowNanos;
       this.cancel = cancel;
     }

@@ -47,7 +47,7 @@ final class PipelineStream extends CallStream {
   private PipelineStream(Engine engine, Endpoint endpoint) {
     super(new Object(), engine.timer(), MESSAGE_BYTES_MAX);
     this.lease = endpoint.streams().lease();
-    this.flight = engine.pool().monitor().stream(endpoint, 0, this::abandonMovable);
+    this.flight = engine.pool().monitor().stream(endpoint, false, this::abandonMovable);
   }
 
   /**

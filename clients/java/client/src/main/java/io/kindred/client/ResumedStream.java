@@ -129,7 +129,7 @@ final class ResumedStream<R> {
     next.addListener(ended -> lease.release(), Runnable::run);
     call = next;
     Runnable interrupt = () -> next.cancel(null);
-    Monitor.Flight watched = engine.pool().monitor().stream(endpoint, 0, interrupt);
+    Monitor.Flight watched = engine.pool().monitor().stream(endpoint, watch, interrupt);
     next.addListener(ended -> watched.end(), Runnable::run);
     flight = watched;
     regions.onSwitch().add(interrupt);

@@ -19,6 +19,7 @@ class EndpointHealthTest {
       String streams,
       String ejected,
       String unresponsive,
+      String down,
       String probes,
       String successes,
       Map<String, Long> roundTripsMs) {}
@@ -57,6 +58,7 @@ class EndpointHealthTest {
               .toList(),
           List.of(health.isEjected(), health.isUnresponsive(), due.contains(health)),
           one.name() + ": " + name + " at " + tick);
+      assertEquals(tick.down() != null && tick.down().contains(name), health.isDown(), one.name());
       if (tick.successes() != null && tick.successes().contains(name)) {
         health.callSucceeded(now);
       }
