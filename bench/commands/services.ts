@@ -110,7 +110,7 @@ function resultsOf([own, ...others]: readonly [Measured, ...Measured[]]): Result
   };
   return [
     compared('seconds until all have started', 60, (side) => median(side.startSeconds)),
-    compared('cores that the nodes use', 1.2, medianOf('cores')),
+    compared('cores that the nodes use', 1, medianOf('cores')),
     compared('p99 ms from the start of a put to its event', 200, medianOf('p99Ms')),
     compared('peer calls per second', 1_400, medianOf('peerCalls')),
     compared('fsyncs per second', 250, medianOf('fsyncs')),
