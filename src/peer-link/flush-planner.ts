@@ -4,8 +4,8 @@ import type { Env } from '../env/env.ts';
 import type { CallName } from './peer-calls.ts';
 
 /**
- * A node both forwards linearizable writes and leads them, and those calls arise in consecutive iterations. Waiting for this many
- * saves about 30% of their frames, and costs an idle node only microseconds.
+ * A node both forwards linearizable writes and leads them, and those calls arise in consecutive iterations. A short delay lets
+ * them share a frame, which saves about 30% of the frames and costs an idle node only microseconds.
  */
 const linearizableTicks = 2;
 /** The iterations of an overloaded node are long, and a lease's renewal must not wait for them. */

@@ -35,7 +35,9 @@ test('Ctrl-C ends a restore that is waiting for its storage', async () => {
   const words = ['restore', '--repo', 's3://acme/shop', '--allow-incomplete'];
   expect(await runCommandLine(address, words, { environment })).toMatchObject({
     code: 1,
-    err: expect.stringContaining('may be stored than are counted. It is safe to run the restore again'),
+    err: expect.stringContaining(
+      'may omit records that were already stored. It is safe to run the restore again',
+    ),
   });
   expect(requests).toEqual([...new Set(requests)]);
 });

@@ -184,7 +184,7 @@ async function restoreBuckets(
     if (json !== true) reportBuckets(report, terminal);
     if (interrupted.aborted)
       unfinished =
-        'interrupted, so more records may be stored than are counted. It is safe to run the restore again';
+        'interrupted. The counts may omit records that were already stored. It is safe to run the restore again';
     if (!isWhole && report.buckets.length > 0)
       run.note(`${unfinished}: ${restoreCommand(backup.words, flags)}`);
   }
