@@ -85,8 +85,8 @@ interface Load {
   readonly subject: Subject;
   readonly row: ClientRow;
   readonly operation: Point['operation'];
-  /** Returns the totals of all clients, and the number of calls of the fastest one. */
-  run(seconds: number): Promise<Record<'calls' | 'callsOfOne' | 'perSecond' | 'clientMicros', number>>;
+  /** Returns the totals of all clients, and the number of keys that the fastest one has covered without a failure. */
+  run(seconds: number): Promise<Record<'calls' | 'keysCovered' | 'perSecond' | 'clientMicros', number>>;
 }
 
 const keys = 10_000;
@@ -99,6 +99,8 @@ const cheaperShare = 0.95;
 const turnsWithoutGain = 2;
 /** The length of the unmeasured load under the quota, as a share of the measured rounds. */
 const settleShare = 3 / 4;
+/** Calls can time out while a dozen cold members compile their code on two cores. They don't count toward the rate. */
+const failedRunsMax = 2;
 const idleSeconds = 20;
 /** The share of the machine that the quotas may add up to. */
 const coreShareMax = 0.7;
@@ -113,7 +115,7 @@ export function clusterShapeOf(name: string): ClusterShape | undefined {
   return { name, system, machines: Number(machines), shards: Number(shards) };
 }
 
-/** Rejects if a call fails, because the rate of a cluster that drops calls would be meaningless. */
+/** Rejects if calls keep failing, because the rate of a cluster that drops calls would be meaningless. */
 export async function runScaling(session: Session, options: ScalingOptions): Promise<number> {
   // Fail before the slow steps if this process can't create control groups.
   new CpuQuota()[Symbol.dispose]();
@@ -227,6 +229,7 @@ function loadsOf(
       return { program, keysPath };
     });
     const callers = (callersPerMember * quotas.length) / clients.length;
+    let failedRuns = 0;
     return (['put', 'get'] as const).map((operation) => ({
       subject: of.subject,
       row,
@@ -238,11 +241,13 @@ function loadsOf(
           clients.map(({ program, keysPath }) => program.run({ ...job, keysPath, perSecond: 0 }, 0)),
         );
         const failed = results.find(({ failures }) => failures > 0);
-        if (failed !== undefined)
-          throw new Error(`a ${operation} failed on the cluster ${of.shape.name}: ${failed.firstError}`);
+        failedRuns = failed === undefined ? 0 : failedRuns + 1;
+        const problem = `a ${operation} failed on the cluster ${of.shape.name}: ${failed?.firstError}`;
+        if (failedRuns > failedRunsMax) throw new Error(problem);
+        if (failedRuns > 0) notify(problem);
         return {
           calls: sum(results, ({ calls }) => calls),
-          callsOfOne: Math.max(...results.map(({ calls }) => calls)),
+          keysCovered: failedRuns > 0 ? 0 : Math.max(...results.map(({ calls }) => calls)),
           perSecond: sum(results, ({ perSecond }) => perSecond),
           clientMicros: sum(results, ({ clientMicros, calls }) => clientMicros * calls),
         };
@@ -254,7 +259,7 @@ function loadsOf(
 /** Writes all keys, and then runs the loads until the CPU time per call stops falling. */
 async function warmUp(subject: Subject, loads: readonly Load[], isQuick: boolean): Promise<void> {
   // Every job starts with the same keys, so one job must reach the last key.
-  for (let seconds = 2; (await (loads[0] as Load).run(seconds)).callsOfOne < keys; ) seconds *= 2;
+  for (let seconds = 2; (await (loads[0] as Load).run(seconds)).keysCovered < keys; ) seconds *= 2;
   if (isQuick) return;
   const callsMin = warmUpCallsMin * subject.quotas.length;
   let [best, without, total] = [Number.POSITIVE_INFINITY, 0, 0];
