@@ -94,12 +94,14 @@ export async function idleBarrier(testbed: Testbed): Promise<Result[]> {
   return [atMost('idle barrier time / RTT', ms / roundTripMs, 40, `${whole(ms)} ms`)];
 }
 
+/** A few pauses decide the p99, and a short phase often has none. The baseline is therefore as long as the measured phase. */
 export async function slowLink(testbed: Testbed): Promise<Result[]> {
+  const { rounds, cutSeconds } = testbed.options;
   const pairs: Pair[] = [];
-  for (let round = 0; round < testbed.options.rounds; round++) {
-    const baseline = await testbed.phase(0);
+  for (let round = 0; round < rounds; round++) {
+    const baseline = await testbed.phase(0, undefined, cutSeconds);
     testbed.wan.setBandwidth((testbed.putsPerSecond * valueBytes) / 2);
-    pairs.push({ baseline, measured: await testbed.run(testbed.options.cutSeconds) });
+    pairs.push({ baseline, measured: await testbed.run(cutSeconds) });
     testbed.wan.setBandwidth(Number.POSITIVE_INFINITY);
     await testbed.caughtUp();
   }
