@@ -76,8 +76,5 @@ function rewrite(heading: string, runs: readonly SavedRun[]): void {
   const origin = `commit \`${commit.slice(0, 8)}\`, with ${machine.cores} ${cpu} cores and Node.js ${machine.node.slice(1)}`;
   writeFileSync(pagePath, withTables(readFileSync(pagePath, 'utf8'), heading, section.tables(runs), origin));
   if (section.image !== undefined)
-    writeFileSync(
-      join(root, 'docs/images', section.image),
-      chartSvg(section.chart?.(runs) ?? (chart as Chart)),
-    );
+    writeFileSync(join(root, 'docs/images', section.image), chartSvg(chart as Chart));
 }

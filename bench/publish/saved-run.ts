@@ -22,10 +22,8 @@ export type SavedRun<Details = object> = Details & {
 export interface Section {
   /** Receives one run for each command of the section, in order. */
   tables(runs: readonly SavedRun[]): Table[];
-  /** The name of the section's image in `docs/images`. */
+  /** The file in `docs/images` that shows the chart of the first run. */
   readonly image?: string;
-  /** By default, the image is the chart of the first run. */
-  chart?(runs: readonly SavedRun[]): Chart;
 }
 
 export type Format = (value: number) => string;

@@ -1,4 +1,4 @@
-/** The tables and the chart that show how throughput grows with the number of cores. */
+/** The tables that show how throughput grows with the number of cores. */
 
 import type { Point } from '../commands/scaling.ts';
 import { whole } from '../report/format.ts';
@@ -9,15 +9,14 @@ const operations = ['get', 'put'] as const;
 const estimate = { cores: 16 * 16, busyShare: 0.7 };
 
 export const scalingSection: Section = {
-  image: 'scaling.svg',
   tables(runs) {
     const clusters = clustersOf(runs);
-    const [reference] = clusters as [ClusterPoints];
+    const precise = clusters.filter((each) => operations.every((name) => isPrecise(each[name].relative)));
     const kindred = clusters.filter(({ get }) => get.cluster.system === 'kindred');
     return [
       [
         ['Cluster', 'Cores', 'Gets', 'CPU per get', 'Puts', 'CPU per put'],
-        ...clusters.map((each) => [
+        ...precise.map((each) => [
           nameOf(each),
           String(coresOf(each)),
           ...operations.flatMap((name) => [withMargin(each[name].relative), times(each[name].relativeCpu)]),
@@ -26,8 +25,7 @@ export const scalingSection: Section = {
       [
         ['Call', 'Highest measured CPU time', 'Estimated calls per second'],
         ...operations.map((name) => {
-          const micros =
-            reference[name].cpuMicros * Math.max(...kindred.map((each) => each[name].relativeCpu));
+          const micros = Math.max(...kindred.map((each) => each[name].cpuMicros));
           const perSecond = (estimate.cores * estimate.busyShare * 1e6) / micros;
           return [
             name === 'get' ? 'Get' : 'Put',
@@ -38,45 +36,17 @@ export const scalingSection: Section = {
       ],
     ];
   },
-  chart(runs) {
-    const clusters = clustersOf(runs);
-    const series = {
-      'Kindred, more cores': ({ cluster }: Point) => cluster.system === 'kindred' && cluster.machines === 3,
-      'Kindred, more machines': ({ cluster }: Point) => cluster.system === 'kindred' && cluster.shards === 1,
-      [`etcd ${runs[0]?.versions.etcd}`]: ({ cluster }: Point) => cluster.system === 'etcd',
-    };
-    const panels = operations.map((operation) => ({
-      title: operation === 'get' ? 'Gets' : 'Puts',
-      lines: Object.values(series).map((includes) =>
-        clusters
-          .filter(({ get }) => includes(get))
-          .map((each) => [coresOf(each), each[operation].relative.value] as const),
-      ),
-    }));
-    return {
-      title: 'Throughput as a cluster gains cores',
-      subtitle:
-        'A CPU quota emulates each core. One Go client with default options runs 32 callers per core.',
-      series: Object.keys(series),
-      xTitle: 'Emulated cores in the cluster',
-      xTicks: [...new Set(clusters.map(coresOf))]
-        .sort((a, b) => a - b)
-        .map((cores) => [cores, String(cores)]),
-      rows: [{ yTitle: 'Times three Kindred nodes', panels }],
-    };
-  },
 };
 
 type ClusterPoints = Readonly<Record<Point['operation'], Point>>;
 
-/** Returns the first row of clients for each cluster, and drops the clusters whose figures are too uncertain. */
+/** Returns the first row of clients for each cluster. */
 function clustersOf([run]: readonly SavedRun[]): ClusterPoints[] {
   const { points } = run as SavedRun<{ points: readonly Point[] }>;
-  const clusters = [...Map.groupBy(points, ({ cluster }) => cluster.name).values()].map((own) => {
+  return [...Map.groupBy(points, ({ cluster }) => cluster.name).values()].map((own) => {
     const [get, put] = operations.map((name) => own.find(({ operation }) => operation === name));
     return { get, put } as ClusterPoints;
   });
-  return clusters.filter((each) => operations.every((name) => isPrecise(each[name].relative)));
 }
 
 function coresOf({ get: { cluster } }: ClusterPoints): number {
