@@ -105,6 +105,21 @@ func TestLockContextEndsOnRelease(t *testing.T) {
 	}
 }
 
+func TestCommitHasOnlyOneLock(t *testing.T) {
+	ann, _ := lockOf(t, nil, WithLockTTL(time.Hour))
+	ben, _ := lockOf(t, nil, WithLockTTL(time.Hour))
+	transaction := ann.client.Transaction("").AttachTo(ann).AttachTo(ann).Delete("k")
+	// The node doesn't implement transactions, so a valid one fails with another error.
+	for _, lock := range []*Lock{ann, ben} {
+		if _, err := transaction.AttachTo(lock).Commit(t.Context()); asError(t, err).Code != codes.Unimplemented {
+			t.Errorf("got %v", err)
+		}
+	}
+	if _, err := transaction.AttachTo(ann).AttachTo(ben).Commit(t.Context()); !errors.Is(err, ErrInvalidRequest) {
+		t.Errorf("got %v", err)
+	}
+}
+
 func TestLockIsLostWhenRenewalIsRejected(t *testing.T) {
 	touches := 0
 	lock, _ := lockOf(t, func(context.Context) (*kindredv1.TouchResponse, error) {

@@ -24,7 +24,9 @@ type Transaction[T any] struct {
 	checks    []*kindredv1.Check
 	mutations []*kindredv1.Mutation
 	lock      *Lock
-	invalid   error
+	// isNewlyAttached is true from AttachTo until the next commit. A later commit may use another lock.
+	isNewlyAttached bool
+	invalid         error
 }
 
 // A TransactionResult is the outcome of a transaction. It is final, whether or not the transaction was applied.
@@ -117,9 +119,14 @@ func (t *Transaction[T]) Within(place string) *Transaction[T] {
 	return t
 }
 
-// AttachTo requires that a lock in the same bucket is still held, and attaches every put to it. See [Lock.Put].
+// AttachTo requires that a lock in the same bucket is still held, and attaches every put to it. A commit has only one
+// lock. See [Lock.Put].
 func (t *Transaction[T]) AttachTo(lock *Lock) *Transaction[T] {
-	t.lock = lock
+	if t.isNewlyAttached && t.lock != lock {
+		problem := "the transaction is already attached to a lock; to require another one, check that its key's revision equals its token"
+		t.invalid = cmp.Or(t.invalid, error(invalidArgument(t.operation(), "lease", problem)))
+	}
+	t.lock, t.isNewlyAttached = lock, lock != nil
 	return t
 }
 
@@ -133,6 +140,7 @@ func (t *Transaction[T]) Commit(ctx context.Context, opts ...WriteOption) (Trans
 	request := &kindredv1.TransactRequest{Checks: t.checks, Mutations: t.mutations, Options: t.client.writeOptions(true, opts...)}
 	ensureRequestID(request.Options)
 	op.requestID = RequestID(request.Options.RequestId)
+	t.isNewlyAttached = false
 	if t.lock != nil {
 		request.Lease = t.lock.lease(t.mutations)
 	}

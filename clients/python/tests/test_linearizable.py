@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from datetime import timedelta
+from types import SimpleNamespace
 from typing import Any
 
 import grpc
@@ -25,6 +26,7 @@ from kindred._data_types import Field
 from kindred._failure import client_closed
 from kindred._steps import Call
 from kindred._typed import TypedOperations
+from kindred.transaction import BaseTransaction
 from kindred.v1 import kv_pb2, types_pb2
 
 DONE = kv_pb2.PutResponse(applied=True, revision=7, context=b"written", versions_held=1)
@@ -140,6 +142,16 @@ def test_waits_for_a_lock() -> None:
     assert holding.token == 7
     assert len(world.pauses) == 2
     assert holding.until == pytest.approx(world.now + 10)
+
+
+def test_commit_has_only_one_lock() -> None:
+    world = World([DONE, DONE, kv_pb2.TransactResponse(applied=True)])
+    ann, ben = SimpleNamespace(_holding=take(world)), SimpleNamespace(_holding=take(world))
+    transaction = BaseTransaction[bytes](world.operations, "locks", bytes).attach_to(ann).attach_to(ann)
+    with pytest.raises(InvalidRequestError, match="already attached"):
+        transaction.attach_to(ben)
+    assert world.run(transaction._commit(None))
+    assert transaction.attach_to(ben) is transaction
 
 
 def test_lock_wait_times_out() -> None:

@@ -76,6 +76,8 @@ export class Transaction<T> {
   readonly #mutations: Mutation[] = [];
   #place: string;
   #attachments: Attachments | undefined;
+  /** True from `attachTo` until the next commit. A later commit may use another lock. */
+  #isNewlyAttached = false;
 
   /** Use `Client.transaction` or `Bucket.transaction`. */
   constructor(calls: StreamCalls, place: string, encode: (key: Key, value: T) => Value) {
@@ -139,14 +141,20 @@ export class Transaction<T> {
     return this;
   }
 
-  /** Requires that a lock in the same bucket is still held, and attaches every put to it. See `Lock.put`. */
+  /** Requires that a lock in the same bucket is still held, and attaches every put to it. A commit has only one lock. See `Lock.put`. */
   attachTo(lock: { readonly attachments: Attachments }): this {
     if (lock?.attachments === undefined)
       throw new InvalidArgument(
         'lease',
         `must be a lock from await client.lock(), but got ${described(lock)}`,
       ).toError(true);
+    if (this.#isNewlyAttached && this.#attachments !== lock.attachments)
+      throw new InvalidArgument(
+        'lease',
+        "the transaction is already attached to a lock; to require another one, check that its key's revision equals its token",
+      ).toError(true);
     this.#attachments = lock.attachments;
+    this.#isNewlyAttached = true;
     return this;
   }
 
@@ -158,6 +166,7 @@ export class Transaction<T> {
     checkOptions(options, shapes.commit, true);
     const { requestId = newRequestId() } = options;
     throwIfClosed(this.#calls.endpoints, requestId);
+    this.#isNewlyAttached = false;
     const request = {
       checks: [...this.#checks],
       mutations: [...this.#mutations],

@@ -13,6 +13,7 @@ from kindred._data_types import int64
 from kindred._lock import Holding
 from kindred._operations import Operations
 from kindred._steps import Steps
+from kindred.errors import InvalidRequestError
 from kindred.options import WriteOptions
 from kindred.v1 import kv_pb2, types_pb2
 from kindred.values import KeyState, ValueLike
@@ -68,6 +69,8 @@ class BaseTransaction(Generic[V]):
         self._checks: list[kv_pb2.Check] = []
         self._mutations: list[kv_pb2.Mutation] = []
         self._holding: Holding | None = None
+        # True from `attach_to` until the next commit. A later commit may use another lock.
+        self._is_newly_attached = False
 
     def check(
         self,
@@ -141,16 +144,26 @@ class BaseTransaction(Generic[V]):
         return self
 
     def attach_to(self, lock: _HeldLock) -> Self:
-        """Requires that a lock in the same bucket is still held, and attaches every put to it."""
+        """Requires that a lock in the same bucket is still held, and attaches every put to it.
+
+        A commit has only one lock.
+        """
         if not hasattr(lock, "_holding"):
             raise wrong_type("lock", "a Lock or an AsyncLock", lock)
+        if self._is_newly_attached and self._holding is not lock._holding:
+            raise InvalidRequestError(
+                "the transaction is already attached to a lock; "
+                "to require another one, check that its key's revision equals its token"
+            )
         self._holding = lock._holding
+        self._is_newly_attached = True
         return self
 
     def _key(self, key: str | bytes) -> types_pb2.Key:
         return _key_message(self._place, key)
 
     def _commit(self, request_id: bytes | None) -> Steps[TransactionResult]:
+        self._is_newly_attached = False
         write = WriteOptions(request_id=request_id)
         request = kv_pb2.TransactRequest(
             checks=self._checks,

@@ -33,6 +33,9 @@ public final class Transaction<K, V> {
   private WriteOptions options = AsyncConditionalWrites.EXACT;
   private Optional<HeldLock> lock = Optional.empty();
 
+  /** True from {@link #attachTo} until the next commit. A later commit may use another lock. */
+  private boolean isNewlyAttached;
+
   Transaction(Engine engine, Function<K, Key> keyOf, Function<V, Value> encode) {
     this.engine = engine;
     this.keyOf = keyOf;
@@ -160,9 +163,16 @@ public final class Transaction<K, V> {
    *
    * @param held a lock in the same bucket
    * @return this transaction
+   * @throws IllegalStateException if the next commit already has another lock
    */
   public Transaction<K, V> attachTo(HeldLock held) {
+    if (isNewlyAttached && !lock.equals(Optional.of(held))) {
+      throw new IllegalStateException(
+          "the transaction is already attached to a lock; to require another one, check that its"
+              + " key's revision equals its token");
+    }
     lock = Optional.of(held);
+    isNewlyAttached = true;
     return this;
   }
 
@@ -194,6 +204,7 @@ public final class Transaction<K, V> {
    * @return whether the transaction was applied
    */
   public CompletableFuture<TransactionResult> commitAsync() {
+    isNewlyAttached = false;
     WriteOptions write = options.identified();
     lock.ifPresent(held -> request.setLease(held.leaseFor(request.getMutationsList())));
     return new UnaryOperation<>(

@@ -110,6 +110,18 @@ class LockTest {
   }
 
   @Test
+  void aCommitHasOnlyOneLock() {
+    scriptPuts(putResponse(true, 7), putResponse(true, 8));
+    HeldLock ann = client.lock(KEY).withTtl(Duration.ofHours(1)).acquire();
+    HeldLock ben = client.lock(Key.of("locks", "ben")).withTtl(Duration.ofHours(1)).acquire();
+    var transaction = client.transaction().attachTo(ann).attachTo(ann).delete(KEY);
+    assertThrows(IllegalStateException.class, () -> transaction.attachTo(ben));
+    // The node doesn't implement transactions.
+    assertThrows(KindredException.class, transaction::commit);
+    assertEquals(transaction, transaction.attachTo(ben));
+  }
+
+  @Test
   void acquireTimesOut() {
     scriptPuts(putResponse(false, 1));
     KindredLock lock = client.lock(KEY).withPatience(Duration.ZERO);
