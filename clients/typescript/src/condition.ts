@@ -72,6 +72,8 @@ export function wireCondition(condition: Condition): WireCondition {
   const isObject = typeof condition === 'object' && condition !== null;
   if (isObject && 'revision' in condition) {
     const { revision } = condition;
+    if ('data' in condition && condition.data !== undefined)
+      throw new InvalidArgument('condition', 'must have either a revision or data, but not both');
     if (typeof revision !== 'number') {
       const hint = revision === undefined ? '; only keys in a linearizable bucket have revisions' : '';
       throw new InvalidArgument(

@@ -79,6 +79,7 @@ test('rejects an invalid condition before sending it', async () => {
     [{ revision: -1 }, 'condition.revision'],
     ['missing', 'condition'],
     [{}, 'condition'],
+    [{ revision: 1, data: 'paid' }, 'condition'],
   ] as const) {
     const error = await failureOf(client.compareAndDelete('b', 'k', condition as Condition));
     expect(error).toMatchObject({ code: 'INVALID_ARGUMENT', outcome: 'NOT_APPLIED', attempts: 0 });
