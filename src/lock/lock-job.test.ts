@@ -85,3 +85,15 @@ test.runIf(isLinux)('the lock is held until background processes exit, but not f
   expect(await once(holder, 'exit')).toEqual([0, null]);
   expect([node.asked.deletes.length, isRunning(daemon)]).toEqual([1, true]);
 });
+
+test.runIf(isLinux)('the lock is held for an orphaned process that has cleared its environment', async () => {
+  // The command substitution ends once the process has closed its output, which it does after it has cleared its environment.
+  const { holder, pids } = await hold(`echo $(env -i /bin/sh -c 'exec sleep 100 >/dev/null' & echo $!)`);
+  const [note] = await Promise.race([
+    once(holder.stderr as NodeJS.ReadableStream, 'data'),
+    once(holder, 'exit'),
+  ]);
+  expect(String(note)).toContain(`(PID ${pids[0]})`);
+  holder.kill('SIGKILL');
+  await expect.poll(() => pids.filter(isRunning), patiently).toEqual([]);
+});

@@ -1,13 +1,13 @@
 /** Runs the job of `kindred lock`, and makes sure that none of its processes outlives the lock. */
 
-import { type ChildProcess, spawn } from 'node:child_process';
+import type { ChildProcess } from 'node:child_process';
 import { constants } from 'node:os';
 import type { Lease } from '../../clients/typescript/src/lease.ts';
 import { CLIENT_EXIT } from '../toolkit/exit-code.ts';
 import type { Terminal } from '../toolkit/output/terminal.ts';
 import { GRACE, type LockKey } from './lock-key.ts';
 import type { Watchdog } from './lock-watchdog.ts';
-import { isInForeground, ProcessTree } from './process-tree.ts';
+import { isInForeground, ProcessTree, spawnRoot } from './process-tree.ts';
 
 const TOKEN_VARIABLE = 'KINDRED_LOCK_TOKEN';
 /** The exit codes that shells use for a command that they can't run or can't find. */
@@ -38,7 +38,7 @@ export async function runWhileHeld(
   arm();
   // Install the handlers first, because a signal may arrive as soon as the job starts.
   const signals = forwardSignals(() => child, tree);
-  const child: ChildProcess = spawn(command, args, { stdio: 'inherit', env });
+  const child: ChildProcess = spawnRoot(command, args, env);
   pid = child.pid;
   arm();
   if (child.pid !== undefined) tree.addRoot(child.pid);

@@ -3,8 +3,8 @@
  * terminal and doesn't receive Ctrl-C.
  */
 
-import { execFileSync } from 'node:child_process';
-import { readdirSync, readFileSync } from 'node:fs';
+import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
+import { closeSync, openSync, readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { setTimeout as after } from 'node:timers/promises';
 
 interface ProcessEntry {
@@ -17,6 +17,24 @@ interface ProcessEntry {
 
 const POLL_MS_FIRST = 10;
 const POLL_MS_MAX = 500;
+/** Shells, `make` and service managers give no meaning to this file descriptor. */
+const MARKER_FD = 97;
+
+/**
+ * Starts the root of a tree, whose environment must have the marker. A process loses that marker if it clears its environment or
+ * sets a long title, so on Linux the root also inherits a file that identifies this process.
+ */
+export function spawnRoot(command: string, args: readonly string[], env: NodeJS.ProcessEnv): ChildProcess {
+  const stdio = ['inherit', 'inherit', 'inherit'] as const;
+  if (process.platform !== 'linux') return spawn(command, args, { stdio: [...stdio], env });
+  const file = openSync(`/proc/${process.pid}/comm`, 'r');
+  try {
+    const unused = Array.from({ length: MARKER_FD - stdio.length }, () => 'ignore' as const);
+    return spawn(command, args, { stdio: [...stdio, ...unused, file], env });
+  } finally {
+    closeSync(file);
+  }
+}
 
 export class ProcessTree {
   readonly #marker: string;
@@ -27,7 +45,7 @@ export class ProcessTree {
 
   /**
    * `spawnerPid` is the process that spawns the root of the tree. It must set the environment variable `marker` in the root process.
-   * On Linux, the inherited variable identifies descendants whose parent has already exited.
+   * On Linux, that variable and the file from {@link spawnRoot} identify descendants whose parent has already exited.
    */
   constructor(spawnerPid: number, marker: string) {
     this.#marker = `${marker}=`;
@@ -103,7 +121,8 @@ export class ProcessTree {
 
   #hasMarker({ pid, startTime }: ProcessEntry): boolean {
     if (process.platform !== 'linux' || startTime < (this.#spawner?.startTime ?? 0)) return false;
-    return readProc(pid, 'environ')?.includes(this.#marker) === true;
+    if (readProc(pid, 'environ')?.includes(this.#marker) === true) return true;
+    return markerFileOf(pid)?.startsWith(`/proc/${this.#spawner?.pid}/comm`) === true;
   }
 }
 
@@ -131,6 +150,14 @@ function readProc(pid: number, file: string): string | undefined {
     return readFileSync(`/proc/${pid}/${file}`, 'latin1');
   } catch {
     return undefined; // The process has just exited, or belongs to another user.
+  }
+}
+
+function markerFileOf(pid: number): string | undefined {
+  try {
+    return readlinkSync(`/proc/${pid}/fd/${MARKER_FD}`);
+  } catch {
+    return undefined; // The process has no such file, has just exited, or belongs to another user.
   }
 }
 
