@@ -82,6 +82,11 @@ export class ForwardedOperations {
     return op !== undefined && this.#operations[op.$case].kind === 'read';
   }
 
+  /** Returns true if the operation renews a lease. */
+  isRenewal(op: Operation['op']): boolean {
+    return op?.$case === 'touch' && this.#operations.touch.isRenewal?.(op.value, this.#node) === true;
+  }
+
   /** Returns the status of an operation that is rejected before it starts. Records the rejection in the metrics for `method`. */
   rejectOperation(method: string, op: Operation['op'], isRetry: boolean, failure: Failure): ItemStatus {
     const isWrite = op !== undefined && !this.isRead(op);

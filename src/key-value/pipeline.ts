@@ -5,6 +5,8 @@
  * The stream stops starting operations while it has `operationsMax` operations in flight or too many unsent bytes, or while the node
  * is at capacity. Further operations wait in a queue, and that time counts toward their timeouts. The stream keeps reading until the
  * queue is full, because it can't tell how long an unread message has waited. HTTP/2 flow control then blocks the client.
+ *
+ * Renewals of leases don't wait for a node that is at capacity. They use its reserve.
  */
 
 import type { LimitConfig } from '../config/config.ts';
@@ -15,6 +17,7 @@ import type { Operation, OperationResult, PipelineRequest, PipelineResponse } fr
 import type { ItemStatus } from '../gen/kindred/v1/types.ts';
 import { endCallSpan, startCallSpan, traceQueue } from '../grpc-server/call-span.ts';
 import { type DeadlineOptions, workMs } from '../grpc-server/deadline.ts';
+import { smallRequestBytes } from '../grpc-server/method.ts';
 import { microsOfDuration } from '../grpc-server/protobuf-time.ts';
 import type { DuplexCall, DuplexListener } from '../grpc-server/service.ts';
 import type { Span, Tracer } from '../observe/tracing/span.ts';
@@ -55,6 +58,9 @@ const waitingOperationBytes = 512;
 const resultBytes = 128;
 
 type Call = DuplexCall<PipelineRequest, PipelineResponse>;
+
+/** What an operation takes from admission control: a number of bytes, or a place in the reserve. */
+type Admitted = number | 'reserve';
 
 interface WaitingMessage {
   readonly operations: readonly Operation[];
@@ -116,6 +122,7 @@ export class Pipeline implements DuplexListener<PipelineRequest> {
     this.#waitingOperations += operations.length;
     this.#waitingBytes += operations.length * operationBytes;
     this.#advance(arrivedMs);
+    if (this.#awaitsRoom) this.#startRenewals();
   }
 
   halfClosed(): void {
@@ -157,9 +164,7 @@ export class Pipeline implements DuplexListener<PipelineRequest> {
         break;
       }
       if (++message.next === message.operations.length) this.#waiting.shift();
-      this.#waitingOperations--;
-      this.#waitingBytes -= message.operationBytes;
-      this.#waitingCountedBytes -= message.countedBytes;
+      this.#uncount(message);
       nowMs ??= this.#deps.env.clock.monotonicMs();
       this.#start(operation, bytes, isRead, message.arrivedMs, nowMs);
     }
@@ -171,6 +176,37 @@ export class Pipeline implements DuplexListener<PipelineRequest> {
     this.#paused = full;
     if (full) this.#call.pause();
     else this.#call.resume();
+  }
+
+  /** Starts the renewals in the newest message ahead of the operations that wait for the node. */
+  #startRenewals(): void {
+    const { env, operations, admission } = this.#deps;
+    const message = this.#waiting.at(-1);
+    // The reserve doesn't count bytes, and an operation keeps its whole message in memory.
+    if (message === undefined || message.countedBytes > smallRequestBytes || !this.#hasRoom()) return;
+    const room = this.#options.operationsMax - this.#running - this.#results.length;
+    const renewals = new Set<Operation>();
+    const waiting = message.operations.slice(message.next);
+    for (const operation of waiting)
+      if (renewals.size < room && operations.isRenewal(operation.op) && admission.enterReserve()) {
+        renewals.add(operation);
+        this.#uncount(message);
+      }
+    if (renewals.size === 0) return;
+    // Update the queue first, because an operation that is rejected at its start can resume this stream.
+    const others = waiting.filter((operation) => !renewals.has(operation));
+    this.#waiting.pop();
+    if (others.length > 0) this.#waiting.push({ ...message, operations: others, next: 0 });
+    const nowMs = env.clock.monotonicMs();
+    for (const renewal of renewals) this.#start(renewal, 'reserve', false, message.arrivedMs, nowMs);
+    this.#advance(nowMs);
+  }
+
+  /** Call this when one of the message's operations stops waiting. */
+  #uncount({ operationBytes, countedBytes }: WaitingMessage): void {
+    this.#waitingOperations--;
+    this.#waitingBytes -= operationBytes;
+    this.#waitingCountedBytes -= countedBytes;
   }
 
   #hasRoom(): boolean {
@@ -203,7 +239,7 @@ export class Pipeline implements DuplexListener<PipelineRequest> {
     });
   }
 
-  #start(operation: Operation, bytes: number, isRead: boolean, arrivedMs: number, nowMs: number): void {
+  #start(operation: Operation, admitted: Admitted, isRead: boolean, arrivedMs: number, nowMs: number): void {
     const { operations, admission, tracer } = this.#deps;
     const { id } = operation;
     // A stream carries the operations of many traces, so each operation has its own server span and ignores the stream's headers.
@@ -214,7 +250,7 @@ export class Pipeline implements DuplexListener<PipelineRequest> {
       return;
     }
     if (this.#ids.has(id)) {
-      admission.leave(bytes);
+      this.#leave(admitted);
       const problem = `operation ${id} is already in flight on this stream; use a different ID`;
       this.#push(this.#rejected(operation, invalid('id', problem).failure), span);
       return;
@@ -226,7 +262,7 @@ export class Pipeline implements DuplexListener<PipelineRequest> {
         throw new OperationError({ kind: 'expired', outcome: isRead ? 'not-a-write' : 'not-applied' });
       }
     } catch (error) {
-      admission.leave(bytes);
+      this.#leave(admitted);
       this.#push(this.#rejected(operation, failureOf(error)), span);
       return;
     }
@@ -242,8 +278,13 @@ export class Pipeline implements DuplexListener<PipelineRequest> {
       this.#ids.delete(id);
       // Account for the result's memory first, because `leave` may admit other requests.
       this.#push(result, span);
-      admission.leave(bytes);
+      this.#leave(admitted);
     });
+  }
+
+  #leave(admitted: Admitted): void {
+    if (admitted === 'reserve') this.#deps.admission.leaveReserve();
+    else this.#deps.admission.leave(admitted);
   }
 
   /**
