@@ -82,6 +82,7 @@ async function watch(run: CommandRun<WatchFlags>, keyArgument: string | undefine
   });
   const messages = resumedStream(client, {
     stop,
+    kind: 'watch',
     open: (endpoint, stop) =>
       client.stream(endpoint, WatchServiceDefinition, 'watch', [request], { stop, silentMsMax }),
   });

@@ -152,9 +152,9 @@ export class ClusterClient {
   }
 
   /** Monitors a stream until it is passed to `monitor.end`, and calls `cancel` if its endpoint is unresponsive. */
-  beginStream(address: string, cancel: () => void): Flight | undefined {
+  beginStream(address: string, cancel: () => void, kind: 'stream' | 'watch'): Flight | undefined {
     const endpoint = this.#monitored.find((one) => one.address === address);
-    return endpoint && this.monitor?.begin(endpoint, 'stream', cancel);
+    return endpoint && this.monitor?.begin(endpoint, kind, cancel);
   }
 
   /** A {@link read} that consists of one call. */

@@ -22,6 +22,8 @@ interface ResumeOptions<Message> {
   readonly mayWait?: boolean;
   /** True to stay with a node that stalls after its first message. `open` must then detect a dead node. */
   readonly toleratesStalls?: boolean;
+  /** A watch stays with a silent node for longer than other streams do. Default: `stream`. */
+  readonly kind?: 'stream' | 'watch';
 }
 
 /**
@@ -37,6 +39,7 @@ export async function* resumedStream<Message>(
     waitsForFirst = false,
     mayWait = true,
     toleratesStalls = false,
+    kind = 'stream',
   }: ResumeOptions<Message>,
 ): AsyncGenerator<Message, void, undefined> {
   let mayRetry = waitsForFirst;
@@ -48,9 +51,10 @@ export async function* resumedStream<Message>(
       if (stop.aborted) break;
       const abandon = new AbortController();
       let mayAbandon = true;
-      const flight = client.beginStream(endpoint, () => {
+      const onUnresponsive = (): void => {
         if (mayAbandon) abandon.abort();
-      });
+      };
+      const flight = client.beginStream(endpoint, onUnresponsive, kind);
       try {
         for await (const message of open(endpoint, flight ? AbortSignal.any([stop, abandon.signal]) : stop)) {
           mayRetry = true;
