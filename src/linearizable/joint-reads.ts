@@ -37,9 +37,6 @@ interface Plan {
   readonly mapVersion: number;
 }
 
-/** Limits the records that a read keeps in memory while it waits for the peer. */
-const heldBytesMax = 4 * 2 ** 20;
-
 export class JointReads {
   readonly #deps: JointReadsDependencies;
 
@@ -110,7 +107,6 @@ export class JointReads {
 function statesOf(store: number, response: AskedResponse): readonly ShownState[] {
   if (response.kind !== 'done') return [];
   const shown = [response, ...(response.others ?? [])];
-  if (shown.reduce((bytes, { record }) => bytes + (record?.length ?? 0), 0) > heldBytesMax) return [];
   const states = shown.map((each) => shownState(store, each));
   return states.every((state) => state !== undefined) ? states : [];
 }

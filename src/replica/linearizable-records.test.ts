@@ -81,6 +81,20 @@ test('a new store accepts older copies once all leaders that it has promised are
   expect(acceptor.take(keyOf('k'), recordOf(4)).outcome).toBe('stored');
 });
 
+test('a joint read stops loading records once they exceed 4 MiB', async () => {
+  const acceptor = await openAcceptor();
+  const stamp = stampOf(1, 1);
+  const value = new Uint8Array(1_000_000);
+  const record = encodeLinearizableRecord({ ...absentSince(0), stamp, revision: stamp, value }, crc32);
+  const others = ['b', 'c', 'd', 'e', 'f'].map(keyOf);
+  await Promise.all([keyOf('a'), ...others].map((key) => acceptor.take(key, record).stored));
+  const countOthers = (isStampEnough: boolean): number | undefined => {
+    const { outcome } = acceptor.response(keyOf('a'), { kind: 'show', round: 0, isStampEnough, others });
+    return outcome.kind === 'done' ? outcome.others?.length : undefined;
+  };
+  expect([countOthers(false), countOthers(true)]).toEqual([3, 5]);
+});
+
 test('an absent key has a higher revision floor after a restore or a bucket deletion', async () => {
   let roundsFrom = 0;
   const acceptor = await openAcceptor(() => roundsFrom);
