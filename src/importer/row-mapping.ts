@@ -34,8 +34,10 @@ export interface Entry {
 
 /** The default key fields. Unless an option selects the key, the first of these that the row has is used. */
 const usualKeys = ['key', 'id', '_id', 'keyBase64'];
-/** The fields that `kindred export --format jsonl` writes. */
-const plainFields = /^((key|keyGroup|value)(Base64)?|Value|VALUE|contentType|metadata|expireTime)$/;
+/** The default value fields. */
+const usualValue = /^(value(Base64)?|Value|VALUE)$/;
+/** The fields that `kindred export --format jsonl` writes besides the key, the group and the value. */
+const plainExtras = ['contentType', 'metadata', 'expireTime'];
 /** The field that holds the key group in a JSON Lines export. Rows for ungrouped keys omit it. */
 const plainGroup = 'keyGroup';
 const placeholder = /\{([^{}]+)\}/;
@@ -141,7 +143,7 @@ class RowMapping {
     const isUsual = valueField === undefined && !wholeRow && row.name === undefined;
     const value = isUsual ? find('value', 'valueBase64') : undefined;
     if (groupField !== undefined) this.#group = resolve(groupField);
-    this.#isPlain = value !== undefined && this.#otherField(names) === undefined;
+    this.#isPlain = value !== undefined && usualValue.test(value) && this.#storesAllFields(value);
     if (this.#isPlain) this.#group ??= plainGroup;
     if (valueField !== undefined) this.#value = resolve(valueField);
     else if (this.#isPlain) this.#value = value;
@@ -213,12 +215,16 @@ class RowMapping {
     return group;
   }
 
-  #otherField(names: readonly string[]): string | undefined {
-    return names.find((name) => !plainFields.test(name) && !this.#key.includes(name) && name !== this.#group);
+  /** Returns true if no field is lost when only the field `value` becomes the value. */
+  #storesAllFields(value: string): boolean {
+    const { names } = this;
+    const wanted = [...this.#key.filter((_, at) => at % 2 === 1), this.#group ?? plainGroup, value];
+    const stored = wanted.map((name) => (names.includes(name) ? name : otherSpelling(name)));
+    return names.every((name) => stored.includes(name) || plainExtras.includes(name));
   }
 
   #extrasOf(row: Row): Pick<Entry, 'metadata' | 'expiresMs'> & { readonly contentType: string | undefined } {
-    const [contentType, metadata, expires] = ['contentType', 'metadata', 'expireTime'].map((name) => {
+    const [contentType, metadata, expires] = plainExtras.map((name) => {
       const field = row.field(name);
       if (field?.isAmbiguous) throw duplicateField(name);
       return field === undefined || field.type === 'null' || field.text === '' ? undefined : field;
@@ -233,12 +239,18 @@ class RowMapping {
 
 /** A field such as `value` may also be given in base64, as `valueBase64`. */
 function fieldIn(row: Row, name: string): Field | undefined {
-  const base = name.endsWith('Base64') ? name.slice(0, -'Base64'.length) : name;
-  const field = row.field(base);
+  const field = exactField(row, name) ?? exactField(row, otherSpelling(name));
   if (field !== undefined) return field;
-  const encoded = row.field(`${base}Base64`);
-  if (encoded !== undefined) return encoded.type === 'string' ? { ...encoded, type: 'binary' } : encoded;
   return name === 'key' && row.name !== undefined ? { text: row.name, type: 'string' } : undefined;
+}
+
+function exactField(row: Row, name: string): Field | undefined {
+  const field = row.field(name);
+  return field?.type === 'string' && name.endsWith('Base64') ? { ...field, type: 'binary' } : field;
+}
+
+function otherSpelling(name: string): string {
+  return name.endsWith('Base64') ? name.slice(0, -'Base64'.length) : `${name}Base64`;
 }
 
 function isBlank(field: Field | undefined): boolean {
