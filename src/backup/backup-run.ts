@@ -162,12 +162,7 @@ function bucketsToSave(
   restarts: ReadonlyMap<string, string>,
   note: (text: string) => void,
 ): { readonly buckets: readonly BackupBucket[]; readonly obsolete: readonly BackupFile[] } {
-  for (const { name, files } of found?.buckets ?? []) {
-    if (names.includes(name)) continue;
-    const kept =
-      files.length === 0 ? '' : `. Its files (${name}-*.jsonl.gz) remain, and "kindred import" can read them`;
-    note(`bucket ${name} was deleted after the backup started, so it is no longer part of the backup${kept}`);
-  }
+  for (const bucket of found?.buckets ?? []) if (!names.includes(bucket.name)) note(deletedText(bucket));
   const obsolete: BackupFile[] = [];
   const buckets = names.map((name) => {
     const before = found?.buckets.find((bucket) => bucket.name === name);
@@ -183,6 +178,22 @@ function bucketsToSave(
     return { name, files: [], resumeToken: '', isDone: false };
   });
   return { buckets, obsolete };
+}
+
+function deletedText({ name, files }: BackupBucket): string {
+  const kept =
+    files.length === 0 ? '' : `. Its files (${name}-*.jsonl.gz) remain, and "kindred import" can read them`;
+  return `bucket ${name} was deleted after the backup started, so it is no longer part of the backup${kept}`;
+}
+
+function withoutBucket(manifest: BackupManifest, name: string): BackupManifest {
+  const { configuration, buckets } = manifest;
+  const isOther = (bucket: { readonly name: string }): boolean => bucket.name !== name;
+  return {
+    ...manifest,
+    configuration: { ...configuration, buckets: configuration.buckets.filter(isOther) },
+    buckets: buckets.filter(isOther),
+  };
 }
 
 /** Saves as many buckets as possible, until the signal is aborted. Throws UsageError and CallFailure. */
@@ -201,17 +212,24 @@ export async function runBackup(
     };
     return writeManifest(work, manifest);
   };
+  const bucketNamed = (name: string): BackupBucket | undefined =>
+    manifest.buckets.find((one) => one.name === name);
   const failures = new Map<string, CallFailure>();
   // Wait for an outage only once, no matter how many buckets and passes it affects.
   let mayWait = true;
   const save = async (name: string, waitsForFirst: boolean): Promise<void> => {
     failures.delete(name);
-    const bucket = manifest.buckets.find((one) => one.name === name) as BackupBucket;
-    if (bucket.isDone || options.signal.aborted) return;
+    const bucket = bucketNamed(name);
+    if (bucket === undefined || bucket.isDone || options.signal.aborted) return;
     const backup = { ...options, client, work, cluster, mapVersion, record, waitsForFirst, mayWait };
-    const { failure, hasWaited } = await saveBucket(backup, bucket);
+    const { failure, hasWaited, isDeleted } = await saveBucket(backup, bucket);
     if (hasWaited) mayWait = false;
     if (failure !== undefined) failures.set(name, failure);
+    if (!isDeleted) return;
+    // A restore or a rewind would mistake the keys that were read so far for the whole bucket.
+    options.note(deletedText(bucketNamed(name) ?? bucket));
+    manifest = withoutBucket(manifest, name);
+    await writeManifest(work, manifest);
   };
   // The first pass skips unavailable buckets, so that they don't delay the others. The second pass waits for them.
   for (const waits of [false, true]) {

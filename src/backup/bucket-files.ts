@@ -49,6 +49,8 @@ export interface BucketOutcome {
   readonly failure: CallFailure | undefined;
   /** True if the export failed only after it had waited for an outage to end. */
   readonly hasWaited: boolean;
+  /** True if the bucket was deleted before all of its keys were read. It then remains unfinished. */
+  readonly isDeleted: boolean;
 }
 
 interface Exported extends BucketOutcome {
@@ -115,8 +117,7 @@ class BucketFiles {
 
   /** Writes all files from a single call, because only such an export can be proven. Calls `onFile` between two files. */
   async export(before: BackupBucket, onFile: (bucket: BackupBucket) => Promise<void>): Promise<Exported> {
-    const { client, work, signal, local, note, onProgress, mapVersion, waitsForFirst, mayWait } =
-      this.#backup;
+    const { client, work, signal, local, onProgress, mapVersion, waitsForFirst, mayWait } = this.#backup;
     const { name } = before;
     const corrections = new CorrectionFile(join(work.path, `${name}.corrections`));
     const request = {
@@ -162,21 +163,18 @@ class BucketFiles {
         }
       } catch (error) {
         if (!(error instanceof CallFailure)) throw error;
-        // If the bucket was deleted after the backup started, there are no more keys to save.
         isDeleted = error.reason === 'BUCKET_UNKNOWN' && !isOutdated(error, mapVersion);
-        if (isDeleted)
-          note(`bucket ${name} was deleted during the backup, so only the keys read before then were saved`);
-        else failure = error;
+        if (!isDeleted) failure = error;
       }
       const last = latest?.done === true ? latest : undefined;
-      await finishFile(last !== undefined || isDeleted);
+      await finishFile(last !== undefined);
       if (last?.proof?.proven === true)
         bucket = { ...bucket, files: await this.#correct(bucket, corrections), isWhole: true };
       const hasWaited =
         failure !== undefined &&
         (waitsForFirst || latest !== undefined) &&
         (isTransientFailure(failure) || isOutdated(failure, mapVersion));
-      return { bucket, last, failure, hasWaited };
+      return { bucket, last, failure, hasWaited, isDeleted };
     } finally {
       await corrections.remove();
     }

@@ -79,7 +79,9 @@ beforeAll(async () => {
       const record = ExportedRecord.fromPartial({
         key: { bucket: 'carts', key: Buffer.from(`of-map-${current.epoch}`) },
       });
-      yield { records: [record], resumeToken: Buffer.from('end'), done: true };
+      const isVanishing = range?.bucket === 'vanishing';
+      yield { records: [record], resumeToken: Buffer.from('end'), done: !isVanishing };
+      if (isVanishing) failureOf(Status.NOT_FOUND, 'no such bucket', { reason, topologyEpoch: 8 })(context);
     },
   });
   endpoint = `127.0.0.1:${await server.listen('127.0.0.1:0')}`;
@@ -96,10 +98,22 @@ test('the backup is complete even if a node has not learned of a bucket yet', as
   expect([made.code, made.out]).toEqual([0, 'carts: 1 record\n']);
 });
 
-test('skips a bucket that was deleted after the backup started', async () => {
-  maps = [8];
-  const made = await runCommandLine(endpoint, ['backup', join(directory, 'deleted')]);
-  expect([made.code, made.out]).toEqual([0, 'carts: 0 records\n']);
+test.for([
+  ['carts', []],
+  ['vanishing', ['vanishing-00001.jsonl.gz']],
+] as const)('leaves out the bucket %s, which is deleted during the backup', async ([bucket, files]) => {
+  const path = join(directory, `deleted-${bucket}`);
+  current = { epoch: 7, buckets: [bucket, 'default'] };
+  maps = bucket === 'carts' ? [8] : [];
+  const made = await runCommandLine(endpoint, ['backup', path]);
+  expect([made.code, made.out]).toEqual([0, 'default: 1 record\n']);
+  expect(made.err).toContain(`bucket ${bucket} was deleted after the backup started`);
+  expect(readdirSync(path).sort()).toEqual(['backup.json', 'default-00001.jsonl.gz', ...files]);
+  expect(await runCommandLine(endpoint, ['restore', path, '--check', '-b', bucket])).toMatchObject({
+    code: 2,
+    err: expect.stringContaining(`the backup has no bucket ${bucket}`),
+  });
+  expect((await runCommandLine(endpoint, ['restore', path, '--settings'])).out).not.toContain(bucket);
 });
 
 test('a resumed backup has the buckets that the cluster has now', async () => {
