@@ -52,8 +52,13 @@ export function bucketScan(deps: BucketScanDependencies): ScanBucket {
     const partition = isWithinKeyGroup(range)
       ? partitionOf(tokenOf(hash64, range.from), partitions)
       : options.partition;
-    const ownersOf = (each: PartitionId): ScannedOwners =>
-      scannedOwners(deps, bucket, strength, each, options);
+    const startVersion = layout.version;
+    const ownersOf = (each: PartitionId): ScannedOwners => {
+      // While a slow client pauses the scan, another bucket can take the name. The scan would then end as if it had every key.
+      if (layout.map.deleted?.some(({ name, by }) => by > startVersion && name === bucket) === true)
+        throw new OperationError({ kind: 'bucket-unknown', bucket });
+      return scannedOwners(deps, bucket, strength, each, options);
+    };
     return scanRange(
       { env, layout, throttle, clientOf, nearest },
       { ...options, partition, ownersOf },
