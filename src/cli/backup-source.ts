@@ -107,7 +107,7 @@ function gapsText(
   { backup, provenBefore }: Selected,
   buckets: readonly SavedBucket[],
 ): string | undefined {
-  const { begun, incomplete } = backup.manifest;
+  const { begun, finished, incomplete } = backup.manifest;
   const earlier = provenBefore
     ? `\n  To use an earlier, complete backup: --at ${finishedText(provenBefore)}`
     : '';
@@ -120,7 +120,7 @@ function gapsText(
     open.length < buckets.length ? '\n  To restore one of the other buckets, add --bucket NAME' : '';
   if (flags.repo !== undefined) {
     const reasons = open.map(({ name, unfinished }) => `bucket ${name}, because ${unfinished}`);
-    return `the backup from ${begun} lacks ${reasons.join(', and ')}${earlier}${others}`;
+    return `the backup that finished at ${finished} lacks ${reasons.join(', and ')}${earlier}${others}`;
   }
   const again = clusterCommand(flags, 'backup', ...backup.words);
   return `the backup from ${begun} was interrupted, and is missing records of ${open.map(({ name }) => name).join(', ')}. To finish it: ${again}${others}`;

@@ -113,11 +113,22 @@ test('a backup that is dated in the future does not hide later ones', async () =
   const wallMicros = (Date.now() + 30 * 86_400_000) * 1000;
   const clock = vi.spyOn(repositoryEnv.clock, 'wallMicros').mockReturnValue(wallMicros);
   await backUp().finally(() => clock.mockRestore());
-  const { begun } = (await run('backup', '--no-encryption', '--json')).json();
+  const { finished } = (await run('backup', '--no-encryption', '--json')).json();
   expect(await run('restore', '--check')).toMatchObject({
-    out: expect.stringContaining(String(begun)),
+    out: expect.stringContaining(String(finished)),
     err: expect.stringContaining('dated in the future'),
   });
+});
+
+test('the time that --check prints selects the same backup', async () => {
+  const { run, backUp } = await scripted({ export: provenExport });
+  let wallMicros = (Date.now() - 60_000) * 1000;
+  const clock = vi.spyOn(repositoryEnv.clock, 'wallMicros').mockImplementation(() => (wallMicros += 1000));
+  await backUp()
+    .then(() => backUp())
+    .finally(() => clock.mockRestore());
+  const { out } = await run('restore', '--check');
+  expect((await run('restore', '--check', '--at', out.trim().split(' ').at(-1) as string)).out).toBe(out);
 });
 
 test('the reader of a backup that was made with --local gets a warning', async () => {

@@ -32,7 +32,7 @@ let present: { name: string; conflict_policy?: string; copies?: object }[];
 let created: string[];
 let imported: string[];
 /** How the node responds to the records of each bucket. */
-let fate: Record<string, 'silence' | 'rejection' | 'invalid'>;
+let fate: Record<string, 'silence' | 'rejection' | 'invalid' | 'kept'>;
 let members: { region?: string }[];
 /** The cluster's access policy, or undefined if the caller may not read it. */
 let policy: object | undefined;
@@ -83,6 +83,7 @@ beforeAll(async () => {
           { index: 1, status: { code: Status.PERMISSION_DENIED, message: 'may not write' } },
         ];
         if (fate[bucket] === 'invalid') yield { merged: 1, failures: failures.slice(0, 1) };
+        else if (fate[bucket] === 'kept') yield { kept: records.length };
         else yield fate[bucket] === 'rejection' ? { failures } : { merged: records.length };
       }
     },
@@ -265,6 +266,13 @@ test('keeps an existing quota, and sets none that would reject the retry of fail
   const { code, err } = await run('restore', backup('withheld', { access: { bucketQuotas } }));
   expect([code, changed]).toEqual([1, []]);
   expect(err).toContain('kindred access quota users --stored-bytes 1');
+});
+
+test('does not claim that the value of a linearizable key is newer than the saved one', async () => {
+  fate = { users: 'kept' };
+  expect((await run('restore', backup('kept', {}))).err).toMatch(
+    /users: keys that kept a different value, which may be older .*"kindred rewind"/,
+  );
 });
 
 test('says what is missing if a quota is rejected, and finishes on the next run', async () => {

@@ -95,11 +95,13 @@ async function restore(run: CommandRun<Flags>, directory: string | undefined): P
   if (bucket === undefined && savedAccess(manifest) === undefined) notes.push(accessOmittedNote);
   for (const text of notes) run.note(text);
   if (flags.check !== true) return await restoreBuckets(run, backup, buckets, notes);
-  const { cluster, begun } = manifest;
+  const { cluster, begun, finished } = manifest;
   const records = buckets.reduce((sum, one) => sum + one.records, 0);
+  // Given its start time, --at would select the backup before this one.
+  const time = flags.repo === undefined ? `started at ${begun}` : `finished at ${finished}`;
   run.print(
-    { cluster, begun, records, good: true, notes },
-    `the backup is valid: ${recordsText(records)} from cluster ${cluster}, started at ${begun}\n`,
+    { cluster, begun, finished, records, good: true, notes },
+    `the backup is valid: ${recordsText(records)} from cluster ${cluster}, ${time}\n`,
   );
   return CLIENT_EXIT.ok;
 }
@@ -297,7 +299,10 @@ function reportBuckets({ buckets }: RestoreReport, terminal: Terminal): void {
   for (const { into, totals } of buckets) {
     const { merged, contained, kept, failed, failures } = totals;
     terminal.out(`${into}: ${recordsText(merged)}, ${grouped(contained)} already present\n`);
-    if (kept > 0) terminal.err(`${into}: keys that kept a newer value: ${grouped(kept)}\n`);
+    if (kept > 0)
+      terminal.err(
+        `${into}: keys that kept a different value, which may be older than the saved one: ${grouped(kept)}. A restore never overwrites a linearizable key, but "kindred rewind" does\n`,
+      );
     for (const failure of failures) terminal.err(`${failure}\n`);
     if (failed > 0) terminal.err(`${into}: failed to restore ${recordsText(failed)}\n`);
   }
