@@ -6,6 +6,7 @@ import { covers, type Dot, emptyClock, type VectorClock } from '../core/causalit
 import { withoutClosed } from '../core/causality/closed-epochs.ts';
 import { type Version, type VersionedRecord, withState } from '../core/causality/record.ts';
 import type { Change, Fields } from '../core/crdt/fields.ts';
+import type { Assignment } from '../core/crdt/lww-register.ts';
 import { StateReader, StateWriter } from '../core/crdt/state-codec.ts';
 import {
   decodeState,
@@ -155,11 +156,22 @@ function stateOf(
     if (!(error instanceof MalformedError)) throw error;
     throw invalid(`${field}.merge_state`, `is corrupt: ${error.message}`);
   }
+  checkRegisters(state.fields, `${field}.merge_state`);
   const isShown = shown === undefined || isSameVersion(shown, mergedVersion(state, false));
   if (isShown) return state;
   const problem =
     'was edited after the export and does not match merge_state; use Update to change a CRDT value';
   throw invalid(`${field}.version`, problem);
+}
+
+/** A register is opaque until it is read. If a corrupt one were stored, every read of its key and every backup would fail. */
+function checkRegisters(fields: Fields, field: string): void {
+  try {
+    for (const { type, state } of fields)
+      if (type === 'assign') for (const { value } of state as readonly Assignment[]) Value.decode(value);
+  } catch (error) {
+    throw invalid(field, `has a register that cannot be decoded: ${(error as Error).message}`);
+  }
 }
 
 /** Builds CRDT state from a value without a `merge_state`, as if a single writer had created all of it. */

@@ -8,7 +8,6 @@ import { historyEntriesMax, historyOf, type RewindIntent } from '../core/causali
 import { distinctVersions, hasLiveState, isLive, type VersionedRecord } from '../core/causality/record.ts';
 import { isCounterInBounds } from '../core/causality/record-codec.ts';
 import { liveSizeOf } from '../core/crdt/fields.ts';
-import type { TypedState } from '../core/crdt/typed-state.ts';
 import { invalid, OperationError, tooLarge } from '../core/failure.ts';
 import { keyTarget } from '../core/permission.ts';
 import { ForwardedRewind } from '../gen/kindred/peer/v1/peer.ts';
@@ -160,7 +159,7 @@ function intentOf(
   return {
     context,
     versions,
-    changes: state === undefined ? [] : savedChanges(state).flatMap(converted),
+    changes: state === undefined ? [] : changesOfState(state).flatMap(converted),
     expiresAt,
     setsExpiry: true,
     history,
@@ -172,12 +171,4 @@ function intentOf(
     fingerprint: 0,
     isRetry: requestId !== undefined && (options?.retry === true || how.isRetry),
   };
-}
-
-function savedChanges(state: TypedState): readonly Change[] {
-  try {
-    return changesOfState(state);
-  } catch (error) {
-    throw invalid('record', `has a register that cannot be decoded: ${(error as Error).message}`);
-  }
 }

@@ -6,6 +6,8 @@ import { expect, test } from 'vitest';
 import { closeEpochs } from '../../src/core/causality/closed-epochs.ts';
 import type { VersionedRecord } from '../../src/core/causality/record.ts';
 import { encodeRecord } from '../../src/core/causality/record-codec.ts';
+import { updateState } from '../../src/core/crdt/typed-state.ts';
+import { replicaId } from '../../src/core/identity.ts';
 import { recordKeyOf } from '../../src/core/layout/record-key.ts';
 import { ExportedRecord } from '../../src/gen/kindred/v1/export.ts';
 import { Value } from '../../src/gen/kindred/v1/types.ts';
@@ -54,5 +56,23 @@ test.each(['count', 'countUp', 'atLeast', 'flag', 'set', 'onceSet'] as const)('a
         if (state !== undefined) expectSame({ clock, versions: [], state });
     }),
     { numRuns: 100 },
+  );
+});
+
+test('a register that no read could decode is rejected', () => {
+  const dot = { replica: replicaId(7), epoch: 1, counter: 1 };
+  const value = Buffer.from(encodeValue(Value.fromPartial({ data: Buffer.from('text') })));
+  const changes = [{ path: [], type: 'assign', change: value }] as const;
+  const update = { changes, expiresAt: undefined, setsExpiry: true, requestId: undefined, fingerprint: 0 };
+  const state = updateState(undefined, update, { dot, writtenAt: 1, hasSeen: () => true }, 1);
+  const exported = exportedRecord(recordKey, { clock: [dot], versions: [], state });
+  const versions = exported.versions.map((one) => {
+    const mergeState = Buffer.from(one.mergeState);
+    // Protobuf has no wire type 7.
+    mergeState[mergeState.indexOf(value)] = 7 + 8 * 15;
+    return { ...one, mergeState, version: undefined };
+  });
+  expect(() => recordOfExport({ ...exported, versions })).toThrow(
+    expect.objectContaining({ failure: expect.objectContaining({ field: 'versions[0].merge_state' }) }),
   );
 });
