@@ -6,7 +6,7 @@
  */
 
 import { z } from '@hono/zod-openapi';
-import { invalid } from '../../core/failure.ts';
+import { invalid, tooLarge } from '../../core/failure.ts';
 import type { Change, SetChange } from '../../gen/kindred/v1/kv.ts';
 import type { Value } from '../../gen/kindred/v1/types.ts';
 import { type Duplicate, duplicateProblem, duplicatesIn } from '../exact-json.ts';
@@ -15,6 +15,12 @@ import { validate } from './validate.ts';
 
 /** The limit of `Change.path`, which also bounds the recursion here. */
 const depthMax = 8;
+/**
+ * The update checks these limits too, but only after it has been encoded. Each change repeats the names of its path, so a small body
+ * could take gigabytes by then.
+ */
+const changesMax = 100;
+const nameBytesMax = 255;
 
 /** A 64-bit integer, written as a JSON number or as a string, which is how the JSON form of gRPC prints it. */
 export function integer(min: bigint, max: bigint) {
@@ -127,8 +133,12 @@ function collect(json: unknown, path: string[], at: readonly string[], changes: 
   }
   for (const [name, field] of Object.entries(fields)) {
     const below = [...at, 'fields', name.slice(0, 64)];
+    const nameBytes = Buffer.byteLength(name);
+    if (nameBytes > nameBytesMax) throw tooLarge(below.join('.'), nameBytes, nameBytesMax);
     collect(field, [...path, validate(wellFormedText, name, below)], below, changes);
   }
+  if (changes.length > changesMax)
+    throw invalid('changes', `has more than ${changesMax} items; split the update`, 'too-large');
   if (changes.length === before) throw invalid(at.join('.'), 'must contain a change, such as {"count": 1}');
 }
 
