@@ -316,6 +316,29 @@ describe('CRDTs', () => {
     expect((await send('PATCH', 'default/deep', nested(8))).status).toBe(200);
   });
 
+  const counters = (count: number): object => ({
+    fields: Object.fromEntries(Array.from({ length: count }, (_, name) => [name, { count: 1 }])),
+  });
+
+  test('a PATCH can have 100 changes and names of 255 bytes', async () => {
+    expect((await patch('default/wide', { fields: { ['n'.repeat(255)]: counters(100) } })).status).toBe(200);
+  });
+
+  test.each([
+    [
+      'a long name',
+      { fields: { ['n'.repeat(100_000)]: counters(100) } },
+      /^body\.fields\.n+: has 100,000 bytes/,
+    ],
+    ['many changes', { fields: { ['n'.repeat(255)]: counters(30_000) } }, /more than 100 items/],
+  ])('PATCH rejects %s before it copies the path into each change', async (_, changes, detail) => {
+    expect(await problemOf(patch('default/rejected', changes))).toMatchObject({
+      status: 413,
+      detail: expect.stringMatching(detail),
+      outcome: 'not_applied',
+    });
+  });
+
   test.each([
     ['text', 'count=1', /JSON/],
     ['no change', '{}', /must contain a change/],
@@ -333,6 +356,16 @@ describe('CRDTs', () => {
       outcome: 'not_applied',
     });
   });
+});
+
+test('the JSON of a large value is complete, and HEAD reports its length', async () => {
+  const value = `a${'😀'.repeat(20_000)}${'\0"\\\né'.repeat(20_000)}`;
+  for (const body of [value, 'small']) await send('PUT', 'default/escaped?blind=add-sibling', body);
+  const text = await (await get('default/escaped')).text();
+  const json = JSON.parse(text) as { versions: { value: string }[] };
+  expect(json.versions.map((version) => version.value).sort()).toEqual([value, 'small']);
+  expect(text).toBe(`${JSON.stringify(json)}\n`);
+  expect(header(await send('HEAD', 'default/escaped'), 'content-length')).toBe(`${Buffer.byteLength(text)}`);
 });
 
 describe('lists', () => {

@@ -6,7 +6,7 @@ import { once } from 'node:events';
 import type { Socket } from 'node:net';
 import { gzipSync } from 'node:zlib';
 import { encodeEnvelope } from '@connectrpc/connect/protocol';
-import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { type LocalNode, type LocalNodes, startLocalNodes } from '../support/clusters/local-nodes.ts';
 import {
   call,
@@ -375,10 +375,33 @@ describe('memory and connections', () => {
       return bytesInFlight();
     };
     // Repeat the request, because a slow scan returns an empty page.
-    await expect.poll(heldByPage).toBeGreaterThan(18 * mib);
+    await expect.poll(heldByPage).toBeGreaterThan(3 * mib);
     socket?.destroy();
     await expect.poll(bytesInFlight).toBe(0);
   });
+
+  test.for(['keys/escaped', 'keys?prefix=escaped&values=true', 'watch?key=escaped&include-current=true'])(
+    'the escaped JSON of %s is never in memory as a whole',
+    async (path) => {
+      const key = '/v1/buckets/default/keys/escaped';
+      await send(port, key, { method: 'DELETE' });
+      for (const fill of [0, 1])
+        await send(port, `${key}?blind=add-sibling`, { method: 'PUT', body: Buffer.alloc(mib / 4, fill) });
+      const stringify = vi.spyOn(JSON, 'stringify');
+      onTestFinished(() => stringify.mockRestore());
+      const request = `GET /v1/buckets/default/${path} HTTP/1.1\r\nHost: localhost\r\n\r\n`;
+      let reader = new RawConnection(port, request);
+      await expect
+        .poll(() => {
+          // A slow scan returns an empty page.
+          if (reader.received.includes('"keys":[]')) reader = new RawConnection(port, request);
+          return reader.received.length;
+        })
+        .toBeGreaterThan(3 * mib);
+      const lengths = stringify.mock.results.map(({ value }) => String(value).length);
+      expect(Math.max(...lengths)).toBeLessThan(64 * 1024);
+    },
+  );
 
   test('pipelined requests run in order, up to a limit', async () => {
     const key = keyOf('pipelined');

@@ -4,6 +4,7 @@ import type { ServerResponse } from 'node:http';
 import type { RpcError } from '../../grpc-server/rpc-error.ts';
 import { problemOf } from '../problem.ts';
 import { traceError } from '../request-span.ts';
+import { jsonPieces } from './json-pieces.ts';
 import { dataHeaders } from './responses.ts';
 
 export const eventStreamType = 'text/event-stream';
@@ -11,9 +12,11 @@ export const eventStreamType = 'text/event-stream';
 /** How long EventSource waits before it reconnects, unless an error asks for longer. */
 const reconnectMs = 1000;
 
-/** Returns the lines of an event, without the empty line that ends it. */
-export function eventLines(type: string, data: object): string {
-  return `event: ${type}\ndata: ${JSON.stringify(data)}\n`;
+/** Yields the lines of an event in pieces, without the empty line that ends it. */
+export function* eventLines(type: string, data: object): Generator<string, void> {
+  yield `event: ${type}\ndata: `;
+  yield* jsonPieces(data);
+  yield '\n';
 }
 
 export function startEvents(response: ServerResponse): void {
@@ -38,6 +41,7 @@ export function endEvents(response: ServerResponse, error: RpcError): boolean {
   }
   traceError(response, error);
   const delayMs = document.retryAfterMs ?? 0;
-  response.end(`${delayMs > reconnectMs ? `retry: ${delayMs}\n` : ''}${eventLines('problem', document)}\n`);
+  const event = [...eventLines('problem', document)].join('');
+  response.end(`${delayMs > reconnectMs ? `retry: ${delayMs}\n` : ''}${event}\n`);
   return true;
 }

@@ -110,29 +110,30 @@ export const getKey: Route = route(
     if (state === GetResponse_State.STATE_ABSENT)
       throw stateError(404, 'the key was never written, was deleted, or has expired', context);
     if (state === GetResponse_State.STATE_CONFLICT)
-      return sendJson(exchange.response, 300, keyHeaders(context), stateJson(found));
+      return sendJson(exchange, 300, keyHeaders(context), stateJson(found));
     if (ifMatch !== undefined && !matches(ifMatch, revision))
       throw stateError(
         412,
         "the key doesn't match If-Match. Only keys in linearizable buckets have an ETag, and a weak ETag never matches",
         context,
       );
-    if (ifNoneMatch !== undefined && matches(ifNoneMatch.replaceAll('W/', ''), revision))
-      exchange.response.writeHead(304, keyHeaders(context, revision)).end();
-    else sendFound(exchange, found, query.format === 'json');
+    if (ifNoneMatch === undefined || !matches(ifNoneMatch.replaceAll('W/', ''), revision))
+      return sendFound(exchange, found, query.format === 'json');
+    exchange.response.writeHead(304, keyHeaders(context, revision)).end();
   },
 );
 
-function sendFound({ response }: Exchange, found: GetResponse, isJson: boolean): void {
+function sendFound(exchange: Exchange, found: GetResponse, isJson: boolean): Promise<void> | undefined {
   const headers = keyHeaders(found.context, found.revision);
   const { body, expireTime } = found.versions[0] ?? {};
   if (expireTime !== undefined) headers['Kindred-Expires'] = timestampText(expireTime);
   if (!isJson && body?.$case === 'value') {
     addValueHeaders(headers, body.value);
     headers['Content-Length'] = body.value.data.length;
-    response.writeHead(200, headers).end(body.value.data);
-  } else if (!isJson && body?.$case === 'merged') {
-    headers['Kindred-Kind'] = 'crdt';
-    sendJson(response, 200, headers, crdtJson(body.value));
-  } else sendJson(response, 200, headers, stateJson(found));
+    exchange.response.writeHead(200, headers).end(body.value.data);
+    return undefined;
+  }
+  if (isJson || body?.$case !== 'merged') return sendJson(exchange, 200, headers, stateJson(found));
+  headers['Kindred-Kind'] = 'crdt';
+  return sendJson(exchange, 200, headers, crdtJson(body.value));
 }

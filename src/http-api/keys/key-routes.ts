@@ -36,9 +36,9 @@ function add(method: string, path: string, handler: Handler): void {
 for (const route of routes) add(route.config.method.toUpperCase(), route.config.path, route);
 add('GET', '/v1/openapi.json', {
   rpc: '',
-  async serve({ response }) {
+  async serve(exchange) {
     document ??= openApiDocument(routes);
-    sendJson(response, 200, dataHeaders(), document);
+    await sendJson(exchange, 200, dataHeaders(), document);
   },
 });
 

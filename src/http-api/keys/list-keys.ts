@@ -2,8 +2,10 @@
 
 import { z } from '@hono/zod-openapi';
 import { KeyValueServiceDefinition, ScanRequest_Content } from '../../gen/kindred/v1/kv.ts';
-import { ReadOptions } from '../../gen/kindred/v1/types.ts';
+import { ErrorReason, ReadOptions } from '../../gen/kindred/v1/types.ts';
+import { RpcError } from '../../grpc-server/rpc-error.ts';
 import { streamRpc } from '../rpc.ts';
+import { unescapedLength } from './json-pieces.ts';
 import { keyJson, keySchema, stateJson, stateSchema } from './key-json.ts';
 import {
   bucketPath,
@@ -24,7 +26,7 @@ const scan = streamRpc(KeyValueServiceDefinition, 'scan');
 
 const limitDefault = 100;
 const limitMax = 1000;
-/** A page is held in memory, so it ends early once its JSON has reached this length. */
+/** A page is held in memory, so it ends early once its keys and values have reached this length. */
 const pageLength = 1024 * 1024;
 /** A page also ends early if the scan finds few keys, so that the response arrives before a proxy times out. */
 const pageMs = 1000;
@@ -82,16 +84,23 @@ export const listKeys: Route = route(
     });
     const page: z.output<typeof pageSchema> = { keys: [] };
     let length = 0;
-    for await (const { rows, resumeToken, done } of messages) {
-      const found = rows.flatMap(({ key, result }) =>
-        key ? [{ ...keyJson(key), ...(result && stateJson(result)) }] : [],
-      );
-      page.keys.push(...found);
-      page.resume = done ? undefined : tokenText(resumeToken);
-      length += JSON.stringify(found).length;
-      if (!done && (length >= pageLength || (rows.length === 0 && clock.monotonicMs() >= endMs))) break;
+    try {
+      for await (const { rows, resumeToken, done } of messages) {
+        const found = rows.flatMap(({ key, result }) =>
+          key ? [{ ...keyJson(key), ...(result && stateJson(result)) }] : [],
+        );
+        page.keys.push(...found);
+        page.resume = done ? undefined : tokenText(resumeToken);
+        length += unescapedLength(found);
+        if (!done && (length >= pageLength || (rows.length === 0 && clock.monotonicMs() >= endMs))) break;
+      }
+    } catch (error) {
+      // If a page were all or nothing, one that needs more than a second's worth of a quota would fail on every retry.
+      const isOverloaded =
+        error instanceof RpcError && error.detail?.reason === ErrorReason.ERROR_REASON_NODE_OVERLOADED;
+      if (!isOverloaded || page.resume === undefined) throw error;
     }
     exchange.context.transport.hold(exchange, length);
-    sendJson(exchange.response, 200, dataHeaders(), page);
+    await sendJson(exchange, 200, dataHeaders(), page);
   },
 );

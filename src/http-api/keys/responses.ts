@@ -1,11 +1,12 @@
 /** Sends the responses of the key routes, and describes their shared parts for the OpenAPI document. */
 
-import type { OutgoingHttpHeaders, ServerResponse } from 'node:http';
+import type { OutgoingHttpHeaders } from 'node:http';
 import { type RouteConfig, z } from '@hono/zod-openapi';
 import { OperationError } from '../../core/failure.ts';
 import { RpcError } from '../../grpc-server/rpc-error.ts';
 import type { Exchange } from '../exchange.ts';
 import { type ProblemDocument, problemContentType, Rejection, rpcErrorOf } from '../problem.ts';
+import { isOnePiece, jsonPieces, writePieces } from './json-pieces.ts';
 import { tokenText } from './url-bytes.ts';
 
 export type ResponseConfig = RouteConfig['responses'][string];
@@ -27,16 +28,26 @@ export function keyHeaders(context: Uint8Array, revision?: number): OutgoingHttp
   return headers;
 }
 
-export function sendJson(
-  response: ServerResponse,
+export async function sendJson(
+  exchange: Exchange,
   status: number,
   headers: OutgoingHttpHeaders,
   json: object,
-): void {
-  const body = `${JSON.stringify(json)}\n`;
+): Promise<void> {
+  const { request, response } = exchange;
   headers['Content-Type'] = 'application/json';
-  headers['Content-Length'] = Buffer.byteLength(body);
-  response.writeHead(status, headers).end(body);
+  if (isOnePiece(json)) {
+    const body = `${JSON.stringify(json)}\n`;
+    headers['Content-Length'] = Buffer.byteLength(body);
+    response.writeHead(status, headers).end(body);
+    return;
+  }
+  let bytes = 1;
+  for (const piece of jsonPieces(json)) bytes += Buffer.byteLength(piece);
+  headers['Content-Length'] = bytes;
+  response.writeHead(status, headers);
+  if (request.method !== 'HEAD') await writePieces(exchange, jsonPieces(json));
+  response.end('\n');
 }
 
 /** Returns an error that is caused by the state of a key. Like every such error, it carries the key's context. */

@@ -54,8 +54,8 @@ export const transact: Route = route(
     },
   },
   async (exchange, { bucket }, query, headers) => {
-    const send = (result: z.output<typeof resultSchema>): void =>
-      sendJson(exchange.response, 200, dataHeaders(), result);
+    const send = (result: z.output<typeof resultSchema>): Promise<void> =>
+      sendJson(exchange, 200, dataHeaders(), result);
     // Ignoring a condition would apply writes that the caller meant to guard.
     const condition = Object.keys(conditionHeaders).find(
       (name) => name.toLowerCase() in exchange.request.headers,

@@ -4,6 +4,7 @@ import { z } from '@hono/zod-openapi';
 import { type WatchRequest, type WatchResponse, WatchServiceDefinition } from '../../gen/kindred/v1/watch.ts';
 import { streamRpc } from '../rpc.ts';
 import { eventLines, eventStreamType, startEvents } from './event-stream.ts';
+import { writePieces } from './json-pieces.ts';
 import { keyJson, keySchema, stateJson, stateSchema } from './key-json.ts';
 import {
   bucketPath,
@@ -83,7 +84,7 @@ export const watchKeys: Route = route(
     for await (const message of messages) {
       if (!response.headersSent) startEvents(response);
       if (request.method === 'HEAD') break;
-      await exchange.write(eventsOf(message));
+      await writePieces(exchange, eventsOf(message));
     }
     response.end();
   },
@@ -96,7 +97,7 @@ function targetOf(bucket: string, { key, ...range }: Parsed<typeof query>): Watc
   return { $case: 'key', value: keyOf({ bucket, key }, { ...range, group: range.group || undefined }) };
 }
 
-function eventsOf({ changes, gap, synced, resumeToken }: WatchResponse): string {
+function* eventsOf({ changes, gap, synced, resumeToken }: WatchResponse): Generator<string, void> {
   const events = gap ? [eventLines('gap', {})] : [];
   for (const { key, state, replayed } of changes) {
     if (key === undefined || state === undefined) continue;
@@ -108,6 +109,11 @@ function eventsOf({ changes, gap, synced, resumeToken }: WatchResponse): string 
     events.push(eventLines('change', change));
   }
   if (synced) events.push(eventLines('synced', {}));
+  if (events.length === 0) yield ': heartbeat\n';
+  for (const [at, event] of events.entries()) {
+    if (at > 0) yield '\n';
+    yield* event;
+  }
   // The token resumes after the whole message, so only the last event has it. A heartbeat advances the ID without an event.
-  return `${events.join('\n') || ': heartbeat\n'}id: ${tokenText(resumeToken)}\n\n`;
+  yield `id: ${tokenText(resumeToken)}\n\n`;
 }

@@ -180,7 +180,7 @@ export const updateKey: Route = route(
       changes: await readChanges(exchange),
     });
     if (value === undefined) exchange.response.writeHead(204, keyHeaders(context)).end();
-    else sendJson(exchange.response, 200, keyHeaders(context), crdtJson(value));
+    else await sendJson(exchange, 200, keyHeaders(context), crdtJson(value));
   },
 );
 
