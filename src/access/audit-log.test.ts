@@ -44,3 +44,22 @@ test('rate-limits rejected writes, but logs every executed write', () => {
   expect(codes.filter((code) => code.includes('PERMISSION_DENIED'))).toHaveLength(100);
   expect(codes).toHaveLength(400);
 });
+
+test('logs an administrative call of any size, and never the secret of a token', () => {
+  const folder = mkdtempSync(join(tmpdir(), 'kindred-audit-'));
+  onTestFinished(() => rmSync(folder, { recursive: true }));
+  const path = join(folder, 'audit.jsonl');
+  const audit = new AuditLog(
+    { env: new FakeEnv(), log: silentLogger() },
+    { path, node: 'n1', writes: false },
+  );
+  const call = { event: 'administration', method: 'ChangeAccess', identity: 'a', outcome: 'done' } as const;
+  audit.record({ ...call, request: { name: 'x'.repeat(2_000_000) } });
+  audit.record({ ...call, request: { name: `kindred_0123456789ab_${'s'.repeat(43)}` } });
+  audit.stop();
+  const lines = readFileSync(path, 'utf8').trim().split('\n');
+  expect(lines.map((line) => JSON.parse(line))).toMatchObject([
+    { ...call, request: expect.stringMatching(/^{"name":"x+\.\.\.$/) },
+    { ...call, request: { name: 'kindred_0123456789ab_...' } },
+  ]);
+});

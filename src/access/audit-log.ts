@@ -9,6 +9,7 @@ import type { BackgroundService } from '../env/background-service.ts';
 import type { Env } from '../env/env.ts';
 import type { Logger } from '../observe/log.ts';
 import { LogOutput } from '../observe/log-output.ts';
+import { withoutSecrets } from './bearer-token.ts';
 
 export type AuditEvent =
   | {
@@ -56,6 +57,11 @@ const rejectionCodes: ReadonlySet<string> = new Set([
   'UNAUTHENTICATED',
 ]);
 
+/** `LogOutput` drops a line of more than 1 MiB, so a call with a larger request would leave no trace. */
+const requestBytesMax = 768 * 1024;
+/** The number of characters that are logged of a larger request. */
+const excerptLength = 16 * 1024;
+
 export class AuditLog implements BackgroundService {
   /** True if writes are audited. */
   readonly writes: boolean;
@@ -89,7 +95,7 @@ export class AuditLog implements BackgroundService {
     const isRejection =
       event.event === 'refused' || (event.event === 'write' && rejectionCodes.has(event.code));
     if (isRejection && !this.#hasRoomForRejection()) return;
-    this.#write(event);
+    this.#write(event.event === 'administration' ? { ...event, request: loggable(event.request) } : event);
   }
 
   /** Flushes and closes the file. */
@@ -116,4 +122,10 @@ export class AuditLog implements BackgroundService {
     const time = new Date(this.#env.clock.wallMicros() / 1000).toISOString();
     this.#output.write(`${JSON.stringify({ time, node: this.#node, ...event })}\n`);
   }
+}
+
+/** Removes a token that was passed by mistake. A huge request becomes the start of its JSON. */
+function loggable(request: unknown): unknown {
+  const text = withoutSecrets(JSON.stringify(request));
+  return Buffer.byteLength(text) > requestBytesMax ? `${text.slice(0, excerptLength)}...` : JSON.parse(text);
 }

@@ -12,6 +12,11 @@ export function tokenIdOf(text: string): string | undefined {
   return pattern.exec(text)?.[1];
 }
 
+/** Removes the secret of each token in a text. */
+export function withoutSecrets(text: string): string {
+  return text.replace(/(kindred_[0-9a-f]{12}_)[A-Za-z0-9_-]+/g, '$1...');
+}
+
 /** Compares in constant time. */
 export function isToken(text: string, { hash }: Pick<AccessToken, 'hash'>): boolean {
   return timingSafeEqual(tokenHash(text), Buffer.from(hash, 'hex'));

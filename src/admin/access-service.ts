@@ -1,6 +1,6 @@
 /** AccessService: reads and changes the access policy, and reports the caller's identity. */
 
-import type { AccessChange } from '../access/core/change-access.ts';
+import { type AccessChange, isTokenId } from '../access/core/change-access.ts';
 import type { ClusterLayout } from '../config/cluster-layout.ts';
 import {
   type AccessMode,
@@ -13,6 +13,7 @@ import {
 import { grouped, invalid, tooLarge } from '../core/failure.ts';
 import { onCluster, type Verb, verbs } from '../core/permission.ts';
 import type { Clock } from '../env/env.ts';
+import type { Timestamp } from '../gen/google/protobuf/timestamp.ts';
 import {
   AccessServiceDefinition,
   type AccessChange as WireChange,
@@ -34,6 +35,9 @@ export interface AccessDependencies {
 }
 
 const changesMax = 1_000;
+/** The range of `google.protobuf.Timestamp`. */
+const timestampSecondsMin = -62_135_596_800;
+const timestampSecondsMax = 253_402_300_799;
 
 export function accessService({ clock, administration, layout }: AccessDependencies): Service {
   return service(
@@ -146,7 +150,7 @@ function changeOf({ change }: WireChange, path: string, nowMicros: number): Acce
       return { kind: 'delete-identity', name: change.value };
     case 'token': {
       const { id, identity, expireTime, hash } = change.value;
-      const expiresAt = expireTime && microsOfTimestamp(expireTime, `${path}.token.expire_time`);
+      const expiresAt = expireTime && tokenExpiryOf(expireTime, `${path}.token.expire_time`);
       const token = { id, identity, hash: Buffer.from(hash).toString('hex'), createdAt: nowMicros };
       return { kind: 'token', token: expiresAt === undefined ? token : { ...token, expiresAt } };
     }
@@ -156,8 +160,21 @@ function changeOf({ change }: WireChange, path: string, nowMicros: number): Acce
       return { kind: 'bucket-quota', quota: storedBytes > 0 ? { ...bounds, storedBytes } : bounds };
     }
     case 'revokeToken':
+      // The message doesn't quote the value, which is probably a whole token.
+      if (!isTokenId(change.value))
+        throw invalid(
+          `${path}.revoke_token`,
+          'must be a token ID, which has 12 lowercase hexadecimal digits; "kindred token list" shows the IDs',
+        );
       return { kind: 'revoke-token', id: change.value };
   }
+}
+
+/** Rejects a time that can't be formatted as a date. */
+function tokenExpiryOf(time: Timestamp, field: string): number {
+  if (time.seconds < timestampSecondsMin || time.seconds > timestampSecondsMax)
+    throw invalid(field, 'must be in the years 1 to 9999; check that "seconds" is in seconds since 1970');
+  return microsOfTimestamp(time, field);
 }
 
 function quotaMessage({ operations = 0, bytes = 0 }: Quota): WireQuota {

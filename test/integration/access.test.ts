@@ -7,6 +7,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { Client } from '../../clients/typescript/src/index.ts';
 import { type LocalNodes, startLocalNodes } from '../support/clusters/local-nodes.ts';
 import { type CommandResult, runCommandLine } from '../support/fakes/scripted-node.ts';
+import { send } from '../support/http/http-client.ts';
 
 /** Each key has one replica, so most writes are forwarded to another node. */
 const buckets = [{ name: 'default', replication: 1 }];
@@ -107,6 +108,47 @@ test('authorizes each operation of a pipeline, and lets the client renew its tok
   await run('access identity app', ops);
   await expect(pipeline.get('', 'k')).rejects.toMatchObject({ code: 'PERMISSION_DENIED', attempts: 1 });
   await pipeline.close();
+});
+
+test('a revocation never reports success for a token that still works', async () => {
+  const run = runnerOf(await start(1));
+  const token = await createIdentity(run, 'ops', 'admin');
+  const [, id] = token.split('_');
+  for (const [line, missing] of [
+    ['token revoke 000000000000', 'token 000000000000'],
+    ['access identity osp --delete', 'identity osp'],
+    ['access role reeder --delete', 'role reeder'],
+  ] as const)
+    expect(await run(line)).toMatchObject({
+      code: 0,
+      out: `there is no ${missing}\n`,
+      err: expect.stringContaining('or is misspelled'),
+    });
+  expect(await run('token revoke ops')).toMatchObject({
+    code: 1,
+    err: expect.stringContaining('must be a token ID'),
+  });
+  expect((await run('access whoami', token)).code).toBe(0);
+
+  expect(await run(`token revoke ${token}`)).toMatchObject({
+    code: 0,
+    out: `revoked token ${id}\n`,
+    err: '',
+  });
+  expect((await run('access whoami', token)).code).toBe(1);
+  expect(await run('access identity ops --delete')).toMatchObject({ out: 'deleted identity ops\n', err: '' });
+});
+
+test('a listing over HTTP makes progress although a page exceeds the byte quota', async () => {
+  const cluster = await start(1, { http: { api: true } });
+  const port = cluster.nodes[0]?.node.addresses.http as number;
+  const keys = '/v1/buckets/default/keys';
+  for (const key of ['a', 'b'])
+    await send(port, `${keys}/${key}?group=g`, { method: 'PUT', body: 'x'.repeat(100_000) });
+  expect((await runnerOf(cluster)('access quota default --bytes-per-second 100')).code).toBe(0);
+  const page = await send(port, `${keys}?group=g&values=true`);
+  expect(page).toMatchObject({ status: 200, json: { keys: [{ key: 'a' }], resume: expect.any(String) } });
+  expect((await send(port, `${keys}?group=g&values=true&resume=${page.json.resume}`)).status).toBe(429);
 });
 
 test('the audit log records identities and actions, but no values', async () => {

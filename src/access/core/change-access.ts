@@ -54,6 +54,10 @@ export function changeAccess(
   return { kind: 'changed', policy };
 }
 
+export function isTokenId(text: string): boolean {
+  return /^[0-9a-f]{12}$/.test(text);
+}
+
 function changeOne(policy: AccessPolicy, change: AccessChange): ChangedAccess {
   const { roles, identities, tokens } = policy;
   switch (change.kind) {
@@ -102,7 +106,7 @@ function changeOne(policy: AccessPolicy, change: AccessChange): ChangedAccess {
 
 function addToken(policy: AccessPolicy, token: AccessToken): ChangedAccess {
   const { id, identity, hash } = token;
-  if (!/^[0-9a-f]{12}$/.test(id))
+  if (!isTokenId(id))
     return rejected('request', `invalid token ID "${shortened(id)}": must be 12 hexadecimal digits`);
   if (!/^[0-9a-f]{64}$/.test(hash))
     return rejected('request', 'the token hash must be a 32-byte SHA-256 digest');

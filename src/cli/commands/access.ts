@@ -123,8 +123,7 @@ function addRoleCommand(access: Command, context: CommandContext): void {
 
 function setRole(run: CommandRun<RoleFlags>, name: string): Promise<void> {
   const { client, flags } = run;
-  if (flags.delete === true)
-    return changeAccess(run, { $case: 'deleteRole', value: name }, `deleted role ${name}`);
+  if (flags.delete === true) return removeEntry(run, 'deleteRole', name);
   return applyChange(run, async () => {
     if (flags.allow.length === 0)
       throw new UsageError('a role requires --allow, such as --allow read,write:carts');
@@ -171,8 +170,7 @@ function addIdentityCommand(access: Command, context: CommandContext): void {
 
 function setIdentity(run: CommandRun<IdentityFlags>, name: string): Promise<void> {
   const { client, flags } = run;
-  if (flags.delete === true)
-    return changeAccess(run, { $case: 'deleteIdentity', value: name }, `deleted identity ${name}`);
+  if (flags.delete === true) return removeEntry(run, 'deleteIdentity', name);
   return applyChange(run, async () => {
     const { identities, mapNumber } = await currentAccess(client);
     const current = identities.find((identity) => identity.name === name);
@@ -289,8 +287,35 @@ interface PreparedChange {
 }
 
 /** Applies one change to the access rules, and prints the message `done`. The change is safe to retry if its outcome is unknown. */
-export function changeAccess(run: CommandRun, change: Change, done: string): Promise<void> {
+function changeAccess(run: CommandRun, change: Change, done: string): Promise<void> {
   return applyChange(run, async () => ({ change, done }));
+}
+
+const removals = {
+  deleteRole: { noun: 'role', verb: 'deleted', list: 'roles', command: ['access'] },
+  deleteIdentity: { noun: 'identity', verb: 'deleted', list: 'identities', command: ['access'] },
+  revokeToken: { noun: 'token', verb: 'revoked', list: 'tokens', command: ['token', 'list'] },
+} as const;
+
+/**
+ * Deletes a role or an identity, or revokes a token. A missing entry isn't an error, so that the command is safe to repeat. It gets
+ * a warning, because a mistyped name leaves the intended entry in effect.
+ */
+export function removeEntry(run: CommandRun, $case: keyof typeof removals, name: string): Promise<void> {
+  const { noun, verb, list, command } = removals[$case];
+  return applyChange(run, async () => {
+    const entries = (await currentAccess(run.client))[list];
+    // Send the change in either case, because the node that was asked may not know of a new entry yet.
+    const change = { $case, value: name };
+    if (entries.some((entry) => ('id' in entry ? entry.id : entry.name) === name))
+      return { change, done: `${verb} ${noun} ${name}` };
+    const listing = clusterCommand(run.flags, ...command);
+    return {
+      change,
+      done: `there is no ${noun} ${name}`,
+      warnings: [`the ${noun} was already ${verb}, or is misspelled. To check, run ${listing}`],
+    };
+  });
 }
 
 const attemptsMax = 20;

@@ -1,4 +1,5 @@
 import type { Command } from 'commander';
+import { tokenIdOf } from '../../access/bearer-token.ts';
 import { AccessServiceDefinition, type AccessToken } from '../../gen/kindred/v1/access.ts';
 import { timestampOf } from '../../grpc-server/protobuf-time.ts';
 import { addConnectionOptions, type ConnectionFlags } from '../../toolkit/client/request-options.ts';
@@ -9,7 +10,7 @@ import { plainTable } from '../../toolkit/output/table.ts';
 import { lineColumns } from '../../toolkit/output/terminal.ts';
 import { type CommandContext, type CommandRun, clientAction } from '../../toolkit/run-command.ts';
 import { newToken } from '../new-token.ts';
-import { changeAccess } from './access.ts';
+import { removeEntry } from './access.ts';
 
 interface CreateFlags extends ConnectionFlags {
   readonly ttl?: string;
@@ -37,9 +38,8 @@ export function addTokenCommand(program: Command, context: CommandContext): void
       .description('revoke a token')
       .argument('<id>', 'token ID from "kindred token list"'),
   ).action(
-    clientAction(context, (run, id: string) =>
-      changeAccess(run, { $case: 'revokeToken', value: id }, `revoked token ${id}`),
-    ),
+    // A user who has found a leaked token is likely to pass all of it.
+    clientAction(context, (run, id: string) => removeEntry(run, 'revokeToken', tokenIdOf(id) ?? id)),
   );
 }
 
