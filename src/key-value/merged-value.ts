@@ -51,7 +51,8 @@ export function weightOfValue({ fields, assign, set, onceSet }: MergedValue): nu
 
 /** An allowance for a value's numeric fields and length prefixes. */
 const numbersBytes = 32;
-const text = new TextDecoder();
+/** A leading byte order mark is part of a field's name. */
+const text = new TextDecoder('utf-8', { ignoreBOM: true });
 
 function emptyValue(): MergedValue {
   return {

@@ -28,6 +28,12 @@ const bytes = (...words: string[]): Buffer[] => words.map((word) => Buffer.from(
 const change = (action: Action, ...path: string[]): Change => ({ path, change: action });
 const count = (value: string, ...path: string[]): Change => change({ $case: 'count', value }, ...path);
 
+test('a byte order mark is part of a field name', async () => {
+  const changes = [count('1', 'id'), count('2', '\ufeffid')];
+  const { value } = await clients.keyValue.update({ key, changes });
+  expect(value?.fields).toMatchObject({ id: { count: '1' }, '\ufeffid': { count: '2' } });
+});
+
 test('an update returns the new value, and Get returns the same value', async () => {
   const { keyValue } = clients;
   const changes = [

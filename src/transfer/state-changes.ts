@@ -7,7 +7,7 @@ import { changesTo, mergedValueOf } from '../key-value/merged-value.ts';
 export function changesOfState(state: TypedState): readonly Change[] {
   const removals = removalsOf(state.fields).map(
     ({ path, change }): Change => ({
-      path: path.map((name) => new TextDecoder().decode(name)),
+      path: path.map((name) => Buffer.from(name).toString()),
       change: { $case: 'onceSet', value: { add: [], remove: [...change.remove] } },
     }),
   );
