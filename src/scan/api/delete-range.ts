@@ -18,10 +18,11 @@ import { DeleteRequest, type GetResponse, GetResponse_State } from '../../gen/ki
 import type { StartDeleteRequest } from '../../gen/kindred/v1/operation.ts';
 import { ReadOptions } from '../../gen/kindred/v1/types.ts';
 import { microsOfTimestamp } from '../../grpc-server/protobuf-time.ts';
+import { StatusError } from '../../grpc-server/status.ts';
 import type { ForwardedOperations } from '../../key-value/forwarded-operation.ts';
 import type { OperationDependencies } from '../../key-value/operation.ts';
 import { levelMessage } from '../../key-value/request-options.ts';
-import { type OperationRun, slowerThrottle } from '../../repair/operations.ts';
+import { OperationFailedError, type OperationRun, slowerThrottle } from '../../repair/operations.ts';
 import type { FoundKey } from '../partition-scan.ts';
 import { scanStart } from '../range-scan.ts';
 import { type NamedRange, namedRange } from './named-range.ts';
@@ -78,7 +79,10 @@ export function deleteRangeOf(request: StartDeleteRequest, { node }: DeleteRange
   };
 }
 
-/** Deletes the keys in the range. Rejects if `attemptsMax` consecutive attempts fail because too few replicas respond. */
+/**
+ * Deletes the keys in the range. Rejects if the bucket is deleted, or if `attemptsMax` consecutive attempts fail because too few
+ * replicas respond.
+ */
 export async function deleteRange(
   dependencies: DeleteRangeDependencies,
   range: DeleteRange,
@@ -106,12 +110,16 @@ class RangeDeletion {
   readonly #run: OperationRun;
   readonly #responses: ScanResponses;
   readonly #throttle: Throttle;
+  /** A linearizable key can outlive its expiration time, so the scan must also list the keys that look expired. */
+  readonly #listsExpired: boolean;
+  #isBucketDeleted = false;
   readonly #counters = { keys_seen: 0, keys_deleted: 0, keys_skipped: 0, keys_left: 0 };
 
   constructor(dependencies: DeleteRangeDependencies, range: DeleteRange, run: OperationRun) {
     this.#deps = dependencies;
     this.#range = range;
     this.#run = run;
+    this.#listsExpired = range.bucket.conflictPolicy === 'linearizable';
     const { node, throttle } = dependencies;
     const options = ReadOptions.create({ omitData: true, strength: strengthMessage(readLevelOf(range)) });
     this.#responses = new ScanResponses(range.bucket, options, node);
@@ -132,7 +140,7 @@ class RangeDeletion {
           range,
           from,
           records: true,
-          withDeleted: false,
+          withDeleted: this.#listsExpired,
           read,
         });
         for await (const { found, next } of keys) {
@@ -141,6 +149,7 @@ class RangeDeletion {
             if (this.#run.signal.aborted) return;
             await Promise.all(found.slice(at, at + width).map((key) => this.#delete(key)));
           }
+          this.#requireBucket();
           this.#report(next === undefined ? 1 : fractionDone(range, next.partition, scans.partitions));
           if (next === undefined) return;
           from = next;
@@ -149,20 +158,53 @@ class RangeDeletion {
         return;
       } catch (error) {
         if (this.#run.signal.aborted) return;
+        this.#requireBucket();
         if (attempt === attemptsMax) throw error;
         await sleep(node.env.timers, retryMs, this.#run.signal);
       }
     }
   }
 
+  /**
+   * Throws once the bucket has been deleted, because the deletion must not continue in a new bucket with the same name. The name stays
+   * reserved for much longer than the time between two calls.
+   */
+  #requireBucket(): void {
+    const { name } = this.#range.bucket;
+    this.#isBucketDeleted ||= !this.#deps.node.buckets.has(name);
+    if (this.#isBucketDeleted) throw new OperationFailedError(`bucket "${name}" has been deleted`);
+  }
+
+  /** Returns `undefined` for a linearizable key that has no value. Only its leader knows whether it has expired. */
+  async #stateOf(found: FoundKey<GetResponse>): Promise<GetResponse | undefined> {
+    const listed = await this.#responses.of(found);
+    if (!this.#listsExpired || found.kind === 'read') return listed;
+    if (listed.state === GetResponse_State.STATE_ABSENT) return undefined;
+    const end = listed.versions[0]?.expireTime;
+    if (end === undefined || microsOfTimestamp(end, '') > this.#deps.node.env.clock.wallMicros())
+      return listed;
+    await this.#deps.throttle.take(1, found.recordKey.length);
+    try {
+      return await this.#responses.read(found.recordKey);
+    } catch (error) {
+      if (!(error instanceof StatusError)) throw error;
+      // The conditional delete finds out instead, and reports its own failure.
+      return listed;
+    }
+  }
+
   async #delete(found: FoundKey<GetResponse>): Promise<void> {
+    const state = await this.#stateOf(found);
+    this.#requireBucket();
+    if (state === undefined) return;
     const counters = this.#counters;
     counters.keys_seen++;
     const { dryRun, writtenBefore, bucket, level } = this.#range;
     if (dryRun) return;
     await this.#throttle.take(1, found.recordKey.length);
     if (this.#run.signal.aborted) return;
-    const { versions, context, revision } = await this.#responses.of(found);
+    this.#requireBucket();
+    const { versions, context, revision } = state;
     const isLater = ({ writtenAt }: GetResponse['versions'][number]): boolean =>
       writtenBefore !== undefined &&
       writtenAt !== undefined &&

@@ -33,6 +33,50 @@ test('a range deletion skips rewritten linearizable keys, and ignores those that
   expect(counters?.['keys_deleted']).toBeLessThan(6);
 });
 
+/** Waits for the end of an operation on n1. */
+function ended(cluster: SimulatedCluster, id = '') {
+  return cluster.eventually(async () => {
+    const { operation } = await cluster.node('n1').operations.getOperation({ id });
+    expect(operation?.state).not.toBe(LongRunning_State.STATE_RUNNING);
+    return operation;
+  });
+}
+
+test('a range deletion deletes a linearizable key that has outlived its expiration time', async () => {
+  const cluster = await SimulatedCluster.start({ buckets: [locks] });
+  await cluster.put('n1', 'locks:expired', 'v', ttl(1));
+  await cluster.put('n1', 'locks:overdue', 'v', ttl(60));
+  await cluster.delete('n1', 'locks:deleted');
+  await cluster.advance(5_000);
+  await cluster.stop(...cluster.ids);
+  await cluster.advance(60_000);
+  await cluster.start(...cluster.ids);
+  expect(await cluster.get('n1', 'locks:overdue')).toEqual(['v']);
+  const { operations } = cluster.node('n1');
+  const { operation } = await operations.startDelete({ range: { bucket: 'locks' }, wholeBucket: true });
+  const counters = (await ended(cluster, operation?.id))?.counters;
+  expect(counters).toEqual({ keys_seen: 1, keys_deleted: 1, keys_skipped: 0, keys_left: 0 });
+  expect(await cluster.get('n1', 'locks:overdue')).toEqual([]);
+});
+
+test('a range deletion does not continue in a new bucket with the same name', async () => {
+  const cluster = await SimulatedCluster.start();
+  const { admin, operations } = cluster.node('n1');
+  const keys = names(40, 'b:k');
+  const fill = async (): Promise<void> => {
+    await cluster.eventually(() => admin.createBucket({ name: 'b' }));
+    for (const key of keys) await cluster.put('n1', key, 'v');
+  };
+  await fill();
+  const request = { range: { bucket: 'b' }, wholeBucket: true, keysPerSecondMax: 1 };
+  const { operation } = await operations.startDelete(request);
+  await admin.deleteBucket({ name: 'b' });
+  await fill();
+  const end = await ended(cluster, operation?.id);
+  for (const key of keys) expect(await cluster.get('n1', key)).toEqual(['v']);
+  expect(end?.error?.message).toContain('bucket "b" has been deleted');
+});
+
 /** Returns a cluster in which only n1 and n2 have the latest value of the key, and nothing repairs n3. */
 async function withStaleReplica(key: string, options: ClusterOptions = {}): Promise<SimulatedCluster> {
   const cluster = await SimulatedCluster.start({ settings: noAntiEntropy, ...options });
