@@ -240,12 +240,37 @@ test('a recreated key survives an old touch from a third replica while the hybri
   expect([shown(state)[0], state.expiry.expiresAt]).toEqual([' count 2', 160]);
 });
 
+test.each([160, undefined])(
+  'an expired value does not join a recreated one that was touched to %s',
+  (end) => {
+    const recreated = touched(made(2, 100, 130), 2, 110, end, 110);
+    for (const old of [made(1, 10, 60), touched(made(1, 10, 30), 1, 20, 60, 20)]) {
+      const both = merged(old, recreated);
+      expect([shown(both.state)[0], both.state.expiry.expiresAt]).toEqual([' count 2', end]);
+      expect(merged(recreated, old)).toEqual(both);
+      for (const part of [old, recreated]) expect(merged(both, part).state).toBe(both.state);
+    }
+  },
+);
+
+test.each<[string, Holding, Holding]>([
+  ['that was live', made(1, 10, 60), touched(made(2, 11, 61), 2, 20, 80, 20)],
+  ['while one hybrid clock is ahead', made(1, 10, 60), touched(made(2, 11, 61), 2, 20, 80, ahead)],
+  [
+    'while all hybrid clocks are ahead',
+    made(1, 10, 60, ahead),
+    touched(made(2, 11, 61, ahead), 2, 20, undefined, ahead + 1),
+  ],
+])('a touch keeps a concurrently created value %s', (_name, one, other) => {
+  expect(shown(merged(one, other).state)[0]).toBe(' count 3');
+});
+
 /** Touches the key on a replica whose wall clock shows `at`. */
 function touched(
   held: Holding | undefined,
   replica: number,
   at: number,
-  expiresAt: number,
+  expiresAt: number | undefined,
   writtenAt: number,
 ): Holding {
   const dot = dotAt(2, replica);

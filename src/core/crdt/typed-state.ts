@@ -245,13 +245,16 @@ function deathOfHead({ lives, changedAt, expiry: { setAt, expiresAt } }: Head): 
  * but the replicas still converge.
  */
 function hasEndedBefore(
-  { fields, expiry }: TypedState,
+  state: TypedState,
   recreated: TypedState,
   clock: VectorClock,
   nextClock: VectorClock,
 ): boolean {
+  const { fields, expiry } = state;
   const next = recreated.expiry;
-  if (!next.isFirst || next.expiresAt === expiry.expiresAt) return false;
+  if (next.expiresAt === expiry.expiresAt) return false;
+  // The new value has been touched, deleted or started over while the replica with the old state was unreachable.
+  if (!next.isFirst) return hasExpiredBefore(state, next) && areUnrelated(clock, nextClock);
   const isSetLater = (expiry.isFirst ? next.setAt : createdAt(recreated)) > expiry.setAt;
   // A deletion has only a hybrid timestamp, which can't be compared with `setAt`. Use the vector clocks
   // instead to check that the deleted state hasn't seen the recreated one.
@@ -260,6 +263,16 @@ function hasEndedBefore(
   // The timestamp of a touch may be in the future. Even so, the touch must not apply to a value that shares
   // no history with the touched state.
   return isSetLater || (!expiry.isFirst && areUnrelated(clock, nextClock));
+}
+
+/**
+ * Returns true if the state had expired when `next` was set. A hybrid timestamp outside of its state's lifetime comes from a clock
+ * that is ahead, so it proves nothing.
+ */
+function hasExpiredBefore({ fields, changedAt, expiry }: TypedState, next: StateExpiry): boolean {
+  const end = expiry.expiresAt;
+  if (end === undefined || end > next.setAt || changedAt >= end) return false;
+  return next.setAt < (next.expiresAt ?? Number.POSITIVE_INFINITY) && fields.some(exists);
 }
 
 /**
