@@ -15,6 +15,15 @@ export interface ConfirmAbsenceDependencies extends Pick<CoordinatorParts, 'env'
   readonly repairs: Pick<Repairs, 'catchUp'>;
 }
 
+export type CatchUpReason = 'corrupt' | 'context-not-reached' | 'may-be-stale' | 'unconfirmed';
+
+/** Returns true if a write that failed for this reason may succeed once the local replica has read the others. */
+export function needsCatchUp(why: string): why is CatchUpReason {
+  return (
+    why === 'corrupt' || why === 'context-not-reached' || why === 'may-be-stale' || why === 'unconfirmed'
+  );
+}
+
 /**
  * Catches up with a quorum, or rejects with OperationError. An update that doesn't need a quorum of replicas must stay available without
  * one, so it waits for only half of its time and then proceeds anyway.
@@ -34,4 +43,14 @@ export async function confirmAbsence(
   if (repaired.hasQuorum || !needsQuorum || !lists.isCurrent(placed)) return repaired;
   const rejected = { kind: 'rejected', why: 'may-be-stale', record: undefined } as const;
   throw new OperationError(failureOfWrite(rejected, operation.bucket));
+}
+
+/** Like `confirmAbsence`, but for a write that depends on the local value. A level below a majority accepts a stale value. */
+export async function confirmValue(
+  dependencies: ConfirmAbsenceDependencies,
+  operation: WriteOperation,
+  plan: WritePlan,
+): Promise<RepairOutcome> {
+  if (!areMajorities(plan.groups)) return { restorable: false, isLost: false, hasQuorum: false };
+  return await confirmAbsence(dependencies, operation, plan);
 }

@@ -15,7 +15,7 @@ import type { SharedWait } from '../core/shared-wait.ts';
 import type { Deadlines } from '../env/deadlines.ts';
 import { type CoordinatedWrite, failureOfWrite, type WrittenVersion } from '../replica/core/write-outcome.ts';
 import { EngineError } from '../storage/engine.ts';
-import { confirmAbsence } from './confirm-absence.ts';
+import { type CatchUpReason, confirmAbsence, confirmValue, needsCatchUp } from './confirm-absence.ts';
 import { type FallbackNode, WriteCore, writeFailure } from './core/write-core.ts';
 import type { DiskBypass } from './disk-bypass.ts';
 import type { WriteOperation, WriteResult } from './operation.ts';
@@ -172,9 +172,8 @@ export class ReplicatedWrite {
       return;
     }
     const why = outcome.kind === 'rejected' ? outcome.why : outcome.kind;
-    const mayCatchUp = why === 'corrupt' || why === 'context-not-reached' || why === 'may-be-stale';
-    const made = repaired === undefined && mayCatchUp ? this.#catchUp(why) : this.#reject(outcome, stored);
-    made.catch((error) => this.#fail(error));
+    if (repaired === undefined && needsCatchUp(why)) this.#catchUp(why).catch((error) => this.#fail(error));
+    else this.#reject(outcome, stored).catch((error) => this.#fail(error));
   }
 
   /**
@@ -183,10 +182,11 @@ export class ReplicatedWrite {
    * replicas respond, the record stays corrupt, because their records might lack acknowledged writes. The
    * write starts from an empty record only if none of the responding replicas has a record.
    */
-  async #catchUp(why: 'corrupt' | 'context-not-reached' | 'may-be-stale'): Promise<void> {
+  async #catchUp(why: CatchUpReason): Promise<void> {
     this.#state = 'waiting';
     this.#checkDiskLater();
     if (why === 'may-be-stale') this.#make(await confirmAbsence(this.#deps, this.#operation, this.#plan));
+    else if (why === 'unconfirmed') this.#make(await confirmValue(this.#deps, this.#operation, this.#plan));
     else this.#make(await this.#deps.repairs.catchUp(this.#operation, why !== 'corrupt'));
   }
 

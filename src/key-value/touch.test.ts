@@ -10,6 +10,7 @@ import {
 import { addSibling, dataOf, key, text } from '../../test/support/services/key-value.ts';
 import { OperationError } from '../core/failure.ts';
 import { replicaId } from '../core/identity.ts';
+import { WriteOutcome } from '../gen/kindred/v1/types.ts';
 
 let port: ClientPort;
 let clients: Clients;
@@ -96,7 +97,7 @@ test('a retried touch is applied once, even if the key has changed', async () =>
   const { dot } = await keyValue.getWriteOutcome({ key, requestId: options.requestId });
   await keyValue.put({ key, value: text('y') });
   // A replica remembers a request ID for longer than it keeps the version.
-  const written = { replica: replicaId(1), epoch: 1, counter: Number(dot?.counter) };
+  const written = { replica: replicaId(7), epoch: 1, counter: Number(dot?.counter) };
   port.coordination.findWrite = async () => ({ kind: 'applied', dot: written });
   expect(await touch()).toMatchObject({ applied: true, report: { replayed: true } });
   const got = await keyValue.get({ key });
@@ -106,7 +107,11 @@ test('a retried touch is applied once, even if the key has changed', async () =>
   port.coordination.before = (_, kind) => {
     if (kind === 'read') throw new OperationError({ kind: 'not-enough-replicas', required: 2, alive: 1 });
   };
-  expect(await touch()).toMatchObject({ applied: true, report: { replayed: true } });
+  // Without a quorum, the first attempt may be on only one replica.
+  const failure = await failureOf((call) =>
+    keyValue.touch({ key, expiry: { $case: 'never', value: true }, options }, call),
+  );
+  expect(failure.detail?.writeOutcome).toBe(WriteOutcome.WRITE_OUTCOME_UNKNOWN);
 });
 
 test('forwards a touch as a single operation', async () => {

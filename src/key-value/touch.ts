@@ -113,7 +113,12 @@ export const touch: ClientOperation<'touch'> = {
         } else {
           const intent: WriteIntent = {
             value: state.version.value,
-            causality: { kind: 'context', context: context ?? seen, exact: true },
+            // The copy must be later than its original, even if the caller's context is older.
+            causality: {
+              kind: 'context',
+              context: { ...(context ?? seen), writtenAt: seen.writtenAt },
+              exact: true,
+            },
             expiry,
             requestId,
             startByMicros: options?.startByMicros,
@@ -190,7 +195,7 @@ async function touchCrdt(
 
 /**
  * Returns the response to a retried touch, or `undefined` if no replica has seen its request ID. The touch of a CRDT must be
- * replicated again, because its first attempt may not have reached enough replicas.
+ * replicated again, because its first attempt may not have reached enough replicas. Rejects with OperationError.
  */
 async function replayedTouch(
   { bucket, recordKey, strength, deadlineMs, span }: WriteOperation,
@@ -211,10 +216,11 @@ async function replayedTouch(
   };
   const found = await coordination.findWrite(read, requestId);
   if (found.kind === 'not-seen') return undefined;
-  // This read also triggers read repair, which propagates the original write if it reached only one replica.
-  const current = await readAfterFound(coordination, { ...read, deadlineMs });
-  if (hasLiveState(current?.record, env.clock.wallMicros())) return 'replicate-again';
-  const latest = contextOf(current?.record).writtenAt;
+  // The first attempt may have reached only one replica. This read returns only after read repair has copied it to a quorum.
+  const minContext = contextAfterWrite(emptyContext, found.dot, 0);
+  const current = await coordination.read({ ...read, minContext, deadlineMs }).catch(withUnknownOutcome);
+  if (hasLiveState(current.record, env.clock.wallMicros())) return 'replicate-again';
+  const latest = contextOf(current.record).writtenAt;
   metrics.replayedWrites.add();
   return {
     applied: true,
@@ -227,11 +233,21 @@ async function replayedTouch(
       hinted: 0,
       synced: 0,
       replayed: true,
-      coordinator: current?.report.coordinator ?? '',
+      coordinator: current.report.coordinator,
       topologyEpoch: mapVersion(),
       region: strength.region,
     },
   };
+}
+
+/** Turns the failure of a read into that of a touch which some replica has stored. */
+function withUnknownOutcome(error: unknown): never {
+  if (!(error instanceof OperationError)) throw error;
+  const { failure } = error;
+  if ('outcome' in failure) throw new OperationError({ ...failure, outcome: 'unknown' });
+  if (!('required' in failure)) throw error;
+  const shortfall = { answered: 0, failures: [], ...failure };
+  throw new OperationError({ ...shortfall, kind: 'replica-failure', outcome: 'unknown' });
 }
 
 /** Returns the level for a touch's read. It is at least a quorum, because a touch writes back the value that it reads. */

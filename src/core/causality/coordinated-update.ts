@@ -9,7 +9,7 @@
  * every region (`crdtTouchLevelOf`), so any quorum can confirm the expiry.
  */
 
-import { type Change, liveSizeOf } from '../crdt/fields.ts';
+import { type Change, keepsOldExtremum, liveSizeOf } from '../crdt/fields.ts';
 import type { KnownUpdate } from '../crdt/known-update.ts';
 import { withoutRemovedCounters } from '../crdt/removed-counters.ts';
 import {
@@ -24,7 +24,9 @@ import {
   type AppliedUpdate,
   type AppliedWrite,
   decideWrite,
+  isUnconfirmed,
   latestWrittenAt,
+  typeMismatch,
   type WriteDecision,
   type WriteIntent,
   type WriteRules,
@@ -120,8 +122,7 @@ export function decideUpdate(
       return { kind: 'rejected', why: 'context-not-reached' };
     return { kind: 'replayed', record: local, dot: attempt, context: contextOf(local) };
   }
-  if (local?.versions.some((version) => isLive(version, rules.nowMicros)))
-    return { kind: 'rejected', why: 'type-mismatch' };
+  if (local?.versions.some((version) => isLive(version, rules.nowMicros))) return typeMismatch(rules);
 
   const known = local?.clock ?? emptyClock;
   const removes = changes.some(removesSeen);
@@ -140,6 +141,9 @@ export function decideUpdate(
   // nothing here, so a write below QUORUM can proceed if no quorum responds.
   if (!isTouch && rules.mayCatchUp === true && startsLifetime(state, rules.nowMicros))
     return { kind: 'rejected', why: 'may-be-stale' };
+  // The old number would get the update's dot, so it would come back if this replica has missed its removal.
+  if (isUnconfirmed(rules) && changes.some((change) => keepsOldExtremum(state?.fields ?? [], change)))
+    return { kind: 'rejected', why: 'unconfirmed' };
 
   const actor = coordinatingActor(local?.clock, closureOf(seen), rules.own);
   const dot: Dot = { replica: actor.replica, epoch: actor.epoch, counter: counterOf(known, actor) + 1 };

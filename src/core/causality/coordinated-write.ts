@@ -14,6 +14,7 @@ import {
   isClosed,
   joinClocks,
   type OwnReplica,
+  timeMicrosMax,
   type VectorClock,
 } from './clocks.ts';
 import { hasClosed } from './closed-epochs.ts';
@@ -44,7 +45,7 @@ export type Causality =
       readonly context: CausalContext;
       /**
        * If true, the write is rejected when this replica has a version that the context doesn't cover. A touch sets this flag so
-       * that it never rewrites a stale value.
+       * that it never rewrites a stale value. In a last-write-wins bucket, the write is also backdated (see `copiedAt`).
        */
       readonly exact: boolean;
     }
@@ -112,6 +113,9 @@ export type WriteDecision =
        *   actor's earlier writes. Leaving it out would turn the version into a sibling of the write that was meant to supersede it.
        *
        * `may-be-stale` means that this replica must try to catch up before it creates a CRDT or backdates a write.
+       *
+       * `unconfirmed` means that the result depends on a value that an acknowledged write may have replaced. The replica must catch
+       * up if the write's level requires a majority. It can't catch up twice, so the other two reasons take precedence.
        */
       readonly why:
         | 'key-exists'
@@ -122,7 +126,8 @@ export type WriteDecision =
         | 'request-id-reused'
         | 'late'
         | 'context-not-reached'
-        | 'may-be-stale';
+        | 'may-be-stale'
+        | 'unconfirmed';
     };
 
 export interface WriteRules {
@@ -183,7 +188,7 @@ export function decideWrite(
   ) {
     return { kind: 'rejected', why: 'key-exists' };
   }
-  if (isTyped && value !== undefined) return { kind: 'rejected', why: 'type-mismatch' };
+  if (isTyped && value !== undefined) return typeMismatch(rules);
   // The put would erase a CRDT that only looks expired if this replica has missed a touch.
   if (value !== undefined && rules.hasQuorum !== true && isExpiredState(local?.state, rules.nowMicros))
     return { kind: 'rejected', why: 'context-not-reached' };
@@ -203,8 +208,9 @@ export function decideWrite(
     return { kind: 'rejected', why: 'context-not-reached' };
   const isDatedBack = lastWriteWins && intent.keepsLater === true;
   // Timestamps can't order two backdated writes, so this replica must know about an earlier one.
-  if (isDatedBack && rules.mayCatchUp === true && rules.hasQuorum !== true)
-    return { kind: 'rejected', why: 'may-be-stale' };
+  if (isDatedBack && isUnconfirmed(rules)) return { kind: 'rejected', why: 'may-be-stale' };
+  if (intent.expiry.kind === 'keep' && causality.kind === 'blind' && isUnconfirmed(rules))
+    return { kind: 'rejected', why: 'unconfirmed' };
   const hasSeen = (dot: Dot): boolean => contextCovers(seen, dot);
   const superseded = held.filter((version) => hasSeenRequest(version, held, rules.requests, hasSeen));
   if (causality.kind === 'context' && causality.exact && superseded.length < held.length) {
@@ -226,7 +232,9 @@ export function decideWrite(
   const dot: Dot = { replica: actor.replica, epoch: actor.epoch, counter };
   const writtenAt = isDatedBack
     ? backdated(seen, held, intent, rules)
-    : rules.tick(latestWrittenAt(seen, local));
+    : lastWriteWins && causality.kind === 'context' && causality.exact
+      ? copiedAt(latestWrittenAt(seen, local), rules)
+      : rules.tick(latestWrittenAt(seen, local));
   if (writtenAt > (intent.startByMicros ?? writtenAt)) return { kind: 'rejected', why: 'late' };
   const version: Version = {
     dot,
@@ -253,7 +261,26 @@ export function decideWrite(
   };
 }
 
-const emptyContextAgeMicros = 10 * 60 * 1_000_000;
+/** Returns true if this replica may have missed acknowledged writes, and can still read the other replicas. */
+export function isUnconfirmed({ mayCatchUp, hasQuorum }: WriteRules): boolean {
+  return mayCatchUp === true && hasQuorum !== true;
+}
+
+/** Rejects a write that doesn't fit the local value, unless this replica may have missed the deletion of that value. */
+export function typeMismatch(rules: WriteRules): WriteDecision {
+  return { kind: 'rejected', why: isUnconfirmed(rules) ? 'unconfirmed' : 'type-mismatch' };
+}
+
+/** A timestamp of this age precedes every write that is still in flight. */
+const backdatingMicros = 10 * 60 * 1_000_000;
+
+/**
+ * Returns the timestamp of a touch under last-write-wins. A touch copies the value that it has read, so it must lose to a concurrent
+ * put or delete. The timestamp still follows the clock, because garbage collection derives the value's TTL from it.
+ */
+function copiedAt(latest: number, { nowMicros }: WriteRules): number {
+  return Math.min(timeMicrosMax, Math.max(latest + 1, nowMicros - backdatingMicros));
+}
 
 /**
  * Returns the timestamp of a write with `keepsLater`. An empty context has no timestamp to follow. A value that was dated 1970 would
@@ -268,7 +295,7 @@ function backdated(
   { nowMicros }: WriteRules,
 ): number {
   const isFirstValue = value !== undefined && seen.writtenAt === 0;
-  const writtenAt = isFirstValue ? Math.max(1, nowMicros - emptyContextAgeMicros) : seen.writtenAt + 1;
+  const writtenAt = isFirstValue ? Math.max(1, nowMicros - backdatingMicros) : seen.writtenAt + 1;
   if (last === undefined || last.writtenAt <= seen.writtenAt) return writtenAt;
   return isFirstValue && !isLive(last, nowMicros) ? writtenAt : Math.min(writtenAt, last.writtenAt - 1);
 }

@@ -110,8 +110,17 @@ export function changeFields(fields: Fields, change: Change, write: Write): Fiel
   return fields.toSpliced(at, before === found ? 1 : 0, changed);
 }
 
+/** Returns true if the change offers a number to a maximum or minimum that already has a better one. */
+export function keepsOldExtremum(fields: Fields, change: Change): boolean {
+  if (change.type !== 'atLeast' && change.type !== 'atMost') return false;
+  const found = fields[positionOf(fields, change)];
+  if (found === undefined || !isSameField(found, change)) return false;
+  const held = typeOf(found).valueOf(found.state) as bigint;
+  return change.type === 'atLeast' ? held > change.change : held < change.change;
+}
+
 /** Returns the index at which a field belongs. It uses binary search, because an import changes thousands of fields at once. */
-function positionOf(fields: Fields, target: Field): number {
+function positionOf(fields: Fields, target: Pick<Field, 'path' | 'type'>): number {
   let low = 0;
   let high = fields.length;
   while (low < high) {

@@ -137,6 +137,7 @@ function failureOfRejection(
     }
     case 'context-not-reached':
     case 'may-be-stale':
+    case 'unconfirmed':
       return { kind: 'context-not-reached', required: 1, alive: 1, answered: 1, failures: [] };
     case 'late':
       return { kind: why };

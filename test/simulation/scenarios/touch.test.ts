@@ -1,6 +1,7 @@
 /** A touch reports `applied` only if the key has the requested expiry afterward. */
 
 import { expect, test } from 'vitest';
+import { WriteOutcome } from '../../../src/gen/kindred/v1/types.ts';
 import { at, increment, keyOf, ttl } from './harness/requests.ts';
 import { SimulatedCluster } from './harness/simulated-cluster.ts';
 
@@ -62,4 +63,48 @@ test('a slow touch is applied if no update has started the counter over', async 
   held.release();
   expect((await touching).applied).toBe(true);
   expect(await add('n2', 60)).toBe('2');
+});
+
+test('under last-write-wins, a touch loses to a concurrent put or delete, but not to an earlier touch', async () => {
+  const cluster = await SimulatedCluster.start({ buckets, settings });
+  for (const name of ['latest:put', 'latest:delete', 'latest:touch'])
+    await cluster.put('n1', name, 'old', { ...ttl(5), ...at('all') });
+  // The writes of n2 stay in flight while n1 and n3 serve the touches.
+  const held = cluster.hold(
+    ({ from, to, call }) =>
+      (from === 'n2' && call.$case === 'merge') || (to === 'n2' && call.$case === 'read'),
+  );
+  const writes = [cluster.put('n2', 'latest:put', 'new'), cluster.delete('n2', 'latest:delete')];
+  await cluster.advance(100);
+  for (const name of ['latest:put', 'latest:delete'])
+    await cluster.node('n1').keyValue.touch({ key: keyOf(name), ...ttl(60) });
+  held.release();
+  await Promise.all(writes);
+  expect(await cluster.get('n3', 'latest:put', at('all'))).toEqual(['new']);
+  expect(await cluster.get('n3', 'latest:delete', at('all'))).toEqual([]);
+
+  for (const [index, via] of ['n1', 'n3', 'n2', 'n1'].entries()) {
+    await cluster.node(via).keyValue.touch({ key: keyOf('latest:touch'), ...ttl(10 * (index + 1)) });
+    await cluster.advance(9_000 * (index + 1));
+    expect(await cluster.get('n3', 'latest:touch')).toEqual(['old']);
+  }
+});
+
+test.for(['value', 'counter'])('a retried touch of a %s succeeds only once a quorum has it', async (kind) => {
+  const cluster = await SimulatedCluster.start({ settings });
+  const key = keyOf('k');
+  const { keyValue } = cluster.node('n1');
+  if (kind === 'value') await cluster.put('n1', 'k', '1', { ...ttl(60), ...at('all') });
+  else await keyValue.update({ key, changes: increment(), ttl: { seconds: 60 }, ...at('all') });
+  const touch = { key, ...ttl(3_600), options: { requestId: Buffer.alloc(16, 1) } };
+  const held = cluster.hold(({ from, call }) => from === 'n1' && call.$case === 'merge');
+  for (const _attempt of [1, 2])
+    await expect(keyValue.touch(touch)).rejects.toMatchObject({
+      detail: { writeOutcome: WriteOutcome.WRITE_OUTCOME_UNKNOWN },
+    });
+  held.release();
+  expect((await cluster.node('n2').keyValue.touch(touch)).applied).toBe(true);
+  await cluster.kill('n1');
+  await cluster.advance(60_000);
+  expect(await cluster.get('n3', 'k')).toEqual(['1']);
 });
