@@ -4,6 +4,7 @@ import { callbackify, promisify } from 'node:util';
 import { Session, type SessionData, Store } from 'express-session';
 import { checkAdapterOptions } from './adapter-options.ts';
 import type { Client } from './client.ts';
+import type { Context } from './context.ts';
 import { InvalidArgument, KindredError } from './error.ts';
 import type { KeyState } from './found-key.ts';
 import { bucketOf } from './group.ts';
@@ -16,6 +17,7 @@ import {
   mergeSessions,
   replaceSession,
 } from './session-attributes.ts';
+import { cookieOf, hasSameLifetime } from './session-cookie.ts';
 import { isSuccessorsKey, SessionSuccessors } from './session-successors.ts';
 import { deletion, type UpdateFunction, type UpdateOptions } from './update.ts';
 import type { Value } from './value.ts';
@@ -44,6 +46,8 @@ interface Loaded {
   attributes: Attributes;
   /** The attributes that changed in a save that is still running or has failed. */
   readonly unsaved: Set<string>;
+  /** The context of the read that loaded the session, if there was one. */
+  readonly context?: Context | undefined;
 }
 
 /**
@@ -92,14 +96,14 @@ export class KindredStore extends Store {
 
   override createSession(...args: Parameters<Store['createSession']>): Session & SessionData {
     const session = super.createSession(...args);
-    return this.#track(session.id, session);
+    return this.#track(session.id, session, this.#loaded.get(args[1])?.context);
   }
 
   override get(id: string, callback: Callback<SessionData | null>): void {
     finish(callback, async () => {
       const found = await this.#client.get(this.#bucket, this.#prefix + id, everyVersion);
       const session = sessionOf(found);
-      return session === undefined ? null : this.#track(id, session);
+      return session === undefined ? null : this.#track(id, session, found.context);
     });
   }
 
@@ -125,13 +129,11 @@ export class KindredStore extends Store {
     finish(callback, async () => {
       const ttlMs = this.#ttlMsOf(session);
       if (ttlMs <= 0) return await this.#logOut(id);
-      try {
-        await this.#client.touch(this.#bucket, this.#prefix + id, { ttlMs });
-      } catch (error) {
-        if (!((error instanceof KindredError && error.reason === 'CONFLICT') || wasOvertaken(error)))
-          throw error;
-        await this.#updateWithRetries(id, (current) => current ?? deletion, { resolver, ttlMs });
-      }
+      const loaded = this.#loaded.get(session);
+      if (loaded?.id !== id) return await this.#setTtl(id, ttlMs);
+      if (await this.#tryTouch(id, ttlMs, loaded.context)) return;
+      const stored = sessionOf(await this.#client.get(this.#bucket, this.#prefix + id, everyVersion));
+      await this.#setTtl(id, this.#changedTtlMs(loaded, stored) ?? ttlMs);
     });
   }
 
@@ -180,8 +182,8 @@ export class KindredStore extends Store {
     });
   }
 
-  #track<Data extends SessionData>(id: string, session: Data): Data {
-    this.#loaded.set(session, { id, attributes: attributesOf(session), unsaved: new Set() });
+  #track<Data extends SessionData>(id: string, session: Data, context: Context | undefined): Data {
+    this.#loaded.set(session, { id, attributes: attributesOf(session), unsaved: new Set(), context });
     return session;
   }
 
@@ -254,8 +256,33 @@ export class KindredStore extends Store {
       await this.#checkBucket();
       return current && changeSession(current, attributes, names);
     };
-    await this.#updateWithRetries(loaded.id, change, { resolver, ttlMs });
+    const stored = await this.#updateWithRetries(loaded.id, change, { resolver, ttlMs });
     loaded.unsaved.clear();
+    const changedTtlMs = this.#changedTtlMs(loaded, stored?.json<SessionData>());
+    if (changedTtlMs !== undefined) await this.#setTtl(loaded.id, changedTtlMs);
+  }
+
+  /** Returns the session's new TTL if a concurrent request has changed the lifetime of its cookie. */
+  #changedTtlMs({ attributes }: Loaded, stored: SessionData | undefined): number | undefined {
+    if (!stored?.cookie || hasSameLifetime(cookieOf(attributes), stored.cookie)) return undefined;
+    const ttlMs = stored.cookie.expires ? (stored.cookie.originalMaxAge ?? 0) : this.#ttlMs;
+    return ttlMs > 0 ? ttlMs : undefined;
+  }
+
+  async #setTtl(id: string, ttlMs: number): Promise<void> {
+    if (await this.#tryTouch(id, ttlMs)) return;
+    await this.#updateWithRetries(id, (current) => current ?? deletion, { resolver, ttlMs });
+  }
+
+  /** Returns false if the session has siblings, or has been written since the context. */
+  async #tryTouch(id: string, ttlMs: number, context?: Context): Promise<boolean> {
+    try {
+      await this.#client.touch(this.#bucket, this.#prefix + id, { ttlMs, context });
+      return true;
+    } catch (error) {
+      if ((error instanceof KindredError && error.reason === 'CONFLICT') || wasOvertaken(error)) return false;
+      throw error;
+    }
   }
 
   async #warnOfWrongBucket(): Promise<void> {

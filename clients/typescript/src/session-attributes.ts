@@ -6,6 +6,7 @@
  * count as replacing the whole session.
  */
 
+import { cookieOf, isSameCookie } from './session-cookie.ts';
 import { Value } from './value.ts';
 
 /** The JSON text of each attribute, by name. */
@@ -30,8 +31,10 @@ export function attributesOf(session: object): Attributes {
 
 /** Returns the names of the attributes that were added, changed or removed. */
 export function changedNames(before: Attributes, after: Attributes): string[] {
-  return [...new Set([...before.keys(), ...after.keys()])].filter(
-    (name) => before.get(name) !== after.get(name),
+  return [...new Set([...before.keys(), ...after.keys()])].filter((name) =>
+    name === 'cookie'
+      ? !isSameCookie(cookieOf(before), cookieOf(after))
+      : before.get(name) !== after.get(name),
   );
 }
 

@@ -60,6 +60,11 @@ async function startSite(options: Partial<KindredStoreOptions>, cookie: CookieOp
       if (request.query['pause'] === 'after') await pause();
       response.send(Object.assign(request.session, { user }).id);
     })
+    .get('/remember/:hours', (request, response) => {
+      request.session.user = 'remembered';
+      request.session.cookie.maxAge = Number(request.params.hours) * hourMs;
+      response.send('hello');
+    })
     .get('/theme{/:theme}', (request, response) => {
       if (request.params.theme === undefined) delete request.session.theme;
       else request.session.theme = request.params.theme;
@@ -178,6 +183,27 @@ describe.each(['default', 'linearizable'])('in the bucket %s', (bucket) => {
     await request;
     const saved = await get(await ann('/id'));
     expect([saved?.user, saved?.theme]).toEqual(['anna', theme]);
+  });
+
+  test.each([
+    ['saves', '/theme/dark', 100],
+    ['saves', '/theme/dark', 0.1],
+    ['touches', '/user', 100],
+    ['touches', '/user', 0.1],
+  ])('a request that %s the session at %s keeps a concurrent maxAge of %d hours', async (_, path, hours) => {
+    const { logIn, slow, get } = await startSite({ bucket });
+    const ann = await logIn('ann');
+    const id = await ann('/id');
+    const request = ann(`${path}?waits`);
+    await slow.entered.promise;
+    await ann(`/remember/${hours}`);
+    const expiresHours = async (): Promise<number> =>
+      ((await get(id))?.cookie.expires?.getTime() ?? Number.NaN) / hourMs;
+    const before = await expiresHours();
+    slow.released.resolve();
+    await request;
+    expect(((await get(id))?.cookie.originalMaxAge ?? 0) / hourMs).toBeCloseTo(hours, 1);
+    expect(await expiresHours()).toBeCloseTo(before, 0);
   });
 
   test('a second save sends only what changed since the first', async () => {
