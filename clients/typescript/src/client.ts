@@ -522,7 +522,8 @@ export class Client {
         return this.#keyCalls.run('update', bucket, key, requestId, options, build, (response) => response);
       },
       read: async () => {
-        const build = () => this.#requests.get(bucket, key, options.read ?? {});
+        // With `omitData`, the server returns an empty CRDT, so a counter would read as 0.
+        const build = () => this.#requests.get(bucket, key, { ...options.read, omitData: false });
         return this.#keyCalls.run('get', bucket, key, undefined, options, build, storedCrdtOf);
       },
     };

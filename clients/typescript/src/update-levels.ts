@@ -20,11 +20,13 @@ export class UpdateLevels {
 
   /** With regions, reads at the client's or the bucket's default level, and reads again if that was less than a majority. */
   async read(
-    options: GetOptions,
+    given: GetOptions,
     write: Level,
     get: (options: GetOptions) => Promise<GetResult>,
   ): Promise<GetResult> {
-    if (options.consistency !== undefined || options.replicas !== undefined) return await get(options);
+    if (given.consistency !== undefined || given.replicas !== undefined) return await get(given);
+    // The client's default fallback levels would accept less than a majority.
+    const options = { ...given, fallback: given.fallback ?? [] };
     if (isLocal(write)) return await get({ ...options, consistency: 'LOCAL_QUORUM' });
     let failure: KindredError | undefined;
     if (!this.#hasRegions) {

@@ -103,6 +103,9 @@ const lostRace: ReadonlySet<ErrorReason> = new Set([
 /** Read options that override the client's defaults. An update must read the data of every version that it will supersede. */
 const whole = { onConflict: 'RETURN_ALL', omitData: false } as const;
 
+/** With less time than this left, an update that has lost a race gives up, because its next write would end with an unknown outcome. */
+const retryMsMin = 25;
+
 class Update {
   readonly #key: KeyOperations;
   readonly #options: UpdateSettings;
@@ -120,21 +123,29 @@ class Update {
   }
 
   async run(change: UpdateFunction): Promise<UpdateResult> {
+    let lost: ConflictError | undefined;
     for (;;) {
-      const found = await this.#read(this.#options.read?.minContext);
+      let found: GetResult;
+      try {
+        found = await this.#read(this.#options.read?.minContext);
+      } catch (error) {
+        throw lost !== undefined && isTimeout(error) ? lost : error;
+      }
       const current = await this.#current(found);
       const changed = await change(current);
       if (changed === undefined) {
         return { value: current, context: found.context, versionsHeld: versionsOf(found).length };
       }
       const value = changed === deletion ? undefined : Value.of(changed);
+      if (lost !== undefined && this.#deadlineMs - performance.now() < retryMsMin) throw lost;
       this.#attempts += 1;
       let written: WriteResult;
       try {
         written = await this.#write(value, found.context, this.#expiry(found));
       } catch (error) {
         if (!isLostRace(error) && !isFinalConflict(error, found)) throw error;
-        if (this.#attempts >= this.#attemptsMax || !(await this.#pause())) throw this.#lost(found, error);
+        lost = this.#lost(found, error);
+        if (this.#attempts >= this.#attemptsMax || !(await this.#pause())) throw lost;
         continue;
       }
       return await this.#resolveSiblings(value, written);
@@ -195,7 +206,7 @@ class Update {
     try {
       return await step();
     } catch (error) {
-      if (error instanceof KindredError && error.code === 'DEADLINE_EXCEEDED') return undefined;
+      if (isTimeout(error)) return undefined;
       const problem = error instanceof Error ? error.message : String(error);
       throw new ConflictError(
         `the value was written, but its siblings could not be resolved: ${problem}`,
@@ -279,6 +290,10 @@ function keptExpiry(found: GetResult): Expiry {
   return found.revision === undefined && Number.isFinite(latest)
     ? { expireTime: new Date(latest) }
     : { keepExpiry: true };
+}
+
+function isTimeout(error: unknown): boolean {
+  return error instanceof KindredError && error.code === 'DEADLINE_EXCEEDED';
 }
 
 function isLostRace(error: unknown): boolean {

@@ -62,6 +62,18 @@ test('a counter combines simultaneous additions, and those made during a call', 
   expect(() => visits.add(0.5)).toThrow(RangeError);
 });
 
+test("a read asks for the data, regardless of the client's defaults", async () => {
+  const server = await node({
+    get: ({ options }) =>
+      GetResponse.fromPartial({
+        state: 1,
+        versions: [{ body: { $case: 'merged', value: options?.omitData ? {} : { count: '7' } } }],
+      }),
+  });
+  const client = clientOf([server], { read: { omitData: true } });
+  expect(await client.counter('b', 'visits').value()).toBe(7n);
+});
+
 test('a failed addition that nobody awaits is not an unhandled rejection', async () => {
   const unhandled = vi.fn();
   process.on('unhandledRejection', unhandled);

@@ -1,4 +1,4 @@
-import { describe, expect, test } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
 import type { GetRequest } from '../src/gen/kindred/v1/kv.ts';
 import { ConflictMode } from '../src/gen/kindred/v1/types.ts';
 import {
@@ -40,13 +40,13 @@ describe('an update', () => {
       put: () => stored(),
     });
     const client = clientOf([full], {
-      read: { onConflict: 'PICK_LATEST', omitData: true, consistency: 'ONE' },
+      read: { onConflict: 'PICK_LATEST', omitData: true, consistency: 'TWO', fallback: ['ONE'] },
     });
     await client.update('b', 'k', () => 'ours');
     await client.session().update('b', 'k', () => 'ours');
     expect(requests.map(({ options }) => options)).toMatchObject([
-      { onConflict: ConflictMode.CONFLICT_MODE_RETURN_ALL, omitData: false },
-      { onConflict: ConflictMode.CONFLICT_MODE_RETURN_ALL, omitData: false },
+      { onConflict: ConflictMode.CONFLICT_MODE_RETURN_ALL, omitData: false, fallback: [] },
+      { onConflict: ConflictMode.CONFLICT_MODE_RETURN_ALL, omitData: false, fallback: [] },
     ]);
   });
 
@@ -208,6 +208,32 @@ describe('an update', () => {
     expect(error).toMatchObject({ outcome: 'NOT_APPLIED', attempts: 2 });
     expect((error as ConflictError).versions).toHaveLength(1);
     expect((error as Error).cause).toMatchObject({ reason: 'TOO_MANY_SIBLINGS' });
+  });
+
+  test.each(['during', 'after'])('reports its lost race if time runs out %s the next read', async (when) => {
+    using now = vi.spyOn(performance, 'now').mockReturnValue(0);
+    const key = new MemoryKey();
+    const timeout = new KindredError('no response', {
+      ...rejection('BUCKET_UNKNOWN', 'UNKNOWN'),
+      code: 'DEADLINE_EXCEEDED',
+      detail: undefined,
+    });
+    const get = key.get.bind(key);
+    key.beforeWrite = () => {
+      key.beforeWrite = () => {
+        throw timeout;
+      };
+      key.get = (options) => {
+        now.mockReturnValue(119_999);
+        return when === 'during' ? Promise.reject(timeout) : get(options);
+      };
+      throw rejection('TOO_MANY_SIBLINGS', 'NOT_APPLIED');
+    };
+    await expect(update(key, () => 'ours')).rejects.toMatchObject({
+      name: 'ConflictError',
+      outcome: 'NOT_APPLIED',
+      attempts: 1,
+    });
   });
 
   test('reports APPLIED if the resolver throws after the write', async () => {
