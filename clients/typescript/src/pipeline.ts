@@ -120,7 +120,7 @@ export class Pipeline {
     );
   }
 
-  /** Stores a value, like `Client.put`. */
+  /** Stores a value, like `Client.put`. Buffers aren't copied, so don't change them until the put completes. */
   async put(bucket: string, key: Key, content: ValueLike, options: PutOptions = {}): Promise<WriteResult> {
     checkOptions(options, shapes.put, true);
     const requestId = options.requestId ?? newRequestId();
