@@ -21,7 +21,7 @@ from django.core.cache import CacheKeyWarning, cache, caches
 from django.core.exceptions import ImproperlyConfigured
 from django.test import SimpleTestCase, override_settings
 
-from kindred import Bucket, Client, ConflictError, Found, KindredError, Outcome
+from kindred import Bucket, Client, ConflictError, DeletePrefixResult, Found, KindredError, Outcome
 from kindred._blocking import Connections
 from kindred._failure import Failure
 from kindred._steps import Call
@@ -89,6 +89,16 @@ class CacheTests(SimpleTestCase):
             client.put("django", "order/1", "paid")
             cache.clear()
             self.assertIsInstance(client.get("django", "order/1"), Found)
+
+    def test_clear_deletes_the_keys_that_the_range_deletion_skips(self):
+        def skip_the_key(*_):
+            yield from ()
+            return DeletePrefixResult(deleted=0, skipped=1)
+
+        cache.set("busy", 1)
+        with mock.patch("kindred._admin.delete_prefix", skip_the_key):
+            cache.clear()
+        self.assertIsNone(cache.get("busy"))
 
     @override_settings(CACHES={"default": DEFAULT, "eventual": DEFAULT | {"OPTIONS": {"bucket": "default"}}})
     def test_rejects_a_bucket_that_is_not_linearizable(self):

@@ -120,8 +120,11 @@ class KindredCache(BaseCache):
             bucket.delete_many([self._name(key, version) for key in keys])
 
     def clear(self) -> None:
-        with self._bucket() as bucket:
-            bucket.delete_prefix(_PREFIX)
+        with self._client() as client:
+            # A range deletion skips the keys that are written while it runs, such as sessions in use.
+            if client.delete_prefix(self._bucket_name, _PREFIX).skipped:
+                bucket = client.bucket(self._bucket_name, codec=BYTES_CODEC)
+                bucket.delete_many(bucket.keys(_PREFIX))
 
     # The base class runs most asynchronous methods on a thread, but composes these of several gets and sets.
 
