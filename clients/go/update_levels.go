@@ -35,6 +35,8 @@ func (u *update) get(ctx context.Context, opts []ReadOption) (GetResult, error) 
 	if own.Strength != nil {
 		return c.get(ctx, u.key, opts)
 	}
+	// The client's default fallback levels would accept less than a majority.
+	opts = append([]ReadOption{WithFallback()}, opts...)
 	at := func(level Consistency) []ReadOption { return append([]ReadOption{WithConsistency(level)}, opts...) }
 	if writeLevel(u.writeOptions).isLocal() {
 		return c.get(ctx, u.key, at(LocalQuorum))

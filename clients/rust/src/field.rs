@@ -107,7 +107,11 @@ impl Field {
         }
         let request = proto::GetRequest {
             key: Some(self.key.clone()),
-            options: Some(options.into()),
+            // With `omit_data`, the server returns an empty CRDT, so a counter would read as 0.
+            options: Some(proto::ReadOptions {
+                omit_data: false,
+                ..options.into()
+            }),
         };
         let call = defaults::send(request, self.read_inherited, |request| {
             self.call(Kind::Read, Resend::AtOnce, move |attempt, _| {

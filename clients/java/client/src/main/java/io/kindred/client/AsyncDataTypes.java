@@ -29,7 +29,8 @@ public final class AsyncDataTypes {
     this.engine = engine;
     this.key = key;
     this.options = options;
-    this.read = options.read().orElse(read);
+    // With omitData, the server returns an empty CRDT, so a counter would read as 0.
+    this.read = options.read().orElse(read).toBuilder().omitData(false).build();
     this.write = options.write().orElse(write).anonymous();
   }
 
