@@ -72,11 +72,21 @@ pub(crate) fn of_item(item: ItemStatus) -> Status {
 /// Returns true if the status was generated locally after a connection failure, and was not sent by a server.
 pub(crate) fn is_broken_connection(status: &Status) -> bool {
     match status.code() {
+        Code::Internal if is_unavailable_page(status) => true,
         Code::Unavailable | Code::Cancelled | Code::Internal => status.source().is_some(),
         // Don't require a source error here, because tonic provides none when a stream ends without a status.
         Code::Unknown => true,
         _ => false,
     }
+}
+
+/// Returns true if a proxy sent an error page with an HTTP status that gRPC maps to `UNAVAILABLE`. tonic maps the status
+/// only if the response has no body, and otherwise fails to decode the page as a message.
+fn is_unavailable_page(status: &Status) -> bool {
+    let parts = status
+        .message()
+        .split_once("while receiving response with status: ");
+    parts.is_some_and(|(_, http)| matches!(http.get(..3), Some("429" | "502" | "503" | "504")))
 }
 
 /// Returns true if the connection could not be established, so nothing was sent.
@@ -155,6 +165,18 @@ mod tests {
             let hint = hint(&Status::internal(message)).unwrap();
             assert!(hint.contains("client_max_body_size"));
         }
+    }
+
+    #[test]
+    fn the_error_page_of_a_proxy_that_lost_its_node_is_a_broken_connection() {
+        let page = |status| {
+            Status::internal(format!(
+                "protocol error: received message with invalid compression flag: 60 (valid flags are 0 and 1) while receiving response with status: {status}"
+            ))
+        };
+        assert!(is_broken_connection(&page("502 Bad Gateway")));
+        assert!(is_broken_connection(&page("503 Service Unavailable")));
+        assert!(!is_broken_connection(&page("413 Payload Too Large")));
     }
 
     /// A new variant would break programs that match on every reason.
