@@ -1,6 +1,7 @@
 //! Transactions and consistent reads, which require a linearizable bucket.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crate::connection::Connection;
@@ -26,7 +27,9 @@ pub struct Transaction<B = ()> {
     request: proto::TransactRequest,
     id: Option<RequestId>,
     lease: Option<Arc<Lease>>,
-    /// The first value that couldn't be encoded.
+    /// True from `attach_to` until the next commit. A later commit may use another lock.
+    is_newly_attached: Arc<AtomicBool>,
+    /// The first invalid argument.
     invalid: Option<Error>,
 }
 
@@ -191,6 +194,7 @@ impl<B> Transaction<B> {
             request: proto::TransactRequest::default(),
             id: None,
             lease: None,
+            is_newly_attached: Arc::default(),
             invalid: None,
         }
     }
@@ -284,9 +288,19 @@ impl<B> Transaction<B> {
         self
     }
 
-    /// Requires that a lock in the same bucket is still held, and attaches every put to it. See [`Lock::put`].
+    /// Requires that a lock in the same bucket is still held, and attaches every put to it. A commit has only one
+    /// lock. See [`Lock::put`].
     pub fn attach_to(mut self, lock: &Lock) -> Self {
+        let is_other = |lease: &Arc<Lease>| !Arc::ptr_eq(lease, &lock.lease);
+        let is_newly_attached = self.is_newly_attached.load(Ordering::Relaxed);
+        if is_newly_attached && self.lease.as_ref().is_some_and(is_other) {
+            let message = "the transaction is already attached to a lock; to require another one, \
+                check that its key's revision equals its token";
+            let error = Error::invalid(Kind::Write, proto::ErrorReason::InvalidRequest, message);
+            self.invalid.get_or_insert(error);
+        }
         self.lease = Some(Arc::clone(&lock.lease));
+        self.is_newly_attached = Arc::new(AtomicBool::new(true));
         self
     }
 
@@ -302,6 +316,7 @@ impl<B> Transaction<B> {
         if let Some(error) = &self.invalid {
             return Err(error.clone());
         }
+        self.is_newly_attached.store(false, Ordering::Relaxed);
         let id = self.id.unwrap_or_else(RequestId::random);
         let mut request = self.request.clone();
         request.options.get_or_insert_default().request_id = id.into();

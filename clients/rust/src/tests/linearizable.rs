@@ -102,6 +102,22 @@ async fn a_lock_is_released_with_its_context() {
 }
 
 #[tokio::test]
+async fn a_commit_has_only_one_lock() {
+    let node = Node::start(|_| put_reply(true, 7)).await;
+    let client = client_of(&[&node]).connect().await.unwrap();
+    let lock = |name| client.lock("locks", name).ttl(Duration::from_secs(3600));
+    let (ann, ben) = (lock("ann").await.unwrap(), lock("ben").await.unwrap());
+    let first = client.transaction("locks").attach_to(&ann).attach_to(&ann);
+    let error = first.clone().attach_to(&ben).commit().await.unwrap_err();
+    assert_eq!(error.reason(), ErrorReason::InvalidRequest);
+    // The node doesn't implement transactions, so a valid one fails with another error.
+    let error = first.commit().await.unwrap_err();
+    assert_eq!(error.code(), Code::Unimplemented);
+    let error = first.attach_to(&ben).commit().await.unwrap_err();
+    assert_eq!(error.code(), Code::Unimplemented);
+}
+
+#[tokio::test]
 async fn lock_wait_times_out() {
     let node = Node::start(|_| put_reply(false, 1)).await;
     let client = client_of(&[&node]).connect().await.unwrap();
