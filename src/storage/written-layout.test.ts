@@ -20,9 +20,10 @@ beforeEach(() => {
 });
 
 /** Opens the store with a configuration that lists these members. */
-function openWith(ids: readonly string[]): Promise<IdentityStore> {
+function openWith(ids: readonly string[], policy = 'siblings'): Promise<IdentityStore> {
   const members = ids.map((id) => ({ id: nodeId(id), zone: id, weight: 1 }));
-  const now: Ownership = { members, partitions: 64, copies: new Map([['default', Math.min(3, ids.length)]]) };
+  const copies = new Map([['default', Math.min(3, ids.length)]]);
+  const now: Ownership = { members, partitions: 64, copies, policies: new Map([['default', policy]]) };
   return openIdentityStore(
     { engine, crc32, env },
     {
@@ -48,4 +49,13 @@ test('a store with a record keeps the layout that it was written under', async (
   await records.write(partitionId(3), Buffer.from('k'), Buffer.from('r'), { sync: true });
   await expect(openWith(['n1'])).rejects.toMatchObject({ code: 'other-layout' });
   await openWith(['n1', 'n2', 'n3']);
+});
+
+test('only an empty store accepts another conflict policy', async () => {
+  await openWith(['n1']);
+  await openWith(['n1'], 'last-write-wins');
+  const records = new RecordStore({ engine, crc32, env });
+  await records.write(partitionId(3), Buffer.from('k'), Buffer.from('r'), { sync: true });
+  await expect(openWith(['n1'], 'linearizable')).rejects.toThrow('under a different conflict policy');
+  await openWith(['n1'], 'last-write-wins');
 });

@@ -17,7 +17,7 @@ const member = (id: string, zone: string, weight = 1): LayoutMember => ({ id: no
 const four = [member('n1', 'a'), member('n2', 'a'), member('n3', 'b'), member('n4', 'b')];
 
 function layout(members: readonly LayoutMember[], copies: Readonly<Record<string, number>>): Ownership {
-  return { members, partitions, copies: new Map(Object.entries(copies)) };
+  return { members, partitions, copies: new Map(Object.entries(copies)), policies: new Map() };
 }
 
 /** Returns the decision for data written under `before` when the node starts under `after`. */
@@ -74,6 +74,21 @@ test('rejects a removed bucket that returns with another replication factor, bec
   expect(back).toMatchObject({
     changes: ['buckets.carts.replication (or cluster.replication) was 3 and is 1'],
   });
+});
+
+test('rejects another conflict policy, unless an earlier release has stored none', () => {
+  const under = (policy: string): Ownership => ({
+    ...layout(four, { carts: 2 }),
+    policies: new Map([['carts', policy]]),
+  });
+  expect(change(under('siblings'), under('linearizable'))).toMatchObject({
+    kind: 'reject',
+    changes: ['buckets.carts.conflict_policy was siblings and is linearizable'],
+  });
+  const earlier = JSON.stringify({ members: four, copies: { carts: 2 } });
+  expect(decideLayout(earlier, under('siblings'), hash)).toEqual(
+    decideLayout(undefined, under('siblings'), hash),
+  );
 });
 
 test('treats unrecognized text as corrupt', () => {

@@ -2,7 +2,7 @@
  * Guards against configuration changes that would strand data. Changing members, zones, weights or replication factors changes a
  * key's replicas without moving its data. The new replicas would then lack acknowledged writes, and the old ones would resurrect
  * deleted keys. A node therefore serves its data only if the new layout leaves every partition of every bucket on the same
- * replicas.
+ * replicas. A bucket must also keep its conflict policy, because each policy reads the stored records differently.
  */
 
 import { assert } from '../assert.ts';
@@ -20,12 +20,14 @@ import type { Hash64 } from './token.ts';
  */
 type Copies = number | RegionCopies;
 
-/** The inputs that determine placement. */
+/** The inputs that determine where records are stored, and how they are read. */
 export interface Ownership {
   readonly members: readonly LayoutMember[];
   readonly partitions: number;
   /** The copies of each bucket. Includes removed buckets, because their data is still on disk. */
   readonly copies: ReadonlyMap<string, Copies>;
+  /** The conflict policy of each bucket. Releases before 0.6.0 stored none, and ignore them. */
+  readonly policies: ReadonlyMap<string, string>;
 }
 
 export type LayoutDecision =
@@ -35,7 +37,7 @@ export type LayoutDecision =
       readonly kind: 'reject';
       /** The differences, described with configuration file paths, such as `members.n4.zone was b and is a`. */
       readonly changes: readonly string[];
-      /** The number of partitions whose replicas would change. */
+      /** The number of partitions whose replicas would change. It is 0 if only conflict policies differ. */
       readonly partitions: number;
       /** The serialized new layout. If no node has any data, the change is harmless and the node persists this layout. */
       readonly remember: string;
@@ -47,8 +49,12 @@ export type LayoutDecision =
 
 export function ownershipOf(layout: Layout, buckets: Iterable<Bucket>): Ownership {
   const copies = new Map<string, Copies>();
-  for (const bucket of buckets) copies.set(bucket.name, bucket.copies ?? bucket.replication);
-  return { members: layout.members, partitions: layout.partitions, copies };
+  const policies = new Map<string, string>();
+  for (const bucket of buckets) {
+    copies.set(bucket.name, bucket.copies ?? bucket.replication);
+    policies.set(bucket.name, bucket.conflictPolicy);
+  }
+  return { members: layout.members, partitions: layout.partitions, copies, policies };
 }
 
 /**
@@ -59,14 +65,19 @@ export function decideLayout(written: string | undefined, now: Ownership, hash: 
   if (written === undefined) return { kind: 'serve', remember: textOf(now) };
   const before = parse(written, now.partitions);
   if (before === undefined) return { kind: 'corrupt' };
-  const after: Ownership = { ...now, copies: new Map([...before.copies, ...now.copies]) };
+  const after: Ownership = {
+    ...now,
+    copies: new Map([...before.copies, ...now.copies]),
+    policies: new Map([...before.policies, ...now.policies]),
+  };
   const remember = textOf(after);
   if (remember === written) return { kind: 'serve', remember };
   const partitions = partitionsMoved(before, after, hash);
-  if (partitions === 0) return { kind: 'serve', remember };
+  const changes = [...(partitions > 0 ? changesBetween(before, after) : []), ...policyChanges(before, after)];
+  if (changes.length === 0) return { kind: 'serve', remember };
   const ids = new Set(after.members.map(({ id }) => id));
   const remaining = before.members.map(({ id }) => id).filter((id) => ids.has(id));
-  return { kind: 'reject', changes: changesBetween(before, after), partitions, remember, remaining };
+  return { kind: 'reject', changes, partitions, remember, remaining };
 }
 
 /** Counts the partitions whose replicas change in at least one bucket of `before`. */
@@ -141,25 +152,41 @@ function changesBetween(before: Ownership, after: Ownership): readonly string[] 
   return changes;
 }
 
+function policyChanges(before: Ownership, after: Ownership): readonly string[] {
+  return [...before.policies].flatMap(([bucket, was]) => {
+    const now = after.policies.get(bucket);
+    return now === was ? [] : `buckets.${bucket}.conflict_policy was ${was} and is ${now}`;
+  });
+}
+
 /** Serializes canonically, so that equal layouts have equal text. The field names are stored and must not change. */
-function textOf({ members, copies }: Ownership): string {
+function textOf({ members, copies, policies }: Ownership): string {
+  const sorted = (byBucket: ReadonlyMap<string, unknown>): object =>
+    Object.fromEntries([...byBucket].sort(([a], [b]) => (a < b ? -1 : 1)));
   return JSON.stringify({
     members: [...members]
       .sort((a, b) => (a.id < b.id ? -1 : 1))
       .map(({ id, zone, weight, region, machine }) => ({ id, zone, weight, region, machine })),
-    copies: Object.fromEntries([...copies].sort(([a], [b]) => (a < b ? -1 : 1))),
+    copies: sorted(copies),
+    policies: sorted(policies),
   });
 }
 
 /** Parses a stored layout. The text omits the partition count, which is stored separately and never changes. */
 function parse(text: string, partitions: number): Ownership | undefined {
   try {
-    const { members, copies } = JSON.parse(text) as {
+    const { members, copies, policies } = JSON.parse(text) as {
       readonly members: readonly LayoutMember[];
       readonly copies: Readonly<Record<string, Copies>>;
+      readonly policies?: Readonly<Record<string, string>>;
     };
     if (!Array.isArray(members) || members.length === 0) return undefined;
-    return { members, partitions, copies: new Map(Object.entries(copies)) };
+    return {
+      members,
+      partitions,
+      copies: new Map(Object.entries(copies)),
+      policies: new Map(Object.entries(policies ?? {})),
+    };
   } catch {
     return undefined;
   }

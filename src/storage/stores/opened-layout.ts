@@ -14,8 +14,9 @@ export interface OpenedLayout {
 }
 
 /**
- * Returns the layout to store. Throws IdentityError if the configured layout would assign keys to nodes that don't have them. An
- * empty node may adopt any layout, but it must first wait for other nodes to start (see `layoutWitnesses`).
+ * Returns the layout to store. Throws IdentityError if the configured layout would assign keys to nodes that don't have them, or
+ * change a conflict policy. An empty node may adopt any layout, but it must first wait for other nodes to start (see
+ * `layoutWitnesses`).
  */
 export function layoutToServe(
   written: string | undefined,
@@ -34,6 +35,12 @@ export function layoutToServe(
       if (!hasData) return { remember, witnesses: remaining.filter((node) => node !== options.nodeId) };
       const shown = changes.slice(0, changesShownMax).join(', ');
       const more = changes.length > changesShownMax ? `, and ${changes.length - changesShownMax} more` : '';
+      if (partitions === 0)
+        throw new IdentityError(
+          'other-layout',
+          `the data in ${options.path} was written under a different conflict policy: ${shown}${more}. The bucket's keys would be ` +
+            'unreadable or lose values. The data was not modified. Undo the change on every node, and create another bucket instead',
+        );
       throw new IdentityError(
         'other-layout',
         `the data in ${options.path} was written under a different layout: ${shown}${more}. ${partitions} of ` +
