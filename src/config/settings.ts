@@ -150,8 +150,8 @@ export const settings = z.strictObject({
 
   /**
    * The members that this node contacts in order to [join a running cluster](docs/operating/growing.md). A joining node ignores
-   * `buckets`, `cluster` and the other nodes' entries in `members`. However, if you set `cluster.id`, it must match the cluster's
-   * ID.
+   * `buckets`, `cluster` and the other nodes' entries in `members`. However, a `cluster.id` other than the default must match the
+   * cluster's ID.
    * @remarks Each entry is the address of a member of a running cluster.
    */
   join: list(100, {

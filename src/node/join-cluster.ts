@@ -3,6 +3,7 @@
 import { existsSync } from 'node:fs';
 import { type Config, ownMember } from '../config/config.ts';
 import { parseConfig } from '../config/parse-config.ts';
+import { settings } from '../config/settings.ts';
 import { softwareVersion } from '../config/software-version.ts';
 import { type ClusterMap, decodeMap, type MapMember, membersOf } from '../core/cluster-map/cluster-map.ts';
 import { membersAt } from '../core/cluster-map/member-address.ts';
@@ -26,7 +27,7 @@ import {
 } from '../reconfiguration/cluster-map/wait-to-join.ts';
 import type { OpenEngine } from '../storage/engine.ts';
 import { openEngine as openOnDisk } from '../storage/engines/open-engine.ts';
-import { hasServed, readClusterMap } from '../storage/stores/identity-format.ts';
+import { hasServed, readClusterMap, requireCluster } from '../storage/stores/identity-format.ts';
 import { loadHttpApi } from './load-http-api.ts';
 import type { NodeOverrides, OpenHttpPort } from './node-overrides.ts';
 import { securePorts } from './secure-ports.ts';
@@ -57,8 +58,8 @@ export interface JoinClusterOptions
 }
 
 /**
- * Contacts the seeds in `config.join`. Rejects with JoinError, with IdentityError if the cluster has removed the node, or with
- * JoinAbortedError when `givenUp` resolves.
+ * Contacts the seeds in `config.join`. Rejects with JoinError, with IdentityError if the cluster has removed the node or its data
+ * belongs to another cluster, or with JoinAbortedError when `givenUp` resolves.
  */
 export async function joinCluster(
   config: Config,
@@ -66,9 +67,11 @@ export async function joinCluster(
   givenUp: Promise<unknown>,
 ): Promise<JoinedCluster> {
   const self = ownMember(config);
+  const clusterId = expectedClusterId(config);
   // A member that restarts doesn't need a seed.
   const stored = await readStored(config, openEngine);
   if (stored.map !== undefined) {
+    if (clusterId !== undefined) requireCluster(stored.map.clusterId, { ...config.storage, clusterId });
     requireMember(stored.map, self.id, config.storage.path);
     requireShards(stored.map, self);
   }
@@ -90,7 +93,9 @@ export async function joinCluster(
   try {
     if (known !== undefined) {
       const joined = await askSeeds(dependencies, asked);
-      return joined === undefined ? known : heardOf(config, stored, joined);
+      // Another cluster may have taken over a seed's address, which must not keep a member from starting.
+      const isOwn = joined !== undefined && joined.clusterId === (clusterId ?? joined.clusterId);
+      return isOwn ? heardOf(config, stored, joined) : known;
     }
     // Serve health checks while waiting, so that a supervisor doesn't restart the node.
     const readiness = (): Readiness => ({
@@ -109,6 +114,7 @@ export async function joinCluster(
       dependencies,
       {
         ...asked,
+        clusterId,
         unfit: stored.hasServed
           ? `${config.storage.path} contains data from a node that was started without --join. To add ${self.id} to the cluster, ` +
             'start it with an empty directory. To keep using this data, omit --join'
@@ -148,6 +154,11 @@ export async function isWaitingToJoin(config: Config): Promise<boolean> {
   } finally {
     timer.cancel();
   }
+}
+
+/** A joining node needs no `cluster.id`, so the default stands for any cluster. */
+function expectedClusterId({ cluster }: Config): string | undefined {
+  return cluster.id === settings.shape.cluster.parse({}).id ? undefined : cluster.id;
 }
 
 interface Stored {

@@ -6,7 +6,8 @@ import { MemoryNetwork } from '../../test/support/fakes/memory-network.ts';
 import type { Config } from '../config/config.ts';
 import { parseConfig } from '../config/parse-config.ts';
 import { type ClusterMap, encodeMap } from '../core/cluster-map/cluster-map.ts';
-import { nodeId } from '../core/identity.ts';
+import { nodeId, partitionId } from '../core/identity.ts';
+import { recordKeyOf, recordKeysOf } from '../core/layout/record-key.ts';
 import { systemEnv } from '../env/system-env.ts';
 import { silentLogger } from '../observe/log.ts';
 import { EngineError } from '../storage/engine.ts';
@@ -182,4 +183,68 @@ test('a node that knows only itself stops when the cluster has grown, and comes 
   await again.peers.start(again.peerCalls);
   expect(again.layout.version).toBe(4);
   await expect.poll(() => n2.peers.isUp(nodeId('n1'))).toBe(true);
+});
+
+test('a founding member that skips from map 1 to a later map drops the partitions that have moved', async () => {
+  const engine = new LastingEngine();
+  const config = configOf('n1', ['n1']);
+  const before = await open(config, engine);
+  const partitions = Array.from({ length: 64 }, (_, id) => partitionId(id));
+  const key = recordKeyOf('default', Buffer.from('k'));
+  await Promise.all(partitions.map((id) => before.store.records.write(id, key, key, { sync: true })));
+  await before.store.identity.saveHighWater(1_000);
+  await close(before);
+
+  const { map } = before.layout;
+  const present = { ...map.present, members: configOf('n1', ['n1', 'n2']).members };
+  const { store, layout } = await open(config, engine, { ...map, number: 5, present });
+  const held: number[] = [];
+  for (const id of partitions)
+    for await (const _ of store.records.keysIn(id, recordKeysOf('default'))) held.push(id);
+  const placement = layout.placementFor(layout.defaultClass);
+  expect(held).toEqual(partitions.filter((id) => placement.isReplica(id, nodeId('n1'))));
+  expect(store.identity.clusterMap).toBe(encodeMap(layout.map));
+});
+
+/** Runs `joinCluster` for n2 with n1 as its seed, under this cluster ID. */
+function joinAs(id: string, engine: ControlledEngine, copyOf?: string): ReturnType<typeof joinCluster> {
+  const { cluster, storage, founding, ...rest } = configOf('n2', ['n1', 'n2'], true);
+  const named = { cluster: { ...cluster, id } };
+  const config = {
+    ...rest,
+    ...named,
+    ...(founding && { founding: { ...founding, ...named } }),
+    storage: { ...storage, copyOf },
+  };
+  const options = { log: silentLogger(), network, openEngine: async () => engine };
+  return joinCluster(config, options, new Promise(() => {}));
+}
+
+test('an empty node joins only the cluster that it names, or any cluster if it names none', async () => {
+  const n1 = await open(configOf('n1', ['n1', 'n2']), new ControlledEngine());
+  await n1.peers.start(n1.peerCalls);
+  await expect(joinAs('staging', new LastingEngine())).rejects.toThrow('called "shop", not "staging"');
+  for (const id of ['shop', 'kindred'])
+    expect((await joinAs(id, new LastingEngine())).config.cluster.id).toBe('shop');
+});
+
+test("a node with --join rejects another cluster's data, unless it is declared a copy", async () => {
+  const engine = new LastingEngine();
+  const before = await open(configOf('n2', ['n1', 'n2']), engine);
+  await saveMap(before, {});
+  await close(before);
+  await expect(joinAs('staging', engine)).rejects.toMatchObject({ code: 'other-cluster' });
+  expect((await joinAs('staging', engine, 'shop')).config.cluster.id).toBe('staging');
+  expect((await joinAs('kindred', engine)).config.cluster.id).toBe('shop');
+});
+
+test("a clone whose seed is still in the original cluster doesn't take that cluster's map", async () => {
+  const engine = new LastingEngine();
+  const before = await open(configOf('n2', ['n1', 'n2']), engine);
+  await before.store.identity.saveHighWater(1_000);
+  await close(before);
+  const n1 = await open(configOf('n1', ['n1', 'n2']), new ControlledEngine());
+  await n1.peers.start(n1.peerCalls);
+  const { config, joined } = await joinAs('staging', engine, 'shop');
+  expect([config.cluster.id, joined]).toEqual(['staging', undefined]);
 });

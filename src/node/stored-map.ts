@@ -4,6 +4,7 @@ import {
   canonicalConfiguration,
   configurationDifferences,
 } from '../config/config.ts';
+import type { NodeContext } from '../context/node-context.ts';
 import {
   type ClusterMap,
   decodeMap,
@@ -17,8 +18,9 @@ import { firstFormat } from '../core/format-numbers.ts';
 import type { NodeId } from '../core/identity.ts';
 import { foundingFormatOf } from '../membership/core/storage-format.ts';
 import { isLost } from '../membership/core/store-validity.ts';
-import { mayStartWithJoinedMap } from '../reconfiguration/core/change-duties.ts';
+import { mayStartWithJoinedMap, mustDropBeforeAdopting } from '../reconfiguration/core/change-duties.ts';
 import { formatOfMap } from '../reconfiguration/core/map-format.ts';
+import type { UnownedRecords } from '../reconfiguration/rebalance/unowned-records.ts';
 import { IdentityError } from '../storage/stores/identity-format.ts';
 import type { IdentityStore } from '../storage/stores/identity-store.ts';
 import type { Foundation } from './foundation.ts';
@@ -41,8 +43,11 @@ export async function adoptStoredMap(
       `cannot decode the cluster map in ${config.storage.path}. Empty the data directory and start the node with --join to rebuild it from its peers`,
     );
   }
-  if (joined !== undefined && mayStartWithJoinedMap(joined, map, identity.highWaterMicros > 0)) {
-    await identity.saveClusterMap(encodeMap(joined), formatOfMap(joined));
+  const hasServed = identity.highWaterMicros > 0;
+  if (joined !== undefined && mayStartWithJoinedMap(joined, map, hasServed)) {
+    // If the store has missed a cleanup phase, `finishAdoption` saves the map.
+    if (!hasServed || !mustDropBeforeAdopting(joined, map?.number ?? 1))
+      await identity.saveClusterMap(encodeMap(joined), formatOfMap(joined));
     map = joined;
   }
   if (map === undefined || map.number === 1) {
@@ -80,6 +85,21 @@ export async function adoptStoredMap(
         'prints the current ones',
     );
   }
+}
+
+/**
+ * Completes `adoptStoredMap` for a store that has skipped from map 1 to a later map, such as an old copy of a founding member's
+ * disk. Its records of other nodes' keys would bring deleted values back if it regained those keys. Rejects with EngineError.
+ */
+export async function finishAdoption(
+  { layout, store }: Pick<NodeContext, 'layout' | 'store'>,
+  unownedRecords: Pick<UnownedRecords, 'drop'>,
+): Promise<void> {
+  if (layout.version === 1 || store.identity.clusterMap !== undefined) return;
+  await unownedRecords.drop(new AbortController().signal);
+  // Save the map last, so that a crash repeats the deletion.
+  await store.flush();
+  await store.identity.saveClusterMap(encodeMap(layout.map), formatOfMap(layout.map));
 }
 
 /** Throws IdentityError if the node isn't a member in the map that is stored at `path`. */

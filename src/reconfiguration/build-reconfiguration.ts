@@ -22,6 +22,7 @@ export interface ReconfigurationParts {
   readonly changePart: ChangePart;
   readonly waitingNodes: WaitingNodes;
   readonly droppedBuckets: DroppedBuckets;
+  readonly unownedRecords: UnownedRecords;
   readonly copyPartitions: CopyPartitions;
 }
 
@@ -43,11 +44,12 @@ export function buildReconfiguration(
     throttle,
     writesEndMs: timeouts.requestMsMax + hintLateMs,
   });
+  const unownedRecords = new UnownedRecords(node);
   const changePart = new ChangePart({
     ...node,
     copyPartitions,
     droppedBuckets,
-    unownedRecords: new UnownedRecords(node),
+    unownedRecords,
     hints: new HintTransfer({ ...node, hints: store.hints }),
     diskFree: () => space?.last?.free ?? 0,
     isLevel: () => node.storeCatchUp.isLevel,
@@ -56,5 +58,5 @@ export function buildReconfiguration(
   const waitingNodes = new WaitingNodes(node);
   const lastStoreOf = exchanges.lastStoreOf.bind(exchanges);
   const reconfiguration = new Reconfiguration({ ...node, changePart, waitingNodes, lastStoreOf });
-  return { reconfiguration, changePart, waitingNodes, droppedBuckets, copyPartitions };
+  return { reconfiguration, changePart, waitingNodes, droppedBuckets, unownedRecords, copyPartitions };
 }

@@ -108,3 +108,18 @@ test('rejects a node with data from another cluster before it can be added', asy
   expect(await join(network, port, { unfit }).map).toEqual(layout.map);
   await network.close();
 });
+
+test("ignores another cluster that has taken over a dead member's address", async () => {
+  const { network, adopt, layout, port } = await startMember();
+  const other = await startMember();
+  other.layout.map = { ...other.layout.map, clusterId: 'other', number: 9 };
+  other.adopt([member('n4', 999)]);
+  adopt([...layout.map.present.members, member('n2', other.port)]);
+  const warned = Promise.withResolvers<string>();
+  const { map } = join(network, port, { onUnreachable: (_, reason) => warned.resolve(reason) });
+  expect(await Promise.race([map, warned.promise])).toBe('the cluster is called "other", not "shop"');
+  adopt([...layout.map.present.members, member('n4', 999)]);
+  expect(await map).toEqual(layout.map);
+  await network.close();
+  await other.network.close();
+});

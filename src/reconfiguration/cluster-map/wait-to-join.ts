@@ -27,7 +27,7 @@ export interface WaitToJoinOptions {
   /** The peer addresses of existing members. */
   readonly seeds: readonly PeerAddress[];
   /** The expected cluster ID. If omitted, any cluster is accepted. */
-  readonly clusterId?: string;
+  readonly clusterId?: string | undefined;
   readonly softwareVersion: string;
   readonly diskFree: number;
   /** If set, the reason why this node must not be added. Ignored if the node is already a member. */
@@ -88,29 +88,37 @@ class WaitToJoin {
     if (this.#closed || this.#streams.has(name)) return;
     const stream = this.#deps.network.dial(address, 'joining');
     this.#streams.set(name, stream);
-    stream.onFrame((frame) => this.#heard(frame));
+    stream.onFrame((frame) => this.#heard(frame, address));
     stream.onClose((error) => {
       this.#streams.delete(name);
-      if (error !== undefined && !this.#reported.has(name)) {
-        this.#reported.add(name);
-        this.#options.onUnreachable(address, error.message);
-      }
+      if (error !== undefined) this.#report(address, error.message);
       this.#deps.env.timers.after(redialMs, () => this.#dial(address));
     });
-    const { self, clusterId = '', softwareVersion, diskFree } = this.#options;
+    const { self, softwareVersion, diskFree } = this.#options;
+    const clusterId = this.#newest?.clusterId ?? this.#options.clusterId ?? '';
     stream.send(
       WaitRequest.encode({ ...self, nodeId: self.id, clusterId, softwareVersion, diskFree }).finish(),
     );
   }
 
-  #heard(frame: Uint8Array): void {
+  #report(address: PeerAddress, reason: string): void {
+    const name = `${address.host}:${address.port}`;
+    if (this.#reported.has(name)) return;
+    this.#reported.add(name);
+    this.#options.onUnreachable(address, reason);
+  }
+
+  #heard(frame: Uint8Array, from: PeerAddress): void {
     const { refusal: rejection, map: text } = WaitResponse.decode(frame);
     if (rejection !== '') {
-      this.#found.reject(new JoinError(rejection));
+      // Once the cluster has responded, a rejection can come from another cluster that has taken over a dead member's address.
+      if (this.#newest === undefined) this.#found.reject(new JoinError(rejection));
+      else this.#report(from, rejection);
       return;
     }
     const map = decodeMap(text);
     if (map === undefined || map.number <= (this.#newest?.number ?? 0)) return;
+    if (map.clusterId !== (this.#newest ?? map).clusterId) return;
     const isFirst = this.#newest === undefined;
     this.#newest = map;
     const { self, unfit, onWaiting } = this.#options;

@@ -174,14 +174,7 @@ export async function readIdentity(
     );
   }
   const clusterId = text('cluster');
-  if (clusterId !== options.clusterId && clusterId !== options.copyOf) {
-    throw new IdentityError(
-      'other-cluster',
-      `the data directory ${options.path} belongs to cluster ${clusterId}, but this node is configured for cluster ${options.clusterId}. ` +
-        'Correct the configuration or the path; the data was not modified. If the directory is a copy for a separate cluster, add ' +
-        `--set storage.copy_of=${shellWord(clusterId)}`,
-    );
-  }
+  requireCluster(clusterId, options);
   requireSame('other-node', 'node', text('node'), options.nodeId, options);
   requireSame(
     'other-partition-count',
@@ -248,6 +241,20 @@ export function hasServed(engine: StorageEngine, crc32: Crc32): boolean {
   const value = engine.get(key);
   const mark = value && openValue(crc32, key, value);
   return mark !== undefined && (readNumber64(mark) ?? 0) > 0;
+}
+
+/** Throws IdentityError unless a store of the cluster `stored` may be opened with these options. */
+export function requireCluster(
+  stored: string,
+  { clusterId, copyOf, path }: Pick<IdentityOptions, 'clusterId' | 'copyOf' | 'path'>,
+): void {
+  if (stored === clusterId || stored === copyOf) return;
+  throw new IdentityError(
+    'other-cluster',
+    `the data directory ${path} belongs to cluster ${stored}, but this node is configured for cluster ${clusterId}. ` +
+      'Correct the configuration or the path; the data was not modified. If the directory is a copy for a separate cluster, add ' +
+      `--set storage.copy_of=${shellWord(stored)}`,
+  );
 }
 
 function requireSame(
