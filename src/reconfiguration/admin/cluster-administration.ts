@@ -52,7 +52,7 @@ import { abortChange, type MapDraft, nextStepOf } from '../core/change-steps.ts'
 import { lowDiskNotes } from '../core/full-replicas.ts';
 import { formatOfMap } from '../core/map-format.ts';
 import { mapWithAccess } from '../core/map-with-access.ts';
-import { plannedLosses, regionsGivenUp } from '../core/region-loss.ts';
+import { plannedLosses } from '../core/region-loss.ts';
 import { type Rejection, rejected } from '../core/rejection.ts';
 import { type AskMember, MemberReports } from '../member-calls.ts';
 import type {
@@ -179,9 +179,8 @@ export class ClusterAdministration {
     const planned = planChange(layout.locatedMap, plan.request, layout.hash64);
     if (planned.kind === 'rejected') return planned;
     const { lost = [] } = plan.request;
-    // Check again that the lost nodes are down. Their region may only have been disconnected, and may have
-    // come back since the plan was made.
-    const alive = regionsGivenUp(map, lost).length > 0 ? aliveProblem(this.#deps, lost) : undefined;
+    // Check again that the lost nodes are down, because they may have come back since the plan was made.
+    const alive = aliveProblem(this.#deps, lost);
     if (alive !== undefined) return alive;
     // If the new plan omits a node that was joining, mark that node's store as lost. Otherwise the node could join later with stale
     // copies of the data.

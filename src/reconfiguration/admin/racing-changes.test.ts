@@ -1,5 +1,6 @@
 import { expect, test, vi } from 'vitest';
 import { ReconfiguringCluster } from '../../../test/support/clusters/reconfiguring-cluster.ts';
+import { nodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import type { ClusterAdministration } from './cluster-administration.ts';
 
@@ -94,4 +95,16 @@ test.for([
   expect(await cluster.outcomeOf(first)).toMatchObject({ kind: 'decided' });
   expect(await second).toMatchObject(expected);
   expect(await hadBucket).toBe(true);
+});
+
+test('a plan that declares a member lost is rejected if the member has come back', async () => {
+  const cluster = await ReconfiguringCluster.of('n1 n2 n3 n4');
+  const admin = adminOf(cluster, 'n1');
+  cluster.member('n4').isUp = false;
+  const plan = await admin.plan({ remove: [nodeId('n4')], lost: [nodeId('n4')] });
+  cluster.member('n4').isUp = true;
+  expect(await cluster.outcomeOf(admin.apply(plan.kind === 'planned' ? plan.id : ''))).toMatchObject({
+    reason: expect.stringContaining('n4 is up, so it cannot be declared lost'),
+  });
+  expect(cluster.member('n1').layout.version).toBe(1);
 });
