@@ -1,7 +1,7 @@
 /** Tests `kindred cluster` against a real client port, with scripted membership changes. */
 
 import { PassThrough } from 'node:stream';
-import { afterEach, beforeEach, expect, test } from 'vitest';
+import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { parse } from 'yaml';
 import { FakeAdministration, startClusterPort } from '../../../test/support/fakes/fake-administration.ts';
 import { nodeId } from '../../core/identity.ts';
@@ -105,6 +105,22 @@ test('--watch ends with the change, and its exit code reflects the result', asyn
   });
 });
 
+test.each([
+  ['in the cleanup phase', { state: 'done', mapVersion: 3, durationMs: 5_000 }],
+  ['after the end', undefined],
+] as const)('--watch reports an abort although the node has restarted %s', async (_, observed) => {
+  await run('plan', '--replace', 'n3=n4');
+  const status = administration.status.bind(administration);
+  vi.spyOn(administration, 'status').mockImplementationOnce(async () => {
+    const copying = await status();
+    await administration.abort();
+    administration.change = observed;
+    return copying;
+  });
+  const { code, out } = await run('apply', '7f3a00', '--watch');
+  expect([code, out]).toEqual([1, expect.stringContaining('the change was taken back')]);
+});
+
 test('every option of a plan reaches the cluster, and can be repeated', async () => {
   const { code, out } = await run(
     ...['plan', '--json', '--add', 'n4', '--replace', 'n2=n5', '--lost', 'n2'],
@@ -171,6 +187,12 @@ test('abort reverts the change', async () => {
   });
   expect(administration.lost).toEqual(['n4']);
   expect((await run('status')).out).toContain('map version 3: the change was taken back (took 5s)\n');
+});
+
+test("abort doesn't claim to revert a change that is in its cleanup phase", async () => {
+  const { present } = administration.layout.map;
+  administration.decide(present, { step: 'cleanup', other: present });
+  expect((await run('abort', '--lost', 'n3')).out).toContain("can't be aborted, and will finish without n3");
 });
 
 test('export prints a configuration file', async () => {

@@ -1,7 +1,11 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from 'commander';
 import { machinesNamed } from '../../core/layout/machines.ts';
-import { type ApplyChangeResponse, ClusterServiceDefinition } from '../../gen/kindred/v1/cluster.ts';
+import {
+  type ApplyChangeResponse,
+  ChangeStep,
+  ClusterServiceDefinition,
+} from '../../gen/kindred/v1/cluster.ts';
 import { livenessOfMembers } from '../../toolkit/client/cluster-nodes.ts';
 import { asFailure, CallFailure } from '../../toolkit/client/failure.ts';
 import { addConnectionOptions, type ConnectionFlags } from '../../toolkit/client/request-options.ts';
@@ -126,10 +130,14 @@ async function showStatus(run: CommandRun<WatchFlags>): Promise<number> {
 }
 
 async function abortChange(run: CommandRun<Omit<RecoverFlags, 'confirm' | 'lostRegion'>>): Promise<void> {
+  const lost = [...run.flags.lost];
+  // In the cleanup phase, the cluster accepts the request only to stop waiting for the lost nodes.
+  const isTooLate =
+    lost.length > 0 && (await askClusterStatus(run.client)).change?.step === ChangeStep.CHANGE_STEP_TIDY;
   run.whenUnknown = unknownAdvice(run);
-  const request = { lost: [...run.flags.lost] };
-  const { mapNumber } = await run.client.mutate(ClusterServiceDefinition, 'abortChange', request);
-  tellMap(run, mapNumber, 'aborting the change');
+  const { mapNumber } = await run.client.mutate(ClusterServiceDefinition, 'abortChange', { lost });
+  const tooLate = `the cleanup phase can't be aborted, and will finish without ${lost.join(', ')}. Afterward, replace any lost node that is still a member`;
+  tellMap(run, mapNumber, isTooLate ? tooLate : 'aborting the change');
 }
 
 async function recoverCluster(run: CommandRun<RecoverFlags>): Promise<void> {

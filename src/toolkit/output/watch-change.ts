@@ -1,9 +1,11 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import {
   ChangeStep,
+  ClusterChange,
   ClusterChange_State,
   ClusterServiceDefinition,
   type ClusterStatus,
+  MemberState,
 } from '../../gen/kindred/v1/cluster.ts';
 import type { ClusterClient } from '../client/client.ts';
 import { CallFailure } from '../client/failure.ts';
@@ -33,18 +35,37 @@ export async function watchChange(
   show: (status: ClusterStatus) => void,
 ): Promise<ClusterStatus> {
   let respondedMs = performance.now();
+  let abortable: ClusterStatus | undefined;
   for (;;) {
     try {
       const status = await askClusterStatus(client);
       respondedMs = performance.now();
       // The responding node may not have the latest map yet.
-      if (status.mapNumber >= mapVersion && !isUnderWay(status)) return status;
+      if (status.mapNumber >= mapVersion && !isUnderWay(status)) return withOutcome(status, abortable);
+      if (status.change?.step === ChangeStep.CHANGE_STEP_COPY) abortable = status;
       show(status);
     } catch (error) {
       if (!(error instanceof CallFailure) || performance.now() - respondedMs > silenceMsMax) throw error;
     }
     await sleep(pollMs);
   }
+}
+
+/**
+ * A node that has restarted during an abort can't tell it from a completed change. The members can, if the change was to add or
+ * remove any. `during` is a status from the copy phase.
+ */
+function withOutcome(ended: ClusterStatus, during: ClusterStatus | undefined): ClusterStatus {
+  if (during === undefined) return ended;
+  const membersWith = ({ members }: ClusterStatus, also: MemberState): string =>
+    members
+      .flatMap(({ id, state }) => (state === MemberState.MEMBER_STATE_MEMBER || state === also ? id : []))
+      .join();
+  const before = membersWith(during, MemberState.MEMBER_STATE_LEAVING);
+  const target = membersWith(during, MemberState.MEMBER_STATE_JOINING);
+  if (before === target || before !== membersWith(ended, MemberState.MEMBER_STATE_MEMBER)) return ended;
+  const change = ClusterChange.create({ ...ended.change, state: ClusterChange_State.STATE_ABORTED });
+  return { ...ended, change };
 }
 
 export function isUnderWay({ change }: ClusterStatus): boolean {
