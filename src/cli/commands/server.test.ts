@@ -45,3 +45,8 @@ test('server prints the shared settings without being told which member it is', 
   ]);
   expect((await run(['server', '--print-config', ...members])).code).toBe(2);
 });
+
+test("server doesn't run the nodes of a host when it should only print", async () => {
+  const { code, err } = await run(['server', '--print-config', '--nodes', 'n1,n1']);
+  expect([code, err]).toEqual([2, expect.stringContaining('use --node instead of --nodes')]);
+});

@@ -61,6 +61,7 @@ export function addServerCommand(program: Command, context: CommandContext): voi
         flags = withConfigFile(flags, terminal);
         if (nodes !== undefined) {
           if (shards !== undefined) throw new ConfigError(['--shards and --nodes cannot be used together']);
+          if (isPrinting) throw new ConfigError(['to print a configuration, use --node instead of --nodes']);
           const ids = nodes.split(',').map((id) => id.trim());
           context.exit(await runHost(await planHostNodes(ids, flags, terminal, isNewMember), flags));
           return;
