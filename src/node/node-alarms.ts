@@ -254,11 +254,19 @@ function counted(count: number, noun: string): string {
   return `${count} ${noun}${count === 1 ? '' : 's'}`;
 }
 
+const awaitsMap = {
+  reason: 'it is waiting for the next cluster map',
+  remedy: 'Make sure that a majority of the voters is up, so that they can update the cluster map.',
+};
+
 function membershipAlarms(parts: NodeParts): readonly Alarm[] {
   const { layout, peers, store } = parts;
   const alarms = [...peers.alarms];
-  if (isAwaitingVote(layout.map, layout.self.id)) {
-    const { reason, remedy } = voteAlarmCause(parts);
+  const isCatchingUp = isAwaitingVote(layout.map, layout.self.id);
+  // The voters can take several seconds to notice a new store, and it has no vote during that time either.
+  const voter = layout.map.voters?.find(({ node }) => node === layout.self.id);
+  if (isCatchingUp || (voter !== undefined && voter.store !== store.identity.replicaId)) {
+    const { reason, remedy } = isCatchingUp ? voteAlarmCause(parts) : awaitsMap;
     alarms.push({
       summary: `this node's new store cannot vote on linearizable keys yet: ${reason}`,
       problem: "This node has a new or copied data directory, so it can't vote on linearizable keys yet.",
@@ -297,12 +305,7 @@ function voteAlarmCause({ storeRebuild, storeCatchUp, layout }: NodeParts): {
       remedy: `Keep ${nodes} running until this node has caught up through anti-entropy.`,
     };
   }
-  if (isInSync) {
-    return {
-      reason: 'it is waiting for the next cluster map',
-      remedy: 'Make sure that a majority of the voters is up, so that they can update the cluster map.',
-    };
-  }
+  if (isInSync) return awaitsMap;
   return {
     reason: `most replicas of some keys have a new or copied data directory. To continue with the data that they have, run kindred cluster recover --confirm ${shellWord(layout.map.clusterId)}`,
     remedy: `Most replicas of some keys are in the same state. To continue with the data that they have, run "kindred cluster recover --confirm ${shellWord(layout.map.clusterId)}".`,

@@ -5,7 +5,7 @@
 import { expect, test } from 'vitest';
 import { ConsistencyLevel } from '../../../src/gen/kindred/v1/types.ts';
 import { at, collect, names } from './harness/requests.ts';
-import { noAntiEntropy } from './harness/settings.ts';
+import { locks, noAntiEntropy } from './harness/settings.ts';
 import { type ClusterOptions, SimulatedCluster } from './harness/simulated-cluster.ts';
 
 const keys = names(6);
@@ -89,4 +89,16 @@ test('a new cluster serves quorum requests before its last node has started', as
   expect(await scanned(cluster, 'n1')).toBe(1);
   await cluster.delete('n2', 'k');
   expect(await cluster.get('n1', 'k')).toEqual([]);
+});
+
+test('a new store raises an alarm from its start until it can vote on linearizable keys', async () => {
+  const cluster = await SimulatedCluster.start({ buckets: [locks] });
+  await cluster.wipe('n1');
+  await cluster.kill('n2');
+  await cluster.start('n1');
+  expect(cluster.node('n1').alarms).toContain('cannot vote on linearizable keys yet');
+  await cluster.start('n2');
+  await cluster.until(() => !cluster.node('n1').alarms.includes('cannot vote'));
+  await cluster.kill('n2');
+  await cluster.eventually(() => cluster.put('n1', 'locks:k', 'v'));
 });
