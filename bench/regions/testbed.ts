@@ -126,7 +126,7 @@ export class Testbed {
   }
 
   /** Runs one phase with this round trip. The first moments are discarded, because the nodes adapt their timeouts. */
-  async phase(rttMs: number, putBucket?: string, seconds = this.options.seconds): Promise<Phase> {
+  async phase(rttMs: number, putBucket?: string, seconds: number = this.options.seconds): Promise<Phase> {
     this.wan.setRoundTrip(rttMs);
     await this.run(this.options.seconds / 5, putBucket);
     const phase = await this.run(seconds, putBucket);
