@@ -17,6 +17,8 @@ interface ProcessEntry {
 
 const POLL_MS_FIRST = 10;
 const POLL_MS_MAX = 500;
+/** Ends a search for processes on a machine that never stops creating them. */
+const LISTINGS_MAX = 100;
 /** Shells, `make` and service managers give no meaning to this file descriptor. */
 const MARKER_FD = 97;
 
@@ -49,24 +51,29 @@ export class ProcessTree {
    */
   constructor(spawnerPid: number, marker: string) {
     this.#marker = `${marker}=`;
-    this.#spawner = runningProcesses().get(spawnerPid);
+    this.#spawner = runningProcess(spawnerPid);
   }
 
   addRoot(pid: number): void {
-    const root = runningProcesses().get(pid);
+    const root = runningProcess(pid);
     if (root !== undefined) this.#members.set(pid, root.startTime);
   }
 
   /** Records new descendants, and returns the running processes of the tree. */
   refresh(): readonly ProcessEntry[] {
-    const running = runningProcesses();
+    const running = new Map<number, ProcessEntry>();
+    const tree = new Set<ProcessEntry>();
+    // Inspect each process as soon as it is listed. If it has already exited, a later listing has its children.
+    for (const entry of runningProcesses()) {
+      running.set(entry.pid, entry);
+      if (this.#members.get(entry.pid) === entry.startTime || this.#hasMarker(entry)) tree.add(entry);
+    }
     for (const [pid, startTime] of this.#members) {
       if (running.get(pid)?.startTime === startTime) continue;
       this.#members.delete(pid);
       this.#signaled.delete(pid);
     }
     const all = [...running.values()];
-    const tree = new Set(all.filter((entry) => this.#members.has(entry.pid) || this.#hasMarker(entry)));
     for (const { pid, startTime } of tree) {
       this.#members.set(pid, startTime);
       for (const entry of all) if (entry.parent === pid) tree.add(entry);
@@ -129,20 +136,33 @@ export class ProcessTree {
 /**
  * Lists the running processes. Zombies are omitted, because they stay listed forever in a container whose PID 1 doesn't reap them.
  */
-function runningProcesses(): ReadonlyMap<number, ProcessEntry> {
-  const entries = process.platform === 'linux' ? entriesOfProc() : entriesOfPs();
-  return new Map(entries.map((entry) => [entry.pid, entry]));
+function runningProcesses(): Iterable<ProcessEntry> {
+  return process.platform === 'linux' ? entriesOfProc() : entriesOfPs();
 }
 
-/** Reads the processes from /proc, because small container images don't have ps. */
-function entriesOfProc(): readonly ProcessEntry[] {
-  return readdirSync('/proc').flatMap((name) => {
-    const pid = Number(name);
-    // These fields follow the program's name, which can contain any character. See proc_pid_stat(5).
-    const fields = Number.isInteger(pid) ? readProc(pid, 'stat')?.split(') ').at(-1)?.split(' ') : undefined;
-    if (fields === undefined || fields[0] === 'Z') return [];
-    return [{ pid, parent: Number(fields[1]), session: fields[3] ?? '', startTime: Number(fields[19]) }];
-  });
+function runningProcess(pid: number): ProcessEntry | undefined {
+  for (const entry of runningProcesses()) if (entry.pid === pid) return entry;
+  return undefined;
+}
+
+/**
+ * Reads the processes from /proc, because small container images don't have ps. A process can fork and exit between the listing and
+ * its inspection, so /proc is listed again until it has no new process.
+ */
+function* entriesOfProc(): Generator<ProcessEntry, void> {
+  const listed = new Set<string>();
+  for (let listings = 0; listings < LISTINGS_MAX; listings++) {
+    const names = readdirSync('/proc').filter((name) => /^\d+$/.test(name) && !listed.has(name));
+    if (names.length === 0) return;
+    for (const name of names) {
+      listed.add(name);
+      const pid = Number(name);
+      // These fields follow the program's name, which can contain any character. See proc_pid_stat(5).
+      const fields = readProc(pid, 'stat')?.split(') ').at(-1)?.split(' ');
+      if (fields === undefined || fields[0] === 'Z') continue;
+      yield { pid, parent: Number(fields[1]), session: fields[3] ?? '', startTime: Number(fields[19]) };
+    }
+  }
 }
 
 function readProc(pid: number, file: string): string | undefined {
