@@ -67,7 +67,7 @@ const ATTACHED_KEYS_MAX = 1000;
 
 /**
  * Checks and changes up to 100 keys atomically. The checks see the keys as they were before any of the writes, and each key can be
- * written once. Nothing is sent until {@link commit}.
+ * written once. Nothing is sent until {@link commit}. The methods copy their keys and values, so you can reuse a buffer.
  */
 export class Transaction<T> {
   readonly #calls: StreamCalls;
@@ -88,7 +88,7 @@ export class Transaction<T> {
 
   /** Requires that a key meets a condition. */
   check(key: Key, condition: Condition | CounterBound | CounterUpperBound): this {
-    this.#checks.push(prepared(true, () => ({ key: wireKey(this.#place, key), test: testOf(condition) })));
+    this.#checks.push(prepared(true, () => ({ key: this.#wireKey(key), test: testOf(condition) })));
     return this;
   }
 
@@ -97,7 +97,7 @@ export class Transaction<T> {
     checkOptions(expiry, shapes.expiry, true);
     return this.#write(key, (named) => {
       const { data, contentType, metadata } = this.#encode(key, value);
-      const stored = { data, contentType, metadata: { ...metadata } };
+      const stored = { data: Buffer.from(data), contentType, metadata: { ...metadata } };
       return {
         $case: 'put',
         value: {
@@ -186,8 +186,12 @@ export class Transaction<T> {
   }
 
   #write(key: Key, build: (key: WireKey) => Mutation['op']): this {
-    this.#mutations.push({ op: prepared(true, () => build(wireKey(this.#place, key))) });
+    this.#mutations.push({ op: prepared(true, () => build(this.#wireKey(key))) });
     return this;
+  }
+
+  #wireKey(key: Key): WireKey {
+    return wireKey(this.#place, key instanceof Uint8Array ? Buffer.from(key) : key);
   }
 }
 
@@ -202,7 +206,9 @@ function testOf(condition: Condition | CounterBound | CounterUpperBound): Check[
       return { $case: 'atMost', value: wireBound(atMost, field) };
     }
   }
-  return { $case: 'condition', value: wireCondition(condition) };
+  const value = wireCondition(condition);
+  if (value.test?.$case !== 'data') return { $case: 'condition', value };
+  return { $case: 'condition', value: { test: { $case: 'data', value: Buffer.from(value.test.value) } } };
 }
 
 function wireBound(bound: number | bigint, field: Pick<CounterBound, 'path'>): WireBound {

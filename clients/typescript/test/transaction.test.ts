@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { PutResponse } from '../src/gen/kindred/v1/kv.ts';
+import { PutResponse, type TransactRequest, TransactResponse } from '../src/gen/kindred/v1/kv.ts';
 import { stored } from './support/fake-node.ts';
 import { clientOf, node } from './support/fixtures.ts';
 
@@ -13,4 +13,25 @@ test('a commit has only one lock, but the next commit may have another', async (
   expect(() => transaction.attachTo(ben)).toThrow('already attached');
   await expect(transaction.commit()).rejects.toMatchObject({ code: 'UNIMPLEMENTED' });
   expect(transaction.attachTo(ben)).toBe(transaction);
+});
+
+test('the caller may reuse its buffers while it builds a transaction', async () => {
+  const requests: TransactRequest[] = [];
+  const transact = (request: TransactRequest): TransactResponse => {
+    requests.push(request);
+    return TransactResponse.create({ applied: true });
+  };
+  const client = clientOf([await node({ transact })]);
+  const buffer = Buffer.from('a');
+  const transaction = client.transaction('b').check(buffer, { data: buffer }).put(buffer, buffer);
+  buffer.write('z');
+  await transaction.commit();
+  const data = Buffer.from('a');
+  const key = { key: data };
+  expect(requests).toMatchObject([
+    {
+      checks: [{ key, test: { value: { test: { value: data } } } }],
+      mutations: [{ op: { value: { key, value: { data } } } }],
+    },
+  ]);
 });

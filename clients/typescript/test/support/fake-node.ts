@@ -21,6 +21,8 @@ import {
   type ScanResponse,
   type TouchRequest,
   type TouchResponse,
+  type TransactRequest,
+  type TransactResponse,
   type UpdateRequest,
   type UpdateResponse,
 } from '../../src/gen/kindred/v1/kv.ts';
@@ -50,6 +52,7 @@ export interface Behavior {
   readonly get?: (request: GetRequest, context: CallContext) => Promise<GetResponse> | GetResponse;
   readonly put?: (request: PutRequest, context: CallContext) => Promise<PutResponse> | PutResponse;
   readonly touch?: (request: TouchRequest, context: CallContext) => TouchResponse;
+  readonly transact?: (request: TransactRequest) => TransactResponse;
   readonly update?: (
     request: UpdateRequest,
     context: CallContext,
