@@ -1,8 +1,11 @@
 import { expect, test } from 'vitest';
 import { allWrites, type Dot } from '../../core/causality/clocks.ts';
 import { lastEpoch } from '../../core/causality/closed-epochs.ts';
-import type { Version, VersionedRecord } from '../../core/causality/record.ts';
+import { mergeRecords, type Version, type VersionedRecord } from '../../core/causality/record.ts';
+import { valuesOf } from '../../core/crdt/fields.ts';
+import { updateState } from '../../core/crdt/typed-state.ts';
 import { replicaId } from '../../core/identity.ts';
+import { linearizableWriter } from '../../core/linearizable/linearizable-record.ts';
 import { recordProblem } from '../../transfer/core/record-problem.ts';
 import { mergeImported } from './merge-imported.ts';
 
@@ -96,4 +99,41 @@ test('rejects an invalid record and names the field', () => {
   expect(fieldOf({ ...siblings, versions: [{ ...red, clock: [dot(3, 1)] }] })).toBe(
     'versions[0].version.clock',
   );
+});
+
+/** A counter as a linearizable bucket exports it. */
+function snapshot(revision: number, type: 'count' | 'countUp', change: bigint): VersionedRecord {
+  const at = { ...linearizableWriter, counter: revision };
+  const changes = [{ path: [], type, change }];
+  const update = { changes, expiresAt: undefined, setsExpiry: true, requestId: undefined, fingerprint: 0 };
+  const write = { dot: at, writtenAt: revision, hasSeen: () => true };
+  return { clock: [at], versions: [], state: updateState(undefined, update, write, revision) };
+}
+
+function afterImport(held: VersionedRecord | undefined, imported: VersionedRecord): VersionedRecord {
+  const decision = mergeImported(held, imported, 'siblings');
+  return decision.kind === 'merge' ? decision.record : (held as VersionedRecord);
+}
+
+test.for([
+  ['count', 5n, 2n],
+  ['count', 5n, -3n],
+  ['count', -3n, 0n],
+  ['count', 2n, 5n],
+  ['countUp', 2n ** 63n - 1n, 0n],
+] as const)('a linearizable %s that went from %s to %s gets its later value', ([type, before, after]) => {
+  const [older, newer] = [snapshot(7, type, before), snapshot(8, type, after)];
+  const results = [
+    afterImport(afterImport(undefined, older), newer),
+    afterImport(afterImport(undefined, newer), older),
+    mergeRecords(afterImport(undefined, older), afterImport(undefined, newer), 'siblings'),
+    // Release 0.5.0 stored the records as they were.
+    afterImport(older, newer),
+    afterImport(newer, older),
+  ];
+  for (const result of results) {
+    expect(valuesOf(result.state?.fields ?? [])).toEqual([{ path: [], type, value: after }]);
+    expect(mergeImported(result, newer, 'siblings')).toEqual({ kind: 'contained' });
+    expect(afterImport(undefined, afterImport(undefined, result))).toEqual(afterImport(undefined, result));
+  }
 });

@@ -11,7 +11,15 @@
  *   for the copy, but keeps writing to the original in the old epoch.
  */
 
-import { covers, type Dot, emptyClock, joinClocks, sameClock, sameDot } from '../../core/causality/clocks.ts';
+import {
+  counterOf,
+  covers,
+  type Dot,
+  emptyClock,
+  joinClocks,
+  sameClock,
+  sameDot,
+} from '../../core/causality/clocks.ts';
 import { hasClosed, withoutClosed } from '../../core/causality/closed-epochs.ts';
 import {
   mergeRecords,
@@ -21,6 +29,7 @@ import {
   type VersionedRecord,
 } from '../../core/causality/record.ts';
 import type { ConflictPolicy } from '../../core/layout/bucket.ts';
+import { snapshotDot, withRaisedCounters } from './snapshot-counters.ts';
 
 export type ImportDecision =
   /** The replicas should store this record. */
@@ -40,8 +49,13 @@ export function mergeImported(
   imported: VersionedRecord,
   policy: ConflictPolicy,
 ): ImportDecision {
+  const snapshot = snapshotDot(imported);
+  const lead = snapshot === undefined ? 0 : snapshot.counter - counterOf(held?.clock ?? emptyClock, snapshot);
+  // Release 0.5.0 didn't raise counters, so an earlier snapshot could win over one that it stored.
+  if (lead < 0) return { kind: 'contained' };
+  const raised = snapshot !== undefined && lead > 0 ? withRaisedCounters(imported, snapshot) : imported;
   // The record may come from a bucket with siblings, while this bucket is last-write-wins.
-  const record = mergeRecords(nothing, imported, policy);
+  const record = mergeRecords(nothing, raised, policy);
   if (held === undefined) return { kind: 'merge', record };
   const dot = differingWrite(held, record);
   if (dot !== undefined) return { kind: 'differs', dot };
