@@ -141,6 +141,16 @@ test('a resumed backup has the buckets that the cluster has now', async () => {
   expect((await runCommandLine(endpoint, ['restore', path, '--check'])).out).toContain('valid: 3 records');
 });
 
+test.for(['gs://acme/shop', 'S3://acme/shop', 's3:/acme/shop'])(
+  'does not take %s for a local directory',
+  async (url) => {
+    expect(await runCommandLine(endpoint, ['backup', url])).toMatchObject({
+      code: 2,
+      err: expect.stringContaining('is a URL, but a backup directory must be a local path'),
+    });
+  },
+);
+
 test("a backup is dated by the cluster's clock", async () => {
   current = { epoch: 7, buckets: ['carts'] };
   const made = await runCommandLine(endpoint, ['backup', join(directory, 'dated'), '--json']);

@@ -50,6 +50,10 @@ async function backUp(run: CommandRun<BackupFlags>, directory: string | undefine
   rejectRepositoryOptions(run.flags);
   if (directory?.startsWith('s3://') === true)
     throw new UsageError(`${directory} is a repository: put --repo before it`);
+  if (directory !== undefined && /^s3:|:\/\//i.test(directory))
+    throw new UsageError(
+      `${directory} is a URL, but a backup directory must be a local path. For object storage, use --repo s3://BUCKET/PATH`,
+    );
   return directory === undefined
     ? await createKey(run, newKey as string)
     : await backUpToDirectory(run, directory);
