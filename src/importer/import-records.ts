@@ -3,6 +3,7 @@
 import { Readable } from 'node:stream';
 import { ImportRun, type ImportTotals } from '../backup/import-run.ts';
 import { fileLines, linesOf } from '../backup/line-reader.ts';
+import { requireOneCluster } from '../backup/one-cluster.ts';
 import { recordBytes } from '../backup/record-json.ts';
 import { IncompleteExport, type RecordLine, recordsOf } from '../backup/record-lines.ts';
 import { grouped } from '../core/failure.ts';
@@ -32,6 +33,7 @@ export async function importRecords(
       : [{ name: '', lines: stdinLines() }];
   const records = recordsOf(sources, { incomplete, skip });
   if (flags.dryRun === true) return await checkRecords(run, records);
+  await requireOneCluster(client);
   const interrupted = run.catchInterrupt();
   const importRun = new ImportRun(client, records, {
     bucket,

@@ -7,7 +7,10 @@ import { CallFailure } from '../../toolkit/client/failure.ts';
 import type { NodeIdentities } from '../core/cluster-identity.ts';
 
 /** Returns the identities of the members of the cluster named `cluster`. Throws CallFailure. */
-export async function nodeIdentities(client: ClusterClient, cluster: string): Promise<NodeIdentities> {
+export async function nodeIdentities(
+  client: Pick<ClusterClient, 'query'>,
+  cluster: string,
+): Promise<NodeIdentities> {
   try {
     const request = { bucket: 'default', allRegions: true, endpoints: [] };
     const { nodes } = await client.query(TopologyServiceDefinition, 'getPlacement', request);

@@ -4,6 +4,7 @@ import { type Command, Option } from 'commander';
 import { clusterTimeMs } from '../../backup/cluster-time.ts';
 import { identitiesIn } from '../../backup/core/cluster-identity.ts';
 import type { ImportTotals } from '../../backup/import-run.ts';
+import { requireOneCluster } from '../../backup/one-cluster.ts';
 import type { PlannedBucket } from '../../backup/planned-bucket.ts';
 import { nodeIdentities } from '../../backup/repository/node-identities.ts';
 import { restoreAccess, savedAccess } from '../../backup/restore-access.ts';
@@ -238,6 +239,7 @@ async function prepare(
   flags: RestoreFlags,
   note: (text: string) => void,
 ): Promise<readonly PlannedBucket[]> {
+  await requireOneCluster(client);
   const names = buckets.map(({ name }) => name);
   const planned = await planBuckets(client, manifest, names, flags);
   // With --into, the user has chosen the target bucket deliberately.
