@@ -4,14 +4,7 @@
  */
 
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
-import {
-  type DescMethod,
-  fromBinary,
-  fromJson,
-  type JsonValue,
-  toBinary,
-  toJsonString,
-} from '@bufbuild/protobuf';
+import { type DescMethod, fromJson, type JsonValue, toBinary } from '@bufbuild/protobuf';
 import { compressedFlag, encodeEnvelope } from '@connectrpc/connect/protocol';
 import { timeoutMsOf } from '../grpc-server/grpc-protocol.ts';
 import { prefixBytes } from '../http2/grpc-framing.ts';
@@ -21,6 +14,7 @@ import { endCall, type Protocol, protocolOf, registry, startEnvelopes } from './
 import { duplicateProblem, duplicatesIn, parseExactly } from './exact-json.ts';
 import type { Exchange } from './exchange.ts';
 import { bufferOf } from './keys/url-bytes.ts';
+import { messageJson } from './message-json.ts';
 import { Rejection, rpcErrorOf, sendProblem } from './problem.ts';
 import type { Target } from './request-span.ts';
 
@@ -78,7 +72,7 @@ export async function serveConnect(exchange: Exchange, messageBytesMax: number):
     return;
   }
   const encode = (bytes: Uint8Array): Uint8Array =>
-    protocol.isBinary ? bytes : Buffer.from(toJsonString(method.output, fromBinary(method.output, bytes)));
+    protocol.isBinary ? bytes : Buffer.from(messageJson(method.output, bytes));
   try {
     if (protocol.kind === 'connect-unary') {
       const body = encode(await context.transport.unary(path, message, exchange));
