@@ -21,6 +21,7 @@ import {
 import { ConnectionSlots } from '../env/connection-slots.ts';
 import { systemEnv } from '../env/system-env.ts';
 import { metricsContentType } from './metrics.ts';
+import { PipelinedRequests } from './pipelined-requests.ts';
 
 export type Readiness = { readonly kind: 'ready' } | { readonly kind: 'unready'; readonly reason: string };
 
@@ -100,6 +101,7 @@ export async function startHttp(
     return scrape;
   };
   const strangers = new WeakMap<Socket, Stranger>();
+  const pipelined = new PipelinedRequests();
   const { gate, api, machine, readiness } = dependencies;
   const server = createServer(
     {
@@ -111,6 +113,7 @@ export async function startHttp(
       ...api?.serverOptions,
     },
     (request, response) => {
+      if (response.socket === null && !pipelined.admit(request, response)) return;
       toOriginForm(request);
       const { socket } = request;
       const isApi = api !== undefined && !monitoringPath.test(request.url ?? '');
@@ -130,6 +133,7 @@ export async function startHttp(
     },
   );
   server.maxRequestsPerSocket = 1000;
+  server.on('dropRequest', (request: IncomingMessage) => pipelined.admit(request));
   api?.attach(server);
   const open = new Set<Socket>();
   const listener = gate === undefined ? server : gatedListener(server, gate, { open, strangers });
