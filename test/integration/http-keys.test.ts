@@ -464,6 +464,19 @@ describe('invalid requests', () => {
     expect(await stored('unwritten', 'strict')).toBeUndefined();
   });
 
+  test('a repeated Kindred-Metadata header is rejected, but a comma in a value is not', async () => {
+    const put = (...values: string[]): Promise<string> =>
+      curl(
+        'two-headers',
+        ...['-X', 'PUT', '-d', 'x'],
+        ...values.flatMap((value) => ['-H', `Kindred-Metadata: ${value}`]),
+      );
+    expect(await put('owner=ann', 'team=red')).toContain('is repeated');
+    expect((await get('default/two-headers')).status).toBe(404);
+    await put('owner=ann, bob');
+    expect(header(await get('default/two-headers'), 'kindred-metadata')).toBe('owner=ann%2C+bob');
+  });
+
   test('a value can have 1 MiB and no more', async () => {
     expect((await send('PUT', 'default/limit', 'x'.repeat(2 ** 20))).status).toBe(204);
     expect(await problemOf(send('PUT', 'default/limit', 'x'.repeat(2 ** 20 + 1)))).toMatchObject({

@@ -1,6 +1,7 @@
 /** Carries a value's content type and metadata in headers, which can't hold arbitrary text. */
 
-import type { OutgoingHttpHeaders } from 'node:http';
+import type { IncomingMessage, OutgoingHttpHeaders } from 'node:http';
+import { invalid } from '../../core/failure.ts';
 import type { Value } from '../../gen/kindred/v1/types.ts';
 import { decodedText, parsePairs } from './url-bytes.ts';
 
@@ -16,8 +17,11 @@ export function contentTypeOf(asked: string | undefined, sent: string | undefine
     : decodedText(sent, 'Content-Type');
 }
 
-export function metadataOf(header: string | undefined): Value['metadata'] {
+export function metadataOf(header: string | undefined, request: IncomingMessage): Value['metadata'] {
   const field = 'Kindred-Metadata';
+  // node:http joins repeated headers with a comma, so the later pairs would become part of a value.
+  if (header?.includes(',') && request.headersDistinct['kindred-metadata']?.length !== 1)
+    throw invalid(field, 'is repeated; send all pairs in one header, such as owner=ann&team=red');
   const pairs = [...parsePairs(header ?? '', field)];
   return Object.fromEntries(
     pairs.map(([name, text]) => [decodedText(name, field), decodedText(text, field)]),

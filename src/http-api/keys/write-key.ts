@@ -101,7 +101,7 @@ export const putKey: Route = route(
       options: writeOptionsOf(query, headers),
     };
     const contentType = contentTypeOf(query['content-type'], sentType);
-    const metadata = metadataOf(headers['Kindred-Metadata']);
+    const metadata = metadataOf(headers['Kindred-Metadata'], exchange.request);
     const condition = conditionOf(exchange, request.key, headers);
     const written = await put(exchange, {
       ...request,
