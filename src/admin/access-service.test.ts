@@ -29,6 +29,25 @@ test.each([
   expect(await problemOf({ $case: 'token', value })).toContain(message);
 });
 
+test('the last instant of the year 9999 is not rounded up to the year 10000', async () => {
+  const proposed: unknown[] = [];
+  const service = accessService(
+    partial<AccessDependencies>({
+      clock: partial<Clock>({ wallMicros: () => 0 }),
+      administration: {
+        changeAccess(changes) {
+          proposed.push(...changes);
+          return Promise.reject(new Error('the change was proposed'));
+        },
+      },
+    }),
+  );
+  const expireTime = { seconds: 253_402_300_799, nanos: 999_999_000 };
+  const change = { $case: 'token', value: { id: '', identity: '', hash: new Uint8Array(0), expireTime } };
+  await expect(service.handlers['changeAccess']({ changes: [{ change }] }, {})).rejects.toThrow('proposed');
+  expect(proposed).toMatchObject([{ token: { expiresAt: Date.UTC(9999, 11, 31, 23, 59, 59) * 1000 } }]);
+});
+
 test('a revocation that names a whole token instead of its ID is rejected', async () => {
   const value = `kindred_0123456789ab_${'s'.repeat(43)}`;
   expect(await problemOf({ $case: 'revokeToken', value })).toContain('must be a token ID');

@@ -174,7 +174,8 @@ function changeOf({ change }: WireChange, path: string, nowMicros: number): Acce
 function tokenExpiryOf(time: Timestamp, field: string): number {
   if (time.seconds < timestampSecondsMin || time.seconds > timestampSecondsMax)
     throw invalid(field, 'must be in the years 1 to 9999; check that "seconds" is in seconds since 1970');
-  return microsOfTimestamp(time, field);
+  // Such a large number is inexact, so a fraction of the last second could be rounded up to the year 10000.
+  return Math.min(microsOfTimestamp(time, field), timestampSecondsMax * 1_000_000);
 }
 
 function quotaMessage({ operations = 0, bytes = 0 }: Quota): WireQuota {
