@@ -240,10 +240,12 @@ test('a recreated key survives an old touch from a third replica while the hybri
   expect([shown(state)[0], state.expiry.expiresAt]).toEqual([' count 2', 160]);
 });
 
-test.each([160, undefined])(
+const day = 86_400_000_000;
+
+test.each([day + 160, undefined])(
   'an expired value does not join a recreated one that was touched to %s',
   (end) => {
-    const recreated = touched(made(2, 100, 130), 2, 110, end, 110);
+    const recreated = touched(made(2, day + 100, day + 130), 2, day + 110, end, day + 110);
     for (const old of [made(1, 10, 60), touched(made(1, 10, 30), 1, 20, 60, 20)]) {
       const both = merged(old, recreated);
       expect([shown(both.state)[0], both.state.expiry.expiresAt]).toEqual([' count 2', end]);
@@ -255,11 +257,12 @@ test.each([160, undefined])(
 
 test.each<[string, Holding, Holding]>([
   ['that was live', made(1, 10, 60), touched(made(2, 11, 61), 2, 20, 80, 20)],
-  ['while one hybrid clock is ahead', made(1, 10, 60), touched(made(2, 11, 61), 2, 20, 80, ahead)],
+  ['while one wall clock is ahead', made(1, 10, 60), touched(made(2, 11, 61), 2, ahead, ahead + 50, ahead)],
+  ['while one hybrid clock is ahead', made(1, 10, 60), touched(made(2, 11, 61), 2, 20, 80, day)],
   [
     'while all hybrid clocks are ahead',
-    made(1, 10, 60, ahead),
-    touched(made(2, 11, 61, ahead), 2, 20, undefined, ahead + 1),
+    made(1, 10, 60, day),
+    touched(made(2, 11, 61, day), 2, 20, undefined, day + 1),
   ],
 ])('a touch keeps a concurrently created value %s', (_name, one, other) => {
   expect(shown(merged(one, other).state)[0]).toBe(' count 3');

@@ -265,13 +265,16 @@ function hasEndedBefore(
   return isSetLater || (!expiry.isFirst && areUnrelated(clock, nextClock));
 }
 
+/** A touch through a node whose clock is ahead by less than this can't make a live state look expired. */
+const skewMicrosMax = 60 * 60 * 1_000_000;
+
 /**
- * Returns true if the state had expired when `next` was set. A hybrid timestamp outside of its state's lifetime comes from a clock
- * that is ahead, so it proves nothing.
+ * Returns true if the state had expired long before `next` was set, as it has if other replicas have collected it. A hybrid timestamp
+ * outside of its state's lifetime comes from a clock that is ahead, so it proves nothing.
  */
 function hasExpiredBefore({ fields, changedAt, expiry }: TypedState, next: StateExpiry): boolean {
   const end = expiry.expiresAt;
-  if (end === undefined || end > next.setAt || changedAt >= end) return false;
+  if (end === undefined || end + skewMicrosMax > next.setAt || changedAt >= end) return false;
   return next.setAt < (next.expiresAt ?? Number.POSITIVE_INFINITY) && fields.some(exists);
 }
 
