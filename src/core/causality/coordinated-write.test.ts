@@ -32,6 +32,8 @@ const request = (n: number): Uint8Array => new Uint8Array(16).fill(n);
 interface Setting {
   readonly policy?: ConflictPolicy;
   readonly siblingsMax?: number;
+  /** The time on the hybrid clock. */
+  readonly at?: number;
   readonly intent?: Partial<WriteIntent>;
 }
 
@@ -40,7 +42,7 @@ function decide(
   causality: Causality,
   setting: Setting = {},
 ): WriteDecision {
-  const { policy = 'siblings', siblingsMax = 100 } = setting;
+  const { policy = 'siblings', siblingsMax = 100, at = now } = setting;
   const value = Uint8Array.of(1);
   const intent: WriteIntent = {
     value,
@@ -53,7 +55,7 @@ function decide(
     bucket: { conflictPolicy: policy, siblingsMax },
     own: { replica: replicaId(1), epochFloor: 0, nextEpoch: () => 1 },
     nowMicros: now,
-    tick: (after) => Math.max(now, after + 1),
+    tick: (after) => Math.max(at, after + 1),
   });
 }
 
@@ -228,6 +230,41 @@ test('a write with the current context gets the next dot', () => {
   const local = record('a1 b1', 'a1 b1');
   const causality: Causality = { kind: 'context', context: contextOf(local), exact: true };
   expect(text(decide(local, causality))).toBe('a2: a2 b1 | a2 | a2 b1');
+});
+
+const secondMicros = 1_000_000;
+
+/** Touches a last-write-wins value when the hybrid clock shows `at`. */
+function touch(local: VersionedRecord, at: number, startByMicros?: number): WriteDecision {
+  const causality: Causality = { kind: 'context', context: contextOf(local), exact: true };
+  return decide(local, causality, { policy: 'last-write-wins', at, intent: { startByMicros } });
+}
+
+/** Returns the timestamp that a series of touches gives a value that was written at `now`. */
+function touchedAt(...secondsLater: number[]): number {
+  let local = record('b1', 'b1', { writtenAt: now });
+  for (const seconds of secondsLater) {
+    const decision = touch(local, now + seconds * secondMicros);
+    if (decision.kind === 'rejected') expect.fail(decision.why);
+    local = decision.record;
+  }
+  return contextOf(local).writtenAt;
+}
+
+test.for([4, 50, 61, 3_600])('a touch after %i seconds wins over the touches that it missed', (seconds) => {
+  expect(touchedAt(seconds)).toBeGreaterThan(touchedAt(seconds - 3, seconds - 2, seconds - 1));
+});
+
+test('a touch is dated before the writes in flight, but by at most a minute', () => {
+  expect(touchedAt(0)).toBe(now + 1);
+  expect(touchedAt(59)).toBeLessThan(now + 1_000);
+  expect(touchedAt(90)).toBe(now + 30 * secondMicros);
+});
+
+test('a backdated touch is late once the hybrid clock has passed its start deadline', () => {
+  const local = record('b1', 'b1', { writtenAt: now });
+  expect(touch(local, now + 500, now + 500).kind).toBe('write');
+  expect(touch(local, now + 501, now + 500)).toEqual({ kind: 'rejected', why: 'late' });
 });
 
 test('a write that keeps the expiry waits until the replica has reached its context', () => {

@@ -14,7 +14,6 @@ import {
   isClosed,
   joinClocks,
   type OwnReplica,
-  timeMicrosMax,
   type VectorClock,
 } from './clocks.ts';
 import { hasClosed } from './closed-epochs.ts';
@@ -230,12 +229,11 @@ export function decideWrite(
   const counter = counterOf(known, actor) + 1;
   assert(counter < 2 ** 53 - 1, 'the current epoch of a live store is never compacted');
   const dot: Dot = { replica: actor.replica, epoch: actor.epoch, counter };
-  const writtenAt = isDatedBack
-    ? backdated(seen, held, intent, rules)
-    : lastWriteWins && causality.kind === 'context' && causality.exact
-      ? copiedAt(latestWrittenAt(seen, local), rules)
-      : rules.tick(latestWrittenAt(seen, local));
+  const latest = latestWrittenAt(seen, local);
+  let writtenAt = isDatedBack ? backdated(seen, held, intent, rules) : rules.tick(latest);
   if (writtenAt > (intent.startByMicros ?? writtenAt)) return { kind: 'rejected', why: 'late' };
+  if (lastWriteWins && causality.kind === 'context' && causality.exact)
+    writtenAt = copiedAt(latest, writtenAt);
   const version: Version = {
     dot,
     clock: seen.clock,
@@ -271,16 +269,23 @@ export function typeMismatch(rules: WriteRules): WriteDecision {
   return { kind: 'rejected', why: isUnconfirmed(rules) ? 'unconfirmed' : 'type-mismatch' };
 }
 
-/** A timestamp of this age precedes every write that is still in flight. */
-const backdatingMicros = 10 * 60 * 1_000_000;
+/** A timestamp of this age precedes the writes that are still in flight. */
+const touchAgeMicros = 60 * 1_000_000;
+/** The time that adds one microsecond to a touch's timestamp. A minute of steps fits in a millisecond. */
+const touchStepMicros = 100_000;
 
 /**
  * Returns the timestamp of a touch under last-write-wins. A touch copies the value that it has read, so it must lose to a concurrent
- * put or delete. The timestamp still follows the clock, because garbage collection derives the value's TTL from it.
+ * put or delete. It must still win over earlier touches that it has missed. The timestamp therefore trails the hybrid clock by a minute.
+ * In the value's first minute, it advances within the millisecond of the value's own timestamp instead.
  */
-function copiedAt(latest: number, { nowMicros }: WriteRules): number {
-  return Math.min(timeMicrosMax, Math.max(latest + 1, nowMicros - backdatingMicros));
+function copiedAt(latest: number, hybridMicros: number): number {
+  const start = latest - (latest % 1_000);
+  const stepped = start + Math.floor((hybridMicros - start) / touchStepMicros);
+  return Math.min(hybridMicros, Math.max(latest + 1, stepped, hybridMicros - touchAgeMicros));
 }
+
+const emptyContextAgeMicros = 10 * 60 * 1_000_000;
 
 /**
  * Returns the timestamp of a write with `keepsLater`. An empty context has no timestamp to follow. A value that was dated 1970 would
@@ -295,7 +300,7 @@ function backdated(
   { nowMicros }: WriteRules,
 ): number {
   const isFirstValue = value !== undefined && seen.writtenAt === 0;
-  const writtenAt = isFirstValue ? Math.max(1, nowMicros - backdatingMicros) : seen.writtenAt + 1;
+  const writtenAt = isFirstValue ? Math.max(1, nowMicros - emptyContextAgeMicros) : seen.writtenAt + 1;
   if (last === undefined || last.writtenAt <= seen.writtenAt) return writtenAt;
   return isFirstValue && !isLive(last, nowMicros) ? writtenAt : Math.min(writtenAt, last.writtenAt - 1);
 }
