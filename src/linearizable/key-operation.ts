@@ -37,6 +37,8 @@ export interface KeyOperation {
   readonly isRepaired?: boolean;
   /** For a read, true if the leader must serve it. Only the leader knows about all its uncommitted writes. */
   readonly isLeaderNeeded?: boolean;
+  /** For a read, true if its call reads many keys at once. See `PacedReads`. */
+  readonly isOneOfMany?: boolean | undefined;
   /** For a read step, true if the leader must delay the key's writers afterward. See `ReadHolds`. */
   readonly holdsKey?: boolean;
   /** True if the leader should remember the key's state until the deadline, so that a later write needn't read it first. */
