@@ -8,7 +8,9 @@ import type { Context } from './context.ts';
 import { InvalidArgument, KindredError } from './error.ts';
 import type { KeyState } from './found-key.ts';
 import { bucketOf } from './group.ts';
+import type { GetOptions } from './options.ts';
 import type { Resolver } from './resolver.ts';
+import type { GetResult } from './results.ts';
 import {
   type Attributes,
   attributesOf,
@@ -17,9 +19,10 @@ import {
   mergeSessions,
   replaceSession,
 } from './session-attributes.ts';
-import { cookieOf, hasSameLifetime } from './session-cookie.ts';
+import { cookieOf, hasSameLifetime, isOutdated, type StoredCookie } from './session-cookie.ts';
 import { isSuccessorsKey, SessionSuccessors } from './session-successors.ts';
 import { deletion, type UpdateFunction, type UpdateOptions } from './update.ts';
+import { fromMajority } from './update-levels.ts';
 import type { Value } from './value.ts';
 import { compareWritten, type ValueVersion, type Version } from './version.ts';
 
@@ -101,7 +104,7 @@ export class KindredStore extends Store {
 
   override get(id: string, callback: Callback<SessionData | null>): void {
     finish(callback, async () => {
-      const found = await this.#client.get(this.#bucket, this.#prefix + id, everyVersion);
+      const found = await this.#read(id);
       const session = sessionOf(found);
       return session === undefined ? null : this.#track(id, session, found.context);
     });
@@ -127,13 +130,16 @@ export class KindredStore extends Store {
 
   override touch(id: string, session: SessionData, callback?: Callback<void>): void {
     finish(callback, async () => {
-      const ttlMs = this.#ttlMsOf(session);
+      const ttlMs = await this.#ttlMsToWrite(id, session, session.cookie, this.#ttlMsOf(session));
+      if (ttlMs === undefined) return;
       if (ttlMs <= 0) return await this.#logOut(id);
-      const loaded = this.#loaded.get(session);
-      if (loaded?.id !== id) return await this.#setTtl(id, ttlMs);
-      if (await this.#tryTouch(id, ttlMs, loaded.context)) return;
-      const stored = sessionOf(await this.#client.get(this.#bucket, this.#prefix + id, everyVersion));
-      await this.#setTtl(id, this.#changedTtlMs(loaded, stored) ?? ttlMs);
+      const known = this.#loaded.get(session);
+      const loaded = known?.id === id ? known : undefined;
+      if (await this.#tryTouch(id, ttlMs, loaded?.context)) return;
+      const found = await this.#read(id);
+      const changedTtlMs = this.#changedTtlMs(loaded, sessionOf(found));
+      if (await this.#tryTouch(id, changedTtlMs ?? ttlMs, found.context)) return;
+      await this.#rewrite(id, loaded, ttlMs, (current) => current ?? deletion);
     });
   }
 
@@ -180,6 +186,13 @@ export class KindredStore extends Store {
       }
       await destroyAll();
     });
+  }
+
+  /** Reads a majority, because a weaker default level could miss a logout. */
+  async #read(id: string): Promise<GetResult> {
+    const get = (level: GetOptions): Promise<GetResult> =>
+      this.#client.get(this.#bucket, this.#prefix + id, { ...everyVersion, fallback: [], ...level });
+    return await fromMajority(await get({}), (consistency) => get({ consistency }));
   }
 
   #track<Data extends SessionData>(id: string, session: Data, context: Context | undefined): Data {
@@ -235,7 +248,9 @@ export class KindredStore extends Store {
     return saving;
   }
 
-  async #save(id: string, session: SessionData, attributes: Attributes, ttlMs: number): Promise<void> {
+  async #save(id: string, session: SessionData, attributes: Attributes, leftMs: number): Promise<void> {
+    const ttlMs = await this.#ttlMsToWrite(id, session, cookieOf(attributes), leftMs);
+    if (ttlMs === undefined) return;
     if (!(ttlMs > 0)) return await this.#logOut(id);
     const loaded = this.#loaded.get(session);
     if (loaded?.id === id) return await this.#saveChanges(loaded, attributes, ttlMs);
@@ -252,30 +267,60 @@ export class KindredStore extends Store {
     for (const name of changedNames(loaded.attributes, attributes)) loaded.unsaved.add(name);
     loaded.attributes = attributes;
     const names = [...loaded.unsaved];
-    const change: UpdateFunction = async (current) => {
+    await this.#rewrite(loaded.id, loaded, ttlMs, async (current) => {
       await this.#checkBucket();
       return current && changeSession(current, attributes, names);
-    };
-    const stored = await this.#updateWithRetries(loaded.id, change, { resolver, ttlMs });
+    });
     loaded.unsaved.clear();
-    const changedTtlMs = this.#changedTtlMs(loaded, stored?.json<SessionData>());
-    if (changedTtlMs !== undefined) await this.#setTtl(loaded.id, changedTtlMs);
+  }
+
+  /**
+   * Returns the TTL for a cookie that expires in `leftMs`. During a long request, such as an upload or an event stream, the cookie runs
+   * down while other requests extend the session, so it must not shorten the TTL. Returns undefined if that session has ended.
+   */
+  async #ttlMsToWrite(
+    id: string,
+    session: SessionData,
+    cookie: StoredCookie | undefined,
+    leftMs: number,
+  ): Promise<number | undefined> {
+    const loaded = this.#loaded.get(session);
+    if (!(session instanceof Session && loaded?.id === id && cookie)) return leftMs;
+    if (!isOutdated(cookie, leftMs) || !hasSameLifetime(cookieOf(loaded.attributes), cookie)) return leftMs;
+    const stored = sessionOf(await this.#read(id));
+    return stored && Math.max(leftMs, this.#ttlMsOf(stored));
+  }
+
+  /** An update needs its TTL before it reads the session, so it starts over if another request has changed the cookie's lifetime. */
+  async #rewrite(
+    id: string,
+    loaded: Loaded | undefined,
+    ownTtlMs: number,
+    change: (current: Value | undefined) => Promise<Value | undefined> | Value | typeof deletion,
+  ): Promise<void> {
+    let [ttlMs, neededMs] = [ownTtlMs, ownTtlMs];
+    const changeIfTtlFits: UpdateFunction = async (current) => {
+      const next = await change(current);
+      if (next === undefined || next === deletion) return next;
+      neededMs = this.#changedTtlMs(loaded, next.json<SessionData>()) ?? ownTtlMs;
+      return neededMs === ttlMs ? next : undefined;
+    };
+    do {
+      ttlMs = neededMs;
+      await this.#updateWithRetries(id, changeIfTtlFits, { resolver, ttlMs });
+    } while (neededMs !== ttlMs);
   }
 
   /** Returns the session's new TTL if a concurrent request has changed the lifetime of its cookie. */
-  #changedTtlMs({ attributes }: Loaded, stored: SessionData | undefined): number | undefined {
-    if (!stored?.cookie || hasSameLifetime(cookieOf(attributes), stored.cookie)) return undefined;
+  #changedTtlMs(loaded: Loaded | undefined, stored: SessionData | undefined): number | undefined {
+    if (!(loaded && stored?.cookie) || hasSameLifetime(cookieOf(loaded.attributes), stored.cookie))
+      return undefined;
     const ttlMs = stored.cookie.expires ? (stored.cookie.originalMaxAge ?? 0) : this.#ttlMs;
     return ttlMs > 0 ? ttlMs : undefined;
   }
 
-  async #setTtl(id: string, ttlMs: number): Promise<void> {
-    if (await this.#tryTouch(id, ttlMs)) return;
-    await this.#updateWithRetries(id, (current) => current ?? deletion, { resolver, ttlMs });
-  }
-
   /** Returns false if the session has siblings, or has been written since the context. */
-  async #tryTouch(id: string, ttlMs: number, context?: Context): Promise<boolean> {
+  async #tryTouch(id: string, ttlMs: number, context: Context | undefined): Promise<boolean> {
     try {
       await this.#client.touch(this.#bucket, this.#prefix + id, { ttlMs, context });
       return true;

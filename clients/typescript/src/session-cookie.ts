@@ -26,3 +26,8 @@ export function hasSameLifetime(one: StoredCookie, other: StoredCookie): boolean
   const driftMs = Math.abs((one.originalMaxAge ?? 0) - (other.originalMaxAge ?? 0));
   return Boolean(one.expires) === Boolean(other.expires) && driftMs < driftMsMax;
 }
+
+/** Returns true if time has passed since express-session last moved `expires`. `leftMs` is the time until then. */
+export function isOutdated({ expires, originalMaxAge }: StoredCookie, leftMs: number): boolean {
+  return Boolean(expires) && leftMs < (originalMaxAge ?? 0) - driftMsMax;
+}

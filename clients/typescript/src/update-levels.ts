@@ -41,10 +41,17 @@ export class UpdateLevels {
       }
     }
     const found = await get(options);
-    const { achieved, region } = found.report;
-    if (failure !== undefined && region === undefined) throw failure;
+    if (failure !== undefined && found.report.region === undefined) throw failure;
     this.#hasRegions = true;
-    if (majorities.includes(achieved)) return found;
-    return await get({ ...options, consistency: isLocal(achieved) ? 'LOCAL_QUORUM' : 'QUORUM' });
+    return await fromMajority(found, (consistency) => get({ ...options, consistency }));
   }
+}
+
+/** Returns `found` if it came from a majority, and otherwise reads again. */
+export async function fromMajority(
+  found: GetResult,
+  get: (consistency: ConsistencyLevel) => Promise<GetResult>,
+): Promise<GetResult> {
+  const { achieved } = found.report;
+  return majorities.includes(achieved) ? found : await get(isLocal(achieved) ? 'LOCAL_QUORUM' : 'QUORUM');
 }
