@@ -54,3 +54,14 @@ func TestUpdateKeepsTheRegionOfAnUnchangedTime(t *testing.T) {
 		t.Errorf("got %s and %v, want %s", got, err, want)
 	}
 }
+
+func TestUpdateRejectsTextThatItWouldReplace(t *testing.T) {
+	for stored, isValid := range map[string]bool{
+		`["\ud83d"]`: false, `["\uDE00\ud83d\ude00"]`: false, "[\"\xe9\"]": false,
+		`["\ud83d\uDE00"]`: true, `[ "\\ud83d", "\ud7ff\ufffd" ]`: true,
+	} {
+		if _, err := (jsonCodec[[]string]{}).keepUnknown([]byte(`["new"]`), []byte(stored)); (err == nil) != isValid {
+			t.Errorf("%q: got %v", stored, err)
+		}
+	}
+}

@@ -6,8 +6,10 @@ import (
 	"errors"
 	"maps"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
+	"unicode/utf8"
 )
 
 // keepUnknown adds to the result of an update what T dropped from the stored values, which are sorted oldest first.
@@ -46,6 +48,9 @@ func (c jsonCodec[T]) roundTrip(data []byte) ([]byte, error) {
 }
 
 func (c jsonCodec[T]) restore(storedData, baseData, resultData []byte) ([]byte, error) {
+	if hasInvalidText(storedData) {
+		return nil, errors.New("the stored value has text that is not valid Unicode, which an update would change; replace the value with Put")
+	}
 	var stored, base, result any
 	wanted, err := c.roundTrip(resultData)
 	err = errors.Join(err, decodeWithDigits(storedData, &stored), decodeWithDigits(baseData, &base), decodeWithDigits(resultData, &result))
@@ -76,6 +81,15 @@ func (c jsonCodec[T]) restore(storedData, baseData, resultData []byte) ([]byte, 
 		unknown[candidate] = err == nil
 	}
 	return attempt(func(name string) bool { return unknown[name] })
+}
+
+// escapes matches a surrogate pair, the start of an unpaired surrogate, or the start of any other escape sequence.
+var escapes = regexp.MustCompile(`(?i)\\ud[89ab]..\\ud[c-f]|\\ud[89a-f]|\\.`)
+
+// hasInvalidText reports whether JSON has text that Unmarshal replaces with U+FFFD.
+func hasInvalidText(data []byte) bool {
+	isUnpaired := func(escape []byte) bool { return len(escape) == len(`\ud8`) }
+	return !utf8.Valid(data) || slices.ContainsFunc(escapes.FindAll(data, -1), isUnpaired)
 }
 
 // A fieldFilter reports whether to keep a stored field that the base lacks.
