@@ -38,6 +38,7 @@ export class ServiceRunner {
       parts.storeRebuild,
       parts.storeSync,
       parts.newStore,
+      parts.returnedStores,
       parts.strandedWrites,
       parts.barrierSteps,
       { stop: () => parts.operations.stop() },

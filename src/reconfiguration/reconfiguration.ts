@@ -26,7 +26,7 @@ export interface ReconfigurationDependencies
     Pick<NodeContext, 'env' | 'log' | 'layout' | 'store'> {
   readonly peers: Peers;
   readonly changePart: Pick<ChangePart, 'progress' | 'dropObsolete'>;
-  readonly newStore: { readonly isRebuilding: boolean };
+  readonly newStore: { readonly isRebuilding: boolean; returned(replicaId: number): void };
   readonly exchanges: { storesOf(node: NodeId): readonly number[] };
 }
 
@@ -61,16 +61,19 @@ export class Reconfiguration implements BackgroundService {
     this.fetcher = new MapFetcher({ ...shared, keeper });
     this.calls = {
       ...keeper.calls(),
-      readChange: ({ store }, { node }) => ({
-        $case: 'changeProgress',
-        value: {
-          ...changePart.progress,
-          isRebuilding: newStore.isRebuilding,
-          hasAcceptedMap: keeper.voter.accepted !== undefined,
-          knowsOtherStore:
-            store === undefined ? undefined : exchanges.storesOf(node as NodeId).some((id) => id !== store),
-        },
-      }),
+      readChange: ({ store, returnedStore }, { node }) => {
+        if (returnedStore !== undefined) newStore.returned(returnedStore);
+        return {
+          $case: 'changeProgress',
+          value: {
+            ...changePart.progress,
+            isRebuilding: newStore.isRebuilding,
+            hasAcceptedMap: keeper.voter.accepted !== undefined,
+            knowsOtherStore:
+              store === undefined ? undefined : exchanges.storesOf(node as NodeId).some((id) => id !== store),
+          },
+        };
+      },
     };
     const ask = memberRequests({ clock: env.clock, peers }, self, this.calls);
     const next = new NextMap({ ...shared, ask, keeper });

@@ -25,6 +25,7 @@ import { EmptyStore } from './regions/empty-store.ts';
 import { HintBacklog } from './regions/hint-backlog.ts';
 import { RegionProofs } from './regions/region-proofs.ts';
 import { StoreSync } from './regions/store-sync.ts';
+import { ReturnedStores } from './returned-stores.ts';
 import { StrandedWrites, type StrandedWritesDependencies } from './tombstones/stranded-writes.ts';
 import {
   TombstoneCollection,
@@ -59,6 +60,7 @@ export interface AntiEntropyParts {
   readonly operations: Operations;
   readonly backlog: HintBacklog;
   readonly newStore: NewStore;
+  readonly returnedStores: ReturnedStores;
   readonly storeSync: StoreSync;
   readonly barrierSteps: BarrierSteps;
 }
@@ -198,6 +200,7 @@ export function buildAntiEntropy(
     operations: new Operations(env, logFailure(node.log, 'a long-running operation')),
     backlog,
     newStore,
+    returnedStores: new ReturnedStores(node),
     storeSync: new StoreSync({ ...node, antiEntropy }),
     barrierSteps: new BarrierSteps({ ...node, antiEntropy, process }),
   };

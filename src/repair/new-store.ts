@@ -1,8 +1,8 @@
 /**
  * Tracks whether this store may lack writes that an earlier store of the node has acknowledged, such as after a disk was replaced or
- * restored. Backups don't let such a store vouch for a replica that is down. The rebuild ends permanently once every other member
+ * restored. Backups don't let such a store vouch for a replica that is down. The rebuild ends once every other member
  * has reported its cluster map, and either none of them has met an earlier store, as in a new cluster, or this store has completed
- * an exchange with every other replica.
+ * an exchange with every other replica. It starts over if the node comes back to this store after running on another one.
  *
  * Reads use the narrower `mayLackWrites`, so that a member that is down affects neither a new cluster nor the partitions of others.
  */
@@ -30,6 +30,8 @@ const timeoutMs = 3_000;
 const retryMs = 100;
 /** The background link may connect just after the peer is up, and quorum reads can't rely on this store until a peer has responded. */
 const connectMs = 2;
+/** Saved instead of a replica ID while a returned store is rebuilding, because the only peer that knows may be down at a restart. */
+const returnedMarker = 1;
 
 export class NewStore implements BackgroundService {
   readonly #deps: NewStoreDependencies;
@@ -57,6 +59,7 @@ export class NewStore implements BackgroundService {
     // Release 0.5.0 and earlier saved nothing, and their stores count as complete.
     const isUpgraded = saved === undefined && openedAtMark > 0 && formerReplicaId === undefined;
     this.#state = isUpgraded || saved === replicaId ? 'complete' : 'rebuilding';
+    if (saved === returnedMarker) this.#notePredecessor();
     // Writes reach the disk in order, so this one is stored before the first watermark.
     if (saved === undefined) store.comparisons.putCompleteStore(isUpgraded ? replicaId : 0).catch(onError);
   }
@@ -106,7 +109,6 @@ export class NewStore implements BackgroundService {
   }
 
   start(): void {
-    if (!this.isRebuilding) return;
     const { layout, peers } = this.#deps;
     layout.onChange((map, before) => {
       if (hasSameOwners(map, before)) return;
@@ -122,6 +124,17 @@ export class NewStore implements BackgroundService {
     return this.#tasks.stop();
   }
 
+  /** Starts the rebuild over, because a peer has seen this node use another store since it last used the store `replicaId`. */
+  returned(replicaId: number): void {
+    const { store } = this.#deps;
+    const hasRebuilt = this.#hasPredecessor === true && this.#state !== 'rebuilding';
+    if (replicaId !== store.identity.replicaId || hasRebuilt) return;
+    this.#state = 'rebuilding';
+    this.#notePredecessor();
+    void this.#tasks.run(() => store.comparisons.putCompleteStore(returnedMarker));
+    this.#advance();
+  }
+
   /** Records a successful exchange of all shared partitions under the current map. */
   compared(peer: NodeId, ownerClass: OwnerClass): void {
     if (this.#state !== 'rebuilding') return;
@@ -134,6 +147,11 @@ export class NewStore implements BackgroundService {
         flushed.add(name);
       });
     this.#advance();
+  }
+
+  #notePredecessor(): void {
+    this.#mayHavePredecessor = true;
+    this.#hasPredecessor = true;
   }
 
   #advance(): void {

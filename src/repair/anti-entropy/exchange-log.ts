@@ -93,6 +93,8 @@ function rulesOf(map: ClusterMap): Uint8Array {
 export class ExchangeLog {
   /** Counts the exchanges that tombstone collection has relied on. */
   readonly counters: { reliedOn: number } = { reliedOn: 0 };
+  /** The peers that are back on an earlier store, with its replica ID. repair/returned-stores.ts notifies and removes them. */
+  readonly returnedStores: Map<NodeId, number> = new Map();
   readonly #deps: ExchangeLogDependencies;
   readonly #graceMs: number;
   /** The stores (see `storeOf`) that each peer has reported in its handshakes since this process started. */
@@ -164,7 +166,8 @@ export class ExchangeLog {
     }
     store.putRules(rulesOf(layout.map)).catch(onError);
     const members = new Set(layout.others.map(({ id }) => id));
-    for (const node of this.#stores.keys()) if (!members.has(node)) this.#stores.delete(node);
+    for (const byNode of [this.#stores, this.returnedStores])
+      for (const node of byNode.keys()) if (!members.has(node)) byNode.delete(node);
   }
 
   /**
@@ -351,6 +354,8 @@ export class ExchangeLog {
   #isStoreOf(node: NodeId, replicaId: number): void {
     const ever = this.#knownStoreIds.get(node) ?? [];
     if (ever.at(-1) === replicaId) return;
+    if (ever.includes(replicaId)) this.returnedStores.set(node, replicaId);
+    else this.returnedStores.delete(node);
     const now = [...ever.filter((each) => each !== replicaId), replicaId].slice(-storesMax);
     this.#knownStoreIds.set(node, now);
     this.#deps.store.putStores(node, now).catch(this.#deps.onError);

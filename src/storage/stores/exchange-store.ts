@@ -7,7 +7,7 @@
  *   0x07 0x03, peer's node ID                               the replica IDs that the peer has used
  *   0x07 0x04                                               the digest of the rules under which the exchanges ran (8 bytes)
  *   0x07 0x05                                               0 while an empty store is syncing, and then 1 (multi-region clusters only)
- *   0x07 0x06                                               0 while a new store is rebuilding, and then its replica ID
+ *   0x07 0x06                                               0 or 1 while a store is rebuilding, and then its replica ID
  *
  * Values other than the digest are a format byte followed by 8-byte big-endian numbers (see repair/core/peer-exchanges.ts).
  *
@@ -165,7 +165,7 @@ export class ExchangeStore {
     return this.#put(Uint8Array.of(prefix, syncKind), [state === 'synced' ? 1 : 0], true);
   }
 
-  /** Returns the replica ID under which the store last finished a rebuild (repair/new-store.ts), or 0. Throws EngineError. */
+  /** Returns the replica ID under which the store last finished a rebuild (repair/new-store.ts), 0 or 1. Throws EngineError. */
   completeStore(): number | undefined {
     return this.#numberAt(completeKind);
   }

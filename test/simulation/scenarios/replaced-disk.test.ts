@@ -102,3 +102,43 @@ test('a new store raises an alarm from its start until it can vote on linearizab
   await cluster.kill('n2');
   await cluster.eventually(() => cluster.put('n1', 'locks:k', 'v'));
 });
+
+test('quorum reads do not rely on a disk that returns after the node has run without it', async () => {
+  const cluster = await SimulatedCluster.start({ settings: noAntiEntropy });
+  const { disk } = cluster.node('n3');
+  await cluster.advance(2_000);
+  await cluster.stop('n3');
+  const unmounted = disk.copy();
+  disk.wipe();
+  await cluster.start('n3');
+  await cluster.kill('n2');
+  await cluster.put('n3', 'k', 'v');
+  await cluster.stop('n3');
+  disk.restore(unmounted, { keepsMarks: true });
+  await cluster.start('n3');
+  await cluster.advance(1_000);
+  await cluster.kill('n1');
+  await cluster.start('n2');
+  await expect(cluster.get('n2', 'k')).rejects.toThrow(/1 of 2 required replicas responded/);
+  await cluster.restart('n3');
+  await expect(cluster.get('n3', 'k')).rejects.toThrow(/1 of 2 required replicas responded/);
+  expect(cluster.node('n3').alarms).toContain('has not synced with n1');
+});
+
+test('quorum reads rely on a returned disk again once it has synced', async () => {
+  const cluster = await SimulatedCluster.start();
+  const { disk } = cluster.node('n3');
+  await cluster.advance(2_000);
+  await cluster.stop('n3');
+  const unmounted = disk.copy();
+  disk.wipe();
+  await cluster.start('n3');
+  await cluster.put('n3', 'k', 'v', at('all'));
+  await cluster.stop('n3');
+  disk.restore(unmounted, { keepsMarks: true });
+  await cluster.start('n3');
+  await cluster.advance(15_000);
+  await cluster.kill('n1');
+  await cluster.restart('n3');
+  expect(await cluster.get('n2', 'k')).toEqual(['v']);
+});

@@ -104,7 +104,7 @@ export class ReconfiguringCluster {
         },
       }),
       config: { heartbeat: { intervalMs: 500 } },
-      newStore: { isRebuilding: false },
+      newStore: { isRebuilding: false, returned: () => {} },
       exchanges: { storesOf: () => [] },
       disks: { of: () => 'ok' },
       changePart: {
