@@ -2,7 +2,7 @@
 
 /** Tests that both engines detect a copied data directory on the local file system. */
 
-import { cp, mkdtemp, readdir, rename, rm } from 'node:fs/promises';
+import { cp, link, mkdtemp, readdir, rename, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
@@ -90,6 +90,16 @@ describe.each(['lsm', 'btree'] as const)('%s', (kind) => {
       await rm(join(data, name), { recursive: true, force: true });
     await copy(backup, data);
     expect(await run()).toMatchObject({ former: first.replica });
+  });
+
+  test('an older copy made with hard links gets a new replica ID', { tags }, async () => {
+    const first = await run();
+    await copy(data, backup);
+    const marker = join('mark', '1');
+    await rm(join(backup, marker));
+    await link(join(data, marker), join(backup, marker));
+    expect(await run()).toMatchObject({ replica: first.replica, former: undefined });
+    expect(await run(backup)).toMatchObject({ former: first.replica });
   });
 
   test('a store without its marker file gets a new replica ID', async () => {

@@ -6,11 +6,13 @@
  * copy was restored over the directory. Moving the directory within a file system preserves the marker. Moving it to another disk
  * counts as a copy, but the only consequence is that the store generates a new replica ID.
  *
+ * A copy made with hard links shares the marker's inode, so the node empties an old marker before it removes it.
+ *
  * Two cases go undetected. One is a volume or machine snapshot. The other is a copy that is taken while the node is running and is
- * restored over the directory before the node restarts.
+ * restored over the directory, or is made with hard links and used in any way, before the node restarts.
  */
 
-import { mkdir, open, readdir, rm, stat } from 'node:fs/promises';
+import { mkdir, open, readdir, rm, stat, truncate } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { DirectoryMark } from '../engine.ts';
 import { engineError } from '../engines/engine-failure.ts';
@@ -29,10 +31,13 @@ export async function readDirectoryMark(path: string): Promise<DirectoryMark> {
     // Markers have numeric names.
     const names = (await readdir(folder)).filter((name) => /^[0-9]{1,15}$/.test(name));
     const found = await Promise.all(
-      names.map(async (name) => nameOf(name, await stat(join(folder, name), { bigint: true }))),
+      names.map(async (name) => {
+        const file = await stat(join(folder, name), { bigint: true });
+        return file.size === 0n ? [] : [nameOf(name, file)];
+      }),
     );
     return {
-      found,
+      found: found.flat(),
       async make() {
         const name = String(Math.max(0, ...names.map(Number)) + 1);
         try {
@@ -43,7 +48,10 @@ export async function readDirectoryMark(path: string): Promise<DirectoryMark> {
       },
       async settle() {
         // If this fails, the remaining markers are removed at the next start.
-        for (const name of names) await rm(join(folder, name), { force: true });
+        for (const name of names) {
+          const file = join(folder, name);
+          await truncate(file).finally(() => rm(file, { force: true }));
+        }
       },
     };
   } catch (cause) {
