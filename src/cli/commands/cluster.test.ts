@@ -121,6 +121,22 @@ test.each([
   expect([code, out]).toEqual([1, expect.stringContaining('the change was taken back')]);
 });
 
+test("apply --watch doesn't report success if another plan has replaced its plan", async () => {
+  await run('plan', '--add', 'n4');
+  await run('plan', '--add', 'n5');
+  const status = administration.status.bind(administration);
+  const statusBefore = (step: () => unknown) => async () => {
+    const copying = await status();
+    await step();
+    return copying;
+  };
+  vi.spyOn(administration, 'status')
+    .mockImplementationOnce(statusBefore(() => administration.apply('7f3a01')))
+    .mockImplementationOnce(statusBefore(() => administration.finish()));
+  const { code, out } = await run('apply', '7f3a00', '--watch');
+  expect([code, out]).toEqual([1, expect.stringContaining('the change was taken back')]);
+});
+
 test('every option of a plan reaches the cluster, and can be repeated', async () => {
   const { code, out } = await run(
     ...['plan', '--json', '--add', 'n4', '--replace', 'n2=n5', '--lost', 'n2'],

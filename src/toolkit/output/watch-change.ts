@@ -42,7 +42,9 @@ export async function watchChange(
       respondedMs = performance.now();
       // The responding node may not have the latest map yet.
       if (status.mapNumber >= mapVersion && !isUnderWay(status)) return withOutcome(status, abortable);
-      if (status.change?.step === ChangeStep.CHANGE_STEP_COPY) abortable = status;
+      // A caller that has started a change wants the outcome of that plan, even if another plan replaces it.
+      const isWatched = mapVersion === 0 || (abortable === undefined && status.mapNumber >= mapVersion);
+      if (isWatched && status.change?.step === ChangeStep.CHANGE_STEP_COPY) abortable = status;
       show(status);
     } catch (error) {
       if (!(error instanceof CallFailure) || performance.now() - respondedMs > silenceMsMax) throw error;
@@ -52,18 +54,18 @@ export async function watchChange(
 }
 
 /**
- * A node that has restarted during an abort can't tell it from a completed change. The members can, if the change was to add or
- * remove any. `during` is a status from the copy phase.
+ * A node reports a change as done if another plan has replaced it, or if the node has restarted during its abort. The members show
+ * the real outcome, if the change was to add or remove any. `during` is a status from the copy phase.
  */
 function withOutcome(ended: ClusterStatus, during: ClusterStatus | undefined): ClusterStatus {
   if (during === undefined) return ended;
-  const membersWith = ({ members }: ClusterStatus, also: MemberState): string =>
-    members
-      .flatMap(({ id, state }) => (state === MemberState.MEMBER_STATE_MEMBER || state === also ? id : []))
-      .join();
-  const before = membersWith(during, MemberState.MEMBER_STATE_LEAVING);
-  const target = membersWith(during, MemberState.MEMBER_STATE_JOINING);
-  if (before === target || before !== membersWith(ended, MemberState.MEMBER_STATE_MEMBER)) return ended;
+  const isMember = (node: string): boolean =>
+    ended.members.some(({ id, state }) => id === node && state === MemberState.MEMBER_STATE_MEMBER);
+  const isUndone = during.members.some(
+    ({ id, state }) =>
+      state === (isMember(id) ? MemberState.MEMBER_STATE_LEAVING : MemberState.MEMBER_STATE_JOINING),
+  );
+  if (!isUndone) return ended;
   const change = ClusterChange.create({ ...ended.change, state: ClusterChange_State.STATE_ABORTED });
   return { ...ended, change };
 }
