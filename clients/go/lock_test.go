@@ -120,13 +120,6 @@ func TestCommitHasOnlyOneLock(t *testing.T) {
 	}
 }
 
-func TestAttachToRejectsNil(t *testing.T) {
-	lock, _ := lockOf(t, nil, WithLockTTL(time.Hour))
-	if _, err := lock.client.Transaction("").AttachTo(nil).Delete("k").Commit(t.Context()); !errors.Is(err, ErrInvalidRequest) {
-		t.Errorf("got %v", err)
-	}
-}
-
 func TestLockIsLostWhenRenewalIsRejected(t *testing.T) {
 	touches := 0
 	lock, _ := lockOf(t, func(context.Context) (*kindredv1.TouchResponse, error) {

@@ -122,14 +122,11 @@ func (t *Transaction[T]) Within(place string) *Transaction[T] {
 // AttachTo requires that a lock in the same bucket is still held, and attaches every put to it. A commit has only one
 // lock. See [Lock.Put].
 func (t *Transaction[T]) AttachTo(lock *Lock) *Transaction[T] {
-	if lock == nil {
-		t.invalid = cmp.Or(t.invalid, error(invalidArgument(t.operation(), "lease", "must be a lock from Client.Lock, but got nil")))
-	}
 	if t.isNewlyAttached && t.lock != lock {
 		problem := "the transaction is already attached to a lock; to require another one, check that its key's revision equals its token"
 		t.invalid = cmp.Or(t.invalid, error(invalidArgument(t.operation(), "lease", problem)))
 	}
-	t.lock, t.isNewlyAttached = lock, true
+	t.lock, t.isNewlyAttached = lock, lock != nil
 	return t
 }
 
