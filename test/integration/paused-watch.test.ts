@@ -3,13 +3,13 @@
 import { once } from 'node:events';
 import type { CallContext } from 'nice-grpc';
 import { expect, onTestFinished, test } from 'vitest';
-import { Client } from '../../../clients/typescript/src/index.ts';
-import { stopClock } from '../../../test/support/fakes/process-clock.ts';
-import { runCommandLine } from '../../../test/support/fakes/scripted-node.ts';
-import { ScriptedServer } from '../../../test/support/grpc/scripted-server.ts';
-import { GetResponse_State } from '../../gen/kindred/v1/kv.ts';
-import { ProbeServiceDefinition } from '../../gen/kindred/v1/topology.ts';
-import { WatchServiceDefinition } from '../../gen/kindred/v1/watch.ts';
+import { Client } from '../../clients/typescript/src/index.ts';
+import { GetResponse_State } from '../../src/gen/kindred/v1/kv.ts';
+import { ProbeServiceDefinition } from '../../src/gen/kindred/v1/topology.ts';
+import { WatchServiceDefinition } from '../../src/gen/kindred/v1/watch.ts';
+import { stopClock } from '../support/fakes/process-clock.ts';
+import { runCommandLine } from '../support/fakes/scripted-node.ts';
+import { ScriptedServer } from '../support/grpc/scripted-server.ts';
 
 const patiently = { timeout: 20_000 };
 const deletion = { state: { state: GetResponse_State.STATE_ABSENT } };
