@@ -23,6 +23,7 @@ import { testWithAndWithoutShards } from '../support/clusters/with-shards.ts';
 import { hints } from '../survival/absence.ts';
 import { crash } from '../survival/crash.ts';
 import { emptiedDisk } from '../survival/empty-disk.ts';
+import { endurance } from '../survival/endurance/endurance.ts';
 import { histories } from '../survival/histories.ts';
 import { lock } from '../survival/lock.ts';
 import { toShards } from '../survival/machines.ts';
@@ -60,6 +61,10 @@ test.each(releasesWithShards)(
 
 testWithAndWithoutShards('empty-disk, with three nodes and few keys', { tags: 'slow' }, (shards) =>
   expectCorrect(emptiedDisk, { seconds: 3, keys: 500, nodes: 3, shards }),
+);
+
+test('endurance, with three nodes and two short rounds', { tags: 'slow', timeout: 600_000 }, () =>
+  expectCorrect(endurance, { seconds: 20, rounds: 2, nodes: 3 }),
 );
 
 test('the command lists the campaigns and rejects invalid arguments', { tags: 'gate' }, () => {

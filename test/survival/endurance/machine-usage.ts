@@ -37,10 +37,12 @@ async function read(machine: RealNode, directory: string): Promise<MachineUsage>
   for (const pid of [machine.pid, ...machine.memberPids])
     processes.push((await json(connect(join(directory, String(pid))))) as ProcessUsage);
   const total = (name: keyof ProcessUsage): number => processes.reduce((sum, each) => sum + each[name], 0);
+  const series = (await machine.metrics()).count;
+  if (series === 0) throw new Error(`${machine.id} returned no metrics`);
   return {
     heapBytes: total('heapBytes'),
     bufferBytes: total('bufferBytes'),
     descriptors: total('descriptors'),
-    series: (await machine.metrics()).count,
+    series,
   };
 }

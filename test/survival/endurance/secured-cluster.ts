@@ -33,7 +33,7 @@ export class SecuredCluster {
     this.#repository = ['--repo', join(options.directory.path, 'repository')];
   }
 
-  /** All clusters of a run share the repository and its key. */
+  /** All clusters of a run share the repository and its key. Metrics are in plain text, because `RealNode` reads them that way. */
   static async start(
     options: CampaignOptions,
     certificates: BedCertificates,
@@ -42,7 +42,7 @@ export class SecuredCluster {
     const cluster = await startCluster(options, {
       buckets: [linearizableBucket],
       credentials: certificates.clientCredentials,
-      of: (id) => ({ ...of(id), flags: certificates.flagsOf(id) }),
+      of: (id) => ({ ...of(id), flags: [...certificates.flagsOf(id), '--set', 'tls.metrics=off'] }),
     });
     return new SecuredCluster(cluster, options, certificates.environment);
   }
