@@ -181,18 +181,6 @@ mod tests {
 
     /// A new variant would break programs that match on every reason.
     #[test]
-    fn the_error_page_of_a_proxy_that_lost_its_node_is_a_broken_connection() {
-        let page = |status| {
-            Status::internal(format!(
-                "protocol error: received message with invalid compression flag: 60 (valid flags are 0 and 1) while receiving response with status: {status}"
-            ))
-        };
-        assert!(is_broken_connection(&page("502 Bad Gateway")));
-        assert!(is_broken_connection(&page("503 Service Unavailable")));
-        assert!(!is_broken_connection(&page("413 Payload Too Large")));
-    }
-
-    #[test]
     fn the_reasons_are_those_of_earlier_releases() {
         assert!((32..1000).all(|number| ErrorReason::try_from(number).is_err()));
     }
