@@ -1,6 +1,7 @@
 /** Validates and converts the changes of an update. These functions throw an OperationError that names the field. */
 
 import type { LimitConfig } from '../config/config.ts';
+import { clientChangesMax, nameBytesMax, pathNamesMax } from '../core/crdt/change-limits.ts';
 import type { Change, Path } from '../core/crdt/fields.ts';
 import type { SetChange } from '../core/crdt/or-set.ts';
 import { grouped, invalid, tooLarge } from '../core/failure.ts';
@@ -10,9 +11,6 @@ import type { TotalChange } from '../core/linearizable/running-totals.ts';
 import type { RunningTotal, Change as WireChange, SetChange as WireSetChange } from '../gen/kindred/v1/kv.ts';
 import { checkValue, encodeValue } from './stored-value.ts';
 
-const clientChangesMax = 100;
-const namesMax = 8;
-const nameBytesMax = 255;
 const memberBytesMax = 1024;
 const writerIdBytes = 8;
 
@@ -109,7 +107,7 @@ function changeOf(
 }
 
 export function pathOf(names: readonly string[], field: string): Path {
-  if (names.length > namesMax) throw tooLarge(field, names.length, namesMax, 'names');
+  if (names.length > pathNamesMax) throw tooLarge(field, names.length, pathNamesMax, 'names');
   return names.map((name, depth) => {
     const bytes = new TextEncoder().encode(name);
     if (bytes.length === 0)

@@ -6,21 +6,13 @@
  */
 
 import { z } from '@hono/zod-openapi';
+import { clientChangesMax, nameBytesMax, pathNamesMax } from '../../core/crdt/change-limits.ts';
 import { invalid, tooLarge } from '../../core/failure.ts';
 import type { Change, SetChange } from '../../gen/kindred/v1/kv.ts';
 import type { Value } from '../../gen/kindred/v1/types.ts';
 import { type Duplicate, duplicateProblem, duplicatesIn } from '../exact-json.ts';
 import { bytesSchema, recordOf, wellFormedText } from './key-json.ts';
 import { validate } from './validate.ts';
-
-/** The limit of `Change.path`, which also bounds the recursion here. */
-const depthMax = 8;
-/**
- * The update checks these limits too, but only after it has been encoded. Each change repeats the names of its path, so a small body
- * could take gigabytes by then.
- */
-const changesMax = 100;
-const nameBytesMax = 255;
 
 /** A 64-bit integer, written as a JSON number or as a string, which is how the JSON form of gRPC prints it. */
 export function integer(min: bigint, max: bigint) {
@@ -90,7 +82,10 @@ export const changesSchema = z
       onceSet: setSchema.optional().openapi({
         description: 'Changes a two-phase set, in which a removed member can never be added again.',
       }),
-      fields: recordOf('Changes', `Changes the fields of a map, by name. Maps nest up to ${depthMax} deep.`),
+      fields: recordOf(
+        'Changes',
+        `Changes the fields of a map, by name. Maps nest up to ${pathNamesMax} deep.`,
+      ),
     },
     'must be an object such as {"count": 1}',
   )
@@ -110,9 +105,13 @@ function isRedundant({ name, earlier, later }: Duplicate): boolean {
   return earlier === later && !/"count(?:Up)?":[^{]/.test(JSON.stringify({ [name]: JSON.parse(later) }));
 }
 
+/**
+ * The update checks the same limits, but only after it has been encoded. Each change repeats the names of its path, so a small body
+ * could take gigabytes by then. The limit on a path also bounds the recursion.
+ */
 function collect(json: unknown, path: string[], at: readonly string[], changes: Change[]): void {
-  if (path.length > depthMax)
-    throw invalid('body', `nests fields too deeply; the limit is ${depthMax} levels`);
+  if (path.length > pathNamesMax)
+    throw invalid('body', `nests fields too deeply; the limit is ${pathNamesMax} levels`);
   const parsed = validate(changesSchema, json, at);
   const before = changes.length;
   const add = (change: Change['change']): number => changes.push({ path, change });
@@ -137,8 +136,8 @@ function collect(json: unknown, path: string[], at: readonly string[], changes: 
     if (nameBytes > nameBytesMax) throw tooLarge(below.join('.'), nameBytes, nameBytesMax);
     collect(field, [...path, validate(wellFormedText, name, below)], below, changes);
   }
-  if (changes.length > changesMax)
-    throw invalid('changes', `has more than ${changesMax} items; split the update`, 'too-large');
+  if (changes.length > clientChangesMax)
+    throw invalid('changes', `has more than ${clientChangesMax} items; split the update`, 'too-large');
   if (changes.length === before) throw invalid(at.join('.'), 'must contain a change, such as {"count": 1}');
 }
 
