@@ -3,7 +3,7 @@
 import { mkdir, readdir } from 'node:fs/promises';
 import { systemEnv } from '../env/system-env.ts';
 import type { ClusterClient } from '../toolkit/client/client.ts';
-import type { CallFailure } from '../toolkit/client/failure.ts';
+import { CallFailure } from '../toolkit/client/failure.ts';
 import { UsageError } from '../toolkit/output/terminal.ts';
 import { isWorkDirectory, WorkDirectory } from '../toolkit/work-directory.ts';
 import {
@@ -240,10 +240,24 @@ export async function runBackup(
     }
   }
   if (manifest.buckets.every(({ isDone }) => isDone)) {
-    // An export resumes on any cluster of this name.
-    if (wasRebuilt(manifest, await nodeIdentities(client, cluster))) throw rebuiltError(work.parent);
+    await requireSameCluster(client, work, manifest);
     manifest = { ...manifest, finished: options.clock.now() };
     await writeManifest(work, manifest);
-  }
+  } else if (failures.size > 0 && manifest.buckets.some(({ isDone }) => isDone))
+    await requireSameCluster(client, work, manifest).catch((error) => {
+      // If the cluster is unavailable, the failures of the buckets already say so.
+      if (!(error instanceof CallFailure)) throw error;
+    });
   return { manifest, failures };
+}
+
+/** An export resumes on any cluster of this name, so a finished bucket may lack most of its keys. Throws UsageError and CallFailure. */
+async function requireSameCluster(
+  client: ClusterClient,
+  work: WorkDirectory,
+  manifest: BackupManifest,
+): Promise<void> {
+  if (!wasRebuilt(manifest, await nodeIdentities(client, manifest.cluster))) return;
+  await writeManifest(work, { ...manifest, incomplete: 'the cluster was rebuilt while it was being made' });
+  throw rebuiltError(work.parent);
 }

@@ -192,15 +192,22 @@ test('a node without its peers is backed up only with --allow-incomplete, which 
   ]);
 });
 
-test('a backup is not finished on a cluster that has been rebuilt', async () => {
-  const path = join(directory, 'rebuilt');
-  current = { epoch: 7, buckets: ['carts', 'slow'] };
-  duringSlowExport = async () => void identity++;
-  for (const _ of ['during the backup', 'before it is resumed']) {
-    const { code, err } = await runCommandLine(endpoint, ['backup', path]);
-    expect([code, err]).toEqual([2, expect.stringContaining('the cluster has been rebuilt')]);
-  }
-});
+test.for(['carts', 'denied'])(
+  'a backup is not finished on a cluster that has been rebuilt, if its last bucket is %s',
+  async (last) => {
+    const path = join(directory, `rebuilt-${last}`);
+    current = { epoch: 7, buckets: ['slow', last] };
+    duringSlowExport = async () => void identity++;
+    for (const _ of ['during the backup', 'before it is resumed']) {
+      const { code, err } = await runCommandLine(endpoint, ['backup', path]);
+      expect([code, err]).toEqual([2, expect.stringContaining('the cluster has been rebuilt')]);
+    }
+    expect(await runCommandLine(endpoint, ['restore', path, '-b', 'slow'])).toMatchObject({
+      code: 2,
+      err: expect.stringMatching(/may be incomplete, because the cluster was rebuilt.*--allow-incomplete/s),
+    });
+  },
+);
 
 test('import and restore name the other command when they get its input', async () => {
   const path = join(directory, 'mixed-up');
