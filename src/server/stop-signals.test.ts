@@ -15,3 +15,13 @@ test('a Ctrl-C that npm forwards counts once, but a later one counts again', () 
   onInterrupt('SIGINT');
   expect(signals).toEqual(['SIGINT', 'SIGINT']);
 });
+
+test.each(['SIGUSR1', 'SIGUSR2'] as const)('%s has a listener, which ignores it', (signal) => {
+  const before = process.listeners(signal);
+  const stop = vi.fn();
+  onTestFinished(onStopSignal(stop));
+  const added = process.listeners(signal).filter((listener) => !before.includes(listener));
+  expect(added).toHaveLength(1);
+  for (const listener of added) listener(signal);
+  expect(stop).not.toHaveBeenCalled();
+});

@@ -2,6 +2,11 @@ import { isatty } from 'node:tty';
 import { sameKeypressMs } from '../toolkit/keypress.ts';
 
 const standardStreams = [0, 1, 2];
+/**
+ * Log rotation scripts often send these. Without a listener, SIGUSR2 kills the process, and SIGUSR1 opens the Node.js inspector, which
+ * lets any local user run code in it.
+ */
+const ignoredSignals = ['SIGUSR1', 'SIGUSR2'] as const;
 
 /**
  * Calls `stop` on SIGTERM, on SIGINT, and on SIGHUP when the terminal closes. Returns a function that removes the listeners.
@@ -27,7 +32,10 @@ export function onStopSignal(stop: (signal: string) => void): () => void {
   process.on('SIGTERM', stop);
   process.on('SIGINT', onInterrupt);
   process.on('SIGHUP', onHangup);
+  const ignore = (): void => {};
+  for (const signal of ignoredSignals) process.on(signal, ignore);
   return () => {
+    for (const signal of ignoredSignals) process.off(signal, ignore);
     process.off('SIGTERM', stop);
     process.off('SIGINT', onInterrupt);
     process.off('SIGHUP', onHangup);
