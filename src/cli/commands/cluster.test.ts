@@ -42,6 +42,15 @@ async function kindred(...args: readonly string[]) {
   return { code, ...said };
 }
 
+/** Returns a replacement for `status` that runs `step` right after it has read the status. */
+function statusBefore(step: () => unknown): FakeAdministration['status'] {
+  return async () => {
+    const status = await FakeAdministration.prototype.status.call(administration);
+    await step();
+    return status;
+  };
+}
+
 test('adding a node: status lists it, plan shows what moves, and apply starts the change', async () => {
   const before = await run('status');
   expect(before.code).toBe(0);
@@ -121,15 +130,39 @@ test.each([
   expect([code, out]).toEqual([1, expect.stringContaining('the change was taken back')]);
 });
 
+test.each([
+  { command: 'cluster plan --weight n1=2', isAborted: true },
+  { command: 'cluster plan --weight n1=2', isAborted: false },
+  { command: 'cluster plan --zone n1=rack-a', isAborted: true },
+  { command: 'cluster plan --zone n1=rack-a', isAborted: false },
+  { command: 'bucket update default --replication 2', isAborted: true },
+  { command: 'bucket update default --replication 2', isAborted: false },
+])(
+  '--watch reports the outcome of $command although the node restarts in the cleanup phase (aborted: $isAborted)',
+  async ({ command, isAborted }) => {
+    await kindred(...command.split(' '));
+    if (command.startsWith('cluster')) await run('apply', '7f3a00');
+    const { present: before, change } = administration.layout.map;
+    const after = change?.other ?? expect.unreachable();
+    const [present, other] = isAborted ? [before, after] : [after, before];
+    vi.spyOn(administration, 'status')
+      .mockImplementationOnce(statusBefore(() => administration.decide(present, { step: 'cleanup', other })))
+      .mockImplementationOnce(
+        statusBefore(() => {
+          administration.decide(present, undefined);
+          administration.change = { state: 'done', mapVersion: 4, durationMs: 5_000 };
+        }),
+      );
+    const { code, out } = await run('status', '--watch');
+    expect([code, out]).toEqual(
+      isAborted ? [1, expect.stringContaining('was taken back')] : [0, expect.stringContaining('is done')],
+    );
+  },
+);
+
 test("apply --watch doesn't report success if another plan has replaced its plan", async () => {
   await run('plan', '--add', 'n4');
   await run('plan', '--add', 'n5');
-  const status = administration.status.bind(administration);
-  const statusBefore = (step: () => unknown) => async () => {
-    const copying = await status();
-    await step();
-    return copying;
-  };
   vi.spyOn(administration, 'status')
     .mockImplementationOnce(statusBefore(() => administration.apply('7f3a01')))
     .mockImplementationOnce(statusBefore(() => administration.finish()));
