@@ -198,17 +198,19 @@ class RangeDeletion {
     this.#requireBucket();
     if (state === undefined) return;
     const counters = this.#counters;
-    counters.keys_seen++;
     const { dryRun, writtenBefore, bucket, level } = this.#range;
-    if (dryRun) return;
-    await this.#throttle.take(1, found.recordKey.length);
-    if (this.#run.signal.aborted) return;
-    this.#requireBucket();
     const { versions, context, revision } = state;
     const isLater = ({ writtenAt }: GetResponse['versions'][number]): boolean =>
       writtenBefore !== undefined &&
       writtenAt !== undefined &&
       microsOfTimestamp(writtenAt, '') >= writtenBefore;
+    // A dry run counts only the keys that it would delete.
+    if (dryRun && versions.some(isLater)) return;
+    counters.keys_seen++;
+    if (dryRun) return;
+    await this.#throttle.take(1, found.recordKey.length);
+    if (this.#run.signal.aborted) return;
+    this.#requireBucket();
     if (versions.some(isLater)) {
       counters.keys_skipped++;
       return;

@@ -21,6 +21,11 @@ test('delete requires either KEY or a range, but not both', async () => {
   expect(wrong.err).toContain('must be a time');
 });
 
+test.each(['45', '3600', '86400'])('--written-before does not take the age %s for a year', async (age) => {
+  const { code, err } = await run(['delete', '--prefix', 'k', '--written-before', age]);
+  expect([code, err]).toEqual([2, expect.stringContaining('must be a time')]);
+});
+
 test('a missing KEY never turns a single-key delete into a range deletion', async () => {
   const rejected = async (...args: string[]): Promise<string> => {
     const { code, err } = await run(['delete', ...args]);
@@ -65,8 +70,9 @@ test('the command that resumes an interrupted dry run is also a dry run', async 
     return reported.join('');
   };
   expect(await goesOn({ dryRun: true, keysPerSecond: 9, writtenBefore: '2026-01-31' })).toContain(
-    'kindred delete --group g --whole-group --keys-per-second 9 --dry-run\n',
+    'kindred delete --group g --whole-group --keys-per-second 9 --dry-run --written-before 2026-01-31\n',
   );
+  expect(await goesOn({ dryRun: true })).toContain('--whole-group --dry-run\n');
   expect(await goesOn({})).toContain('--whole-group --written-before 1970-01-01T00:00:01.000000Z\n');
 });
 
@@ -101,6 +107,9 @@ test('delete --prefix reports the deleted and the remaining keys', async () => {
       await clients.keyValue.put({ key: { key: Buffer.from(key) }, value: { data: Buffer.from(key) } });
     const on = ['-e', address, '--timeout', '2m'];
     const since = ['--written-before', '2020-01-31T12:00:00.123456Z'];
+    const dryRun = ['delete', '--prefix', 'a/', '--dry-run', ...on];
+    expect(await run([...dryRun, ...since])).toMatchObject({ code: 0, out: '0 keys would be deleted\n' });
+    expect((await run([...dryRun, '--written-before', '2200-01-31'])).out).toBe('2 keys would be deleted\n');
     const left = await run(['delete', '--prefix', 'a/', '--json', ...since, ...on]);
     expect([left.code, left.json()]).toMatchObject([1, { done: true, seen: 2, deleted: 0, left: 2 }]);
     expect(await run(['delete', '--prefix', 'a/', ...on])).toMatchObject({

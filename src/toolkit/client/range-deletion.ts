@@ -124,7 +124,10 @@ function requestOf(flags: RangeDeletionFlags): StartDeleteRequest {
 
 function timeOf(text: string): Timestamp {
   const ms = Date.parse(text);
-  if (Number.isNaN(ms)) throw new UsageError('--written-before must be a time, such as 2026-01-31T12:00:00Z');
+  // Date.parse takes an age such as 3600 for a year, which would select every key.
+  const isAge = /^[+-]?\d+$/.test(text) && ms > Date.now();
+  if (Number.isNaN(ms) || isAge)
+    throw new UsageError('--written-before must be a time, such as 2026-01-31T12:00:00Z');
   // The CLI prints times with microseconds, but a JavaScript Date has only milliseconds.
   const micros = Number((/\.\d{3}(\d{1,3})/.exec(text)?.[1] ?? '').padEnd(3, '0'));
   return { seconds: Math.floor(ms / 1000), nanos: (ms % 1000) * 1e6 + micros * 1000 };
@@ -148,6 +151,8 @@ function restartCommand(flags: RangeDeletionFlags, startedAt: Timestamp | undefi
       'keysPerSecond',
       'local',
     ),
-    ...(flags.dryRun === true ? ['--dry-run'] : ['--written-before', since]),
+    ...(flags.dryRun === true
+      ? ['--dry-run', ...optionWords(flags, 'writtenBefore')]
+      : ['--written-before', since]),
   );
 }
