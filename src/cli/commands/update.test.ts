@@ -34,6 +34,11 @@ test('update sends all changes together, and prints the new value', async () => 
   ]);
 });
 
+test('update removes a field before it applies the other changes', async () => {
+  await run(['update', 'k', '--field', 'tags', '--remove', '--add', 'a']);
+  expect(node.asked.updates[0]?.changes.map(({ change }) => change?.$case)).toEqual(['remove', 'set']);
+});
+
 test('an update with --request-id is marked as a retry, and --json prints all fields', async () => {
   const id = '00112233445566778899aabbccddeeff';
   const result = await run(['update', 'k', '--count', '1', '--request-id', id, '--json']);
@@ -55,6 +60,8 @@ test.each([
   [['--count-up', '-1'], 'from 0 to 18446744073709551615'],
   [['--count-up', '18446744073709551616'], 'from 0 to 18446744073709551615'],
   [['--flag', 'true'], 'on or off'],
+  [['--count', '1', '--count', '1'], 'only once'],
+  [['--field', 'a', '--assign', '', '--field', 'b', '--assign', 'y'], 'only once'],
 ])('update rejects %j', async (flags, problem) => {
   const result = await run(['update', 'k', ...flags]);
   expect([result.code, result.err]).toEqual([2, expect.stringContaining(problem)]);
