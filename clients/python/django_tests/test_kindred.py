@@ -155,6 +155,26 @@ class SessionTests(SimpleTestCase):
         self.assertEqual(self.loaded().load(), expected)
         self.assertLessEqual(time_left(first.cache_key), timedelta(hours=1))
 
+    def test_a_long_request_does_not_end_a_session_that_another_has_extended(self):
+        session = self.loaded()
+        session.set_expiry(timedelta(minutes=5))
+        session.save()
+        slow = self.loaded()
+        session.set_expiry(timedelta(hours=2))
+        session.save()
+        slow["theme"] = "dark"
+        later = slow.get_expiry_date() + timedelta(minutes=5)
+        with mock.patch("django.utils.timezone.now", return_value=later):
+            slow.save()
+        self.assertEqual(self.loaded()["theme"], "dark")
+        self.assertGreater(time_left(slow.cache_key), timedelta(hours=1))
+
+    def test_a_request_can_end_its_session_with_a_past_expiry(self):
+        session = self.loaded()
+        session.set_expiry(timedelta(minutes=-1))
+        session.save()
+        self.assertFalse(session.exists(self.key))
+
     def test_a_logout_between_the_read_and_the_write_of_a_save_is_final(self):
         for store in (DjangoStore, SessionStore):
             with self.subTest(store.__module__):

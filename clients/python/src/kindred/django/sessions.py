@@ -134,8 +134,11 @@ class SessionStore(cache.SessionStore):
             raise UpdateError
         ttl = self._cache.get_backend_timeout(self.get_expiry_age())
         if ttl == 0:
-            self.delete()
-            return
+            if saved is None or _snapshot(data).get(_EXPIRY) != saved.get(_EXPIRY):
+                self.delete()
+                return
+            # The date that this request loaded has passed, but another request may have extended the session.
+            ttl = None
         try:
             merged = self._cache._update(self.cache_key, lambda stored: _merged(stored, saved, data), ttl)
         except MissingKeyError:
