@@ -131,6 +131,24 @@ async def test_canceling_a_task_does_not_undo_its_addition(node: ScriptedNode) -
         assert second.cancelled()
 
 
+async def test_a_counter_works_after_a_shutdown_has_canceled_a_waiting_call(node: ScriptedNode) -> None:
+    release = threading.Event()
+    node.script = [hold(release)]
+    async with AsyncClient(node.address) as client:
+        visits = client.counter("shop", "visits")
+        sent = asyncio.create_task(visits.add())
+        await asyncio.to_thread(node.arrived.wait, 10)
+        waiting = asyncio.create_task(visits.add(10))
+        await until(lambda: visits._last is not None and visits._last.amount == 10)
+        assert visits._last is not None
+        # When its event loop ends, asyncio.run also cancels the counter's own task.
+        waiting.cancel()
+        visits._last.future.cancel()
+        await asyncio.wait([waiting, visits._last.future])
+        release.set()
+        assert [await sent, await visits.add(100)] == [1, 101]
+
+
 async def test_exact_counter_undoes_the_addition_of_a_canceled_task(node: ScriptedNode) -> None:
     release = threading.Event()
     async with AsyncClient(node.address) as client:

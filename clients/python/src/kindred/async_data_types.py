@@ -35,7 +35,8 @@ class AsyncCounter(_AsyncDataType):
         """Adds to the counter and returns the new value."""
         amount = int64(amount)
         total = self._last
-        if total is None or not total.take(amount):
+        # When an event loop ends, it can cancel a call that has not been sent.
+        if total is None or total.future.done() or not total.take(amount):
             total = self._last = self._begin(amount, total)
         position = total.last_position
         # Use asyncio.wait so that canceling this caller doesn't cancel the shared task.
