@@ -261,7 +261,8 @@ func (f *field) changeAndRead(ctx context.Context, change *kindredv1.Change) (*k
 // valueAfter returns the field's value right after a change.
 func (f *field) valueAfter(ctx context.Context, response *kindredv1.UpdateResponse) (*kindredv1.MergedValue, error) {
 	if response.GetValue() == nil { // The value is too large for the response.
-		return f.read(ctx, nil)
+		// Without the context, a weak or local read could miss the change.
+		return f.read(ctx, []ReadOption{WithMinContext(CausalContext{response.GetContext()})})
 	}
 	return f.within(response.GetValue()), nil
 }

@@ -278,11 +278,14 @@ func TestValueTooLargeForResponseIsReadSeparately(t *testing.T) {
 	n := startNode(t, func(n *fakeNode) {
 		holding(&kindredv1.MergedValue{Count: proto.Int64(9)})(n)
 		n.onUpdate = func(context.Context, *kindredv1.UpdateRequest) (*kindredv1.UpdateResponse, error) {
-			return new(kindredv1.UpdateResponse), nil
+			return &kindredv1.UpdateResponse{Context: []byte("written")}, nil
 		}
 	})
 	if got, err := dialNodes(t, []*fakeNode{n}).Counter("b", "k").Add(t.Context(), 1); got != 9 || err != nil {
-		t.Errorf("got %d, %v", got, err)
+		t.Fatalf("got %d, %v", got, err)
+	}
+	if got := requests[*kindredv1.GetRequest](n)[0].GetOptions().GetMinContext(); string(got) != "written" {
+		t.Errorf("the read may miss the change, because its minimum context is %q", got)
 	}
 }
 

@@ -314,6 +314,7 @@ async def test_reads_a_value_that_is_too_large_for_the_update_response(
     _, read = node.received[-1]
     assert isinstance(read, kv_pb2.GetRequest)
     assert not read.options.omit_data
+    assert read.options.min_context == b"written"
 
 
 async def test_type_mismatch_is_an_error(node: ScriptedNode, make_client: MakeClient) -> None:

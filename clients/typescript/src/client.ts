@@ -521,9 +521,9 @@ export class Client {
         const build = () => this.#requests.update(bucket, key, changes, options, requestId);
         return this.#keyCalls.run('update', bucket, key, requestId, options, build, (response) => response);
       },
-      read: async () => {
+      read: async (minContext) => {
         // With `omitData`, the server returns an empty CRDT, so a counter would read as 0.
-        const build = () => this.#requests.get(bucket, key, { ...options.read, omitData: false });
+        const build = () => this.#requests.get(bucket, key, { ...options.read, minContext, omitData: false });
         return this.#keyCalls.run('get', bucket, key, undefined, options, build, storedCrdtOf);
       },
     };

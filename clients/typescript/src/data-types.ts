@@ -4,6 +4,7 @@
  */
 
 import { described } from './check-options.ts';
+import { Context } from './context.ts';
 import { clampedInt64, ExactAdder, isInt64 } from './exact-adder.ts';
 import type { Change, UpdateResponse } from './gen/kindred/v1/kv.ts';
 import type { MergedValue } from './gen/kindred/v1/types.ts';
@@ -47,11 +48,11 @@ export interface CounterState {
 export interface DataTypeCalls {
   update(changes: readonly Change[]): Promise<Updated>;
   /** Returns `undefined` if the key is absent. */
-  read(): Promise<StoredCrdt | undefined>;
+  read(minContext?: Context): Promise<StoredCrdt | undefined>;
 }
 
 /** The result of an update. `value` is omitted if it is too large or the client has no permission to read it. */
-export type Updated = Pick<UpdateResponse, 'value' | 'writerId'>;
+export type Updated = Pick<UpdateResponse, 'value' | 'context' | 'writerId'>;
 
 type Action = NonNullable<Change['change']>;
 
@@ -75,8 +76,9 @@ class Field {
   }
 
   /** Returns the field's value from an update response. If the response omits the value, reads the key instead. */
-  async valueAfter({ value }: Updated): Promise<MergedValue> {
-    return value === undefined ? await this.read() : fieldOf(value, this.#path);
+  async valueAfter({ value, context }: Updated): Promise<MergedValue> {
+    // Without the context, a weak or local read could miss the change.
+    return fieldOf(value ?? (await this.#calls.read(Context.fromBytes(context)))?.value, this.#path);
   }
 
   async read(): Promise<MergedValue> {

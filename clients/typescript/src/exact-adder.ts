@@ -9,9 +9,11 @@ import type { MergedValue } from './gen/kindred/v1/types.ts';
 
 /** Provides access to the CRDT field that holds the counter. */
 export interface CounterField {
-  update(change: NonNullable<Change['change']>): Promise<Pick<UpdateResponse, 'value' | 'writerId'>>;
+  update(
+    change: NonNullable<Change['change']>,
+  ): Promise<Pick<UpdateResponse, 'value' | 'context' | 'writerId'>>;
   /** Returns the field's value after an update. */
-  valueAfter(updated: Pick<UpdateResponse, 'value'>): Promise<MergedValue>;
+  valueAfter(updated: Pick<UpdateResponse, 'value' | 'context'>): Promise<MergedValue>;
 }
 
 /** The counter keeps one running total for each writer. A row is the client's record of its own total. */
@@ -39,7 +41,7 @@ export class ExactAdder {
     return await this.#field.valueAfter(await this.#count(amount));
   }
 
-  async #count(amount: bigint): Promise<Pick<UpdateResponse, 'value'>> {
+  async #count(amount: bigint): Promise<Pick<UpdateResponse, 'value' | 'context'>> {
     for (let isNew = false; ; isNew = true) {
       const row = await this.#present(amount);
       const total = row.total + amount;

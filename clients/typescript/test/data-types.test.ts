@@ -74,6 +74,21 @@ test("a read asks for the data, regardless of the client's defaults", async () =
   expect(await client.counter('b', 'visits').value()).toBe(7n);
 });
 
+test('a value that is too large for the response is read from a replica that has the change', async () => {
+  const context = Buffer.from('written');
+  const server = await node({
+    update: async () => UpdateResponse.fromPartial({ context, report }),
+    get: ({ options }) => {
+      const count = context.equals(options?.minContext ?? Buffer.alloc(0)) ? '5' : '0';
+      return GetResponse.fromPartial({
+        state: 1,
+        versions: [{ body: { $case: 'merged', value: { count } } }],
+      });
+    },
+  });
+  expect(await clientOf([server]).counter('b', 'visits').add(5)).toBe(5n);
+});
+
 test('a failed addition that nobody awaits is not an unhandled rejection', async () => {
   const unhandled = vi.fn();
   process.on('unhandledRejection', unhandled);

@@ -190,11 +190,11 @@ class Field:
     def _value_from(self, response: kv_pb2.UpdateResponse) -> Steps[types_pb2.MergedValue]:
         if response.HasField("value"):
             return self._within(response.value)
-        # The value was too large to include in the response.
-        return (yield from self._value())
+        # The value was too large to include. Without the context, a weak or local read could miss the change.
+        return (yield from self._value(response.context))
 
-    def _value(self) -> Steps[types_pb2.MergedValue]:
-        response = yield from self._operations.merged(self._bucket, self._key, self._read)
+    def _value(self, min_context: bytes = b"") -> Steps[types_pb2.MergedValue]:
+        response = yield from self._operations.merged(self._bucket, self._key, self._read, min_context)
         return self._within(_wire.merged_value(response))
 
     def _within(self, value: types_pb2.MergedValue) -> types_pb2.MergedValue:

@@ -224,9 +224,13 @@ class Operations:
             self.placements.saw(bucket, response.report.topology_epoch)
         return response
 
-    def merged(self, bucket: str, key: str | bytes, read: ReadOptions | None) -> Steps[kv_pb2.GetResponse]:
+    def merged(
+        self, bucket: str, key: str | bytes, read: ReadOptions | None, min_context: bytes = b""
+    ) -> Steps[kv_pb2.GetResponse]:
         """Reads a CRDT."""
         request = self.requests.get(bucket, key, read)
+        if min_context:
+            request.options.min_context = min_context
         if request.options.omit_data:
             # Ignore `omit_data`, which would make a counter read as 0.
             request.options.omit_data = False
