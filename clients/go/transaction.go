@@ -3,8 +3,10 @@ package kindred
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
@@ -15,7 +17,8 @@ const transactionKeysMax = 100
 
 // A Transaction checks and changes up to 100 keys of one linearizable bucket atomically. Its checks see the keys as they
 // were before any of its writes, and it can write each key once. Nothing is sent until [Transaction.Commit], which also
-// reports any invalid argument. A Transaction is not safe for concurrent use.
+// reports any invalid argument. The methods copy their arguments, so you can reuse a buffer. A Transaction is not safe for
+// concurrent use.
 type Transaction[T any] struct {
 	client *Client
 	// place is the bucket or group of the keys that are added next.
@@ -56,21 +59,21 @@ func (b *Bucket[T]) Transaction() *Transaction[T] {
 // Check requires that a key meets a condition.
 func (t *Transaction[T]) Check(key string, condition Condition) *Transaction[T] {
 	t.invalid = cmp.Or(t.invalid, condition.invalid(t.operation(), Value{}))
-	t.checks = append(t.checks, &kindredv1.Check{Key: t.key(key), Test: &kindredv1.Check_Condition{Condition: condition.message}})
+	t.checks = append(t.checks, &kindredv1.Check{Key: t.key(key), Test: &kindredv1.Check_Condition{Condition: proto.CloneOf(condition.message)}})
 	return t
 }
 
 // CheckAtLeast requires that a counter is at least n. A missing counter counts as zero. The path selects a field of a
 // map, as in [WithField].
 func (t *Transaction[T]) CheckAtLeast(key string, n int64, path ...string) *Transaction[T] {
-	bound := &kindredv1.CounterBound{Path: path, Value: n}
+	bound := &kindredv1.CounterBound{Path: slices.Clone(path), Value: n}
 	t.checks = append(t.checks, &kindredv1.Check{Key: t.key(key), Test: &kindredv1.Check_AtLeast{AtLeast: bound}})
 	return t
 }
 
 // CheckAtMost is like [Transaction.CheckAtLeast], but requires that the counter is at most n.
 func (t *Transaction[T]) CheckAtMost(key string, n int64, path ...string) *Transaction[T] {
-	bound := &kindredv1.CounterBound{Path: path, Value: n}
+	bound := &kindredv1.CounterBound{Path: slices.Clone(path), Value: n}
 	t.checks = append(t.checks, &kindredv1.Check{Key: t.key(key), Test: &kindredv1.Check_AtMost{AtMost: bound}})
 	return t
 }
@@ -78,7 +81,7 @@ func (t *Transaction[T]) CheckAtMost(key string, n int64, path ...string) *Trans
 // Put stores a value.
 func (t *Transaction[T]) Put(key string, value T, expiry ...ExpiryOption) *Transaction[T] {
 	encoded, err := t.encode(key, value)
-	put := &kindredv1.PutRequest{Key: t.key(key), Value: encoded.proto()}
+	put := &kindredv1.PutRequest{Key: t.key(key), Value: proto.CloneOf(encoded.proto())}
 	for _, opt := range expiry {
 		opt.applyToPut(put)
 	}
@@ -105,7 +108,7 @@ func (t *Transaction[T]) AddWithTTL(key string, n int64, ttl time.Duration, path
 }
 
 func (t *Transaction[T]) add(key string, n int64, ttl *durationpb.Duration, path []string) *Transaction[T] {
-	change := &kindredv1.Change{Path: path, Change: &kindredv1.Change_Count{Count: n}}
+	change := &kindredv1.Change{Path: slices.Clone(path), Change: &kindredv1.Change_Count{Count: n}}
 	update := &kindredv1.UpdateRequest{Key: t.key(key), Changes: []*kindredv1.Change{change}, Ttl: ttl}
 	t.invalid = cmp.Or(t.invalid, t.operation().invalidTTL(update))
 	t.mutations = append(t.mutations, &kindredv1.Mutation{Op: &kindredv1.Mutation_Update{Update: update}})
