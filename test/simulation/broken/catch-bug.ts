@@ -15,10 +15,10 @@ const controlRuns = new Map<string, Promise<Sighting | undefined>>();
 export async function catchWithSeeds(
   { name: version, profile }: BrokenVersion,
   seedsMax: number,
-  likelySeed?: number,
+  likelySeed = 1,
 ): Promise<Sighting> {
-  const likely = likelySeed && (await hunt({ version, profile, from: likelySeed, to: likelySeed }));
-  const sighting = likely || (await hunt({ version, profile, from: 1, to: seedsMax }));
+  const firstSeeds = Array.from({ length: seedsMax }, (_, index) => index + 1);
+  const sighting = await hunt({ version, profile, seeds: [...new Set([likelySeed, ...firstSeeds])] });
   if (sighting === undefined) throw new Error(`the first ${seedsMax} seeds pass`);
   rejectOutdatedPatch(sighting.message);
   // A busy machine can make any seed time out.
@@ -26,8 +26,7 @@ export async function catchWithSeeds(
 
   const { seed } = sighting;
   const key = `${profile} ${seed}`;
-  if (!controlRuns.has(key))
-    controlRuns.set(key, hunt({ version: undefined, profile, from: seed, to: seed }));
+  if (!controlRuns.has(key)) controlRuns.set(key, hunt({ version: undefined, profile, seeds: [seed] }));
   const control = await controlRuns.get(key);
   if (control !== undefined) throw new Error(`seed ${seed} also fails without the bug: ${control.message}`);
   return sighting;

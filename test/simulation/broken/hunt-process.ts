@@ -1,20 +1,20 @@
-/** The process that hunt.ts starts: `hunt-process.ts VERSION FROM TO PROFILE`. An empty VERSION runs the unpatched source. */
+/** The process that hunt.ts starts: `hunt-process.ts VERSION SEED,SEED... PROFILE`. An empty VERSION runs the unpatched source. */
 
 import type { PlanProfile } from '../plan/seed-plan.ts';
 import type { HuntLine } from './hunt.ts';
 import { applyBrokenVersion } from './register.ts';
 
-const [version = '', from, to, profile = ''] = process.argv.slice(2);
-await hunt(version, Number(from), Number(to));
+const [version = '', seedList = '', profile = ''] = process.argv.slice(2);
+await hunt(version, seedList.split(',').map(Number));
 
-async function hunt(name: string, from: number, to: number): Promise<void> {
+async function hunt(name: string, seeds: readonly number[]): Promise<void> {
   const applied = name === '' ? undefined : applyBrokenVersion(name);
   const { runSeed } = await import('../simulation.ts');
   const { planOf } = await import('../plan/generate-plan.ts');
   const notLoaded = applied?.notLoaded() ?? [];
   // The simulation can't detect a patch in a file that it doesn't load.
   if (notLoaded.length > 0) throw new Error(`the simulation does not load ${notLoaded.join(', ')}`);
-  for (let seed = from; seed <= to; seed++) {
+  for (const seed of seeds) {
     say({ begins: seed });
     const { violations, crash } = await runSeed(
       planOf(seed, profile === '' ? undefined : (profile as PlanProfile)),

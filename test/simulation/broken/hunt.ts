@@ -6,16 +6,15 @@ import { spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import type { PlanProfile } from '../plan/seed-plan.ts';
-import { seedProcessEnvironment, seedProcessFlags } from '../tool/process-options.ts';
+import { seedHangMs, seedProcessEnvironment, seedProcessFlags } from '../tool/process-options.ts';
 
 export interface HuntOptions {
   /** The name of the bug, or `undefined` for the unpatched source, which should pass. */
   readonly version: string | undefined;
   /** Overrides the profile of every seed. */
   readonly profile?: PlanProfile | undefined;
-  readonly from: number;
-  /** Inclusive. */
-  readonly to: number;
+  /** The seeds to try, in order. */
+  readonly seeds: readonly number[];
 }
 
 /** The run that detected the bug. */
@@ -33,18 +32,16 @@ export type HuntLine =
   | { readonly sighted: Sighting }
   | { readonly ended: true };
 
-/** A seed that takes longer than this is considered hung, because a planted bug can cause an infinite loop. */
-const hangMs = 120_000;
 /** The maximum number of stderr characters to report. */
 const tailLength = 8_000;
 
 const huntProcess = fileURLToPath(new URL('./hunt-process.ts', import.meta.url));
 
 /** Runs the search in a child process. Rejects if it can't start, for example because a patch doesn't apply. */
-export async function hunt({ version, profile, from, to }: HuntOptions): Promise<Sighting | undefined> {
+export async function hunt({ version, profile, seeds }: HuntOptions): Promise<Sighting | undefined> {
   const child = spawn(
     process.execPath,
-    [...seedProcessFlags, huntProcess, version ?? '', String(from), String(to), profile ?? ''],
+    [...seedProcessFlags, huntProcess, version ?? '', seeds.join(), profile ?? ''],
     { env: seedProcessEnvironment, stdio: ['ignore', 'pipe', 'pipe'] },
   );
   let stderr = '';
@@ -62,12 +59,12 @@ export async function hunt({ version, profile, from, to }: HuntOptions): Promise
     hung = true;
     child.kill('SIGKILL');
   };
-  let watch = setTimeout(onHang, hangMs);
+  let watch = setTimeout(onHang, seedHangMs);
   for await (const text of createInterface({ input: child.stdout })) {
     last = JSON.parse(text) as HuntLine;
     if ('begins' in last) seed = last.begins;
     clearTimeout(watch);
-    watch = setTimeout(onHang, hangMs);
+    watch = setTimeout(onHang, seedHangMs);
   }
   const signal = await closed;
   clearTimeout(watch);
@@ -79,6 +76,6 @@ export async function hunt({ version, profile, from, to }: HuntOptions): Promise
   if (!hung && (signal === 'SIGKILL' || signal === 'SIGTERM' || signal === 'SIGINT'))
     throw new Error(`the process of ${version ?? 'the store'} was killed by ${signal} at seed ${seed}`);
   return hung
-    ? { seed, checkers: ['hang'], message: `the run did not end within ${hangMs / 1000} s` }
+    ? { seed, checkers: ['hang'], message: `the run did not end within ${seedHangMs / 1000} s` }
     : { seed, checkers: ['death'], message: `the process died: ${stderr}` };
 }

@@ -1,10 +1,9 @@
 /** `npm run simulate:broken` plants each bug in turn, and exits with code 1 unless all of them are caught. */
 
-import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { Command, InvalidArgumentError } from 'commander';
 import { forEachConcurrently } from '../../../src/env/async.ts';
-import { root } from '../../../tools/command.ts';
 import { allBrokenVersions, brokenVersionOf } from './all-broken-versions.ts';
 import type { BrokenVersion } from './broken-version.ts';
 import { catchWithSeeds, catchWithTest } from './catch-bug.ts';
@@ -31,22 +30,17 @@ const program = new Command('npm run simulate:broken --')
 const { seeds, jobs } = program.opts<{ seeds: number; jobs: number }>();
 const bugs: readonly BrokenVersion[] = program.args.length > 0 ? program.processedArgs[0] : allBrokenVersions;
 
-/** The seed that last caught each bug is tried first. The seeds only save time, so they are cached instead of committed. */
-const cacheFile = join(
-  process.env['CI_CACHE'] ?? join(root, 'node_modules/.cache'),
-  'planted-bug-seeds.json',
-);
-const lastSeeds: Record<string, number> = existsSync(cacheFile)
-  ? JSON.parse(readFileSync(cacheFile, 'utf8'))
-  : {};
-mkdirSync(dirname(cacheFile), { recursive: true });
+/** The seed that last caught each bug is tried first. A stale entry only costs time. */
+const seedsFile = join(import.meta.dirname, 'likely-seeds.json');
+const likelySeeds: Record<string, number> = JSON.parse(readFileSync(seedsFile, 'utf8'));
+const bugNames = allBrokenVersions.map(({ name }) => name).sort();
 
 /** Returns what caught the bug. */
 async function catchBug(bug: BrokenVersion): Promise<string> {
   if (bug.caughtBy !== undefined) return `${bug.caughtBy}: ${await catchWithTest(bug.name, bug.caughtBy)}`;
-  const { seed, checkers } = await catchWithSeeds(bug, seeds, lastSeeds[bug.name]);
-  lastSeeds[bug.name] = seed;
-  writeFileSync(cacheFile, JSON.stringify(lastSeeds));
+  const { seed, checkers } = await catchWithSeeds(bug, seeds, likelySeeds[bug.name]);
+  likelySeeds[bug.name] = seed;
+  writeFileSync(seedsFile, `${JSON.stringify(likelySeeds, bugNames, 2)}\n`);
   return `seed ${seed}: ${checkers.join(', ')}`;
 }
 

@@ -7,11 +7,10 @@ import { hasFailed } from '../seed-result.ts';
 import type { Campaign } from './arguments.ts';
 import { failureReport } from './failure-report.ts';
 import { startJobs } from './jobs.ts';
+import { seedHangMs } from './process-options.ts';
 import { addReport, noTotals, Progress, progressLine, summary } from './progress.ts';
 import type { SeedReport } from './seed-process.ts';
 
-/** A seed that takes longer than this is considered hung. */
-const hangMs = 180_000;
 /** The number of failed seeds whose history is printed. */
 const storiesMax = 3;
 const pollMs = 200;
@@ -85,7 +84,7 @@ export async function runCampaign(campaign: Campaign): Promise<number> {
     jobs,
     program: new URL('./seed-process.ts', import.meta.url),
     arguments: [broken ?? '', profile ?? ''],
-    hangMs,
+    hangMs: seedHangMs,
     stories: (failures) => output === 'text' && failures < storiesMax,
     onReport,
   });

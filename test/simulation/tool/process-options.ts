@@ -11,3 +11,6 @@ export const seedProcessEnvironment: NodeJS.ProcessEnv = {
   NODE_COMPILE_CACHE: join(root, 'node_modules/.cache/compiled'),
   ...process.env,
 };
+
+/** A seed that takes longer than this is considered hung. In the release run, a seed gets only a small share of a core. */
+export const seedHangMs = 600_000;
