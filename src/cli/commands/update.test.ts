@@ -60,8 +60,6 @@ test.each([
   [['--count-up', '-1'], 'from 0 to 18446744073709551615'],
   [['--count-up', '18446744073709551616'], 'from 0 to 18446744073709551615'],
   [['--flag', 'true'], 'on or off'],
-  [['--count', '1', '--count', '1'], 'only once'],
-  [['--field', 'a', '--assign', '', '--field', 'b', '--assign', 'y'], 'only once'],
 ])('update rejects %j', async (flags, problem) => {
   const result = await run(['update', 'k', ...flags]);
   expect([result.code, result.err]).toEqual([2, expect.stringContaining(problem)]);

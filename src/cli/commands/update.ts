@@ -1,6 +1,6 @@
 /** `kindred update` modifies a CRDT. All changes on one command line are applied together to the same field. */
 
-import { type Command, InvalidArgumentError } from 'commander';
+import type { Command } from 'commander';
 import { type Change, KeyValueServiceDefinition, UpdateRequest } from '../../gen/kindred/v1/kv.ts';
 import { Value } from '../../gen/kindred/v1/types.ts';
 import { isSameRegion } from '../../toolkit/client/regions.ts';
@@ -46,12 +46,12 @@ export function addUpdateCommand(program: Command, context: CommandContext): voi
       .description('update a counter, set or other CRDT and print its new value'),
   )
     .option('--field <name>', 'update this field of a map; repeat the option for nested fields', collect, [])
-    .option('--count <number>', 'add to a counter; a negative number subtracts', onlyOnce)
-    .option('--count-up <number>', 'add to a grow-only counter', onlyOnce)
-    .option('--at-least <number>', 'raise a maximum to at least this number', onlyOnce)
-    .option('--at-most <number>', 'lower a minimum to at most this number', onlyOnce)
-    .option('--flag <on|off>', 'enable or disable a flag', onlyOnce)
-    .option('--assign <value>', 'set a last-write-wins register', onlyOnce)
+    .option('--count <number>', 'add to a counter; a negative number subtracts')
+    .option('--count-up <number>', 'add to a grow-only counter')
+    .option('--at-least <number>', 'raise a maximum to at least this number')
+    .option('--at-most <number>', 'lower a minimum to at most this number')
+    .option('--flag <on|off>', 'enable or disable a flag')
+    .option('--assign <value>', 'set a last-write-wins register')
     .option('--add <member>', 'add a member to a set; repeatable', collect, [])
     .option('--drop <member>', 'remove a member from a set; repeatable', collect, [])
     .option(
@@ -67,12 +67,6 @@ export function addUpdateCommand(program: Command, context: CommandContext): voi
       'if this update creates the value, expire it after this long, such as 30s, 5m or 1h',
     )
     .action(clientAction(context, update));
-}
-
-/** Rejects a repeated option, which would silently replace the earlier change. */
-function onlyOnce(text: string, earlier: string | undefined): string {
-  if (earlier === undefined) return text;
-  throw new InvalidArgumentError('This option can be used only once. Run one command for each change.');
 }
 
 /** Prints the new value on standard output, and the report on standard error. */
