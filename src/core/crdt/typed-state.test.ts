@@ -381,3 +381,18 @@ function encodedBy(state: TypedState, clock: VectorClock): Uint8Array {
   encodeState(state, new StateWriter(writer, clock));
   return writer.bytes;
 }
+
+test('a removal from an expired map leaves the expiry to a concurrent update', () => {
+  const expired = updated([[change('x', 'count', 1n)]], { expiresAt: 10 });
+  const restart = (changes: readonly Change[], dot: Dot, writtenAt: number, expiresAt?: number): TypedState =>
+    updateState(
+      expired,
+      { changes, expiresAt, setsExpiry: false, requestId: undefined, fingerprint: 0 },
+      { dot, writtenAt, hasSeen: () => true },
+      writtenAt,
+    );
+  const added = restart([change('y', 'count', 1n)], dotAt(2), 20, 100);
+  const removed = restart([{ path: names('x'), type: 'remove' }], dotAt(1, 2), 21);
+  const merged = mergeStates(added, removed, { a: [dotAt(2)], b: [dotAt(1), dotAt(1, 2)] });
+  expect([shown(merged), merged?.expiry.expiresAt]).toEqual([['y count 1'], 100]);
+});

@@ -103,8 +103,9 @@ export function updateState(
   const known = requestId && new KnownUpdate(dot, dot.counter, writtenAt, fingerprint, requestId);
   const rowStart = rowStartOf(start, dot);
   const writing = rowStart === 0n ? write : { ...write, rowStart };
-  // An update that only removes fields creates nothing, so it leaves a provisional expiry to the next update.
-  const keepsExpiry = !setsExpiry && (hasEndedLifetime(before) ? changes.every(isRemoval) : lives);
+  // An update that only removes fields creates nothing, so it leaves the expiry of a new lifetime to the next update.
+  const keepsExpiry =
+    !setsExpiry && state !== undefined && (!startsLifetime(state, nowMicros) || changes.every(isRemoval));
   const next: TypedState = {
     fields: changes.reduce((fields, change) => changeFields(fields, change, writing), start),
     changedAt: writtenAt,
