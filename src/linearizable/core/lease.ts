@@ -14,7 +14,10 @@ export function checkLease(lease: Lease, { revision, value, expiresAt }: LeaseKe
 }
 
 /** A step of a transaction assumes that the lease is alive, and its coordinator checks the lease afterward. */
-export function needsLeaseCheck({ lease }: LinearizableRecord, { step, checkedLease }: KeyRequest): boolean {
+export function needsLeaseCheck(
+  { lease }: Pick<LinearizableRecord, 'lease'>,
+  { step, checkedLease }: KeyRequest,
+): boolean {
   return lease !== undefined && step === undefined && !isSameLease(lease, checkedLease);
 }
 

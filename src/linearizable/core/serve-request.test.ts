@@ -211,3 +211,10 @@ test.for([
 ] as const)('a revision condition on a key without a record: %s', ([, revision, floor, calls, served]) => {
   expect(putIfRevision(revision, floor)).toMatchObject({ calls, served });
 });
+
+test('a request that waits for a lock holds neither the value nor the staged one', () => {
+  const attempt = { id: 1, slot: 1, base: 0, startedAt: 1, restarts: 0 };
+  const locked = { ...found, intent: { attempt, stamp: found.stamp, staged: found } };
+  const { served } = play(new Leadership(1, groups), read, [], { own: locked });
+  expect(served).toEqual({ kind: 'blocked', state: { intent: { attempt, stamp: found.stamp } } });
+});
