@@ -4,7 +4,7 @@ import { recordKeyOf } from '../../../src/core/layout/record-key.ts';
 import { hash64 } from '../../../src/env/xxhash.ts';
 import type { PendingChange } from '../../../src/replica/record-cache.ts';
 import { sealValue } from '../../../src/storage/value-envelope.ts';
-import { CacheObserver } from './cache-observer.ts';
+import { CacheObserver, type CachingNode, eventsPerTurn } from './cache-observer.ts';
 
 const recordKey = recordKeyOf('b', Buffer.from('k'));
 const engineKey = Buffer.concat([Uint8Array.of(1, 0, 0), recordKey]);
@@ -19,13 +19,20 @@ interface State {
 }
 
 /** Returns the violations for a key whose state arises after its last write has been checked. */
-function messagesOf(state: State): readonly string[] {
+function messagesOf(state: State, add?: (cache: CachingNode['recordCache']) => unknown): readonly string[] {
   const bytesOf = (text: string | undefined) => (text === undefined ? undefined : Buffer.from(text));
   const written = bytesOf(state.written);
   const sealed = written && sealValue(crc32, engineKey, written);
   const corrupt = state.corruption === 'flipped' ? sealed?.map((byte) => byte ^ 1) : undefined;
   let [step, report] = [(): void => {}, (_: Uint8Array): void => {}];
   let cached: State = {};
+  const recordCache: CachingNode['recordCache'] = {
+    change: () => (cached.isPending ? ({} as PendingChange) : undefined),
+    peek: () => bytesOf(cached.record),
+    peekDigest: () => (cached.digest === undefined ? undefined : hash64(Buffer.from(cached.digest))),
+    set: () => {},
+    fill: (read) => read({ addRecord: () => true, addDigest: () => true }),
+  };
   const observer = new CacheObserver({
     nowMicros: 0,
     betweenEvents: (listener) => {
@@ -41,11 +48,7 @@ function messagesOf(state: State): readonly string[] {
       intactNow: () => sealed,
     },
     parts: {
-      recordCache: {
-        change: () => (cached.isPending ? ({} as PendingChange) : undefined),
-        peek: () => bytesOf(cached.record),
-        peekDigest: () => (cached.digest === undefined ? undefined : hash64(Buffer.from(cached.digest))),
-      },
+      recordCache,
       store: {
         records: {
           onCorrupt: (listener) => {
@@ -58,8 +61,8 @@ function messagesOf(state: State): readonly string[] {
   step();
   cached = state;
   if (state.isReported) report(recordKey);
-  step();
-  step();
+  add?.(recordCache);
+  for (let events = add ? 1 : 2 * eventsPerTurn; events > 0; events--) step();
   return observer.violations.map(({ message }) => message);
 }
 
@@ -85,4 +88,12 @@ test.each<[string, State]>([
   ['still caches a digest', { written: 'new', corruption: 'flipped', isReported: true, digest: 'new' }],
 ])('reports once that a node %s', (problem, state) => {
   expect(messagesOf(state)).toEqual([expect.stringContaining(`n1 ${problem}`)]);
+});
+
+test('checks an entry right after a read or the cache warmer has added it', () => {
+  const old = Buffer.from('old');
+  expect(messagesOf({ written: 'new', record: 'old' }, (cache) => cache.set(recordKey, old))).toHaveLength(1);
+  const warm = (cache: CachingNode['recordCache']) =>
+    cache.fill(async (fill) => fill.addDigest(recordKey, old));
+  expect(messagesOf({ written: 'new', digest: 'old' }, warm)).toHaveLength(1);
 });

@@ -1,8 +1,8 @@
 /**
  * `cache-matches-disk`: every record and digest that a node's cache would return equals the record on its disk.
  *
- * A key is checked as soon as a change to it has completed. The keys that a disk has ever held are also checked in rotation, one after
- * each event, which finds the entries that a read or the cache warmer added.
+ * A key is checked as soon as a change to it has completed, or a read or the cache warmer has added an entry for it. The keys that a
+ * disk has ever held are also checked in rotation, in case an entry becomes wrong in another way.
  *
  * A cache can't know that the disk has corrupted or lost a record, so it may keep exactly the record that was there before. Once the
  * node has read the corrupt record, the cache must hold nothing for the key. Earlier releases aren't checked.
@@ -22,7 +22,7 @@ import { keyPrefix, type SimulatedDisk } from './simulated-disk.ts';
 
 /** The parts of one run of a node's process. */
 export interface CachingNode {
-  readonly recordCache: Pick<RecordCache, 'change' | 'peek' | 'peekDigest'>;
+  readonly recordCache: Pick<RecordCache, 'change' | 'fill' | 'peek' | 'peekDigest' | 'set'>;
   readonly store: { readonly records: Pick<RecordStore, 'onCorrupt'> };
 }
 
@@ -59,14 +59,17 @@ interface StoredRecord {
 
 /** The length of the header before the record key in an engine key. */
 const recordHeaderLength = 3;
+/** Checking a key after every event would take a fifth of a seed's CPU time. */
+export const eventsPerTurn = 16;
 
 export class CacheObserver {
   readonly violations: Violation[] = [];
   readonly #scheduler: Pick<Scheduler, 'nowMicros'>;
+  readonly #machines: Watched[] = [];
   readonly #keys: WatchedKey[] = [];
-  /** The keys that have changed on a disk and haven't been checked since. */
+  /** The keys that have changed on a disk or in a cache, and haven't been checked since. */
   readonly #changed = new Set<WatchedKey>();
-  #turn = 0;
+  #events = 0;
 
   constructor(scheduler: Pick<Scheduler, 'nowMicros' | 'betweenEvents'>) {
     this.#scheduler = scheduler;
@@ -75,6 +78,7 @@ export class CacheObserver {
 
   watch(machine: CachingMachine): void {
     const watched: Watched = { machine, keys: new Map(), parts: undefined };
+    this.#machines.push(watched);
     const onChanged = (engineKey: Uint8Array): void => {
       if (engineKey[0] !== keyPrefix.record) return;
       const recordKey = engineKey.subarray(recordHeaderLength);
@@ -92,14 +96,16 @@ export class CacheObserver {
   }
 
   #checkSome(): void {
+    for (const watched of this.#machines) this.#follow(watched);
     for (const key of this.#changed) if (this.#check(key)) this.#changed.delete(key);
-    const next = this.#keys[this.#turn++ % this.#keys.length];
+    if (++this.#events % eventsPerTurn !== 0) return;
+    const next = this.#keys[(this.#events / eventsPerTurn) % this.#keys.length];
     if (next !== undefined) this.#check(next);
   }
 
   /** Returns false if a pending change hides the key's entries. */
   #check(key: WatchedKey): boolean {
-    const cache = this.#partsOf(key.watched)?.recordCache;
+    const cache = key.watched.parts?.recordCache;
     if (cache === undefined || key.hasFailed) return true;
     if (cache.change(key.recordKey) !== undefined) return false;
     const problem = problemOf(key, cache);
@@ -117,12 +123,18 @@ export class CacheObserver {
     return true;
   }
 
-  /** Also subscribes to the corruption reports of each new process. */
-  #partsOf(watched: Watched): CachingNode | undefined {
+  /** Subscribes to the additions and corruption reports of each new process. */
+  #follow(watched: Watched): void {
     const { parts, disk } = watched.machine;
-    if (parts === watched.parts) return parts;
+    if (parts === watched.parts) return;
     watched.parts = parts;
-    parts?.store.records.onCorrupt((recordKey) => {
+    if (parts === undefined) return;
+    for (const key of watched.keys.values()) this.#changed.add(key);
+    onAdded(parts.recordCache, (recordKey) => {
+      const key = watched.keys.get(mapKeyOf(recordKey));
+      if (key !== undefined) this.#changed.add(key);
+    });
+    parts.store.records.onCorrupt((recordKey) => {
       const key = watched.keys.get(mapKeyOf(recordKey));
       // If the corrupt value belongs to a pending write, the cache gets that write's record afterward.
       if (key === undefined || parts.recordCache.change(recordKey) !== undefined) return;
@@ -132,8 +144,26 @@ export class CacheObserver {
       key.corruptValue = value;
       this.#changed.add(key);
     });
-    return parts;
   }
+}
+
+/** Wraps the two methods that add an entry for a key that hasn't changed on disk. */
+function onAdded(cache: CachingNode['recordCache'], listener: (recordKey: Uint8Array) => void): void {
+  const [set, fill] = [cache.set.bind(cache), cache.fill.bind(cache)];
+  cache.set = (recordKey, bytes) => {
+    listener(recordKey);
+    set(recordKey, bytes);
+  };
+  cache.fill = (read) =>
+    fill(({ addRecord, addDigest }) =>
+      read({
+        addRecord,
+        addDigest: (recordKey, bytes) => {
+          listener(recordKey);
+          return addDigest(recordKey, bytes);
+        },
+      }),
+    );
 }
 
 function problemOf(key: WatchedKey, cache: CachingNode['recordCache']): string | undefined {
