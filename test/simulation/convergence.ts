@@ -107,7 +107,7 @@ export class Convergence {
       await time.until(() => misplaced() === undefined, boundMs, 'only replicas hold records', misplaced);
     }
     const workBefore = cluster.work;
-    const collected = [...keys, ...this.#deps.otherKeys].filter((key) => cluster.isBeingCollected(key));
+    const collected = [...keys, ...this.#keysWithoutHistory].filter((key) => cluster.isBeingCollected(key));
     const collectingBefore = new Set(collected.map(pathOf));
     const transports = cluster.connections('final', owner);
     const before = recorder.attempts;
@@ -125,6 +125,10 @@ export class Convergence {
         'defect',
         `${treesRepaired} Merkle trees did not match the records on disk, although none were corrupted`,
       );
+  }
+
+  get #keysWithoutHistory(): readonly KeyName[] {
+    return [...this.#deps.otherKeys, ...resenderKeys(this.#deps.plan)];
   }
 
   /** Waits until the condition holds and the nodes are idle. */
@@ -170,7 +174,7 @@ export class Convergence {
     }
     const isCollecting = (key: KeyName): boolean =>
       collectingBefore.has(pathOf(key)) || cluster.isBeingCollected(key);
-    if (collecting > 0 || this.#deps.otherKeys.some(isCollecting)) return;
+    if (collecting > 0 || this.#keysWithoutHistory.some(isCollecting)) return;
     const { keysRepaired, keysCompared } = cluster.work;
     const repaired = keysRepaired - repairedBefore;
     if (repaired > 0) violate('repair-falls-silent', `anti-entropy repaired ${repaired} keys, ${message}`);
