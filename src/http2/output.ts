@@ -210,8 +210,8 @@ export class Output {
       return;
     }
     const length = this.#length;
-    const waiting = this.#waiting;
-    if (waiting.length > 0) this.#waiting = [];
+    // The write's callback must not see the listeners that are added later, because they belong to the next write.
+    const waiting = this.#waiting.length === 0 ? noListeners : this.#waiting.splice(0);
     if (length === 0) {
       for (const listener of waiting) listener();
       return;
@@ -291,3 +291,4 @@ export class Output {
 }
 
 const noBytes: Buffer = Buffer.alloc(0);
+const noListeners: readonly (() => void)[] = [];

@@ -55,8 +55,10 @@ export class GrpcJsStream extends Duplex implements StreamReceiver {
     this.#stream = stream;
     this.#complete = complete;
     this.session = session;
-    // Ignore errors from writing to an ended or disconnected stream. The `close` event follows and ends the call.
-    this.on('error', () => {});
+    // An ended stream must still send its status. Any other stream can't write after an error, so its client would wait forever.
+    this.on('error', (error) => {
+      if (!this.writableEnded) this.destroy(error);
+    });
   }
 
   // ---- client events ----
