@@ -22,8 +22,8 @@ import { type MachineUsage, probeEnvironment, usageOf } from './machine-usage.ts
 import { SecuredCluster } from './secured-cluster.ts';
 
 const writersPerBucket = 2;
-/** The pauses after each step, which keep the load below one core in total. */
-const pauseMs = { key: 200, counter: 200, transfer: 400, visit: 2_000, bucket: 45_000 };
+/** The pauses after each step, which keep the load at about one core in total. */
+const pauseMs = { key: 200, counter: 200, transfer: 400, visit: 2_000, bucket: 120_000 };
 const growthPercentMax = 10;
 
 export const endurance: Campaign = {
