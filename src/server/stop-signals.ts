@@ -3,8 +3,8 @@ import { sameKeypressMs } from '../toolkit/keypress.ts';
 
 const standardStreams = [0, 1, 2];
 /**
- * Log rotation scripts often send these. Without a listener, SIGUSR2 kills the process, and SIGUSR1 opens the Node.js inspector, which
- * lets any local user run code in it.
+ * Log rotation scripts often send these signals. Without a listener, SIGUSR2 kills the process, and SIGUSR1 opens the Node.js
+ * inspector, which lets any local user run code in it.
  */
 const ignoredSignals = ['SIGUSR1', 'SIGUSR2'] as const;
 
