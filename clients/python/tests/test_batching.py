@@ -8,7 +8,6 @@ import math
 import subprocess
 import sys
 import threading
-import time
 from collections.abc import AsyncIterator, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import ContextVar
@@ -18,6 +17,7 @@ import grpc
 import pytest
 from both_clients import MakeClient, awaited, start_call
 from scripted_node import ScriptedNode, fail
+from waiting import until
 
 from kindred import (
     Absent,
@@ -90,13 +90,6 @@ class BatchingNode(ScriptedNode):
 def rejection(operation: kv_pb2.Operation, code: int, reason: Any) -> kv_pb2.OperationResult:
     detail = types_pb2.ErrorDetail(reason=reason, write_outcome=types_pb2.WRITE_OUTCOME_NOT_APPLIED)
     return kv_pb2.OperationResult(id=operation.id, status=types_pb2.ItemStatus(code=code, detail=detail))
-
-
-async def until(condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + 60
-    while not condition():
-        assert time.monotonic() < deadline
-        await asyncio.sleep(0.002)
 
 
 def batchers(client: Any) -> list[Any]:

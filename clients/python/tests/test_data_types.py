@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import threading
-import time
-from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from datetime import timedelta
 from typing import Any
@@ -14,6 +12,7 @@ import grpc
 import pytest
 from both_clients import MakeClient, awaited, finished, listed, start_call
 from scripted_node import ScriptedNode, fail, hold
+from waiting import until, wait_until
 
 from kindred import (
     AsyncClient,
@@ -40,17 +39,6 @@ def updates(node: ScriptedNode) -> list[kv_pb2.UpdateRequest]:
 
 def amounts(node: ScriptedNode) -> list[int]:
     return [request.changes[0].count for request in updates(node)]
-
-
-def wait_until(holds: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + 10
-    while not holds():
-        assert time.monotonic() < deadline
-        time.sleep(0.001)
-
-
-async def until(holds: Callable[[], bool]) -> None:
-    await asyncio.to_thread(wait_until, holds)
 
 
 async def test_each_change_has_a_request_id_and_retries_are_flagged(

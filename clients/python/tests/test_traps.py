@@ -15,6 +15,7 @@ import pytest
 from both_clients import MakeClient, awaited, listed
 from play import World, rejected
 from scripted_node import ScriptedNode, fail
+from waiting import wait_until
 
 import kindred
 from kindred import AsyncClient, Client, Context, InvalidRequestError, Put, ReadOptions, Value, WriteOptions
@@ -172,15 +173,25 @@ def test_deletion_waits_for_another_one_beyond_the_timeout() -> None:
     assert world.calls[-1].timeout == pytest.approx(5)
 
 
+@pytest.mark.parametrize("failing", ["stream", "operation"])
 def test_logs_only_the_unread_failures_of_a_pipeline(
-    node: ScriptedNode, caplog: pytest.LogCaptureFixture
+    node: ScriptedNode, caplog: pytest.LogCaptureFixture, failing: str
 ) -> None:
-    node.script = [fail(grpc.StatusCode.NOT_FOUND, types_pb2.ERROR_REASON_BUCKET_UNKNOWN)] * 2
-    with Client(node.address) as client, client.pipeline() as pipeline:
+    def logged() -> int:
+        gc.collect()
+        return sum("pipelined Kindred operation was never read" in message for message in caplog.messages)
+
+    if failing == "stream":
+        node.script = [fail(grpc.StatusCode.NOT_FOUND, types_pb2.ERROR_REASON_BUCKET_UNKNOWN)] * 2
+    else:
+        node.token = "another"
+    earlier = logged()
+    with Client(node.address, token="mine") as client, client.pipeline() as pipeline:
         assert pipeline.put("carts", "ann", b"milk").exception(60) is not None
         pipeline.put("carts", "ben", b"tea")
-    gc.collect()
-    assert sum("BUCKET_UNKNOWN" in message for message in caplog.messages) == 1
+        # The failure is logged when the last thread releases its future, even if the pipeline stays open.
+        wait_until(lambda: logged() > earlier)
+    assert logged() == earlier + 1
 
 
 def test_clients_with_one_watch_each_use_all_nodes() -> None:

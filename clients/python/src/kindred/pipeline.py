@@ -271,3 +271,5 @@ def _resolve(completed: list[Completion[Future[Any]]]) -> None:
             each.sink.set_result(each.result)
         else:
             each.sink.set_exception(each.error)
+    # An idle thread would otherwise keep the futures alive, and their unread failures wouldn't be logged.
+    completed.clear()
