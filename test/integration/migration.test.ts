@@ -8,6 +8,7 @@ import { readdirSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { Client } from '../../clients/typescript/src/index.ts';
+import { forEachConcurrently } from '../../src/env/async.ts';
 import { BlindWrite } from '../../src/gen/kindred/v1/types.ts';
 import { SERVER_EXIT } from '../../src/toolkit/exit-code.ts';
 import { root } from '../../tools/command.ts';
@@ -87,7 +88,7 @@ test('a cluster migrates under load without a failed request', { timeout: 600_00
   }
   await load.stop();
   expect(unmigrated.slice(2)).toEqual(['n1, n2, n3', 'n2, n3', 'n3', undefined]);
-  for (const check of checks) await check();
+  await forEachConcurrently(checks, 32, (check) => check());
 });
 
 testWithAndWithoutShards(

@@ -1,11 +1,12 @@
 /** Changes a cluster's membership with the operator commands while clients read and write. */
 
+import { root } from '../../tools/command.ts';
 import { checkoutOfRelease, type Release, releaseCommits, releases } from '../../tools/releases.ts';
 import type { Campaign } from '../campaign/campaign.ts';
 import { startCluster } from '../campaign/campaign-cluster.ts';
 import type { RealNode } from '../support/clusters/real-cluster.ts';
 import { GrowingWorld } from './growing-world.ts';
-import { present, replaceProgram } from './upgrade.ts';
+import { replaceProgram } from './upgrade.ts';
 
 export const grow: Campaign = {
   name: 'grow',
@@ -56,7 +57,7 @@ export const growUpgraded: Campaign = {
     const checkout = await checkoutOfRelease(releaseCommits[options.from ?? (releases.at(-1) as Release)]);
     await using cluster = await startCluster(options, { checkout, withFile: true });
     await using world = await GrowingWorld.start(cluster, options);
-    for (const number of cluster.nodes.keys()) await replaceProgram(cluster, number, present, options.say);
+    for (const number of cluster.nodes.keys()) await replaceProgram(cluster, number, root, options.say);
     await world.see(() => world.growing.add());
     return await world.end();
   },

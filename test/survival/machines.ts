@@ -1,6 +1,7 @@
 /** Campaigns for machines with shards. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
+import { root } from '../../tools/command.ts';
 import { checkoutOfRelease, releaseCommits } from '../../tools/releases.ts';
 import {
   atLeast,
@@ -23,7 +24,7 @@ import { GrowingCluster } from './growing-cluster.ts';
 import { startClients } from './library-client.ts';
 import { isolated, killed, paused, suffer } from './node-faults.ts';
 import { offeredPerSecond, PacedCallers } from './paced-callers.ts';
-import { present, replaceProgram } from './upgrade.ts';
+import { replaceProgram } from './upgrade.ts';
 
 const shards = 2;
 const checkedPauseMs = 200;
@@ -107,7 +108,7 @@ export const toShards: Campaign = {
     const founders = [...cluster.nodes];
     const [first, last] = [founders[0] as RealNode, founders.at(-1) as RealNode];
     await load.startRound(1);
-    for (const number of founders.slice(0, -1).keys()) await replaceProgram(cluster, number, present, say);
+    for (const number of founders.slice(0, -1).keys()) await replaceProgram(cluster, number, root, say);
 
     const waiting = await growing.startWaiting(shards);
     const { mapNumber } = await first.clusterStatus();
@@ -125,7 +126,7 @@ export const toShards: Campaign = {
     await cluster.ready();
     const mapChanges = (await first.clusterStatus()).mapNumber - mapNumber;
 
-    await replaceProgram(cluster, founders.length - 1, present, say);
+    await replaceProgram(cluster, founders.length - 1, root, say);
     for (const [index, old] of founders.entries()) {
       await load.startRound(index + 2);
       await sleep(seconds * 1000);

@@ -4,7 +4,7 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import { fileURLToPath } from 'node:url';
+import { root } from '../../tools/command.ts';
 import {
   checkoutOfRelease,
   type Release,
@@ -22,9 +22,6 @@ import { linearizableBucket } from '../workload/workload-buckets.ts';
 import { Bank } from './bank.ts';
 import { LeasedKeys } from './leased-keys.ts';
 import { changeWeight } from './node-faults.ts';
-
-/** The root of this checkout. */
-export const present: string = fileURLToPath(new URL('../..', import.meta.url));
 
 /** Few enough that an audit can be a joint read. */
 const accounts = 16;
@@ -68,11 +65,11 @@ async function upgradeFrom(release: Release, options: CampaignOptions): Promise<
     await changeWeight(cluster.node(0), 2);
     options.say(`release ${release} has changed the cluster map`);
   }
-  await replaceAll(cluster, present, allButOne, options);
+  await replaceAll(cluster, root, allButOne, options);
   await load.startRound(2);
   await replaceAll(cluster, released, allButOne, options);
   await load.startRound(3);
-  await replaceAll(cluster, present, options.nodes, options);
+  await replaceAll(cluster, root, options.nodes, options);
   if (hasMaps) {
     await changeWeight(cluster.node(0), 1);
     options.say('this release has changed the cluster map');
@@ -129,5 +126,5 @@ export async function replaceProgram(
   node.runsFrom(checkout);
   node.start();
   await cluster.ready();
-  say(`${node.id} runs ${checkout === present ? 'this release' : 'the earlier release'}`);
+  say(`${node.id} runs ${checkout === root ? 'this release' : 'the earlier release'}`);
 }

@@ -17,7 +17,9 @@ import {
   type TopologyServiceClient,
   TopologyServiceDefinition,
 } from '../../../src/gen/kindred/v1/topology.ts';
+import { root } from '../../../tools/command.ts';
 import { MetricSamples } from './metric-samples.ts';
+import { program } from './program.ts';
 import { settledWithinMs } from './settled.ts';
 import { until, waitFor } from './until.ts';
 
@@ -101,7 +103,7 @@ export class RealNode {
   /** Makes later starts run the program in `checkout`, such as another release. */
   runsFrom(checkout: string): void {
     const at = this.#command.findIndex((argument) => /\/(src\/main\.ts|bin\/kindred\.js)$/.test(argument));
-    this.#command = this.#command.with(at, join(checkout, 'src/main.ts'));
+    this.#command = this.#command.with(at, checkout === root ? program : join(checkout, 'src/main.ts'));
   }
 
   /** Starts the process with a fresh log. `furtherFlags` applies to this start only. */
