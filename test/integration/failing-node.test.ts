@@ -232,7 +232,7 @@ async function expectFailStop(
     prefix: 'all-',
   });
   needsAll.start();
-  expect(await victim.exited).toBe(SERVER_EXIT.storage);
+  expect(await victim.exited, victim.log).toBe(SERVER_EXIT.storage);
   await acknowledgedMore(writers, 100);
   await needsAll.stop();
   expect(needsAll.counts.acknowledged).toBe(0);

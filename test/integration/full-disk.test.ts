@@ -3,6 +3,7 @@
 import { randomBytes } from 'node:crypto';
 import { expect, test } from 'vitest';
 import { measureSpace } from '../../src/storage/data-directory/disk-space.ts';
+import { openBtreeEngine } from '../../src/storage/engines/btree/btree.ts';
 import { openLevelDbEngine } from '../../src/storage/engines/leveldb/leveldb.ts';
 import { migrateToRocksDb } from '../../src/storage/migration/migration.ts';
 import { RunDirectory } from '../campaign/run-directory.ts';
@@ -56,6 +57,23 @@ for (const [engine, bytes, deleted] of [
       await put('default');
     },
   );
+
+// A long error message overflowed a buffer in lmdb 3.5.6. Whether that aborts the process depends on its heap, so the test repeats.
+test('a B-tree reports a large write to a full disk', { tags: 'slow', repeats: 9 }, async (context) => {
+  if (!(await canMount())) return context.skip('mounting a tmpfs is not permitted');
+  await using directory = new RunDirectory();
+  const { data: path, fill } = await smallDisk(directory, 'n1');
+  const engine = await openBtreeEngine({ path });
+  const write = (): Promise<void> =>
+    engine.write(
+      Array.from({ length: 4 }, () => ({ kind: 'put', key: randomBytes(8), value: Buffer.alloc(1_000_000) })),
+      { sync: true },
+    );
+  for (let count = 0; count < 3; count++) await write();
+  fill();
+  await expect(write()).rejects.toMatchObject({ code: 'disk-full' });
+  await engine.close();
+});
 
 test('a migration that runs out of space frees its copy', { tags: 'slow' }, async (context) => {
   if (!(await canMount())) return context.skip('mounting a tmpfs is not permitted');
