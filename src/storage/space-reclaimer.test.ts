@@ -13,6 +13,8 @@ class Bed {
   /** The live bytes of each value file that is worth rewriting. */
   valueFiles: number[] = [];
   valueSweeps = 0;
+  /** The dead share at which the latest sweep rewrote a value file. */
+  deadShare: number | undefined;
   hasDeleteBacklog = false;
   stepsOutcome: CompactionOutcome = { kind: 'done' };
   readonly #slices: string[] = [];
@@ -33,8 +35,9 @@ class Bed {
     const store = {
       reclaim,
       compaction: library === 'rocksdb' ? compaction : undefined,
-      reclaimValues: async ({ roomBytes, onNoRoom }: ReclaimLimits) => {
+      reclaimValues: async ({ deadShare, roomBytes, onNoRoom }: ReclaimLimits) => {
         this.valueSweeps++;
+        this.deadShare = deadShare;
         this.valueFiles = this.valueFiles.filter((bytes) => bytes > roomBytes());
         for (const bytes of this.valueFiles) onNoRoom?.(bytes);
       },
@@ -51,10 +54,10 @@ class Bed {
     for (let i = 0; i < count; i++) this.reclaimer.changed(place, before, after);
   }
 
-  /** Returns what each of the next two checks compacts. */
-  async checks(): Promise<string[]> {
+  /** Returns what each of the next checks compacts. */
+  async checks(count = 2): Promise<string[]> {
     const checks: string[] = [];
-    for (; checks.length < 2; this.#nowMs += 5_000) {
+    for (; checks.length < count; this.#nowMs += 5_000) {
       await this.reclaimer.poll(this.#nowMs);
       checks.push(this.#slices.splice(0).join(' '));
     }
@@ -119,6 +122,31 @@ test('retries skipped value files once they fit on the disk', async () => {
   bed.diskGuard.freeBytes = 200 * mib;
   await bed.checks();
   expect([bed.valueFiles.length, bed.valueSweeps]).toEqual([0, 3]);
+});
+
+test('a value file that is mostly live is rewritten only after a bulk delete has ended', async () => {
+  const bed = new Bed();
+  bed.diskGuard.isLow = true;
+  await bed.reclaimer.keepUp();
+  bed.replace(10, undefined);
+  await bed.checks(1);
+  expect(bed.deadShare).toBe(0.5);
+  await bed.reclaimer.keepUp();
+  await bed.checks(1);
+  expect(bed.valueSweeps).toBe(1);
+  await bed.checks();
+  expect(bed).toMatchObject({ valueSweeps: 2, deadShare: 0.005 });
+});
+
+test('a bulk delete that is waiting for room lets any value file be rewritten', async () => {
+  const bed = new Bed('rocksdb');
+  Object.assign(bed.diskGuard, { isLow: true, freeBytes: 100 * mib });
+  Object.assign(bed, { hasDeleteBacklog: true, stepsOutcome: { kind: 'no-room', neededBytes: 200 * mib } });
+  const waiting = bed.reclaimer.keepUp();
+  await bed.checks(1);
+  expect(bed.deadShare).toBe(0.005);
+  await bed.reclaimer.stop();
+  await waiting;
 });
 
 test('RocksDB is compacted in steps if the disk has no room for a copy of its tables', async () => {

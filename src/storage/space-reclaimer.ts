@@ -32,8 +32,11 @@ const checkEveryMs = 5_000;
 const sliceBytes = 128 * 2 ** 20;
 /** A compaction rewrites whole tables, so smaller slices than this would need just as much space. */
 const tableBytes = 64 * 2 ** 20;
-/** A value file is rewritten if this much of it is dead. These are half of the shares that start a compaction. */
-const valueFileDeadShare = { usual: 0.05, low: 0.005 };
+/**
+ * A value file is rewritten if this much of it is dead. The first two are half of the shares that start a compaction. The share is much
+ * higher during a bulk delete, because a rewrite would copy values that are about to be deleted too.
+ */
+const valueFileDeadShare = { usual: 0.05, low: 0.005, deleting: 0.5 };
 /** RocksDB compacts any table after 30 days, however wide it is, so a tight disk is compacted in steps well before that. */
 const tightSweepEveryMs = 7 * 24 * 60 * 60 * 1000;
 /** Even the smallest steps write a few tables and a log. */
@@ -61,6 +64,8 @@ export class SpaceReclaimer implements BackgroundService {
   #pendingShare: number | undefined;
   /** If value files were skipped for lack of room, the least room that one of them needs. */
   #neededBytes: number | undefined;
+  /** True if value files were skipped because of a bulk delete. */
+  #hasPostponedValues = false;
   #dueMs = 0;
   #tightSweepDueMs = 0;
   /** If the last steps didn't fit, the free space at that time, or the free space that they need if that is less. */
@@ -143,14 +148,16 @@ export class SpaceReclaimer implements BackgroundService {
   async #check(nowMs: number, signal: AbortSignal): Promise<void> {
     const { store, diskGuard } = this.#deps;
     if (store.reclaim === undefined) return;
-    if (this.#neededBytes !== undefined && this.#neededBytes <= this.#roomBytes)
-      await this.#reclaimValues(signal);
+    const isDeleting = this.#isDeleting;
+    this.#isDeleting = false;
+    // A bulk delete with a backlog may be waiting for the space of the value files.
+    const postpones = isDeleting && !this.#hasBacklog;
+    const hasRoom = this.#neededBytes !== undefined && this.#neededBytes <= this.#roomBytes;
+    if (hasRoom || (this.#hasPostponedValues && !postpones)) await this.#reclaimValues(postpones, signal);
     this.#deadBytes += Math.max(0, this.#hintBytes - store.hints.bytes);
     this.#hintBytes = store.hints.bytes;
     if (nowMs >= this.#retryDueMs) this.#stuckFreeBytes = undefined;
     if (this.#stuckFreeBytes === undefined) this.#retryDueMs = nowMs + retryAfterMs;
-    const isDeleting = this.#isDeleting;
-    this.#isDeleting = false;
     const isSweepDue = nowMs >= this.#tightSweepDueMs;
     if (isSweepDue) this.#tightSweepDueMs = nowMs + tightSweepEveryMs;
     if ((isSweepDue && this.isTight) || this.#hasBacklog) this.#pendingShare ??= 0;
@@ -169,16 +176,17 @@ export class SpaceReclaimer implements BackgroundService {
       this.#deadShare = 0;
       this.#checkedBytes = 0;
       this.#stuckFreeBytes = undefined;
-      await this.#reclaimValues(signal);
+      await this.#reclaimValues(postpones, signal);
     }
     // A bulk delete on a tight disk starts its own compactions.
     if ((isDeleting || this.#deleters > 0) && this.isTight) return;
     if (this.#pendingShare !== undefined) await this.#compact(storeBytes, 1 - this.#pendingShare, signal);
   }
 
-  async #reclaimValues(signal: AbortSignal): Promise<void> {
+  async #reclaimValues(postpones: boolean, signal: AbortSignal): Promise<void> {
     const { store, diskGuard } = this.#deps;
-    const deadShare = diskGuard.isLow ? valueFileDeadShare.low : valueFileDeadShare.usual;
+    const deadShare = valueFileDeadShare[postpones ? 'deleting' : diskGuard.isLow ? 'low' : 'usual'];
+    this.#hasPostponedValues = postpones;
     const onNoRoom = (bytes: number): void => {
       this.#neededBytes = Math.min(bytes, this.#neededBytes ?? bytes);
     };
