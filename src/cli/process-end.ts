@@ -1,8 +1,7 @@
 /** Exits the process after its output is flushed, or when the output can't be written. */
 
 import { writeSync } from 'node:fs';
-import { setFlagsFromString } from 'node:v8';
-import { runInNewContext } from 'node:vm';
+import { collectGarbage } from '../env/collect-garbage.ts';
 import { CLIENT_EXIT } from '../toolkit/exit-code.ts';
 
 /** The exit code that shells report for SIGPIPE. */
@@ -13,6 +12,9 @@ const CLOSED_PIPE_EXIT = 141;
  * listeners, because a node must keep running if the process that reads its log exits.
  */
 export function watchOutput(): (exitCode: number) => void {
+  // This prevents a deadlock in `process.exit`, which joins V8's compiler threads (https://github.com/nodejs/node/issues/54918). If the
+  // heap is over its limit, such a thread waits for the main thread to collect garbage, and no timer or signal handler can end that
+  // wait. A full collection releases any waiting thread, and sets a new limit that leaves room for the remaining compilations.
   process.once('exit', collectGarbage);
   let exitCode: number | undefined;
   process.stdout.on('error', (error: NodeJS.ErrnoException) => {
@@ -29,17 +31,6 @@ export function watchOutput(): (exitCode: number) => void {
     // A failed write emits `error` after the callback, so wait for one more event-loop iteration.
     process.stdout.write('', () => setImmediate(() => process.exit(code)));
   };
-}
-
-/**
- * Prevents a deadlock in `process.exit`, which joins V8's compiler threads (https://github.com/nodejs/node/issues/54918). If the heap
- * is over its limit, such a thread waits for the main thread to collect garbage, and no timer or signal handler can end that wait.
- * A full collection releases any waiting thread, and sets a new limit that leaves room for the remaining compilations.
- */
-function collectGarbage(): void {
-  // The flag adds `gc` only to contexts that are created after it is set.
-  setFlagsFromString('--expose-gc');
-  runInNewContext('gc()');
 }
 
 function writeFinalError(text: string): void {

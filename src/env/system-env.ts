@@ -1,6 +1,7 @@
 /** The real clock, timers and randomness of this machine. */
 
 import { randomInt } from 'node:crypto';
+import { collectGarbage } from './collect-garbage.ts';
 import type { Env } from './env.ts';
 
 /** Node fires a timer immediately if its delay is longer than this. */
@@ -49,6 +50,7 @@ export function systemEnv(): Env {
       },
     },
     rarePath: never,
+    collectGarbage,
   };
 }
 

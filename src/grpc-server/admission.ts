@@ -70,6 +70,14 @@ export class Admission {
     return Math.max(decodedBytesMin, 2 * this.#options.bytesInFlightMax);
   }
 
+  /**
+   * Collects garbage if a message will be decoded into more than half of `decodedBytesMax`. V8 marks its heap incrementally, so on a
+   * busy machine it could otherwise keep several such messages after their calls have ended.
+   */
+  prepareToDecode(decodedBytes: number): void {
+    if (2 * decodedBytes > this.decodedBytesMax) this.#env.collectGarbage?.();
+  }
+
   get requests(): number {
     return this.#requests;
   }

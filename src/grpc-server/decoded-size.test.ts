@@ -1,4 +1,4 @@
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { SeededRandom } from '../../test/support/fakes/seeded-random.ts';
 import { field } from '../../test/support/grpc/large-requests.ts';
@@ -21,6 +21,21 @@ test('a list that would not fit in memory is rejected by name', () => {
     reason: 'too-large',
     field: 'mutations',
   });
+});
+
+test('garbage is collected only for a message that is huge for the budget, and will be decoded', () => {
+  const collections = (items: number, bytesInFlightMax: number): number => {
+    const env = Object.assign(new FakeEnv(), { collectGarbage: vi.fn() });
+    const admission = new Admission({ env }, { requestsInFlightMax: 10, bytesInFlightMax });
+    measureRequest(transact, Buffer.alloc(4 * items, field(2, field(1))), admission);
+    return env.collectGarbage.mock.calls.length;
+  };
+  const itemBytes = decodedSize(shape, Buffer.alloc(4_000, field(2, field(1))), mib).bytes / 1_000;
+  const huge = Math.ceil((17 * mib) / itemBytes);
+  expect(collections(huge, 16 * mib)).toBe(1);
+  expect(collections(huge, 64 * mib)).toBe(0);
+  expect(collections(10_000, 16 * mib)).toBe(0);
+  expect(collections(100_001, 16 * mib)).toBe(0);
 });
 
 test('a list that no API accepts is rejected on any budget', () => {

@@ -32,14 +32,18 @@ const alwaysOnBytesMax = 4096;
 export const smallRequestBytes = 4096;
 
 /**
- * Returns the number of bytes to count for a message, or a failure if it must not be decoded. See `shapeOf` for `name`.
+ * Returns the number of bytes to count for a message, or a failure if it must not be decoded. This also makes room in the heap for a
+ * huge message. See `shapeOf` for `name`.
  */
 export function measureRequest(name: string, bytes: Uint8Array, admission: Admission): number | Failure {
   const shape = bytes.length > smallRequestBytes ? shapeOf(name) : undefined;
   if (shape === undefined) return bytes.length;
   const { decodedBytesMax } = admission;
   const { bytes: decodedBytes, excess } = decodedSize(shape, bytes, decodedBytesMax);
-  if (excess === undefined) return bytes.length + decodedBytes;
+  if (excess === undefined) {
+    admission.prepareToDecode(decodedBytes);
+    return bytes.length + decodedBytes;
+  }
   return {
     kind: 'invalid',
     reason: 'too-large',
