@@ -231,12 +231,14 @@ function exchangeAlarms({ antiEntropy, peers, env, config }: NodeParts): readonl
   if (!config.antiEntropy.enabled) return [];
   const alarmingMs = Math.max(exchangeMsAlarming, intervalsAlarming * config.antiEntropy.intervalMs);
   const nowMs = env.clock.monotonicMs();
+  let sharing: ReadonlySet<string> | undefined;
   return antiEntropy.rounds().flatMap(({ peer, waitsSinceMs, lastOutcome }) => {
     const upForMs = peers.liveness.viewOf(peer)?.sinceMs ?? 0;
     const forMs = waitsSinceMs === undefined ? 0 : Math.min(upForMs, nowMs - waitsSinceMs);
     // Don't raise an alarm for a peer that is unreachable or has just come back.
     if (forMs <= alarmingMs) return [];
-    if (!antiEntropy.pairs().some((pair) => pair.peer === peer)) return [];
+    sharing ??= new Set(antiEntropy.pairs().map((pair) => pair.peer));
+    if (!sharing.has(peer)) return [];
     const last =
       lastOutcome === undefined ? 'no exchange has started' : `the last exchange ended as ${lastOutcome}`;
     const minutes = Math.round(forMs / 60_000);
