@@ -1,4 +1,4 @@
-/** Runs the whole suite over TLS with the TypeScript client, and in plaintext with the others. See also secure-clients.test.ts. */
+/** Runs the whole suite over TLS and with access control, and the basic cases in plaintext too. */
 
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import type { Case } from './case-file.ts';
@@ -10,8 +10,7 @@ const basics = all.filter(({ group }) => group === 'basics');
 const shared = all.filter((each) => each.shared);
 const separate = all.filter((each) => !each.shared);
 
-/** The whole suite takes one or two minutes per client, and much longer on a busy machine. */
-const slow = { tags: 'slow', timeout: 900_000 };
+const slow = { tags: 'slow' };
 
 /** Each cluster runs only during its own block of tests, because even idle nodes use CPU time. */
 let bed: TestBed;
@@ -35,7 +34,7 @@ describe('in plaintext', () => {
   test('typescript, the basics', { tags: 'gate' }, ({ skip }) =>
     play(bed, ['typescript'], basics.map(throughOneNode), skip),
   );
-  test.for(others)('%s', slow, (language, { skip }) => play(bed, [language], separate, skip));
+  test.for(others)('%s, the basics', slow, (language, { skip }) => play(bed, [language], basics, skip));
   test('the cases that the clients share', slow, ({ skip }) => play(bed, others, shared, skip));
 
   test('generic gRPC tools can call a node through reflection', { tags: 'slow' }, async () => {
@@ -56,6 +55,6 @@ describe('over TLS', () => {
   test('typescript, the basics', { tags: 'gate' }, ({ skip }) =>
     play(bed, ['typescript'], basics.map(throughOneNode), skip),
   );
-  test.for(others)('%s, the basics', slow, (language, { skip }) => play(bed, [language], basics, skip));
+  test.for(others)('%s', slow, (language, { skip }) => play(bed, [language], separate, skip));
   test('typescript', slow, ({ skip }) => play(bed, ['typescript'], all, skip));
 });

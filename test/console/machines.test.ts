@@ -10,9 +10,7 @@ import { consoleFlags, launchBrowser, openTab } from './browser.ts';
 
 const poll = { timeout: 90_000, interval: 200 };
 
-test('shows one row for each machine, and expands only a shard that is down', {
-  timeout: 300_000,
-}, async () => {
+test('shows one row for each machine, and expands only a shard that is down', async () => {
   await using cluster = await RealCluster.start({ shards: 2, flags: [...quickFlags, ...consoleFlags] });
   const browser = await launchBrowser();
   onTestFinished(() => browser.close());

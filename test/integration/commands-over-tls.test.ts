@@ -16,7 +16,6 @@ import { quickFlags, RealCluster, type RealNode } from '../support/clusters/real
 import { waitForEveryNode } from '../support/fakes/patient-status.ts';
 import { runCommandLine } from '../support/fakes/scripted-node.ts';
 
-const long = { timeout: 600_000 };
 const rowCount = 3_000;
 /** Some values span many TLS records and HTTP/2 frames. */
 const rows = Array.from({ length: rowCount }, (_, index) => ({
@@ -38,7 +37,7 @@ beforeAll(async () => {
     credentials: certificates.clientCredentials,
     of: (id) => ({ flags: certificates.flagsOf(id) }),
   });
-}, long.timeout);
+});
 
 afterAll(async () => {
   await cluster[Symbol.asyncDispose]();
@@ -66,7 +65,7 @@ async function expectRows(bucket: string): Promise<void> {
   expect(lines).toHaveLength(rowCount);
 }
 
-test('the bulk commands lose no row', long, async () => {
+test('the bulk commands lose no row', async () => {
   for (const name of ['orders', 'copy']) await kindred(['bucket', 'create', name]);
   await kindred(
     ['import', '-b', 'orders', '--format', 'jsonl'],
@@ -94,16 +93,18 @@ test('the bulk commands lose no row', long, async () => {
   await Promise.all(['orders', 'copy', 'restored', 'from-repository'].map(expectRows));
 });
 
-test('none of many concurrent calls fails', long, async () => {
+test('none of many concurrent calls fails', async () => {
   const bench = ['bench', '--duration', '2s', '--keys', '500', '--concurrency', '16'];
   await kindred(bench);
   await kindred([...bench, '--pipeline']);
 });
 
-test("the administrative commands need only the machine's port", long, async () => {
+test("the administrative commands need only the machine's port", async () => {
   waitForEveryNode();
   using direct = vi.spyOn(ClusterClient.prototype, 'at');
-  await expect.poll(() => kindred(['status']), { ...long, interval: 1_000 }).toContain('2 of 2 machines up');
+  await expect
+    .poll(() => kindred(['status']), { timeout: 600_000, interval: 1_000 })
+    .toContain('2 of 2 machines up');
   expect((await kindred(['repair', '--node', 'n2', '--watch'])).match(/^n\d-\d/gm)).toEqual(['n2-0', 'n2-1']);
   expect((await kindred(['repair', '--cancel'])).match(/no repair is running/g)).toHaveLength(4);
   await kindred(['top']);
@@ -113,7 +114,7 @@ test("the administrative commands need only the machine's port", long, async () 
   );
 });
 
-test("a machine's port stands for all its shards, and a shard's port for that shard", long, async () => {
+test("a machine's port stands for all its shards, and a shard's port for that shard", async () => {
   const machine = cluster.node(0);
   const operationsAt = ({ channel }: RealNode) => createClient(OperationServiceDefinition, channel);
   const { id = '', nodeId } = (await operationsAt(machine).startRepair({ dryRun: true })).operation ?? {};

@@ -23,13 +23,13 @@ let folder: string;
 let cluster: RealCluster;
 let url: string;
 
-describe.skipIf((await missingFor('python')) !== undefined)('Django', { timeout: 600_000 }, () => {
+describe.skipIf((await missingFor('python')) !== undefined)('Django', () => {
   beforeAll(async () => {
     folder = mkdtempSync(join(tmpdir(), 'kindred-django-'));
     await install();
     cluster = await RealCluster.start({ flags: quickFlags });
     url = `kindred://${cluster.nodes.map(({ address }) => address).join(',')}`;
-  }, 600_000);
+  });
   afterAll(async () => {
     await cluster?.[Symbol.asyncDispose]();
     rmSync(folder, { recursive: true, force: true });

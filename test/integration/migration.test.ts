@@ -55,7 +55,7 @@ test.for(levelDbReleases)(
   },
 );
 
-test('a cluster migrates under load without a failed request', { timeout: 600_000 }, async () => {
+test('a cluster migrates under load without a failed request', async () => {
   const checkout = await checkoutOfRelease(releaseCommits['0.3.0']);
   await using cluster = await RealCluster.start({ checkout, flags: quickFlags, buckets });
   using client = new Client(

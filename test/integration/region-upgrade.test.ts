@@ -24,7 +24,7 @@ async function kindred(node: RealNode, line: string): Promise<string> {
     if (code !== 0) throw new Error(`${line}: ${err}`);
     output = out;
     return true;
-  }, 120_000);
+  });
   return output;
 }
 
@@ -90,7 +90,6 @@ function hasLargeValue({ data }: RealNode, text: string): boolean {
 
 test('a 0.2.0 cluster upgrades, gains a region under load, and survives the loss of its first region', {
   tags: 'slow',
-  timeout: 900_000,
 }, async () => {
   const released = await checkoutOfRelease(releaseCommits['0.2.0']);
   await using cluster = await RealCluster.start({

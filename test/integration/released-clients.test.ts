@@ -41,12 +41,11 @@ const commands = {
 let cluster: RealCluster;
 beforeAll(async () => {
   cluster = await RealCluster.start({ shards: 2, buckets, flags: quickFlags });
-}, 180_000);
+});
 afterAll(() => cluster[Symbol.asyncDispose]());
 
 test.for(['typescript', 'go', 'python'] as const)(
   'the %s client works through the ports of the machines, and with direct routing',
-  { timeout: 300_000 },
   async (language, { skip }) => {
     const missing = await missingFor(language);
     if (missing !== undefined) skip(missing);
@@ -119,4 +118,4 @@ test('the CLI reads, writes, backs up and reports the cluster, and lists the sha
     .poll(() => kindred('status'), { timeout: 60_000, interval: 1000 })
     .toContain('6 of 6 nodes up');
   await kindred('backup', 'saved');
-}, 180_000);
+});

@@ -34,11 +34,10 @@ async function namesIn(checkout: string): Promise<string[]> {
 let current: string[];
 beforeAll(async () => {
   current = await namesIn(root);
-}, 120_000);
+});
 
 test.for(Object.entries(releaseCommits))(
   'the commands and flags of release %s still exist',
-  { timeout: 120_000 },
   async ([, commit]) => {
     const released = await namesIn(await checkoutOfRelease(commit));
     expect(released).toContain('kindred put --ttl');

@@ -99,10 +99,7 @@ async function certify(folder: string, node: RealNode, authority: TestAuthority)
 
 testWithAndWithoutShards(
   'enables TLS step by step on a running cluster, and then switches to a new CA',
-  {
-    tags: 'slow',
-    timeout: 600_000,
-  },
+  { tags: 'slow' },
   async (shards) => {
     await using cluster = await RealCluster.start({
       shards,

@@ -48,9 +48,7 @@ async function page(port: number, path: string): Promise<string> {
   return `${response.statusCode} ${Buffer.concat(await response.toArray())}`;
 }
 
-test('clients see no error while each shard of three machines is killed in turn', {
-  timeout: 480_000,
-}, async () => {
+test('clients see no error while each shard of three machines is killed in turn', async () => {
   await using cluster = await RealCluster.start({ shards: 2, flags, settings: ['http.api=true'] });
   const client = new Client(cluster.nodes.map(({ address }) => address));
   onTestFinished(() => client.close());

@@ -60,7 +60,7 @@ class Machine {
   }
 }
 
-test('an operator starts, monitors, restarts and replaces machines', { timeout: 420_000 }, async () => {
+test('an operator starts, monitors, restarts and replaces machines', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'kindred-shards-'));
   onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
   const [portA, portB, portC] = [await freePortBase(3), await freePortBase(3), await freePortBase(3)];

@@ -55,7 +55,7 @@ test.each(releases)('upgrade from %s, with three nodes', { tags: 'slow' }, (from
 
 test.each(releasesWithShards)(
   'upgrade from %s, with three machines of two shards',
-  { tags: ['slow', 'shards'], timeout: 600_000 },
+  { tags: ['slow', 'shards'] },
   (from) => expectCorrect(upgrade, { seconds: 0, keys: 0, nodes: 3, shards: 2, from }),
 );
 
@@ -63,7 +63,7 @@ testWithAndWithoutShards('empty-disk, with three nodes and few keys', { tags: 's
   expectCorrect(emptiedDisk, { seconds: 3, keys: 500, nodes: 3, shards }),
 );
 
-test('endurance, with three nodes and two short rounds', { tags: 'slow', timeout: 600_000 }, () =>
+test('endurance, with three nodes and two short rounds', { tags: 'slow' }, () =>
   expectCorrect(endurance, { seconds: 20, rounds: 2, nodes: 3 }),
 );
 

@@ -61,7 +61,7 @@ const staticChecks: readonly Omit<Step, 'phase'>[] = [
 ];
 
 /** A step that runs the slow tests of some files. A path that ends with a slash selects a directory. */
-interface TestGroup extends Pick<Step, 'name' | 'needs' | 'gate'> {
+interface TestGroup extends Pick<Step, 'name' | 'needs' | 'gate' | 'isBackground'> {
   readonly paths: readonly string[];
   /** Selects tests by their names. */
   readonly pattern?: string;
@@ -77,6 +77,11 @@ const clients = [...otherClients, 'typescript'];
 
 /** Long groups come first, so that the release run's jobs finish at about the same time. */
 export const testGroups: readonly TestGroup[] = [
+  {
+    name: 'earlier-releases',
+    paths: integration('migration', 'region-upgrade', 'release-rollback', 'backup-releases'),
+  },
+  { name: 'request-memory', paths: integration('request-memory') },
   { name: 'survival', paths: integration('survival', 'region-survival', 'chaos'), needs: otherClients },
   {
     name: 'developer-docs',
@@ -153,7 +158,7 @@ export const testGroups: readonly TestGroup[] = [
     phase: 'check',
     gate: 'always',
   },
-  { name: 'largest-cluster', paths: ['test/simulation/256-members.test.ts'] },
+  { name: 'largest-cluster', paths: ['test/simulation/256-members.test.ts'], isBackground: true },
   {
     name: 'lock-command',
     paths: ['src/cli/commands/lock.test.ts', 'src/lock/'],

@@ -96,6 +96,8 @@ export class CacheObserver {
   }
 
   #checkSome(): void {
+    // Following every machine would dominate the run time of a large cluster without data.
+    if (this.#keys.length === 0) return;
     for (const watched of this.#machines) this.#follow(watched);
     for (const key of this.#changed) if (this.#check(key)) this.#changed.delete(key);
     if (++this.#events % eventsPerTurn !== 0) return;
