@@ -26,8 +26,10 @@ const storeMib = Number(process.env['RECOVERY_STORE_MIB'] ?? 0);
 const runs = Number(process.env['RECOVERY_RUNS'] ?? 1);
 const partitions = 64;
 const stepMs = 10 * 60_000;
+/** A B-tree is never copied, so the size of its store makes no difference. */
+const engines = storeMib > 0 ? (['lsm'] as const) : (['lsm', 'btree'] as const);
 const cases = Array.from({ length: runs }, (_, run) => run + 1).flatMap((run) =>
-  (['lsm', 'btree'] as const).map((engine) => [engine, run] as const),
+  engines.map((engine) => [engine, run] as const),
 );
 
 for (const [engine, run] of cases)
@@ -52,7 +54,7 @@ async function fillAndRecover(engine: 'lsm' | 'btree', shards: number, context: 
     of: (id) => ({ data: disks.get(id)?.data }),
   });
   const [first, firstDisk] = [cluster.node('n1'), disks.get('n1') as SmallDisk];
-  const preloaded = storeMib > 0 ? await preload(cluster, engine, firstDisk) : 0;
+  const preloaded = storeMib > 0 ? await preload(cluster, firstDisk) : 0;
   await using load = new MixedLoad(cluster.nodes);
 
   /** Fails at once if a node exits. */
@@ -128,7 +130,7 @@ async function fillAndRecover(engine: 'lsm' | 'btree', shards: number, context: 
 }
 
 /** Gives the only node or machine a large store, of which a sixth is in the bucket `logs`. Returns the number of records. */
-async function preload(cluster: RealCluster, kind: 'lsm' | 'btree', disk: SmallDisk): Promise<number> {
+async function preload(cluster: RealCluster, disk: SmallDisk): Promise<number> {
   const node = cluster.node('n1');
   const { nodes, homes } = await node.topology.getPlacement({});
   const templates = new Map<string | undefined, string>();
@@ -142,7 +144,7 @@ async function preload(cluster: RealCluster, kind: 'lsm' | 'btree', disk: SmallD
   let records = Number.POSITIVE_INFINITY;
   for (const { id, data } of node.members) {
     const count = await preloadRecords({
-      kind,
+      kind: 'lsm',
       path: data,
       partitions,
       bytes: storeMib * mib,
