@@ -29,8 +29,8 @@ export interface WatcherMemory {
   readonly told: ReadonlyMap<string, ToldState>;
 }
 
-/** A node holds only one message for a stalled client. */
-const waitingMax = 1;
+/** A node holds only one message for a stalled client. Release 0.4.0 queues 16 more. */
+const waitingMax = { thisRelease: 1, olderNodes: 17 };
 
 /** Tracks one watcher's view of the keys. */
 export class WatchedKeys {
@@ -74,8 +74,8 @@ export class WatchedKeys {
   }
 
   /** Checks how many messages were queued while the watcher was stalled. Changes should wait in the shared log instead. */
-  awoke(bucket: string, waiting: number, atMs: number): void {
-    if (waiting <= waitingMax) return;
+  awoke(bucket: string, waiting: number, atMs: number, hasOlderNodes: boolean): void {
+    if (waiting <= waitingMax[hasOlderNodes ? 'olderNodes' : 'thisRelease']) return;
     this.#violate(
       { bucket, key: '' },
       `${waiting} messages were queued for ${this.#watcher} while it was not reading`,

@@ -333,6 +333,7 @@ class Simulation {
 
   #onlookers(): Onlookers {
     return new Onlookers({
+      hasOlderNodes: this.#mixesReleases,
       plan: this.#plan,
       keys: this.#keys(),
       cluster: this.#cluster,

@@ -19,6 +19,8 @@ export interface WatchersDependencies {
   /** The keys to check. */
   readonly keys: readonly KeyName[];
   readonly cluster: Cluster;
+  /** See `ClientPlan.hasOlderNodes`. */
+  readonly hasOlderNodes: boolean;
   readonly recorder: HistoryRecorder;
   readonly env: SimulatedEnv;
   readonly owner: EventOwner;
@@ -56,6 +58,7 @@ export class Watchers {
           name,
           bucket,
           isCurrentWanted,
+          hasOlderNodes: dependencies.hasOlderNodes,
           shared,
           keys: keys.filter((key) => key.bucket === bucket && shared?.isWatched(key.key) !== false),
         },

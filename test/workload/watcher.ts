@@ -42,6 +42,7 @@ export interface WatcherOptions {
   readonly name: string;
   readonly bucket: string;
   readonly isCurrentWanted: boolean;
+  readonly hasOlderNodes: boolean;
   /** The keys to check. */
   readonly keys: readonly KeyName[];
   /** Set for a watcher that shares its node with others. It watches only part of the bucket, and never rolls back or starts over. */
@@ -154,7 +155,7 @@ export class Watcher {
   #drawSleep(): Sleep {
     const { random, env } = this.#deps;
     const awoke = (waiting: number): void =>
-      this.watched.awoke(this.#options.bucket, waiting, env.clock.monotonicMs());
+      this.watched.awoke(this.#options.bucket, waiting, env.clock.monotonicMs(), this.#options.hasOlderNodes);
     return { forMs: random.between(1_000, 5_000), awoke };
   }
 
