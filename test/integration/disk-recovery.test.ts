@@ -144,7 +144,6 @@ async function preload(cluster: RealCluster, disk: SmallDisk): Promise<number> {
   let records = Number.POSITIVE_INFINITY;
   for (const { id, data } of node.members) {
     const count = await preloadRecords({
-      kind: 'lsm',
       path: data,
       partitions,
       bytes: storeMib * mib,
@@ -157,7 +156,7 @@ async function preload(cluster: RealCluster, disk: SmallDisk): Promise<number> {
   // Leave about 80 MiB more than the reserve.
   const { usedMib } = await usageOf(disk);
   const stores = node.members.length;
-  const reserveMib = kind === 'lsm' ? Math.max(512 * stores, (2 / 3) * usedMib + 128 * stores) : 512;
+  const reserveMib = Math.max(512 * stores, (2 / 3) * usedMib + 128 * stores);
   await disk.resize(usedMib + Math.round(reserveMib) + 80);
   node.start();
   await cluster.ready();

@@ -1,4 +1,4 @@
-/** Fills the store of a stopped node much faster than its API could, by copying one of its records to new keys. */
+/** Fills the LSM store of a stopped node much faster than its API could, by copying one of its records to new keys. */
 
 import { randomFillSync } from 'node:crypto';
 import { assert } from '../../src/core/assert.ts';
@@ -7,13 +7,12 @@ import { recordKeyOf } from '../../src/core/layout/record-key.ts';
 import { partitionOf, tokenOf } from '../../src/core/layout/token.ts';
 import { crc32 } from '../../src/env/crc32.ts';
 import { loadHash64 } from '../../src/env/xxhash.ts';
-import type { EngineKind, EngineOperation } from '../../src/storage/engine.ts';
+import type { EngineOperation } from '../../src/storage/engine.ts';
 import { openEngine } from '../../src/storage/engines/open-engine.ts';
 import { partitionStart } from '../../src/storage/stores/record-store.ts';
 import { openValue, sealValue } from '../../src/storage/value-envelope.ts';
 
 export interface Preload {
-  readonly kind: EngineKind;
   readonly path: string;
   readonly partitions: number;
   readonly bytes: number;
@@ -31,13 +30,13 @@ const recordsPerBatch = 1_000;
 
 /** Returns the number of records in all partitions. Kill the node beforehand, so that it rebuilds its Merkle trees. */
 export async function preloadRecords(preload: Preload): Promise<number> {
-  const { kind, path, partitions, bytes, bucketOf, template, owns } = preload;
+  const { path, partitions, bytes, bucketOf, template, owns } = preload;
   const hash = await loadHash64();
   const keyOf = (bucket: string, name: string): Buffer => {
     const key = recordKeyOf(bucket, Buffer.from(name));
     return Buffer.concat([partitionStart(partitionOf(tokenOf(hash, key), partitions)), key]);
   };
-  const engine = await openEngine({ kind, path, integrityCheck: 'quick' });
+  const engine = await openEngine({ kind: 'lsm', path, integrityCheck: 'quick' });
   try {
     const templateKey = keyOf('default', template);
     const stored = engine.get(templateKey);
