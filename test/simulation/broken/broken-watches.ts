@@ -18,6 +18,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     name: 'log-name-used-again',
     bug: 'the change log reuses its name after a restart, so the same offsets refer to different changes',
     repeats: 'offsets that outlive the log they point into',
+    caughtBy: 'test/simulation/scenarios/watch.test.ts',
     patches: [
       {
         file: 'src/watch/build-watch.ts',

@@ -110,6 +110,18 @@ test('a watch resumes on another replica without a gap after the followed replic
   expect(after.hasGap).toBe(false);
 });
 
+test('a watch reports a gap if all replicas have restarted, even if their new logs reach its position', async () => {
+  const before = await watch('n1', shop);
+  await before.close();
+  await cluster.put('n1', 'shop:missed', 'x', at('all'));
+  for (const id of cluster.ids) await cluster.restart(id);
+  const other = await watch('n1', shop);
+  await other.reports(await writeKeys('shop'));
+
+  const after = await watch('n1', { ...shop, resumeToken: before.token });
+  expect(after.hasGap).toBe(true);
+});
+
 test('a stopping node ends its watches, and a watch that followed it fails over to another replica', async () => {
   const following = await watch('n1', { ...shop, includeCurrent: true });
   // The token names n1, and one peer for the keys that n1 doesn't replicate.
