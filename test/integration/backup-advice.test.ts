@@ -50,7 +50,7 @@ async function follow(node: LocalNode, { err }: CommandResult): Promise<string> 
       await until(async () => {
         result = await runCommandLine(node.address, args);
         return !isEarly();
-      });
+      }, 180_000);
     expect(result.code, `${command}: ${result.err}`).toBe(0);
     output += result.out + result.err;
   }

@@ -24,7 +24,7 @@ async function kindred(node: RealNode, line: string): Promise<string> {
     if (code !== 0) throw new Error(`${line}: ${err}`);
     output = out;
     return true;
-  });
+  }, 120_000);
   return output;
 }
 

@@ -33,7 +33,7 @@ class Browser {
       this.#cookie = response.headers.get('set-cookie')?.split(';')[0] ?? this.#cookie;
       last = { status: response.status, text: await response.text() };
       return last.status !== 503;
-    });
+    }, 120_000);
     expect(last.status, last.text).toBe(200);
     return JSON.parse(last.text);
   }

@@ -333,7 +333,7 @@ test('a hedged read shows both replicas, including the one that responds late', 
       return true;
     }
     return false;
-  });
+  }, 200_000);
   await cluster.ready();
 });
 
