@@ -1,4 +1,4 @@
-/** Runs the whole suite over TLS and with access control, and the basic cases in plaintext too. */
+/** Runs each client's cases over TLS and with access control. The basic cases and those that clients share run in plaintext. */
 
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import type { Case } from './case-file.ts';

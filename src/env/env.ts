@@ -46,6 +46,6 @@ export interface Env {
   readonly random: Random;
   /** Returns true if a fault injection point should trigger. Always false in production, and random in the simulator. */
   readonly rarePath: (path: RarePath) => boolean;
-  /** Runs a full garbage collection. Simulated nodes don't have a heap of their own. */
+  /** Runs a full garbage collection. The simulator omits this, because its nodes share one heap. */
   readonly collectGarbage?: () => void;
 }

@@ -33,8 +33,8 @@ const sliceBytes = 128 * 2 ** 20;
 /** A compaction rewrites whole tables, so smaller slices than this would need just as much space. */
 const tableBytes = 64 * 2 ** 20;
 /**
- * A value file is rewritten if this much of it is dead. The first two are half of the shares that start a compaction. The share is much
- * higher during a bulk delete, because a rewrite would copy values that are about to be deleted too.
+ * A value file is rewritten if this much of it is dead. `usual` and `low` are half of the shares that start a compaction. The share is
+ * much higher during a bulk delete, because a rewrite would copy values that are about to be deleted too.
  */
 const valueFileDeadShare = { usual: 0.05, low: 0.005, deleting: 0.5 };
 /** RocksDB compacts any table after 30 days, however wide it is, so a tight disk is compacted in steps well before that. */
