@@ -43,7 +43,7 @@ async function compile(): Promise<void> {
       // Each group includes its static imports. Without groups, every combination of shared modules gets its own file.
       codeSplitting: {
         groups: [
-          { name: 'program', test: /src\/cli\/program\.ts$/, priority: 3 },
+          { name: 'program', test: /src\/cli\/(program|process-end)\.ts$/, priority: 3 },
           { name: 'client', test: /src\/cli\/(run-command|commands\/get)\.ts$/, priority: 2 },
           { name: 'transfer', test: /src\/cli\/commands\/(backup|restore|export)\.ts$/, priority: 1 },
         ],
