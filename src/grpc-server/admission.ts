@@ -22,6 +22,10 @@ const unauthenticatedBytesMin = 4 * 1024 * 1024;
 const unadmittedBytesMin = 8 * 1024 * 1024;
 /** The minimum of `decodedBytesMax`, which fits a full batch unless its lists have hundreds of thousands of tiny items. */
 const decodedBytesMin = 32 * 1024 * 1024;
+/** Only discarded requests that are at least this large count toward a forced garbage collection. */
+const largeRequestBytes = 1024 * 1024;
+/** V8 starts a collection on its own once buffers have grown by this much. */
+const uncollectedBytesMax = 64 * 1024 * 1024;
 /** The size of the reserve for lease renewals, as a fraction of `requestsInFlightMax`. */
 const reserveShare = 1 / 4;
 /** How far unread responses may exceed their limit before the reserve closes. */
@@ -41,6 +45,8 @@ export class Admission {
   /** The portion of `#bytes` held by unread responses and partial requests. */
   #responseBytes = 0;
   #expectedResponseBytes = 0;
+  /** The size of the large requests that have been discarded since the last collection for them. */
+  #discardedBytes = 0;
   #full: () => void = () => {};
   #waiting: (() => void)[] = [];
   #idle: (() => void)[] = [];
@@ -76,6 +82,18 @@ export class Admission {
    */
   prepareToDecode(decodedBytes: number): void {
     if (2 * decodedBytes > this.decodedBytesMax) this.#env.collectGarbage?.();
+  }
+
+  /**
+   * Records a request whose buffer is dropped without being counted, so nothing limits how fast a client can send more. A small budget
+   * has no room for the buffers that V8 would keep, so garbage is collected whenever they add up to `queuedBytesMax`.
+   */
+  discard(requestBytes: number): void {
+    if (requestBytes < largeRequestBytes || this.queuedBytesMax >= uncollectedBytesMax) return;
+    this.#discardedBytes += requestBytes;
+    if (this.#discardedBytes < this.queuedBytesMax) return;
+    this.#discardedBytes = 0;
+    this.#env.collectGarbage?.();
   }
 
   get requests(): number {

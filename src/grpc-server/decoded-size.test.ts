@@ -38,6 +38,18 @@ test('garbage is collected only for a message that is huge for the budget, and w
   expect(collections(100_001, 16 * mib)).toBe(0);
 });
 
+test('on a small budget, garbage is collected in proportion to the large requests that are discarded', () => {
+  const collections = (requestBytes: number, bytesInFlightMax: number): number => {
+    const env = Object.assign(new FakeEnv(), { collectGarbage: vi.fn() });
+    const admission = new Admission({ env }, { requestsInFlightMax: 10, bytesInFlightMax });
+    for (let stream = 0; stream < 100; stream++) admission.discard(requestBytes);
+    return env.collectGarbage.mock.calls.length;
+  };
+  expect(collections(4 * mib, 16 * mib)).toBe(25);
+  expect(collections(4 * mib, 64 * mib)).toBe(0);
+  expect(collections(mib / 2, 16 * mib)).toBe(0);
+});
+
 test('a list that no API accepts is rejected on any budget', () => {
   const request = Buffer.alloc(2 * 100_001, field(2));
   expect(measureRequest(transact, request, admissionOf(256 * mib))).toMatchObject({ field: 'mutations' });

@@ -180,7 +180,9 @@ export class ServerStreamHandler<Q, A>
       return;
     }
     const isCounted = !method.alwaysOn && !method.watches;
-    if (this.#isFlooded() || (isCounted && !admission.enter(bytes))) {
+    const isFull = this.#isFlooded() || (isCounted && !admission.enter(bytes));
+    if (isFull || !isCounted) admission.discard(call.request.length);
+    if (isFull) {
       this.reject(failures.full());
       return;
     }
