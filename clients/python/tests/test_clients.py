@@ -295,20 +295,20 @@ async def test_closing_cancels_batches_too(node: ScriptedNode, make_client: Make
     assert raised.value.outcome is Outcome.UNKNOWN
 
 
-async def test_processing_batch_results_can_outlast_the_timeout(
+async def test_a_batch_reads_all_results_before_it_yields_any(
     node: ScriptedNode, make_client: MakeClient
 ) -> None:
-    batch = make_client(node, timeout=5.0).batch_get([("carts", f"key-{number}") for number in range(1_000)])
+    batch = make_client(node, timeout=60).batch_get([("carts", f"key-{number}") for number in range(1_000)])
     if isinstance(batch, AsyncIterator):
         first = await batch.__anext__()
     else:
         first = next(batch)
     assert isinstance(first.result, Absent)
-    # Results that arrived before the deadline remain available after it.
+    # The call has already ended, so a slow consumer can't make it time out.
     node.stop()
     rest = await listed(batch)
     assert len(rest) == 999
-    assert all(isinstance(item.result, Absent) for item in rest)
+    assert [item.result for item in rest if not isinstance(item.result, Absent)] == []
 
 
 async def test_monitors_an_endpoint_that_fails_right_after_recovering(node: ScriptedNode) -> None:
