@@ -103,10 +103,15 @@ export interface ChangeStep {
   readonly meanwhile: readonly Step[];
 }
 
+/** Reruns a list of steps from the start until all of them pass in one round. */
+export interface EventuallyStep {
+  readonly eventually: readonly Step[];
+}
+
 /** A step that each client runs for itself. The other steps control the cluster. */
 export type ClientStep = OperationStep | AwaitStep | CancelStep | ReceivedStep | LocateStep | ContendStep;
 
-export type Step = ClientStep | NodeStep | ProxyStep | ScriptStep | ChangeStep;
+export type Step = ClientStep | NodeStep | ProxyStep | ScriptStep | ChangeStep | EventuallyStep;
 
 interface CaseOfFile {
   readonly name: string;
@@ -248,6 +253,7 @@ const step: z.ZodType<Step> = z.union([
     }),
     meanwhile: z.array(z.lazy(() => step)).min(1),
   }),
+  z.strictObject({ eventually: z.array(z.lazy(() => step)).min(1) }),
 ]);
 
 const groupShape: z.ZodType<GroupOfFile> = z.strictObject({

@@ -1,7 +1,7 @@
 /** Runs one case with one or more clients. Each client stops at its first step that fails. */
 
 import type { Case, ChangeStep, NodeStep, ProxyStep, ScriptStep, Step } from './case-file.ts';
-import { ClientRun } from './client-run.ts';
+import { askAgainMs, ClientRun, untilMs } from './client-run.ts';
 import type { TestBed } from './test-bed.ts';
 import type { Testee } from './testee.ts';
 
@@ -54,6 +54,8 @@ class CaseRun {
     if (this.#passing.length === 0) return;
     if ('change' in step) {
       await this.#change(step, where);
+    } else if ('eventually' in step) {
+      await this.#eventually(step.eventually, where);
     } else if ('node' in step || 'proxy' in step || 'script' in step) {
       await this.#control(step).catch((error: Error) => this.#failAll(`${where}: ${error.message}`));
     } else {
@@ -97,6 +99,17 @@ class CaseRun {
     }
   }
 
+  async #eventually(steps: readonly Step[], where: string): Promise<void> {
+    const deadlineMs = performance.now() + untilMs;
+    const clients = this.#passing;
+    for (;;) {
+      for (const step of steps) await this.step(step, `${where}: ${nameOf(step)}`);
+      if (this.#passing.length === clients.length || performance.now() > deadlineMs) return;
+      for (const client of clients) this.#problems.delete(client);
+      await new Promise((resolve) => setTimeout(resolve, askAgainMs));
+    }
+  }
+
   async #change({ change, meanwhile }: ChangeStep, where: string): Promise<void> {
     let endedMs = Number.POSITIVE_INFINITY;
     const changed = this.#bed
@@ -130,5 +143,6 @@ function nameOf(step: Step): string {
   if ('locate' in step) return 'locate';
   if ('contend' in step) return `contend for "${step.contend}"`;
   if ('change' in step) return `change ${JSON.stringify(step.change)}`;
+  if ('eventually' in step) return 'eventually';
   return 'cancel' in step ? `cancel "${step.cancel}"` : `await "${step.await}"`;
 }

@@ -16,8 +16,8 @@ import type { TestBed } from './test-bed.ts';
 import type { Response, Testee } from './testee.ts';
 
 /** The timeout for `until` steps, which wait for events such as failure detection or expiry. */
-const untilMs = 15_000;
-const askAgainMs = 20;
+export const untilMs = 15_000;
+export const askAgainMs = 20;
 
 /** The client timeout unless a case sets one. It's long, so that a busy machine doesn't fail unrelated cases. */
 const timeoutMs = 15_000;
