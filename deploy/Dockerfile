@@ -1,5 +1,5 @@
 # Build the Kindred image from the repository root:
-#   docker build -f deploy/Dockerfile -t kindred:0.6.0 .
+#   docker build -f deploy/Dockerfile -t kindred:0.7.0 .
 
 FROM node:24-trixie-slim AS package
 WORKDIR /checkout

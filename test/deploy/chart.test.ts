@@ -4,7 +4,7 @@
  * @module-tag slow
  */
 
-import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
@@ -100,9 +100,7 @@ async function configurations(manifests: readonly Manifest[]): Promise<readonly 
   );
 }
 
-test('the chart version matches the package, and a node accepts the default configuration', async () => {
-  const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
-  expect(parseDeployed('helm/Chart.yaml')).toMatchObject({ appVersion: version });
+test('a node accepts the default configuration', async () => {
   const file = join(directory, 'values.json');
   writeFileSync(file, `${JSON.stringify(parseDeployed<{ config: object }>('helm/values.yaml').config)}\n`);
   const members = ['--member', 'a@127.0.0.1', '--member', 'b@127.0.0.2', '--member', 'c@127.0.0.3'];

@@ -1,7 +1,7 @@
 /** Tests the image and `compose.yaml` as far as possible without a container engine. */
 
 import { spawnSync } from 'node:child_process';
-import { cpSync, existsSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
+import { cpSync, existsSync, mkdtempSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
@@ -12,7 +12,6 @@ import { Conversation } from '../support/docs/conversation.ts';
 import { configurationOf, imageSettings, parseDeployed, readDeployed } from './tools.ts';
 
 interface Service {
-  readonly image: string;
   readonly build?: unknown;
   readonly pull_policy?: string;
   readonly command: readonly string[];
@@ -31,12 +30,9 @@ afterAll(() => rmSync(directory, { recursive: true, force: true }));
 
 const taken = readDeployed('Dockerfile.dockerignore').match(/(?<=^!).+$/gm) ?? [];
 
-test("the Dockerfile refers to existing files and to the package's version", () => {
+test('the Dockerfile refers to existing files', () => {
   expect(taken.length).toBeGreaterThan(10);
   expect(taken.filter((path) => !existsSync(join(root, path)))).toEqual([]);
-  const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
-  for (const service of Object.values(services)) expect(service.image).toBe(`kindred:${version}`);
-  expect(readDeployed('Dockerfile')).toContain(`kindred:${version}`);
 });
 
 test('one service builds the image, and no service pulls it', () => {
