@@ -2,6 +2,8 @@ name: release
 on:
   push:
     tags: ['v[0-9]*']
+  # A manual run tests a commit before it is tagged, and publishes nothing.
+  workflow_dispatch:
 permissions:
   contents: read
 jobs:
@@ -14,6 +16,7 @@ jobs:
         with:
           persist-credentials: false
       - name: Check that the tag matches the version
+        if: github.event_name == 'push'
         run: |
           expected=v$(jq --raw-output .version package.json)
           if [[ $GITHUB_REF_NAME != "$expected" ]]; then
@@ -32,7 +35,11 @@ jobs:
   test:
     needs: build
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        job: [checks, simulations, clients, server, durability, operations, benchmarks]
     steps:
       - uses: actions/checkout@v4
         with:
@@ -43,17 +50,36 @@ jobs:
       # The tests of a full disk mount a file system, and the release run fails if it has to skip them.
       - run: |
           git config --global --add safe.directory "$PWD"
-          sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/release
+          sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/release ${{ matrix.job }}
       - uses: actions/upload-artifact@v4
-        if: failure()
+        if: ${{ !cancelled() }}
         with:
-          name: logs-${{ github.run_attempt }}
+          name: logs-${{ matrix.job }}
           path: .ci/logs
           include-hidden-files: true
+          overwrite: true
+
+  # This job fails if a test ran in none of the other jobs.
+  verify:
+    needs: test
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/toolchains
+      - uses: actions/download-artifact@v4
+        with:
+          pattern: logs-*
+          path: .ci/logs
+          merge-multiple: true
+      - run: .ci/release --verify
 
   # Only this job can sign and publish, and it runs no code from the project or its dependencies.
   publish:
-    needs: [build, test]
+    needs: [build, verify]
+    if: github.event_name == 'push'
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:

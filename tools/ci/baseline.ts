@@ -9,8 +9,15 @@ export async function currentCommit(): Promise<string> {
   return (await runCommand('git', ['rev-parse', 'HEAD'])).stdout.trim();
 }
 
-export function saveBaseline(commit: string): void {
-  writeFileSync(baselineFile, `${commit}\n`);
+/** If a job was repeated after a fix, the baseline is the oldest of the tested commits, so that the gate still covers the fix. */
+export async function saveBaseline(commits: readonly string[]): Promise<void> {
+  const { exitCode, stdout, output } = await runCommand('git', [
+    'merge-base',
+    '--octopus',
+    ...new Set(commits),
+  ]);
+  if (exitCode !== 0) throw new Error(`The tested commits have no common ancestor. ${output}`);
+  writeFileSync(baselineFile, `${stdout.trim()}\n`);
   console.log('Commit .ci/baseline, so that the gate can skip the tests of unchanged files.');
 }
 

@@ -1,133 +1,159 @@
-/** Runs the gate or the release run. Start it with `.ci/run` or `.ci/release`, which set up its environment. */
-import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+/** Runs CI. Start it with `.ci/run`, `.ci/release` or `.ci/nightly`, which set up its environment. */
+import { randomInt } from 'node:crypto';
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { join, relative } from 'node:path';
-import { Command } from 'commander';
+import { Command, InvalidArgumentError } from 'commander';
 import { forEachConcurrently } from '../../src/env/async.ts';
 import { root } from '../command.ts';
 import { changedFiles, currentCommit, saveBaseline } from './baseline.ts';
+import { deleteResult, omissions, readResult, type SavedResult, saveResult } from './results.ts';
 import { logOf, runStep } from './run-step.ts';
 import { gateSteps, installSteps, namedSteps } from './select-steps.ts';
-import { type Phase, phases, type Step, steps } from './steps.ts';
-import {
-  passedFiles,
-  resultLine,
-  type StepResult,
-  slowestFiles,
-  testsNeverRun,
-  totalsLine,
-} from './summary.ts';
+import { nightlyJobs, type Phase, phases, releaseJobs, type Step } from './step.ts';
+import { nightlySteps, releaseSteps } from './steps.ts';
+import { flakyTests, passedFiles, resultLine, type StepResult, slowestFiles, totalsLine } from './summary.ts';
 
-/** What `--resume` needs to know about the latest run. */
-interface Progress {
-  /** The commit at which the run started. */
-  readonly commit: string;
-  readonly results: Record<string, StepResult>;
-}
+const tiers = {
+  gate: { script: '.ci/run', description: 'Runs the checks that every change must pass.' },
+  release: { script: '.ci/release', description: 'Runs every test, one job at a time.' },
+  nightly: {
+    script: '.ci/nightly',
+    description: 'Searches for rare bugs and for flaky or ineffective tests.',
+  },
+} as const;
 
-const [tier = 'gate', ...args] = process.argv.slice(2);
-const isRelease = tier === 'release';
-const script = isRelease ? '.ci/release' : '.ci/run';
+const tier = process.argv[2] as keyof typeof tiers;
+const { script, description } = tiers[tier];
 const folder = join(root, '.ci/logs', tier);
-const progressFile = join(folder, 'progress.json');
 const logLinesMax = 200;
 const interruption = new AbortController();
 
 const cores = availableParallelism();
-/** How many steps of each phase run at once. Clusters mostly wait, so the release run saves much time by running several. */
-const jobs: Readonly<Record<Phase, number>> = {
+/** How many steps of each phase run at once. Clusters often wait, so it takes an extra one to keep the cores busy. */
+const stepsAtOnce: Readonly<Record<Phase, number>> = {
   install: cores + 1,
-  check: cores,
-  quick: 1,
-  clients: isRelease ? cores + 1 : 1,
-  clusters: isRelease ? cores + 1 : 1,
-  benchmark: 1,
+  compute: cores,
+  alone: 1,
+  clients: cores,
+  clusters: tier === 'gate' ? cores : cores + 1,
 };
 
 const program: Command = new Command(script)
-  .description(
-    isRelease ? 'Runs every check and every test.' : 'Runs the checks that every change must pass.',
-  )
-  .argument('[step...]', 'run only these steps')
-  .option('--list', 'print the steps instead of running them')
+  .description(description)
+  .argument('[name...]', 'run only these jobs or steps')
+  .option('--list', 'print the jobs and their steps instead of running them')
   .option('--resume', 'continue the latest run, without the steps and test files that have passed')
-  .exitOverride(({ exitCode }) => process.exit(exitCode === 0 ? 0 : 2))
-  .parse(args, { from: 'user' });
-const { list = false, resume = false } = program.opts<{ list?: boolean; resume?: boolean }>();
+  .exitOverride(({ exitCode }) => process.exit(exitCode === 0 ? 0 : 2));
+if (tier === 'release')
+  program.option(
+    '--verify',
+    'check that the jobs have all passed and left out no test, without running them',
+  );
+if (tier === 'nightly')
+  program.option('--seed <number>', 'use the seed that an earlier run printed', parseSeed);
+const {
+  list = false,
+  resume = false,
+  verify = false,
+  seed = randomInt(1, 1_000_000_000),
+} = program
+  .parse(process.argv.slice(3), { from: 'user' })
+  .opts<{ list?: boolean; resume?: boolean; verify?: boolean; seed?: number }>();
 const isWholeRun = program.args.length === 0;
+if (verify && !isWholeRun) program.error('--verify checks all jobs. Run it without a name.');
+const seedFlags = tier === 'nightly' ? ['--seed', seed] : [];
+const resumeCommand = [script, '--resume', ...seedFlags, ...program.args].join(' ');
 
 const selected = await selectSteps().catch((error: Error) => program.error(error.message));
-if (list) console.log(selected.map(({ name }) => name).join('\n'));
-else process.exitCode = await run(selected);
+if (list) for (const [job, steps] of byJob(selected)) console.log([job, ...namesOf(steps)].join('\n  '));
+else process.exitCode = await main();
 
-async function selectSteps(): Promise<readonly Step[]> {
-  if (!isWholeRun) return namedSteps(steps, program.args);
-  return isRelease ? steps : gateSteps(steps, await changedFiles());
+function parseSeed(text: string): number {
+  if (!/^[1-9]\d{0,8}$/.test(text))
+    throw new InvalidArgumentError('Expected an integer from 1 to 999999999.');
+  return Number(text);
 }
 
-/** Steps that are run by name add their results to the latest run, so that `--resume` doesn't repeat them. */
-function openProgress(commit: string): Progress {
-  if (isWholeRun && !resume) rmSync(folder, { recursive: true, force: true });
-  mkdirSync(folder, { recursive: true });
-  if (!existsSync(progressFile)) return { commit, results: {} };
-  return JSON.parse(readFileSync(progressFile, 'utf8')) as Progress;
+function namesOf(steps: readonly Step[]): string[] {
+  return steps.map(({ name }) => name);
+}
+
+function byJob(steps: readonly Step[]): (readonly [string, readonly Step[]])[] {
+  return [...releaseJobs, ...nightlyJobs]
+    .map((job) => [job, steps.filter((step) => step.job === job)] as const)
+    .filter(([, ofJob]) => ofJob.length > 0);
+}
+
+async function selectSteps(): Promise<readonly Step[]> {
+  const steps = tier === 'nightly' ? nightlySteps(seed) : releaseSteps;
+  if (!isWholeRun) return namedSteps(steps, program.args);
+  return tier === 'gate' ? gateSteps(steps, await changedFiles()) : steps;
 }
 
 /** Returns the exit code. */
-async function run(chosen: readonly Step[]): Promise<number> {
-  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => interruption.abort());
-  const commit = await currentCommit();
-  const progress = openProgress(commit);
-  const remaining = chosen.filter(({ name }) => !(resume && progress.results[name]?.hasPassed));
-  console.log(`Testing commit ${commit}. The logs are in ${relative(root, folder)}.`);
-  if (remaining.length < chosen.length)
-    console.log(`${chosen.length - remaining.length} steps have passed since commit ${progress.commit}.`);
-
-  const installs = installSteps(remaining);
-  await runPhases([...installs, ...remaining], progress);
+async function main(): Promise<number> {
+  mkdirSync(folder, { recursive: true });
+  const installs = verify ? [] : await runJobs();
   if (interruption.signal.aborted) {
-    console.log(
-      `\nThe run was interrupted. To continue it, run ${[script, '--resume', ...program.args].join(' ')}`,
-    );
+    console.log(`\nThe run was interrupted. To continue it, run ${resumeCommand}`);
     return 130;
   }
-
-  const results = [...installs, ...chosen].flatMap(({ name }) => progress.results[name] ?? []);
-  if (isRelease && isWholeRun) results.push(checkNoTestLeftOut(results));
+  const saved = selected.flatMap(({ name }) => readResult(folder, name) ?? []);
+  const isWholeRelease = tier === 'release' && isWholeRun;
+  const results = [...installs, ...saved, ...(isWholeRelease ? [checkNothingLeftOut(saved)] : [])];
   const hasPassed = results.every((result) => result.hasPassed);
-  if (hasPassed && isRelease && isWholeRun) saveBaseline(progress.commit);
+  if (hasPassed && isWholeRelease) await saveBaseline(saved.map(({ commit }) => commit));
   printSummary(results);
   return hasPassed ? 0 : 1;
 }
 
-async function runPhases(planned: readonly Step[], progress: Progress): Promise<void> {
+/** Saves the results of the selected steps, and returns those of the installations. */
+async function runJobs(): Promise<StepResult[]> {
+  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => interruption.abort());
+  const commit = await currentCommit();
+  console.log(`Testing commit ${commit}. The logs are in ${relative(root, folder)}.`);
+  if (tier === 'nightly') console.log(`The seed is ${seed}.`);
+  if (!resume) for (const { name } of selected) deleteResult(folder, name);
+  const remaining = selected.filter(({ name }) => !readResult(folder, name)?.hasPassed);
+  if (resume)
+    console.log(`${selected.length - remaining.length} of ${selected.length} steps have already passed.`);
+
+  const installs = await runPhases(installSteps(remaining), commit);
+  // The gate has only a few steps of each job, so it runs them together.
+  for (const [job, steps] of tier === 'gate' ? [[tier, remaining] as const] : byJob(remaining)) {
+    const startedMs = performance.now();
+    const results = await runPhases(steps, commit);
+    if (interruption.signal.aborted) break;
+    const outcome = results.every(({ hasPassed }) => hasPassed) ? 'passed' : 'failed';
+    console.log(`== ${job} ${outcome} in ${Math.round((performance.now() - startedMs) / 1000)} s`);
+  }
+  return installs;
+}
+
+async function runPhases(steps: readonly Step[], commit: string): Promise<StepResult[]> {
+  const results: StepResult[] = [];
   const runOne = async (step: Step): Promise<void> => {
     if (interruption.signal.aborted) return;
-    const earlier = resume ? progress.results[step.name] : undefined;
+    const earlier = readResult(folder, step.name);
     const result = await runStep(step, folder, interruption.signal, earlier && passedFiles(earlier));
     if (interruption.signal.aborted) return;
-    progress.results[step.name] = result;
-    writeFileSync(progressFile, JSON.stringify(progress));
+    saveResult(folder, { ...result, commit: earlier?.commit ?? commit });
+    results.push(result);
     console.log(resultLine(result));
   };
   for (const phase of phases) {
-    const { foreground = [], background = [] } = Object.groupBy(
-      planned.filter((step) => step.phase === phase),
-      (step) => (step.isBackground ? 'background' : 'foreground'),
-    );
-    await Promise.all([
-      forEachConcurrently(foreground, jobs[phase], runOne),
-      forEachConcurrently(background, cores, runOne),
-    ]);
+    const ofPhase = steps.filter((step) => step.phase === phase);
+    await forEachConcurrently(ofPhase, stepsAtOnce[phase], runOne);
   }
+  return results;
 }
 
-function checkNoTestLeftOut(results: readonly StepResult[]): StepResult {
-  const name = 'no-test-left-out';
-  // A step that fails often skips tests, and reporting those would hide the cause.
-  const tests = results.every(({ hasPassed }) => hasPassed) ? testsNeverRun(results) : [];
-  writeFileSync(logOf({ name }, folder), `No step ran these tests:\n${tests.join('\n')}\n`);
-  return { name, hasPassed: tests.length === 0, seconds: 0, files: [] };
+function checkNothingLeftOut(results: readonly SavedResult[]): StepResult {
+  const name = 'nothing-left-out';
+  const problems = omissions(namesOf(selected), results);
+  writeFileSync(logOf({ name }, folder), problems.join('\n'));
+  return { name, hasPassed: problems.length === 0, seconds: 0, files: [] };
 }
 
 function printSummary(results: readonly StepResult[]): void {
@@ -139,10 +165,12 @@ function printSummary(results: readonly StepResult[]): void {
     const lines = readFileSync(log, 'utf8').trimEnd().split('\n').slice(-logLinesMax);
     console.log(`\n== The end of ${relative(root, log)}\n${lines.join('\n')}`);
   }
+  const flaky = flakyTests(results);
+  if (flaky.length > 0) console.log(`\nFlaky tests:\n${flaky.join('\n')}`);
   console.log(`\nThe steps took ${Math.round(process.uptime())} s.`);
   if (failures.length > 0) {
     console.log(failures.map(resultLine).join('\n'));
-    console.log(`To repeat only the failed steps, run ${[script, '--resume', ...program.args].join(' ')}`);
+    console.log(`To run only the steps that haven't passed, run ${resumeCommand}`);
   }
   console.log(totalsLine(results));
 }

@@ -3,12 +3,17 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, describe, expect, test } from 'vitest';
 import { logOf, runStep } from './run-step.ts';
-import type { Step } from './steps.ts';
+import type { Step } from './step.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'kindred-ci-'));
 afterAll(() => rmSync(folder, { recursive: true }));
 
-const shell = (script: string): Step => ({ name: 'step', phase: 'check', command: ['bash', '-c', script] });
+const shell = (script: string): Step => ({
+  name: 'step',
+  job: 'checks',
+  phase: 'compute',
+  command: ['bash', '-c', script],
+});
 const log = () => readFileSync(logOf({ name: 'step' }, folder), 'utf8');
 const never = new AbortController().signal;
 

@@ -4,11 +4,11 @@ import { once } from 'node:events';
 import { appendFileSync, closeSync, existsSync, openSync, readFileSync, rmSync } from 'node:fs';
 import { join, relative } from 'node:path';
 import { root } from '../command.ts';
-import type { Step } from './steps.ts';
+import type { Step } from './step.ts';
 import type { StepResult, TestFile } from './summary.ts';
 
-/** These limits only catch hangs. A background step gets little CPU time until the other steps of its phase have finished. */
-const limitMinutes = { foreground: 60, background: 150 } as const;
+/** This limit only catches hangs. */
+const defaultMinutesMax = 30;
 
 export function logOf(step: Pick<Step, 'name'>, folder: string): string {
   return join(folder, `${step.name}.log`);
@@ -24,11 +24,10 @@ export async function runStep(
   const report = join(folder, `${step.name}.tests.json`);
   rmSync(report, { force: true });
   const reporters = ['--reporter=default', '--reporter=json', `--outputFile.json=${report}`];
-  const command = [...(step.isBackground ? ['nice', '-n', '3'] : []), ...step.command];
-  if (step.isVitest)
-    command.push(...reporters, ...passed.map(({ name }) => `--exclude=${relative(root, name)}`));
+  const command = [...step.command, ...(step.files ?? [])];
+  if (step.isVitest) command.push(...reporters, ...passed.map(({ name }) => `--exclude=${name}`));
 
-  const minutesMax = limitMinutes[step.isBackground ? 'background' : 'foreground'];
+  const { minutesMax = defaultMinutesMax } = step;
   const startedMs = performance.now();
   const log = openSync(logOf(step, folder), 'w');
   // The timeout program creates a process group, and forwards signals to every process in it.
@@ -48,7 +47,7 @@ export async function runStep(
   const seconds = Math.round((performance.now() - startedMs) / 1000);
   const files = existsSync(report) ? readReport(report) : [];
   const hasTests = files.some((file) => file.assertionResults.some(({ status }) => status === 'passed'));
-  const isEmpty = step.isVitest === true && !hasTests;
+  const isEmpty = step.isVitest === true && !step.mayBeEmpty && !hasTests;
   if (isEmpty) appendFileSync(logOf(step, folder), '\nNo test passed in this step.\n');
   return { name: step.name, hasPassed: exitCode === 0 && !isEmpty, seconds, files: [...passed, ...files] };
 }
@@ -62,5 +61,6 @@ function stopGroup(leader: number): void {
 }
 
 function readReport(path: string): readonly TestFile[] {
-  return (JSON.parse(readFileSync(path, 'utf8')) as { testResults: readonly TestFile[] }).testResults;
+  const { testResults } = JSON.parse(readFileSync(path, 'utf8')) as { testResults: readonly TestFile[] };
+  return testResults.map((file) => ({ ...file, name: relative(root, file.name) }));
 }

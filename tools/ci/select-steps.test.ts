@@ -1,9 +1,12 @@
-import { existsSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
+import { parse } from 'yaml';
 import { root } from '../command.ts';
 import { gateSteps, installSteps, namedSteps } from './select-steps.ts';
-import { type Step, steps, testGroups } from './steps.ts';
+import { nightlyJobs, releaseJobs, type Step } from './step.ts';
+import { nightlySteps, releaseSteps as steps } from './steps.ts';
+import { testFiles, testGroups } from './test-groups.ts';
 
 const names = (chosen: readonly Step[]) => chosen.map(({ name }) => name);
 const addedBy = (files: readonly string[] | undefined) =>
@@ -20,11 +23,14 @@ test.each([
   expect(addedBy([file]).sort()).toEqual(added.sort());
 });
 
-test('a change to the API selects every client', () => {
+test.each([
+  'proto/kindred/v1/kv.proto',
+  'package-lock.json',
+  'src/http2/grpc-framing.ts',
+  'src/grpc-server/status.ts',
+])('a change to %s selects every client', (file) => {
   const clients = ['typescript', 'python', 'go', 'java', 'rust'];
-  expect(addedBy(['proto/kindred/v1/kv.proto'])).toEqual(
-    expect.arrayContaining(clients.map((client) => `conformance-${client}`)),
-  );
+  expect(addedBy([file])).toEqual(expect.arrayContaining(clients.map((client) => `conformance-${client}`)));
 });
 
 test('unknown changes select every step that depends on changes', () => {
@@ -33,12 +39,46 @@ test('unknown changes select every step that depends on changes', () => {
 
 test('a single step installs only what it needs', () => {
   expect(names(installSteps(namedSteps(steps, ['test-go'])))).toEqual(['install-go']);
-  expect(() => namedSteps(steps, ['test-go', 'test-cobol'])).toThrow('no step named "test-cobol"');
+  expect(() => namedSteps(steps, ['test-go', 'test-cobol'])).toThrow('no job or step named "test-cobol"');
 });
 
-test('the steps have distinct names, and the paths that they list exist', () => {
-  expect(new Set(names(steps)).size).toBe(steps.length);
+test('the jobs and steps have distinct names, and the paths that they list exist', () => {
+  const all = [...names(steps), ...releaseJobs];
+  expect(new Set(all).size).toBe(all.length);
   const inputs = steps.flatMap(({ gate = [] }) => (gate === 'always' ? [] : gate));
   const paths = [...inputs, ...testGroups.flatMap((group) => group.paths)];
   expect(paths.filter((path) => !existsSync(join(root, path)))).toEqual([]);
+});
+
+test('a change to the lock file selects the tests of the storage libraries', () => {
+  expect(addedBy(['package-lock.json'])).toEqual(expect.arrayContaining(['engines', 'earlier-releases']));
+});
+
+test('every test file selects itself', () => {
+  expect(testFiles).toContain('test/integration/migration.test.ts');
+  const isSelected = (file: string) => gateSteps(steps, [file]).some(({ files }) => files?.includes(file));
+  expect(testFiles.filter((file) => !isSelected(file))).toEqual([]);
+});
+
+test('a changed test runs without the rest of its group, and a deleted test selects nothing', () => {
+  const changed = ['test/integration/shop.test.ts', 'test/integration/deleted.test.ts'];
+  const added = gateSteps(steps, changed).filter(({ gate }) => gate !== 'always');
+  expect(added.map(({ files }) => files)).toEqual([['test/integration/shop.test.ts']]);
+});
+
+test('no simulation runs at the same time as a real cluster', () => {
+  const isSimulation = ({ command, files = [] }: Step) =>
+    [...command, ...files].some((word) => /^(simulate|test\/(simulation|model|membership)\/)/.test(word));
+  const simulations = [...steps, ...nightlySteps(1)].filter(isSimulation);
+  expect(new Set(simulations.map(({ phase }) => phase))).toEqual(new Set(['compute']));
+});
+
+test.each([
+  ['release', releaseJobs, steps],
+  ['nightly', nightlyJobs, nightlySteps(1)],
+])('the jobs of the %s workflow run every step', (workflow, jobs, all) => {
+  const { matrix } = parse(readFileSync(join(root, `.github/workflows/${workflow}.yml`), 'utf8')).jobs.test
+    .strategy;
+  expect(matrix.job).toEqual(jobs);
+  expect(namedSteps(all, matrix.job)).toEqual(all);
 });

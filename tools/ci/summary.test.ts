@@ -1,12 +1,11 @@
-import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { root } from '../command.ts';
-import { passedFiles, type StepResult, testsNeverRun, totalsLine } from './summary.ts';
+import { omissions } from './results.ts';
+import { flakyTests, passedFiles, type StepResult, testsNeverRun, totalsLine } from './summary.ts';
 
 function step(hasPassed: boolean, ...statuses: readonly string[]): StepResult {
   const assertionResults = statuses.map((status, index) => ({ status, fullName: `test ${index}` }));
   const status = statuses.includes('failed') ? 'failed' : 'passed';
-  const file = { name: join(root, 'a.test.ts'), status, startTime: 0, endTime: 0, assertionResults };
+  const file = { name: 'a.test.ts', status, startTime: 0, endTime: 0, assertionResults };
   return { name: 'step', hasPassed, seconds: 0, files: [file] };
 }
 
@@ -29,4 +28,15 @@ test('a second attempt skips the files that passed, unless no file explains the 
 test('reports a test only if every step skipped it', () => {
   const results = [step(true, 'passed', 'skipped', 'skipped'), step(true, 'skipped', 'passed', 'skipped')];
   expect(testsNeverRun(results)).toEqual(['a.test.ts: test 2']);
+});
+
+test('a test is flaky only if it both passed and failed', () => {
+  const results = [step(false, 'passed', 'failed', 'failed'), step(false, 'passed', 'passed', 'failed')];
+  expect(flakyTests(results)).toEqual(['a.test.ts: test 1 (failed 1 of 2 times)']);
+});
+
+test('a run is complete only if every step has a result and every test ran', () => {
+  expect(omissions(['step'], [step(true, 'passed')])).toEqual([]);
+  expect(omissions(['step', 'other'], [step(true, 'skipped')])).toEqual(['The step other has not run.']);
+  expect(omissions(['step'], [step(true, 'skipped')])).toEqual(['No step ran a.test.ts: test 0.']);
 });

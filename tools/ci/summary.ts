@@ -1,9 +1,8 @@
 /** Summarizes a run of CI. */
-import { relative } from 'node:path';
-import { root } from '../command.ts';
 
 /** One file in Vitest's JSON report. */
 export interface TestFile {
+  /** The path is relative to the checkout, so that results from several machines can be combined. */
   readonly name: string;
   readonly status: string;
   /** The start of the file's first test and the end of its last test, in milliseconds. */
@@ -40,16 +39,30 @@ export function totalsLine(results: readonly StepResult[]): string {
 
 /** Returns the tests that some step listed, but that no step executed. */
 export function testsNeverRun(results: readonly StepResult[]): string[] {
-  const listed = new Set<string>();
-  const executed = new Set<string>();
+  return [...statusesByTest(results)]
+    .filter(([, statuses]) => !statuses.includes('passed') && !statuses.includes('failed'))
+    .map(([test]) => test);
+}
+
+/** Returns the tests that passed in one step and failed in another. */
+export function flakyTests(results: readonly StepResult[]): string[] {
+  return [...statusesByTest(results)].flatMap(([test, statuses]) => {
+    const { passed, failed } = Object.groupBy(statuses, (status) => status);
+    return passed && failed
+      ? [`${test} (failed ${failed.length} of ${failed.length + passed.length} times)`]
+      : [];
+  });
+}
+
+function statusesByTest(results: readonly StepResult[]): Map<string, string[]> {
+  const statuses = new Map<string, string[]>();
   for (const file of results.flatMap(({ files }) => files)) {
     for (const { status, fullName } of file.assertionResults) {
-      const test = `${relative(root, file.name)}: ${fullName}`;
-      listed.add(test);
-      if (status === 'passed' || status === 'failed') executed.add(test);
+      const test = `${file.name}: ${fullName}`;
+      statuses.set(test, [...(statuses.get(test) ?? []), status]);
     }
   }
-  return [...listed].filter((test) => !executed.has(test));
+  return statuses;
 }
 
 /** Returns the files that a second attempt can skip. If no file failed, the error's source is unknown, so all of them must run again. */
@@ -64,5 +77,5 @@ export function slowestFiles(results: readonly StepResult[]): string[] {
     .map(({ name, startTime, endTime }) => ({ name, seconds: Math.round((endTime - startTime) / 1000) }))
     .sort((a, b) => b.seconds - a.seconds)
     .slice(0, slowestFilesMax)
-    .map(({ name, seconds }) => `${String(seconds).padStart(10)} s  ${relative(root, name)}`);
+    .map(({ name, seconds }) => `${String(seconds).padStart(10)} s  ${name}`);
 }

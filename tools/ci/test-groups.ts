@@ -1,0 +1,234 @@
+/** Divides the slow tests into groups, each of which becomes a step of CI. */
+
+import { globSync } from 'node:fs';
+import { root } from '../command.ts';
+import type { Step } from './step.ts';
+
+export interface TestGroup extends Pick<Step, 'name' | 'job' | 'needs' | 'gate'> {
+  /** A test file belongs to the groups that list the longest prefix of its path. */
+  readonly paths: readonly string[];
+  /** Selects tests by their names. */
+  readonly pattern?: string;
+  /** Splits the files among this many steps, which can run at once. */
+  readonly parts?: number;
+}
+
+/** The static checks and the quick tests already cover the TypeScript client. */
+export const otherClients: readonly string[] = ['rust', 'java', 'go', 'python'];
+export const clients: readonly string[] = [...otherClients, 'typescript'];
+
+export const lockFile = 'package-lock.json';
+/** Every gRPC call passes through this code. The lock file stands for grpc-js. */
+const transport: readonly string[] = ['src/http2/', 'src/grpc-server/', lockFile];
+const coreFolders: readonly string[] = globSync('src/{core,*/core}', { cwd: root }).map(
+  (folder) => `${folder}/`,
+);
+
+export function inputsOf(client: string): string[] {
+  return [`clients/${client}/`, 'clients/conformance/', 'proto/kindred/v1/'];
+}
+
+export function integration(...names: readonly string[]): string[] {
+  return names.map((name) => `test/integration/${name}.test.ts`);
+}
+
+const conformance = [
+  'clients/conformance/conformance.test.ts',
+  'clients/conformance/certificate-mistakes.test.ts',
+];
+
+/** Long groups come first, so that the steps of a job finish at about the same time. */
+export const testGroups: readonly TestGroup[] = [
+  {
+    name: 'earlier-releases',
+    job: 'durability',
+    paths: integration('migration', 'release-rollback', 'backup-releases'),
+    gate: [lockFile, 'tools/releases.ts'],
+  },
+  { name: 'request-memory', job: 'server', paths: integration('request-memory'), gate: transport },
+  { name: 'survival', job: 'durability', paths: integration('survival'), needs: otherClients },
+  {
+    name: 'chaos',
+    job: 'durability',
+    paths: integration('chaos', 'region-survival', 'region-upgrade'),
+    needs: otherClients,
+  },
+  {
+    name: 'integration',
+    job: 'server',
+    paths: ['test/integration/'],
+    parts: 4,
+    needs: ['otlp-receiver', 'schemathesis'],
+  },
+  {
+    name: 'developer-docs',
+    job: 'clients',
+    paths: integration('tour', 'develop-pages'),
+    needs: otherClients,
+    gate: [
+      'get-started/',
+      'develop/',
+      'concepts/',
+      'reference/linearizable.md',
+      'reference/protocols.md',
+    ].map((path) => `docs/${path}`),
+  },
+  {
+    name: 'operator-docs',
+    job: 'operations',
+    paths: integration(
+      'access-control-page',
+      'backup-page',
+      'growing-page',
+      'operating-pages',
+      'regions-page',
+      'security-page',
+    ),
+    gate: ['docs/operating/'],
+  },
+  {
+    name: 'proxies',
+    job: 'operations',
+    paths: integration('proxies-page'),
+    gate: ['docs/operating/', ...transport],
+  },
+  { name: 'console', job: 'operations', paths: ['test/console/'], gate: ['console/', lockFile] },
+  { name: 'deploy', job: 'operations', paths: ['test/deploy/'], gate: ['deploy/'] },
+  ...clients.map(
+    (client): TestGroup => ({
+      name: `conformance-${client}`,
+      job: 'clients',
+      paths: conformance,
+      pattern: String.raw`\b${client}\b`,
+      needs: [client],
+      gate: [...inputsOf(client), ...transport],
+    }),
+  ),
+  {
+    name: 'conformance-shared',
+    job: 'clients',
+    paths: conformance,
+    pattern: String.raw`^(?!.*\b(${clients.join('|')})\b)`,
+    needs: [...otherClients, 'ghz'],
+    gate: [...otherClients.flatMap(inputsOf), ...transport],
+  },
+  {
+    name: 'json-contract',
+    job: 'clients',
+    paths: ['clients/conformance/json-values.test.ts'],
+    needs: otherClients,
+    gate: clients.flatMap(inputsOf),
+  },
+  {
+    name: 'test-typescript',
+    job: 'clients',
+    paths: ['clients/typescript/'],
+    gate: [...inputsOf('typescript'), ...transport],
+  },
+  {
+    name: 'recipes',
+    job: 'clients',
+    paths: ['clients/conformance/recipes.test.ts', ...integration('http-clients')],
+    gate: ['clients/recipes/', ...transport],
+  },
+  {
+    name: 'engines',
+    job: 'durability',
+    paths: ['test/acceptance/', 'src/storage/', ...integration('stuck-disk')],
+    gate: [lockFile],
+  },
+  {
+    name: 'tls-migration',
+    job: 'operations',
+    paths: integration('securing'),
+    gate: ['src/tls/', ...transport],
+  },
+  {
+    name: 'export',
+    job: 'durability',
+    paths: [...integration('export', 'restore-limits', 'backup-repository'), 'src/backup/'],
+    gate: [
+      lockFile,
+      'src/transfer/',
+      'src/coordinator/core/merge-imported.ts',
+      'src/key-value/core/removed-members.ts',
+    ],
+  },
+  {
+    name: 'backup-s3',
+    job: 'durability',
+    paths: integration('backup-s3'),
+    needs: ['seaweedfs'],
+    gate: ['src/backup/', lockFile],
+  },
+  { name: 'largest-cluster', job: 'simulations', paths: ['test/simulation/256-members.test.ts'] },
+  {
+    name: 'scenarios',
+    job: 'simulations',
+    paths: [
+      'test/simulation/scenarios/',
+      'test/simulation/regressions/',
+      'test/simulation/simulation.test.ts',
+    ],
+    gate: 'always',
+  },
+  {
+    name: 'lock-command',
+    job: 'clients',
+    paths: ['src/cli/commands/lock.test.ts', 'src/lock/'],
+    gate: [
+      'src/cli/',
+      'src/toolkit/',
+      'src/server/server-settings.ts',
+      'src/lock/',
+      'clients/typescript/src/',
+    ],
+  },
+  {
+    name: 'dev-cluster',
+    job: 'operations',
+    paths: integration('dev-restart'),
+    gate: ['src/dev/', 'src/server/', 'src/supervisor/'],
+  },
+  { name: 'django', job: 'clients', paths: integration('django'), needs: ['python'] },
+  { name: 'web-sessions', job: 'clients', paths: integration('web-sessions-page'), needs: ['java'] },
+  {
+    name: 'released-clients',
+    job: 'clients',
+    paths: integration('released-clients'),
+    needs: ['go', 'python'],
+    gate: transport,
+  },
+  { name: 'core', job: 'simulations', paths: ['test/model/', 'test/property/'], gate: coreFolders },
+  {
+    name: 'test-tools',
+    job: 'simulations',
+    paths: ['test/fences/', 'test/workload/', 'test/simulation/tool/'],
+    gate: ['.dependency-cruiser.cjs', 'tools/import-fences.ts'],
+  },
+  {
+    name: 'other-simulations',
+    job: 'simulations',
+    paths: ['test/simulation/', 'test/membership/', 'src/repair/'],
+  },
+  { name: 'other-client-tests', job: 'clients', paths: ['clients/'], needs: otherClients },
+  // Every path starts with the empty string, so a new test always has a group.
+  { name: 'other-tests', job: 'server', paths: [''] },
+  // These groups cover what the simulator replaces.
+  { name: 'disks', job: 'durability', paths: integration('crash'), gate: 'always' },
+  { name: 'sockets', job: 'server', paths: integration('http-limits', 'fuzz', 'tracing'), gate: 'always' },
+  { name: 'tls', job: 'server', paths: integration('secure-dev', 'http-tls'), gate: 'always' },
+  { name: 'browser', job: 'operations', paths: ['test/console/sign-in.test.ts'], gate: 'always' },
+  { name: 'server-package', job: 'operations', paths: integration('package'), gate: 'always' },
+];
+
+const allPaths = testGroups.flatMap(({ paths }) => paths).sort((a, b) => b.length - a.length);
+
+export const testFiles: readonly string[] = globSync(
+  '{src,console/src,tools,bench,test,clients/conformance,clients/typescript/test}/**/*.test.ts',
+  { cwd: root },
+).sort();
+
+export function filesOf({ paths }: TestGroup): string[] {
+  return testFiles.filter((file) => paths.includes(allPaths.find((path) => file.startsWith(path)) ?? ''));
+}
