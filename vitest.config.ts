@@ -22,8 +22,7 @@ const config: ViteUserConfig = {
       {
         name: 'slow',
         description: 'Takes many seconds, or needs Git history or a program that npm does not install.',
-        // The release run starts several clusters at once, so each gets only a fraction of a core.
-        timeout: 20 * minuteMs,
+        timeout: 10 * minuteMs,
       },
       {
         name: 'gate',
@@ -45,7 +44,7 @@ const config: ViteUserConfig = {
     maxConcurrency: availableParallelism(),
     // This timeout only catches hangs. A busy machine can be ten times slower than an idle one.
     testTimeout: 5 * minuteMs,
-    hookTimeout: 10 * minuteMs,
+    hookTimeout: 5 * minuteMs,
     teardownTimeout: minuteMs / 2,
     expect: { poll: { timeout: minuteMs, interval: 10 } },
     allowOnly: !isContinuousIntegration,

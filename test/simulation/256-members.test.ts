@@ -10,7 +10,7 @@ const nodes = 256;
 // The handshakes allocate gigabytes of buffers. By default, V8 would collect the whole heap after every few of them.
 setFlagsFromString('--external-memory-accounted-in-global-limit');
 
-test('256 members raise no alarm in five minutes', { tags: 'slow', timeout: 9_000_000 }, async () => {
+test('256 members raise no alarm in five minutes', { tags: 'slow', timeout: 1_500_000 }, async () => {
   // Few partitions, heartbeats and gossip rounds keep the run short. Anti-entropy schedules every peer at its default interval.
   const settings = {
     // With fewer partitions, some members would own none.

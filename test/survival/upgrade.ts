@@ -51,8 +51,6 @@ async function upgradeFrom(release: Release, options: CampaignOptions): Promise<
   await using cluster = await startCluster(options, { checkout: released, buckets });
   await using load = new ChaosLoad(cluster.nodes, {
     random: new SeededRandom(options.seed),
-    // A minimal run shares the machine with other tests, and a full load would slow down its restarts.
-    ...(options.seconds === 0 && { pauseMs }),
     linearizable: hasMaps,
     membersChange: hasMaps,
     hasOlderNodes: true,

@@ -16,7 +16,7 @@ import { runCommand } from '../../../tools/command.ts';
 import { type HashRun, hashComparisonText } from './hash-comparison.ts';
 
 const installMs = 180_000;
-/** This limit only catches hangs. In the release run, a seed gets a small share of a core. */
+/** This limit only catches hangs. */
 const seedMs = 60_000;
 const simulate = join(import.meta.dirname, 'main.ts');
 

@@ -12,5 +12,5 @@ export const seedProcessEnvironment: NodeJS.ProcessEnv = {
   ...process.env,
 };
 
-/** A seed that takes longer than this is considered hung. In the release run, a seed gets only a small share of a core. */
-export const seedHangMs = 600_000;
+/** A seed that takes longer than this is considered hung. */
+export const seedHangMs = 180_000;
