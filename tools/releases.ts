@@ -1,6 +1,7 @@
 /** Checks out earlier releases from git history for compatibility tests. */
-import { existsSync } from 'node:fs';
-import { mkdir, mkdtemp, rename, rm, symlink } from 'node:fs/promises';
+import { createHash } from 'node:crypto';
+import { existsSync, readFileSync } from 'node:fs';
+import { mkdir, mkdtemp, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { root, runCommand, runOrThrow } from './command.ts';
 
@@ -11,6 +12,7 @@ export const releaseCommits = {
   '0.3.0': 'b32823951ad173e66cedc1962cccb7403c844fe1',
   '0.4.0': '826ce1612b8d9547c60840ea63b3b03d5ad9ee8a',
   '0.5.0': 'e8ceb0b9a06860547c70f45d6aeff99860684982',
+  '0.6.0': 'dced065bb3dea7a2577e4f5e140714b510fb957b',
 } as const;
 
 export type Release = keyof typeof releaseCommits;
@@ -42,26 +44,59 @@ export async function hashOf(name: string): Promise<string> {
   return output.trim();
 }
 
+/** Exact versions by package name. */
+type Versions = Readonly<Record<string, string>>;
+
 /**
- * Returns a folder with a release's sources. The folder is cached in `.releases` inside this checkout, so that it can use the
- * installed packages. Rejects if the commit is missing, as in a shallow clone.
+ * Returns a folder with a release's sources and dependencies. The folder is cached in `.releases` inside this checkout, so that it can
+ * share the installed packages. Rejects if the commit is missing, as in a shallow clone. The first call may need the npm registry.
  */
 export async function checkoutOfRelease(commit: string): Promise<string> {
-  const kept = join(root, '.releases', commit);
+  const { dependencies, devDependencies } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
+  const current: Versions = { ...dependencies, ...devDependencies };
+  // A cached folder is valid only while the packages that it shares stay the same.
+  const digest = createHash('sha256').update(JSON.stringify(current)).digest('hex').slice(0, 8);
+  const kept = join(root, '.releases', `${commit}-${digest}`);
   if (existsSync(kept)) return kept;
-  const paths = ['package.json', 'tsconfig.json', 'src', 'clients/typescript/src', 'test'];
+  const paths = [
+    'package.json',
+    'package-lock.json',
+    'tsconfig.json',
+    'src',
+    'clients/typescript/src',
+    'test',
+  ];
   // A machine starts its shards through the launcher, which release 0.1.0 doesn't have.
   if ((await runCommand('git', ['ls-tree', commit, 'bin'])).stdout !== '') paths.push('bin');
   // The simulator also loads this file on Node.js 22, which doesn't support `await using`.
   const made = await extractFromRelease(commit, paths);
-  // The launcher requires this folder.
-  await symlink(join('..', '..', 'node_modules'), join(made.path, 'node_modules'), 'dir');
-  await rename(made.path, kept).catch(async (error: NodeJS.ErrnoException) => {
+  try {
+    await installChangedDependencies(made.path, current);
+    await rename(made.path, kept);
+  } catch (error) {
     await made[Symbol.asyncDispose]();
     // Another process may have created the folder first.
-    if (error.code !== 'ENOTEMPTY' && error.code !== 'EEXIST') throw error;
-  });
+    if (!existsSync(kept)) throw error;
+  }
   return kept;
+}
+
+/**
+ * Installs each of a release's dependencies whose version isn't the current one, with everything that it needs, from the release's
+ * lockfile. Node.js finds the other dependencies in this checkout's `node_modules`.
+ */
+async function installChangedDependencies(folder: string, current: Versions): Promise<void> {
+  // The launcher requires this folder, even if it is empty.
+  await mkdir(join(folder, 'node_modules'));
+  const manifest = join(folder, 'package.json');
+  const original = await readFile(manifest, 'utf8');
+  const released: Versions = JSON.parse(original).dependencies;
+  const changed = Object.entries(released).filter(([name, version]) => version !== current[name]);
+  if (changed.length === 0) return;
+  // npm skips the locked packages that the manifest doesn't need.
+  await writeFile(manifest, JSON.stringify({ dependencies: Object.fromEntries(changed) }));
+  await runOrThrow('npm', ['ci', '--ignore-scripts', '--prefer-offline', '--no-audit'], { folder });
+  await writeFile(manifest, original);
 }
 
 /** Extracts some of a release's files into a temporary folder in `.releases`. Disposing of the result deletes the folder. */

@@ -6,7 +6,7 @@ import { expect, test } from 'vitest';
 import { canonicalConfiguration } from '../../src/config/config.ts';
 import { parseConfig } from '../../src/config/parse-config.ts';
 import { closedEpochsFormat, newestFormat } from '../../src/core/format-numbers.ts';
-import { checkoutOfRelease, releaseCommits, releases } from '../../tools/releases.ts';
+import { checkoutOfRelease, releaseCommits, releases, releasesWithShards } from '../../tools/releases.ts';
 import { planOf } from './plan/generate-plan.ts';
 import type { FaultPlan, SeedPlan } from './plan/seed-plan.ts';
 import { runSeed } from './simulation.ts';
@@ -15,7 +15,8 @@ import { type NodeProgram, releasedProgram, thisRelease } from './world/node-pro
 /** Tests that load an earlier release need the git history, which a source archive or a shallow clone doesn't have. */
 const needsHistory = { tags: 'slow' };
 
-test.each([1, 2, 3, 4])(
+// Consecutive seeds select different releases, so these seeds cover all of them.
+test.each(releases.map((_, index) => index + 1))(
   'switching between an earlier release and this one keeps every guarantee: seed %i',
   needsHistory,
   async (seed) => {
@@ -33,8 +34,9 @@ test.each([
   ...[...laterProfiles, 'transactions' as const, 'watches' as const].flatMap((profile) => [
     ['0.4.0', profile] as const,
     ['0.5.0', profile] as const,
+    ['0.6.0', profile] as const,
   ]),
-  ['0.5.0', 'machines'] as const,
+  ...releasesWithShards.map((release) => [release, 'machines'] as const),
 ])(
   'a cluster that mixes release %s with this one passes the %s profile',
   needsHistory,
