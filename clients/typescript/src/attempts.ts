@@ -7,6 +7,7 @@ import type { Endpoint, Endpoints } from './endpoints.ts';
 import type { AttemptHistory } from './failover.ts';
 import {
   AttemptFailed,
+  alreadyClosed,
   errorOf,
   type Failure,
   failureOfCall,
@@ -180,6 +181,7 @@ export class Attempts {
         if (failure !== undefined) return { kind: 'failed', failure };
         metadata = this.metadata();
       }
+      if (this.#shared.endpoints.isClosed) return { kind: 'failed', failure: alreadyClosed('the client') };
       call = new StubCall(
         budget.trace ? { ...metadata, ...budget.trace } : metadata,
         budget.signal,
@@ -243,6 +245,7 @@ class GrpcTransport<Result> implements Transport<Endpoint, Result, Failure> {
       if (isConnected && endpoints.isInRegion(preferred)) return { kind: 'endpoint', endpoint: preferred };
     }
     const found = endpoints.next(last) ?? (await endpoints.connected(budget.signal, last));
+    if (endpoints.isClosed) return { kind: 'failed', failure: alreadyClosed('the client') };
     if (found === 'given-up') {
       const failure = budget.failure(notSent);
       const problem = endpoints.regionProblem;

@@ -332,6 +332,7 @@ export class Endpoints {
     };
     const endpoint: Endpoint = new Endpoint(address, credentials, onChange, { ...options, ...tlsOptions });
     this.#byAddress.set(address, endpoint);
+    if (this.isClosed) endpoint.close();
     if (this.#byAddress.size > 1)
       this.#monitor ??= new Monitor(() =>
         [...this.#byAddress.values()].filter((one) => one.isVerified && this.isInRegion(one)),

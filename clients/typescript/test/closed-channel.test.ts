@@ -1,0 +1,99 @@
+/** A closed client never connects again. */
+
+import net from 'node:net';
+import { setImmediate as nextIteration } from 'node:timers/promises';
+import { connectivityState } from '@grpc/grpc-js';
+import type { Channel } from 'nice-grpc';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { Endpoints } from '../src/endpoints.ts';
+import { withAbortedAttempts } from '../src/pending-connections.ts';
+import { stored } from './support/fake-node.ts';
+import { clientOf, failureOf, node } from './support/fixtures.ts';
+
+function endpointsOf(address: string): Endpoints {
+  const endpoints = new Endpoints([address], undefined);
+  onTestFinished(() => endpoints.close());
+  return endpoints;
+}
+
+/** gRPC resolves an IP address and opens its socket within one event-loop iteration. */
+async function expectToStayClosed(channel: Channel): Promise<void> {
+  using connect = vi.spyOn(net, 'connect');
+  for (let count = 0; count < 3; count++) await nextIteration();
+  expect(connect).not.toHaveBeenCalled();
+  expect(channel.getConnectivityState(false)).toBe(connectivityState.SHUTDOWN);
+}
+
+test('looking for a connection does not reopen a closed channel', async () => {
+  const { address } = await node({});
+  const endpoints = endpointsOf(address);
+  endpoints.close();
+  endpoints.next();
+  await expectToStayClosed(endpoints.at(address).channel);
+});
+
+test('a pending name resolution does not reopen a closed channel', async () => {
+  const { address } = await node({});
+  const endpoints = endpointsOf(address);
+  endpoints.next();
+  endpoints.close();
+  await expectToStayClosed(endpoints.at(address).channel);
+});
+
+test('a pending reconnect does not open a socket for a closed channel', async () => {
+  const fake = await node({});
+  await fake.close();
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
+  onTestFinished(() => void vi.useRealTimers());
+  const endpoints = endpointsOf(fake.address);
+  expect(await endpoints.connected(endpoints.closing)).toBe('unreachable');
+  endpoints.close();
+  await nextIteration();
+  vi.runOnlyPendingTimers();
+  await expectToStayClosed(endpoints.at(fake.address).channel);
+});
+
+test('a closed client does not connect to a newly discovered node', async () => {
+  const [listed, discovered] = await Promise.all([node({}), node({})]);
+  const endpoints = endpointsOf(listed.address);
+  endpoints.close();
+  const endpoint = endpoints.at(discovered.address, 7);
+  endpoint.connect();
+  await expectToStayClosed(endpoint.channel);
+});
+
+test.each(['connecting', 'connected'])('closing a %s client fails an unsent write', async (state) => {
+  const client = clientOf([await node({ put: stored })]);
+  if (state === 'connected') await client.put('b', 'k', 'v');
+  const failure = failureOf(client.put('b', 'k', 'v'));
+  client.close();
+  expect(await failure).toMatchObject({ code: 'FAILED_PRECONDITION', outcome: 'NOT_APPLIED' });
+});
+
+test('a write that is interrupted after the client closes is not retried, and stays uncertain', async () => {
+  const fake = await node({
+    put: () => {
+      client.close();
+      fake.cut();
+      return stored();
+    },
+  });
+  const client = clientOf([fake]);
+  const error = await failureOf(client.put('b', 'k', 'v'));
+  expect(error).toMatchObject({ code: 'FAILED_PRECONDITION', outcome: 'UNKNOWN' });
+});
+
+test.each([undefined, {}, { subchannelPool: {}, resolvingLoadBalancer: {} }])(
+  'a channel still closes if the internals of grpc-js are %j',
+  (internalChannel) => {
+    const close = vi.fn();
+    withAbortedAttempts({ internalChannel, close } as unknown as Channel).close();
+    expect(close).toHaveBeenCalledOnce();
+  },
+);
+
+test.each([{}, { connector: {} }])('the unfamiliar subchannel %j is left unchanged', (subchannel) => {
+  const subchannelPool = { getOrCreateSubchannel: () => structuredClone(subchannel) };
+  withAbortedAttempts({ internalChannel: { subchannelPool }, close: vi.fn() } as unknown as Channel);
+  expect(subchannelPool.getOrCreateSubchannel()).toEqual(subchannel);
+});
