@@ -106,9 +106,14 @@ export class Attempts {
   /** Runs an operation and returns its result. Throws KindredError. */
   async run<Result>(operation: Operation<Result>, options: CallOptions): Promise<Result> {
     using budget = prepared(operation.isWrite, () => new RetryBudget(options, this.#defaults));
-    return await this.retry(operation, budget, (endpoint, progress) =>
-      this.#once(operation, endpoint, budget, progress),
-    );
+    this.#shared.endpoints.operationStarted();
+    try {
+      return await this.retry(operation, budget, (endpoint, progress) =>
+        this.#once(operation, endpoint, budget, progress),
+      );
+    } finally {
+      this.#shared.endpoints.operationEnded();
+    }
   }
 
   /**
@@ -181,7 +186,6 @@ export class Attempts {
         if (failure !== undefined) return { kind: 'failed', failure };
         metadata = this.metadata();
       }
-      if (this.#shared.endpoints.isClosed) return { kind: 'failed', failure: alreadyClosed('the client') };
       call = new StubCall(
         budget.trace ? { ...metadata, ...budget.trace } : metadata,
         budget.signal,
@@ -245,7 +249,7 @@ class GrpcTransport<Result> implements Transport<Endpoint, Result, Failure> {
       if (isConnected && endpoints.isInRegion(preferred)) return { kind: 'endpoint', endpoint: preferred };
     }
     const found = endpoints.next(last) ?? (await endpoints.connected(budget.signal, last));
-    if (endpoints.isClosed) return { kind: 'failed', failure: alreadyClosed('the client') };
+    if (endpoints.isDisconnected) return { kind: 'failed', failure: alreadyClosed('the client') };
     if (found === 'given-up') {
       const failure = budget.failure(notSent);
       const problem = endpoints.regionProblem;

@@ -475,7 +475,7 @@ export class Client {
     return this.#endpoints.discovery.problem;
   }
 
-  /** Closes the connections once the requests already sent have finished. Operations that still need to send or retry a request fail. */
+  /** Closes the connections once in-flight operations finish. New operations fail. */
   close(): void {
     this.#endpoints.close();
   }

@@ -247,6 +247,8 @@ export class Endpoints {
   #monitor: Monitor | undefined;
   #changed = deferred();
   #problems: Promise<readonly ConnectionProblem[]> | undefined;
+  #operations = 0;
+  #isDisconnected = false;
   readonly #closing = new AbortController();
 
   /** Throws TypeError if an address is invalid, or if the token would be sent to another machine in plaintext. */
@@ -297,6 +299,11 @@ export class Endpoints {
     return this.closing.aborted;
   }
 
+  /** True once the client is closed and its last operation has ended. */
+  get isDisconnected(): boolean {
+    return this.#isDisconnected;
+  }
+
   /** Aborted when the client is closed, to stop long-lived streams. */
   get closing(): AbortSignal {
     return this.#closing.signal;
@@ -332,7 +339,7 @@ export class Endpoints {
     };
     const endpoint: Endpoint = new Endpoint(address, credentials, onChange, { ...options, ...tlsOptions });
     this.#byAddress.set(address, endpoint);
-    if (this.isClosed) endpoint.close();
+    if (this.#isDisconnected) endpoint.close();
     if (this.#byAddress.size > 1)
       this.#monitor ??= new Monitor(() =>
         [...this.#byAddress.values()].filter((one) => one.isVerified && this.isInRegion(one)),
@@ -384,8 +391,8 @@ export class Endpoints {
       const endpoint = this.next(last);
       if (endpoint !== undefined) return endpoint;
       if (signal.aborted) return 'given-up';
-      const mayConnect = this.#rotation.some((one) => one.connect()) || this.#regions?.isPending === true;
-      if (this.isClosed || !mayConnect) return 'unreachable';
+      const isChoosingRegion = this.#regions?.isPending === true && !this.isClosed;
+      if (!this.#rotation.some((one) => one.connect()) && !isChoosingRegion) return 'unreachable';
       await resolvedOrAborted(changed, signal);
     }
   }
@@ -430,8 +437,26 @@ export class Endpoints {
     return true;
   }
 
+  /** Keeps the connections open until the matching call of `operationEnded`, even if the client is closed. */
+  operationStarted(): void {
+    this.#operations += 1;
+  }
+
+  operationEnded(): void {
+    this.#operations -= 1;
+    this.#disconnectIfDone();
+  }
+
   close(): void {
     this.#closing.abort();
+    for (const { batcher } of this.#byAddress.values()) batcher.close();
+    this.#wake();
+    this.#disconnectIfDone();
+  }
+
+  #disconnectIfDone(): void {
+    if (this.#operations > 0 || !this.isClosed || this.#isDisconnected) return;
+    this.#isDisconnected = true;
     this.#monitor?.stop();
     for (const endpoint of this.#byAddress.values()) endpoint.close();
     this.#wake();

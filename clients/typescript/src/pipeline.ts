@@ -88,7 +88,10 @@ export class Pipeline {
   #slot: Deferred<void> | undefined;
   #idle: Deferred<void> | undefined;
   #isClosed = false;
-  readonly #onClientClosed = (): void => void this.close();
+  readonly #onClientClosed = (): void => {
+    this.#endpoints.operationStarted();
+    void this.close().finally(() => this.#endpoints.operationEnded());
+  };
 
   /** Use `Client.pipeline`. */
   constructor(dependencies: PipelineDependencies, options: PipelineOptions = {}) {

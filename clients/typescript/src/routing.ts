@@ -9,7 +9,7 @@ import { CALLS_MIN } from './batcher.ts';
 import type { Endpoint, Endpoints } from './endpoints.ts';
 import type { GetPlacementResponse, PlacementNode } from './gen/kindred/v1/topology.ts';
 import { bucketOf, placingPartOf } from './group.ts';
-import { type Key, keyBytes } from './options.ts';
+import { type CallOptions, type Key, keyBytes } from './options.ts';
 
 /** The placement of a key, as computed by the client. */
 export interface KeyPlacement {
@@ -229,19 +229,20 @@ export class Routing {
    */
   #refresh(known: BucketTable): void {
     if (performance.now() < known.refreshMs) return;
-    this.#fetch(known).catch(() => {
+    // No caller waits for a refresh, so it must not keep a closed client connected. Its own signal avoids a listener on the shared one.
+    this.#fetch(known, { signal: AbortSignal.any([this.#endpoints.closing]) }).catch(() => {
       // Ignore the error. A later operation will fetch the table again.
     });
   }
 
-  #fetch(known: BucketTable): Promise<void> {
+  #fetch(known: BucketTable, options: CallOptions = {}): Promise<void> {
     const { bucket } = known;
     const startMs = performance.now();
     const listed = this.#endpoints.configured.map(({ address }) => address);
     const request = { bucket, endpoints: this.mode === 'auto' ? listed : [] };
     known.refreshMs = startMs + (this.mode === 'auto' ? FAILED_LOOKUP_PAUSE_MS : REFRESH_MS_MIN);
     known.fetching ??= this.#attempts
-      .run({ isWrite: false, send: ({ topology }, call) => topology.getPlacement(request, call) }, {})
+      .run({ isWrite: false, send: ({ topology }, call) => topology.getPlacement(request, call) }, options)
       .then(async (response) => {
         if (this.mode === 'auto') this.#endpoints.discovery.fetched(response);
         const fetched = await PlacementTable.of(response);

@@ -1,11 +1,12 @@
-/** A closed client never connects again. */
+/** A closed client finishes its operations, and then never connects again. */
 
 import net from 'node:net';
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { connectivityState } from '@grpc/grpc-js';
 import type { Channel } from 'nice-grpc';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { Endpoints } from '../src/endpoints.ts';
+import { Endpoint, Endpoints } from '../src/endpoints.ts';
+import { PipelineResponse } from '../src/gen/kindred/v1/kv.ts';
 import { withAbortedAttempts } from '../src/pending-connections.ts';
 import { stored } from './support/fake-node.ts';
 import { clientOf, failureOf, node } from './support/fixtures.ts';
@@ -62,25 +63,53 @@ test('a closed client does not connect to a newly discovered node', async () => 
   await expectToStayClosed(endpoint.channel);
 });
 
-test.each(['connecting', 'connected'])('closing a %s client fails an unsent write', async (state) => {
+test.each(['connecting', 'connected'])('a %s client finishes a write before it closes', async (state) => {
   const client = clientOf([await node({ put: stored })]);
   if (state === 'connected') await client.put('b', 'k', 'v');
-  const failure = failureOf(client.put('b', 'k', 'v'));
+  using disconnect = vi.spyOn(Endpoint.prototype, 'close');
+  const written = client.put('b', 'k', 'v');
   client.close();
-  expect(await failure).toMatchObject({ code: 'FAILED_PRECONDITION', outcome: 'NOT_APPLIED' });
+  expect(await failureOf(client.put('b', 'k', 'v'))).toMatchObject({ outcome: 'NOT_APPLIED' });
+  await written;
+  expect(disconnect).toHaveBeenCalledOnce();
 });
 
-test('a write that is interrupted after the client closes is not retried, and stays uncertain', async () => {
+test('a write that is interrupted after the client closes is retried', async () => {
+  let attempts = 0;
   const fake = await node({
     put: () => {
       client.close();
-      fake.cut();
+      if (++attempts === 1) fake.cut();
       return stored();
     },
   });
   const client = clientOf([fake]);
-  const error = await failureOf(client.put('b', 'k', 'v'));
-  expect(error).toMatchObject({ code: 'FAILED_PRECONDITION', outcome: 'UNKNOWN' });
+  await client.put('b', 'k', 'v');
+  expect(attempts).toBe(2);
+});
+
+test('a pipeline finishes its writes before the client closes', async () => {
+  const fake = await node({
+    pipeline: async function* (requests) {
+      for await (const { operations } of requests)
+        yield PipelineResponse.fromPartial({
+          results: operations.map(({ id }) => ({ id, result: { $case: 'put', value: stored() } })),
+        });
+    },
+  });
+  const client = clientOf([fake]);
+  const written = client.pipeline().put('b', 'k', 'v');
+  client.close();
+  await expect(written).resolves.toBeDefined();
+});
+
+test('a pending lookup of the placement does not keep a closed client connected', async () => {
+  const fake = await node({ put: stored, getPlacement: () => new Promise(() => {}) });
+  const client = clientOf([fake], { directRouting: true });
+  await client.put('b', 'k', 'v');
+  using disconnect = vi.spyOn(Endpoint.prototype, 'close');
+  client.close();
+  await expect.poll(() => disconnect).toHaveBeenCalledOnce();
 });
 
 test.each([undefined, {}, { subchannelPool: {}, resolvingLoadBalancer: {} }])(

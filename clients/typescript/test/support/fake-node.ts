@@ -4,6 +4,7 @@ import type { CallContext } from 'nice-grpc';
 import { TcpProxy } from '../../../../src/dev/wan.ts';
 import { WanLink } from '../../../../src/dev/wan-link.ts';
 import { ScriptedServer } from '../../../../test/support/grpc/scripted-server.ts';
+import { freePortBase } from '../../../../tools/free-ports.ts';
 import {
   type BatchGetRequest,
   type BatchGetResponse,
@@ -90,7 +91,8 @@ export class FakeNode extends TcpProxy {
     const server = new ScriptedServer(services, behavior);
     await server.listen();
     const node = new FakeNode(server);
-    node.address = `127.0.0.1:${await node.listen()}`;
+    // With port 0, the node could get the port of an earlier test's node, whose client may still be retrying a call.
+    node.address = `127.0.0.1:${await node.listen(await freePortBase(1))}`;
     return node;
   }
 
