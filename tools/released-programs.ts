@@ -3,15 +3,17 @@
  * Usage: node tools/released-programs.ts LANGUAGE. It requires the Git history and `clients/LANGUAGE/run/setup`.
  */
 import { copyFile, glob, symlink, writeFile } from 'node:fs/promises';
-import { delimiter, join } from 'node:path';
+import { delimiter, dirname, join } from 'node:path';
 import { root, runOrThrow } from './command.ts';
 import { extractFromRelease, releaseCommits, releases } from './releases.ts';
 
 interface Language {
   /** The programs, relative to the client's folder. A testee calls nearly the whole API. */
   readonly programs: readonly string[];
+  /** The client's benchmark program, which only the releases before 0.6.0 have. */
+  readonly benchmark?: string;
   /** Compiles the programs in `folder` against the current client in `client`, and rejects on errors. */
-  compile(folder: string, client: string): Promise<void>;
+  compile(folder: string, client: string, programs: readonly string[]): Promise<void>;
 }
 
 const languages: Readonly<Record<string, Language>> = {
@@ -26,14 +28,16 @@ const languages: Readonly<Record<string, Language>> = {
     },
   },
   python: {
-    programs: ['examples', 'testee', 'bench', 'tests/scripted_node.py'],
-    async compile(folder, client) {
-      const programs = this.programs.map((path) => join(folder, path));
-      await runOrThrow('.venv/bin/mypy', ['--no-warn-unused-ignores', ...programs], { folder: client });
+    programs: ['examples', 'testee', 'tests/scripted_node.py'],
+    benchmark: 'bench',
+    async compile(folder, client, programs) {
+      const paths = programs.map((path) => join(folder, path));
+      await runOrThrow('.venv/bin/mypy', ['--no-warn-unused-ignores', ...paths], { folder: client });
     },
   },
   go: {
-    programs: ['examples', 'internal/testee', 'internal/bench'],
+    programs: ['examples', 'internal/testee'],
+    benchmark: 'internal/bench',
     async compile(folder, client) {
       const module = 'github.com/kindred-db/kindred/clients/go';
       for (const file of ['go.mod', 'go.sum']) await copyFile(join(client, file), join(folder, file));
@@ -54,10 +58,11 @@ const languages: Readonly<Record<string, Language>> = {
     },
   },
   rust: {
-    programs: ['examples', 'tests/test_server.rs', 'testee/src', 'bench/src'],
-    async compile(folder, client) {
+    programs: ['examples', 'tests/test_server.rs', 'testee/src'],
+    benchmark: 'bench/src',
+    async compile(folder, client, programs) {
       await copyFile(join(client, 'Cargo.lock'), join(folder, 'Cargo.lock'));
-      await writeFile(join(folder, 'Cargo.toml'), cargoManifest(client));
+      await writeFile(join(folder, 'Cargo.toml'), cargoManifest(client, programs));
       const target = process.env['CARGO_TARGET_DIR'] ?? join(client, 'target');
       const args = ['check', '--quiet', '--offline', '--all-targets', '--target-dir', target];
       await runOrThrow('cargo', args, { folder, timeoutMs: coldBuildMs });
@@ -68,8 +73,11 @@ const languages: Readonly<Record<string, Language>> = {
 const coldBuildMs = 900_000;
 
 /** Enables the same features as the client's workspace, so that Cargo reuses the dependencies that Clippy has checked. */
-function cargoManifest(client: string): string {
-  return `bin = [{ name = "testee", path = "testee/src/main.rs" }, { name = "bench", path = "bench/src/main.rs" }]
+function cargoManifest(client: string, programs: readonly string[]): string {
+  const binaries = programs
+    .filter((path) => path.endsWith('/src'))
+    .map((path) => `{ name = "${dirname(path)}", path = "${path}/main.rs" }`);
+  return `bin = [${binaries.join(', ')}]
 
 [package]
 name = "released"
@@ -91,9 +99,12 @@ const name = process.argv[2] ?? '';
 const language = languages[name];
 if (language === undefined) throw new Error(`specify one of ${Object.keys(languages).join(', ')}`);
 const client = join('clients', name);
-const paths = language.programs.map((path) => join(client, path));
 for (const release of releases.slice(releases.indexOf('0.3.0'))) {
+  const programs = [...language.programs];
+  if (language.benchmark && releases.indexOf(release) < releases.indexOf('0.6.0'))
+    programs.push(language.benchmark);
+  const paths = programs.map((path) => join(client, path));
   await using extracted = await extractFromRelease(releaseCommits[release], paths);
-  await language.compile(join(extracted.path, client), join(root, client));
+  await language.compile(join(extracted.path, client), join(root, client), programs);
   process.stdout.write(`The programs of release ${release} compile against the current ${name} client.\n`);
 }
