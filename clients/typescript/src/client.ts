@@ -475,7 +475,10 @@ export class Client {
     return this.#endpoints.discovery.problem;
   }
 
-  /** Closes the connections once in-flight operations finish. New operations fail. */
+  /**
+   * Closes the connections once in-flight operations finish. New operations fail, and so does the next step of a method that makes
+   * several calls, such as `update`.
+   */
   close(): void {
     this.#endpoints.close();
   }
