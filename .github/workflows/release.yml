@@ -58,6 +58,13 @@ jobs:
           path: .ci/logs
           include-hidden-files: true
           overwrite: true
+      # Repeating the job replaces the artifact above, so this one preserves the evidence.
+      - uses: actions/upload-artifact@v4
+        if: failure()
+        with:
+          name: failure-${{ matrix.job }}-${{ github.run_attempt }}
+          path: .ci/logs
+          include-hidden-files: true
 
   # This job fails if a test ran in none of the other jobs.
   verify:

@@ -1,6 +1,6 @@
 /** Runs CI. Start it with `.ci/run`, `.ci/release` or `.ci/nightly`, which set up its environment. */
 import { randomInt } from 'node:crypto';
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { join, relative } from 'node:path';
 import { Command, InvalidArgumentError } from 'commander';
@@ -26,6 +26,7 @@ const tiers = {
 const tier = process.argv[2] as keyof typeof tiers;
 const { script, description } = tiers[tier];
 const folder = join(root, '.ci/logs', tier);
+const finalCheck = 'nothing-left-out';
 const logLinesMax = 200;
 const interruption = new AbortController();
 
@@ -48,7 +49,7 @@ const program: Command = new Command(script)
 if (tier === 'release')
   program.option(
     '--verify',
-    'check that the jobs have all passed and left out no test, without running them',
+    'check that the jobs have all passed on this commit and left out no test, without running them',
   );
 if (tier === 'nightly')
   program.option('--seed <number>', 'use the seed that an earlier run printed', parseSeed);
@@ -62,6 +63,8 @@ const {
   .opts<{ list?: boolean; resume?: boolean; verify?: boolean; seed?: number }>();
 const isWholeRun = program.args.length === 0;
 if (verify && !isWholeRun) program.error('--verify checks all jobs. Run it without a name.');
+if (tier === 'nightly' && resume && program.getOptionValue('seed') === undefined)
+  program.error('To resume a nightly run, also pass --seed with the seed that it printed.');
 const seedFlags = tier === 'nightly' ? ['--seed', seed] : [];
 const resumeCommand = [script, '--resume', ...seedFlags, ...program.args].join(' ');
 
@@ -88,34 +91,40 @@ function byJob(steps: readonly Step[]): (readonly [string, readonly Step[]])[] {
 async function selectSteps(): Promise<readonly Step[]> {
   const steps = tier === 'nightly' ? nightlySteps(seed) : releaseSteps;
   if (!isWholeRun) return namedSteps(steps, program.args);
-  return tier === 'gate' ? gateSteps(steps, await changedFiles()) : steps;
+  if (tier !== 'gate') return steps;
+  const jobs = byJob(steps).map(async ([job, ofJob]) => gateSteps(ofJob, await changedFiles(job)));
+  return (await Promise.all(jobs)).flat();
 }
 
 /** Returns the exit code. */
 async function main(): Promise<number> {
+  const commit = await currentCommit();
+  if (isWholeRun && !resume && !verify) rmSync(folder, { recursive: true, force: true });
   mkdirSync(folder, { recursive: true });
-  const installs = verify ? [] : await runJobs();
+  const installs = verify ? [] : await runJobs(commit);
   if (interruption.signal.aborted) {
     console.log(`\nThe run was interrupted. To continue it, run ${resumeCommand}`);
     return 130;
   }
-  const saved = selected.flatMap(({ name }) => readResult(folder, name) ?? []);
+  const saved = selected
+    .flatMap((step) => readResult(folder, step) ?? [])
+    .filter((result) => resume || result.commit === commit);
+  for (const [tested, { length }] of Map.groupBy(saved, (result) => result.commit))
+    if (tested !== commit) console.log(`${length} steps ran on the earlier commit ${tested}.`);
   const isWholeRelease = tier === 'release' && isWholeRun;
   const results = [...installs, ...saved, ...(isWholeRelease ? [checkNothingLeftOut(saved)] : [])];
   const hasPassed = results.every((result) => result.hasPassed);
-  if (hasPassed && isWholeRelease) await saveBaseline(saved.map(({ commit }) => commit));
   printSummary(results);
   return hasPassed ? 0 : 1;
 }
 
 /** Saves the results of the selected steps, and returns those of the installations. */
-async function runJobs(): Promise<StepResult[]> {
+async function runJobs(commit: string): Promise<StepResult[]> {
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => interruption.abort());
-  const commit = await currentCommit();
   console.log(`Testing commit ${commit}. The logs are in ${relative(root, folder)}.`);
   if (tier === 'nightly') console.log(`The seed is ${seed}.`);
   if (!resume) for (const { name } of selected) deleteResult(folder, name);
-  const remaining = selected.filter(({ name }) => !readResult(folder, name)?.hasPassed);
+  const remaining = selected.filter((step) => !readResult(folder, step)?.hasPassed);
   if (resume)
     console.log(`${selected.length - remaining.length} of ${selected.length} steps have already passed.`);
 
@@ -127,15 +136,27 @@ async function runJobs(): Promise<StepResult[]> {
     if (interruption.signal.aborted) break;
     const outcome = results.every(({ hasPassed }) => hasPassed) ? 'passed' : 'failed';
     console.log(`== ${job} ${outcome} in ${Math.round((performance.now() - startedMs) / 1000)} s`);
+    if (tier === 'release' && (isWholeRun || program.args.includes(job))) await moveBaseline(job);
   }
   return installs;
+}
+
+/** Does nothing unless all of the job's steps have passed. */
+async function moveBaseline(job: string): Promise<void> {
+  const steps = namedSteps(releaseSteps, [job]);
+  const passed = steps.flatMap((step) => readResult(folder, step) ?? []).filter(({ hasPassed }) => hasPassed);
+  if (passed.length === steps.length)
+    await saveBaseline(
+      job,
+      passed.map(({ commit }) => commit),
+    );
 }
 
 async function runPhases(steps: readonly Step[], commit: string): Promise<StepResult[]> {
   const results: StepResult[] = [];
   const runOne = async (step: Step): Promise<void> => {
     if (interruption.signal.aborted) return;
-    const earlier = readResult(folder, step.name);
+    const earlier = readResult(folder, step);
     const result = await runStep(step, folder, interruption.signal, earlier && passedFiles(earlier));
     if (interruption.signal.aborted) return;
     saveResult(folder, { ...result, commit: earlier?.commit ?? commit });
@@ -150,7 +171,7 @@ async function runPhases(steps: readonly Step[], commit: string): Promise<StepRe
 }
 
 function checkNothingLeftOut(results: readonly SavedResult[]): StepResult {
-  const name = 'nothing-left-out';
+  const name = finalCheck;
   const problems = omissions(namesOf(selected), results);
   writeFileSync(logOf({ name }, folder), problems.join('\n'));
   return { name, hasPassed: problems.length === 0, seconds: 0, files: [] };
@@ -168,9 +189,8 @@ function printSummary(results: readonly StepResult[]): void {
   const flaky = flakyTests(results);
   if (flaky.length > 0) console.log(`\nFlaky tests:\n${flaky.join('\n')}`);
   console.log(`\nThe steps took ${Math.round(process.uptime())} s.`);
-  if (failures.length > 0) {
-    console.log(failures.map(resultLine).join('\n'));
+  for (const failure of failures) console.log(resultLine(failure));
+  if (failures.some(({ name }) => name !== finalCheck))
     console.log(`To run only the steps that haven't passed, run ${resumeCommand}`);
-  }
   console.log(totalsLine(results));
 }

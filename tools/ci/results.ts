@@ -1,6 +1,7 @@
 /** Each step's latest result is saved next to its log, so that jobs can run at different times or on different machines. */
 import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import type { Step } from './step.ts';
 import { type StepResult, testsNeverRun } from './summary.ts';
 
 export interface SavedResult extends StepResult {
@@ -20,9 +21,16 @@ export function deleteResult(folder: string, step: string): void {
   rmSync(pathOf(folder, step), { force: true });
 }
 
-export function readResult(folder: string, step: string): SavedResult | undefined {
-  const path = pathOf(folder, step);
-  return existsSync(path) ? (JSON.parse(readFileSync(path, 'utf8')) as SavedResult) : undefined;
+/** Returns undefined unless the step has a result that covers its current files. A failed step may not have reported its files. */
+export function readResult(
+  folder: string,
+  { name, files = [] }: Pick<Step, 'name' | 'files'>,
+): SavedResult | undefined {
+  const path = pathOf(folder, name);
+  if (!existsSync(path)) return undefined;
+  const result = JSON.parse(readFileSync(path, 'utf8')) as SavedResult;
+  const reported = new Set(result.files.map((file) => file.name));
+  return !result.hasPassed || files.every((file) => reported.has(file)) ? result : undefined;
 }
 
 /** Returns a sentence for each step that has no result, and for each test that no step ran. */
@@ -30,6 +38,6 @@ export function omissions(steps: readonly string[], results: readonly StepResult
   const missing = steps.filter((step) => !results.some(({ name }) => name === step));
   // A step that is missing or has failed leaves out tests, and reporting those would hide the cause.
   if (missing.length > 0 || results.some(({ hasPassed }) => !hasPassed))
-    return missing.map((step) => `The step ${step} has not run.`);
+    return missing.map((step) => `The step ${step} has not run on this commit.`);
   return testsNeverRun(results).map((test) => `No step ran ${test}.`);
 }

@@ -2,6 +2,7 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, describe, expect, test } from 'vitest';
+import { readResult, saveResult } from './results.ts';
 import { logOf, runStep } from './run-step.ts';
 import type { Step } from './step.ts';
 
@@ -16,6 +17,13 @@ const shell = (script: string): Step => ({
 });
 const log = () => readFileSync(logOf({ name: 'step' }, folder), 'utf8');
 const never = new AbortController().signal;
+
+test('a saved result does not count for files that its step has gained', () => {
+  const files = [{ name: 'a.test.ts', status: 'passed', startTime: 0, endTime: 0, assertionResults: [] }];
+  saveResult(folder, { name: 'step', commit: 'abc', hasPassed: true, seconds: 0, files });
+  expect(readResult(folder, { name: 'step', files: ['a.test.ts'] })).toMatchObject({ commit: 'abc' });
+  expect(readResult(folder, { name: 'step', files: ['a.test.ts', 'b.test.ts'] })).toBeUndefined();
+});
 
 describe.runIf(process.platform === 'linux')('a step', () => {
   test('passes or fails with its command, and logs the output', async () => {

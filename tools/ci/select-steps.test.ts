@@ -34,7 +34,9 @@ test.each([
 });
 
 test('unknown changes select every step that depends on changes', () => {
-  expect(addedBy(undefined)).toEqual(names(steps.filter(({ gate }) => Array.isArray(gate))));
+  expect(addedBy(undefined)).toEqual(
+    names(steps.filter(({ gate, files }) => gate !== 'always' && (gate ?? files))),
+  );
 });
 
 test('a single step installs only what it needs', () => {

@@ -1,13 +1,13 @@
 /** Decides which steps a run of CI includes. */
 import type { Step } from './step.ts';
 
-/** Returns the gate's steps. `changedFiles` is undefined if the changes are unknown, which selects every step that has a `gate` field. */
+/** Returns the gate's steps. `changedFiles` is undefined if the changes are unknown, which counts as if every file had changed. */
 export function gateSteps(steps: readonly Step[], changedFiles: readonly string[] | undefined): Step[] {
   const hasChanged = (prefix: string): boolean =>
     changedFiles?.some((file) => file.startsWith(prefix)) ?? true;
   return steps.flatMap((step) => {
     if (step.gate === 'always' || step.gate?.some(hasChanged)) return [step];
-    const files = step.files?.filter((file) => changedFiles?.includes(file)) ?? [];
+    const files = step.files?.filter(hasChanged) ?? [];
     return files.length > 0 ? [{ ...step, files, mayBeEmpty: true }] : [];
   });
 }

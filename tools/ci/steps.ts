@@ -8,6 +8,7 @@ import {
   integration,
   lockFile,
   otherClients,
+  releaseList,
   type TestGroup,
   testGroups,
 } from './test-groups.ts';
@@ -95,7 +96,12 @@ export const releaseSteps: readonly Step[] = [
       phase: 'compute',
       command: ['node_modules/.bin/node', 'tools/released-programs.ts', client],
       needs: [client],
-      gate: [...inputsOf(client), ...(client === 'typescript' ? [lockFile] : [])],
+      gate: [
+        ...inputsOf(client),
+        releaseList,
+        'tools/released-programs.ts',
+        ...(client === 'typescript' ? [lockFile] : []),
+      ],
     }),
   ),
   ...otherClients.map(

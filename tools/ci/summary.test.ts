@@ -37,6 +37,8 @@ test('a test is flaky only if it both passed and failed', () => {
 
 test('a run is complete only if every step has a result and every test ran', () => {
   expect(omissions(['step'], [step(true, 'passed')])).toEqual([]);
-  expect(omissions(['step', 'other'], [step(true, 'skipped')])).toEqual(['The step other has not run.']);
+  expect(omissions(['step', 'other'], [step(true, 'skipped')])).toEqual([
+    'The step other has not run on this commit.',
+  ]);
   expect(omissions(['step'], [step(true, 'skipped')])).toEqual(['No step ran a.test.ts: test 0.']);
 });

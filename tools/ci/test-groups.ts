@@ -18,6 +18,7 @@ export const otherClients: readonly string[] = ['rust', 'java', 'go', 'python'];
 export const clients: readonly string[] = [...otherClients, 'typescript'];
 
 export const lockFile = 'package-lock.json';
+export const releaseList = 'tools/releases.ts';
 /** Every gRPC call passes through this code. The lock file stands for grpc-js. */
 const transport: readonly string[] = ['src/http2/', 'src/grpc-server/', lockFile];
 const coreFolders: readonly string[] = globSync('src/{core,*/core}', { cwd: root }).map(
@@ -42,8 +43,11 @@ export const testGroups: readonly TestGroup[] = [
   {
     name: 'earlier-releases',
     job: 'durability',
-    paths: integration('migration', 'release-rollback', 'backup-releases'),
-    gate: [lockFile, 'tools/releases.ts'],
+    paths: [
+      ...integration('migration', 'release-rollback', 'backup-releases', 'released-commands'),
+      'tools/releases.test.ts',
+    ],
+    gate: [lockFile, releaseList],
   },
   { name: 'request-memory', job: 'server', paths: integration('request-memory'), gate: transport },
   { name: 'survival', job: 'durability', paths: integration('survival'), needs: otherClients },
@@ -134,7 +138,7 @@ export const testGroups: readonly TestGroup[] = [
   {
     name: 'engines',
     job: 'durability',
-    paths: ['test/acceptance/', 'src/storage/', ...integration('stuck-disk')],
+    paths: ['test/acceptance/', 'src/storage/', ...integration('stuck-disk', 'full-disk', 'disk-recovery')],
     gate: [lockFile],
   },
   {
@@ -197,7 +201,7 @@ export const testGroups: readonly TestGroup[] = [
     job: 'clients',
     paths: integration('released-clients'),
     needs: ['go', 'python'],
-    gate: transport,
+    gate: [releaseList, ...transport],
   },
   { name: 'core', job: 'simulations', paths: ['test/model/', 'test/property/'], gate: coreFolders },
   {
@@ -207,11 +211,23 @@ export const testGroups: readonly TestGroup[] = [
     gate: ['.dependency-cruiser.cjs', 'tools/import-fences.ts'],
   },
   {
+    name: 'mixed-releases',
+    job: 'simulations',
+    paths: ['test/simulation/upgrade.test.ts'],
+    gate: [releaseList],
+  },
+  {
     name: 'other-simulations',
     job: 'simulations',
     paths: ['test/simulation/', 'test/membership/', 'src/repair/'],
   },
-  { name: 'other-client-tests', job: 'clients', paths: ['clients/'], needs: otherClients },
+  {
+    name: 'other-client-tests',
+    job: 'clients',
+    paths: ['clients/conformance/'],
+    needs: otherClients,
+    gate: transport,
+  },
   // Every path starts with the empty string, so a new test always has a group.
   { name: 'other-tests', job: 'server', paths: [''] },
   // These groups cover what the simulator replaces.
