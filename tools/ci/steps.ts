@@ -130,13 +130,13 @@ export const releaseSteps: readonly Step[] = [
       needs: packages,
     }),
   ),
-  ...testGroups.flatMap(testSteps),
   {
     name: 'large-disk-recovery',
     job: 'durability',
     phase: 'clusters',
     command: ['env', 'RECOVERY_STORE_MIB=750', ...npm('test:slow', ...integration('disk-recovery'))],
   },
+  ...testGroups.flatMap(testSteps),
   // The seeds are fixed, so a commit always passes or always fails. They produce different histories whenever the code changes.
   ...campaigns.map(
     ({ name, flags, gate }): Step => ({

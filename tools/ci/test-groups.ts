@@ -41,6 +41,12 @@ const conformance = [
 /** Long groups come first, so that the steps of a job finish at about the same time. */
 export const testGroups: readonly TestGroup[] = [
   {
+    name: 'engines',
+    job: 'durability',
+    paths: ['test/acceptance/', 'src/storage/', ...integration('stuck-disk', 'full-disk', 'disk-recovery')],
+    gate: [lockFile],
+  },
+  {
     name: 'earlier-releases',
     job: 'durability',
     paths: [
@@ -134,12 +140,6 @@ export const testGroups: readonly TestGroup[] = [
     job: 'clients',
     paths: ['clients/conformance/recipes.test.ts', ...integration('http-clients')],
     gate: ['clients/recipes/', ...transport],
-  },
-  {
-    name: 'engines',
-    job: 'durability',
-    paths: ['test/acceptance/', 'src/storage/', ...integration('stuck-disk', 'full-disk', 'disk-recovery')],
-    gate: [lockFile],
   },
   {
     name: 'tls-migration',
