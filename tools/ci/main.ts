@@ -62,7 +62,8 @@ const {
   .parse(process.argv.slice(3), { from: 'user' })
   .opts<{ list?: boolean; resume?: boolean; verify?: boolean; seed?: number }>();
 const isWholeRun = program.args.length === 0;
-if (verify && !isWholeRun) program.error('--verify checks all jobs. Run it without a name.');
+if (verify && (resume || !isWholeRun))
+  program.error('--verify checks all jobs on the current commit. Run it without other arguments.');
 if (tier === 'nightly' && resume && program.getOptionValue('seed') === undefined)
   program.error('To resume a nightly run, also pass --seed with the seed that it printed.');
 const seedFlags = tier === 'nightly' ? ['--seed', seed] : [];
@@ -134,9 +135,11 @@ async function runJobs(commit: string): Promise<StepResult[]> {
     const startedMs = performance.now();
     const results = await runPhases(steps, commit);
     if (interruption.signal.aborted) break;
+    // A few named steps say nothing about the rest of their job.
+    if (!isWholeRun && !program.args.includes(job)) continue;
     const outcome = results.every(({ hasPassed }) => hasPassed) ? 'passed' : 'failed';
     console.log(`== ${job} ${outcome} in ${Math.round((performance.now() - startedMs) / 1000)} s`);
-    if (tier === 'release' && (isWholeRun || program.args.includes(job))) await moveBaseline(job);
+    if (tier === 'release') await moveBaseline(job);
   }
   return installs;
 }

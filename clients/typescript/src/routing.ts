@@ -229,7 +229,7 @@ export class Routing {
    */
   #refresh(known: BucketTable): void {
     if (performance.now() < known.refreshMs) return;
-    // No caller waits for a refresh, so it must not keep a closed client connected. Its own signal avoids a listener on the shared one.
+    // Closing the client cancels background refreshes. The derived signal keeps concurrent refreshes from adding listeners to `closing`.
     this.#fetch(known, { signal: AbortSignal.any([this.#endpoints.closing]) }).catch(() => {
       // Ignore the error. A later operation will fetch the table again.
     });
