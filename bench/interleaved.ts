@@ -37,9 +37,9 @@ export async function interleaved(
     await fillOnce(cluster, row.spec);
     runs.push({ row, cluster, rounds: [] });
   }
-  // Kindred and Cassandra need a JIT warm-up. etcd is compiled ahead of time.
+  // Each load runs code that V8 hasn't compiled yet. etcd is compiled ahead of time.
   for (const { row, cluster } of runs)
-    if (!session.quick || row.system !== 'cassandra') await prime(row, cluster, options);
+    if (row.system === 'kindred') await load(cluster, row.spec, { ...options, windowMs: 500 });
   for (let round = 1; round <= options.rounds; round++) {
     for (const { row, cluster, rounds } of runs) {
       const figures = await load(cluster, row.spec, options);
@@ -48,45 +48,6 @@ export async function interleaved(
     }
   }
   return runs.map(({ row, rounds }) => ({ system: row.system, name: row.name, median: loadMedian(rounds) }));
-}
-
-/** The number and length of the warm-up runs. */
-interface Priming {
-  readonly windowMs: number;
-  readonly timesMax: number;
-}
-
-/** Cassandra needs longer, because a JVM compiles hot code late and in two tiers, and four JVMs share the cores. */
-const primings: Readonly<Partial<Record<SystemName, Priming>>> = {
-  kindred: { windowMs: 500, timesMax: 1 },
-  cassandra: { windowMs: 5_000, timesMax: 48 },
-};
-/** A speedup of this factor over the best run so far means that code is still being compiled. */
-const fasterByAtLeast = 1.03;
-/** A JVM's rate rises in steps, so one run without a gain doesn't show that it is warm. Later loads share most code with the first. */
-const runsWithoutGain = { first: 5, later: 2 } as const;
-const primed = new WeakMap<Cluster, Set<string>>();
-
-/** Warms up the cluster once for each kind of operation. */
-async function prime(row: LoadRow, cluster: Cluster, { warmUpMs }: LoadTimes): Promise<void> {
-  const { system, spec } = row;
-  const priming = primings[system];
-  if (priming === undefined) return;
-  const { windowMs, timesMax } = priming;
-  const before = primed.get(cluster) ?? new Set();
-  primed.set(cluster, before);
-  const { target, mix, readLevel, writeLevel } = spec;
-  const kind = JSON.stringify([target, mix.shares, readLevel, writeLevel]);
-  if (before.has(kind)) return;
-  before.add(kind);
-  let best = 0;
-  const wanted = before.size === 1 ? runsWithoutGain.first : runsWithoutGain.later;
-  for (let time = 1, without = 0; time <= timesMax && without < wanted; time++) {
-    const { perSecond } = await load(cluster, row.spec, { warmUpMs, windowMs });
-    if (timesMax > 1) notify(`warming up ${system} ${row.name}: ${whole(perSecond)}/s`);
-    if (perSecond < best * fasterByAtLeast) without++;
-    else [best, without] = [perSecond, 0];
-  }
 }
 
 /** The number of keys already written to each cluster, by value size. */

@@ -8,22 +8,19 @@ import { promisify } from 'node:util';
 import type { EngineKind } from '../src/storage/engine.ts';
 import { warmUp } from './load/warm-up.ts';
 import { inspectMachine, type Machine } from './machine.ts';
-import { cassandraVersion } from './targets/cassandra-jars.ts';
 import { type Cluster, stopCluster } from './targets/cluster.ts';
-import { startCassandra } from './targets/cluster-cassandra.ts';
 import { etcdVersion, startEtcd } from './targets/cluster-etcd.ts';
 import { startKindred } from './targets/cluster-kindred.ts';
 import { startNoOp } from './targets/no-op.ts';
 
 /** The systems under test. `bare` is a no-op grpc-js server. */
-export type SystemName = 'kindred' | 'bare' | 'etcd' | 'cassandra';
+export type SystemName = 'kindred' | 'bare' | 'etcd';
 
 /** Display names. */
 export const systemNames: Readonly<Record<SystemName, string>> = {
   kindred: 'Kindred',
   bare: 'grpc-js',
   etcd: 'etcd',
-  cassandra: 'Cassandra',
 };
 
 export interface SessionOptions {
@@ -40,7 +37,6 @@ export interface SessionOptions {
 /** The versions of external software, or `undefined` for any that is not installed. */
 export interface Versions {
   readonly etcd: string | undefined;
-  readonly cassandra: string | undefined;
   readonly h2load: string | undefined;
 }
 
@@ -76,9 +72,7 @@ export class Session {
    * system is not installed.
    */
   async cluster(system: SystemName): Promise<Cluster | undefined> {
-    const { etcd, cassandra } = this.versions;
-    const optional: Partial<Record<SystemName, string | undefined>> = { etcd, cassandra };
-    if (system in optional && optional[system] === undefined) return undefined;
+    if (system === 'etcd' && this.versions.etcd === undefined) return undefined;
     return this.#started(system, () => this.#start(system));
   }
 
@@ -151,8 +145,6 @@ export class Session {
         return startNoOp({ directory: this.directory });
       case 'etcd':
         return startEtcd({ directory });
-      case 'cassandra':
-        return startCassandra({ directory });
     }
   }
 }
@@ -176,7 +168,7 @@ export async function withSession(
     etcdVersion(),
     h2loadVersion(),
   ]);
-  const versions = { etcd, cassandra: cassandraVersion(), h2load };
+  const versions = { etcd, h2load };
   const session = new Session({
     directory,
     dataDirectory: resolve(options.data ?? directory),

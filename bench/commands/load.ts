@@ -51,12 +51,8 @@ export async function loadTogether(
   return samples.map((each) => measurementOf(each, cpuNow, times.windowMs));
 }
 
-function openDriver(
-  cluster: Pick<Cluster, 'endpoints' | 'driver'>,
-  spec: LoadSpec,
-): Promise<Driver<LoadSamples>> {
-  const job: LoadJob = { ...spec, kind: 'load', endpoints: cluster.endpoints };
-  return cluster.driver === undefined ? startDriver(job) : cluster.driver.open(job);
+function openDriver(cluster: Pick<Cluster, 'endpoints'>, spec: LoadSpec): Promise<Driver<LoadSamples>> {
+  return startDriver({ ...spec, kind: 'load', endpoints: cluster.endpoints });
 }
 
 export interface FillSpec extends Pick<LoadSpec, 'target' | 'keys' | 'valueBytes' | 'bucket'> {
@@ -67,21 +63,16 @@ export interface FillSpec extends Pick<LoadSpec, 'target' | 'keys' | 'valueBytes
 }
 
 /** Writes every key once, using the system's cheapest method. Throws if a write keeps failing. */
-export async function fill(cluster: Pick<Cluster, 'endpoints' | 'driver'>, spec: FillSpec): Promise<void> {
-  // A failed write repeats only its own range. Another system's driver always starts at the first key.
-  const step = cluster.driver === undefined ? fillRangeKeys : spec.keys;
-  for (let from = 0; from < spec.keys; from += step) {
-    const keys = Math.min(spec.keys, from + step);
+export async function fill(cluster: Pick<Cluster, 'endpoints'>, spec: FillSpec): Promise<void> {
+  // A failed write repeats only its own range.
+  for (let from = 0; from < spec.keys; from += fillRangeKeys) {
+    const keys = Math.min(spec.keys, from + fillRangeKeys);
     await fillRange(cluster, { ...spec, keys }, from);
     spec.onProgress?.(keys);
   }
 }
 
-async function fillRange(
-  cluster: Pick<Cluster, 'endpoints' | 'driver'>,
-  spec: FillSpec,
-  from: number,
-): Promise<void> {
+async function fillRange(cluster: Pick<Cluster, 'endpoints'>, spec: FillSpec, from: number): Promise<void> {
   const { target, keys, valueBytes, bucket } = spec;
   // etcd limits requests to 1.5 MiB.
   const fitsTxn = valueBytes * txnOperations <= 2 ** 20;

@@ -5,7 +5,7 @@ import type { Session } from '../session.ts';
 import { plainLoad } from './load.ts';
 import { type YcsbName, ycsb } from './ycsb.ts';
 
-export const ycsbSystems = ['kindred', 'etcd', 'cassandra'] as const;
+export const ycsbSystems = ['kindred', 'etcd'] as const;
 
 export interface YcsbOptions extends InterleavedOptions {
   readonly systems: readonly (typeof ycsbSystems)[number][];

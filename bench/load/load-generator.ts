@@ -51,8 +51,6 @@ function openWorker(endpoint: string, job: LoadJob): Promise<Worker> {
     case 'no-op':
     case 'bare':
       return openUnaryWorker(endpoint, job);
-    case 'cassandra':
-      throw new Error("load for Cassandra must be sent by the cluster's own driver");
   }
 }
 

@@ -15,9 +15,7 @@ export type Target =
   | 'bare'
   | 'etcd'
   /** Transactions of `txnOperations` keys. Each key counts as one operation. */
-  | 'etcd-txn'
-  /** Prepared INSERT and SELECT statements, sent by Cassandra's Java driver. */
-  | 'cassandra';
+  | 'etcd-txn';
 
 /** The number of keys in each etcd transaction. */
 export const txnOperations = 64;

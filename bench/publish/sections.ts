@@ -2,10 +2,8 @@
 
 import type { NodesPoint } from '../commands/nodes.ts';
 import type { SizeFigures } from '../commands/scale.ts';
-import type { LoadRowResult } from '../interleaved.ts';
 import type { Line } from '../real-clients/tables.ts';
 import { whole } from '../report/format.ts';
-import { systemNames } from '../session.ts';
 import { coordinationSection, fiveNodesSection } from './coordination-section.ts';
 import {
   cellOf,
@@ -262,21 +260,6 @@ const regions: Section = {
   ],
 };
 
-const cassandra: Section = {
-  tables: ([run]) => [
-    [
-      ['YCSB workload', 'Store', 'Operations per second', 'p50', 'p99', 'CPU per operation'],
-      ...(run as SavedRun<{ rows: readonly LoadRowResult[] }>).rows.map(({ system, name, median }) => [
-        system === 'kindred' ? name : '',
-        systemNames[system],
-        whole(median.perSecond),
-        ...[median.p50Ms, median.p99Ms].map(ms),
-        micros(median.cpuMicros ?? Number.NaN),
-      ]),
-    ],
-  ],
-};
-
 const moreNodes: Section = {
   tables: ([run]) => [
     [
@@ -296,7 +279,6 @@ export const sections: Readonly<Record<string, Section>> = {
   'More nodes': moreNodes,
   'Compared with etcd': coordinationSection,
   'Latency and memory': latencyAndMemory,
-  'Compared with Cassandra': cassandra,
   Caches: caches,
   'Cache warm-up': cacheWarmUp,
   'Many keys': manyKeys,

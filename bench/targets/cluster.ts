@@ -1,6 +1,4 @@
 import type { RealNode } from '../../test/support/clusters/real-cluster.ts';
-import type { Driver } from '../load/driver.ts';
-import type { LoadJob, LoadSamples } from '../load/load-job.ts';
 import type { Server, ServerProcess } from './server-process.ts';
 
 /** The running servers of a system under test. */
@@ -13,15 +11,6 @@ export interface Cluster {
   readonly nodes?: readonly RealNode[];
   /** If set, a load program reads this directory's files before each job, because some machines evict idle files from the page cache. */
   readonly cachedDirectory?: string;
-  /** Replaces the built-in generator for protocols that it doesn't speak. It is stopped with the cluster. */
-  readonly driver?: ClusterDriver;
-}
-
-/** A process that runs a series of loads. */
-export interface ClusterDriver {
-  /** Resolves when the driver is ready to send the load. */
-  open(job: LoadJob): Promise<Driver<LoadSamples>>;
-  stop(): Promise<void>;
 }
 
 /** Starts all servers. If any fails to start, stops the others and throws. */
@@ -40,7 +29,7 @@ export async function startAll(
   }
 }
 
-/** Stops the driver and all servers concurrently. */
+/** Stops all servers concurrently. */
 export async function stopCluster(cluster: Cluster): Promise<void> {
-  await Promise.all([cluster.driver?.stop(), ...cluster.processes.map((server) => server.stop())]);
+  await Promise.all(cluster.processes.map((server) => server.stop()));
 }

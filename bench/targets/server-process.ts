@@ -20,13 +20,11 @@ export interface ServerCommand {
   readonly environment?: Readonly<Record<string, string>> | undefined;
   /** Opens an IPC channel, so that the server can exit when its parent does. */
   readonly ipc: boolean;
-  /** The startup timeout. */
-  readonly readyMsMax?: number;
 }
 
 const readyPollMs = 50;
 /** Generous, because three nodes start slowly on a busy machine. */
-const usualReadyMsMax = 300_000;
+const readyMsMax = 300_000;
 const stopMsMax = 15_000;
 const logTailBytes = 2_000;
 /** Linux always reports CPU time in /proc at 100 ticks per second. */
@@ -91,7 +89,6 @@ export class ServerProcess {
 
   /** Polls until the server is ready. Rejects if it exits or times out. */
   async untilReady(ready: () => Promise<boolean>): Promise<void> {
-    const readyMsMax = this.#command.readyMsMax ?? usualReadyMsMax;
     const giveUpAt = performance.now() + readyMsMax;
     while (!(await ready())) {
       this.assertRunning();
