@@ -49,6 +49,12 @@ test('each guide except the one for troubleshooting has at most 1,200 words', ()
   expect(tooLong).toEqual([]);
 });
 
+test('the performance page has at most 2,500 words, and compares no releases', () => {
+  const page = 'docs/reference/performance.md';
+  expect(wordsIn(page)).toBeLessThanOrEqual(2_500);
+  expect(read(page).match(releaseComparison)).toBeNull();
+});
+
 test('only the upgrade pages compare releases', () => {
   const comparisons = guides
     .filter((page) => !page.startsWith('docs/operating/upgrading'))

@@ -1,14 +1,13 @@
-/** `bench publish` runs the commands that the performance page lists, and rewrites its tables and charts. */
+/** `bench publish` runs the commands that the performance page lists, and rewrites its tables. */
 
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { globSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { root } from '../../tools/command.ts';
-import { commandsOf, withTables } from '../publish/page.ts';
-import type { SavedRun, Section } from '../publish/saved-run.ts';
-import { sections } from '../publish/sections.ts';
-import { type Chart, chartSvg } from '../report/chart.ts';
+import { commandOf, withTable } from '../publish/page.ts';
+import type { SavedRun } from '../publish/saved-run.ts';
+import { type Section, sections } from '../publish/sections.ts';
 import { currentCommit, notify, resultsDirectory, say } from '../session.ts';
 
 export const pagePath: string = join(root, 'docs/reference/performance.md');
@@ -23,11 +22,9 @@ export async function runPublish(headings: readonly string[]): Promise<number> {
   let exitCode = 0;
   for (const heading of headings) {
     try {
-      const runs: SavedRun[] = [];
-      for (const command of commandsOf(readFileSync(pagePath, 'utf8'), heading))
-        runs.push(savedRun(commit, command) ?? (await measure(commit, command)));
-      rewrite(heading, runs);
-      say(`rewrote "${heading}"`);
+      const command = commandOf(readFileSync(pagePath, 'utf8'), heading);
+      rewrite(heading, savedRun(commit, command) ?? (await measure(commit, command)));
+      say(`rewrote "${heading}" after ${(process.uptime() / 60).toFixed(1)} minutes`);
     } catch (error) {
       notify(`could not rewrite "${heading}": ${(error as Error).message}`);
       exitCode = 1;
@@ -69,12 +66,10 @@ async function measure(commit: string, command: readonly string[]): Promise<Save
   return run;
 }
 
-function rewrite(heading: string, runs: readonly SavedRun[]): void {
+function rewrite(heading: string, run: SavedRun): void {
   const section = sections[heading] as Section;
-  const { commit, machine, chart } = runs[0] as SavedRun;
+  const { commit, machine } = run;
   const cpu = machine.cpu.replace(/\(R\)| Processor.*/g, '');
   const origin = `commit \`${commit.slice(0, 8)}\`, with ${machine.cores} ${cpu} cores and Node.js ${machine.node.slice(1)}`;
-  writeFileSync(pagePath, withTables(readFileSync(pagePath, 'utf8'), heading, section.tables(runs), origin));
-  if (section.image !== undefined)
-    writeFileSync(join(root, 'docs/images', section.image), chartSvg(chart as Chart));
+  writeFileSync(pagePath, withTable(readFileSync(pagePath, 'utf8'), heading, section(run), origin));
 }

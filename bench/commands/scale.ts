@@ -50,12 +50,6 @@ export interface ScaleOptions extends Pick<Context, 'nodes' | 'rounds' | 'second
   readonly overwrittenKeys: number;
 }
 
-export interface SizeFigures {
-  readonly keys: number;
-  readonly gets: Figures;
-  readonly puts: Figures;
-}
-
 type RowContext = Context & ScaleOptions;
 
 const budgetMiB = 512;
@@ -139,8 +133,6 @@ async function rates(context: RowContext): Promise<void> {
     }
     card.expectNoErrors(kind, all.flat());
   }
-  const [puts = [], gets = []] = medians;
-  card.figures = sizes.map((keys, at) => ({ keys, gets: gets[at], puts: puts[at] }) as SizeFigures);
   card.chart = rateChart(context, medians.toReversed());
 }
 

@@ -71,8 +71,6 @@ export interface Point extends Figures {
   readonly operation: 'get' | 'put';
   /** The rate relative to the first row of the first cluster, as the median of pairs of rounds. */
   readonly relative: PairedRatio;
-  /** The CPU time per call, relative in the same way. */
-  readonly relativeCpu: number;
 }
 
 interface Subject {
@@ -302,7 +300,6 @@ async function measure(
         row,
         operation,
         relative: pairedRatioOf('perSecond', figures, measured[0]),
-        relativeCpu: pairedRatioOf('cpuMicros', figures, measured[0]).value,
         ...(medians as Record<keyof Figures, number>),
       });
     }

@@ -3,30 +3,22 @@
 /** A row of titles, followed by the rows of figures. */
 export type Table = readonly (readonly string[])[];
 
-const commandPrefix = 'npm run bench -- ';
-const tablePattern = /(?:^\|.*\n)+/gm;
+const commandPattern = /^npm run bench -- (.*)$/m;
+const tablePattern = /(?:^\|.*\n)+/m;
 const originPattern = /^Measured on .*$/m;
 
-/** Returns the arguments of each benchmark in the code block of a section. */
-export function commandsOf(page: string, heading: string): string[][] {
-  const lines = sectionOf(page, heading)
-    .split('\n')
-    .filter((line) => line.startsWith(commandPrefix));
-  return lines.map((line) =>
-    [...line.slice(commandPrefix.length).matchAll(/'([^']*)'|\S+/g)].map(([word, quoted]) => quoted ?? word),
-  );
+/** Returns the arguments of the benchmark in the code block of a section, or none if the section isn't measured. */
+export function commandOf(page: string, heading: string): string[] {
+  return commandPattern.exec(sectionOf(page, heading))?.[1]?.split(' ') ?? [];
 }
 
-/** Replaces the tables of a section in order, and its line that starts with "Measured on". Throws if the section has a different shape. */
-export function withTables(page: string, heading: string, tables: readonly Table[], origin: string): string {
+/** Replaces the table of a section, and its line that starts with "Measured on". Throws if the section lacks either. */
+export function withTable(page: string, heading: string, table: Table, origin: string): string {
   const section = sectionOf(page, heading);
-  if (section.match(tablePattern)?.length !== tables.length || !originPattern.test(section))
-    throw new Error(
-      `"${heading}" must have ${tables.length} tables, and a line that starts with "Measured on"`,
-    );
-  const remaining = [...tables];
+  if (!tablePattern.test(section) || !originPattern.test(section))
+    throw new Error(`"${heading}" must have a table, and a line that starts with "Measured on"`);
   const rewritten = section
-    .replace(tablePattern, () => markdownOf(remaining.shift() as Table))
+    .replace(tablePattern, () => markdownOf(table))
     .replace(originPattern, () => `Measured on ${origin}.`);
   return page.replace(section, () => rewritten);
 }

@@ -9,8 +9,6 @@ export interface Result {
   readonly target: number;
   /** The measurements behind the value. */
   readonly detail: string;
-  /** The same measurement in etcd. */
-  readonly etcd?: number;
 }
 
 export function atMost(what: string, value: number, target: number, detail = ''): Result {
@@ -24,11 +22,7 @@ export function atLeast(what: string, value: number, target: number, detail = ''
 export function withEtcd(result: Result, etcd: Pick<Result, 'value' | 'detail'> | undefined): Result {
   if (etcd === undefined) return result;
   const figure = `etcd: ${Number(etcd.value.toFixed(2))}${etcd.detail === '' ? '' : ` (${etcd.detail})`}`;
-  return {
-    ...result,
-    etcd: etcd.value,
-    detail: result.detail === '' ? figure : `${result.detail}; ${figure}`,
-  };
+  return { ...result, detail: result.detail === '' ? figure : `${result.detail}; ${figure}` };
 }
 
 /** A value that could not be measured (NaN) misses its target. */
