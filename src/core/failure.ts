@@ -117,6 +117,8 @@ export type Failure =
       readonly retryAfterMs: number;
       readonly problem: string;
       readonly advice?: string;
+      /** True if a rate quota is the cause. Clients then retry without using up an attempt. */
+      readonly isQuota?: boolean;
     }
   | { readonly kind: 'draining' }
   /** The response depends on buckets or permissions that this node may not know yet. */

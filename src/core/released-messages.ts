@@ -9,6 +9,7 @@
 /** The values of `ErrorDetail.remedy`. */
 export type Remedy =
   | 'wait'
+  | 'wait-for-quota'
   | 'use-weaker-level'
   | 'use-other-region'
   | 'use-other-node'

@@ -39,6 +39,7 @@ export function remedyOf(failure: Failure): Remedy | undefined {
       if (failure.region !== undefined) return failure.needsEveryRegion ? 'wait' : 'use-other-region';
       return failure.advice === undefined && failure.alive > 0 ? 'use-weaker-level' : 'wait';
     case 'overloaded':
+      if (failure.isQuota === true) return 'wait-for-quota';
       return failure.advice === undefined ? 'use-other-node' : 'wait';
     case 'conflict': {
       const { versions = [], state } = failure.record ?? {};

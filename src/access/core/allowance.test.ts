@@ -30,3 +30,13 @@ test('does not accumulate unused time, or refill while the clock is stopped', ()
   expect(allowance.waitMs(10, 60_000)).toBeGreaterThan(0);
   expect(allowance.waitMs(10, 1_000)).toBeGreaterThan(0);
 });
+
+test('spreads the retries of a burst over the next second', () => {
+  const allowance = new Allowance(4, 0);
+  for (let used = 0; used < 4; used++) allowance.use(1);
+  const delays = Array.from({ length: 6 }, () => allowance.retryAfterMs(4, 0));
+  expect(delays).toEqual([250, 500, 750, 1000, 1000, 1000]);
+  expect(allowance.retryAfterMs(4, 1000)).toBe(0);
+  allowance.use(4);
+  expect(allowance.retryAfterMs(4, 1000)).toBe(250);
+});

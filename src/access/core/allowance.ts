@@ -4,9 +4,16 @@
  * next request then waits until the debt is paid.
  */
 
+/** The bucket is full after this time, so a longer delay would waste tokens. */
+const refillMs = 1000;
+
 export class Allowance {
   #left: number;
   #atMs: number;
+  /** The latest charge, which estimates the cost of a rejected request. */
+  #lastAmount = 1;
+  /** When the last rejected request will be retried. */
+  #lastRetryMs = Number.NEGATIVE_INFINITY;
 
   constructor(perSecond: number, nowMs: number) {
     this.#left = holds(perSecond);
@@ -23,7 +30,21 @@ export class Allowance {
     return this.#left > 0 ? 0 : Math.ceil(((1 - this.#left) / perSecond) * 1000);
   }
 
+  /**
+   * Like `waitMs`, for a request that is being rejected. The delay also pays for the requests that were rejected before it, so that
+   * their retries arrive at the quota's rate instead of all at once.
+   */
+  retryAfterMs(perSecond: number, nowMs: number): number {
+    const waitMs = this.waitMs(perSecond, nowMs);
+    if (waitMs === 0) return 0;
+    const queuedMs = this.#lastRetryMs - nowMs + (this.#lastAmount * 1000) / perSecond;
+    const delayMs = this.#lastRetryMs <= nowMs ? waitMs : Math.max(waitMs, Math.min(queuedMs, refillMs));
+    this.#lastRetryMs = nowMs + delayMs;
+    return Math.ceil(delayMs);
+  }
+
   use(amount: number): void {
+    if (amount > 0) this.#lastAmount = amount;
     this.#left -= amount;
   }
 }
