@@ -28,7 +28,10 @@ const config: ViteUserConfig = {
         name: 'gate',
         description: 'Needs real time, or takes a few seconds. The gate always runs it.',
       },
-      { name: 'shards', description: 'Repeats a test on machines with shards. It is also tagged slow.' },
+      {
+        name: 'scale',
+        description: 'Repeats a test with shards or more nodes, in the nightly run. It is also tagged slow.',
+      },
     ],
     // Use processes, because worker threads can't share native stores and gRPC servers.
     pool: 'forks',

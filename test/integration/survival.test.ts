@@ -55,7 +55,7 @@ test.each(releases)('upgrade from %s, with three nodes', { tags: 'slow' }, (from
 
 test.each(releasesWithShards)(
   'upgrade from %s, with three machines of two shards',
-  { tags: ['slow', 'shards'] },
+  { tags: ['slow', 'scale'] },
   (from) => expectCorrect(upgrade, { seconds: 0, keys: 0, nodes: 3, shards: 2, from }),
 );
 

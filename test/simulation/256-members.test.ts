@@ -1,4 +1,4 @@
-/** The largest supported cluster. This takes minutes, so only the release run includes it. */
+/** The largest supported cluster. This takes minutes, so only the nightly run includes it. */
 
 import { setFlagsFromString } from 'node:v8';
 import { expect, test } from 'vitest';
@@ -10,7 +10,10 @@ const nodes = 256;
 // The handshakes allocate gigabytes of buffers. By default, V8 would collect the whole heap after every few of them.
 setFlagsFromString('--external-memory-accounted-in-global-limit');
 
-test('256 members raise no alarm in five minutes', { tags: 'slow', timeout: 1_500_000 }, async () => {
+test('256 members raise no alarm in five minutes', {
+  tags: ['slow', 'scale'],
+  timeout: 1_500_000,
+}, async () => {
   // Few partitions, heartbeats and gossip rounds keep the run short. Anti-entropy schedules every peer at its default interval.
   const settings = {
     // With fewer partitions, some members would own none.

@@ -4,7 +4,7 @@
  */
 
 import { randomUUID } from 'node:crypto';
-import { globSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { existsSync, globSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { build } from 'rolldown';
 import type { TestProject } from 'vitest/node';
@@ -41,21 +41,24 @@ async function compile(): Promise<void> {
     write: false,
     output: { format: 'esm', chunkFileNames: '[name].js', comments: false },
   });
-  for (const file of output)
-    install(join('dist', file.fileName), file.type === 'chunk' ? file.code : file.source);
+  const changes = output.map((file) =>
+    install(join('dist', file.fileName), file.type === 'chunk' ? file.code : file.source),
+  );
   await buildConsole();
   for (const name of globSync(['package.json', 'bin/kindred.js', 'console/dist/**/*.*'], { cwd: root }))
     install(name, readFileSync(join(root, name)));
-  await fillCompileCache();
+  if (changes.includes(true)) await fillCompileCache();
 }
 
-/** Replaces the file atomically, because another test run may be starting nodes from it. */
-function install(name: string, content: string | Uint8Array): void {
+/** Replaces the file atomically, because another test run may be starting nodes from it. Returns false if the file is up to date. */
+function install(name: string, content: string | Uint8Array): boolean {
   const path = join(folder, name);
+  if (existsSync(path) && readFileSync(path).equals(Buffer.from(content))) return false;
   const temporary = `${path}.${randomUUID()}`;
   mkdirSync(dirname(path), { recursive: true });
   writeFileSync(temporary, content);
   renameSync(temporary, path);
+  return true;
 }
 
 /** Only a process that exits normally writes to `NODE_COMPILE_CACHE`, and tests kill most of their nodes. */

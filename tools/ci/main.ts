@@ -16,7 +16,7 @@ import { flakyTests, passedFiles, resultLine, type StepResult, slowestFiles, tot
 
 const tiers = {
   gate: { script: '.ci/run', description: 'Runs the checks that every change must pass.' },
-  release: { script: '.ci/release', description: 'Runs every test, one job at a time.' },
+  release: { script: '.ci/release', description: 'Runs every test file, one job at a time.' },
   nightly: {
     script: '.ci/nightly',
     description: 'Searches for rare bugs and for flaky or ineffective tests.',

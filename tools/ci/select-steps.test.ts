@@ -62,6 +62,15 @@ test('every test file selects itself', () => {
   expect(testFiles.filter((file) => !isSelected(file))).toEqual([]);
 });
 
+test('the nightly run includes every file that has a test with the tag scale', () => {
+  const included = namedSteps(nightlySteps(1), ['scale']).flatMap(({ command }) => command);
+  const isTagged = (file: string) =>
+    /tags: \[.*'scale'|testWithAndWithoutShards\(/.test(readFileSync(join(root, file), 'utf8'));
+  const tagged = testFiles.filter(isTagged);
+  expect(tagged).toContain('test/simulation/256-members.test.ts');
+  expect(included).toEqual(expect.arrayContaining(tagged));
+});
+
 test('a changed test runs without the rest of its group, and a deleted test selects nothing', () => {
   const changed = ['test/integration/shop.test.ts', 'test/integration/deleted.test.ts'];
   const added = gateSteps(steps, changed).filter(({ gate }) => gate !== 'always');

@@ -16,6 +16,7 @@ export const nightlyJobs = [
   'client-mutations',
   'oldest-dependencies',
   'flaky-tests',
+  'scale',
   'systemd',
 ] as const;
 export type Job = (typeof releaseJobs | typeof nightlyJobs)[number];

@@ -62,7 +62,7 @@ const staticChecks: readonly Omit<Step, 'job' | 'phase'>[] = [
 
 function testSteps(group: TestGroup): Step[] {
   const { name, job, paths, pattern, parts = 1, needs = [] } = group;
-  const filters = ['--tags-filter=slow', '--tags-filter=!shards'];
+  const filters = ['--tags-filter=slow', '--tags-filter=!scale'];
   if (pattern !== undefined) filters.push(`--testNamePattern=${pattern}`);
   // A folder also contains the code that its tests share.
   const folders = paths.filter((path) => path.endsWith('/'));
@@ -124,28 +124,6 @@ export const releaseSteps: readonly Step[] = [
       gate: inputsOf(client),
     }),
   ),
-  ...[1, 2].map(
-    (part): Step => ({
-      name: `operations-with-shards-${part}`,
-      job: 'operations',
-      phase: 'clusters',
-      command: npm(
-        'test:slow',
-        '--tags-filter=shards',
-        '--maxWorkers=1',
-        // Vitest's --shard would divide the files again when a resumed run excludes those that have passed.
-        ...testFiles.filter((file, index) => file.startsWith('test/integration/') && index % 2 === part - 1),
-      ),
-      isVitest: true,
-      needs: packages,
-    }),
-  ),
-  {
-    name: 'large-disk-recovery',
-    job: 'durability',
-    phase: 'clusters',
-    command: ['env', 'RECOVERY_STORE_MIB=750', ...npm('test:slow', ...integration('disk-recovery'))],
-  },
   {
     name: 'guides',
     job: 'operations',
@@ -200,6 +178,37 @@ export function nightlySteps(seed: number): Step[] {
       ...simulation,
       name: 'node-versions',
       command: npm('simulate:hashes', '--first', `${seed}`, '--seeds', '20'),
+    },
+    ...[1, 2].map(
+      (part): Step => ({
+        name: `operations-with-shards-${part}`,
+        job: 'scale',
+        phase: 'clusters',
+        command: npm(
+          'test:slow',
+          '--tags-filter=scale',
+          '--maxWorkers=1',
+          // Vitest's --shard would divide the files again when a resumed run excludes those that have passed.
+          ...testFiles.filter(
+            (file, index) => file.startsWith('test/integration/') && index % 2 === part - 1,
+          ),
+        ),
+        isVitest: true,
+        needs: packages,
+      }),
+    ),
+    {
+      name: 'large-disk-recovery',
+      job: 'scale',
+      phase: 'clusters',
+      command: ['env', 'RECOVERY_STORE_MIB=750', ...npm('test:slow', ...integration('disk-recovery'))],
+    },
+    {
+      name: 'largest-cluster',
+      job: 'scale',
+      phase: 'compute',
+      command: npm('test:slow', 'test/simulation/256-members.test.ts'),
+      isVitest: true,
     },
     {
       name: 'client-mutations',

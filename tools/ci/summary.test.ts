@@ -30,6 +30,17 @@ test('reports a test only if every step skipped it', () => {
   expect(testsNeverRun(results)).toEqual(['a.test.ts: test 2']);
 });
 
+test('a test of the nightly run is not reported as left out', () => {
+  const result = step(true);
+  const assertionResults = ['slow', 'scale'].map((tag) => ({
+    status: 'skipped',
+    fullName: tag,
+    tags: [tag],
+  }));
+  const files = result.files.map((file) => ({ ...file, assertionResults }));
+  expect(testsNeverRun([{ ...result, files }])).toEqual(['a.test.ts: slow']);
+});
+
 test('a test is flaky only if it both passed and failed', () => {
   const results = [step(false, 'passed', 'failed', 'failed'), step(false, 'passed', 'passed', 'failed')];
   expect(flakyTests(results)).toEqual(['a.test.ts: test 1 (failed 1 of 2 times)']);

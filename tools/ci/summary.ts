@@ -8,7 +8,13 @@ export interface TestFile {
   /** The start of the file's first test and the end of its last test, in milliseconds. */
   readonly startTime: number;
   readonly endTime: number;
-  readonly assertionResults: readonly { readonly status: string; readonly fullName: string }[];
+  readonly assertionResults: readonly TestResult[];
+}
+
+interface TestResult {
+  readonly status: string;
+  readonly fullName: string;
+  readonly tags?: readonly string[];
 }
 
 export interface StepResult {
@@ -37,9 +43,9 @@ export function totalsLine(results: readonly StepResult[]): string {
   return `${passed} passed, ${failed} failed`;
 }
 
-/** Returns the tests that some step listed, but that no step executed. */
+/** Returns the tests that some step listed, but that no step executed. The tests with the tag `scale` belong to the nightly run. */
 export function testsNeverRun(results: readonly StepResult[]): string[] {
-  return [...statusesByTest(results)]
+  return [...statusesByTest(results, ({ tags }) => !tags?.includes('scale'))]
     .filter(([, statuses]) => !statuses.includes('passed') && !statuses.includes('failed'))
     .map(([test]) => test);
 }
@@ -54,10 +60,13 @@ export function flakyTests(results: readonly StepResult[]): string[] {
   });
 }
 
-function statusesByTest(results: readonly StepResult[]): Map<string, string[]> {
+function statusesByTest(
+  results: readonly StepResult[],
+  isIncluded: (test: TestResult) => boolean = () => true,
+): Map<string, string[]> {
   const statuses = new Map<string, string[]>();
   for (const file of results.flatMap(({ files }) => files)) {
-    for (const { status, fullName } of file.assertionResults) {
+    for (const { status, fullName } of file.assertionResults.filter(isIncluded)) {
       const test = `${file.name}: ${fullName}`;
       statuses.set(test, [...(statuses.get(test) ?? []), status]);
     }

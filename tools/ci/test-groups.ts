@@ -165,7 +165,6 @@ export const testGroups: readonly TestGroup[] = [
     needs: ['seaweedfs'],
     gate: ['src/backup/', lockFile],
   },
-  { name: 'largest-cluster', job: 'simulations', paths: ['test/simulation/256-members.test.ts'] },
   {
     name: 'scenarios',
     job: 'simulations',
