@@ -143,21 +143,27 @@ class PresentedCaller implements CallerRights {
     return known.kind === 'known' && known.rights.allow(verb, target);
   }
 
-  begin(bucket: string, keys = 1, renewalBytes?: number): Failure | undefined {
+  begin(bucket: string, keys = 1, lease?: number | 'release'): Failure | undefined {
     const table = this.#isTrusted ? undefined : this.#control.table;
     if (table === undefined) return undefined;
     const identity = this.#nameIn(table);
     const { quotas, dependencies } = this.#control;
     const users = quotaUsers(table, identity, bucket);
     const nowMs = users.length === 0 ? 0 : dependencies.clock.monotonicMs();
+    let charged = users;
     for (const { name, quota } of users) {
       const retryAfterMs = quotas.waitMs(name, quota, nowMs);
       if (retryAfterMs === 0) continue;
-      if (renewalBytes !== undefined && quotas.overdraw(name, renewalBytes, nowMs)) continue;
+      if (typeof lease === 'number' && quotas.overdraw(name, lease, nowMs)) continue;
+      if (lease === 'release' && quotas.mayRelease(name, nowMs)) {
+        // The debt for thousands of releases would block a small quota for minutes.
+        charged = charged.filter((user) => user.name !== name);
+        continue;
+      }
       const problem = `the quota of ${name} is used up on this node; the request was not executed`;
       return { kind: 'overloaded', retryAfterMs, problem };
     }
-    for (const { name } of users) quotas.begun(name, keys);
+    for (const { name } of charged) quotas.begun(name, keys);
     dependencies.observer.operationStarted(identity);
     return undefined;
   }

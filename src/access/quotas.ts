@@ -16,12 +16,16 @@ import {
 
 /** The maximum number of tracked identities and buckets. When it is exceeded, all usage is reset. */
 const usersMax = 20_000;
+/** How many locks a caller can release at once through one node, however small its quota is. */
+const releasesAtOnce = 10_000;
 
 /** This node's usage of one limit of one quota. */
 interface Meter {
   readonly allowance: Allowance;
   /** Limits the renewals that are admitted while `allowance` is used up. */
   overdraft?: Allowance;
+  /** The same for releases. */
+  releases?: Allowance;
   /** The limit of the whole cluster. */
   perSecond: number;
   /** The fraction of the limit that this node may use, if that is more than an equal share. */
@@ -86,6 +90,20 @@ export class Quotas {
     const [operations, bytes] = overdrafts;
     operations?.allowance.use(1);
     bytes?.allowance.use(renewalBytes);
+    return true;
+  }
+
+  /**
+   * Like `overdraw`, for the release of a lock. Every lock was acquired within the quota, so releases can't outpace it for long.
+   * The limit only stops a flood of other deletions, which look the same.
+   */
+  mayRelease(user: string, nowMs: number): boolean {
+    const meter = this.#uses.get(user)?.operations;
+    if (meter === undefined) return true;
+    // The locks may have been acquired through other nodes, so this node's share isn't enough.
+    meter.releases ??= new Allowance(meter.perSecond, nowMs, releasesAtOnce);
+    if (meter.releases.waitMs(meter.perSecond, nowMs) > 0) return false;
+    meter.releases.use(1);
     return true;
   }
 

@@ -8,6 +8,10 @@ export const deletion: ClientOperation<'delete'> = {
   name: 'delete',
   kind: 'write',
   verb: 'delete',
+  isRelease: ({ key, causality }, { buckets }) =>
+    causality?.$case === 'context' &&
+    causality.value.length > 0 &&
+    buckets.get(key?.bucket || 'default')?.conflictPolicy === 'linearizable',
   async execute(request, run) {
     const { node } = run;
     const { options } = request;

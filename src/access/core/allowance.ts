@@ -8,6 +8,7 @@
 const refillMs = 1000;
 
 export class Allowance {
+  readonly #spare: number;
   #left: number;
   #atMs: number;
   /** The latest charge, which estimates the cost of a rejected request. */
@@ -15,15 +16,17 @@ export class Allowance {
   /** When the last rejected request will be retried. */
   #lastRetryMs = Number.NEGATIVE_INFINITY;
 
-  constructor(perSecond: number, nowMs: number) {
-    this.#left = holds(perSecond);
+  /** `spare` enlarges the token bucket. */
+  constructor(perSecond: number, nowMs: number, spare = 0) {
+    this.#spare = spare;
+    this.#left = holds(perSecond) + spare;
     this.#atMs = nowMs;
   }
 
   /** Returns the milliseconds until tokens are available, or 0 if they already are. The rate may change between calls. */
   waitMs(perSecond: number, nowMs: number): number {
     this.#left = Math.min(
-      holds(perSecond),
+      holds(perSecond) + this.#spare,
       this.#left + (Math.max(0, nowMs - this.#atMs) * perSecond) / 1000,
     );
     this.#atMs = nowMs;

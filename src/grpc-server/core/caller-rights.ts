@@ -30,9 +30,9 @@ export interface CallerRights {
   holds(verb: Verb | 'any', target: Target): boolean;
   /**
    * Starts an operation in the bucket, or returns a failure if a quota is exhausted. Each key counts as one operation. For the renewal
-   * of a lease, pass its size as `renewalBytes`. It then fails only if renewals alone exceed the quota.
+   * of a lease, pass its size as `lease`. It then fails only if renewals alone exceed the quota. For a release, see `Quotas.mayRelease`.
    */
-  begin(bucket: string, keys?: number, renewalBytes?: number): Failure | undefined;
+  begin(bucket: string, keys?: number, lease?: number | 'release'): Failure | undefined;
   /** Returns how long to wait until the byte quotas allow more bytes, or 0 if they do now. */
   byteWaitMs(bucket: string): number;
   /** True if this caller's bytes must be counted for quota enforcement. */

@@ -231,3 +231,22 @@ describe('renewals', () => {
     },
   );
 });
+
+test.each([{ operationsPerSecond: 3 }, { bytesPerSecond: 30 }])(
+  'locks are released although other requests have used up a quota of %j',
+  async (quota) => {
+    await start();
+    const contexts = new Map<string, Uint8Array>();
+    for (const name of names(20))
+      contexts.set(name, (await cluster.put('n1', `bank:${name}`, '', ttl(ttlSeconds))).context);
+    const change = { $case: 'bucketQuota', value: { bucket: 'bank', quota } } as const;
+    await cluster.anyNode.access.changeAccess({ changes: [{ change }] });
+    await cluster.put('n1', 'bank:other', 'x'.repeat(20));
+    const { keyValue } = cluster.node('n1');
+    for (const [name, value] of contexts) {
+      const released = await keyValue.delete({ key: key(name), causality: { $case: 'context', value } });
+      expect(released.applied).toBe(true);
+    }
+    await expect(keyValue.delete({ key: key('other') })).rejects.toThrow('quota');
+  },
+);
