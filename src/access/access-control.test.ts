@@ -293,7 +293,9 @@ test('each node enforces its share of identity and bucket quotas', () => {
   expect(begun(alice, 'default')).toBe(10);
   expect(alice.begin('default')).toMatchObject({
     kind: 'overloaded',
-    retryAfterMs: 100,
+    // This is the second rejection, so it also waits for the first.
+    retryAfterMs: 200,
+    isQuota: true,
     problem: expect.stringContaining('identity alice'),
   });
   world.env.advance(500);

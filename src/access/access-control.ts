@@ -152,8 +152,7 @@ class PresentedCaller implements CallerRights {
     const nowMs = users.length === 0 ? 0 : dependencies.clock.monotonicMs();
     let charged = users;
     for (const { name, quota } of users) {
-      const retryAfterMs = quotas.waitMs(name, quota, nowMs);
-      if (retryAfterMs === 0) continue;
+      if (quotas.waitMs(name, quota, nowMs) === 0) continue;
       if (typeof lease === 'number' && quotas.overdraw(name, lease, nowMs)) continue;
       if (lease === 'release' && quotas.mayRelease(name, nowMs)) {
         // The debt for thousands of releases would block a small quota for minutes.
@@ -161,7 +160,7 @@ class PresentedCaller implements CallerRights {
         continue;
       }
       const problem = `the quota of ${name} is used up on this node; the request was not executed`;
-      return { kind: 'overloaded', retryAfterMs, problem };
+      return { kind: 'overloaded', retryAfterMs: quotas.retryAfterMs(name, nowMs), problem, isQuota: true };
     }
     for (const { name } of charged) quotas.begun(name, keys);
     dependencies.observer.operationStarted(identity);

@@ -62,6 +62,14 @@ export class Quotas {
     return this.#waitMs(this.#useOf(user, quota, nowMs).bytes, nowMs);
   }
 
+  /** Returns the delay for a request that is rejected because `waitMs` has just returned a delay. */
+  retryAfterMs(user: string, nowMs: number): number {
+    const use = this.#uses.get(user);
+    const delayOf = (meter: Meter | undefined): number =>
+      meter?.allowance.retryAfterMs(this.#rateOf(meter), nowMs) ?? 0;
+    return Math.max(delayOf(use?.operations), delayOf(use?.bytes));
+  }
+
   #useOf(user: string, { operations, bytes }: Quota, nowMs: number): Use {
     let use = this.#uses.get(user);
     if (use === undefined) {
