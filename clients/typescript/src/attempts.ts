@@ -11,6 +11,7 @@ import {
   errorOf,
   type Failure,
   failureOfCall,
+  isOverQuota,
   isRetryable,
   noConnection,
   noToken,
@@ -219,6 +220,8 @@ class GrpcTransport<Result> implements Transport<Endpoint, Result, Failure> {
   readonly #operation: RetryRules;
   readonly #budget: RetryBudget;
   #batchable: number;
+  /** The attempts that a quota rejected, which don't count toward the limit. */
+  #throttled = 0;
 
   constructor(
     shared: Shared,
@@ -277,7 +280,7 @@ class GrpcTransport<Result> implements Transport<Endpoint, Result, Failure> {
   }
 
   isLast(attempt: number): boolean {
-    return attempt >= this.#budget.attempts;
+    return attempt - this.#throttled >= this.#budget.attempts;
   }
 
   abandon(): void {
@@ -302,6 +305,7 @@ class GrpcTransport<Result> implements Transport<Endpoint, Result, Failure> {
     { failures: attempts, isUncertain }: AttemptHistory<Endpoint>,
   ): Promise<void> {
     const { isWrite, requestId, only } = this.#operation;
+    if (isOverQuota(failure) && this.#budget.attempts > 1) this.#throttled += 1;
     const waitMs = backoffMs(attempts, Math.random(), retryAfterMs(failure));
     const isHopeless = !isRetryable(failure) || only?.health.isUnresponsive === true;
     // Don't back off past the deadline.

@@ -50,6 +50,8 @@ export class Endpoint {
   readonly operation: OperationServiceClient;
   /** Use these connections for long-lived streams, instead of the stubs above. */
   readonly streams: StreamConnections;
+  /** Renewals and releases of locks use these connections, so that they never wait behind other calls. */
+  readonly leases: StreamConnections;
   readonly channel: Channel;
   readonly batcher: Batcher;
   readonly health: EndpointHealth = new EndpointHealth();
@@ -93,6 +95,7 @@ export class Endpoint {
       );
     this.channel = open();
     this.streams = new StreamConnections(open);
+    this.leases = new StreamConnections(open);
     this.batcher = new Batcher(address, this.channel);
     const factory = createClientFactory();
     this.keyValue = factory.create(KeyValueServiceDefinition, this.channel);
@@ -171,6 +174,7 @@ export class Endpoint {
     this.batcher.close();
     this.channel.close();
     this.streams.close();
+    this.leases.close();
   }
 
   #verify(): void {

@@ -257,6 +257,11 @@ export function isRetryable(failure: Failure): boolean {
   }
 }
 
+/** Reports whether a rate quota rejected the attempt. */
+export function isOverQuota({ detail }: Failure): boolean {
+  return detail?.remedy === 'wait-for-quota';
+}
+
 /** Returns the retry delay that the server requested, in milliseconds. */
 export function retryAfterMs(failure: Failure): number {
   const retryAfter = failure.detail?.retryAfter;

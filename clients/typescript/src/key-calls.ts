@@ -81,7 +81,6 @@ export class KeyCalls {
   ): Promise<Result> {
     const { endpoints, attempts, requests, routing } = this.#deps;
     const isWrite = requestId !== undefined;
-    const mayBatch = method !== 'touch' && method !== 'getWriteOutcome' && this.#mayBatch(options);
     const read: typeof convert = (response, progress) => {
       const { report } = response as { report?: WriteReport };
       if (isWrite && report?.achieved === ConsistencyLevel.CONSISTENCY_LEVEL_LINEARIZABLE)
@@ -94,6 +93,10 @@ export class KeyCalls {
       const request = first === undefined ? built : withOptionsOf(first, built);
       first = request;
       throwIfClosed(endpoints, requestId);
+      const isLease =
+        (method === 'touch' || method === 'delete') && isLeaseCall(request as TouchRequest | DeleteRequest);
+      const mayBatch =
+        !isLease && method !== 'touch' && method !== 'getWriteOutcome' && this.#mayBatch(options);
       const position = mayBatch ? attempts.nextRunPosition() : undefined;
       return attempts.run(
         {
@@ -105,11 +108,16 @@ export class KeyCalls {
           batchable: mayBatch
             ? { op: () => ({ $case: method, value: attemptOf[method](request, firstAttempt) }) as Op, read }
             : undefined,
-          send: async ({ keyValue }, call, progress) =>
-            read(
-              await (keyValue[method] as Stub<Name>)(attemptOf[method](request, progress), call),
-              progress,
-            ),
+          send: async (endpoint, call, progress) => {
+            const reserved = isLease ? endpoint.leases.reserve() : undefined;
+            const { keyValue } = reserved?.stubs ?? endpoint;
+            try {
+              const sent = attemptOf[method](request, progress);
+              return read(await (keyValue[method] as Stub<Name>)(sent, call), progress);
+            } finally {
+              reserved?.release();
+            }
+          },
         },
         options,
       );
@@ -156,4 +164,14 @@ export class KeyCalls {
   #mayBatch({ attempts = this.#deps.attempts.defaults.attempts }: CallOptions): boolean {
     return this.#batching ?? attempts > 1;
   }
+}
+
+/** Reports whether a request has the form in which a lock's holder renews or releases it. */
+function isLeaseCall(request: TouchRequest | DeleteRequest): boolean {
+  const strength = request.options?.strength;
+  return (
+    strength?.$case === 'consistency' &&
+    strength.value === ConsistencyLevel.CONSISTENCY_LEVEL_LINEARIZABLE &&
+    ('context' in request ? request.context.length > 0 : request.causality?.$case === 'context')
+  );
 }

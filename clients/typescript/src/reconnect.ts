@@ -14,6 +14,8 @@ export interface ResumableStream<Message, Failure> {
   queue?(): Promise<void>;
   /** Returns the minimum delay before the next call, or undefined if the failure is permanent. */
   retryAfterMs(failure: Failure): number | undefined;
+  /** Reports whether a quota ended the call. The timeout then starts over after the delay. */
+  isOverQuota?(failure: Failure): boolean;
 }
 
 /**
@@ -49,6 +51,7 @@ export async function* reconnecting<Message, Failure>(
     }
     failures += 1;
     const waitMs = backoffMs(failures, Math.random(), atLeastMs);
+    if (stream.isOverQuota?.(failure) === true) giveUpMs = performance.now() + waitMs + timeoutMs;
     if (atLeastMs === undefined || performance.now() + waitMs >= giveUpMs) return { failure, failures };
     await pause(waitMs, signal);
   }

@@ -9,6 +9,7 @@ import {
   type Failure,
   failureOfCall,
   isExpiredStream,
+  isOverQuota,
   isRetryable,
   noConnection,
   notSent,
@@ -121,6 +122,7 @@ export async function* resumedStream<Message>(
 
   const stream = {
     open: callOnce,
+    isOverQuota,
     queue: async (): Promise<void> => {
       leaveQueue?.();
       leaveQueue = await startQueue?.enter(signal);
