@@ -2,13 +2,17 @@ package kindred
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"os"
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+
+	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
 
 const (
@@ -88,7 +92,7 @@ func (c *Client) Lock(ctx context.Context, bucket, name string, opts ...LockOpti
 		host, _ := os.Hostname()
 		o.holder = fmt.Sprint(host, " ", os.Getpid())
 	}
-	a := acquisition{client: c, key: op.key, options: o}
+	a := acquisition{client: c, key: op.key, options: o, waiterID: rand.Text()}
 	lock, err := a.wait(ctx, op)
 	if err != nil {
 		cleaning, done := context.WithTimeout(c.ctx, lockCleanupWait)
@@ -104,6 +108,7 @@ func (c *Client) Lock(ctx context.Context, bucket, name string, opts ...LockOpti
 // abandon releases the lock if the failed acquisition may have taken it. If that fails too, the lock expires after its
 // TTL, and the caller already has an error.
 func (a *acquisition) abandon(ctx context.Context) {
+	a.waiterID = ""
 	if a.unresolved != nil {
 		if taken, err := a.put(ctx); err == nil && taken.Applied {
 			a.unconfirmed = &Lock{client: a.client, key: a.key, causal: taken.Context}
@@ -118,6 +123,9 @@ func (a *acquisition) abandon(ctx context.Context) {
 func (a *acquisition) wait(ctx context.Context, op operation) (*Lock, error) {
 	c, o, start := a.client, a.options, time.Now()
 	for tries := 1; ; tries++ {
+		if o.wait >= 0 && time.Since(start) >= o.wait {
+			a.waiterID = ""
+		}
 		lock, taken, err := a.try(ctx)
 		if lock != nil {
 			return lock, nil
@@ -125,25 +133,51 @@ func (a *acquisition) wait(ctx context.Context, op operation) (*Lock, error) {
 		if err != nil && (ctx.Err() != nil || c.closedError() != nil || !worthWaiting(err, tries == 1)) {
 			return nil, err
 		}
+		if o.wait >= 0 && time.Since(start) >= o.wait {
+			if err == nil {
+				return nil, heldByOther(op, taken, tries)
+			}
+			if a.unresolved != nil {
+				return nil, a.unresolved
+			}
+			return nil, err
+		}
+		if err == nil && a.waitForTurn(ctx, op, start) {
+			continue
+		}
 		delay := backoff(tries)
 		if o.wait >= 0 {
-			left := o.wait - time.Since(start)
-			if left <= 0 {
-				if err == nil {
-					return nil, heldByOther(op, taken, tries)
-				}
-				if a.unresolved != nil {
-					return nil, a.unresolved
-				}
-				return nil, err
-			}
-			delay = min(delay, left)
+			delay = min(delay, o.wait-time.Since(start))
 		}
 		if !sleep(ctx, delay) {
 			return nil, notStarted(op, codeOf(ctx.Err()), ctx.Err())
 		}
 	}
 }
+
+// waitForTurn waits in the lock's queue. It returns false if the wait is over or the call fails, as it does on a server
+// without queues. The next put reports any problem that lasts.
+func (a *acquisition) waitForTurn(ctx context.Context, op operation, start time.Time) bool {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	if a.options.wait >= 0 {
+		timer := time.AfterFunc(a.options.wait-time.Since(start), cancel)
+		defer timer.Stop()
+	}
+	request := &kindredv1.WaitForLockRequest{Key: a.key.proto(), WaiterId: a.waiterID}
+	open := func(
+		ctx context.Context, conn grpc.ClientConnInterface,
+	) (grpc.ServerStreamingClient[kindredv1.WaitForLockResponse], error) {
+		return kindredv1.NewKeyValueServiceClient(conn).WaitForLock(ctx, request)
+	}
+	// A node sends a heartbeat every 5 seconds.
+	kind := streamKind{silenceMax: 15 * time.Second}
+	return follow(ctx, a.client, op, kind, open, func(m *kindredv1.WaitForLockResponse) bool { return !m.GetReady() }) == nil
+}
+
+type waiterOption string
+
+func (o waiterOption) applyToPut(r *kindredv1.PutRequest) { r.WaiterId = (*string)(&o) }
 
 // worthWaiting reports whether err may be temporary, for example because a node is restarting or overloaded, or the
 // leader is changing.
@@ -170,6 +204,8 @@ type acquisition struct {
 	client  *Client
 	key     Key
 	options lockOptions
+	// waiterID identifies the place in the lock's queue. It is empty in a last attempt.
+	waiterID string
 	// unresolved is the error from an earlier put whose outcome is unknown. Retrying with the same request ID reveals
 	// whether that put acquired the lock.
 	unresolved *Error
@@ -179,7 +215,7 @@ type acquisition struct {
 
 // put writes the lock's key if it is absent. Its errors describe the call to [Client.Lock].
 func (a *acquisition) put(ctx context.Context) (*CompareResult, error) {
-	opts := []PutOption{WithTTL(a.options.ttl), WithCurrent()}
+	opts := []PutOption{WithTTL(a.options.ttl), WithCurrent(), waiterOption(a.waiterID)}
 	if a.unresolved != nil {
 		opts = append(opts, WithRequestID(a.unresolved.RequestID))
 	}

@@ -14,11 +14,14 @@ import { type Key, WriteOptions } from '../gen/kindred/v1/types.ts';
 import { durationOfMs } from '../grpc-server/protobuf-time.ts';
 import type { ClusterClient } from '../toolkit/client/client.ts';
 import { asFailure, CallFailure } from '../toolkit/client/failure.ts';
+import { resumedStream } from '../toolkit/client/resumed-stream.ts';
 
 /** A fraction of the lease's TTL. It is used both as the timeout of one renewal and as the job's grace period for stopping. */
 export const GRACE = 0.1;
 /** Caps the renewal timeout, so that a very long TTL doesn't overflow Node's timers. */
 const touchMsMax = 12 * 3_600_000;
+/** A waiter reconnects after it has missed three heartbeats. */
+const silentMsMax = 15_000;
 
 /**
  * Sends the requests for a lock. After a failure, the next put or touch goes to a different node, because the node that failed may
@@ -54,7 +57,7 @@ export class LockKey implements LeaseKey<CallFailure> {
     return body?.$case === 'value' ? Buffer.from(body.value.data).toString() : 'another process';
   }
 
-  async put(isRetry: boolean): Promise<'applied' | 'replayed' | 'held'> {
+  async put(isRetry: boolean, waiterId: string): Promise<'applied' | 'replayed' | 'held'> {
     if (!isRetry) this.#putOptions = newWriteOptions();
     const request = PutRequest.create({
       key: this.#key,
@@ -62,6 +65,7 @@ export class LockKey implements LeaseKey<CallFailure> {
       condition: { test: { $case: 'absent', value: true } },
       expiry: this.#expiry,
       returnCurrent: true,
+      waiterId,
       options: { ...this.#putOptions, retry: isRetry },
     });
     try {
@@ -78,6 +82,26 @@ export class LockKey implements LeaseKey<CallFailure> {
     }
     if (this.#lastPut.applied !== true) return 'held';
     return this.#lastPut.report?.replayed === true ? 'replayed' : 'applied';
+  }
+
+  async waitForTurn(waiterId: string, signal: AbortSignal): Promise<boolean> {
+    const requests = [{ key: this.#key, waiterId }];
+    const messages = resumedStream(this.#client, {
+      stop: signal,
+      mayWait: false,
+      open: (endpoint, stop) =>
+        this.#client.stream(endpoint, KeyValueServiceDefinition, 'waitForLock', requests, {
+          stop,
+          silentMsMax,
+        }),
+    });
+    try {
+      for await (const { ready } of messages) if (ready) return true;
+    } catch (error) {
+      // The next put reports any problem that lasts.
+      if (!(error instanceof CallFailure)) throw error;
+    }
+    return false;
   }
 
   async touch(): Promise<HolderWrite> {

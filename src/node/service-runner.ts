@@ -27,6 +27,7 @@ export class ServiceRunner {
       parts.cacheSizer,
       parts.cacheWarmer,
       parts.reclaimer,
+      parts.lockQueues,
     ];
     this.#controlServices = [
       parts.reconfiguration,

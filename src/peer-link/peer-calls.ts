@@ -72,6 +72,8 @@ const table = {
   // Wait until the peers have confirmed that this store wasn't rolled back, because a rollback could erase Paxos promises.
   askOwner: { reply: 'ownerAnswer', background: false, needsJoined: true },
   leadKey: { reply: 'keyLed', background: false, needsJoined: true },
+  lockWaiters: { reply: 'lockWaitersQueued', background: false, needsJoined: false, unplaced: true },
+  wakeWaiter: { reply: 'waiterWoken', background: false, needsJoined: false, unplaced: true },
   scanPartition: { reply: 'scannedPartition', background: true, needsJoined: false },
   followChanges: { reply: 'followedChanges', background: false, needsJoined: false },
   askWitness: { reply: 'witnessReport', background: false, needsJoined: false, unplaced: true },

@@ -175,6 +175,8 @@ function partialOf(method: string, random: SeededRandom, contexts: readonly Uint
       };
     case 'TransactGet':
       return { keys: several(random, () => keyOf(random)) };
+    case 'WaitForLock':
+      return { key: keyOf(random), waiterId: random.pick(['', 'a', 'b']) };
     case 'GetBucket':
       return { name: random.pick(['', 'default', 'nobody']) };
     case 'ListBuckets':

@@ -50,6 +50,7 @@ const methods: Readonly<Record<string, readonly [takes: string, request?: object
   ],
   'KeyValueService/Transact': ['write', { mutations: [{ op: { $case: 'put', value: { key, value } } }] }],
   'KeyValueService/TransactGet': ['read', { keys: [key] }],
+  'KeyValueService/WaitForLock': ['write', { key, waiterId: 'w' }],
   'KeyValueService/Scan': ['read', { range: { bucket: '' } }],
   'KeyValueService/GetWriteOutcome': ['any', { key, requestId: Buffer.alloc(16, 1) }],
   'WatchService/Watch': ['read', { target: { $case: 'key', value: key } }],

@@ -29,6 +29,7 @@ import { bucketOf } from './group.ts';
 import { KeyCalls } from './key-calls.ts';
 import { LinearizableBuckets } from './linearizable-buckets.ts';
 import { acquireLock, type Lock, type LockOptions } from './lock.ts';
+import { lockQueue } from './lock-queue.ts';
 import type {
   BatchGetOptions,
   BatchWriteOptions,
@@ -308,7 +309,8 @@ export class Client {
    * `waitMs`.
    */
   lock(bucket: string, name: string, options: LockOptions = {}): Promise<Lock> {
-    return acquireLock(this, bucket, name, options, this.#attempts.defaults.timeoutMs);
+    const queue = lockQueue(this.#streamCalls, this.#keyCalls, bucket, name);
+    return acquireLock(this, queue, bucket, name, options, this.#attempts.defaults.timeoutMs);
   }
 
   /** Changes a key's expiration time without changing its value. Fails if the key has siblings. */

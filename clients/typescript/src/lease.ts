@@ -6,8 +6,9 @@
  * write. The key expires later than the lease, because the servers start the TTL only when that write arrives.
  */
 
+import { randomUUID } from 'node:crypto';
 import { backoffMs } from './backoff.ts';
-import { pause, resolvedOrAborted } from './waiting.ts';
+import { pause, resolvedOrAborted, startTimer } from './waiting.ts';
 
 /**
  * The outcome of a write by the lease holder. `refused` means that the lease is lost. `failed` means that the outcome is unknown.
@@ -21,8 +22,10 @@ export interface LeaseFailure extends Error {
 
 /** The requests that a lease sends for its key. The implementation remembers the request ID and the context of the last put. */
 export interface LeaseKey<Failure extends LeaseFailure> {
-  /** Writes the key if it is absent. A retry must reuse the request ID of the previous put. */
-  put(isRetry: boolean): Promise<'applied' | 'replayed' | 'held'>;
+  /** Writes the key if it is absent. A retry must reuse the request ID of the previous put. `waiterId` is empty in a last attempt. */
+  put(isRetry: boolean, waiterId: string): Promise<'applied' | 'replayed' | 'held'>;
+  /** Waits in the lock's queue. Resolves with false if `signal` is aborted or the call fails, as it does on a server without queues. */
+  waitForTurn(waiterId: string, signal: AbortSignal): Promise<boolean>;
   /**
    * Extends the key's TTL. While the lease is being acquired, `renewal` is omitted and this method may throw. During a renewal, it
    * never throws and reports errors through its return value.
@@ -61,6 +64,7 @@ export interface NotAcquired<Failure> {
 
 /** The fraction of the TTL after which a lease is renewed. This leaves enough time for two renewals to fail. */
 const renewAfter = 0.3;
+const timerErrorMs = 5;
 
 /** A lease that has been acquired. It expires unless `keep` is running. */
 export class Lease {
@@ -114,14 +118,15 @@ export async function acquireLease<Failure extends LeaseFailure>(
     onHeld,
   }: AcquireOptions<Failure>,
 ): Promise<Lease | NotAcquired<Failure>> {
-  const waitUntilMs = performance.now() + waitMs;
+  let waitUntilMs = performance.now() + waitMs;
+  const waiterId = randomUUID();
   /** True if an earlier put may have acquired the key. A retry with the same request ID reveals whether it did. */
   let isUncertain = false;
 
   async function tryOnce(): Promise<Lease | undefined> {
     const isRetry = isUncertain;
     const putSentMs = performance.now();
-    const put = await key.put(isRetry).catch((failure: Failure) => {
+    const put = await key.put(isRetry, putSentMs < waitUntilMs ? waiterId : '').catch((failure: Failure) => {
       isUncertain = failure.reason !== 'REQUEST_FORGOTTEN' && (isRetry || key.isUncertain(failure));
       throw failure;
     });
@@ -134,6 +139,20 @@ export async function acquireLease<Failure extends LeaseFailure>(
     const touch = await key.touch();
     isUncertain = touch === 'failed';
     return touch === 'done' ? new Lease(key, ttlMs, nowMs) : undefined;
+  }
+
+  async function waitForTurn(withinMs: number): Promise<boolean> {
+    const ended = new AbortController();
+    const timer = startTimer(() => {
+      // A timer can fire slightly early. The next attempt must be the last one, or it would join the queue again.
+      waitUntilMs -= timerErrorMs;
+      ended.abort();
+    }, withinMs);
+    try {
+      return await key.waitForTurn(waiterId, AbortSignal.any([signal, ended.signal]));
+    } finally {
+      clearTimeout(timer);
+    }
   }
 
   let wasFailing = false;
@@ -151,6 +170,7 @@ export async function acquireLease<Failure extends LeaseFailure>(
     if (failure !== undefined && !wasFailing) onFailing?.(failure);
     if (failure === undefined && tries === 1) onHeld?.();
     wasFailing = failure !== undefined;
-    await pause(Math.min(leftMs, backoffMs(tries, Math.random())), signal);
+    if (failure === undefined && (await waitForTurn(leftMs))) continue;
+    await pause(Math.min(waitUntilMs - performance.now(), backoffMs(tries, Math.random())), signal);
   }
 }

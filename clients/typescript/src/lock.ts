@@ -6,6 +6,7 @@ import type { Client } from './client.ts';
 import { type CompareResult, exact } from './condition.ts';
 import { InvalidArgument, KindredError, ownDetail } from './error.ts';
 import { acquireLease, type HolderWrite, Lease, type LeaseKey } from './lease.ts';
+import type { LockQueue } from './lock-queue.ts';
 import { type Key, wireKey } from './options.ts';
 import { Attachments, type CommitOptions } from './transaction.ts';
 import type { ValueLike } from './value.ts';
@@ -28,7 +29,7 @@ export interface LockOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-export type LockClient = Pick<Client, 'putIfAbsent' | 'touch' | 'delete' | 'transaction'>;
+export type LockClient = Pick<Client, 'touch' | 'delete' | 'transaction'>;
 
 const TTL_MS_DEFAULT = 10_000;
 /** How long a failed acquisition waits for its cleanup, in case the program closes the client next. */
@@ -117,6 +118,7 @@ export class Lock {
 /** Waits until the lock is free and acquires it. Transient failures are retried. Throws KindredError. */
 export async function acquireLock(
   client: LockClient,
+  queue: LockQueue,
   bucket: string,
   name: string,
   options: LockOptions,
@@ -128,7 +130,7 @@ export async function acquireLock(
   if (!(ttlMs > 0)) throw new InvalidArgument('ttl', 'must be greater than zero').toError(true);
   // A response that arrives after the lock has expired is useless.
   const call = { ttlMs, timeoutMs: Math.min(timeoutMs, ttlMs), signal };
-  const key = new LockKey(client, { bucket, name, holder }, call);
+  const key = new LockKey(client, queue, { bucket, name, holder }, call);
   try {
     const result = await acquireLease(key, { ttlMs, waitMs, signal });
     if (result instanceof Lease) return new Lock(key, result, options.renew ?? true);
@@ -157,26 +159,29 @@ class LockKey implements LeaseKey<KindredError> {
   uncertainPut: KindredError | undefined;
   readonly client: LockClient;
   readonly bucket: string;
+  readonly #queue: LockQueue;
   readonly #holder: string;
   readonly #call: LockCall;
 
   constructor(
     client: LockClient,
+    queue: LockQueue,
     lock: Readonly<Record<'bucket' | 'name' | 'holder', string>>,
     call: LockCall,
   ) {
     this.name = lock.name;
     this.client = client;
     this.bucket = lock.bucket;
+    this.#queue = queue;
     this.#holder = lock.holder;
     this.#call = call;
   }
 
-  async put(isRetry: boolean): Promise<'applied' | 'replayed' | 'held'> {
+  async put(isRetry: boolean, waiterId: string): Promise<'applied' | 'replayed' | 'held'> {
     if (!isRetry) this.uncertainPut = undefined;
     const options = { ...this.#call, returnCurrent: true, requestId: this.uncertainPut?.requestId };
     try {
-      this.lastPut = await this.client.putIfAbsent(this.bucket, this.name, this.#holder, options);
+      this.lastPut = await this.#queue.put(waiterId, this.#holder, options);
     } catch (error) {
       if (error instanceof KindredError && this.isUncertain(error)) this.uncertainPut = error;
       throw explained(error, this.bucket);
@@ -186,6 +191,10 @@ class LockKey implements LeaseKey<KindredError> {
       return 'held';
     }
     return this.lastPut.report.replayed ? 'replayed' : 'applied';
+  }
+
+  waitForTurn(waiterId: string, signal: AbortSignal): Promise<boolean> {
+    return this.#queue.waitForTurn(waiterId, signal);
   }
 
   async touch(renewal?: Pick<LockCall, 'timeoutMs' | 'signal'>): Promise<HolderWrite> {
@@ -214,7 +223,7 @@ class LockKey implements LeaseKey<KindredError> {
     try {
       if (this.uncertainPut !== undefined) {
         const options = { ...this.#call, signal: undefined, requestId: this.uncertainPut.requestId };
-        this.lastPut = await this.client.putIfAbsent(this.bucket, this.name, this.#holder, options);
+        this.lastPut = await this.#queue.put('', this.#holder, options);
       }
       if (this.lastPut?.applied) await this.release();
     } catch (error) {

@@ -4,6 +4,7 @@ import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import type { CompareResult, TouchResult, WriteResult } from '../src/index.ts';
 import { Context, KindredError, type Lock } from '../src/index.ts';
 import { acquireLock, type LockClient, type LockOptions } from '../src/lock.ts';
+import { pause } from '../src/waiting.ts';
 import { failureOf } from './support/fixtures.ts';
 
 const TTL_MS = 10_000;
@@ -37,7 +38,12 @@ class ScriptedClient implements LockClient {
   puts: CompareResult[] = [taken];
   onTouch: () => Promise<boolean> = async () => true;
 
-  async putIfAbsent(): Promise<CompareResult> {
+  readonly waiterIds: string[] = [];
+  /** By default, the server has no queues. */
+  waitForTurn: (waiterId: string, signal: AbortSignal) => Promise<boolean> = async () => false;
+
+  async put(waiterId: string): Promise<CompareResult> {
+    this.waiterIds.push(waiterId);
     return (this.puts.length > 1 ? this.puts.shift() : this.puts[0]) as CompareResult;
   }
 
@@ -68,7 +74,7 @@ afterEach(() => {
 });
 
 const acquire = (options: LockOptions = {}): Promise<Lock> =>
-  acquireLock(client, 'locks', 'job', { ttlMs: TTL_MS, ...options }, 5000);
+  acquireLock(client, client, 'locks', 'job', { ttlMs: TTL_MS, ...options }, 5000);
 
 function failure(reason: 'CONFLICT' | 'QUORUM_TIMEOUT'): KindredError {
   const outcome = reason === 'CONFLICT' ? 'NOT_APPLIED' : 'UNKNOWN';
@@ -149,4 +155,25 @@ test('a lock without renewal ends exactly one TTL after it was acquired', async 
   expect([lock.isHeld, lock.signal.aborted]).toEqual([true, false]);
   await vi.advanceTimersByTimeAsync(1);
   expect([lock.isHeld, lock.signal.aborted, client.touchedMs]).toEqual([false, true, []]);
+});
+
+test('a waiter sends nothing until its turn, and counts the TTL from the put that follows', async () => {
+  client.puts = [heldByBen, taken];
+  client.waitForTurn = (_, signal) => pause(5 * TTL_MS, signal).then(() => true);
+  const acquiring = acquire({ renew: false });
+  await vi.advanceTimersByTimeAsync(6 * TTL_MS - 1);
+  const lock = await acquiring;
+  expect(client.waiterIds).toEqual([expect.stringMatching(/./), client.waiterIds[0]]);
+  expect(lock.isHeld).toBe(true);
+  await vi.advanceTimersByTimeAsync(1);
+  expect(lock.isHeld).toBe(false);
+});
+
+test('the last attempt of a waiter does not join the queue again', async () => {
+  client.puts = [heldByBen];
+  client.waitForTurn = (_, signal) => pause(TTL_MS, signal).then(() => false);
+  const failure = failureOf(acquire({ waitMs: 3000 }));
+  await vi.advanceTimersByTimeAsync(3010);
+  expect((await failure).reason).toBe('KEY_EXISTS');
+  expect(client.waiterIds.slice(1)).toEqual(['']);
 });

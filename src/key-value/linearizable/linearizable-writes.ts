@@ -18,6 +18,7 @@ import { ConsistencyLevel, type Value, type WriteReport } from '../../gen/kindre
 import type { ChangedValue } from '../../linearizable/core/key-request.ts';
 import type { KeyReport, KeyResult } from '../../linearizable/key-operation.ts';
 import { requestSumOf } from '../expiry-sum.ts';
+import { checkWaiterId } from '../locks/lock-leader.ts';
 import type { NamedKey } from '../named-key.ts';
 import { hasRequestId, type OperationRun } from '../operation.ts';
 import { expiryOf } from '../request-options.ts';
@@ -34,6 +35,7 @@ export async function putLinearizable(
 ): Promise<PutResponse> {
   const { node, how } = run;
   if (showsValue(request)) run.requireRead();
+  checkWaiterId(request.waiterId ?? '');
   // An invalid expiry is rejected before the request goes to the leader.
   expiryOf(request.expiry, key.bucket, node.env.clock.wallMicros());
   const encoded = encodeValue(value);
@@ -53,9 +55,12 @@ export async function putLinearizable(
       : undefined;
   };
   const { condition, mark, isRetry } = choices;
-  const result = await node.keyOperations.execute(
-    run.keyOperation(key, { condition, change, mark, isRetry }),
-  );
+  const operation = run.keyOperation(key, { condition, change, mark, isRetry });
+  const isLock = request.condition?.test?.$case === 'absent' && request.expiry?.$case === 'ttl';
+  const result = await (isLock && node.lockQueues !== undefined
+    ? node.lockQueues.acquire(operation, request.waiterId)
+    : node.keyOperations.execute(operation));
+  if (result === 'queued') return notApplied(0, key, run);
   if (result.kind === 'forwarded') return run.forwarded(result);
   node.metrics.valueBytes.observe(value.data.length);
   if (error !== undefined && result.kind === 'unchanged') throw error;
@@ -74,7 +79,9 @@ export async function deleteLinearizable(
   let error: OperationError | undefined;
   const change = (state: LinearizableRecord): ChangedValue | undefined => {
     error = deleteRejection(state, node);
-    return error === undefined ? { value: undefined, expiresAt: undefined } : undefined;
+    if (error !== undefined) return undefined;
+    node.lockQueues?.released(key.recordKey);
+    return { value: undefined, expiresAt: undefined };
   };
   const result = await node.keyOperations.execute(run.keyOperation(key, { ...choices, change }));
   if (result.kind === 'forwarded') return run.forwarded(result);
@@ -165,16 +172,19 @@ function writeResponse(
   }
   const { state, report } = result;
   if (from !== 'condition') throw rejection(from === 'reject' ? 'key-exists' : 'conflict', state);
-  const { revision } = state;
   return {
-    applied: false,
-    context: tokens.encode(contextOfRevision(revision), key.recordKey),
-    dot: undefined,
-    report: undefined,
-    versionsHeld: 0,
-    revision,
+    ...notApplied(state.revision, key, { node }),
     ...(returnCurrent && { current: stateResponse(state, report, false, key, node) }),
   };
+}
+
+function notApplied(
+  revision: number,
+  key: NamedKey,
+  { node }: Pick<OperationRun<'put'>, 'node'>,
+): PutResponse {
+  const context = node.tokens.encode(contextOfRevision(revision), key.recordKey);
+  return { applied: false, context, dot: undefined, report: undefined, versionsHeld: 0, revision };
 }
 
 export function reportMessage({ acked, coordinator, mapVersion }: KeyReport, replayed: boolean): WriteReport {

@@ -11,7 +11,8 @@ import itertools
 import math
 import os
 import socket
-from collections.abc import Iterable
+import uuid
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from typing import Any, cast
@@ -24,7 +25,8 @@ from kindred._channels import log
 from kindred._checks import check, check_given, duration
 from kindred._failure import Failure
 from kindred._operations import EXACT, Operations
-from kindred._steps import Call, Sleep, Steps
+from kindred._steps import Apply, Call, Sleep, Steps
+from kindred._streams import ResumedStream
 from kindred.conditions import CompareResult, NotApplied
 from kindred.errors import ClientClosedError, ForkError, InvalidRequestError, KindredError, Outcome, Reason
 from kindred.v1 import kv_pb2, types_pb2
@@ -100,6 +102,25 @@ class Cleanup:
         return acquisition.abandon() if acquisition and (acquisition.sent_id or acquisition.holding) else None
 
 
+class Turn(ResumedStream[bool]):
+    """A wait in the queue of a lock. The stream has no items, and ends when the waiter should try again."""
+
+    _method = "WaitForLock"
+    # A node sends a heartbeat every 5 seconds.
+    _silence_max = 15.0
+
+    def __init__(self, operations: Operations, request: kv_pb2.WaitForLockRequest, within: float) -> None:
+        super().__init__(operations, request)
+        self.within = None if within == math.inf else within
+        """How many seconds the caller is willing to wait."""
+
+    def _items_of(self, message: Any) -> Iterable[bool]:
+        return ()
+
+    def _used(self, message: Any) -> None:
+        self._over = message.ready
+
+
 def take(
     operations: Operations,
     bucket: str,
@@ -109,8 +130,12 @@ def take(
     holder: str | None,
     renew: bool,
     cleanup: Cleanup,
+    wait_for_turn: Callable[[Turn], Any],
 ) -> Steps[Holding]:
-    """Waits until the lock is free and acquires it. Transient failures don't end the wait."""
+    """Waits until the lock is free and acquires it. Transient failures don't end the wait.
+
+    `wait_for_turn` returns False if its time is up or the call fails, as it does on a server without queues.
+    """
     check_given(holder=holder)
     check("renew", renew)
     ttl = duration("ttl", ttl)
@@ -120,9 +145,12 @@ def take(
     # Time out each call after one TTL. If a response took any longer, the lease might already have expired.
     operations = _within(operations, seconds)
     holder = holder or f"{socket.gethostname()} {os.getpid()}"
-    wait_until = None if wait is None else operations.clock() + duration("wait", wait).total_seconds()
+    wait_until = math.inf if wait is None else operations.clock() + duration("wait", wait).total_seconds()
     acquisition = cleanup.acquisition = _Acquisition(operations, bucket, name, ttl, holder)
     for tries in itertools.count(1):
+        if operations.clock() >= wait_until:
+            acquisition.waiter_id = ""
+        is_held = False
         try:
             result = yield from acquisition.attempt()
         except KindredError as error:
@@ -133,14 +161,17 @@ def take(
             if isinstance(result, Holding):
                 result.renews = renew
                 return result
-            failure = _held_by_other(name, result, tries)
+            failure, is_held = _held_by_other(name, result, tries), True
+        left = wait_until - operations.clock()
+        if left <= 0:
+            raise failure
+        if is_held:
+            key = _wire.key_message(bucket, _wire.key_bytes(name))
+            request = kv_pb2.WaitForLockRequest(key=key, waiter_id=acquisition.waiter_id)
+            if (yield Apply(wait_for_turn, Turn(operations, request, left))):
+                continue
         delay = operations.jitter() * min(DELAY_MAX_S, FIRST_DELAY_S * 2 ** min(tries, 10))
-        if wait_until is not None:
-            left = wait_until - operations.clock()
-            if left <= 0:
-                raise failure
-            delay = min(delay, left)
-        yield Sleep(delay)
+        yield Sleep(max(0.0, min(delay, wait_until - operations.clock())))
     raise AssertionError("unreachable")
 
 
@@ -153,6 +184,8 @@ class _Acquisition:
     name: str
     ttl: timedelta
     holder: str
+    waiter_id: str = field(default_factory=lambda: uuid.uuid4().hex)
+    """Identifies the place in the lock's queue. It is empty in a last attempt."""
     unresolved: KindredError | None = None
     """The error from an earlier put that may have acquired the lock.
 
@@ -165,6 +198,7 @@ class _Acquisition:
     """The lock from the last put that was applied."""
 
     def abandon(self) -> Steps[None]:
+        self.waiter_id = ""
         try:
             if self.sent_id:
                 # Resending the put reveals whether it was applied.
@@ -188,7 +222,7 @@ class _Acquisition:
         return taken
 
     def _noting_id(self, put: Steps[CompareResult]) -> Steps[CompareResult]:
-        """Notes the put's request ID, because CancelledError and KeyboardInterrupt don't carry it."""
+        """Adds the waiter ID. Notes the request ID, which CancelledError and KeyboardInterrupt lack."""
         reply: Any = None
         while True:
             try:
@@ -196,6 +230,7 @@ class _Acquisition:
             except StopIteration as done:
                 return cast(CompareResult, done.value)
             if isinstance(step, Call) and isinstance(step.request, kv_pb2.PutRequest):
+                step.request.waiter_id = self.waiter_id
                 self.sent_id = step.request.options.request_id
             reply = yield step
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from datetime import datetime, timedelta
+from functools import partial
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, TypeAlias, cast, overload
 
@@ -28,7 +29,7 @@ from kindred.async_data_types import (
     AsyncRegister,
     AsyncSharedSet,
 )
-from kindred.async_lock import AsyncLock
+from kindred.async_lock import AsyncLock, _wait_for_turn
 from kindred.async_pipeline import AsyncPipeline
 from kindred.async_session import AsyncSession as AsyncSession
 from kindred.batch_results import AsyncBatchResults
@@ -311,7 +312,8 @@ class AsyncClient(BaseClient):
         With ``renew=False``, the lock is lost after `ttl`, even while this process is running.
         """
         cleanup = _lock.Cleanup()
-        steps = _lock.take(self._operations, bucket, name, ttl, wait, holder, renew, cleanup)
+        wait_for_turn = partial(_wait_for_turn, self._connections)
+        steps = _lock.take(self._operations, bucket, name, ttl, wait, holder, renew, cleanup, wait_for_turn)
         try:
             return AsyncLock(self._connections, await self._connections.run(steps))
         except (Exception, asyncio.CancelledError):

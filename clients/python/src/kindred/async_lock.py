@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING
 
 from kindred import _lock
 from kindred._asyncio import Connections
-from kindred._lock import Holding
+from kindred._lock import Holding, Turn
+from kindred.errors import KindredError
 from kindred.transaction import attach
 from kindred.values import ValueLike
 
@@ -68,3 +69,11 @@ class AsyncLock:
             await self._connections.run(_lock.keep(self._holding))
         finally:
             self.lost.set()
+
+
+async def _wait_for_turn(connections: Connections, turn: Turn) -> bool:
+    try:
+        await asyncio.wait_for(anext(connections.run_stream(turn), None), turn.within)
+    except (KindredError, asyncio.TimeoutError):
+        return False  # The next put reports any problem that lasts.
+    return True

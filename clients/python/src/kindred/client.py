@@ -8,6 +8,7 @@ from __future__ import annotations
 import copy
 from collections.abc import Iterable, Iterator
 from datetime import datetime, timedelta
+from functools import partial
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, cast, overload
 
@@ -27,7 +28,7 @@ from kindred.batch_results import BatchResults, finish
 from kindred.bucket import Bucket
 from kindred.conditions import CompareResult
 from kindred.data_types import Counter, Extremum, Flag, Register, SharedSet
-from kindred.lock import Lock
+from kindred.lock import Lock, _wait_for_turn
 from kindred.options import (
     Blind,
     BucketSettings,
@@ -327,7 +328,8 @@ class Client(BaseClient):
         With ``renew=False``, the lock is lost after `ttl`, even while this process is running.
         """
         cleanup = _lock.Cleanup()
-        steps = _lock.take(self._operations, bucket, name, ttl, wait, holder, renew, cleanup)
+        wait_for_turn = partial(_wait_for_turn, self._connections, self._cancellation)
+        steps = _lock.take(self._operations, bucket, name, ttl, wait, holder, renew, cleanup, wait_for_turn)
         try:
             return Lock(self._connections, self._connections.run(steps, self._cancellation))
         except BaseException:

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import threading
+from contextlib import nullcontext
 from types import TracebackType
 from typing import TYPE_CHECKING
 
 from kindred import _lock
 from kindred._blocking import Cancellation, Connections
-from kindred._lock import Holding
+from kindred._lock import Holding, Turn
+from kindred.errors import KindredError
 from kindred.transaction import attach
 from kindred.values import ValueLike
 
@@ -69,3 +71,20 @@ class Lock:
             self._connections.run(_lock.keep(self._holding), self._released)
         finally:
             self.lost.set()
+
+
+def _wait_for_turn(connections: Connections, cancellation: Cancellation | None, turn: Turn) -> bool:
+    ended = Cancellation()
+    timer = threading.Timer(min(turn.within or 0, threading.TIMEOUT_MAX), ended.cancel)
+    timer.daemon = True
+    try:
+        if turn.within is not None:
+            timer.start()
+        with cancellation._covers(ended) if cancellation else nullcontext():
+            for _ in connections.run_stream(turn, ended):
+                pass
+    except KindredError:
+        return False  # The next put reports any problem that lasts.
+    finally:
+        timer.cancel()
+    return True

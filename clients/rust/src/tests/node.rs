@@ -373,6 +373,8 @@ impl KeyValueService for Service {
         Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
     }
 
+    type WaitForLockStream = Responses<proto::WaitForLockResponse>;
+
     type ScanStream = Responses<proto::ScanResponse>;
 
     async fn scan(

@@ -135,7 +135,7 @@ func (x GetWriteOutcomeResponse_Outcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use GetWriteOutcomeResponse_Outcome.Descriptor instead.
 func (GetWriteOutcomeResponse_Outcome) EnumDescriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{31, 0}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{33, 0}
 }
 
 // What a scan returns for each key.
@@ -198,7 +198,7 @@ func (x ScanRequest_Content) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ScanRequest_Content.Descriptor instead.
 func (ScanRequest_Content) EnumDescriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{32, 0}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{34, 0}
 }
 
 // A request to read one key.
@@ -382,7 +382,15 @@ type PutRequest struct {
 	//
 	// Releases before 0.5.0 ignore this field, so check `Node.version` first. Later releases fail the call with
 	// `FAILED_PRECONDITION` (`NOT_READY`) until they know that no member runs such a release.
-	KeepsLater    *bool `protobuf:"varint,12,opt,name=keeps_later,json=keepsLater,proto3,oneof" json:"keeps_later,omitempty"`
+	KeepsLater *bool `protobuf:"varint,12,opt,name=keeps_later,json=keepsLater,proto3,oneof" json:"keeps_later,omitempty"`
+	// A random ID of up to 64 characters that gives this put a place in the queue of a lock. It applies only to a put
+	// with the condition `absent` and a `ttl`, outside of a transaction. While other waiters are ahead, the put is not
+	// applied even if the key is absent, and the response may have the revision 0 and no `current`. Call `WaitForLock`,
+	// and then repeat the put with the same waiter ID and a new request ID.
+	//
+	// Set an empty ID if you won't wait. Default: unset, in which case all such puts share one place in the queue.
+	// In both cases, the queue can delay the put by up to 250 ms, but never rejects it.
+	WaiterId      *string `protobuf:"bytes,13,opt,name=waiter_id,json=waiterId,proto3,oneof" json:"waiter_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -527,6 +535,13 @@ func (x *PutRequest) GetKeepsLater() bool {
 	return false
 }
 
+func (x *PutRequest) GetWaiterId() string {
+	if x != nil && x.WaiterId != nil {
+		return *x.WaiterId
+	}
+	return ""
+}
+
 type isPutRequest_Causality interface {
 	isPutRequest_Causality()
 }
@@ -585,6 +600,108 @@ func (*PutRequest_KeepExpiry) isPutRequest_Expiry() {}
 
 func (*PutRequest_Never) isPutRequest_Expiry() {}
 
+// A request to wait in the queue of a lock.
+type WaitForLockRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The key of the lock, in a linearizable bucket. Required. You need the permission to write it.
+	Key *Key `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	// The `PutRequest.waiter_id` of the put that was not applied. Required.
+	WaiterId      string `protobuf:"bytes,2,opt,name=waiter_id,json=waiterId,proto3" json:"waiter_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WaitForLockRequest) Reset() {
+	*x = WaitForLockRequest{}
+	mi := &file_kindred_v1_kv_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WaitForLockRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WaitForLockRequest) ProtoMessage() {}
+
+func (x *WaitForLockRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kindred_v1_kv_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WaitForLockRequest.ProtoReflect.Descriptor instead.
+func (*WaitForLockRequest) Descriptor() ([]byte, []int) {
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *WaitForLockRequest) GetKey() *Key {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *WaitForLockRequest) GetWaiterId() string {
+	if x != nil {
+		return x.WaiterId
+	}
+	return ""
+}
+
+// The end of a wait, or a heartbeat.
+type WaitForLockResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// True in the last message. Repeat the put within 2 seconds to keep your place, and wait again if it is not applied.
+	// False in a heartbeat, which the server sends every 5 seconds.
+	Ready         bool `protobuf:"varint,1,opt,name=ready,proto3" json:"ready,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WaitForLockResponse) Reset() {
+	*x = WaitForLockResponse{}
+	mi := &file_kindred_v1_kv_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WaitForLockResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WaitForLockResponse) ProtoMessage() {}
+
+func (x *WaitForLockResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kindred_v1_kv_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WaitForLockResponse.ProtoReflect.Descriptor instead.
+func (*WaitForLockResponse) Descriptor() ([]byte, []int) {
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *WaitForLockResponse) GetReady() bool {
+	if x != nil {
+		return x.Ready
+	}
+	return false
+}
+
 // A requirement that the key must meet for a write to be applied. Kindred checks the condition and writes the key
 // atomically. Conditions are available only in linearizable buckets.
 type Condition struct {
@@ -604,7 +721,7 @@ type Condition struct {
 
 func (x *Condition) Reset() {
 	*x = Condition{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[3]
+	mi := &file_kindred_v1_kv_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -616,7 +733,7 @@ func (x *Condition) String() string {
 func (*Condition) ProtoMessage() {}
 
 func (x *Condition) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[3]
+	mi := &file_kindred_v1_kv_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -629,7 +746,7 @@ func (x *Condition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Condition.ProtoReflect.Descriptor instead.
 func (*Condition) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{3}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Condition) GetTest() isCondition_Test {
@@ -743,7 +860,7 @@ type PutResponse struct {
 
 func (x *PutResponse) Reset() {
 	*x = PutResponse{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[4]
+	mi := &file_kindred_v1_kv_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -755,7 +872,7 @@ func (x *PutResponse) String() string {
 func (*PutResponse) ProtoMessage() {}
 
 func (x *PutResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[4]
+	mi := &file_kindred_v1_kv_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -768,7 +885,7 @@ func (x *PutResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutResponse.ProtoReflect.Descriptor instead.
 func (*PutResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{4}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *PutResponse) GetApplied() bool {
@@ -849,7 +966,7 @@ type DeleteRequest struct {
 
 func (x *DeleteRequest) Reset() {
 	*x = DeleteRequest{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[5]
+	mi := &file_kindred_v1_kv_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -861,7 +978,7 @@ func (x *DeleteRequest) String() string {
 func (*DeleteRequest) ProtoMessage() {}
 
 func (x *DeleteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[5]
+	mi := &file_kindred_v1_kv_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -874,7 +991,7 @@ func (x *DeleteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{5}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *DeleteRequest) GetKey() *Key {
@@ -986,7 +1103,7 @@ type DeleteResponse struct {
 
 func (x *DeleteResponse) Reset() {
 	*x = DeleteResponse{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[6]
+	mi := &file_kindred_v1_kv_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -998,7 +1115,7 @@ func (x *DeleteResponse) String() string {
 func (*DeleteResponse) ProtoMessage() {}
 
 func (x *DeleteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[6]
+	mi := &file_kindred_v1_kv_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1011,7 +1128,7 @@ func (x *DeleteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteResponse.ProtoReflect.Descriptor instead.
 func (*DeleteResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{6}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *DeleteResponse) GetApplied() bool {
@@ -1089,7 +1206,7 @@ type TouchRequest struct {
 
 func (x *TouchRequest) Reset() {
 	*x = TouchRequest{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[7]
+	mi := &file_kindred_v1_kv_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1101,7 +1218,7 @@ func (x *TouchRequest) String() string {
 func (*TouchRequest) ProtoMessage() {}
 
 func (x *TouchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[7]
+	mi := &file_kindred_v1_kv_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1114,7 +1231,7 @@ func (x *TouchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TouchRequest.ProtoReflect.Descriptor instead.
 func (*TouchRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{7}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *TouchRequest) GetKey() *Key {
@@ -1215,7 +1332,7 @@ type TouchResponse struct {
 
 func (x *TouchResponse) Reset() {
 	*x = TouchResponse{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[8]
+	mi := &file_kindred_v1_kv_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1227,7 +1344,7 @@ func (x *TouchResponse) String() string {
 func (*TouchResponse) ProtoMessage() {}
 
 func (x *TouchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[8]
+	mi := &file_kindred_v1_kv_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1240,7 +1357,7 @@ func (x *TouchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TouchResponse.ProtoReflect.Descriptor instead.
 func (*TouchResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{8}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *TouchResponse) GetApplied() bool {
@@ -1294,7 +1411,7 @@ type UpdateRequest struct {
 
 func (x *UpdateRequest) Reset() {
 	*x = UpdateRequest{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[9]
+	mi := &file_kindred_v1_kv_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1306,7 +1423,7 @@ func (x *UpdateRequest) String() string {
 func (*UpdateRequest) ProtoMessage() {}
 
 func (x *UpdateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[9]
+	mi := &file_kindred_v1_kv_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1319,7 +1436,7 @@ func (x *UpdateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateRequest.ProtoReflect.Descriptor instead.
 func (*UpdateRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{9}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *UpdateRequest) GetKey() *Key {
@@ -1385,7 +1502,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[10]
+	mi := &file_kindred_v1_kv_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1397,7 +1514,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[10]
+	mi := &file_kindred_v1_kv_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1410,7 +1527,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{10}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Change) GetPath() []string {
@@ -1617,7 +1734,7 @@ type RunningTotal struct {
 
 func (x *RunningTotal) Reset() {
 	*x = RunningTotal{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[11]
+	mi := &file_kindred_v1_kv_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1629,7 +1746,7 @@ func (x *RunningTotal) String() string {
 func (*RunningTotal) ProtoMessage() {}
 
 func (x *RunningTotal) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[11]
+	mi := &file_kindred_v1_kv_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1642,7 +1759,7 @@ func (x *RunningTotal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunningTotal.ProtoReflect.Descriptor instead.
 func (*RunningTotal) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{11}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RunningTotal) GetWriterId() []byte {
@@ -1680,7 +1797,7 @@ type SetChange struct {
 
 func (x *SetChange) Reset() {
 	*x = SetChange{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[12]
+	mi := &file_kindred_v1_kv_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1692,7 +1809,7 @@ func (x *SetChange) String() string {
 func (*SetChange) ProtoMessage() {}
 
 func (x *SetChange) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[12]
+	mi := &file_kindred_v1_kv_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1705,7 +1822,7 @@ func (x *SetChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetChange.ProtoReflect.Descriptor instead.
 func (*SetChange) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{12}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SetChange) GetAdd() [][]byte {
@@ -1743,7 +1860,7 @@ type UpdateResponse struct {
 
 func (x *UpdateResponse) Reset() {
 	*x = UpdateResponse{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[13]
+	mi := &file_kindred_v1_kv_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1755,7 +1872,7 @@ func (x *UpdateResponse) String() string {
 func (*UpdateResponse) ProtoMessage() {}
 
 func (x *UpdateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[13]
+	mi := &file_kindred_v1_kv_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1768,7 +1885,7 @@ func (x *UpdateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateResponse.ProtoReflect.Descriptor instead.
 func (*UpdateResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{13}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *UpdateResponse) GetValue() *MergedValue {
@@ -1820,7 +1937,7 @@ type BatchGetRequest struct {
 
 func (x *BatchGetRequest) Reset() {
 	*x = BatchGetRequest{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[14]
+	mi := &file_kindred_v1_kv_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1832,7 +1949,7 @@ func (x *BatchGetRequest) String() string {
 func (*BatchGetRequest) ProtoMessage() {}
 
 func (x *BatchGetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[14]
+	mi := &file_kindred_v1_kv_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1845,7 +1962,7 @@ func (x *BatchGetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchGetRequest.ProtoReflect.Descriptor instead.
 func (*BatchGetRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{14}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *BatchGetRequest) GetKeys() []*Key {
@@ -1877,7 +1994,7 @@ type BatchGetResponse struct {
 
 func (x *BatchGetResponse) Reset() {
 	*x = BatchGetResponse{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[15]
+	mi := &file_kindred_v1_kv_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1889,7 +2006,7 @@ func (x *BatchGetResponse) String() string {
 func (*BatchGetResponse) ProtoMessage() {}
 
 func (x *BatchGetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[15]
+	mi := &file_kindred_v1_kv_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1902,7 +2019,7 @@ func (x *BatchGetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchGetResponse.ProtoReflect.Descriptor instead.
 func (*BatchGetResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{15}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *BatchGetResponse) GetIndex() uint32 {
@@ -1943,7 +2060,7 @@ type Mutation struct {
 
 func (x *Mutation) Reset() {
 	*x = Mutation{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[16]
+	mi := &file_kindred_v1_kv_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1955,7 +2072,7 @@ func (x *Mutation) String() string {
 func (*Mutation) ProtoMessage() {}
 
 func (x *Mutation) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[16]
+	mi := &file_kindred_v1_kv_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1968,7 +2085,7 @@ func (x *Mutation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mutation.ProtoReflect.Descriptor instead.
 func (*Mutation) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{16}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Mutation) GetOp() isMutation_Op {
@@ -2046,7 +2163,7 @@ type BatchWriteRequest struct {
 
 func (x *BatchWriteRequest) Reset() {
 	*x = BatchWriteRequest{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[17]
+	mi := &file_kindred_v1_kv_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2058,7 +2175,7 @@ func (x *BatchWriteRequest) String() string {
 func (*BatchWriteRequest) ProtoMessage() {}
 
 func (x *BatchWriteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[17]
+	mi := &file_kindred_v1_kv_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2071,7 +2188,7 @@ func (x *BatchWriteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchWriteRequest.ProtoReflect.Descriptor instead.
 func (*BatchWriteRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{17}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *BatchWriteRequest) GetMutations() []*Mutation {
@@ -2109,7 +2226,7 @@ type BatchWriteResponse struct {
 
 func (x *BatchWriteResponse) Reset() {
 	*x = BatchWriteResponse{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[18]
+	mi := &file_kindred_v1_kv_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2121,7 +2238,7 @@ func (x *BatchWriteResponse) String() string {
 func (*BatchWriteResponse) ProtoMessage() {}
 
 func (x *BatchWriteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[18]
+	mi := &file_kindred_v1_kv_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2134,7 +2251,7 @@ func (x *BatchWriteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchWriteResponse.ProtoReflect.Descriptor instead.
 func (*BatchWriteResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{18}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *BatchWriteResponse) GetIndex() uint32 {
@@ -2234,7 +2351,7 @@ type TransactRequest struct {
 
 func (x *TransactRequest) Reset() {
 	*x = TransactRequest{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[19]
+	mi := &file_kindred_v1_kv_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2246,7 +2363,7 @@ func (x *TransactRequest) String() string {
 func (*TransactRequest) ProtoMessage() {}
 
 func (x *TransactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[19]
+	mi := &file_kindred_v1_kv_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2259,7 +2376,7 @@ func (x *TransactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactRequest.ProtoReflect.Descriptor instead.
 func (*TransactRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{19}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *TransactRequest) GetChecks() []*Check {
@@ -2309,7 +2426,7 @@ type Check struct {
 
 func (x *Check) Reset() {
 	*x = Check{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[20]
+	mi := &file_kindred_v1_kv_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2321,7 +2438,7 @@ func (x *Check) String() string {
 func (*Check) ProtoMessage() {}
 
 func (x *Check) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[20]
+	mi := &file_kindred_v1_kv_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2334,7 +2451,7 @@ func (x *Check) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Check.ProtoReflect.Descriptor instead.
 func (*Check) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{20}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Check) GetKey() *Key {
@@ -2417,7 +2534,7 @@ type CounterBound struct {
 
 func (x *CounterBound) Reset() {
 	*x = CounterBound{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[21]
+	mi := &file_kindred_v1_kv_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2429,7 +2546,7 @@ func (x *CounterBound) String() string {
 func (*CounterBound) ProtoMessage() {}
 
 func (x *CounterBound) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[21]
+	mi := &file_kindred_v1_kv_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2442,7 +2559,7 @@ func (x *CounterBound) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CounterBound.ProtoReflect.Descriptor instead.
 func (*CounterBound) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{21}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CounterBound) GetPath() []string {
@@ -2478,7 +2595,7 @@ type Lease struct {
 
 func (x *Lease) Reset() {
 	*x = Lease{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[22]
+	mi := &file_kindred_v1_kv_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2490,7 +2607,7 @@ func (x *Lease) String() string {
 func (*Lease) ProtoMessage() {}
 
 func (x *Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[22]
+	mi := &file_kindred_v1_kv_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2503,7 +2620,7 @@ func (x *Lease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lease.ProtoReflect.Descriptor instead.
 func (*Lease) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{22}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Lease) GetKey() *Key {
@@ -2539,7 +2656,7 @@ type TransactResponse struct {
 
 func (x *TransactResponse) Reset() {
 	*x = TransactResponse{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[23]
+	mi := &file_kindred_v1_kv_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2551,7 +2668,7 @@ func (x *TransactResponse) String() string {
 func (*TransactResponse) ProtoMessage() {}
 
 func (x *TransactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[23]
+	mi := &file_kindred_v1_kv_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2564,7 +2681,7 @@ func (x *TransactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactResponse.ProtoReflect.Descriptor instead.
 func (*TransactResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{23}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *TransactResponse) GetApplied() bool {
@@ -2607,7 +2724,7 @@ type TransactGetRequest struct {
 
 func (x *TransactGetRequest) Reset() {
 	*x = TransactGetRequest{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[24]
+	mi := &file_kindred_v1_kv_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2619,7 +2736,7 @@ func (x *TransactGetRequest) String() string {
 func (*TransactGetRequest) ProtoMessage() {}
 
 func (x *TransactGetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[24]
+	mi := &file_kindred_v1_kv_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2632,7 +2749,7 @@ func (x *TransactGetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactGetRequest.ProtoReflect.Descriptor instead.
 func (*TransactGetRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{24}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *TransactGetRequest) GetKeys() []*Key {
@@ -2653,7 +2770,7 @@ type TransactGetResponse struct {
 
 func (x *TransactGetResponse) Reset() {
 	*x = TransactGetResponse{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[25]
+	mi := &file_kindred_v1_kv_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2665,7 +2782,7 @@ func (x *TransactGetResponse) String() string {
 func (*TransactGetResponse) ProtoMessage() {}
 
 func (x *TransactGetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[25]
+	mi := &file_kindred_v1_kv_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2678,7 +2795,7 @@ func (x *TransactGetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactGetResponse.ProtoReflect.Descriptor instead.
 func (*TransactGetResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{25}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *TransactGetResponse) GetResults() []*GetResponse {
@@ -2700,7 +2817,7 @@ type PipelineRequest struct {
 
 func (x *PipelineRequest) Reset() {
 	*x = PipelineRequest{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[26]
+	mi := &file_kindred_v1_kv_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2712,7 +2829,7 @@ func (x *PipelineRequest) String() string {
 func (*PipelineRequest) ProtoMessage() {}
 
 func (x *PipelineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[26]
+	mi := &file_kindred_v1_kv_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2725,7 +2842,7 @@ func (x *PipelineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PipelineRequest.ProtoReflect.Descriptor instead.
 func (*PipelineRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{26}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *PipelineRequest) GetOperations() []*Operation {
@@ -2766,7 +2883,7 @@ type Operation struct {
 
 func (x *Operation) Reset() {
 	*x = Operation{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[27]
+	mi := &file_kindred_v1_kv_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2778,7 +2895,7 @@ func (x *Operation) String() string {
 func (*Operation) ProtoMessage() {}
 
 func (x *Operation) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[27]
+	mi := &file_kindred_v1_kv_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2791,7 +2908,7 @@ func (x *Operation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Operation.ProtoReflect.Descriptor instead.
 func (*Operation) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{27}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Operation) GetId() uint64 {
@@ -2941,7 +3058,7 @@ type PipelineResponse struct {
 
 func (x *PipelineResponse) Reset() {
 	*x = PipelineResponse{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[28]
+	mi := &file_kindred_v1_kv_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2953,7 +3070,7 @@ func (x *PipelineResponse) String() string {
 func (*PipelineResponse) ProtoMessage() {}
 
 func (x *PipelineResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[28]
+	mi := &file_kindred_v1_kv_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2966,7 +3083,7 @@ func (x *PipelineResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PipelineResponse.ProtoReflect.Descriptor instead.
 func (*PipelineResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{28}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *PipelineResponse) GetResults() []*OperationResult {
@@ -3000,7 +3117,7 @@ type OperationResult struct {
 
 func (x *OperationResult) Reset() {
 	*x = OperationResult{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[29]
+	mi := &file_kindred_v1_kv_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3012,7 +3129,7 @@ func (x *OperationResult) String() string {
 func (*OperationResult) ProtoMessage() {}
 
 func (x *OperationResult) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[29]
+	mi := &file_kindred_v1_kv_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3025,7 +3142,7 @@ func (x *OperationResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperationResult.ProtoReflect.Descriptor instead.
 func (*OperationResult) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{29}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *OperationResult) GetId() uint64 {
@@ -3166,7 +3283,7 @@ type GetWriteOutcomeRequest struct {
 
 func (x *GetWriteOutcomeRequest) Reset() {
 	*x = GetWriteOutcomeRequest{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[30]
+	mi := &file_kindred_v1_kv_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3178,7 +3295,7 @@ func (x *GetWriteOutcomeRequest) String() string {
 func (*GetWriteOutcomeRequest) ProtoMessage() {}
 
 func (x *GetWriteOutcomeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[30]
+	mi := &file_kindred_v1_kv_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3191,7 +3308,7 @@ func (x *GetWriteOutcomeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWriteOutcomeRequest.ProtoReflect.Descriptor instead.
 func (*GetWriteOutcomeRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{30}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *GetWriteOutcomeRequest) GetKey() *Key {
@@ -3230,7 +3347,7 @@ type GetWriteOutcomeResponse struct {
 
 func (x *GetWriteOutcomeResponse) Reset() {
 	*x = GetWriteOutcomeResponse{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[31]
+	mi := &file_kindred_v1_kv_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3242,7 +3359,7 @@ func (x *GetWriteOutcomeResponse) String() string {
 func (*GetWriteOutcomeResponse) ProtoMessage() {}
 
 func (x *GetWriteOutcomeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[31]
+	mi := &file_kindred_v1_kv_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3255,7 +3372,7 @@ func (x *GetWriteOutcomeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWriteOutcomeResponse.ProtoReflect.Descriptor instead.
 func (*GetWriteOutcomeResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{31}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *GetWriteOutcomeResponse) GetOutcome() GetWriteOutcomeResponse_Outcome {
@@ -3308,7 +3425,7 @@ type ScanRequest struct {
 
 func (x *ScanRequest) Reset() {
 	*x = ScanRequest{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[32]
+	mi := &file_kindred_v1_kv_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3320,7 +3437,7 @@ func (x *ScanRequest) String() string {
 func (*ScanRequest) ProtoMessage() {}
 
 func (x *ScanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[32]
+	mi := &file_kindred_v1_kv_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3333,7 +3450,7 @@ func (x *ScanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanRequest.ProtoReflect.Descriptor instead.
 func (*ScanRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{32}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ScanRequest) GetRange() *KeyRange {
@@ -3406,7 +3523,7 @@ type ScanResponse struct {
 
 func (x *ScanResponse) Reset() {
 	*x = ScanResponse{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[33]
+	mi := &file_kindred_v1_kv_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3418,7 +3535,7 @@ func (x *ScanResponse) String() string {
 func (*ScanResponse) ProtoMessage() {}
 
 func (x *ScanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[33]
+	mi := &file_kindred_v1_kv_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3431,7 +3548,7 @@ func (x *ScanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanResponse.ProtoReflect.Descriptor instead.
 func (*ScanResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{33}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ScanResponse) GetRows() []*ScanRow {
@@ -3475,7 +3592,7 @@ type ScanRow struct {
 
 func (x *ScanRow) Reset() {
 	*x = ScanRow{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[34]
+	mi := &file_kindred_v1_kv_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3487,7 +3604,7 @@ func (x *ScanRow) String() string {
 func (*ScanRow) ProtoMessage() {}
 
 func (x *ScanRow) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[34]
+	mi := &file_kindred_v1_kv_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3500,7 +3617,7 @@ func (x *ScanRow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanRow.ProtoReflect.Descriptor instead.
 func (*ScanRow) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{34}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ScanRow) GetKey() *Key {
@@ -3533,7 +3650,7 @@ type ScanProgress struct {
 
 func (x *ScanProgress) Reset() {
 	*x = ScanProgress{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[35]
+	mi := &file_kindred_v1_kv_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3545,7 +3662,7 @@ func (x *ScanProgress) String() string {
 func (*ScanProgress) ProtoMessage() {}
 
 func (x *ScanProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[35]
+	mi := &file_kindred_v1_kv_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3558,7 +3675,7 @@ func (x *ScanProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanProgress.ProtoReflect.Descriptor instead.
 func (*ScanProgress) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{35}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ScanProgress) GetFraction() float64 {
@@ -3603,7 +3720,7 @@ const file_kindred_v1_kv_proto_rawDesc = "" +
 	"\vSTATE_FOUND\x10\x01\x12\x12\n" +
 	"\x0eSTATE_CONFLICT\x10\x02\x12\x10\n" +
 	"\fSTATE_ABSENT\x10\x03B\v\n" +
-	"\t_revision\"\xd5\x04\n" +
+	"\t_revision\"\x85\x05\n" +
 	"\n" +
 	"PutRequest\x12!\n" +
 	"\x03key\x18\x01 \x01(\v2\x0f.kindred.v1.KeyR\x03key\x12'\n" +
@@ -3621,13 +3738,21 @@ const file_kindred_v1_kv_proto_rawDesc = "" +
 	"\x0ereturn_current\x18\n" +
 	" \x01(\bH\x03R\rreturnCurrent\x88\x01\x01\x12$\n" +
 	"\vkeeps_later\x18\f \x01(\bH\x04R\n" +
-	"keepsLater\x88\x01\x01B\v\n" +
+	"keepsLater\x88\x01\x01\x12 \n" +
+	"\twaiter_id\x18\r \x01(\tH\x05R\bwaiterId\x88\x01\x01B\v\n" +
 	"\tcausalityB\b\n" +
 	"\x06expiryB\f\n" +
 	"\n" +
 	"_conditionB\x11\n" +
 	"\x0f_return_currentB\x0e\n" +
-	"\f_keeps_later\"}\n" +
+	"\f_keeps_laterB\f\n" +
+	"\n" +
+	"_waiter_id\"T\n" +
+	"\x12WaitForLockRequest\x12!\n" +
+	"\x03key\x18\x01 \x01(\v2\x0f.kindred.v1.KeyR\x03key\x12\x1b\n" +
+	"\twaiter_id\x18\x02 \x01(\tR\bwaiterId\"+\n" +
+	"\x13WaitForLockResponse\x12\x14\n" +
+	"\x05ready\x18\x01 \x01(\bR\x05ready\"}\n" +
 	"\tCondition\x12\x18\n" +
 	"\x06absent\x18\x01 \x01(\bH\x00R\x06absent\x12\x1a\n" +
 	"\apresent\x18\x02 \x01(\bH\x00R\apresent\x12\x1c\n" +
@@ -3842,7 +3967,7 @@ const file_kindred_v1_kv_proto_rawDesc = "" +
 	"\fScanProgress\x12\x1a\n" +
 	"\bfraction\x18\x01 \x01(\x01R\bfraction\x12\x12\n" +
 	"\x04rows\x18\x02 \x01(\x04R\x04rows\x12\x14\n" +
-	"\x05bytes\x18\x03 \x01(\x04R\x05bytes2\xd4\x06\n" +
+	"\x05bytes\x18\x03 \x01(\x04R\x05bytes2\xa6\a\n" +
 	"\x0fKeyValueService\x126\n" +
 	"\x03Get\x12\x16.kindred.v1.GetRequest\x1a\x17.kindred.v1.GetResponse\x126\n" +
 	"\x03Put\x12\x16.kindred.v1.PutRequest\x1a\x17.kindred.v1.PutResponse\x12?\n" +
@@ -3856,7 +3981,8 @@ const file_kindred_v1_kv_proto_rawDesc = "" +
 	"\x04Scan\x12\x17.kindred.v1.ScanRequest\x1a\x18.kindred.v1.ScanResponse0\x01\x12Z\n" +
 	"\x0fGetWriteOutcome\x12\".kindred.v1.GetWriteOutcomeRequest\x1a#.kindred.v1.GetWriteOutcomeResponse\x12E\n" +
 	"\bTransact\x12\x1b.kindred.v1.TransactRequest\x1a\x1c.kindred.v1.TransactResponse\x12N\n" +
-	"\vTransactGet\x12\x1e.kindred.v1.TransactGetRequest\x1a\x1f.kindred.v1.TransactGetResponseB\xa5\x01\n" +
+	"\vTransactGet\x12\x1e.kindred.v1.TransactGetRequest\x1a\x1f.kindred.v1.TransactGetResponse\x12P\n" +
+	"\vWaitForLock\x12\x1e.kindred.v1.WaitForLockRequest\x1a\x1f.kindred.v1.WaitForLockResponse0\x01B\xa5\x01\n" +
 	"\x0ecom.kindred.v1B\aKvProtoP\x01ZAgithub.com/kindred-db/kindred/clients/go/gen/kindred/v1;kindredv1\xa2\x02\x03KXX\xaa\x02\n" +
 	"Kindred.V1\xca\x02\n" +
 	"Kindred\\V1\xe2\x02\x16Kindred\\V1\\GPBMetadata\xea\x02\vKindred::V1b\x06proto3"
@@ -3874,7 +4000,7 @@ func file_kindred_v1_kv_proto_rawDescGZIP() []byte {
 }
 
 var file_kindred_v1_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_kindred_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
+var file_kindred_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
 var file_kindred_v1_kv_proto_goTypes = []any{
 	(GetResponse_State)(0),               // 0: kindred.v1.GetResponse.State
 	(GetWriteOutcomeResponse_Outcome)(0), // 1: kindred.v1.GetWriteOutcomeResponse.Outcome
@@ -3882,173 +4008,178 @@ var file_kindred_v1_kv_proto_goTypes = []any{
 	(*GetRequest)(nil),                   // 3: kindred.v1.GetRequest
 	(*GetResponse)(nil),                  // 4: kindred.v1.GetResponse
 	(*PutRequest)(nil),                   // 5: kindred.v1.PutRequest
-	(*Condition)(nil),                    // 6: kindred.v1.Condition
-	(*PutResponse)(nil),                  // 7: kindred.v1.PutResponse
-	(*DeleteRequest)(nil),                // 8: kindred.v1.DeleteRequest
-	(*DeleteResponse)(nil),               // 9: kindred.v1.DeleteResponse
-	(*TouchRequest)(nil),                 // 10: kindred.v1.TouchRequest
-	(*TouchResponse)(nil),                // 11: kindred.v1.TouchResponse
-	(*UpdateRequest)(nil),                // 12: kindred.v1.UpdateRequest
-	(*Change)(nil),                       // 13: kindred.v1.Change
-	(*RunningTotal)(nil),                 // 14: kindred.v1.RunningTotal
-	(*SetChange)(nil),                    // 15: kindred.v1.SetChange
-	(*UpdateResponse)(nil),               // 16: kindred.v1.UpdateResponse
-	(*BatchGetRequest)(nil),              // 17: kindred.v1.BatchGetRequest
-	(*BatchGetResponse)(nil),             // 18: kindred.v1.BatchGetResponse
-	(*Mutation)(nil),                     // 19: kindred.v1.Mutation
-	(*BatchWriteRequest)(nil),            // 20: kindred.v1.BatchWriteRequest
-	(*BatchWriteResponse)(nil),           // 21: kindred.v1.BatchWriteResponse
-	(*TransactRequest)(nil),              // 22: kindred.v1.TransactRequest
-	(*Check)(nil),                        // 23: kindred.v1.Check
-	(*CounterBound)(nil),                 // 24: kindred.v1.CounterBound
-	(*Lease)(nil),                        // 25: kindred.v1.Lease
-	(*TransactResponse)(nil),             // 26: kindred.v1.TransactResponse
-	(*TransactGetRequest)(nil),           // 27: kindred.v1.TransactGetRequest
-	(*TransactGetResponse)(nil),          // 28: kindred.v1.TransactGetResponse
-	(*PipelineRequest)(nil),              // 29: kindred.v1.PipelineRequest
-	(*Operation)(nil),                    // 30: kindred.v1.Operation
-	(*PipelineResponse)(nil),             // 31: kindred.v1.PipelineResponse
-	(*OperationResult)(nil),              // 32: kindred.v1.OperationResult
-	(*GetWriteOutcomeRequest)(nil),       // 33: kindred.v1.GetWriteOutcomeRequest
-	(*GetWriteOutcomeResponse)(nil),      // 34: kindred.v1.GetWriteOutcomeResponse
-	(*ScanRequest)(nil),                  // 35: kindred.v1.ScanRequest
-	(*ScanResponse)(nil),                 // 36: kindred.v1.ScanResponse
-	(*ScanRow)(nil),                      // 37: kindred.v1.ScanRow
-	(*ScanProgress)(nil),                 // 38: kindred.v1.ScanProgress
-	(*Key)(nil),                          // 39: kindred.v1.Key
-	(*ReadOptions)(nil),                  // 40: kindred.v1.ReadOptions
-	(*Version)(nil),                      // 41: kindred.v1.Version
-	(*ReadReport)(nil),                   // 42: kindred.v1.ReadReport
-	(*Value)(nil),                        // 43: kindred.v1.Value
-	(BlindWrite)(0),                      // 44: kindred.v1.BlindWrite
-	(*durationpb.Duration)(nil),          // 45: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),        // 46: google.protobuf.Timestamp
-	(*WriteOptions)(nil),                 // 47: kindred.v1.WriteOptions
-	(*Dot)(nil),                          // 48: kindred.v1.Dot
-	(*WriteReport)(nil),                  // 49: kindred.v1.WriteReport
-	(*MergedValue)(nil),                  // 50: kindred.v1.MergedValue
-	(*ItemStatus)(nil),                   // 51: kindred.v1.ItemStatus
-	(*KeyRange)(nil),                     // 52: kindred.v1.KeyRange
+	(*WaitForLockRequest)(nil),           // 6: kindred.v1.WaitForLockRequest
+	(*WaitForLockResponse)(nil),          // 7: kindred.v1.WaitForLockResponse
+	(*Condition)(nil),                    // 8: kindred.v1.Condition
+	(*PutResponse)(nil),                  // 9: kindred.v1.PutResponse
+	(*DeleteRequest)(nil),                // 10: kindred.v1.DeleteRequest
+	(*DeleteResponse)(nil),               // 11: kindred.v1.DeleteResponse
+	(*TouchRequest)(nil),                 // 12: kindred.v1.TouchRequest
+	(*TouchResponse)(nil),                // 13: kindred.v1.TouchResponse
+	(*UpdateRequest)(nil),                // 14: kindred.v1.UpdateRequest
+	(*Change)(nil),                       // 15: kindred.v1.Change
+	(*RunningTotal)(nil),                 // 16: kindred.v1.RunningTotal
+	(*SetChange)(nil),                    // 17: kindred.v1.SetChange
+	(*UpdateResponse)(nil),               // 18: kindred.v1.UpdateResponse
+	(*BatchGetRequest)(nil),              // 19: kindred.v1.BatchGetRequest
+	(*BatchGetResponse)(nil),             // 20: kindred.v1.BatchGetResponse
+	(*Mutation)(nil),                     // 21: kindred.v1.Mutation
+	(*BatchWriteRequest)(nil),            // 22: kindred.v1.BatchWriteRequest
+	(*BatchWriteResponse)(nil),           // 23: kindred.v1.BatchWriteResponse
+	(*TransactRequest)(nil),              // 24: kindred.v1.TransactRequest
+	(*Check)(nil),                        // 25: kindred.v1.Check
+	(*CounterBound)(nil),                 // 26: kindred.v1.CounterBound
+	(*Lease)(nil),                        // 27: kindred.v1.Lease
+	(*TransactResponse)(nil),             // 28: kindred.v1.TransactResponse
+	(*TransactGetRequest)(nil),           // 29: kindred.v1.TransactGetRequest
+	(*TransactGetResponse)(nil),          // 30: kindred.v1.TransactGetResponse
+	(*PipelineRequest)(nil),              // 31: kindred.v1.PipelineRequest
+	(*Operation)(nil),                    // 32: kindred.v1.Operation
+	(*PipelineResponse)(nil),             // 33: kindred.v1.PipelineResponse
+	(*OperationResult)(nil),              // 34: kindred.v1.OperationResult
+	(*GetWriteOutcomeRequest)(nil),       // 35: kindred.v1.GetWriteOutcomeRequest
+	(*GetWriteOutcomeResponse)(nil),      // 36: kindred.v1.GetWriteOutcomeResponse
+	(*ScanRequest)(nil),                  // 37: kindred.v1.ScanRequest
+	(*ScanResponse)(nil),                 // 38: kindred.v1.ScanResponse
+	(*ScanRow)(nil),                      // 39: kindred.v1.ScanRow
+	(*ScanProgress)(nil),                 // 40: kindred.v1.ScanProgress
+	(*Key)(nil),                          // 41: kindred.v1.Key
+	(*ReadOptions)(nil),                  // 42: kindred.v1.ReadOptions
+	(*Version)(nil),                      // 43: kindred.v1.Version
+	(*ReadReport)(nil),                   // 44: kindred.v1.ReadReport
+	(*Value)(nil),                        // 45: kindred.v1.Value
+	(BlindWrite)(0),                      // 46: kindred.v1.BlindWrite
+	(*durationpb.Duration)(nil),          // 47: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),        // 48: google.protobuf.Timestamp
+	(*WriteOptions)(nil),                 // 49: kindred.v1.WriteOptions
+	(*Dot)(nil),                          // 50: kindred.v1.Dot
+	(*WriteReport)(nil),                  // 51: kindred.v1.WriteReport
+	(*MergedValue)(nil),                  // 52: kindred.v1.MergedValue
+	(*ItemStatus)(nil),                   // 53: kindred.v1.ItemStatus
+	(*KeyRange)(nil),                     // 54: kindred.v1.KeyRange
 }
 var file_kindred_v1_kv_proto_depIdxs = []int32{
-	39,  // 0: kindred.v1.GetRequest.key:type_name -> kindred.v1.Key
-	40,  // 1: kindred.v1.GetRequest.options:type_name -> kindred.v1.ReadOptions
+	41,  // 0: kindred.v1.GetRequest.key:type_name -> kindred.v1.Key
+	42,  // 1: kindred.v1.GetRequest.options:type_name -> kindred.v1.ReadOptions
 	0,   // 2: kindred.v1.GetResponse.state:type_name -> kindred.v1.GetResponse.State
-	41,  // 3: kindred.v1.GetResponse.versions:type_name -> kindred.v1.Version
-	42,  // 4: kindred.v1.GetResponse.report:type_name -> kindred.v1.ReadReport
-	39,  // 5: kindred.v1.PutRequest.key:type_name -> kindred.v1.Key
-	43,  // 6: kindred.v1.PutRequest.value:type_name -> kindred.v1.Value
-	44,  // 7: kindred.v1.PutRequest.blind:type_name -> kindred.v1.BlindWrite
-	6,   // 8: kindred.v1.PutRequest.condition:type_name -> kindred.v1.Condition
-	45,  // 9: kindred.v1.PutRequest.ttl:type_name -> google.protobuf.Duration
-	46,  // 10: kindred.v1.PutRequest.expire_time:type_name -> google.protobuf.Timestamp
-	47,  // 11: kindred.v1.PutRequest.options:type_name -> kindred.v1.WriteOptions
-	48,  // 12: kindred.v1.PutResponse.dot:type_name -> kindred.v1.Dot
-	4,   // 13: kindred.v1.PutResponse.current:type_name -> kindred.v1.GetResponse
-	49,  // 14: kindred.v1.PutResponse.report:type_name -> kindred.v1.WriteReport
-	39,  // 15: kindred.v1.DeleteRequest.key:type_name -> kindred.v1.Key
-	44,  // 16: kindred.v1.DeleteRequest.blind:type_name -> kindred.v1.BlindWrite
-	6,   // 17: kindred.v1.DeleteRequest.condition:type_name -> kindred.v1.Condition
-	47,  // 18: kindred.v1.DeleteRequest.options:type_name -> kindred.v1.WriteOptions
-	4,   // 19: kindred.v1.DeleteResponse.current:type_name -> kindred.v1.GetResponse
-	49,  // 20: kindred.v1.DeleteResponse.report:type_name -> kindred.v1.WriteReport
-	48,  // 21: kindred.v1.DeleteResponse.dot:type_name -> kindred.v1.Dot
-	39,  // 22: kindred.v1.TouchRequest.key:type_name -> kindred.v1.Key
-	45,  // 23: kindred.v1.TouchRequest.ttl:type_name -> google.protobuf.Duration
-	46,  // 24: kindred.v1.TouchRequest.expire_time:type_name -> google.protobuf.Timestamp
-	47,  // 25: kindred.v1.TouchRequest.options:type_name -> kindred.v1.WriteOptions
-	49,  // 26: kindred.v1.TouchResponse.report:type_name -> kindred.v1.WriteReport
-	39,  // 27: kindred.v1.UpdateRequest.key:type_name -> kindred.v1.Key
-	13,  // 28: kindred.v1.UpdateRequest.changes:type_name -> kindred.v1.Change
-	45,  // 29: kindred.v1.UpdateRequest.ttl:type_name -> google.protobuf.Duration
-	47,  // 30: kindred.v1.UpdateRequest.options:type_name -> kindred.v1.WriteOptions
-	43,  // 31: kindred.v1.Change.assign:type_name -> kindred.v1.Value
-	15,  // 32: kindred.v1.Change.set:type_name -> kindred.v1.SetChange
-	15,  // 33: kindred.v1.Change.once_set:type_name -> kindred.v1.SetChange
-	14,  // 34: kindred.v1.Change.running_total:type_name -> kindred.v1.RunningTotal
-	50,  // 35: kindred.v1.UpdateResponse.value:type_name -> kindred.v1.MergedValue
-	49,  // 36: kindred.v1.UpdateResponse.report:type_name -> kindred.v1.WriteReport
-	48,  // 37: kindred.v1.UpdateResponse.dot:type_name -> kindred.v1.Dot
-	39,  // 38: kindred.v1.BatchGetRequest.keys:type_name -> kindred.v1.Key
-	40,  // 39: kindred.v1.BatchGetRequest.options:type_name -> kindred.v1.ReadOptions
-	51,  // 40: kindred.v1.BatchGetResponse.status:type_name -> kindred.v1.ItemStatus
-	4,   // 41: kindred.v1.BatchGetResponse.result:type_name -> kindred.v1.GetResponse
-	5,   // 42: kindred.v1.Mutation.put:type_name -> kindred.v1.PutRequest
-	8,   // 43: kindred.v1.Mutation.delete:type_name -> kindred.v1.DeleteRequest
-	12,  // 44: kindred.v1.Mutation.update:type_name -> kindred.v1.UpdateRequest
-	19,  // 45: kindred.v1.BatchWriteRequest.mutations:type_name -> kindred.v1.Mutation
-	47,  // 46: kindred.v1.BatchWriteRequest.options:type_name -> kindred.v1.WriteOptions
-	51,  // 47: kindred.v1.BatchWriteResponse.status:type_name -> kindred.v1.ItemStatus
-	7,   // 48: kindred.v1.BatchWriteResponse.put:type_name -> kindred.v1.PutResponse
-	9,   // 49: kindred.v1.BatchWriteResponse.delete:type_name -> kindred.v1.DeleteResponse
-	16,  // 50: kindred.v1.BatchWriteResponse.update:type_name -> kindred.v1.UpdateResponse
-	23,  // 51: kindred.v1.TransactRequest.checks:type_name -> kindred.v1.Check
-	19,  // 52: kindred.v1.TransactRequest.mutations:type_name -> kindred.v1.Mutation
-	47,  // 53: kindred.v1.TransactRequest.options:type_name -> kindred.v1.WriteOptions
-	25,  // 54: kindred.v1.TransactRequest.lease:type_name -> kindred.v1.Lease
-	39,  // 55: kindred.v1.Check.key:type_name -> kindred.v1.Key
-	6,   // 56: kindred.v1.Check.condition:type_name -> kindred.v1.Condition
-	24,  // 57: kindred.v1.Check.at_least:type_name -> kindred.v1.CounterBound
-	24,  // 58: kindred.v1.Check.at_most:type_name -> kindred.v1.CounterBound
-	39,  // 59: kindred.v1.Lease.key:type_name -> kindred.v1.Key
-	39,  // 60: kindred.v1.TransactGetRequest.keys:type_name -> kindred.v1.Key
-	4,   // 61: kindred.v1.TransactGetResponse.results:type_name -> kindred.v1.GetResponse
-	30,  // 62: kindred.v1.PipelineRequest.operations:type_name -> kindred.v1.Operation
-	3,   // 63: kindred.v1.Operation.get:type_name -> kindred.v1.GetRequest
-	5,   // 64: kindred.v1.Operation.put:type_name -> kindred.v1.PutRequest
-	8,   // 65: kindred.v1.Operation.delete:type_name -> kindred.v1.DeleteRequest
-	10,  // 66: kindred.v1.Operation.touch:type_name -> kindred.v1.TouchRequest
-	12,  // 67: kindred.v1.Operation.update:type_name -> kindred.v1.UpdateRequest
-	22,  // 68: kindred.v1.Operation.transact:type_name -> kindred.v1.TransactRequest
-	45,  // 69: kindred.v1.Operation.timeout:type_name -> google.protobuf.Duration
-	32,  // 70: kindred.v1.PipelineResponse.results:type_name -> kindred.v1.OperationResult
-	51,  // 71: kindred.v1.OperationResult.status:type_name -> kindred.v1.ItemStatus
-	4,   // 72: kindred.v1.OperationResult.get:type_name -> kindred.v1.GetResponse
-	7,   // 73: kindred.v1.OperationResult.put:type_name -> kindred.v1.PutResponse
-	9,   // 74: kindred.v1.OperationResult.delete:type_name -> kindred.v1.DeleteResponse
-	11,  // 75: kindred.v1.OperationResult.touch:type_name -> kindred.v1.TouchResponse
-	16,  // 76: kindred.v1.OperationResult.update:type_name -> kindred.v1.UpdateResponse
-	26,  // 77: kindred.v1.OperationResult.transact:type_name -> kindred.v1.TransactResponse
-	39,  // 78: kindred.v1.GetWriteOutcomeRequest.key:type_name -> kindred.v1.Key
-	40,  // 79: kindred.v1.GetWriteOutcomeRequest.options:type_name -> kindred.v1.ReadOptions
-	1,   // 80: kindred.v1.GetWriteOutcomeResponse.outcome:type_name -> kindred.v1.GetWriteOutcomeResponse.Outcome
-	48,  // 81: kindred.v1.GetWriteOutcomeResponse.dot:type_name -> kindred.v1.Dot
-	52,  // 82: kindred.v1.ScanRequest.range:type_name -> kindred.v1.KeyRange
-	2,   // 83: kindred.v1.ScanRequest.content:type_name -> kindred.v1.ScanRequest.Content
-	40,  // 84: kindred.v1.ScanRequest.options:type_name -> kindred.v1.ReadOptions
-	37,  // 85: kindred.v1.ScanResponse.rows:type_name -> kindred.v1.ScanRow
-	38,  // 86: kindred.v1.ScanResponse.progress:type_name -> kindred.v1.ScanProgress
-	39,  // 87: kindred.v1.ScanRow.key:type_name -> kindred.v1.Key
-	4,   // 88: kindred.v1.ScanRow.result:type_name -> kindred.v1.GetResponse
-	3,   // 89: kindred.v1.KeyValueService.Get:input_type -> kindred.v1.GetRequest
-	5,   // 90: kindred.v1.KeyValueService.Put:input_type -> kindred.v1.PutRequest
-	8,   // 91: kindred.v1.KeyValueService.Delete:input_type -> kindred.v1.DeleteRequest
-	10,  // 92: kindred.v1.KeyValueService.Touch:input_type -> kindred.v1.TouchRequest
-	12,  // 93: kindred.v1.KeyValueService.Update:input_type -> kindred.v1.UpdateRequest
-	17,  // 94: kindred.v1.KeyValueService.BatchGet:input_type -> kindred.v1.BatchGetRequest
-	20,  // 95: kindred.v1.KeyValueService.BatchWrite:input_type -> kindred.v1.BatchWriteRequest
-	29,  // 96: kindred.v1.KeyValueService.Pipeline:input_type -> kindred.v1.PipelineRequest
-	35,  // 97: kindred.v1.KeyValueService.Scan:input_type -> kindred.v1.ScanRequest
-	33,  // 98: kindred.v1.KeyValueService.GetWriteOutcome:input_type -> kindred.v1.GetWriteOutcomeRequest
-	22,  // 99: kindred.v1.KeyValueService.Transact:input_type -> kindred.v1.TransactRequest
-	27,  // 100: kindred.v1.KeyValueService.TransactGet:input_type -> kindred.v1.TransactGetRequest
-	4,   // 101: kindred.v1.KeyValueService.Get:output_type -> kindred.v1.GetResponse
-	7,   // 102: kindred.v1.KeyValueService.Put:output_type -> kindred.v1.PutResponse
-	9,   // 103: kindred.v1.KeyValueService.Delete:output_type -> kindred.v1.DeleteResponse
-	11,  // 104: kindred.v1.KeyValueService.Touch:output_type -> kindred.v1.TouchResponse
-	16,  // 105: kindred.v1.KeyValueService.Update:output_type -> kindred.v1.UpdateResponse
-	18,  // 106: kindred.v1.KeyValueService.BatchGet:output_type -> kindred.v1.BatchGetResponse
-	21,  // 107: kindred.v1.KeyValueService.BatchWrite:output_type -> kindred.v1.BatchWriteResponse
-	31,  // 108: kindred.v1.KeyValueService.Pipeline:output_type -> kindred.v1.PipelineResponse
-	36,  // 109: kindred.v1.KeyValueService.Scan:output_type -> kindred.v1.ScanResponse
-	34,  // 110: kindred.v1.KeyValueService.GetWriteOutcome:output_type -> kindred.v1.GetWriteOutcomeResponse
-	26,  // 111: kindred.v1.KeyValueService.Transact:output_type -> kindred.v1.TransactResponse
-	28,  // 112: kindred.v1.KeyValueService.TransactGet:output_type -> kindred.v1.TransactGetResponse
-	101, // [101:113] is the sub-list for method output_type
-	89,  // [89:101] is the sub-list for method input_type
-	89,  // [89:89] is the sub-list for extension type_name
-	89,  // [89:89] is the sub-list for extension extendee
-	0,   // [0:89] is the sub-list for field type_name
+	43,  // 3: kindred.v1.GetResponse.versions:type_name -> kindred.v1.Version
+	44,  // 4: kindred.v1.GetResponse.report:type_name -> kindred.v1.ReadReport
+	41,  // 5: kindred.v1.PutRequest.key:type_name -> kindred.v1.Key
+	45,  // 6: kindred.v1.PutRequest.value:type_name -> kindred.v1.Value
+	46,  // 7: kindred.v1.PutRequest.blind:type_name -> kindred.v1.BlindWrite
+	8,   // 8: kindred.v1.PutRequest.condition:type_name -> kindred.v1.Condition
+	47,  // 9: kindred.v1.PutRequest.ttl:type_name -> google.protobuf.Duration
+	48,  // 10: kindred.v1.PutRequest.expire_time:type_name -> google.protobuf.Timestamp
+	49,  // 11: kindred.v1.PutRequest.options:type_name -> kindred.v1.WriteOptions
+	41,  // 12: kindred.v1.WaitForLockRequest.key:type_name -> kindred.v1.Key
+	50,  // 13: kindred.v1.PutResponse.dot:type_name -> kindred.v1.Dot
+	4,   // 14: kindred.v1.PutResponse.current:type_name -> kindred.v1.GetResponse
+	51,  // 15: kindred.v1.PutResponse.report:type_name -> kindred.v1.WriteReport
+	41,  // 16: kindred.v1.DeleteRequest.key:type_name -> kindred.v1.Key
+	46,  // 17: kindred.v1.DeleteRequest.blind:type_name -> kindred.v1.BlindWrite
+	8,   // 18: kindred.v1.DeleteRequest.condition:type_name -> kindred.v1.Condition
+	49,  // 19: kindred.v1.DeleteRequest.options:type_name -> kindred.v1.WriteOptions
+	4,   // 20: kindred.v1.DeleteResponse.current:type_name -> kindred.v1.GetResponse
+	51,  // 21: kindred.v1.DeleteResponse.report:type_name -> kindred.v1.WriteReport
+	50,  // 22: kindred.v1.DeleteResponse.dot:type_name -> kindred.v1.Dot
+	41,  // 23: kindred.v1.TouchRequest.key:type_name -> kindred.v1.Key
+	47,  // 24: kindred.v1.TouchRequest.ttl:type_name -> google.protobuf.Duration
+	48,  // 25: kindred.v1.TouchRequest.expire_time:type_name -> google.protobuf.Timestamp
+	49,  // 26: kindred.v1.TouchRequest.options:type_name -> kindred.v1.WriteOptions
+	51,  // 27: kindred.v1.TouchResponse.report:type_name -> kindred.v1.WriteReport
+	41,  // 28: kindred.v1.UpdateRequest.key:type_name -> kindred.v1.Key
+	15,  // 29: kindred.v1.UpdateRequest.changes:type_name -> kindred.v1.Change
+	47,  // 30: kindred.v1.UpdateRequest.ttl:type_name -> google.protobuf.Duration
+	49,  // 31: kindred.v1.UpdateRequest.options:type_name -> kindred.v1.WriteOptions
+	45,  // 32: kindred.v1.Change.assign:type_name -> kindred.v1.Value
+	17,  // 33: kindred.v1.Change.set:type_name -> kindred.v1.SetChange
+	17,  // 34: kindred.v1.Change.once_set:type_name -> kindred.v1.SetChange
+	16,  // 35: kindred.v1.Change.running_total:type_name -> kindred.v1.RunningTotal
+	52,  // 36: kindred.v1.UpdateResponse.value:type_name -> kindred.v1.MergedValue
+	51,  // 37: kindred.v1.UpdateResponse.report:type_name -> kindred.v1.WriteReport
+	50,  // 38: kindred.v1.UpdateResponse.dot:type_name -> kindred.v1.Dot
+	41,  // 39: kindred.v1.BatchGetRequest.keys:type_name -> kindred.v1.Key
+	42,  // 40: kindred.v1.BatchGetRequest.options:type_name -> kindred.v1.ReadOptions
+	53,  // 41: kindred.v1.BatchGetResponse.status:type_name -> kindred.v1.ItemStatus
+	4,   // 42: kindred.v1.BatchGetResponse.result:type_name -> kindred.v1.GetResponse
+	5,   // 43: kindred.v1.Mutation.put:type_name -> kindred.v1.PutRequest
+	10,  // 44: kindred.v1.Mutation.delete:type_name -> kindred.v1.DeleteRequest
+	14,  // 45: kindred.v1.Mutation.update:type_name -> kindred.v1.UpdateRequest
+	21,  // 46: kindred.v1.BatchWriteRequest.mutations:type_name -> kindred.v1.Mutation
+	49,  // 47: kindred.v1.BatchWriteRequest.options:type_name -> kindred.v1.WriteOptions
+	53,  // 48: kindred.v1.BatchWriteResponse.status:type_name -> kindred.v1.ItemStatus
+	9,   // 49: kindred.v1.BatchWriteResponse.put:type_name -> kindred.v1.PutResponse
+	11,  // 50: kindred.v1.BatchWriteResponse.delete:type_name -> kindred.v1.DeleteResponse
+	18,  // 51: kindred.v1.BatchWriteResponse.update:type_name -> kindred.v1.UpdateResponse
+	25,  // 52: kindred.v1.TransactRequest.checks:type_name -> kindred.v1.Check
+	21,  // 53: kindred.v1.TransactRequest.mutations:type_name -> kindred.v1.Mutation
+	49,  // 54: kindred.v1.TransactRequest.options:type_name -> kindred.v1.WriteOptions
+	27,  // 55: kindred.v1.TransactRequest.lease:type_name -> kindred.v1.Lease
+	41,  // 56: kindred.v1.Check.key:type_name -> kindred.v1.Key
+	8,   // 57: kindred.v1.Check.condition:type_name -> kindred.v1.Condition
+	26,  // 58: kindred.v1.Check.at_least:type_name -> kindred.v1.CounterBound
+	26,  // 59: kindred.v1.Check.at_most:type_name -> kindred.v1.CounterBound
+	41,  // 60: kindred.v1.Lease.key:type_name -> kindred.v1.Key
+	41,  // 61: kindred.v1.TransactGetRequest.keys:type_name -> kindred.v1.Key
+	4,   // 62: kindred.v1.TransactGetResponse.results:type_name -> kindred.v1.GetResponse
+	32,  // 63: kindred.v1.PipelineRequest.operations:type_name -> kindred.v1.Operation
+	3,   // 64: kindred.v1.Operation.get:type_name -> kindred.v1.GetRequest
+	5,   // 65: kindred.v1.Operation.put:type_name -> kindred.v1.PutRequest
+	10,  // 66: kindred.v1.Operation.delete:type_name -> kindred.v1.DeleteRequest
+	12,  // 67: kindred.v1.Operation.touch:type_name -> kindred.v1.TouchRequest
+	14,  // 68: kindred.v1.Operation.update:type_name -> kindred.v1.UpdateRequest
+	24,  // 69: kindred.v1.Operation.transact:type_name -> kindred.v1.TransactRequest
+	47,  // 70: kindred.v1.Operation.timeout:type_name -> google.protobuf.Duration
+	34,  // 71: kindred.v1.PipelineResponse.results:type_name -> kindred.v1.OperationResult
+	53,  // 72: kindred.v1.OperationResult.status:type_name -> kindred.v1.ItemStatus
+	4,   // 73: kindred.v1.OperationResult.get:type_name -> kindred.v1.GetResponse
+	9,   // 74: kindred.v1.OperationResult.put:type_name -> kindred.v1.PutResponse
+	11,  // 75: kindred.v1.OperationResult.delete:type_name -> kindred.v1.DeleteResponse
+	13,  // 76: kindred.v1.OperationResult.touch:type_name -> kindred.v1.TouchResponse
+	18,  // 77: kindred.v1.OperationResult.update:type_name -> kindred.v1.UpdateResponse
+	28,  // 78: kindred.v1.OperationResult.transact:type_name -> kindred.v1.TransactResponse
+	41,  // 79: kindred.v1.GetWriteOutcomeRequest.key:type_name -> kindred.v1.Key
+	42,  // 80: kindred.v1.GetWriteOutcomeRequest.options:type_name -> kindred.v1.ReadOptions
+	1,   // 81: kindred.v1.GetWriteOutcomeResponse.outcome:type_name -> kindred.v1.GetWriteOutcomeResponse.Outcome
+	50,  // 82: kindred.v1.GetWriteOutcomeResponse.dot:type_name -> kindred.v1.Dot
+	54,  // 83: kindred.v1.ScanRequest.range:type_name -> kindred.v1.KeyRange
+	2,   // 84: kindred.v1.ScanRequest.content:type_name -> kindred.v1.ScanRequest.Content
+	42,  // 85: kindred.v1.ScanRequest.options:type_name -> kindred.v1.ReadOptions
+	39,  // 86: kindred.v1.ScanResponse.rows:type_name -> kindred.v1.ScanRow
+	40,  // 87: kindred.v1.ScanResponse.progress:type_name -> kindred.v1.ScanProgress
+	41,  // 88: kindred.v1.ScanRow.key:type_name -> kindred.v1.Key
+	4,   // 89: kindred.v1.ScanRow.result:type_name -> kindred.v1.GetResponse
+	3,   // 90: kindred.v1.KeyValueService.Get:input_type -> kindred.v1.GetRequest
+	5,   // 91: kindred.v1.KeyValueService.Put:input_type -> kindred.v1.PutRequest
+	10,  // 92: kindred.v1.KeyValueService.Delete:input_type -> kindred.v1.DeleteRequest
+	12,  // 93: kindred.v1.KeyValueService.Touch:input_type -> kindred.v1.TouchRequest
+	14,  // 94: kindred.v1.KeyValueService.Update:input_type -> kindred.v1.UpdateRequest
+	19,  // 95: kindred.v1.KeyValueService.BatchGet:input_type -> kindred.v1.BatchGetRequest
+	22,  // 96: kindred.v1.KeyValueService.BatchWrite:input_type -> kindred.v1.BatchWriteRequest
+	31,  // 97: kindred.v1.KeyValueService.Pipeline:input_type -> kindred.v1.PipelineRequest
+	37,  // 98: kindred.v1.KeyValueService.Scan:input_type -> kindred.v1.ScanRequest
+	35,  // 99: kindred.v1.KeyValueService.GetWriteOutcome:input_type -> kindred.v1.GetWriteOutcomeRequest
+	24,  // 100: kindred.v1.KeyValueService.Transact:input_type -> kindred.v1.TransactRequest
+	29,  // 101: kindred.v1.KeyValueService.TransactGet:input_type -> kindred.v1.TransactGetRequest
+	6,   // 102: kindred.v1.KeyValueService.WaitForLock:input_type -> kindred.v1.WaitForLockRequest
+	4,   // 103: kindred.v1.KeyValueService.Get:output_type -> kindred.v1.GetResponse
+	9,   // 104: kindred.v1.KeyValueService.Put:output_type -> kindred.v1.PutResponse
+	11,  // 105: kindred.v1.KeyValueService.Delete:output_type -> kindred.v1.DeleteResponse
+	13,  // 106: kindred.v1.KeyValueService.Touch:output_type -> kindred.v1.TouchResponse
+	18,  // 107: kindred.v1.KeyValueService.Update:output_type -> kindred.v1.UpdateResponse
+	20,  // 108: kindred.v1.KeyValueService.BatchGet:output_type -> kindred.v1.BatchGetResponse
+	23,  // 109: kindred.v1.KeyValueService.BatchWrite:output_type -> kindred.v1.BatchWriteResponse
+	33,  // 110: kindred.v1.KeyValueService.Pipeline:output_type -> kindred.v1.PipelineResponse
+	38,  // 111: kindred.v1.KeyValueService.Scan:output_type -> kindred.v1.ScanResponse
+	36,  // 112: kindred.v1.KeyValueService.GetWriteOutcome:output_type -> kindred.v1.GetWriteOutcomeResponse
+	28,  // 113: kindred.v1.KeyValueService.Transact:output_type -> kindred.v1.TransactResponse
+	30,  // 114: kindred.v1.KeyValueService.TransactGet:output_type -> kindred.v1.TransactGetResponse
+	7,   // 115: kindred.v1.KeyValueService.WaitForLock:output_type -> kindred.v1.WaitForLockResponse
+	103, // [103:116] is the sub-list for method output_type
+	90,  // [90:103] is the sub-list for method input_type
+	90,  // [90:90] is the sub-list for extension type_name
+	90,  // [90:90] is the sub-list for extension extendee
+	0,   // [0:90] is the sub-list for field type_name
 }
 
 func init() { file_kindred_v1_kv_proto_init() }
@@ -4066,24 +4197,24 @@ func file_kindred_v1_kv_proto_init() {
 		(*PutRequest_KeepExpiry)(nil),
 		(*PutRequest_Never)(nil),
 	}
-	file_kindred_v1_kv_proto_msgTypes[3].OneofWrappers = []any{
+	file_kindred_v1_kv_proto_msgTypes[5].OneofWrappers = []any{
 		(*Condition_Absent)(nil),
 		(*Condition_Present)(nil),
 		(*Condition_Revision)(nil),
 		(*Condition_Data)(nil),
 	}
-	file_kindred_v1_kv_proto_msgTypes[4].OneofWrappers = []any{}
-	file_kindred_v1_kv_proto_msgTypes[5].OneofWrappers = []any{
+	file_kindred_v1_kv_proto_msgTypes[6].OneofWrappers = []any{}
+	file_kindred_v1_kv_proto_msgTypes[7].OneofWrappers = []any{
 		(*DeleteRequest_Context)(nil),
 		(*DeleteRequest_Blind)(nil),
 	}
-	file_kindred_v1_kv_proto_msgTypes[6].OneofWrappers = []any{}
-	file_kindred_v1_kv_proto_msgTypes[7].OneofWrappers = []any{
+	file_kindred_v1_kv_proto_msgTypes[8].OneofWrappers = []any{}
+	file_kindred_v1_kv_proto_msgTypes[9].OneofWrappers = []any{
 		(*TouchRequest_Ttl)(nil),
 		(*TouchRequest_ExpireTime)(nil),
 		(*TouchRequest_Never)(nil),
 	}
-	file_kindred_v1_kv_proto_msgTypes[10].OneofWrappers = []any{
+	file_kindred_v1_kv_proto_msgTypes[12].OneofWrappers = []any{
 		(*Change_Count)(nil),
 		(*Change_CountUp)(nil),
 		(*Change_AtLeast)(nil),
@@ -4095,24 +4226,24 @@ func file_kindred_v1_kv_proto_init() {
 		(*Change_Remove)(nil),
 		(*Change_RunningTotal)(nil),
 	}
-	file_kindred_v1_kv_proto_msgTypes[13].OneofWrappers = []any{}
-	file_kindred_v1_kv_proto_msgTypes[16].OneofWrappers = []any{
+	file_kindred_v1_kv_proto_msgTypes[15].OneofWrappers = []any{}
+	file_kindred_v1_kv_proto_msgTypes[18].OneofWrappers = []any{
 		(*Mutation_Put)(nil),
 		(*Mutation_Delete)(nil),
 		(*Mutation_Update)(nil),
 	}
-	file_kindred_v1_kv_proto_msgTypes[18].OneofWrappers = []any{
+	file_kindred_v1_kv_proto_msgTypes[20].OneofWrappers = []any{
 		(*BatchWriteResponse_Put)(nil),
 		(*BatchWriteResponse_Delete)(nil),
 		(*BatchWriteResponse_Update)(nil),
 	}
-	file_kindred_v1_kv_proto_msgTypes[20].OneofWrappers = []any{
+	file_kindred_v1_kv_proto_msgTypes[22].OneofWrappers = []any{
 		(*Check_Condition)(nil),
 		(*Check_AtLeast)(nil),
 		(*Check_AtMost)(nil),
 	}
-	file_kindred_v1_kv_proto_msgTypes[23].OneofWrappers = []any{}
-	file_kindred_v1_kv_proto_msgTypes[27].OneofWrappers = []any{
+	file_kindred_v1_kv_proto_msgTypes[25].OneofWrappers = []any{}
+	file_kindred_v1_kv_proto_msgTypes[29].OneofWrappers = []any{
 		(*Operation_Get)(nil),
 		(*Operation_Put)(nil),
 		(*Operation_Delete)(nil),
@@ -4120,7 +4251,7 @@ func file_kindred_v1_kv_proto_init() {
 		(*Operation_Update)(nil),
 		(*Operation_Transact)(nil),
 	}
-	file_kindred_v1_kv_proto_msgTypes[29].OneofWrappers = []any{
+	file_kindred_v1_kv_proto_msgTypes[31].OneofWrappers = []any{
 		(*OperationResult_Get)(nil),
 		(*OperationResult_Put)(nil),
 		(*OperationResult_Delete)(nil),
@@ -4128,14 +4259,14 @@ func file_kindred_v1_kv_proto_init() {
 		(*OperationResult_Update)(nil),
 		(*OperationResult_Transact)(nil),
 	}
-	file_kindred_v1_kv_proto_msgTypes[32].OneofWrappers = []any{}
+	file_kindred_v1_kv_proto_msgTypes[34].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kindred_v1_kv_proto_rawDesc), len(file_kindred_v1_kv_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   36,
+			NumMessages:   38,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -33,6 +33,7 @@ const (
 	KeyValueService_GetWriteOutcome_FullMethodName = "/kindred.v1.KeyValueService/GetWriteOutcome"
 	KeyValueService_Transact_FullMethodName        = "/kindred.v1.KeyValueService/Transact"
 	KeyValueService_TransactGet_FullMethodName     = "/kindred.v1.KeyValueService/TransactGet"
+	KeyValueService_WaitForLock_FullMethodName     = "/kindred.v1.KeyValueService/WaitForLock"
 )
 
 // KeyValueServiceClient is the client API for KeyValueService service.
@@ -81,6 +82,10 @@ type KeyValueServiceClient interface {
 	Transact(ctx context.Context, in *TransactRequest, opts ...grpc.CallOption) (*TransactResponse, error)
 	// Reads several keys of one linearizable bucket as they were at a single instant.
 	TransactGet(ctx context.Context, in *TransactGetRequest, opts ...grpc.CallOption) (*TransactGetResponse, error)
+	// Waits until a put with `PutRequest.waiter_id` is worth repeating. The call doesn't acquire the lock, and doesn't
+	// count toward a quota. Cancel it to leave the queue. If it fails, repeat the put within a second to keep your place.
+	// Releases before 0.7.0 don't have this method.
+	WaitForLock(ctx context.Context, in *WaitForLockRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WaitForLockResponse], error)
 }
 
 type keyValueServiceClient struct {
@@ -241,6 +246,25 @@ func (c *keyValueServiceClient) TransactGet(ctx context.Context, in *TransactGet
 	return out, nil
 }
 
+func (c *keyValueServiceClient) WaitForLock(ctx context.Context, in *WaitForLockRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WaitForLockResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &KeyValueService_ServiceDesc.Streams[4], KeyValueService_WaitForLock_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[WaitForLockRequest, WaitForLockResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type KeyValueService_WaitForLockClient = grpc.ServerStreamingClient[WaitForLockResponse]
+
 // KeyValueServiceServer is the server API for KeyValueService service.
 // All implementations must embed UnimplementedKeyValueServiceServer
 // for forward compatibility.
@@ -287,6 +311,10 @@ type KeyValueServiceServer interface {
 	Transact(context.Context, *TransactRequest) (*TransactResponse, error)
 	// Reads several keys of one linearizable bucket as they were at a single instant.
 	TransactGet(context.Context, *TransactGetRequest) (*TransactGetResponse, error)
+	// Waits until a put with `PutRequest.waiter_id` is worth repeating. The call doesn't acquire the lock, and doesn't
+	// count toward a quota. Cancel it to leave the queue. If it fails, repeat the put within a second to keep your place.
+	// Releases before 0.7.0 don't have this method.
+	WaitForLock(*WaitForLockRequest, grpc.ServerStreamingServer[WaitForLockResponse]) error
 	mustEmbedUnimplementedKeyValueServiceServer()
 }
 
@@ -332,6 +360,9 @@ func (UnimplementedKeyValueServiceServer) Transact(context.Context, *TransactReq
 }
 func (UnimplementedKeyValueServiceServer) TransactGet(context.Context, *TransactGetRequest) (*TransactGetResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method TransactGet not implemented")
+}
+func (UnimplementedKeyValueServiceServer) WaitForLock(*WaitForLockRequest, grpc.ServerStreamingServer[WaitForLockResponse]) error {
+	return status.Error(codes.Unimplemented, "method WaitForLock not implemented")
 }
 func (UnimplementedKeyValueServiceServer) mustEmbedUnimplementedKeyValueServiceServer() {}
 func (UnimplementedKeyValueServiceServer) testEmbeddedByValue()                         {}
@@ -538,6 +569,17 @@ func _KeyValueService_TransactGet_Handler(srv interface{}, ctx context.Context, 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _KeyValueService_WaitForLock_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(WaitForLockRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(KeyValueServiceServer).WaitForLock(m, &grpc.GenericServerStream[WaitForLockRequest, WaitForLockResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type KeyValueService_WaitForLockServer = grpc.ServerStreamingServer[WaitForLockResponse]
+
 // KeyValueService_ServiceDesc is the grpc.ServiceDesc for KeyValueService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -598,6 +640,11 @@ var KeyValueService_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Scan",
 			Handler:       _KeyValueService_Scan_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "WaitForLock",
+			Handler:       _KeyValueService_WaitForLock_Handler,
 			ServerStreams: true,
 		},
 	},

@@ -160,6 +160,7 @@ class PutRequest(_message.Message):
     OPTIONS_FIELD_NUMBER: _builtins.int
     RETURN_CURRENT_FIELD_NUMBER: _builtins.int
     KEEPS_LATER_FIELD_NUMBER: _builtins.int
+    WAITER_ID_FIELD_NUMBER: _builtins.int
     context: _builtins.bytes
     """A context from an earlier response for this key, at most 64 KiB. The write replaces exactly the versions that the
     context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
@@ -188,6 +189,15 @@ class PutRequest(_message.Message):
 
     Releases before 0.5.0 ignore this field, so check `Node.version` first. Later releases fail the call with
     `FAILED_PRECONDITION` (`NOT_READY`) until they know that no member runs such a release.
+    """
+    waiter_id: _builtins.str
+    """A random ID of up to 64 characters that gives this put a place in the queue of a lock. It applies only to a put
+    with the condition `absent` and a `ttl`, outside of a transaction. While other waiters are ahead, the put is not
+    applied even if the key is absent, and the response may have the revision 0 and no `current`. Call `WaitForLock`,
+    and then repeat the put with the same waiter ID and a new request ID.
+
+    Set an empty ID if you won't wait. Default: unset, in which case all such puts share one place in the queue.
+    In both cases, the queue can delay the put by up to 250 ms, but never rejects it.
     """
     @_builtins.property
     def key(self) -> _types_pb2.Key:
@@ -235,10 +245,11 @@ class PutRequest(_message.Message):
         options: _types_pb2.WriteOptions | None = ...,
         return_current: _builtins.bool | None = ...,
         keeps_later: _builtins.bool | None = ...,
+        waiter_id: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_condition", b"_condition", "_keeps_later", b"_keeps_later", "_return_current", b"_return_current", "blind", b"blind", "causality", b"causality", "condition", b"condition", "context", b"context", "expire_time", b"expire_time", "expiry", b"expiry", "keep_expiry", b"keep_expiry", "keeps_later", b"keeps_later", "key", b"key", "never", b"never", "options", b"options", "return_current", b"return_current", "ttl", b"ttl", "value", b"value"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_condition", b"_condition", "_keeps_later", b"_keeps_later", "_return_current", b"_return_current", "_waiter_id", b"_waiter_id", "blind", b"blind", "causality", b"causality", "condition", b"condition", "context", b"context", "expire_time", b"expire_time", "expiry", b"expiry", "keep_expiry", b"keep_expiry", "keeps_later", b"keeps_later", "key", b"key", "never", b"never", "options", b"options", "return_current", b"return_current", "ttl", b"ttl", "value", b"value", "waiter_id", b"waiter_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_condition", b"_condition", "_keeps_later", b"_keeps_later", "_return_current", b"_return_current", "blind", b"blind", "causality", b"causality", "condition", b"condition", "context", b"context", "expire_time", b"expire_time", "expiry", b"expiry", "keep_expiry", b"keep_expiry", "keeps_later", b"keeps_later", "key", b"key", "never", b"never", "options", b"options", "return_current", b"return_current", "ttl", b"ttl", "value", b"value"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_condition", b"_condition", "_keeps_later", b"_keeps_later", "_return_current", b"_return_current", "_waiter_id", b"_waiter_id", "blind", b"blind", "causality", b"causality", "condition", b"condition", "context", b"context", "expire_time", b"expire_time", "expiry", b"expiry", "keep_expiry", b"keep_expiry", "keeps_later", b"keeps_later", "key", b"key", "never", b"never", "options", b"options", "return_current", b"return_current", "ttl", b"ttl", "value", b"value", "waiter_id", b"waiter_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__condition: _TypeAlias = _typing.Literal["condition"]  # noqa: Y015
     _WhichOneofArgType__condition: _TypeAlias = _typing.Literal["_condition", b"_condition"]  # noqa: Y015
@@ -246,6 +257,8 @@ class PutRequest(_message.Message):
     _WhichOneofArgType__keeps_later: _TypeAlias = _typing.Literal["_keeps_later", b"_keeps_later"]  # noqa: Y015
     _WhichOneofReturnType__return_current: _TypeAlias = _typing.Literal["return_current"]  # noqa: Y015
     _WhichOneofArgType__return_current: _TypeAlias = _typing.Literal["_return_current", b"_return_current"]  # noqa: Y015
+    _WhichOneofReturnType__waiter_id: _TypeAlias = _typing.Literal["waiter_id"]  # noqa: Y015
+    _WhichOneofArgType__waiter_id: _TypeAlias = _typing.Literal["_waiter_id", b"_waiter_id"]  # noqa: Y015
     _WhichOneofReturnType_causality: _TypeAlias = _typing.Literal["context", "blind"]  # noqa: Y015
     _WhichOneofArgType_causality: _TypeAlias = _typing.Literal["causality", b"causality"]  # noqa: Y015
     _WhichOneofReturnType_expiry: _TypeAlias = _typing.Literal["ttl", "expire_time", "keep_expiry", "never"]  # noqa: Y015
@@ -257,11 +270,65 @@ class PutRequest(_message.Message):
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__return_current) -> _WhichOneofReturnType__return_current | None: ...
     @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__waiter_id) -> _WhichOneofReturnType__waiter_id | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType_causality) -> _WhichOneofReturnType_causality | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType_expiry) -> _WhichOneofReturnType_expiry | None: ...
 
 Global___PutRequest: _TypeAlias = PutRequest  # noqa: Y015
+
+@_typing.final
+class WaitForLockRequest(_message.Message):
+    """A request to wait in the queue of a lock."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KEY_FIELD_NUMBER: _builtins.int
+    WAITER_ID_FIELD_NUMBER: _builtins.int
+    waiter_id: _builtins.str
+    """The `PutRequest.waiter_id` of the put that was not applied. Required."""
+    @_builtins.property
+    def key(self) -> _types_pb2.Key:
+        """The key of the lock, in a linearizable bucket. Required. You need the permission to write it."""
+
+    def __init__(
+        self,
+        *,
+        key: _types_pb2.Key | None = ...,
+        waiter_id: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["key", b"key"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "waiter_id", b"waiter_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___WaitForLockRequest: _TypeAlias = WaitForLockRequest  # noqa: Y015
+
+@_typing.final
+class WaitForLockResponse(_message.Message):
+    """The end of a wait, or a heartbeat."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    READY_FIELD_NUMBER: _builtins.int
+    ready: _builtins.bool
+    """True in the last message. Repeat the put within 2 seconds to keep your place, and wait again if it is not applied.
+    False in a heartbeat, which the server sends every 5 seconds.
+    """
+    def __init__(
+        self,
+        *,
+        ready: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ready", b"ready"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___WaitForLockResponse: _TypeAlias = WaitForLockResponse  # noqa: Y015
 
 @_typing.final
 class Condition(_message.Message):

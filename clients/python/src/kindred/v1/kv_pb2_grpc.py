@@ -99,6 +99,11 @@ class KeyValueServiceStub(object):
                 request_serializer=kindred_dot_v1_dot_kv__pb2.TransactGetRequest.SerializeToString,
                 response_deserializer=kindred_dot_v1_dot_kv__pb2.TransactGetResponse.FromString,
                 _registered_method=True)
+        self.WaitForLock = channel.unary_stream(
+                '/kindred.v1.KeyValueService/WaitForLock',
+                request_serializer=kindred_dot_v1_dot_kv__pb2.WaitForLockRequest.SerializeToString,
+                response_deserializer=kindred_dot_v1_dot_kv__pb2.WaitForLockResponse.FromString,
+                _registered_method=True)
 
 
 class KeyValueServiceServicer(object):
@@ -205,6 +210,15 @@ class KeyValueServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def WaitForLock(self, request, context):
+        """Waits until a put with `PutRequest.waiter_id` is worth repeating. The call doesn't acquire the lock, and doesn't
+        count toward a quota. Cancel it to leave the queue. If it fails, repeat the put within a second to keep your place.
+        Releases before 0.7.0 don't have this method.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_KeyValueServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -267,6 +281,11 @@ def add_KeyValueServiceServicer_to_server(servicer, server):
                     servicer.TransactGet,
                     request_deserializer=kindred_dot_v1_dot_kv__pb2.TransactGetRequest.FromString,
                     response_serializer=kindred_dot_v1_dot_kv__pb2.TransactGetResponse.SerializeToString,
+            ),
+            'WaitForLock': grpc.unary_stream_rpc_method_handler(
+                    servicer.WaitForLock,
+                    request_deserializer=kindred_dot_v1_dot_kv__pb2.WaitForLockRequest.FromString,
+                    response_serializer=kindred_dot_v1_dot_kv__pb2.WaitForLockResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -598,6 +617,33 @@ class KeyValueService(object):
             '/kindred.v1.KeyValueService/TransactGet',
             kindred_dot_v1_dot_kv__pb2.TransactGetRequest.SerializeToString,
             kindred_dot_v1_dot_kv__pb2.TransactGetResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def WaitForLock(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/kindred.v1.KeyValueService/WaitForLock',
+            kindred_dot_v1_dot_kv__pb2.WaitForLockRequest.SerializeToString,
+            kindred_dot_v1_dot_kv__pb2.WaitForLockResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -82,6 +82,11 @@ class KeyValueServiceStub:
     """
     TransactGet: _grpc.UnaryUnaryMultiCallable[_kv_pb2.TransactGetRequest, _kv_pb2.TransactGetResponse]
     """Reads several keys of one linearizable bucket as they were at a single instant."""
+    WaitForLock: _grpc.UnaryStreamMultiCallable[_kv_pb2.WaitForLockRequest, _kv_pb2.WaitForLockResponse]
+    """Waits until a put with `PutRequest.waiter_id` is worth repeating. The call doesn't acquire the lock, and doesn't
+    count toward a quota. Cancel it to leave the queue. If it fails, repeat the put within a second to keep your place.
+    Releases before 0.7.0 don't have this method.
+    """
 
 @_typing.type_check_only
 class KeyValueServiceAsyncStub(KeyValueServiceStub):
@@ -137,6 +142,11 @@ class KeyValueServiceAsyncStub(KeyValueServiceStub):
     """
     TransactGet: _aio.UnaryUnaryMultiCallable[_kv_pb2.TransactGetRequest, _kv_pb2.TransactGetResponse]  # type: ignore[assignment]
     """Reads several keys of one linearizable bucket as they were at a single instant."""
+    WaitForLock: _aio.UnaryStreamMultiCallable[_kv_pb2.WaitForLockRequest, _kv_pb2.WaitForLockResponse]  # type: ignore[assignment]
+    """Waits until a put with `PutRequest.waiter_id` is worth repeating. The call doesn't acquire the lock, and doesn't
+    count toward a quota. Cancel it to leave the queue. If it fails, repeat the put within a second to keep your place.
+    Releases before 0.7.0 don't have this method.
+    """
 
 class KeyValueServiceServicer:
     """Reads and writes keys. Any node can serve any request, so a client needs only one address.
@@ -249,5 +259,15 @@ class KeyValueServiceServicer:
         context: _ServicerContext,
     ) -> _typing.Union[_kv_pb2.TransactGetResponse, _abc.Awaitable[_kv_pb2.TransactGetResponse]]:
         """Reads several keys of one linearizable bucket as they were at a single instant."""
+
+    def WaitForLock(
+        self,
+        request: _kv_pb2.WaitForLockRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_kv_pb2.WaitForLockResponse], _abc.AsyncIterator[_kv_pb2.WaitForLockResponse]]:
+        """Waits until a put with `PutRequest.waiter_id` is worth repeating. The call doesn't acquire the lock, and doesn't
+        count toward a quota. Cancel it to leave the queue. If it fails, repeat the put within a second to keep your place.
+        Releases before 0.7.0 don't have this method.
+        """
 
 def add_KeyValueServiceServicer_to_server(servicer: KeyValueServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

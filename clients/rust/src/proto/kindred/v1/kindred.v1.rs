@@ -1845,6 +1845,15 @@ pub struct PutRequest {
     /// `FAILED_PRECONDITION` (`NOT_READY`) until they know that no member runs such a release.
     #[prost(bool, optional, tag="12")]
     pub keeps_later: ::core::option::Option<bool>,
+    /// A random ID of up to 64 characters that gives this put a place in the queue of a lock. It applies only to a put
+    /// with the condition `absent` and a `ttl`, outside of a transaction. While other waiters are ahead, the put is not
+    /// applied even if the key is absent, and the response may have the revision 0 and no `current`. Call `WaitForLock`,
+    /// and then repeat the put with the same waiter ID and a new request ID.
+    ///
+    /// Set an empty ID if you won't wait. Default: unset, in which case all such puts share one place in the queue.
+    /// In both cases, the queue can delay the put by up to 250 ms, but never rejects it.
+    #[prost(string, optional, tag="13")]
+    pub waiter_id: ::core::option::Option<::prost::alloc::string::String>,
     /// Which versions the write replaces. Default: a blind write in the bucket's default mode.
     #[prost(oneof="put_request::Causality", tags="3, 4")]
     pub causality: ::core::option::Option<put_request::Causality>,
@@ -1888,6 +1897,24 @@ pub mod put_request {
         #[prost(bool, tag="11")]
         Never(bool),
     }
+}
+/// A request to wait in the queue of a lock.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WaitForLockRequest {
+    /// The key of the lock, in a linearizable bucket. Required. You need the permission to write it.
+    #[prost(message, optional, tag="1")]
+    pub key: ::core::option::Option<Key>,
+    /// The `PutRequest.waiter_id` of the put that was not applied. Required.
+    #[prost(string, tag="2")]
+    pub waiter_id: ::prost::alloc::string::String,
+}
+/// The end of a wait, or a heartbeat.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WaitForLockResponse {
+    /// True in the last message. Repeat the put within 2 seconds to keep your place, and wait again if it is not applied.
+    /// False in a heartbeat, which the server sends every 5 seconds.
+    #[prost(bool, tag="1")]
+    pub ready: bool,
 }
 /// A requirement that the key must meet for a write to be applied. Kindred checks the condition and writes the key
 /// atomically. Conditions are available only in linearizable buckets.

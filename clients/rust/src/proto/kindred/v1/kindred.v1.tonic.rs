@@ -2208,6 +2208,30 @@ pub mod key_value_service_client {
                 .insert(GrpcMethod::new("kindred.v1.KeyValueService", "TransactGet"));
             self.inner.unary(req, path, codec).await
         }
+        pub async fn wait_for_lock(
+            &mut self,
+            request: impl tonic::IntoRequest<super::WaitForLockRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::WaitForLockResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kindred.v1.KeyValueService/WaitForLock",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kindred.v1.KeyValueService", "WaitForLock"));
+            self.inner.server_streaming(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -2328,6 +2352,21 @@ pub mod key_value_service_server {
             tonic::Status,
         > {
             Err(tonic::Status::unimplemented("transact_get"))
+        }
+        /// Server streaming response type for the WaitForLock method.
+        type WaitForLockStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::WaitForLockResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        async fn wait_for_lock(
+            &self,
+            request: tonic::Request<super::WaitForLockRequest>,
+        ) -> std::result::Result<
+            tonic::Response<Self::WaitForLockStream>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("wait_for_lock"))
         }
     }
     #[derive(Debug)]
@@ -2946,6 +2985,52 @@ pub mod key_value_service_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kindred.v1.KeyValueService/WaitForLock" => {
+                    #[allow(non_camel_case_types)]
+                    struct WaitForLockSvc<T: KeyValueService>(pub Arc<T>);
+                    impl<
+                        T: KeyValueService,
+                    > tonic::server::ServerStreamingService<super::WaitForLockRequest>
+                    for WaitForLockSvc<T> {
+                        type Response = super::WaitForLockResponse;
+                        type ResponseStream = T::WaitForLockStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::WaitForLockRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as KeyValueService>::wait_for_lock(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = WaitForLockSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

@@ -210,7 +210,38 @@ export interface PutRequest {
    * Releases before 0.5.0 ignore this field, so check `Node.version` first. Later releases fail the call with
    * `FAILED_PRECONDITION` (`NOT_READY`) until they know that no member runs such a release.
    */
-  keepsLater?: boolean | undefined;
+  keepsLater?:
+    | boolean
+    | undefined;
+  /**
+   * A random ID of up to 64 characters that gives this put a place in the queue of a lock. It applies only to a put
+   * with the condition `absent` and a `ttl`, outside of a transaction. While other waiters are ahead, the put is not
+   * applied even if the key is absent, and the response may have the revision 0 and no `current`. Call `WaitForLock`,
+   * and then repeat the put with the same waiter ID and a new request ID.
+   *
+   * Set an empty ID if you won't wait. Default: unset, in which case all such puts share one place in the queue.
+   * In both cases, the queue can delay the put by up to 250 ms, but never rejects it.
+   */
+  waiterId?: string | undefined;
+}
+
+/** A request to wait in the queue of a lock. */
+export interface WaitForLockRequest {
+  /** The key of the lock, in a linearizable bucket. Required. You need the permission to write it. */
+  key:
+    | Key
+    | undefined;
+  /** The `PutRequest.waiter_id` of the put that was not applied. Required. */
+  waiterId: string;
+}
+
+/** The end of a wait, or a heartbeat. */
+export interface WaitForLockResponse {
+  /**
+   * True in the last message. Repeat the put within 2 seconds to keep your place, and wait again if it is not applied.
+   * False in a heartbeat, which the server sends every 5 seconds.
+   */
+  ready: boolean;
 }
 
 /**
@@ -1322,6 +1353,7 @@ function createBasePutRequest(): PutRequest {
     options: undefined,
     returnCurrent: undefined,
     keepsLater: undefined,
+    waiterId: undefined,
   };
 }
 
@@ -1366,6 +1398,9 @@ export const PutRequest: MessageFns<PutRequest> = {
     }
     if (message.keepsLater !== undefined) {
       writer.uint32(96).bool(message.keepsLater);
+    }
+    if (message.waiterId !== undefined) {
+      writer.uint32(106).string(message.waiterId);
     }
     return writer;
   },
@@ -1479,6 +1514,14 @@ export const PutRequest: MessageFns<PutRequest> = {
             message.keepsLater = reader.bool();
             continue;
           }
+          case 13: {
+            if (tag !== 106) {
+              break;
+            }
+
+            message.waiterId = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1525,6 +1568,11 @@ export const PutRequest: MessageFns<PutRequest> = {
         : isSet(object.keeps_later)
         ? globalThis.Boolean(object.keeps_later)
         : undefined,
+      waiterId: isSet(object.waiterId)
+        ? globalThis.String(object.waiterId)
+        : isSet(object.waiter_id)
+        ? globalThis.String(object.waiter_id)
+        : undefined,
     };
   },
 
@@ -1561,6 +1609,9 @@ export const PutRequest: MessageFns<PutRequest> = {
     }
     if (message.keepsLater !== undefined) {
       obj.keepsLater = message.keepsLater;
+    }
+    if (message.waiterId !== undefined) {
+      obj.waiterId = message.waiterId;
     }
     return obj;
   },
@@ -1620,6 +1671,163 @@ export const PutRequest: MessageFns<PutRequest> = {
       : undefined;
     message.returnCurrent = object.returnCurrent ?? undefined;
     message.keepsLater = object.keepsLater ?? undefined;
+    message.waiterId = object.waiterId ?? undefined;
+    return message;
+  },
+};
+
+function createBaseWaitForLockRequest(): WaitForLockRequest {
+  return { key: undefined, waiterId: "" };
+}
+
+export const WaitForLockRequest: MessageFns<WaitForLockRequest> = {
+  encode(message: WaitForLockRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key !== undefined) {
+      Key.encode(message.key, writer.uint32(10).fork()).join();
+    }
+    if (message.waiterId !== "") {
+      writer.uint32(18).string(message.waiterId);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): WaitForLockRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseWaitForLockRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.key = Key.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.waiterId = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): WaitForLockRequest {
+    return {
+      key: isSet(object.key) ? Key.fromJSON(object.key) : undefined,
+      waiterId: isSet(object.waiterId)
+        ? globalThis.String(object.waiterId)
+        : isSet(object.waiter_id)
+        ? globalThis.String(object.waiter_id)
+        : "",
+    };
+  },
+
+  toJSON(message: WaitForLockRequest): unknown {
+    const obj: any = {};
+    if (message.key !== undefined) {
+      obj.key = Key.toJSON(message.key);
+    }
+    if (message.waiterId !== "") {
+      obj.waiterId = message.waiterId;
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<WaitForLockRequest>): WaitForLockRequest {
+    return WaitForLockRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<WaitForLockRequest>): WaitForLockRequest {
+    const message = createBaseWaitForLockRequest();
+    message.key = (object.key !== undefined && object.key !== null) ? Key.fromPartial(object.key) : undefined;
+    message.waiterId = object.waiterId ?? "";
+    return message;
+  },
+};
+
+function createBaseWaitForLockResponse(): WaitForLockResponse {
+  return { ready: false };
+}
+
+export const WaitForLockResponse: MessageFns<WaitForLockResponse> = {
+  encode(message: WaitForLockResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.ready !== false) {
+      writer.uint32(8).bool(message.ready);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): WaitForLockResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseWaitForLockResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.ready = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): WaitForLockResponse {
+    return { ready: isSet(object.ready) ? globalThis.Boolean(object.ready) : false };
+  },
+
+  toJSON(message: WaitForLockResponse): unknown {
+    const obj: any = {};
+    if (message.ready !== false) {
+      obj.ready = message.ready;
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<WaitForLockResponse>): WaitForLockResponse {
+    return WaitForLockResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<WaitForLockResponse>): WaitForLockResponse {
+    const message = createBaseWaitForLockResponse();
+    message.ready = object.ready ?? false;
     return message;
   },
 };
@@ -6096,6 +6304,19 @@ export const KeyValueServiceDefinition = {
       responseStream: false,
       options: {},
     },
+    /**
+     * Waits until a put with `PutRequest.waiter_id` is worth repeating. The call doesn't acquire the lock, and doesn't
+     * count toward a quota. Cancel it to leave the queue. If it fails, repeat the put within a second to keep your place.
+     * Releases before 0.7.0 don't have this method.
+     */
+    waitForLock: {
+      name: "WaitForLock",
+      requestType: WaitForLockRequest as typeof WaitForLockRequest,
+      requestStream: false,
+      responseType: WaitForLockResponse as typeof WaitForLockResponse,
+      responseStream: true,
+      options: {},
+    },
   },
 } as const;
 
@@ -6170,6 +6391,15 @@ export interface KeyValueServiceImplementation<CallContextExt = {}> {
     request: TransactGetRequest,
     context: CallContext & CallContextExt,
   ): Promise<DeepPartial<TransactGetResponse>>;
+  /**
+   * Waits until a put with `PutRequest.waiter_id` is worth repeating. The call doesn't acquire the lock, and doesn't
+   * count toward a quota. Cancel it to leave the queue. If it fails, repeat the put within a second to keep your place.
+   * Releases before 0.7.0 don't have this method.
+   */
+  waitForLock(
+    request: WaitForLockRequest,
+    context: CallContext & CallContextExt,
+  ): ServerStreamingMethodResult<DeepPartial<WaitForLockResponse>>;
 }
 
 export interface KeyValueServiceClient<CallOptionsExt = {}> {
@@ -6240,6 +6470,15 @@ export interface KeyValueServiceClient<CallOptionsExt = {}> {
     request: DeepPartial<TransactGetRequest>,
     options?: CallOptions & CallOptionsExt,
   ): Promise<TransactGetResponse>;
+  /**
+   * Waits until a put with `PutRequest.waiter_id` is worth repeating. The call doesn't acquire the lock, and doesn't
+   * count toward a quota. Cancel it to leave the queue. If it fails, repeat the put within a second to keep your place.
+   * Releases before 0.7.0 don't have this method.
+   */
+  waitForLock(
+    request: DeepPartial<WaitForLockRequest>,
+    options?: CallOptions & CallOptionsExt,
+  ): AsyncIterable<WaitForLockResponse>;
 }
 
 function bytesFromBase64(b64: string): Uint8Array {
