@@ -40,6 +40,31 @@ test('a node whose clock is ahead restores the linearizable keys that have a TTL
   expect(await store.get('lock')).toEqual(['ann']);
 });
 
+test('a leader whose clock is ahead does not shorten the life of a rewound value', async () => {
+  const store = await start('linearizable');
+  const { cluster } = store;
+  const keys = ['counter', 'plain'];
+  const versionCounts = () => Promise.all(keys.map(async (name) => (await store.read(name)).versions.length));
+  await store.update('counter', [count(5)], { ttl: { seconds: 30 } });
+  await store.put('plain', 'good', ttl(30));
+  await store.backUp();
+  for (const name of keys) await store.remove(name);
+  const metrics = await Promise.all(cluster.nodes.map((node) => node.metrics()));
+  const leaders = cluster.nodes.filter((_, at) => /^kindred_partitions_led [1-9]/m.test(metrics[at] ?? ''));
+  expect(leaders).toHaveLength(1);
+  const time = { seconds: Math.floor(cluster.anyNode.process.clock.wallMicros() / 1e6) };
+  leaders[0]?.process.clock.jump(3_600_000_000);
+  await cluster.advance(5_000);
+  for (const record of store.saved()) {
+    const { context } = await cluster.anyNode.keyValue.get({ key: record.key });
+    await cluster.anyNode.exports.rewind({ record, context, time });
+  }
+  await cluster.advance(15_000);
+  expect(await versionCounts()).toEqual([1, 1]);
+  await cluster.advance(15_000);
+  expect(await versionCounts()).toEqual([0, 0]);
+});
+
 test('a linearizable key with a TTL is left alone, because it may be a lock', async () => {
   const store = await start('linearizable');
   for (const name of ['released', 'taken-over']) await store.put(name, 'ann', ttl(600));
