@@ -43,8 +43,8 @@ export class StoreSync implements BackgroundService {
   readonly #tasks: TaskGroup;
   /** The earliest time of the next exchange, by class and peer. */
   readonly #dueMs = new Map<string, number>();
-  /** The members that have reported, or that are being asked. */
-  readonly #asked = new Set<NodeId>();
+  /** The members that have reported, or that are being asked, each with its release. An upgraded member can tell more. */
+  readonly #asked = new Map<NodeId, string>();
   readonly #notifying = new Set<NodeId>();
   #expediting: Timer | undefined;
   #isStarted = false;
@@ -93,7 +93,8 @@ export class StoreSync implements BackgroundService {
     storeState.update();
     if (storeState.isComplete) return;
     for (const { id } of layout.others)
-      if (!this.#asked.has(id) && peers.isUp(id)) void this.#tasks.run(() => this.#ask(id));
+      if (peers.isUp(id) && this.#asked.get(id) !== this.#releaseOf(id))
+        void this.#tasks.run(() => this.#ask(id));
     this.#expediting ??= this.#tasks.after(expediteEveryMs, () => this.#expedite());
   }
 
@@ -104,9 +105,13 @@ export class StoreSync implements BackgroundService {
     this.#advance();
   }
 
+  #releaseOf(peer: NodeId): string {
+    return this.#deps.peers.processOf(peer)?.softwareVersion ?? '';
+  }
+
   async #ask(peer: NodeId): Promise<void> {
     const { store, storeState } = this.#deps;
-    this.#asked.add(peer);
+    this.#asked.set(peer, this.#releaseOf(peer));
     const reply = await this.#call(peer, { store: store.identity.replicaId });
     if (reply === undefined) this.#asked.delete(peer);
     else {
