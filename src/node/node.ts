@@ -27,7 +27,7 @@ import type { NodeOverrides, OpenClientPort } from './node-overrides.ts';
 import { readDisk, readGauges, snapshotOf, viewOfNode } from './node-view.ts';
 import { unreadyReason } from './readiness.ts';
 import { ServiceRunner, stopFoundation } from './service-runner.ts';
-import { emptyStoreReason, newStoreAlarms } from './store-health.ts';
+import { emptyStoreReason, unreliableStoreReason } from './store-health.ts';
 import { openWaitingPort } from './waiting-port.ts';
 import { type NodeParts, wireNode } from './wiring.ts';
 
@@ -177,7 +177,7 @@ export class Node {
    */
   readiness(isStrict: boolean): Readiness {
     const reason =
-      this.#unreadyReason(isStrict) ?? (isStrict ? newStoreAlarms(this.#parts)[0]?.summary : undefined);
+      this.#unreadyReason(isStrict) ?? (isStrict ? unreliableStoreReason(this.#parts) : undefined);
     if (reason !== undefined) return { kind: 'unready', reason };
     const unaware = isStrict ? this.#parts.peers.pollUnnoticed() : [];
     if (unaware.length === 0) return { kind: 'ready' };

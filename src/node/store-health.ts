@@ -3,12 +3,21 @@
 import type { Alarm } from '../core/alarm.ts';
 import { clusterRecoveryAdvice } from '../core/cluster-map/recovery-advice.ts';
 import { electorateOf } from '../core/cluster-map/voters.ts';
-import { isAwaitingVote } from '../core/cluster-map/voting-stores.ts';
+import { hasLinearizableBuckets, isAwaitingVote } from '../core/cluster-map/voting-stores.ts';
 import { machinesNamed } from '../core/layout/machines.ts';
 import { shellWord } from '../core/shell-words.ts';
 import type { NodeParts } from './wiring.ts';
 
-/** The alarms that forbid stopping another node. Votes that only an operator can restore don't, because waiting wouldn't help. */
+/**
+ * Returns the reason that some keys can't rely on all of their stores, which forbids stopping another node. Only linearizable keys
+ * need the votes that a recovery restores.
+ */
+export function unreliableStoreReason(parts: NodeParts): string | undefined {
+  const [alarm] = newStoreAlarms(parts);
+  return alarm?.summary ?? (hasLinearizableBuckets(parts.layout.map) ? recoveryAdvice(parts) : undefined);
+}
+
+/** The alarms that end once this store has caught up. `recoveryAlarms` reports the votes that only an operator can restore. */
 export function newStoreAlarms(parts: NodeParts): readonly Alarm[] {
   const vote = keyVoteAlarm(parts) ?? mapVoteAlarm(parts);
   const alarms = [syncAlarm(parts), vote && recoveryAdvice(parts) === undefined ? vote : undefined];

@@ -67,12 +67,16 @@ testWithAndWithoutShards(
     expect(await copy.exited).toBe(SERVER_EXIT.storage);
 
     for (const node of clone.nodes) node.start(['--cluster-id', 'staging', '--set', 'storage.copy_of=test']);
-    await clone.ready();
+    for (const { httpOrigin } of clone.nodes)
+      await expect
+        .poll(async () => (await fetch(`${httpOrigin}/readyz?strict`)).text())
+        .toContain('kindred cluster recover --confirm staging');
     const kindred = (...command: string[]) =>
       runCommandLine(clone.node('n1').address, [...command, '--timeout', '60s']);
     await expect
       .poll(() => kindred('cluster', 'recover', '--confirm', 'staging'), { interval: 500 })
       .toMatchObject({ code: 0 });
+    await clone.ready();
     await expect.poll(() => kindred('status'), { interval: 500 }).toMatchObject({ code: 0 });
     await expectOrder(clone);
     await retryingClient(clone.node('n1')).delete({ key });

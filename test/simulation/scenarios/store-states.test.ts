@@ -8,7 +8,9 @@ import { plan } from '../../../deploy/helm/controller/plan.ts';
 import { backupRequest } from '../../../src/backup/cluster-facts.ts';
 import { ExportedRecord } from '../../../src/gen/kindred/v1/export.ts';
 import { GetWriteOutcomeResponse_Outcome as Outcome } from '../../../src/gen/kindred/v1/kv.ts';
+import { releaseCommits } from '../../../tools/releases.ts';
 import { exportedValues } from '../../support/exported-values.ts';
+import { releasedProgram, thisRelease } from '../world/node-program.ts';
 import { OpenWatch, rangeOf, type WatchRequest } from './harness/open-watch.ts';
 import { at, collect, keyOf, textOf, valuesOf } from './harness/requests.ts';
 import { localBucket, locks } from './harness/settings.ts';
@@ -183,6 +185,38 @@ test('a member that starts after the founding can be backed up while another has
   await cluster.start('n5');
   await write(cluster);
   await expectReads(cluster, 'seen');
+});
+
+test('a cluster with a member that has never started can be backed up after a rolling upgrade', {
+  tags: 'slow',
+}, async () => {
+  const cluster = new SimulatedCluster({ program: await releasedProgram(releaseCommits['0.6.0']) });
+  await cluster.start(...coordinators);
+  cluster.program = thisRelease;
+  for (const id of coordinators) {
+    await cluster.restart(id);
+    await cluster.advance(2_000);
+  }
+  await write(cluster);
+  await expectReads(cluster, 'seen');
+});
+
+test('no check passes while linearizable keys await a recovery', async () => {
+  const cluster = await SimulatedCluster.start({ nodes: 2, buckets: [locks] });
+  await cluster.put('n1', 'locks:k', 'v');
+  await cluster.wipe('n1');
+  await cluster.start('n1');
+  await cluster.advance(5_000);
+  await expect(cluster.get('n1', 'locks:k')).rejects.toThrow('kindred cluster recover');
+  for (const node of cluster.nodes) {
+    expect(passedChecks(node)).toEqual([]);
+    expect(node.server.readiness(true)).toMatchObject({
+      reason: expect.stringContaining('kindred cluster recover'),
+    });
+  }
+  await cluster.anyNode.admin.recoverCluster({ confirm: cluster.anyNode.server.parts.layout.map.clusterId });
+  await cluster.until(() => cluster.nodes.every(isStrictlyReady));
+  expect(await cluster.get('n2', 'locks:k')).toEqual(['v']);
 });
 
 test.each([
