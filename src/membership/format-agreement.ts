@@ -34,6 +34,7 @@ export interface FormatAgreementDependencies extends Pick<NodeContext, 'log' | '
     | 'onFormatStored'
     | 'layoutWitnesses'
     | 'founding'
+    | 'openedAtMark'
   >;
   readonly peers: Peers;
   readonly gossip: NodeGossip;
@@ -202,10 +203,12 @@ export class FormatAgreement {
   #raise(format: number): void {
     const { identity, log, peers } = this.#deps;
     identity.raiseFormat(format).catch(this.#onFailed);
-    log.info(
-      { format },
-      `upgrading the store to storage format ${format}: it cannot be downgraded to a release that does not support this format`,
-    );
+    // A store that this process created has no earlier release to return to.
+    if (identity.openedAtMark > 0)
+      log.info(
+        { format },
+        `upgrading the store to storage format ${format}: it cannot be downgraded to a release that does not support this format`,
+      );
     peers.recheck();
   }
 
