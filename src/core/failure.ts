@@ -121,6 +121,8 @@ export type Failure =
       readonly isQuota?: boolean;
     }
   | { readonly kind: 'draining' }
+  /** The node is empty, and hasn't entered a cluster yet. `problem` includes the remedy. */
+  | { readonly kind: 'no-cluster'; readonly problem: string }
   /** The response depends on buckets or permissions that this node may not know yet. */
   | { readonly kind: 'stale-map'; readonly problem: string }
   /** The call names another node as its destination. */

@@ -41,6 +41,8 @@ export function remedyOf(failure: Failure): Remedy | undefined {
     case 'overloaded':
       if (failure.isQuota === true) return 'wait-for-quota';
       return failure.advice === undefined ? 'use-other-node' : 'wait';
+    case 'no-cluster':
+      return 'wait';
     case 'conflict': {
       const { versions = [], state } = failure.record ?? {};
       return versions.length + (state === undefined ? 0 : 1) > 1 ? 'resolve-siblings' : 'read-again';
@@ -156,7 +158,9 @@ const statuses: {
       ErrorReason.ERROR_REASON_NODE_DRAINING,
       'the kindred-identity header names a different node; the request was not executed. Use another node',
     ),
-  // This has the same reason as `misdirected`, so that clients move to another node.
+  // These two have the same reason as `misdirected`, so that clients move to another node.
+  'no-cluster': ({ problem }) =>
+    notApplied(status.UNAVAILABLE, ErrorReason.ERROR_REASON_NODE_DRAINING, problem),
   'stale-map': ({ problem }) =>
     notApplied(
       status.UNAVAILABLE,

@@ -83,6 +83,7 @@ const failures: { readonly [K in Failure['kind']]: readonly (Failure & { readonl
   'operation-unknown': [{ kind: 'operation-unknown', node: nodeId('n1') }],
   'operation-running': [{ kind: 'operation-running', problem }],
   'not-ready': [{ kind: 'not-ready', problem }],
+  'no-cluster': [{ kind: 'no-cluster', problem }],
   'stale-map': [{ kind: 'stale-map', problem }],
   'change-rejected': [
     { kind: 'change-rejected', cause: 'request', problem },

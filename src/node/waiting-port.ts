@@ -25,7 +25,7 @@ export async function openWaitingPort(
       services: [],
       gate: security?.clients,
       slots: slots.client,
-      unavailable: () => ({ kind: 'stale-map', problem: reason() }),
+      unavailable: () => ({ kind: 'no-cluster', problem: reason() }),
       rejected: () => {},
     },
     { ...config.timeouts, ...config.limits, host, loopback, http2, port: layout.self.clientPort },

@@ -269,19 +269,20 @@ export class ClusterSearch {
   }
 
   #absenceText(problems: Survey['problems'], mayHaveData: boolean): string {
-    if (!this.#mayFound)
-      return 'the node has no data, and is waiting for a member of its cluster. Start a member that has data. Only if none exists, set initial_cluster_state to new';
     const { members } = this.#deps.layout;
     const absent = shortNames(members, [...problems.keys()].sort()).join(', ');
-    const text = `the node has no data, and is waiting for ${absent} to found the cluster or to let it in. If the members have changed, start it with --join`;
-    if (mayHaveData) return text;
+    if (!this.#mayFound)
+      return `the node has no data, and is waiting for ${absent || 'a member of its cluster'}. Start a member that has data. Only if none exists, set initial_cluster_state to new`;
+    const waiting = `the node has no data, and is waiting for ${absent} to found the cluster or to let it in`;
+    const joining = 'If the members have changed, start this node with --join';
+    if (mayHaveData) return `${waiting}. ${joining}`;
     const half =
       machineCount(members) % 2 === 0 ? `, or half of them including ${firstMachine(members)}` : '';
     const remedy =
       regionsOf(members).length > 1
         ? "start most of one region's machines with anti_entropy.sync_empty_store disabled"
         : 'list only the running machines in members, lower the replication to fit, and add the others later with --join';
-    return `${text}. A new cluster needs a majority of its machines${half}. To found it with fewer, ${remedy}`;
+    return `${waiting}. Start ${absent} with the same configuration. A new cluster needs a majority of its machines${half}. To found it with fewer, ${remedy}. ${joining}`;
   }
 
   #report(reason: string, problems: Survey['problems']): void {

@@ -1,4 +1,6 @@
+import { pino } from 'pino';
 import { expect, test } from 'vitest';
+import { touchesFormat } from '../../../src/core/format-numbers.ts';
 import { thisRelease } from '../world/node-program.ts';
 import { at, collect } from './harness/requests.ts';
 import { SimulatedCluster } from './harness/simulated-cluster.ts';
@@ -6,6 +8,19 @@ import { SimulatedCluster } from './harness/simulated-cluster.ts';
 const identityOf = (cluster: SimulatedCluster, id: string) => cluster.node(id).server.parts.store.identity;
 const uidsOf = (cluster: SimulatedCluster) =>
   new Set(cluster.running.map(({ id }) => identityOf(cluster, id).foundingRecord?.clusterUid));
+
+/** Returns a cluster that hasn't started, and the lines that its nodes will log. */
+function loggedCluster(): { cluster: SimulatedCluster; lines: readonly string[] } {
+  const lines: string[] = [];
+  const log = pino({}, { write: (line) => void lines.push(line) });
+  const cluster = new SimulatedCluster({
+    program: {
+      ...thisRelease,
+      startNode: (config, parts) => thisRelease.startNode(config, { ...parts, log }),
+    },
+  });
+  return { cluster, lines };
+}
 
 test('a majority founds the cluster, and a late member is not one of its founders', async () => {
   const cluster = new SimulatedCluster();
@@ -17,6 +32,25 @@ test('a majority founds the cluster, and a late member is not one of its founder
   await cluster.start('n1');
   expect(cluster.ids.map((id) => identityOf(cluster, id).isFounder)).toEqual([false, true, true]);
   expect([...uidsOf(cluster)]).toEqual([expect.any(String)]);
+});
+
+test.for([
+  ['new', /Start n1, n2\b/],
+  ['existing', /waiting for n1, n2\. Start a member that has data/],
+] as const)('a waiting node in the state %s says which nodes to start', async ([state, advice]) => {
+  const { cluster, lines } = loggedCluster();
+  cluster.node('n3').configure({ initial_cluster_state: state });
+  cluster.node('n3').start();
+  await cluster.advance(5_000);
+  expect(lines.join()).toMatch(advice);
+});
+
+test('new stores do not report an upgrade', async () => {
+  const { cluster, lines } = loggedCluster();
+  await cluster.start('n1', 'n2');
+  await cluster.start('n3');
+  await cluster.until(() => cluster.ids.every((id) => identityOf(cluster, id).format === touchesFormat));
+  expect(lines.filter((line) => line.includes('upgrading'))).toEqual([]);
 });
 
 test('the first of two machines founds the cluster alone', async () => {
