@@ -106,3 +106,45 @@ test('fractional size estimates leave no bytes reserved', () => {
   for (const bytes of reserved) admission.leave(bytes);
   expect(admission.bytes).toBe(0);
 });
+
+test('a connection that does not read leaves limited headroom for the others', () => {
+  const mib = 2 ** 20;
+  const admission = new Admission(
+    { env: new FakeEnv() },
+    { requestsInFlightMax: 10, bytesInFlightMax: 16 * mib },
+  );
+  const [paused, other] = [{}, {}];
+  const roomOf = (connection: object): boolean[] => [
+    !admission.isFlooded(0, connection),
+    admission.hasRoomFor(mib, connection),
+    admission.enter(0, connection),
+  ];
+  admission.hold(17 * mib, paused);
+  expect(roomOf(paused)).toEqual([false, false, false]);
+  expect(roomOf(other)).toEqual([true, true, true]);
+  admission.hold(4 * mib, {});
+  expect(roomOf(other)).toEqual([false, true, true]);
+  admission.hold(4 * mib, {});
+  expect(roomOf(other)).toEqual([false, false, false]);
+  admission.release(17 * mib, paused);
+  admission.hold(9 * mib, {});
+  expect(roomOf(paused)).toEqual([true, true, true]);
+});
+
+test('a waiter does not stay behind one whose connection does not read', () => {
+  const admission = new Admission({ env: new FakeEnv() }, { requestsInFlightMax: 10, bytesInFlightMax: 100 });
+  const connections = { paused: {}, other: {} };
+  admission.hold(100, connections.paused);
+  admission.hold(10, connections.other);
+  const entered: string[] = [];
+  for (const [name, connection] of Object.entries(connections)) {
+    const resume = (): void => {
+      if (admission.enter(1, connection)) entered.push(name);
+      else admission.onRoom(resume, connection);
+    };
+    resume();
+  }
+  expect(entered).toEqual([]);
+  admission.release(10, connections.other);
+  expect(entered).toEqual(['other']);
+});

@@ -30,6 +30,11 @@ const uncollectedBytesMax = 64 * 1024 * 1024;
 const reserveShare = 1 / 4;
 /** How far unread responses may exceed their limit before the reserve closes. */
 const reserveResponseBytes = 4 * 1024 * 1024;
+/** The size of the headroom, as a fraction of `bytesInFlightMax`. See `#headroomOf`. */
+const headroomShare = 1 / 2;
+const headroomBytesMax = 32 * 1024 * 1024;
+/** A connection is behind if its backlog exceeds this fraction of the headroom. */
+const behindShare = 1 / 16;
 /** The number of responses in the moving average of the response size. */
 const responsesRemembered = 16;
 
@@ -44,16 +49,21 @@ export class Admission {
   #bytes = 0;
   /** The portion of `#bytes` held by unread responses and partial requests. */
   #responseBytes = 0;
+  /** The portion of `#responseBytes` that each connection hasn't read, and the total of those backlogs. */
+  readonly #backlogs = new WeakMap<object, number>();
+  #backlogBytes = 0;
+  readonly #headroomBytes: number;
   #expectedResponseBytes = 0;
   /** The size of the large requests that have been discarded since the last collection for them. */
   #discardedBytes = 0;
   #full: () => void = () => {};
-  #waiting: (() => void)[] = [];
+  #waiting: { readonly resume: () => void; readonly connection: object | undefined }[] = [];
   #idle: (() => void)[] = [];
 
   constructor(dependencies: { readonly env: Env }, options: AdmissionOptions) {
     this.#env = dependencies.env;
     this.#options = options;
+    this.#headroomBytes = Math.min(headroomBytesMax, options.bytesInFlightMax * headroomShare);
     this.uploads = new UploadBudget(options.bytesInFlightMax * uploadShare);
   }
 
@@ -108,11 +118,10 @@ export class Admission {
    * Admits a request, or returns false if the node is full. An idle node admits a request of any size. If this returns true, call
    * `leave` once with the same size.
    */
-  enter(bytes: number): boolean {
+  enter(bytes: number, connection?: object): boolean {
     const { requestsInFlightMax, bytesInFlightMax } = this.#options;
     // A huge request needs only half of the limit to be free. Otherwise, a node that is never idle would never admit it.
-    const tooMuch =
-      this.#bytes > 0 && this.#bytes + Math.min(bytes, bytesInFlightMax / 2 + 1) > bytesInFlightMax;
+    const tooMuch = this.#bytes > 0 && !this.#fits(Math.min(bytes, bytesInFlightMax / 2 + 1), connection);
     // Injecting a rejection is safe because no work has started. Inject one only while another request is in flight, because a
     // paused pipeline doesn't resume until a request completes.
     const rarely = this.#requests > 0 && this.#env.rarePath('admission-refuses');
@@ -125,13 +134,32 @@ export class Admission {
     return true;
   }
 
+  #fits(bytes: number, connection: object | undefined): boolean {
+    const excessBytes = this.#bytes + bytes - this.#options.bytesInFlightMax;
+    return excessBytes <= 0 || excessBytes <= this.#headroomOf(connection);
+  }
+
+  /**
+   * Returns how far a connection may exceed the limit because other connections don't read their responses. A connection that is
+   * behind gets nothing, so it can't take the room of the others. `streamBytes` is the part of its backlog that doesn't count.
+   */
+  #headroomOf(connection: object | undefined, streamBytes = 0): number {
+    if (connection === undefined) return 0;
+    const isBehind = (this.#backlogs.get(connection) ?? 0) - streamBytes > this.#headroomBytes * behindShare;
+    return isBehind ? 0 : this.#headroomMax;
+  }
+
+  get #headroomMax(): number {
+    return Math.min(this.#headroomBytes, this.#backlogBytes);
+  }
+
   /**
    * Admits the renewal of a lease into a reserve that other requests can't use. If this returns true, call `leaveReserve` once.
    * Otherwise, the renewal must `enter` like any other request. The request must be small, because its bytes aren't counted.
    */
   enterReserve(): boolean {
     if (this.#renewals >= this.#options.requestsInFlightMax * reserveShare) return false;
-    if (this.isFlooded(reserveResponseBytes)) return false;
+    if (this.isFlooded(reserveResponseBytes + this.#headroomMax)) return false;
     this.#renewals++;
     this.#requests++;
     return true;
@@ -174,16 +202,19 @@ export class Admission {
   }
 
   /** Returns true if a response of this size can be buffered. This is always the case if no other response is buffered. */
-  hasRoomFor(bytes: number): boolean {
-    return this.#responseBytes === 0 || this.#bytes + bytes <= this.#options.bytesInFlightMax;
+  hasRoomFor(bytes: number, connection?: object): boolean {
+    return this.#responseBytes === 0 || this.#fits(bytes, connection);
   }
 
   /**
    * Returns true if the unread responses of other calls exceed the limit, given the `ownBytes` of one stream. A stream of reads must then
    * fail. Backpressure isn't enough, because each of thousands of streams would still hold a message.
    */
-  isFlooded(ownBytes: number): boolean {
-    return this.#responseBytes - ownBytes > Math.max(unadmittedBytesMin, this.#options.bytesInFlightMax);
+  isFlooded(ownBytes: number, connection?: object): boolean {
+    const excessBytes =
+      this.#responseBytes - ownBytes - Math.max(unadmittedBytesMin, this.#options.bytesInFlightMax);
+    // Streams get only half of the headroom, so that those of many connections still leave room for gets and puts.
+    return excessBytes > 0 && 2 * excessBytes > this.#headroomOf(connection, ownBytes);
   }
 
   /**
@@ -199,17 +230,19 @@ export class Admission {
     return counted;
   }
 
-  /** Counts a buffered response or a partial request. Pair each call with one `release` of the same size. */
-  hold(bytes: number): void {
+  /** Counts a buffered response or a partial request. Pair each call with one `release` that has the same arguments. */
+  hold(bytes: number, connection?: object): void {
     this.#bytes += bytes;
     this.#responseBytes += bytes;
+    if (connection === undefined) return;
+    this.#backlogs.set(connection, (this.#backlogs.get(connection) ?? 0) + bytes);
+    this.#backlogBytes += bytes;
   }
 
   /** Releases the bytes reserved for a response, after the client has read it or disconnected. */
-  release(bytes: number): void {
+  release(bytes: number, connection?: object): void {
     assert(this.#responseBytes >= bytes, 'release must be called once per held response');
-    this.#bytes -= bytes;
-    this.#responseBytes -= bytes;
+    this.hold(-bytes, connection);
     this.#wake();
   }
 
@@ -228,8 +261,8 @@ export class Admission {
   }
 
   /** Calls `resume` once when capacity may be available. Each pipeline registers at most one callback at a time. */
-  onRoom(resume: () => void): void {
-    this.#waiting.push(resume);
+  onRoom(resume: () => void, connection?: object): void {
+    this.#waiting.push({ resume, connection });
   }
 
   /** Resumes waiting pipelines in FIFO order until the node is full again. */
@@ -237,14 +270,18 @@ export class Admission {
     const { requestsInFlightMax, bytesInFlightMax } = this.#options;
     // A pipeline that still can't be admitted rejoins the end of the queue, so one pass is enough.
     for (let left = this.#waiting.length; left > 0; left--) {
-      if (this.#requests - this.#renewals >= requestsInFlightMax || this.#bytes >= bytesInFlightMax) return;
+      if (
+        this.#requests - this.#renewals >= requestsInFlightMax ||
+        this.#bytes >= bytesInFlightMax + this.#headroomMax
+      )
+        return;
       const before = this.#waiting.length;
-      const resume = this.#waiting.shift();
+      const waiter = this.#waiting.shift();
       // The queue may already be empty, because a resumed pipeline can end other pipelines and so reenter this method.
-      if (resume === undefined) return;
-      resume();
-      // The pipeline couldn't be admitted and has rejoined the queue, so don't try the pipelines behind it.
-      if (this.#waiting.length >= before) return;
+      if (waiter === undefined) return;
+      waiter.resume();
+      // If the pipeline has rejoined the queue, try the next ones only if they may have more room.
+      if (this.#waiting.length >= before && this.#headroomOf(waiter.connection) === this.#headroomMax) return;
     }
   }
 

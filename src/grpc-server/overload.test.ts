@@ -137,7 +137,7 @@ function neverReading(
 
 const mebibyte = 1024 * 1024;
 
-test('counts unread responses, and rejects reads above the limit', async () => {
+test("counts unread responses, and rejects only their connection's reads above the limit", async () => {
   await start({ bytesInFlightMax: 8 * mebibyte });
   await clients.keyValue.put({ key, value: { data: Buffer.alloc(mebibyte - 1024) } });
   const request = GetRequest.encode(GetRequest.fromPartial({ key })).finish();
@@ -146,13 +146,30 @@ test('counts unread responses, and rejects reads above the limit', async () => {
   await expect.poll(() => silent.rejected).toBeGreaterThanOrEqual(92);
   expect(port.server.bytesInFlight).toBeGreaterThan(6 * mebibyte);
   expect(port.server.bytesInFlight).toBeLessThanOrEqual(8 * mebibyte);
+  expect((await clients.keyValue.get({ key })).versions).toHaveLength(1);
+  // Each further connection gets one response, until the headroom is gone too.
+  const others = Array.from({ length: 6 }, () => neverReading('Get', request, 1));
+  await expect.poll(() => others.filter(({ rejected }) => rejected > 0).length).toBeGreaterThanOrEqual(2);
+  expect(port.server.bytesInFlight).toBeLessThanOrEqual(12 * mebibyte);
   expect(await failureOf((options) => clients.keyValue.get({ key }, options))).toMatchObject({
     code: 8,
     detail: { reason: 13, safeToRetry: true },
   });
-  silent.close();
+  for (const client of [silent, ...others]) client.close();
   await expect.poll(() => port.server.bytesInFlight).toBe(0);
   expect((await clients.keyValue.get({ key })).versions).toHaveLength(1);
+});
+
+test('the unread streams of one connection do not fail the calls of another', async () => {
+  await start({ bytesInFlightMax: 8 * mebibyte });
+  await clients.keyValue.put({ key, value: { data: Buffer.alloc(mebibyte / 4) } });
+  const batch = BatchGetRequest.fromPartial({ keys: [key, key] });
+  const silent = neverReading('BatchGet', BatchGetRequest.encode(batch).finish(), 100);
+  await expect.poll(() => port.server.bytesInFlight).toBeGreaterThan(8 * mebibyte);
+  expect(await Array.fromAsync(clients.keyValue.batchGet(batch))).not.toEqual([]);
+  await stillWorks();
+  silent.close();
+  await expect.poll(() => port.server.bytesInFlight).toBe(0);
 });
 
 test('a full node resets responses that stay unread for the maximum call duration', async () => {
@@ -177,7 +194,7 @@ test.each([
   ['BatchGet', BatchGetRequest.encode(BatchGetRequest.fromPartial({ keys: [key] })).finish()],
 ])('a full node does not reset a client that reads the %s response slowly', async (method, request) => {
   const { env, time } = withManualClock(systemEnv());
-  await start({ env, bytesInFlightMax: 2.5 * mebibyte, requestMsMax: 5_000 });
+  await start({ env, bytesInFlightMax: 1.75 * mebibyte, requestMsMax: 5_000 });
   await clients.keyValue.put({ key, value: { data: Buffer.alloc(mebibyte - 1024) } });
   const [slow, stalled] = [new RawHttp2Client(port.server.port), new RawHttp2Client(port.server.port)];
   for (const client of [slow, stalled]) {

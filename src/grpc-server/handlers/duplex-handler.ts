@@ -89,7 +89,10 @@ export class DuplexHandler
       // client that nothing was applied.
       if (this.#ended || stream.writableEnded) return;
       // Pipelines and imports wait for admission instead.
-      if (this.definition.alwaysOn && this.parts.admission.isFlooded(this.#sender.heldBytes)) {
+      if (
+        this.definition.alwaysOn &&
+        this.parts.admission.isFlooded(this.#sender.heldBytes, this.connection)
+      ) {
         this.#reject(this.parts.failures.full());
         return;
       }

@@ -7,7 +7,7 @@
  */
 
 import type { StatusObject } from '@grpc/grpc-js';
-import type { CallStream, MessageSink } from '../incoming-call.ts';
+import type { CallStream, IncomingCall, MessageSink } from '../incoming-call.ts';
 import type { HandlerParts } from './handler-parts.ts';
 
 export interface MessageSenderDependencies {
@@ -130,17 +130,17 @@ export function unbufferedSender(call: MessageSink, drained: () => void): Messag
 /** Creates the sender for a call, and charges its unread responses to admission control. */
 export function responseSender(
   { clock, admission, untaken }: HandlerParts,
-  call: MessageSink,
+  call: MessageSink & Pick<IncomingCall, 'connection'>,
   drained: () => void,
 ): MessageSender {
-  const { stream } = call;
+  const { stream, connection } = call;
   const response: { sinceMs: number; readonly stream: CallStream } = { sinceMs: 0, stream };
   let held = 0;
   return new MessageSender(call, {
     hasEnded: () => stream.writableEnded,
     drained,
     hold: (bytes) => {
-      admission.hold(bytes);
+      admission.hold(bytes, connection);
       if (held === 0) {
         response.sinceMs = clock.monotonicMs();
         untaken.add(response);
@@ -151,7 +151,7 @@ export function responseSender(
       held -= bytes;
       if (held === 0) untaken.delete(response);
       else response.sinceMs = clock.monotonicMs();
-      admission.release(bytes);
+      admission.release(bytes, connection);
     },
   });
 }

@@ -142,13 +142,18 @@ export class ServerStreamHandler<Q, A>
   /** The outcome of a write is always sent. */
   #isFlooded(): boolean {
     const { writes, alwaysOn, selfLimited = false } = this.definition;
-    return !writes && !alwaysOn && !selfLimited && this.parts.admission.isFlooded(this.#sender.heldBytes);
+    return (
+      !writes &&
+      !alwaysOn &&
+      !selfLimited &&
+      this.parts.admission.isFlooded(this.#sender.heldBytes, this.connection)
+    );
   }
 
   hasRoomFor(pending: number): boolean {
     const { admission } = this.parts;
     const bytes = (pending + 1) * admission.expectedResponseBytes;
-    return this.#sender.heldBytes + bytes <= streamBytesMax && admission.hasRoomFor(bytes);
+    return this.#sender.heldBytes + bytes <= streamBytesMax && admission.hasRoomFor(bytes, this.connection);
   }
 
   onCancel(cancelled: () => void): void {
@@ -180,7 +185,7 @@ export class ServerStreamHandler<Q, A>
       return;
     }
     const isCounted = !method.alwaysOn && !method.watches;
-    const isFull = this.#isFlooded() || (isCounted && !admission.enter(bytes));
+    const isFull = this.#isFlooded() || (isCounted && !admission.enter(bytes, this.connection));
     if (isFull || !isCounted) admission.discard(call.request.length);
     if (isFull) {
       this.reject(failures.full());

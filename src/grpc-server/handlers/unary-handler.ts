@@ -96,7 +96,7 @@ class UnaryHandler<Q, A>
     const reserved =
       Math.max(bytes, incoming.bodyBytes ?? 0) + (method.writes ? 0 : admission.expectedResponseBytes);
     const usesReserve = this.isRenewal && reserved <= smallRequestBytes && admission.enterReserve();
-    if (isCounted && !usesReserve && !admission.enter(reserved)) {
+    if (isCounted && !usesReserve && !admission.enter(reserved, incoming.connection)) {
       this.reject(failures.full());
       return;
     }
@@ -135,9 +135,10 @@ class UnaryHandler<Q, A>
     if (this.#endIfCancelled()) return;
     const { admission, failures, untaken, clock } = this.parts;
     const method = this.definition;
+    const { connection } = incoming;
     const mayReject = !method.writes && !method.alwaysOn;
     // If the node has no room to buffer the response, reject the call before spending time on encoding.
-    if (mayReject && !admission.hasRoomFor(admission.expectedResponseBytes)) {
+    if (mayReject && !admission.hasRoomFor(admission.expectedResponseBytes, connection)) {
       this.reject(failures.full());
       return;
     }
@@ -152,17 +153,19 @@ class UnaryHandler<Q, A>
     if (mayReject) {
       admission.answered(encoded.length);
       // Only reads are rejected here, because they can be retried. The outcome of a write is always sent.
-      if (!admission.hasRoomFor(held)) {
+      if (!admission.hasRoomFor(held, connection)) {
         this.reject(failures.full());
         return;
       }
     }
-    admission.hold(held);
+    // A connection has too few calls for small responses to add up, so they skip the cost of tracking its backlog.
+    const reader = held > smallRequestBytes ? connection : undefined;
+    admission.hold(held, reader);
     this.sinceMs = clock.monotonicMs();
     untaken.add(this);
     incoming.onceOver(() => {
       untaken.delete(this);
-      admission.release(held);
+      admission.release(held, reader);
     });
     incoming.response(encoded);
     endCallSpan(this.span, status.OK);

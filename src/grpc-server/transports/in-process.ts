@@ -102,11 +102,11 @@ export class InProcessTransport {
   hold(origin: CallOrigin, bytes: number): void {
     const { admission, untaken } = this.#dependencies.parts;
     const response = { sinceMs: this.#dependencies.env.clock.monotonicMs(), stream: origin.stream };
-    admission.hold(bytes);
+    admission.hold(bytes, origin.connection);
     untaken.add(response);
     origin.onceOver(() => {
       untaken.delete(response);
-      admission.release(bytes);
+      admission.release(bytes, origin.connection);
     });
   }
 
