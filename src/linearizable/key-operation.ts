@@ -39,7 +39,7 @@ export interface KeyOperation {
   readonly recalls?: Uint8Array;
   /** For a read, true if the leader must serve it. Only the leader knows about all its uncommitted writes. */
   readonly isLeaderNeeded?: boolean;
-  /** For a read, true if its call reads many keys at once. See `PacedReads`. */
+  /** True if the operation's call works on many keys at once. See `PacedLoads`. */
   readonly isOneOfMany?: boolean | undefined;
   /** For a read step, true if the leader must delay the key's writers afterward. See `ReadHolds`. */
   readonly holdsKey?: boolean;

@@ -18,7 +18,7 @@ import type { LinearizableParts } from '../../linearizable/build-linearizable.ts
 import { latestState } from '../../linearizable/core/key-agreement.ts';
 import { prepareReceipt } from '../../linearizable/core/key-receipt.ts';
 import type { ReceiptMark } from '../../linearizable/core/key-request.ts';
-import { Leadership, NotLeadingError } from '../../linearizable/core/leadership.ts';
+import { Leadership, NotLeadingError, valueBytesOf } from '../../linearizable/core/leadership.ts';
 import type { Lane } from '../../linearizable/lanes.ts';
 import type { ClusterState, Membership } from '../../membership/build-membership.ts';
 import { endAfter } from '../../observe/tracing/span.ts';
@@ -163,7 +163,10 @@ export class JournaledCommits {
         const lead = leaders.of(key).readyNow;
         if (lead === undefined || !storesEntries(lead.groups) || leaders.lanes.of(lead.groups) !== lane)
           return 'declined';
-        used.push(writer.use(key, lead));
+        const each = writer.use(key, lead);
+        used.push(each);
+        // Nothing limits the memory of these records, so stop at the first one that an entry can't hold.
+        if (valueBytesOf(each.led) > journaledBytesMax) return 'declined';
       }
       if (used.some(isUnread)) {
         const reads = used
