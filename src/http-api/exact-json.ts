@@ -18,8 +18,8 @@ interface OpenObject {
 
 const [quote, comma, colon, openArray, closeArray, openObject, closeObject] = Buffer.from('",:[]{}');
 
-/** Only a number with 16 digits or an exponent can be rounded. */
-const longNumber = /[:,[]\s*-?(?:[\d.]{16}|[\d.]+e)/i;
+/** Only a number with 16 digits or an exponent can be rounded. Integers below 9e15, such as timestamps, skip the slow reviver too. */
+const longNumber = /[:,[]\s*-?(?![1-8]\d{15}[^\d.e])(?:[\d.]{16}|[\d.]+e)/i;
 const numberParts = /^(-?)(\d+)\.?(\d*)e?(.*)$/i;
 
 /**
@@ -40,22 +40,23 @@ function exactInteger(_name: string, value: unknown, context?: { readonly source
 }
 
 /** Finds the duplicate members of valid JSON, however their names are escaped. */
-export function* duplicatesIn(json: Buffer): Generator<Duplicate, undefined> {
+export function* duplicatesIn(source: Buffer): Generator<Duplicate, undefined> {
+  const json = source.toString();
   const open: (OpenObject | undefined)[] = [];
-  const textOf = (start: number, end: number): string => json.toString('utf8', start, end).trim();
+  const textOf = (start: number, end: number): string => json.slice(start, end).trim();
   let stringStart = 0;
   for (let at = 0; at < json.length; at++) {
-    const byte = json[at];
-    if (byte === quote) {
+    const code = json.charCodeAt(at);
+    if (code === quote) {
       stringStart = at;
       at = endOfString(json, at);
-    } else if (byte === openObject) open.push({ values: new Map() });
-    else if (byte === openArray) open.push(undefined);
-    else if (byte === closeArray) open.pop();
-    else if (byte === colon)
-      (open.at(-1) as OpenObject).member = { name: JSON.parse(textOf(stringStart, at)), start: at + 1 };
-    else if (byte === comma || byte === closeObject) {
-      const object = byte === comma ? open.at(-1) : open.pop();
+    } else if (code === openObject) open.push({ values: new Map() });
+    else if (code === openArray) open.push(undefined);
+    else if (code === closeArray) open.pop();
+    else if (code === colon)
+      (open.at(-1) as OpenObject).member = { name: unquoted(textOf(stringStart, at)), start: at + 1 };
+    else if (code === comma || code === closeObject) {
+      const object = code === comma ? open.at(-1) : open.pop();
       if (object?.member === undefined) continue;
       const { name, start } = object.member;
       const earlier = object.values.get(name);
@@ -63,6 +64,10 @@ export function* duplicatesIn(json: Buffer): Generator<Duplicate, undefined> {
       object.values.set(name, [start, at]);
     }
   }
+}
+
+function unquoted(string: string): string {
+  return string.includes('\\') ? JSON.parse(string) : string.slice(1, -1);
 }
 
 export function duplicateProblem({ name }: Duplicate): string {
