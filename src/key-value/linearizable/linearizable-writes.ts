@@ -79,11 +79,10 @@ export async function deleteLinearizable(
   let error: OperationError | undefined;
   const change = (state: LinearizableRecord): ChangedValue | undefined => {
     error = deleteRejection(state, node);
-    if (error !== undefined) return undefined;
-    node.lockQueues?.released(key.recordKey);
-    return { value: undefined, expiresAt: undefined };
+    return error === undefined ? { value: undefined, expiresAt: undefined } : undefined;
   };
-  const result = await node.keyOperations.execute(run.keyOperation(key, { ...choices, change }));
+  const operation = run.keyOperation(key, { ...choices, change });
+  const result = await (node.lockQueues?.release(operation) ?? node.keyOperations.execute(operation));
   if (result.kind === 'forwarded') return run.forwarded(result);
   if (error !== undefined && result.kind === 'unchanged') throw error;
   return writeResponse(result, choices, request.returnCurrent === true, key, run);

@@ -29,6 +29,10 @@ interface LedLock {
   readMs: number;
   /** When a put last ran. */
   putMs: number;
+  /** The revision of the last acquisition, until it is released. */
+  token: number | undefined;
+  /** Starts the release that is waiting for the next put. */
+  startRelease: (() => void) | undefined;
   /** Aborted by the next acquisition. */
   handover: AbortController | undefined;
 }
@@ -38,6 +42,8 @@ const entriesMax = 30_000;
 const tickMs = 50;
 /** How long a put without a place yields to the waiter whose turn it is. It must stay below the clients' start deadline of 400 ms. */
 const yieldMsMax = 250;
+/** How long a release waits for the next waiter's put. */
+const releaseDelayMsMax = 20;
 /** At most this often, a put that isn't next reads the lock anyway, so that its client can name the holder. */
 const describeMs = 100;
 
@@ -67,13 +73,32 @@ export class LockQueues implements BackgroundService {
     return runs ? this.#put(lock, operation, id, isNext) : Promise.resolve('queued');
   }
 
-  /** Call this when a deletion is decided. The next waiter's put then travels while the deletion commits. */
-  released(recordKey: Uint8Array): void {
-    const lock = this.#find(recordKey);
-    if (lock === undefined) return;
-    lock.changes++;
-    lock.queue.isFree = true;
-    this.#advance(lock);
+  /**
+   * Runs a deletion. If it comes from the holder, the next waiter is called first, so that the deletion and that waiter's put share
+   * frames and fsyncs. If the deletion then fails, so does the put's condition.
+   */
+  release(operation: KeyOperation): Promise<KeyResult> {
+    const { env, keyOperations } = this.#deps;
+    const lock = this.#find(operation.recordKey);
+    if (lock === undefined) return keyOperations.execute(operation);
+    const { request } = operation;
+    const change: KeyRequest['change'] = (...call) => {
+      const changed = request.change?.(...call);
+      if (changed !== undefined) this.#free(lock);
+      return changed;
+    };
+    const run = async (): Promise<KeyResult> =>
+      await keyOperations.execute({ ...operation, request: { ...request, change } });
+    const isHolder = request.condition?.kind === 'revision' && request.condition.revision === lock.token;
+    if (!isHolder || lock.startRelease !== undefined || this.#free(lock) === 0) return run();
+    return new Promise((resolve) => {
+      lock.startRelease = () => {
+        lock.startRelease = undefined;
+        timer.cancel();
+        resolve(run());
+      };
+      const timer = env.timers.after(this.#delayMs(operation, releaseDelayMsMax), lock.startRelease);
+    });
   }
 
   /** Records which waiters have streams on `node`. */
@@ -113,6 +138,8 @@ export class LockQueues implements BackgroundService {
       changes: 0,
       readMs: this.#nowMs + readInMs,
       putMs: Number.NEGATIVE_INFINITY,
+      token: undefined,
+      startRelease: undefined,
       handover: undefined,
     };
     this.#locks.set(name, lock);
@@ -137,8 +164,7 @@ export class LockQueues implements BackgroundService {
     const { queue } = lock;
     if (queue.isFree && (queue.next(this.#nowMs) ?? pollers) !== pollers) {
       lock.handover ??= new AbortController();
-      const yieldMs = Math.min(yieldMsMax, (operation.deadlineMs - this.#nowMs) / 4);
-      await sleep(this.#deps.env.timers, yieldMs, lock.handover.signal);
+      await sleep(this.#deps.env.timers, this.#delayMs(operation, yieldMsMax), lock.handover.signal);
     }
     return await this.#put(lock, operation, id, () => true);
   }
@@ -150,16 +176,18 @@ export class LockQueues implements BackgroundService {
     mayAcquire: () => boolean,
   ): Promise<KeyResult> {
     const { request } = operation;
-    const change: KeyRequest['change'] = (...call) => {
-      const changed = mayAcquire() ? request.change?.(...call) : undefined;
+    const change: KeyRequest['change'] = (state, stamp, nowMicros) => {
+      const changed = mayAcquire() ? request.change?.(state, stamp, nowMicros) : undefined;
       if (changed === undefined) return undefined;
       lock.changes++;
+      lock.token = stamp;
       if (id !== undefined) lock.queue.acquired(id);
       this.#observe(lock, changed);
       lock.handover?.abort();
       lock.handover = undefined;
       return changed;
     };
+    lock.startRelease?.();
     lock.putMs = this.#nowMs;
     const result = await this.#execute(lock, { ...operation, request: { ...request, change } });
     if (result.kind === 'written' && result.isReplayed && id !== undefined) lock.queue.acquired(id);
@@ -183,8 +211,22 @@ export class LockQueues implements BackgroundService {
     this.#advance(lock);
   }
 
-  #advance({ recordKey, queue }: LedLock): void {
-    for (const waiter of queue.advance(this.#nowMs)) this.#deps.call(recordKey, waiter);
+  #delayMs({ deadlineMs }: KeyOperation, msMax: number): number {
+    return Math.max(0, Math.min(msMax, (deadlineMs - this.#nowMs) / 4));
+  }
+
+  #free(lock: LedLock): number {
+    lock.changes++;
+    lock.token = undefined;
+    lock.queue.isFree = true;
+    return this.#advance(lock);
+  }
+
+  /** Returns the number of waiters that it has called. */
+  #advance({ recordKey, queue }: LedLock): number {
+    const waiters = queue.advance(this.#nowMs);
+    for (const waiter of waiters) this.#deps.call(recordKey, waiter);
+    return waiters.length;
   }
 
   #tick(): void {

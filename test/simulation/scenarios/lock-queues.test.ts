@@ -3,6 +3,7 @@
 /** Who gets a contended lock, and what the waiters cost. */
 
 import { expect, test } from 'vitest';
+import type { PutResponse } from '../../../src/gen/kindred/v1/kv.ts';
 import { silentMsMax } from '../../../src/key-value/core/lock-queue.ts';
 import { releaseCommits } from '../../../tools/releases.ts';
 import { releasedProgram, thisRelease } from '../world/node-program.ts';
@@ -34,18 +35,20 @@ async function start({ settings, ...options }: ClusterOptions = {}, ttlSeconds =
   puts = 0;
 }
 
-async function tryLock(via: string, waiterId?: string): Promise<boolean | undefined> {
+function put(via: string, waiterId?: string): Promise<PutResponse> {
   puts++;
-  return (await cluster.put(via, name, '', { ...ifAbsent, ...ttl(3_000), waiterId })).applied;
+  return cluster.put(via, name, '', { ...ifAbsent, ...ttl(3_000), waiterId });
 }
 
+const tryLock = async (via: string, waiterId?: string) => (await put(via, waiterId)).applied;
 const wait = (via: string, waiterId: string) => cluster.node(via).keyValue.waitForLock({ key, waiterId });
 const release = (via = others[0]) => cluster.delete(via, name);
 
 async function takeTurn(via: string, id: string): Promise<void> {
-  while (!(await tryLock(via, id))) await collect(wait(via, id));
+  let taken = await put(via, id);
+  for (; !taken.applied; taken = await put(via, id)) await collect(wait(via, id));
   holders.push(id);
-  await release(via);
+  await cluster.delete(via, name, { causality: { $case: 'context', value: taken.context } });
 }
 
 /** Starts waiters one after another, on alternating nodes. */
@@ -181,16 +184,16 @@ test('a single attempt takes no place, and gets a free lock whose waiter is gone
 test('a retry of the put that acquired the lock succeeds although others are waiting', async () => {
   await start();
   await release();
-  const put = (retry: boolean) =>
+  const send = (retry: boolean) =>
     cluster.put(leader, name, '', {
       ...ifAbsent,
       ...ttl(60),
       waiterId: 'a',
       options: { requestId: Buffer.alloc(16, 1), retry },
     });
-  const { revision } = await put(false);
+  const { revision } = await send(false);
   const turns = await line(['b']);
-  expect(await put(true)).toMatchObject({ applied: true, revision });
+  expect(await send(true)).toMatchObject({ applied: true, revision });
   turns.push(...(await line(['c'])));
   expect(await drainMs(turns)).toBeLessThan(200);
 });
