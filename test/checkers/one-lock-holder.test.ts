@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
-import { type LockRejection, type LockTenure, oneLockHolder } from './one-lock-holder.ts';
+import { stampOf } from '../../src/core/cluster-map/stamp.ts';
+import { type LockRejection, type LockTenure, lockOrder, oneLockHolder } from './one-lock-holder.ts';
 
 const first = { client: 'a', token: 5, fromMs: 0, untilMs: 100, freeByMs: 110 };
 const second = { client: 'b', token: 6, fromMs: 100, untilMs: 200, freeByMs: 210 };
@@ -18,4 +19,17 @@ test('overlapping holders, a repeated token and a lock that never expires are re
   expect(check([first], [{ token: 5, atMs: 161 }])).toEqual([
     'the lock of a should have expired by 110 ms, but is still held',
   ]);
+});
+
+test.each([
+  ['a later waiter', 20, 7, ['b got the lock before c, which had asked earlier']],
+  ['an earlier waiter', 5, 7, []],
+  ['a poller', undefined, 7, []],
+  ['a later waiter while the leader changes', 20, stampOf(2, 1), []],
+])('a waiter is passed by %s', (_, askedMs, token, expected) => {
+  const passed = { client: 'c', token, fromMs: 200, untilMs: 300, freeByMs: 310, askedMs: 9, queuedMs: 10 };
+  const tenures = [first, { ...second, askedMs }, passed];
+  expect(
+    lockOrder({ bucket: 'locks', key: 'k', tenures, rejections: [] }).map(({ message }) => message),
+  ).toEqual(expected);
 });

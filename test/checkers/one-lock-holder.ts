@@ -5,6 +5,7 @@
  * A holder may rely on its lock until one TTL after it sent its last successful request.
  */
 
+import { roundOf } from '../../src/core/cluster-map/stamp.ts';
 import type { Violation } from './history.ts';
 
 export interface LockTenure {
@@ -16,6 +17,10 @@ export interface LockTenure {
   untilMs: number;
   /** One TTL after the response to the client's last request, or after its timeout. */
   freeByMs: number;
+  /** When the client first asked for the lock. It is undefined for a client that polls. */
+  readonly askedMs?: number | undefined;
+  /** Since when the client had waited in the queue without a failed call. */
+  readonly queuedMs?: number | undefined;
 }
 
 /** An attempt that was sent at `atMs` and found the lock held with this token. */
@@ -64,4 +69,28 @@ export function oneLockHolder(
       );
   }
   return violations;
+}
+
+/** Returns each pair of tenures in which the first client was queued before the second one asked, within one leader's term. */
+export function orderedPairs({ tenures }: LockHistory): readonly (readonly [LockTenure, LockTenure])[] {
+  return tenures.flatMap((first) => {
+    const { queuedMs, token } = first;
+    if (queuedMs === undefined) return [];
+    const isSameTerm = tenures.some(
+      (each) => each.fromMs < queuedMs && roundOf(each.token) === roundOf(token),
+    );
+    const later = tenures.filter(({ askedMs = 0 }) => queuedMs < askedMs && askedMs < first.fromMs);
+    return isSameTerm ? later.map((second) => [first, second] as const) : [];
+  });
+}
+
+/** Waiters get the lock in the order in which they asked. This holds only while the nodes and the network are healthy. */
+export function lockOrder(history: LockHistory): readonly Violation[] {
+  const { bucket, key } = history;
+  return orderedPairs(history)
+    .filter(([first, second]) => second.token < first.token)
+    .map(([first, second]) => {
+      const message = `${second.client} got the lock before ${first.client}, which had asked earlier`;
+      return { checker: 'one-lock-holder', message, bucket, key, attempts: [], atMs: second.fromMs };
+    });
 }

@@ -1,23 +1,49 @@
-/** Clients that compete for one lock. A holder renews it a few times, and then releases or abandons it. */
+/**
+ * Clients that compete for one lock. Most wait in its queue, where some give up or ignore their turn, and the third one polls.
+ * A holder renews the lock a few times, and then releases or abandons it.
+ */
 
-import { DeleteRequest, PutRequest, TouchRequest } from '../../src/gen/kindred/v1/kv.ts';
+import {
+  DeleteRequest,
+  PutRequest,
+  TouchRequest,
+  WaitForLockRequest,
+  WaitForLockResponse,
+} from '../../src/gen/kindred/v1/kv.ts';
 import type { Violation } from '../checkers/history.ts';
-import { type LockHistory, type LockTenure, oneLockHolder } from '../checkers/one-lock-holder.ts';
+import {
+  type LockHistory,
+  type LockTenure,
+  lockOrder,
+  oneLockHolder,
+  orderedPairs,
+} from '../checkers/one-lock-holder.ts';
 import { linearizableBucket } from '../workload/workload-buckets.ts';
+import type { LockCounts } from './seed-result.ts';
 import type { WatchersDependencies } from './watchers.ts';
+import type { ClientConnection } from './world/client-connection.ts';
 
 const ttlMs = 2_000;
 /** Clients give up their lock this much earlier, because monotonic clocks drift. */
 const driftMs = 5;
 const options = { timeoutMs: 600 };
 const lateMsMax = 1_000;
+const waitMsMax = 12_000;
+const poller = 'h3';
 const stoppedWithinMs = 20_000;
 const key = { bucket: linearizableBucket.name, key: Buffer.from('lock') };
 const expiry = { $case: 'ttl', value: { seconds: ttlMs / 1_000, nanos: 0 } } as const;
 
+interface Waiter {
+  readonly id: string;
+  readonly askedMs: number;
+  queuedMs: number | undefined;
+}
+
 export class LockHolders {
   readonly #deps: WatchersDependencies;
   readonly #history: LockHistory = { bucket: key.bucket, key: 'lock', tenures: [], rejections: [] };
+  readonly counts: LockCounts = { acquired: 0, queued: 0, abandoned: 0, orderedPairs: 0 };
   #running = 0;
   #isStopped = false;
 
@@ -46,7 +72,9 @@ export class LockHolders {
 
   end(): readonly Violation[] {
     const onlyClocksFail = this.#deps.plan.faults.every(({ kind }) => kind.startsWith('clock-'));
-    return oneLockHolder(this.#history, onlyClocksFail ? lateMsMax : Number.POSITIVE_INFINITY);
+    if (!onlyClocksFail) return oneLockHolder(this.#history, Number.POSITIVE_INFINITY);
+    this.counts.orderedPairs = orderedPairs(this.#history).length;
+    return [...oneLockHolder(this.#history, lateMsMax), ...lockOrder(this.#history)];
   }
 
   async #run(client: string): Promise<void> {
@@ -58,19 +86,44 @@ export class LockHolders {
     const condition = { test: { $case: 'absent', value: true } } as const;
     const acquire = PutRequest.fromPartial({ key, value: { data: Buffer.from(client) }, condition, expiry });
     this.#running++;
+    let waiter: Waiter | undefined;
     while (!this.#isStopped) {
-      await pause(400);
+      // A waiter without a pause tries to take the lock back from those that are queued.
+      if (waiter?.queuedMs === undefined && random.percent(70)) await pause(400);
       const sentMs = time.nowMs;
-      const put = await random.pick(nodes).put(acquire, options);
-      if (put.kind === 'failed') continue;
+      if (client !== poller) waiter ??= { id: `${client} ${sentMs}`, askedMs: sentMs, queuedMs: undefined };
+      const put = await random.pick(nodes).put({ ...acquire, waiterId: waiter?.id }, options);
+      if (put.kind === 'failed') {
+        if (waiter !== undefined) waiter.queuedMs = undefined;
+        continue;
+      }
       const { applied, revision: token = 0, context } = put.response;
       if (applied !== true) {
         this.#history.rejections.push({ token, atMs: sentMs });
+        if (waiter === undefined) continue;
+        waiter.queuedMs ??= time.nowMs;
+        const givesUp = random.percent(15);
+        const timeoutMs = givesUp ? random.between(50, ttlMs) : waitMsMax;
+        if (!(await waitForTurn(random.pick(nodes), waiter.id, timeoutMs))) waiter.queuedMs = undefined;
+        if (givesUp) {
+          this.counts.abandoned++;
+          waiter = undefined;
+        }
         continue;
       }
       const untilMs = sentMs + ttlMs - driftMs;
-      const tenure: LockTenure = { client, token, fromMs: time.nowMs, untilMs, freeByMs: time.nowMs + ttlMs };
+      const tenure: LockTenure = {
+        ...waiter,
+        client,
+        token,
+        fromMs: time.nowMs,
+        untilMs,
+        freeByMs: time.nowMs + ttlMs,
+      };
       this.#history.tenures.push(tenure);
+      this.counts.acquired++;
+      if (waiter?.queuedMs !== undefined) this.counts.queued++;
+      waiter = undefined;
       for (let renewals = random.below(4); renewals > 0; renewals--) {
         await pause(ttlMs / 3);
         const renewedMs = time.nowMs;
@@ -80,11 +133,20 @@ export class LockHolders {
         tenure.freeByMs = time.nowMs + ttlMs;
         if (touch.kind === 'answered' && touch.response.applied) tenure.untilMs = renewedMs + ttlMs - driftMs;
       }
-      if (random.percent(60)) continue;
+      if (random.percent(40)) continue;
       tenure.untilMs = Math.min(tenure.untilMs, time.nowMs);
       const release = DeleteRequest.fromPartial({ key, causality: { $case: 'context', value: context } });
       await random.pick(nodes).delete(release, options);
     }
     this.#running--;
   }
+}
+
+async function waitForTurn(node: ClientConnection, waiterId: string, timeoutMs: number): Promise<boolean> {
+  const request = Buffer.from(WaitForLockRequest.encode({ key, waiterId }).finish());
+  let isReady = false;
+  await node.sendOnce('WaitForLock', request, { timeoutMs }, (message) => {
+    isReady = WaitForLockResponse.decode(message).ready;
+  });
+  return isReady;
 }

@@ -27,7 +27,7 @@ export class Onlookers {
   readonly #scanners: Scanners;
   readonly #exporters: Exporters;
   readonly #rangeDeleters: RangeDeleters;
-  readonly #lockHolders: LockHolders;
+  readonly lockHolders: LockHolders;
   readonly #resenders: Resenders;
   readonly #transactors: Transactors;
   readonly #ttlCounters: TtlCounters;
@@ -41,7 +41,7 @@ export class Onlookers {
     this.#scanners = new Scanners(dependencies);
     this.#exporters = new Exporters(dependencies);
     this.#rangeDeleters = new RangeDeleters(dependencies);
-    this.#lockHolders = new LockHolders(dependencies);
+    this.lockHolders = new LockHolders(dependencies);
     this.#resenders = new Resenders(dependencies);
     this.#transactors = new Transactors(dependencies);
     this.backups = new Backups(dependencies);
@@ -57,7 +57,7 @@ export class Onlookers {
     this.#scanners.start();
     this.#exporters.start();
     this.#rangeDeleters.start();
-    this.#lockHolders.start();
+    this.lockHolders.start();
     this.#resenders.start();
     this.#transactors.start();
     this.backups.start();
@@ -77,7 +77,7 @@ export class Onlookers {
     await this.#scanners.stop();
     await this.#exporters.stop();
     await this.#rangeDeleters.stop();
-    await this.#lockHolders.stop();
+    await this.lockHolders.stop();
     await this.#resenders.stop();
     await this.#transactors.stop();
     await this.backups.stop();
@@ -94,7 +94,7 @@ export class Onlookers {
       ...(await this.#scanners.end(history)),
       ...(await this.#exporters.end()),
       ...(await this.#rangeDeleters.end()),
-      ...this.#lockHolders.end(),
+      ...this.lockHolders.end(),
       ...this.#resenders.end(),
       ...this.#transactors.end(),
       ...this.backups.end(),

@@ -44,6 +44,17 @@ export interface RunCounts {
   /** Keys whose vector clock was compacted on some replica. */
   readonly keysClosed: number;
   readonly journal?: JournalCounts;
+  readonly locks?: LockCounts | undefined;
+}
+
+export interface LockCounts {
+  acquired: number;
+  /** Acquisitions that followed a wait in the queue. */
+  queued: number;
+  /** Waiters that gave up or ignored their turn. */
+  abandoned: number;
+  /** Pairs of waiters whose order was checked. */
+  orderedPairs: number;
 }
 
 export interface JournalCounts {

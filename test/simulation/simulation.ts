@@ -106,6 +106,7 @@ class Simulation {
   #clockErrorMs: number | undefined;
   #history: RunHistory | undefined;
   #users: Users | undefined;
+  #lockCounts: SeedResult['counts']['locks'];
   #reached: readonly string[] = [];
 
   constructor(plan: SeedPlan, { trace, programOf }: SimulationOptions) {
@@ -153,6 +154,7 @@ class Simulation {
     faults.schedule(this.#plan, scheduler.nowMicros);
     this.#startOperators();
     onlookers.start();
+    this.#lockCounts = onlookers.lockHolders.counts;
     let working = 0;
     for (const plan of this.#plan.clients) {
       working++;
@@ -362,6 +364,7 @@ class Simulation {
         collected: this.#cluster.collections.collected,
         keysClosed: this.#cluster.observer.keysClosed,
         journal: this.#cluster.journal.counts,
+        locks: this.#lockCounts,
         events: this.#scheduler.executed,
       },
       virtualMs: this.#time.nowMs,

@@ -205,6 +205,19 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
       },
     ],
   },
+  {
+    name: 'keepalive-moves-waiter-back',
+    bug: "A lock's waiter goes to the end of the queue whenever its node confirms that it is still waiting.",
+    repeats: 'Release 0.6.0, whose locks had no order',
+    profile: 'locks',
+    patches: [
+      {
+        file: 'src/key-value/core/lock-queue.ts',
+        was: 'const calledMs =',
+        becomes: 'if (node !== undefined) this.#places.delete(id); const calledMs =',
+      },
+    ],
+  },
 ];
 
 export const brokenLinearizable: readonly BrokenVersion[] = bugs.map((bug) => ({

@@ -29,7 +29,7 @@ export function withLockHolders(random: SeededRandom, plan: SeedPlan): SeedPlan 
   );
   const faults = [...plan.faults, ...steps].sort((a, b) => a.atMs - b.atMs);
   const clients = drawLinearizers(random, plan).slice(0, 2);
-  return { ...plan, profile: 'locks', clients, faults, lockHolders: random.between(2, 4) };
+  return { ...plan, profile: 'locks', clients, faults, lockHolders: random.between(2, 6) };
 }
 
 function drawLinearizers(random: SeededRandom, plan: SeedPlan): readonly ClientPlan[] {

@@ -1,7 +1,7 @@
 /** Reports a campaign's progress. A terminal gets one line that updates in place, and a pipe gets periodic lines. */
 
 import type { PlanProfile } from '../plan/seed-plan.ts';
-import type { JournalCounts } from '../seed-result.ts';
+import type { JournalCounts, LockCounts } from '../seed-result.ts';
 import type { SeedReport } from './seed-process.ts';
 
 export interface Totals {
@@ -19,6 +19,7 @@ export interface Totals {
   /** The number of seeds that compacted vector clocks. */
   closing: number;
   readonly journal: JournalCounts;
+  readonly locks: LockCounts;
   events: number;
   virtualMs: number;
   cpuMs: number;
@@ -49,6 +50,7 @@ export function noTotals(): Totals {
     collected: 0,
     closing: 0,
     journal: { commits: 0, keysOnBothPaths: 0, redone: 0, dropped: 0 },
+    locks: { acquired: 0, queued: 0, abandoned: 0, orderedPairs: 0 },
     events: 0,
     virtualMs: 0,
     cpuMs: 0,
@@ -84,6 +86,8 @@ export function addReport(
   if (counts.keysClosed > 0) totals.closing++;
   for (const [name, count] of Object.entries(counts.journal ?? {}))
     totals.journal[name as keyof JournalCounts] += count;
+  for (const [name, count] of Object.entries(counts.locks ?? {}))
+    totals.locks[name as keyof LockCounts] += count;
   totals.events += counts.events;
   totals.virtualMs += virtualMs;
   totals.cpuMs += cpuMs;
@@ -115,6 +119,7 @@ export function summary(totals: Totals, elapsedMs: number): string {
       `${grouped(totals.keysRepaired)} keys repaired, ${grouped(totals.collected)} tombstones collected, ` +
       `clocks compacted in ${grouped(totals.closing)} seeds`,
     journalText(totals.journal),
+    locksText(totals.locks),
     profilesText(totals.profiles),
     Object.entries(totals.coverage)
       .sort(([, a], [, b]) => b - a)
@@ -123,6 +128,14 @@ export function summary(totals: Totals, elapsedMs: number): string {
   ]
     .filter((line) => line !== '')
     .join('\n');
+}
+
+function locksText({ acquired, queued, abandoned, orderedPairs }: LockCounts): string {
+  if (acquired === 0) return '';
+  return (
+    `${grouped(acquired)} locks acquired (${grouped(queued)} from the queue), ${grouped(abandoned)} waits abandoned, ` +
+    `order checked for ${grouped(orderedPairs)} pairs of waiters`
+  );
 }
 
 function journalText({ commits, keysOnBothPaths, redone, dropped }: JournalCounts): string {
