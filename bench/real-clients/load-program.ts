@@ -85,7 +85,7 @@ export class LoadProgram {
    * and doesn't slow down the next one. Rejects if the program or a server exits, or if the job hangs. Failed calls are reported in
    * the result.
    */
-  async run(job: Job, idleSecondsMax = 3): Promise<Figures & Pick<ClientResult, 'calls'>> {
+  async run(job: Job, idleSecondsMax = 3): Promise<Figures & Pick<ClientResult, 'calls' | 'requests'>> {
     const cluster = this.#cluster;
     if (cluster.cachedDirectory !== undefined) await loadIntoPageCache(cluster.cachedDirectory);
     const cpuBefore = totalCpuMicros(cluster);
