@@ -76,19 +76,24 @@ public final class AsyncConditionalWrites {
    * @return whether the value was stored, and the key's revision
    */
   public CompletableFuture<ConditionalResult> put(Key key, Value value) {
+    return put(key, value, Optional.empty());
+  }
+
+  /** With a waiter ID, the put takes a place in the queue of a lock. */
+  CompletableFuture<ConditionalResult> put(Key key, Value value, Optional<String> waiterId) {
     if (hasImpossibleRevision()) {
       return rejectRevision();
     }
     WriteOptions write = options.write().orElseThrow().identified();
     Attempts attempts = engine.newWrite(write.requestId().orElseThrow());
-    PutRequest request =
+    PutRequest.Builder request =
         Requests.put(key, value, options, write).toBuilder()
             .setCondition(Requests.condition(condition))
-            .setReturnCurrent(returnCurrent)
-            .build();
+            .setReturnCurrent(returnCurrent);
+    waiterId.ifPresent(request::setWaiterId);
     return engine.write(
         KeyValueServiceGrpc.getPutMethod(),
-        request,
+        request.build(),
         Requests::asRetry,
         key,
         attempts,

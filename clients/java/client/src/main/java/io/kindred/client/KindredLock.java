@@ -8,6 +8,7 @@ import java.net.UnknownHostException;
 import java.time.Duration;
 import java.util.List;
 import java.util.Optional;
+import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 
@@ -116,6 +117,7 @@ public final class KindredLock {
    */
   public CompletableFuture<HeldLock> acquireAsync() {
     Acquisition acquisition = new Acquisition();
+    acquisition.result.whenComplete((lock, error) -> acquisition.turn.complete(false));
     acquisition.attempt();
     return acquisition.result;
   }
@@ -137,7 +139,11 @@ public final class KindredLock {
     private final CompletableFuture<HeldLock> result = new CompletableFuture<>();
     private final Value value = Value.of(holder.orElseGet(KindredLock::thisProcess));
     private final long beganNanos = System.nanoTime();
+    private final String waiterId = UUID.randomUUID().toString();
     private int tries;
+
+    /** The latest wait in the lock's queue. */
+    private volatile CompletableFuture<Boolean> turn = new CompletableFuture<>();
 
     /**
      * The error from an earlier put that may have acquired the lock, or null if there is none. The
@@ -155,7 +161,8 @@ public final class KindredLock {
       }
       tries++;
       long sentNanos = System.nanoTime();
-      put(context)
+      // A last attempt takes no place in the queue.
+      put(context, leftNanos() > 0 ? waiterId : "")
           .whenComplete(
               (taken, error) -> {
                 if (error != null) {
@@ -168,14 +175,15 @@ public final class KindredLock {
               });
     }
 
-    private CompletableFuture<ConditionalResult> put(Context caller) {
+    private CompletableFuture<ConditionalResult> put(Context caller, String id) {
       AsyncConditionalWrites fresh =
           client.when(Condition.absent()).returningCurrent().expiring(Expiry.after(ttl));
       AsyncConditionalWrites write =
           unresolved == null ? fresh : unresolved.requestId().map(fresh::named).orElse(fresh);
       // Time out the put after one TTL. If the response took any longer, the lease might already
       // have expired.
-      return engine.within(ttl, caller, () -> engine.inTrace(trace, () -> write.put(key, value)));
+      return engine.within(
+          ttl, caller, () -> engine.inTrace(trace, () -> write.put(key, value, Optional.of(id))));
     }
 
     /**
@@ -186,7 +194,7 @@ public final class KindredLock {
       CompletableFuture<HeldLock> taken =
           unresolved == null
               ? CompletableFuture.completedFuture(unconfirmed)
-              : put(context.fork()).thenApply(this::lockOf);
+              : put(context.fork(), "").thenApply(this::lockOf);
       taken
           .thenCompose(
               lock -> lock == null ? CompletableFuture.completedFuture(null) : lock.releaseAsync())
@@ -297,20 +305,37 @@ public final class KindredLock {
 
     private void await(ConditionalResult taken) {
       unresolved = null;
-      retryOrFail(heldByOther(taken));
+      if (leftNanos() == 0) {
+        giveUp(heldByOther(taken));
+        return;
+      }
+      turn = LockTurn.await(engine, context, trace, key, waiterId);
+      if (result.isDone()) {
+        turn.complete(false);
+      } else if (maxWait.isPresent()) {
+        turn.completeOnTimeout(false, leftNanos(), TimeUnit.NANOSECONDS);
+      }
+      turn.thenAcceptAsync(
+          ready -> context.run(ready ? this::attempt : this::backOff), engine::execute);
+    }
+
+    private long leftNanos() {
+      long waitNanos = maxWait.map(TimeUnit.NANOSECONDS::convert).orElse(Long.MAX_VALUE);
+      return waitNanos - Math.min(waitNanos, System.nanoTime() - beganNanos);
     }
 
     /** Schedules the next attempt, or fails if the maximum wait time has elapsed. */
     private void retryOrFail(KindredException failure) {
-      Duration wait = engine.raceBackoff(tries, BACKOFF_FIRST);
-      if (maxWait.isPresent()) {
-        Duration left = maxWait.get().minusNanos(System.nanoTime() - beganNanos);
-        if (left.isNegative() || left.isZero()) {
-          giveUp(failure);
-          return;
-        }
-        wait = wait.compareTo(left) < 0 ? wait : left;
+      if (leftNanos() == 0) {
+        giveUp(failure);
+      } else {
+        backOff();
       }
+    }
+
+    private void backOff() {
+      long backoffNanos = engine.raceBackoff(tries, BACKOFF_FIRST).toNanos();
+      Duration wait = Duration.ofNanos(Math.min(backoffNanos, leftNanos()));
       if (!engine.later(wait, context, this::attempt)) {
         // The client is closed. Make one more attempt so that the caller gets the "client is
         // closed" error.
