@@ -132,8 +132,19 @@ def test_typed_touch_never_rewrites_a_single_version() -> None:
     assert [call.method for call in world.calls] == ["Touch", "Get", "Touch"]
 
 
-def take(world: World, wait: timedelta | None = None) -> locks.Holding:
-    return world.run(locks.take(world.operations, "locks", "job", TTL, wait, "ann", True, locks.Cleanup()))
+def take(world: World, wait: timedelta | None = None, *, has_queue: bool = False) -> locks.Holding:
+    cleanup = locks.Cleanup()
+    return world.run(
+        locks.take(world.operations, "locks", "job", TTL, wait, "ann", True, cleanup, lambda _: has_queue)
+    )
+
+
+def test_queued_waiter_takes_the_lock_without_a_pause() -> None:
+    world = World([REJECTED, DONE])
+    take(world, has_queue=True)
+    first, second = (call.request.waiter_id for call in world.calls)  # type: ignore[attr-defined]
+    assert first == second != ""
+    assert world.pauses == []
 
 
 def test_waits_for_a_lock() -> None:

@@ -73,7 +73,7 @@ class AsyncLock:
 
 async def _wait_for_turn(connections: Connections, turn: Turn) -> bool:
     try:
-        await asyncio.wait_for(anext(connections.run_stream(turn), None), turn.within)
+        await asyncio.wait_for(anext(connections.run_stream(turn), True), turn.within)
     except (KindredError, asyncio.TimeoutError):
         return False  # The next put reports any problem that lasts.
     return True
