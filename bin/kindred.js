@@ -18,7 +18,7 @@ if (major < needed[0] || (major === needed[0] && minor < needed[1])) {
     process.exit(await runWith(ownNode));
   const advice = isCheckout
     ? '`npm ci` installs a newer version in this directory. When it finishes, use `npx kindred`'
-    : 'install a newer version from https://nodejs.org';
+    : 'install a newer version from https://nodejs.org, and then reinstall Kindred, because npm omits RocksDB under an older one';
   process.stderr.write(
     `kindred needs Node ${needed.join('.')} or later, but this is Node ${process.versions.node}: ${advice}\n`,
   );

@@ -4,6 +4,7 @@ import { vetoFoundings } from '../reconfiguration/founding/cluster-search.ts';
 import { measureSpace } from '../storage/data-directory/disk-space.ts';
 import { type DataStore, openDataStore } from '../storage/data-store.ts';
 import { stoppedBecause } from '../storage/engines/engine-failure.ts';
+import { loadRocksDb } from '../storage/engines/load-rocksdb.ts';
 import { openEngine } from '../storage/engines/open-engine.ts';
 import { logFailure } from '../storage/log-failure.ts';
 import { type MigrationProgress, migrateToRocksDb } from '../storage/migration/migration.ts';
@@ -30,7 +31,13 @@ async function openMigrated(foundation: Foundation, overrides: NodeOverrides): P
   const store = await openAsItIs(foundation, overrides);
   if (!store.usesLevelDb) return store;
   if (!foundation.config.storage.migrate) {
-    foundation.log.info('the data directory uses LevelDB; see storage.migrate for how to switch to RocksDB');
+    const rocksDb = await loadRocksDb();
+    if (rocksDb.kind === 'unavailable')
+      foundation.log.warn(`the data directory uses LevelDB. ${rocksDb.error.message}`);
+    else
+      foundation.log.info(
+        'the data directory uses LevelDB; see storage.migrate for how to switch to RocksDB',
+      );
     return store;
   }
   // Opening the store has checked that it belongs to this node, and has stored the results of any recovery.

@@ -99,10 +99,10 @@ testWithAndWithoutShards(
   async (shards) => {
     await using cluster = await RealCluster.plan({ nodes: 1, shards, flags: quickFlags });
     const node = cluster.node(0);
-    const hook = `const { dlopen } = process;
-    process.dlopen = (...all) => { if (all[1].endsWith("rocksdb-js.node")) throw new Error("old glibc"); dlopen(...all); };`;
-    const oldMachine = { NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(hook)}` };
+    const oldMachine = failingToLoad('rocksdb-js');
     node.environment = oldMachine;
+    await restart(node, root);
+    expect(node.log).toMatch(/uses LevelDB.*RocksDB could not be loaded: old glibc\. Reinstall/);
     await restart(node, root, migrate);
     expect(node.log).toMatch(/keeps using LevelDB.*RocksDB could not be loaded: old glibc/);
     for (const { data } of node.members) expect(readdirSync(data)).not.toContain('rocksdb');
@@ -114,6 +114,23 @@ testWithAndWithoutShards(
     expect(await node.exited).toBe(SERVER_EXIT.storage);
   },
 );
+
+test('a node that cannot load LMDB says why', async () => {
+  await using cluster = await RealCluster.plan({ nodes: 1, engine: 'btree', flags: quickFlags });
+  const node = cluster.node(0);
+  node.environment = failingToLoad('@lmdb');
+  await expect(restart(node, root)).rejects.toThrow(
+    'LMDB could not be loaded: old glibc. Reinstall',
+  );
+  expect(await node.exited).toBe(SERVER_EXIT.storage);
+});
+
+/** Returns an environment in which a native library can't be loaded. */
+function failingToLoad(library: string): Record<string, string> {
+  const hook = `const { dlopen } = process;
+    process.dlopen = (...all) => { if (all[1].includes("${library}")) throw new Error("old glibc"); dlopen(...all); };`;
+  return { NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(hook)}` };
+}
 
 async function restart(node: RealNode, checkout: string, flags: readonly string[] = []): Promise<void> {
   if (node.isRunning) expect(await node.kill('SIGTERM')).toBe(SERVER_EXIT.ok);

@@ -27,10 +27,14 @@ export const openEngine: OpenEngine = async (options): Promise<StorageEngine> =>
   }
   if (kind === 'lsm') return openEitherLibrary(options);
   // LMDB's library takes memory from the budget, so only a node that uses it loads it.
-  return (await import('./btree/btree.ts')).openBtreeEngine(options);
+  const { openBtreeEngine } = await import('./btree/btree.ts').catch((cause: Error) => {
+    const message = `LMDB could not be loaded: ${cause.message}. Reinstall Kindred with its optional dependencies`;
+    throw new EngineError('io-error', message, { cause });
+  });
+  return openBtreeEngine(options);
 };
 
-/** A directory keeps its library. A new one gets RocksDB, unless this machine can't load it. */
+/** A directory keeps its library. A new one gets RocksDB, unless this machine can't load it, in which case `openStore` logs why. */
 async function openEitherLibrary(options: EngineOptions): Promise<StorageEngine> {
   const { path } = options;
   if (!pathExists(join(path, 'lsm')) && (await loadRocksDb()).kind === 'loaded')
