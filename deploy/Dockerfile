@@ -1,21 +1,23 @@
 # Build the Kindred image from the repository root:
 #   docker build -f deploy/Dockerfile -t kindred:0.7.0 .
+# To use an existing Linux archive instead of building one, add `--build-context archive=DIRECTORY`.
 
-FROM node:24-trixie-slim AS package
+FROM node:24-trixie-slim AS build
 WORKDIR /checkout
 COPY . .
-RUN npm ci --ignore-scripts && npm pack --pack-destination /tmp
-# Install the package together with the dependencies from the lock file.
-WORKDIR /opt/kindred
-RUN tar -xzf /tmp/kindred-db-*.tgz --strip-components=1 \
-  && cp /checkout/package-lock.json /checkout/.npmrc . \
-  && npm ci --omit=dev --ignore-scripts --workspaces=false
+RUN npm ci && npm run archive
 
-FROM node:24-trixie-slim
-RUN useradd --uid 10001 --no-create-home --home-dir /var/lib/kindred kindred \
-  && install --directory --owner=kindred --group=kindred /var/lib/kindred \
-  && ln -s /opt/kindred/bin/kindred.js /usr/local/bin/kindred
-COPY --from=package /opt/kindred /opt/kindred
+FROM scratch AS archive
+COPY --from=build /checkout/kindred-*-linux-*.tar.gz /
+
+FROM debian:trixie-slim
+LABEL org.opencontainers.image.source=https://github.com/kindred-db/kindred
+# The Helm chart's controller runs `node`.
+RUN --mount=type=bind,from=archive,target=/archive mkdir /opt/kindred \
+  && tar -xzf /archive/kindred-*-linux-*.tar.gz -C /opt/kindred --strip-components=1 \
+  && ln -s /opt/kindred/bin/kindred /opt/kindred/runtime/node /usr/local/bin/ \
+  && useradd --uid 10001 --no-create-home --home-dir /var/lib/kindred kindred \
+  && install --directory --owner=kindred --group=kindred /var/lib/kindred
 
 # Use a subdirectory of the volume, so that a node can quarantine outdated data next to it. docs/operating/memory.md explains the
 # last three variables.

@@ -1,6 +1,7 @@
 /**
- * Compiles the sources into `dist` when npm packages this folder. npm runs this file as "prepack" for `npm pack`, and as "prepare"
- * for an install from git. A checkout runs from source, so `npm ci` builds only the web console there.
+ * Puts the compiled sources and their dependencies into `dist` when npm packages this folder. npm runs this file as "prepack" and
+ * "postpack" for `npm pack`, and as "prepare" for an install from git. A checkout runs from source, so `npm ci` builds only the web
+ * console there.
  *
  * `npx kindred` also runs "prepare". If that fails before `npm ci` has finished, npm permanently caches a broken copy. So
  * package.json runs this file only after the last file that npm writes exists.
@@ -11,18 +12,19 @@
 
 import { existsSync } from 'node:fs';
 import { readFile, rm } from 'node:fs/promises';
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { buildConsole } from './build-console.ts';
+import { copyDependencies, replaceManifest } from './packaging/locked-dependencies.ts';
 
 const root = join(import.meta.dirname, '..');
+const folder = join(root, 'dist');
 
 /** The only bundled dependency. Otherwise every command would load its 19 files just for a reader and a writer. */
 const bundledPackage = '@bufbuild/protobuf/wire';
 
 /** Bundles the sources into a few files, because loading hundreds of files dominates a short command's run time. */
 async function compile(): Promise<void> {
-  const folder = join(root, 'dist');
   await rm(folder, { recursive: true, force: true });
   // Import lazily, because installs without dev dependencies also run this file.
   const { build } = await import('rolldown');
@@ -51,9 +53,27 @@ async function compile(): Promise<void> {
       banner: ({ moduleIds }) => (moduleIds.some((id) => id.includes('/@bufbuild/')) ? licence : ''),
     },
   });
+  copyDependencies(root);
 }
 
+async function finishTarball(): Promise<void> {
+  await rm(folder, { recursive: true, force: true });
+  const {
+    INIT_CWD = root,
+    npm_config_pack_destination = '.',
+    npm_config_dry_run,
+    npm_package_version,
+  } = process.env;
+  if (npm_config_dry_run === 'true') return;
+  replaceManifest(
+    root,
+    resolve(INIT_CWD, npm_config_pack_destination, `kindred-db-${npm_package_version}.tgz`),
+  );
+}
+
+const event = process.env['npm_lifecycle_event'];
 const isGitInstall = process.env['INIT_CWD'] !== undefined && !process.env['INIT_CWD'].startsWith(root);
-if (process.env['npm_lifecycle_event'] === 'prepack' || isGitInstall) await compile();
+if (event === 'postpack') await finishTarball();
+else if (event === 'prepack' || isGitInstall) await compile();
 // An install without dev dependencies can't build the console. A node that lacks the console explains how to build it.
 if (existsSync(join(root, 'node_modules/vite'))) await buildConsole();

@@ -40,7 +40,7 @@ const places: Readonly<Record<string, readonly string[]>> = {
   'deploy/helm/Chart.yaml': ['version: % appVersion: %'],
   'docs/develop/web-sessions.md': [maven('kindred-db-spring-session')],
   'docs/operating/deploying.md': ['-t kindred:%'],
-  'docs/operating/running.md': ['kindred-db-%.tgz'],
+  'docs/operating/running.md': ['kindred-%-linux', 'kindred-db-%.tgz'],
 };
 
 const anyVersion = /\d+\.\d+\.\d+/g;

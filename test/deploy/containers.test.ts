@@ -40,17 +40,16 @@ test('one service builds the image, and no service pulls it', () => {
   for (const service of Object.values(services)) expect(service.pull_policy).toBe('never');
 });
 
-test('the files that the image admits are enough to build the package', { tags: 'slow' }, async () => {
+test('the files that the image admits are enough to build the archive', { tags: 'slow' }, async () => {
   const folder = join(directory, 'checkout');
   // Tests that run concurrently may be rebuilding the generated files.
   const filter = (path: string): boolean => path !== join(root, 'console/src/gen');
   for (const path of taken) cpSync(join(root, path), join(folder, path), { recursive: true, filter });
   symlinkSync(join(root, 'node_modules'), join(folder, 'node_modules'));
-  const { exitCode, output } = await runCommand('npm', ['pack', '--dry-run', '--loglevel=notice'], {
-    folder,
-  });
+  const script = 'npm run archive && tar -tzf kindred-*-linux-*.tar.gz --exclude=node_modules';
+  const { exitCode, output } = await runCommand('sh', ['-c', script], { folder });
   expect(exitCode, output).toBe(0);
-  for (const file of [' dist/main.js', ' console/dist/index.html']) expect(output).toContain(file);
+  for (const file of ['/dist/main.js', '/console/dist/index.html']) expect(output).toContain(file);
 });
 
 test.each(Object.entries(services))('a node accepts the settings of %s', async (name, service) => {

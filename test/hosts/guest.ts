@@ -3,6 +3,7 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
+import { dirname } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { root } from '../../tools/command.ts';
 import { sh } from './network.ts';
@@ -11,7 +12,16 @@ import { eventually } from './suite.ts';
 /** Emulation is slow, and this limit only catches hangs. */
 export const guestTimeoutMs = 1_200_000;
 
-const debian = `${process.env['CI_CACHE']}/guest`;
+/** Returns the directory in which `build-guest` has installed a minimal Debian. */
+export function debianRoot(): string {
+  const path = `${process.env['CI_CACHE']}/guest`;
+  assert.ok(
+    existsSync(`${path}/installed-by`),
+    `Debian is missing: run "CI_CACHE=${dirname(path)} .ci/install guest"`,
+  );
+  return path;
+}
+
 const address = '10.0.0.1';
 const commandPort = 2222;
 
@@ -26,18 +36,14 @@ const files = {
     '[Service]\nExecStart=-/bin/bash\nStandardInput=socket\nWorkingDirectory=/root',
 };
 
-/** A machine with Debian, systemd and the installed package. QEMU emulates it, so it needs no KVM. */
+/** A machine with Debian, systemd and the installed archive. QEMU emulates it, so it needs no KVM. */
 export class Guest {
   readonly address: string = address;
   #emulator: ChildProcess | undefined;
 
   constructor() {
-    assert.ok(
-      existsSync(`${debian}/installed-by`),
-      'the guest is missing: run ".ci/nightly systemd", which installs it',
-    );
     sh(
-      `cp -a '${debian}' image; cp -a "$PREFIX"/. image/usr/local; cp -r '${root}/deploy' image/root; rm -f image/etc/resolv.conf`,
+      `cp -a '${debianRoot()}' image; cp -a "$PREFIX"/. image/usr/local; cp -r '${root}/deploy' image/root; rm -f image/etc/resolv.conf`,
     );
     for (const [name, content] of Object.entries(files)) writeFileSync(`image/etc/${name}`, `${content}\n`);
     sh(`chroot image /usr/bin/systemctl --quiet --root / enable commands.socket systemd-networkd
@@ -50,7 +56,7 @@ export class Guest {
   async powerOn(): Promise<void> {
     const options = [
       ['-nodefaults', '-display', 'none', '-m', '2G', '-cpu', 'Westmere', '-serial', 'file:console.log'],
-      ['-kernel', `${debian}/vmlinuz`],
+      ['-kernel', `${debianRoot()}/vmlinuz`],
       // The kernel's check of its timer can fail if the emulator has to wait for a core.
       ['-append', 'root=/dev/nvme0n1 rootwait rw console=ttyS0 quiet mitigations=off no_timer_check'],
       ['-drive', 'file=disk.img,format=raw,if=none,id=disk', '-device', 'nvme,drive=disk,serial=1'],

@@ -217,7 +217,7 @@ await step('access-control.md: generic gRPC tools authenticate with a certificat
 });
 
 // main.ts has run the first of these blocks, and the hosts have no Docker.
-running.block('npm pack');
+running.block('npm run archive');
 deploying.block('docker build');
 for (const { unusedBlocks } of [running, security, growing, deploying])
   assert.deepEqual([...unusedBlocks], []);

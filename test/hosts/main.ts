@@ -1,31 +1,33 @@
-/** Installs the package, and runs each suite in new network, mount and PID namespaces. README.md describes the suites. */
+/** Installs the archive, and runs each suite in new network, mount and PID namespaces. README.md describes the suites. */
 
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { chmodSync, cpSync, existsSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { homedir, tmpdir } from 'node:os';
-import { join, resolve } from 'node:path';
+import { dirname, join, resolve } from 'node:path';
 import { Argument, Command } from 'commander';
 import { root } from '../../tools/command.ts';
 import { Guide } from './guide.ts';
 
 const program: Command = new Command('npm run hosts --')
-  .description('Tests the installed package on separate hosts, which are network namespaces.')
-  .addArgument(new Argument('<suite...>').choices(['guides', 'faults', 'transfers', 'systemd']))
-  .option('--prefix <directory>', 'keep the installed package here, and reuse it if it is already there')
+  .description('Tests the installed archive on separate hosts, which are network namespaces.')
+  .addArgument(new Argument('<suite...>').choices(['archive', 'guides', 'faults', 'transfers', 'systemd']))
+  .option('--prefix <directory>', 'keep the installed archive here, and reuse it if it is already there')
+  .option('--archive <file>', 'install this archive instead of building one')
   .parse();
+const options = program.opts<{ prefix?: string; archive?: string }>();
 if (process.getuid?.() !== 0) program.error('These tests create namespaces, so they must run as root.');
 
 const interruption = new AbortController();
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => interruption.abort());
 
-// The units' users must be able to run the package.
+// The units' users must be able to run the archive.
 process.umask(0o022);
 const folder = mkdtempSync(join(tmpdir(), 'kindred-hosts-'));
 chmodSync(folder, 0o755);
-const prefix = resolve(program.opts<{ prefix?: string }>().prefix ?? join(folder, 'prefix'));
+const prefix = resolve(options.prefix ?? join(folder, 'prefix'));
 try {
-  const isInstalled = existsSync(join(prefix, 'bin/node')) || (await install());
+  const isInstalled = existsSync(join(prefix, 'bin/kindred')) || (await install());
   if (!isInstalled) process.exitCode = 1;
   else for (const suite of program.args) if (!(await runSuite(suite))) process.exitCode = 1;
 } finally {
@@ -33,24 +35,27 @@ try {
 }
 if (interruption.signal.aborted) process.exitCode = 130;
 
-/** Follows the guide in a copy of the checkout. This needs the npm registry, so it happens before the hosts exist. */
+/** Follows the guide in a copy of the checkout, with the prefix in place of /usr/local. */
 async function install(): Promise<boolean> {
+  const commands = new Guide('operating/running.md').block('npm run archive');
   const script = `
     git -C "$ROOT" ls-files -z --cached --others --exclude-standard |
       tar -c -C "$ROOT" --null --files-from - --ignore-failed-read console/dist console/.built | tar -x
     # The checkout already has the result of npm ci.
-    npm() { if [[ $1 == ci ]]; then ln -s "$ROOT/node_modules" .; else command npm "$@"; fi; }
-    ${new Guide('operating/running.md').block('npm pack')}`;
+    npm() {
+      if [[ $1 == ci ]]; then ln -s "$ROOT/node_modules" .
+      elif [[ -n $ARCHIVE ]]; then cp "$ARCHIVE" .
+      else command npm "$@"; fi
+    }
+    mkdir -p "$PREFIX"/{bin,lib}
+    ${commands.replaceAll('/usr/local', '"$PREFIX"').replaceAll('x64', process.arch)}`;
   const hasPassed = await runContained('checkout', [], script, {
     ...process.env,
     ROOT: root,
+    PREFIX: prefix,
+    ARCHIVE: options.archive && resolve(options.archive),
     PATH: `${prefix}/bin:${process.env['PATH']}`,
-    npm_config_prefix: prefix,
-    npm_config_prefer_offline: 'true',
-    npm_config_audit: 'false',
-    npm_config_fund: 'false',
   });
-  if (hasPassed) cpSync(process.execPath, join(prefix, 'bin/node'));
   console.log(`The installation took ${Math.round(process.uptime())} s.`);
   return hasPassed;
 }
@@ -62,7 +67,7 @@ function runSuite(suite: string): Promise<boolean> {
   return runContained(suite, ['--net'], 'node "$SUITE"', {
     SUITE: join(import.meta.dirname, `${suite}.ts`),
     PREFIX: prefix,
-    PATH: `${folder}/programs:${prefix}/bin:${PATH}:/usr/sbin`,
+    PATH: `${folder}/programs:${prefix}/bin:${dirname(process.execPath)}:${PATH}:/usr/sbin`,
     NO_COLOR: '1',
     NODE_COMPILE_CACHE: join(folder, 'compiled'),
     CI_CACHE: CI_CACHE ?? join(homedir(), '.cache/kindred-ci'),

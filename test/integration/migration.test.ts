@@ -119,9 +119,7 @@ test('a node that cannot load LMDB says why', async () => {
   await using cluster = await RealCluster.plan({ nodes: 1, engine: 'btree', flags: quickFlags });
   const node = cluster.node(0);
   node.environment = failingToLoad('@lmdb');
-  await expect(restart(node, root)).rejects.toThrow(
-    'LMDB could not be loaded: old glibc. Reinstall',
-  );
+  await expect(restart(node, root)).rejects.toThrow('LMDB could not be loaded: old glibc. Reinstall');
   expect(await node.exited).toBe(SERVER_EXIT.storage);
 });
 

@@ -1,16 +1,16 @@
 /**
- * Tests the npm package, unpacked outside the checkout with only its declared dependencies.
+ * Tests the npm package, installed outside the checkout. If RELEASE names a directory, the package comes from there.
  *
  * @module-tag slow
  */
 
 import { execFile } from 'node:child_process';
-import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
+import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { root, runCommand } from '../../tools/command.ts';
+import { root, runOrThrow } from '../../tools/command.ts';
 import { freePortBase } from '../../tools/free-ports.ts';
 import { launchBrowser, openTab } from '../console/browser.ts';
 import { tolerantFlags } from '../support/clusters/tolerant-settings.ts';
@@ -18,29 +18,21 @@ import { Conversation } from '../support/docs/conversation.ts';
 
 const run = promisify(execFile);
 const folder = mkdtempSync(join(tmpdir(), 'kindred-package-'));
-const modules = join(folder, 'node_modules');
-const program = join(modules, 'kindred-db', 'bin', 'kindred.js');
+const installed = join(folder, 'lib/node_modules/kindred-db');
+const program = join(folder, 'bin/kindred');
 const files: string[] = [];
+const readJson = (...path: string[]) => JSON.parse(readFileSync(join(...path), 'utf8'));
 
 beforeAll(async () => {
-  const packed = await runCommand('npm', ['pack', '--silent', '--pack-destination', folder]);
-  expect(packed.exitCode, packed.output).toBe(0);
-  const tarball = readdirSync(folder).find((name) => name.endsWith('.tgz')) as string;
-  mkdirSync(join(modules, 'kindred-db'), { recursive: true });
-  await run('tar', [
-    '-xzf',
-    join(folder, tarball),
-    '-C',
-    join(modules, 'kindred-db'),
-    '--strip-components=1',
-  ]);
-  files.push(...(readdirSync(join(modules, 'kindred-db'), { recursive: true }) as string[]));
-  // Link each dependency separately, so that the package can't reach anything else in the checkout.
-  const { dependencies } = JSON.parse(readFileSync(join(root, 'package-lock.json'), 'utf8')).packages[''];
-  for (const name of Object.keys(dependencies)) {
-    mkdirSync(join(modules, name, '..'), { recursive: true });
-    symlinkSync(join(root, 'node_modules', name), join(modules, name));
-  }
+  const release = process.env['RELEASE'];
+  if (release === undefined) await runOrThrow('npm', ['pack', '--pack-destination', folder]);
+  const tarball = join(release ?? folder, `kindred-db-${readJson(root, 'package.json').version}.tgz`);
+  await runOrThrow(
+    'npm',
+    ['install', '--global', '--prefer-offline', '--no-audit', '--prefix', folder, tarball],
+    { folder },
+  );
+  files.push(...(readdirSync(installed, { recursive: true }) as string[]));
 });
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
@@ -55,16 +47,43 @@ async function loadedFiles(args: readonly string[]): Promise<number> {
 
 test('contains only compiled code, and packing leaves no build output in the checkout', () => {
   expect(files).toContain(join('dist', 'main.js'));
-  expect(files.filter((name) => /\.test\.|\.ts$/.test(name))).toEqual([]);
+  const own = files.filter((name) => !name.includes('node_modules'));
+  expect(own.filter((name) => /\.test\.|\.ts$/.test(name))).toEqual([]);
   // Without bundling, the package would have about 1,000 files. Most of the bundled ones load on demand.
-  expect(files.length).toBeLessThan(200);
+  expect(own.length).toBeLessThan(200);
   expect(readdirSync(root)).not.toContain('dist');
+});
+
+test('installs only the versions in the lock file, and leaves npm no version to choose', () => {
+  const { packages } = readJson(root, 'package-lock.json');
+  const paths = files
+    .filter((name) => /node_modules\/(@[^/]+\/)?[^/]+\/package\.json$/.test(name))
+    .map(dirname);
+  expect(paths.length).toBeGreaterThan(100);
+  for (const path of paths) {
+    const { version, dependencies } = readJson(installed, path, 'package.json');
+    expect(version, path).toBe(packages[path.replace(/^dist\//, '')]?.version);
+    if (!path.startsWith('dist/')) expect(dependencies, path).toBeUndefined();
+  }
+});
+
+test('can be published, has no install script, and names the binaries of other platforms', () => {
+  const manifest = readJson(installed, 'package.json');
+  for (const field of ['private', 'scripts']) expect(manifest).not.toHaveProperty(field);
+  expect(Object.keys(manifest.optionalDependencies)).toContain('@harperfast/rocksdb-js-darwin-arm64');
+});
+
+test('can load every dependency, including those that only some commands use', async () => {
+  const names = Object.keys(readJson(root, 'package.json').dependencies);
+  // The certificate library needs this polyfill first.
+  const imports = ['reflect-metadata', ...names].map((name) => `--import=${name}`);
+  await run(process.execPath, [...imports, '--eval=0'], { cwd: join(installed, 'dist'), env: {} });
 });
 
 test('the prepare script compiles an install from git, but not a development checkout', async () => {
   const checkout = join(folder, 'checkout');
   const sources = ['src', 'clients/typescript/src', 'console', 'proto', 'tools'];
-  for (const name of [...sources, 'buf.yaml', 'package.json', 'tsconfig.json']) {
+  for (const name of [...sources, 'buf.yaml', 'package.json', 'package-lock.json', 'tsconfig.json']) {
     cpSync(join(root, name), join(checkout, name), { recursive: true });
   }
   rmSync(join(checkout, 'console/dist'), { recursive: true });
@@ -108,6 +127,6 @@ test('runs a test server until standard input closes', async () => {
 
 test('prints its version and loads only a few files to do so', async () => {
   const { stdout } = await run(process.execPath, [program, '--version']);
-  expect(stdout.trim()).toBe(JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')).version);
+  expect(stdout.trim()).toBe(readJson(root, 'package.json').version);
   expect(await loadedFiles(['--version'])).toBeLessThan(15);
 });
