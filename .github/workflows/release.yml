@@ -6,8 +6,12 @@ on:
   workflow_dispatch:
 permissions:
   contents: read
+defaults:
+  run:
+    # Naming the shell enables pipefail.
+    shell: bash
 jobs:
-  # The packages are built on their own runner without caches, so that no test or earlier run can affect them.
+  # Everything is built once, on its own runner without caches, so that no test or earlier run can affect it.
   build:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
@@ -26,11 +30,59 @@ jobs:
       - uses: ./.github/actions/toolchains
       - run: npm ci
       - run: npm run release
+      - name: Build the image from the archive
+        run: |
+          version=$(jq --raw-output .version package.json)
+          docker build --pull --file deploy/Dockerfile --build-context archive=release --tag "kindred:$version" .
+          cd release
+          docker save "kindred:$version" | gzip >"kindred-image-$version.tar.gz"
+          sha256sum "kindred-image-$version.tar.gz" >>SHA256SUMS
       - uses: actions/upload-artifact@v4
         with:
           name: release
           path: release
           if-no-files-found: error
+
+  try:
+    needs: build
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    env:
+      CI_CACHE: /tmp/kindred-ci
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/toolchains
+      - uses: actions/download-artifact@v4
+        with:
+          name: release
+          path: release
+      - run: npm ci
+      - name: Try the packages with the sample programs
+        run: tools/packaging/try
+      - name: Try the archive in a minimal Debian root
+        run: |
+          .ci/install system-packages
+          .ci/install guest
+          sudo --preserve-env=CI_CACHE env "PATH=$PATH" npm run hosts -- archive --archive release/kindred-*-linux-x64.tar.gz
+      - name: Try the image with the Compose file
+        env:
+          COMPOSE_FILE: deploy/compose.yaml
+        run: |
+          docker load --input release/kindred-image-*.tar.gz
+          trap 'docker compose logs --tail 30' ERR
+          docker compose up --no-build --detach --wait
+          for port in 7600 7601 7602; do
+            curl --silent --fail --retry 60 --retry-delay 1 --retry-all-errors "127.0.0.1:$port/readyz?strict"
+          done
+          docker compose exec -T n1 kindred put greeting hello
+          [[ $(docker compose exec -T n2 kindred get greeting) == hello ]]
+          docker compose exec -T n3 test -d /var/lib/kindred/data/rocksdb
+      - run: tools/packaging/publish --dry-run image chart npm typescript python go rust java
+
+  advisories:
+    uses: ./.github/workflows/advisories.yml
 
   test:
     needs: build
@@ -83,9 +135,9 @@ jobs:
           merge-multiple: true
       - run: .ci/release --verify
 
-  # Only this job can sign and publish, and it runs no code from the project or its dependencies.
+  # Only this job and the next one can sign and publish. They run neither Kindred nor its dependencies.
   publish:
-    needs: [build, verify]
+    needs: [try, advisories, verify]
     if: github.event_name == 'push'
     runs-on: ubuntu-24.04
     timeout-minutes: 15
@@ -113,3 +165,41 @@ jobs:
           cp "$PROVENANCE" release/provenance.sigstore.json
           gh release create "$GITHUB_REF_NAME" release/* --verify-tag --title "Kindred ${GITHUB_REF_NAME#v}" \
             --notes "See the [changelog]($GITHUB_SERVER_URL/$GH_REPO/blob/$GITHUB_REF_NAME/CHANGELOG.md)."
+
+  # Each upload has its own job, so that a failed one can be repeated alone.
+  registries:
+    needs: publish
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    environment: release
+    permissions:
+      contents: write
+      id-token: write
+      packages: write
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { part: image, secret: GITHUB_TOKEN }
+          - { part: chart, secret: GITHUB_TOKEN }
+          - { part: npm, secret: NPM_TOKEN }
+          - { part: typescript, secret: NPM_TOKEN }
+          - { part: python, secret: PYPI_TOKEN }
+          - { part: go, secret: GITHUB_TOKEN }
+          - { part: rust, secret: CRATES_TOKEN }
+          - { part: java, secret: MAVEN_TOKEN }
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/toolchains
+        # Only the same version of Cargo packages the same bytes.
+        if: matrix.part == 'rust'
+      - uses: actions/download-artifact@v4
+        with:
+          name: release
+          path: release
+      - run: tools/packaging/publish --upload ${{ matrix.part }}
+        env:
+          TOKEN: ${{ secrets[matrix.secret] }}
+          SIGNING_KEY: ${{ matrix.part == 'java' && secrets.MAVEN_SIGNING_KEY || '' }}

@@ -1,8 +1,9 @@
 /** Builds each package with its language's own tools, and asks those tools for the package's runtime dependencies. */
 
-import { copyFile, cp, readdir, readFile, rm } from 'node:fs/promises';
+import { copyFile, cp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join, relative } from 'node:path';
 import { runCommand } from '../command.ts';
+import { buildServer, compress } from './archive.ts';
 import {
   cargoComponents,
   goComponents,
@@ -24,6 +25,7 @@ type Packager = (source: string, version: string) => Promise<Built>;
 
 export const packagers: Readonly<Record<string, Packager>> = {
   server: packageServer,
+  'Helm chart': packageChart,
   'TypeScript client': packageTypeScript,
   'Python client': packagePython,
   'Go client': packageGo,
@@ -38,17 +40,33 @@ export async function outputOf(folder: string, program: string, ...args: string[
   return stdout;
 }
 
-async function packageServer(source: string, version: string): Promise<Built> {
-  await outputOf(source, 'npm', 'pack', '--ignore-scripts=false');
+async function packageServer(source: string): Promise<Built> {
+  const files = await buildServer(source);
   // The console's libraries are dev dependencies, but the package contains them. Vite lists all of them except for the font.
   const licenses = await readFile(join(source, 'console/dist/licenses.txt'), 'utf8');
   const libraries = licenses.match(/(?<=^## )\S+(?= - \d)/gm);
   if (libraries === null) throw new Error('console/dist/licenses.txt lists no libraries');
   const lockfile = await readFile(join(source, 'package-lock.json'), 'utf8');
+  const { version } = JSON.parse(lockfile).packages['node_modules/node'];
+  const node = { purl: `pkg:generic/node@${version}`, name: 'node', version, license: 'MIT' };
   return {
-    files: [join(source, `kindred-db-${version}.tgz`)],
-    components: npmComponents(lockfile, '', [...libraries, '@fontsource-variable/inter']),
+    files,
+    components: [node, ...npmComponents(lockfile, '', [...libraries, '@fontsource-variable/inter'])],
   };
+}
+
+/** Unlike the chart in a checkout, the published one uses the published image by default. */
+async function packageChart(source: string, version: string): Promise<Built> {
+  const folder = join(source, 'kindred');
+  await cp(join(source, 'deploy/helm'), folder, { recursive: true });
+  const values = await readFile(join(folder, 'values.yaml'), 'utf8');
+  await writeFile(
+    join(folder, 'values.yaml'),
+    values.replace(/#.*\n +repository: kindred$/m, 'repository: ghcr.io/kindred-db/kindred'),
+  );
+  const chart = join(source, `kindred-chart-${version}.tgz`);
+  await compress(folder, chart);
+  return { files: [chart], components: [] };
 }
 
 async function packageTypeScript(source: string, version: string): Promise<Built> {
@@ -101,16 +119,7 @@ async function packageGo(source: string, version: string): Promise<Built> {
     .map((entry) => relative(source, join(entry.parentPath, entry.name)))
     .sort();
   const zip = join(source, `kindred-db-client-go-${version}.zip`);
-  // Unlike `git archive`, `jar` adds no entries for directories, which would change the hash.
-  await outputOf(
-    source,
-    'jar',
-    '--create',
-    '--no-manifest',
-    '--date=2000-01-01T00:00:00Z',
-    `--file=${zip}`,
-    ...names,
-  );
+  await zipFiles(source, zip, names);
   return {
     files: [zip],
     components: goComponents(await outputOf(client, 'go', 'mod', 'edit', '-json'), version),
@@ -152,7 +161,9 @@ async function packageJava(source: string, version: string): Promise<Built> {
     '-DoutputFormat=json',
     '-DincludeProvidedScope=false',
   ];
-  await outputOf(client, 'mvn', ...options, 'package', 'source:jar-no-fork', ...sbom);
+  await outputOf(client, 'mvn', ...options, 'package', 'source:jar-no-fork', 'javadoc:jar', ...sbom);
+  // The generated stubs have no Javadoc. Maven Central requires the file, but accepts one with only a README.
+  await zipFiles(client, `protocol/target/kindred-db-protocol-${version}-javadoc.jar`, ['README.md']);
   const parent = join(client, `kindred-db-parent-${version}.pom`);
   await copyFile(join(client, 'pom.xml'), parent);
   const files = [parent];
@@ -160,7 +171,7 @@ async function packageJava(source: string, version: string): Promise<Built> {
   for (const module of ['protocol', 'client', 'testing', 'spring-session']) {
     const stem = join(client, module, `target/kindred-db-${module}-${version}`);
     await copyFile(join(client, module, 'pom.xml'), `${stem}.pom`);
-    files.push(`${stem}.pom`, `${stem}.jar`, `${stem}-sources.jar`);
+    files.push(`${stem}.pom`, `${stem}.jar`, `${stem}-sources.jar`, `${stem}-javadoc.jar`);
     components.push(...mavenComponents(await readFile(join(client, module, 'target/bom.json'), 'utf8')));
   }
   return { files, components };
@@ -171,4 +182,10 @@ async function clientWithLicense(source: string, language: string): Promise<stri
   const client = join(source, 'clients', language);
   await copyFile(join(source, 'LICENSE'), join(client, 'LICENSE'));
   return client;
+}
+
+/** Unlike `git archive`, `jar` adds no entries for directories, which would change a Go module's hash. */
+async function zipFiles(folder: string, zip: string, names: readonly string[]): Promise<void> {
+  const options = ['--create', '--no-manifest', '--date=2000-01-01T00:00:00Z'];
+  await outputOf(folder, 'jar', ...options, `--file=${zip}`, ...names);
 }

@@ -1,0 +1,48 @@
+name: advisories
+on:
+  schedule:
+    - cron: '43 5 * * *'
+  workflow_dispatch:
+  workflow_call:
+permissions:
+  contents: read
+jobs:
+  # To accept an advisory that doesn't apply, list it with a reason in an osv-scanner.toml file next to the lock file.
+  packages:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          environment-name: scanner
+          create-args: osv-scanner=2.2.2
+          init-shell: none
+      - name: List the Java dependencies, which have no lock file
+        run: mvn --batch-mode --quiet -f clients/java -Pspring org.cyclonedx:cyclonedx-maven-plugin:2.9.1:makeAggregateBom
+      # The scanner finds the files of npm, Go and Cargo by their names.
+      - run: |
+          micromamba run --name scanner osv-scanner scan source --no-resolve --lockfile clients/java/target/bom.json \
+            --lockfile requirements.txt:clients/python/requirements.lock --recursive .
+
+  # The archive and the image contain Node.js, whose advisories aren't filed under its npm package.
+  node:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - name: Check that Node.js has no newer security release
+        shell: bash
+        run: |
+          newer=$(curl --silent --show-error --fail --retry 3 https://nodejs.org/dist/index.json |
+            jq --raw-output --arg ours "$(jq --raw-output .devDependencies.node package.json)" '
+              def parts: ltrimstr("v") | split(".") | map(tonumber);
+              map(select(.security) | .version | select(parts[0] == ($ours | parts[0]) and parts > ($ours | parts))) | join(", ")')
+          if [[ -n $newer ]]; then
+            echo "::error::Update node in package.json, because these releases fix vulnerabilities: $newer"
+            exit 1
+          fi
