@@ -15,6 +15,8 @@ import { type QuorumRead, type QuorumReadParts, readQuorum } from './quorum-read
 export interface PacedLoadsDependencies extends QuorumReadParts {
   readonly env: Pick<Env, 'clock' | 'timers'>;
   readonly bytesInFlightMax: number;
+  /** Collects the garbage of dropped records if the memory budget has no room for it. */
+  readonly admission: { discard(bytes: number): void };
 }
 
 type Served = ServedRequest | BlockedRequest;
@@ -26,6 +28,17 @@ const smallRecordBytes = 4 * 2 ** 10;
 const loadedBytesMax = 16 * 2 ** 20;
 /** A step that rewrites a record also holds its encoding, and the copies for the disk and the peers. */
 const copiesPerStep = 4;
+/** After loading 1 MiB, an attempt lets older ones go first for this long. A peer would replace a leader that is silent for a second. */
+const yieldMs = { local: 4_000, forwarded: 500 };
+const mib = 2 ** 20;
+
+/** The waiting work of one attempt. */
+interface Line {
+  readonly starts: Set<() => void>;
+  readonly yieldMs: number;
+  /** The monotonic time from which the line goes ahead of older ones, or 0 before its first turn. */
+  dueMs: number;
+}
 
 export class PacedLoads {
   readonly #deps: PacedLoadsDependencies;
@@ -33,10 +46,10 @@ export class PacedLoads {
   readonly #steps: LoadQueue;
 
   constructor(dependencies: PacedLoadsDependencies) {
-    const { env, bytesInFlightMax } = dependencies;
+    const { bytesInFlightMax } = dependencies;
     this.#deps = dependencies;
-    this.#reads = new LoadQueue(env, loadedBytesMax);
-    this.#steps = new LoadQueue(env, Math.min(loadedBytesMax, bytesInFlightMax / copiesPerStep));
+    this.#reads = new LoadQueue(dependencies, loadedBytesMax);
+    this.#steps = new LoadQueue(dependencies, Math.min(loadedBytesMax, bytesInFlightMax / copiesPerStep));
   }
 
   /** Like `readQuorum`, but also resolves with `undefined` if the deadline passes before the read can start. */
@@ -54,29 +67,35 @@ export class PacedLoads {
 }
 
 class LoadQueue {
-  readonly #env: Pick<Env, 'clock' | 'timers'>;
+  readonly #deps: PacedLoadsDependencies;
   readonly #heldBytesMax: number;
-  /** The waiting work of each attempt. Attempts take turns, so that a small one doesn't wait for all keys of the large ones. */
-  readonly #waiting = new Map<number | undefined, Set<() => void>>();
+  readonly #waiting = new Map<number | undefined, Line>();
+  /** The size of the records that have been released under load, and not yet reported as garbage. */
+  #releasedBytes = 0;
   #heldBytes = 0;
   #isScheduled = false;
 
   /** No further work starts while the records add up to `heldBytesMax`. */
-  constructor(env: Pick<Env, 'clock' | 'timers'>, heldBytesMax: number) {
-    this.#env = env;
+  constructor(dependencies: PacedLoadsDependencies, heldBytesMax: number) {
+    this.#deps = dependencies;
     this.#heldBytesMax = heldBytesMax;
   }
 
   /** Resolves with `late` if the deadline passes before the work can start. */
-  run<Result>({ request, deadlineMs }: KeyOperation, work: Work<Result>, late: Result): Promise<Result> {
+  run<Result>(operation: KeyOperation, work: Work<Result>, late: Result): Promise<Result> {
     if (this.#waiting.size === 0 && this.#heldBytes < this.#heldBytesMax) return this.#start(work);
-    const { clock, timers } = this.#env;
+    const { clock, timers } = this.#deps.env;
+    const { request, deadlineMs, passedOn } = operation;
     const id = request.step?.attempt?.id;
-    const queue = this.#waiting.get(id) ?? new Set();
-    this.#waiting.set(id, queue);
+    const line: Line = this.#waiting.get(id) ?? {
+      starts: new Set(),
+      yieldMs: passedOn === undefined ? yieldMs.local : yieldMs.forwarded,
+      dueMs: 0,
+    };
+    this.#waiting.set(id, line);
     return new Promise((resolve, reject) => {
       const timer = timers.after(Math.max(0, deadlineMs - clock.monotonicMs()), () => {
-        queue.delete(start);
+        line.starts.delete(start);
         resolve(late);
       });
       const start = (): void => {
@@ -87,7 +106,7 @@ class LoadQueue {
           reject(error);
         }
       };
-      queue.add(start);
+      line.starts.add(start);
     });
   }
 
@@ -97,6 +116,7 @@ class LoadQueue {
       this.#heldBytes += bytes;
       const release = (): void => {
         this.#heldBytes -= bytes;
+        if (this.#waiting.size > 0) this.#releasedBytes += bytes;
         this.#resumeLater();
       };
       // The local store can respond before `result` is assigned.
@@ -111,20 +131,34 @@ class LoadQueue {
   #resumeLater(): void {
     if (this.#isScheduled || this.#waiting.size === 0) return;
     this.#isScheduled = true;
-    this.#env.timers.endOfTick(() => {
+    this.#deps.env.timers.endOfTick(() => {
       this.#isScheduled = false;
-      for (const [id, queue] of this.#waiting) {
-        const heldBytes = this.#heldBytes;
-        if (heldBytes >= this.#heldBytesMax) return;
-        // A turn ends with the first large record.
-        for (const start of queue) {
-          queue.delete(start);
-          start();
-          if (this.#heldBytes > heldBytes) break;
-        }
-        this.#waiting.delete(id);
-        if (queue.size > 0) this.#waiting.set(id, queue);
+      if (this.#releasedBytes >= mib) {
+        this.#deps.admission.discard(this.#releasedBytes);
+        this.#releasedBytes = 0;
       }
+      while (this.#waiting.size > 0 && this.#heldBytes < this.#heldBytesMax) this.#takeTurn();
     });
+  }
+
+  /**
+   * Starts one line's work, up to its first large record. Unless a line is due, the oldest goes first. With equal turns, an overloaded
+   * node would lock half of the keys of every transaction, and commit none.
+   */
+  #takeTurn(): void {
+    const nowMs = this.#deps.env.clock.monotonicMs();
+    let [id, line] = this.#waiting.entries().next().value as [number | undefined, Line];
+    for (const [otherId, other] of this.#waiting) {
+      if (line.dueMs === 0) break;
+      if (other.dueMs <= nowMs && other.dueMs < line.dueMs) [id, line] = [otherId, other];
+    }
+    const heldBytes = this.#heldBytes;
+    for (const start of line.starts) {
+      line.starts.delete(start);
+      start();
+      if (this.#heldBytes > heldBytes) break;
+    }
+    line.dueMs = nowMs + (line.yieldMs * (this.#heldBytes - heldBytes)) / mib;
+    if (line.starts.size === 0) this.#waiting.delete(id);
   }
 }

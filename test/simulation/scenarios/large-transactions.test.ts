@@ -40,11 +40,17 @@ test.for([
   for (const name of keys) expect(await cluster.get('n2', `bank:${name}`)).toEqual([]);
 });
 
-test('a small transaction does not wait for all the keys of a large one', async () => {
+test('large transactions lock their keys one after the other, and a small one overtakes them', async () => {
   const { cluster, keyValue } = await start();
-  const locked: Uint8Array[] = [];
-  cluster.anyNode.server.parts.acceptor.onLock((recordKey) => locked.push(Buffer.from(recordKey)));
-  const large = keyValue.transact({ mutations: keys.map(remove), ...withId(1) });
-  await Promise.all([large, keyValue.transact({ mutations: [put('small', '2')], ...withId(2) })]);
-  expect(locked.slice(0, 16).map(String)).toContain('bank\0small');
+  const groups = [keys.slice(0, 12), keys.slice(12), ['small']];
+  const locked: number[] = [];
+  cluster.anyNode.server.parts.acceptor.onLock((recordKey) => {
+    const name = Buffer.from(recordKey).toString().slice('bank:'.length);
+    locked.push(groups.findIndex((group) => group.includes(name)));
+  });
+  await Promise.all(
+    groups.map((group, at) => keyValue.transact({ mutations: group.map(remove), ...withId(at) })),
+  );
+  expect(locked.slice(0, 14)).toContain(2);
+  expect(new Set(locked.slice(-9)).size).toBe(1);
 });
