@@ -7,6 +7,7 @@ import { type AccessDependencies, accessService } from './access-service.ts';
 const { handlers } = accessService(
   partial<AccessDependencies>({
     clock: partial<Clock>({ wallMicros: () => 0 }),
+    confirmedTime: () => ({ kind: 'unconfirmed', reason: '' }),
     administration: { changeAccess: () => Promise.reject(new Error('the change was proposed')) },
   }),
 );
@@ -34,6 +35,7 @@ test('the last instant of the year 9999 is not rounded up to the year 10000', as
   const service = accessService(
     partial<AccessDependencies>({
       clock: partial<Clock>({ wallMicros: () => 0 }),
+      confirmedTime: () => ({ kind: 'unconfirmed', reason: '' }),
       administration: {
         changeAccess(changes) {
           proposed.push(...changes);

@@ -27,9 +27,11 @@ import { microsOfTimestamp, timestampOf } from '../grpc-server/protobuf-time.ts'
 import { type Service, service } from '../grpc-server/service.ts';
 import { accepted } from '../reconfiguration/admin/accepted-change.ts';
 import type { ClusterAdministration } from '../reconfiguration/admin/cluster-administration.ts';
+import type { ConfirmedTime } from './core/confirmed-time.ts';
 
 export interface AccessDependencies {
   readonly clock: Clock;
+  readonly confirmedTime: () => ConfirmedTime;
   readonly administration: Pick<ClusterAdministration, 'changeAccess'>;
   readonly layout: Pick<ClusterLayout, 'map'>;
 }
@@ -39,7 +41,7 @@ const changesMax = 1_000;
 const timestampSecondsMin = -62_135_596_800;
 const timestampSecondsMax = 253_402_300_799;
 
-export function accessService({ clock, administration, layout }: AccessDependencies): Service {
+export function accessService({ clock, confirmedTime, administration, layout }: AccessDependencies): Service {
   return service(
     AccessServiceDefinition,
     {
@@ -73,6 +75,9 @@ export function accessService({ clock, administration, layout }: AccessDependenc
         const wanted = changes.map((change, index) =>
           changeOf(change, `changes[${index}]`, clock.wallMicros()),
         );
+        // One clock that is ahead must not remove valid tokens.
+        const time = confirmedTime();
+        if (time.kind === 'confirmed') wanted.push({ kind: 'prune-tokens', nowMicros: time.micros });
         const { map } = await accepted(
           administration.changeAccess(
             wanted,

@@ -81,7 +81,7 @@ export function clientServices(
       sizeLimits: { ...config.limits, ...config.peers },
       layout,
     }),
-    accessService({ clock: env.clock, administration, layout }),
+    accessService({ clock: env.clock, confirmedTime, administration, layout }),
     operationService({
       ...parts,
       members,

@@ -21,6 +21,8 @@ export type AccessChange =
   | { readonly kind: 'delete-identity'; readonly name: string }
   | { readonly kind: 'token'; readonly token: AccessToken }
   | { readonly kind: 'revoke-token'; readonly id: string }
+  /** Removes the expired tokens, except for the latest ones. */
+  | { readonly kind: 'prune-tokens'; readonly nowMicros: number }
   /** Sets a bucket's quota, or removes it if `quota` has no limits. */
   | { readonly kind: 'bucket-quota'; readonly quota: BucketQuota };
 
@@ -31,6 +33,8 @@ export type ChangedAccess =
 
 /** The maximum length of the policy's JSON. The policy is part of the cluster map, which every node receives and stores. */
 const policyLengthMax = 512 * 1024;
+/** This many expired tokens are kept, so that their users learn why they are rejected. */
+const expiredTokensMax = 100;
 const grantsMax = 32;
 const rolesMax = 16;
 const certificatesMax = 16;
@@ -98,6 +102,12 @@ function changeOne(policy: AccessPolicy, change: AccessChange): ChangedAccess {
       const isBound = [quota.operations, quota.bytes, storedBytes].some((bound) => bound !== undefined);
       const bucketQuotas = isBound ? withItem(others, change.quota, (one) => one.bucket) : others;
       return changed({ ...policy, bucketQuotas });
+    }
+    case 'prune-tokens': {
+      const endOf = ({ expiresAt }: AccessToken): number => expiresAt ?? Number.POSITIVE_INFINITY;
+      const expired = tokens.filter((token) => endOf(token) <= change.nowMicros);
+      const pruned = new Set(expired.sort((a, b) => endOf(b) - endOf(a)).slice(expiredTokensMax));
+      return changed({ ...policy, tokens: tokens.filter((token) => !pruned.has(token)) });
     }
     case 'revoke-token':
       return changed({ ...policy, tokens: tokens.filter(({ id }) => id !== change.id) });
