@@ -14,6 +14,7 @@ import type {
   CallerDescription,
   CallerRights,
   PresentedCredentials,
+  QuotaAccount,
 } from '../grpc-server/core/caller-rights.ts';
 import type { AccessObserver } from './access-observer.ts';
 import { isToken, tokenIdOf } from './bearer-token.ts';
@@ -187,6 +188,40 @@ class PresentedCaller implements CallerRights {
     const identity = this.#nameIn(table);
     for (const { name } of quotaUsers(table, identity, bucket)) this.#control.quotas.moved(name, bytes);
     this.#control.dependencies.observer.bytesTransferred(identity, bytes);
+  }
+
+  account(bucket: string): QuotaAccount | undefined {
+    if (this.#isTrusted) return undefined;
+    const { identity } = this.describe();
+    const { quotas, dependencies } = this.#control;
+    const { clock, observer } = dependencies;
+    const users = (): ReturnType<typeof quotaUsers> => {
+      const { table } = this.#control;
+      return table === undefined ? none : quotaUsers(table, identity, bucket);
+    };
+    return {
+      rates: () => {
+        const all = users().map(({ name, quota }) => quotas.rates(name, quota, clock.monotonicMs()));
+        return {
+          operations: Math.min(...all.map(({ operations }) => operations)),
+          bytes: Math.min(...all.map(({ bytes }) => bytes)),
+        };
+      },
+      waitMs: (spareSeconds) =>
+        Math.max(
+          0,
+          ...users().map(({ name, quota }) =>
+            quotas.refillMs(name, quota, spareSeconds, clock.monotonicMs()),
+          ),
+        ),
+      charge: (operations, bytes) => {
+        for (const { name } of users()) {
+          quotas.begun(name, operations);
+          quotas.moved(name, bytes);
+        }
+        if (this.isCounted && bytes > 0) observer.bytesTransferred(identity, bytes);
+      },
+    };
   }
 
   /** Returns an empty string for an unauthenticated caller. */

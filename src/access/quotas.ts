@@ -4,6 +4,7 @@
  */
 
 import type { Quota } from '../core/cluster-map/access-policy.ts';
+import type { QuotaRates } from '../grpc-server/core/caller-rights.ts';
 import { Allowance } from './core/allowance.ts';
 import {
   decodeClaims,
@@ -68,6 +69,29 @@ export class Quotas {
     const delayOf = (meter: Meter | undefined): number =>
       meter?.allowance.retryAfterMs(this.#rateOf(meter), nowMs) ?? 0;
     return Math.max(delayOf(use?.operations), delayOf(use?.bytes));
+  }
+
+  /** See `QuotaAccount.rates`. */
+  rates(user: string, quota: Quota, nowMs: number): QuotaRates {
+    const { operations, bytes } = this.#useOf(user, quota, nowMs);
+    const rateOf = (meter: Meter | undefined): number =>
+      meter === undefined ? Number.POSITIVE_INFINITY : this.#rateOf(meter);
+    return { operations: rateOf(operations), bytes: rateOf(bytes) };
+  }
+
+  /** See `QuotaAccount.waitMs`. */
+  refillMs(user: string, quota: Quota, spareSeconds: number, nowMs: number): number {
+    const { operations, bytes } = this.#useOf(user, quota, nowMs);
+    let waitMs = 0;
+    for (const meter of [operations, bytes]) {
+      if (meter === undefined) continue;
+      const perSecond = this.#rateOf(meter);
+      const seconds = spareSeconds - meter.allowance.leftAt(perSecond, nowMs) / perSecond;
+      if (seconds <= 0) continue;
+      meter.wanted = Number.POSITIVE_INFINITY;
+      waitMs = Math.max(waitMs, Math.ceil(1000 * seconds));
+    }
+    return waitMs;
   }
 
   #useOf(user: string, { operations, bytes }: Quota, nowMs: number): Use {

@@ -272,12 +272,13 @@ export function hotSpotsResponse(
   request: GetHotSpotsRequest,
   nowMs: number,
 ): GetHotSpotsResponse {
-  const { seconds, perSecond, reads, writes, callers } = hotSpots.report(hotSpotsLimit(request), nowMs);
+  const { seconds, perSecond, reads, writes, callers, dead } = hotSpots.report(hotSpotsLimit(request), nowMs);
   return {
     period: seconds === 0 ? undefined : durationOfMs(seconds * 1000),
     operationsPerSecond: perSecond,
     read: reads.map(hotKey),
     written: writes.map(hotKey),
+    deadScans: dead.map(hotKey),
     callers: callers.map(({ name, perSecond: operationsPerSecond }) => ({ name, operationsPerSecond })),
   };
 }

@@ -65,6 +65,10 @@ export function machineHotSpots(parts: readonly GetHotSpotsResponse[], limit: nu
       parts.flatMap(({ written }) => written),
       keyName,
     ),
+    deadScans: busiest(
+      parts.flatMap(({ deadScans }) => deadScans),
+      keyName,
+    ),
     callers: busiest(
       parts.flatMap(({ callers }) => callers),
       ({ name }) => name,

@@ -24,6 +24,7 @@ export interface FoundOperation {
   readonly operation: LongRunning;
   /** See `OperationScope`. */
   readonly visibleTo: Action | undefined;
+  readonly startedBy: string | undefined;
 }
 
 type Parts = [LongRunning, ...LongRunning[]];
@@ -41,17 +42,21 @@ export class OperationDirectory {
   /** `startRepair` starts a repair on this node, or throws OperationError. */
   constructor(
     dependencies: DirectoryDependencies,
-    startRepair: (request: StartRepairRequest, name: string) => void,
+    startRepair: (request: StartRepairRequest, name: string, startedBy: string | undefined) => void,
   ) {
     const { self, operations, members } = dependencies;
     this.#deps = dependencies;
-    this.#ask = members.define(method, async ({ name, cancel, runningOnly, startRepair: repair }) => {
-      if (name !== undefined && repair !== undefined) startRepair(decoded(StartRepairRequest, repair), name);
-      if (name !== undefined && cancel) operations.cancel(name);
-      const views = name === undefined ? operations.list() : [operations.get(name) ?? []].flat();
-      const wanted = views.filter(({ state }) => !runningOnly || state === 'running');
-      return { reports: wanted.map((view) => reportOf(view, self)) };
-    });
+    this.#ask = members.define(
+      method,
+      async ({ name, cancel, runningOnly, startRepair: repair, startedBy }) => {
+        if (name !== undefined && repair !== undefined)
+          startRepair(decoded(StartRepairRequest, repair), name, startedBy);
+        if (name !== undefined && cancel) operations.cancel(name);
+        const views = name === undefined ? operations.list() : [operations.get(name) ?? []].flat();
+        const wanted = views.filter(({ state }) => !runningOnly || state === 'running');
+        return { reports: wanted.map((view) => reportOf(view, self)) };
+      },
+    );
   }
 
   /** The name is random, so that the ID of an operation that was lost in a restart never refers to a later one. */
@@ -60,9 +65,18 @@ export class OperationDirectory {
   }
 
   /** Starts a repair on all of the subject's members, or on none. Rejects with OperationError or StatusError. */
-  async startRepair(subject: Subject, request: StartRepairRequest, deadlineMs: number): Promise<LongRunning> {
+  async startRepair(
+    subject: Subject,
+    request: StartRepairRequest,
+    startedBy: string,
+    deadlineMs: number,
+  ): Promise<LongRunning> {
     const name = this.newName('repair');
-    const start = AskOperations.create({ name, startRepair: StartRepairRequest.encode(request).finish() });
+    const start = AskOperations.create({
+      name,
+      startedBy,
+      startRepair: StartRepairRequest.encode(request).finish(),
+    });
     const starts = subject.members.map((node) => this.#ask(node, start, deadlineMs));
     if ((await Promise.allSettled(starts)).some((result) => result.status === 'rejected')) {
       const cancel = AskOperations.create({ name, cancel: true });
@@ -84,6 +98,7 @@ export class OperationDirectory {
       first && {
         operation: combined(name, subject, reports.map(operationOf) as Parts),
         visibleTo: audienceOf(first),
+        startedBy: first.startedBy,
       }
     );
   }
@@ -93,11 +108,18 @@ export class OperationDirectory {
     return this.#parse(id).subject?.id ?? this.#deps.self;
   }
 
-  /** Returns the operations, newest first. Rejects with StatusError. */
-  async list(subject: Subject, runningOnly: boolean, deadlineMs: number): Promise<LongRunning[]> {
+  /** Returns the operations, newest first, and only those of the identity `startedBy` if it is set. Rejects with StatusError. */
+  async list(
+    subject: Subject,
+    runningOnly: boolean,
+    deadlineMs: number,
+    startedBy?: string,
+  ): Promise<LongRunning[]> {
     // A machine's running repair includes the parts that have ended.
     const asked = { runningOnly: runningOnly && subject.members.length === 1 };
-    const all = (await this.#reports(subject, asked, deadlineMs)).map(operationOf);
+    const all = (await this.#reports(subject, asked, deadlineMs))
+      .filter((report) => startedBy === undefined || report.startedBy === startedBy)
+      .map(operationOf);
     return [...Map.groupBy(all, ({ id }) => nameIn(id))]
       .flatMap(([name, parts]) => {
         const isWhole =
@@ -108,11 +130,18 @@ export class OperationDirectory {
       .sort((a, b) => compareTimes(b.startedAt, a.startedAt));
   }
 
-  /** Returns the running operations of each member that responds in time. */
-  async runningOnResponsive({ members }: Subject, deadlineMs: number): Promise<LongRunning[]> {
+  /** Returns an identity's running operations on each member that responds in time. */
+  async runningOnResponsive(
+    { members }: Subject,
+    startedBy: string,
+    deadlineMs: number,
+  ): Promise<LongRunning[]> {
     const asked = AskOperations.create({ runningOnly: true });
     const results = await Promise.allSettled(members.map((node) => this.#ask(node, asked, deadlineMs)));
-    return results.flatMap((one) => (one.status === 'fulfilled' ? one.value.reports.map(operationOf) : []));
+    return results
+      .flatMap((one) => (one.status === 'fulfilled' ? one.value.reports : []))
+      .filter((report) => report.startedBy === startedBy)
+      .map(operationOf);
   }
 
   #parse(id: string): { readonly name: string; readonly subject: Subject | undefined } {
@@ -153,6 +182,7 @@ function reportOf(view: OperationView, self: NodeId): OperationReport {
   const { verb, target } = view.scope.visibleTo ?? {};
   return {
     operation: LongRunning.encode(operationMessage(view, self)).finish(),
+    startedBy: view.scope.startedBy,
     verb,
     bucket: target?.kind === 'cluster' ? undefined : target?.bucket,
     prefix: target?.kind === 'key' ? target.key : undefined,

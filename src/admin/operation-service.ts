@@ -5,7 +5,15 @@ import type { NodeContext } from '../context/node-context.ts';
 import { shardsNamed } from '../core/cluster-map/shards.ts';
 import { invalid, OperationError } from '../core/failure.ts';
 import { nodeId } from '../core/identity.ts';
-import { onBucketOrAll, onCluster, type Permission, rangeTarget } from '../core/permission.ts';
+import {
+  type Action,
+  onBucketOrAll,
+  onCluster,
+  type Permission,
+  rangeTarget,
+  type Target,
+  type Verb,
+} from '../core/permission.ts';
 import { sleep } from '../env/async.ts';
 import {
   type LongRunning,
@@ -41,6 +49,17 @@ const deletePermission: Permission<StartDeleteRequest> = {
   on: ({ range }) => rangeTarget(range),
 };
 
+const anything: Target = { kind: 'anything', bucket: undefined };
+/** Admits the callers that can start some operation. */
+const starterPermission: Permission<unknown> = {
+  verb: 'operate',
+  on: () => anything,
+  or: () => ({ verb: 'delete', target: anything }),
+};
+
+/** The maximum number of concurrent range deletions on a node. Each identity may run one in each bucket. */
+const deletionsMax = 32;
+
 /** The interval at which a watch polls for progress. */
 const watchMs = 200;
 /** The time that a watch waits for each response of the operation's node. */
@@ -58,19 +77,25 @@ const barrierMsMax = 86_400_000;
 
 export function operationService(dependencies: OperationServiceDependencies): Service {
   const { env, members, layout } = dependencies;
-  const directory = new OperationDirectory(dependencies, (request, name) =>
-    startRepair(dependencies, request, name),
+  const directory = new OperationDirectory(dependencies, (request, name, startedBy) =>
+    startRepair(dependencies, request, name, startedBy),
   );
   /** A node enforces its own limit. A machine must do so too, whichever shard gets the call. */
-  const checkIdle = async (kind: keyof typeof textOf, call: Call): Promise<void> => {
+  const checkIdle = async (kind: keyof typeof textOf, call: Call, bucket?: string): Promise<void> => {
     const subject = members.subjectOf(call);
     if (subject.members.length === 1) return;
     const nowMs = env.clock.monotonicMs();
     // A repair runs on every shard. A deletion runs on one, and must not fail because another has crashed or hangs.
     const operations = await (kind === 'repair'
       ? directory.list(subject, true, call.deadlineMs)
-      : directory.runningOnResponsive(subject, nowMs + Math.min(idleCheckMs, (call.deadlineMs - nowMs) / 2)));
-    const running = operations.find((one) => one.kind === kind);
+      : directory.runningOnResponsive(
+          subject,
+          identityOf(call),
+          nowMs + Math.min(idleCheckMs, (call.deadlineMs - nowMs) / 2),
+        ));
+    const running = operations.find(
+      (one) => one.kind === kind && (bucket === undefined || one.bucket === bucket),
+    );
     if (running !== undefined) throw alreadyRunning(textOf[kind], running);
   };
   return service(
@@ -79,22 +104,40 @@ export function operationService(dependencies: OperationServiceDependencies): Se
       async startRepair(request, call) {
         if (request.bucket !== '') namedBucket(request.bucket, layout.buckets, 'bucket');
         await checkIdle('repair', call);
-        return { operation: await directory.startRepair(members.subjectOf(call), request, call.deadlineMs) };
+        return {
+          operation: await directory.startRepair(
+            members.subjectOf(call),
+            request,
+            identityOf(call),
+            call.deadlineMs,
+          ),
+        };
       },
       async startDelete(request, call) {
-        await checkIdle('delete', call);
-        return { operation: startDelete(dependencies, request, directory.newName('delete')) };
+        await checkIdle('delete', call, request.range?.bucket || 'default');
+        return { operation: startDelete(dependencies, request, directory.newName('delete'), call) };
       },
-      async startBarrier(request) {
-        return { operation: startBarrier(dependencies, request, directory.newName('barrier')) };
+      async startBarrier(request, call) {
+        return { operation: startBarrier(dependencies, request, directory.newName('barrier'), call) };
       },
       async getOperation({ id }, call) {
         return { operation: followed(directory, id, await directory.find(id, 'get', call.deadlineMs), call) };
       },
-      async listOperations({ runningOnly }, call) {
-        return { operations: await directory.list(members.subjectOf(call), runningOnly, call.deadlineMs) };
+      async listOperations({ runningOnly, ownOnly }, call) {
+        requirePermission(ownOnly === true ? starterPermission : onCluster('inspect'), call);
+        const startedBy = ownOnly === true ? identityOf(call) : undefined;
+        return {
+          operations: await directory.list(members.subjectOf(call), runningOnly, call.deadlineMs, startedBy),
+        };
       },
       async cancelOperation({ id }, call) {
+        if (call.rights?.holds('operate', { kind: 'cluster' }) === false) {
+          const { startedBy, visibleTo } = (await directory.find(id, 'get', call.deadlineMs)) ?? {};
+          requirePermission(
+            onClusterOr('operate', startedBy === identityOf(call) ? visibleTo : undefined),
+            call,
+          );
+        }
         const found = await directory.find(id, 'cancel', call.deadlineMs);
         if (found === undefined) throw unknownOperation(directory, id);
         return { operation: found.operation };
@@ -109,8 +152,8 @@ export function operationService(dependencies: OperationServiceDependencies): Se
       startBarrier: onCluster('operate'),
       // Only the operation's node knows who may follow it, so `followed` checks the permission.
       getOperation: 'each-operation',
-      listOperations: onCluster('inspect'),
-      cancelOperation: onCluster('operate'),
+      listOperations: 'each-operation',
+      cancelOperation: starterPermission,
       watchOperation: 'each-operation',
     },
     { watches: ['WatchOperation'] },
@@ -122,18 +165,25 @@ function followed(
   directory: OperationDirectory,
   id: string,
   found: FoundOperation | undefined,
-  { rights }: Call,
+  call: Call,
   reported?: Set<string>,
 ): LongRunning {
-  const permission: Permission<string> = {
-    verb: 'inspect',
-    on: () => ({ kind: 'cluster' }),
-    or: () => found?.visibleTo,
-  };
-  const rejection = rejectionOf(permission, id, rights, reported);
-  if (rejection !== undefined) throw new OperationError(rejection);
+  requirePermission(onClusterOr('inspect', found?.visibleTo), call, reported);
   if (found === undefined) throw unknownOperation(directory, id);
   return found.operation;
+}
+
+function onClusterOr(verb: Verb, other: Action | undefined): Permission<unknown> {
+  return { verb, on: () => ({ kind: 'cluster' }), or: () => other };
+}
+
+function requirePermission(permission: Permission<unknown>, { rights }: Call, reported?: Set<string>): void {
+  const rejection = rejectionOf(permission, undefined, rights, reported);
+  if (rejection !== undefined) throw new OperationError(rejection);
+}
+
+function identityOf({ rights }: Call): string {
+  return rights?.describe().identity ?? '';
 }
 
 function unknownOperation(directory: OperationDirectory, id: string): OperationError {
@@ -144,6 +194,7 @@ function startRepair(
   { self, env, operations, repair, layout }: OperationServiceDependencies,
   { bucket: name, dryRun, bytesPerSecondMax }: StartRepairRequest,
   id: string,
+  startedBy: string | undefined,
 ): void {
   const bucket = name === '' ? undefined : namedBucket(name, layout.buckets, 'bucket');
   if (operations.isStopped) throw new OperationError({ kind: 'draining' });
@@ -153,7 +204,14 @@ function startRepair(
     dryRun,
     bytesPerSecondMax: bytesPerSecondMax === 0 ? undefined : bytesPerSecondMax,
   };
-  const scope = { id, dryRun, bucket: bucket?.name };
+  const target: Target = bucket === undefined ? { kind: 'cluster' } : { kind: 'bucket', bucket: bucket.name };
+  const scope = {
+    id,
+    dryRun,
+    bucket: bucket?.name,
+    startedBy,
+    visibleTo: { verb: 'operate', target },
+  } as const;
   const started = operations.start('repair', (run) => runRepair({ ...repair, env }, request, run), scope);
   begun(started, self, textOf.repair);
 }
@@ -162,19 +220,37 @@ function startDelete(
   { self, operations, deletions }: OperationServiceDependencies,
   request: StartDeleteRequest,
   id: string,
+  call: Call,
 ): LongRunning {
-  const range = deleteRangeOf(request, deletions);
+  const range = deleteRangeOf(request, deletions, call);
   if (operations.isStopped) throw new OperationError({ kind: 'draining' });
   const visibleTo = { verb: 'delete', target: rangeTarget(request.range) } as const;
-  const scope = { id, dryRun: range.dryRun, bucket: range.bucket.name, visibleTo };
-  const started = operations.start('delete', (run) => deleteRange(deletions, range, run), scope);
-  return begun(started, self, textOf.delete);
+  const scope = {
+    id,
+    dryRun: range.dryRun,
+    bucket: range.bucket.name,
+    visibleTo,
+    startedBy: identityOf(call),
+  };
+  const own = operations
+    .list()
+    .filter(({ kind, state }) => kind === 'delete' && state === 'running')
+    .find(({ scope: { bucket, startedBy } }) => bucket === scope.bucket && startedBy === scope.startedBy);
+  if (own !== undefined) throw alreadyRunning(textOf.delete, operationMessage(own, self));
+  const started = operations.start(
+    'delete',
+    (run) => deleteRange(deletions, range, run),
+    scope,
+    deletionsMax,
+  );
+  return begun(started, self, () => `the maximum of ${deletionsMax} range deletions`);
 }
 
 function startBarrier(
   { self, operations, barrier }: OperationServiceDependencies,
   { region, withoutNodeIds, timeout }: StartBarrierRequest,
   id: string,
+  call: Call,
 ): LongRunning {
   const timeoutMs = timeout === undefined ? barrierMsDefault : timeout.seconds * 1_000 + timeout.nanos / 1e6;
   if (!(timeoutMs > 0 && timeoutMs <= barrierMsMax))
@@ -188,6 +264,7 @@ function startBarrier(
     id,
     dryRun: false,
     bucket: undefined,
+    startedBy: identityOf(call),
     visibleTo: { verb: 'operate', target: { kind: 'cluster' } },
   } as const;
   const started = operations.start(

@@ -21,9 +21,8 @@ export function isOutdated({ reason, detail }: CallFailure, mapVersion: number):
 
 export class RetryBudget {
   readonly #signal: AbortSignal;
-  readonly #env = systemEnv();
-  #sinceMs = this.#env.clock.monotonicMs();
-  readonly #backoff = new Backoff(this.#env, { msMin: 100, msMax: 5_000 });
+  #sinceMs = performance.now();
+  readonly #backoff = new Backoff(systemEnv(), { msMin: 100, msMax: 5_000 });
 
   constructor(signal: AbortSignal) {
     this.#signal = signal;
@@ -31,13 +30,15 @@ export class RetryBudget {
 
   /** Resets the budget after progress. */
   renew(): void {
-    this.#sinceMs = this.#env.clock.monotonicMs();
+    this.#sinceMs = performance.now();
     this.#backoff.reset();
   }
 
   /** Backs off, or throws the failure if there has been no progress for too long. */
   async pause(failure: CallFailure): Promise<void> {
-    if (this.#env.clock.monotonicMs() - this.#sinceMs > timeoutMs) throw failure;
+    // Under a quota, part of every batch may be rejected for as long as the transfer runs.
+    if (failure.quotaWaitMs !== undefined) this.renew();
+    if (performance.now() - this.#sinceMs > timeoutMs) throw failure;
     const waitMs = Math.max(this.#backoff.next(), failure.retryAfterMs ?? 0);
     await sleep(waitMs, undefined, { signal: this.#signal }).catch(() => {});
   }

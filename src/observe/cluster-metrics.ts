@@ -158,6 +158,13 @@ export class ClusterMetrics extends MetricSet {
     'kindred_tombstone_oldest_seconds',
     'Age of the oldest tombstone, counting only the time that the node was running.',
   );
+  readonly scannedRecords = this.counter(
+    'kindred_scanned_records_total',
+    'Records that were read for the scans, exports and range deletions that this node coordinated. `state` is `live`, or `dead` for a ' +
+      'deleted or expired key. If most are dead, `kindred top` shows the key group.',
+    'bucket',
+    'state',
+  );
 
   readonly backgroundShare = this.gauge(
     'kindred_background_share',

@@ -34,6 +34,8 @@ export interface OperationScope {
   readonly bucket: string | undefined;
   /** Callers with this permission may follow the operation, even if they can't inspect the cluster. */
   readonly visibleTo?: Action;
+  /** The caller's identity, which may cancel the operation for as long as it has that permission. */
+  readonly startedBy?: string | undefined;
 }
 
 const everything: OperationScope = { dryRun: false, bucket: undefined };
@@ -187,11 +189,15 @@ export class Operations implements Pick<BackgroundService, 'stop'> {
     };
   }
 
+  /** Forgets the operation that ended first, so that the caller of a long one has time to read its result. */
   #forget(): void {
-    for (const [id, { view }] of this.#operations) {
-      if (this.#operations.size <= rememberedMax) return;
-      if (view.state !== 'running') this.#operations.delete(id);
-    }
+    if (this.#operations.size <= rememberedMax) return;
+    const [oldest] = [...this.#operations.values()]
+      .flatMap(({ view: { id, finishedAtMicros } }) =>
+        finishedAtMicros === undefined ? [] : { id, finishedAtMicros },
+      )
+      .sort((a, b) => a.finishedAtMicros - b.finishedAtMicros);
+    if (oldest !== undefined) this.#operations.delete(oldest.id);
   }
 }
 

@@ -31,6 +31,7 @@ import {
   type PartitionPage,
   type PartitionPages,
   pageBytesMax,
+  pageReadMax,
 } from './partition-pages.ts';
 
 const contents = {
@@ -66,6 +67,11 @@ export function pageCalls(pages: PartitionPages, layout: Pick<ClusterLayout, 'se
         withDeleted,
         withDependent: call.withDependent,
         recordsMax: Math.max(1, recordsMax),
+        caller: call.caller,
+        readMax: {
+          records: Math.min(pageReadMax.records, call.readRecordsMax || pageReadMax.records),
+          bytes: Math.min(pageReadMax.bytes, call.readBytesMax || pageReadMax.bytes),
+        },
       };
       if (pages.rejects(request)) return notSynced;
       let read: readonly PartitionPage[];
@@ -85,7 +91,7 @@ export function pageCalls(pages: PartitionPages, layout: Pick<ClusterLayout, 'se
 }
 
 function messageOf(
-  { records, through, hash, statusRecords, state = 'complete' }: PartitionPage,
+  { records, through, hash, statusRecords, cost, state = 'complete' }: PartitionPage,
   reverse: boolean,
 ): ScannedPartition {
   return {
@@ -101,6 +107,9 @@ function messageOf(
     reverse,
     further: [],
     hasStatusRecords: statusRecords === 'found',
+    readRecords: cost?.records,
+    readBytes: cost?.bytes,
+    deadRecords: cost?.dead,
     ...stateFields[state],
   };
 }
@@ -124,7 +133,6 @@ export class OwnPages implements PagesClient {
     } catch (error) {
       if (error instanceof PageExpiredError) return failed('timed-out');
       if (error instanceof EngineError) return failed('storage-failed');
-      if (error instanceof PageExpiredError) return failed('timed-out');
       throw error;
     }
   }
@@ -166,6 +174,9 @@ export class PeerPages implements PagesClient {
       withDependent,
       recordsMax,
       reverse: range?.reverse === true,
+      caller: wanted.caller,
+      readRecordsMax: wanted.readMax?.records,
+      readBytesMax: wanted.readMax?.bytes,
     };
     const store = this.#link.peer?.replicaId;
     const outcome = await request(this.#link, 'scanPartition', value, { timeoutMs, mapVersion });
@@ -207,8 +218,11 @@ function isPageOf({ records, through }: ScannedPartition, { range }: Pick<PagesR
   );
 }
 
-function pageOf({ records, through, hash, hasStatusRecords }: ScannedPartition): PartitionPage {
+function pageOf(page: ScannedPartition): PartitionPage {
+  const { records, through, hash, hasStatusRecords, readRecords, readBytes = 0, deadRecords = 0 } = page;
   return {
+    cost:
+      readRecords === undefined ? undefined : { records: readRecords, bytes: readBytes, dead: deadRecords },
     records: records.map(pagedRecord),
     through: through.length === 0 ? undefined : through,
     hash: hash.length === 0 ? undefined : mapKeyOf(hash),

@@ -142,9 +142,10 @@ test('builds a descending page from a node that only supports ascending order', 
   expect(await read((from) => 64 + from, 9)).toEqual([[6, 5, 4, 3, 2, 1], undefined, undefined]);
 });
 
-test('limits concurrent reads, and skips a request whose deadline has passed', async () => {
+test('a caller waits only for its own throttled pages, and a request whose deadline has passed is skipped', async () => {
   const env = new FakeEnv();
   let begun = 0;
+  let valueBytes = 100_000;
   const grants: (() => void)[] = [];
   const pages = new PartitionPages({
     awaitJournal: () => undefined,
@@ -152,7 +153,7 @@ test('limits concurrent reads, and skips a request whose deadline has passed', a
     env,
     async *blocks() {
       begun++;
-      yield [{ at: 0, entries: [entry(1, Uint8Array.of(1))] }];
+      yield [{ at: 0, entries: [entry(1, new Uint8Array(valueBytes))] }];
     },
     hashOf: () => undefined,
     throttle: { take: () => new Promise((resolve) => grants.push(resolve)) },
@@ -173,6 +174,10 @@ test('limits concurrent reads, and skips a request whose deadline has passed', a
   });
   await expect.poll(() => grants).toHaveLength(5);
   expect(begun).toBe(5);
+  valueBytes = 1;
+  for (let count = 0; count < 9; count++)
+    await scanPartition({ ...call, caller: 'other' }, { ...context, deadlineMs: 9_000 });
+  expect([begun, grants.length]).toEqual([14, 5]);
   for (const grant of grants) grant();
   expect(await responses[5]).toMatchObject({ $case: 'scannedPartition' });
 });

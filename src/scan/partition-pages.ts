@@ -3,8 +3,9 @@
 import { MalformedError } from '../core/binary.ts';
 import type { ReplicaFailureReason } from '../core/failure.ts';
 import type { PartitionId } from '../core/identity.ts';
-import type { RecordRange } from '../core/layout/key-range.ts';
+import { isWithinKeyGroup, type RecordRange } from '../core/layout/key-range.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
+import { bucketNameOf } from '../core/layout/record-key.ts';
 import { isDependentRecord } from '../core/linearizable/linearizable-record-codec.ts';
 import { isStatusKey } from '../core/linearizable/status-key.ts';
 import {
@@ -14,11 +15,11 @@ import {
   withState,
 } from '../core/partition-state.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
-import { Semaphore } from '../env/async.ts';
 import type { Env } from '../env/env.ts';
 import { digestName64 } from '../env/xxhash.ts';
 import type { ReplicaTrees } from '../repair/anti-entropy/replica-trees.ts';
 import type { StoredBlock, StoredEntry, StoredRead } from '../storage/stores/record-store.ts';
+import { CallerQueues, type ReadAmount } from './caller-queues.ts';
 import type { ListedPage, ListedRecord } from './core/joined-pages.ts';
 import { isLiveRecord } from './core/live-record.ts';
 
@@ -33,6 +34,10 @@ export interface PageRequest {
   /** True to list locked and attached keys like any other record, although only their leader knows their state. */
   readonly withDependent?: boolean | undefined;
   readonly recordsMax: number;
+  /** See `ScanMeter`. */
+  readonly caller?: string | undefined;
+  /** Default: `pageReadMax`. */
+  readonly readMax?: ReadAmount | undefined;
 }
 
 /** A request for one or more partitions, in ascending order. */
@@ -54,6 +59,13 @@ export interface PartitionPage extends ListedPage<PagedRecord>, StatedResponse {
   readonly hash: string | undefined;
   /** Undefined if the page's range has no status records. */
   readonly statusRecords?: StatusRecords | undefined;
+  /** Undefined if the replica has read nothing, or if its release doesn't report this. */
+  readonly cost?: PageCost | undefined;
+}
+
+/** What a replica has read for a page. `dead` counts the records of deleted and expired keys. */
+export interface PageCost extends ReadAmount {
+  readonly dead: number;
 }
 
 /** Whether a page skipped status records of transactions. It is `unknown` if the replica's release doesn't report them. */
@@ -100,11 +112,8 @@ export interface PartitionPagesDependencies {
 export const pageRecordsMax = 1_024;
 /** A response ends once it reaches this size. Its last record may take it over the limit. */
 export const pageBytesMax: number = 256 * 1024;
-/** A response also ends once this many records have been read from the disk, including tombstones that were skipped. */
-const readRecordsMax = 4_096;
-const readBytesMax = 4 * 2 ** 20;
-/** The limit on concurrent page requests, including throttled ones. Raising it would only add latency and use more memory. */
-const readsMax = 4;
+/** A response also ends once this much has been read from the disk, including tombstones that were skipped. */
+export const pageReadMax: ReadAmount = { records: 4_096, bytes: 4 * 2 ** 20 };
 
 /** Returns a partition's Merkle root, or `undefined` while the tree may not match the disk. */
 export function storedTreeHash(
@@ -126,10 +135,11 @@ export class PageExpiredError extends Error {
 
 export class PartitionPages {
   readonly #deps: PartitionPagesDependencies;
-  readonly #reads = new Semaphore(readsMax);
+  readonly #queues: CallerQueues;
 
   constructor(dependencies: PartitionPagesDependencies) {
     this.#deps = dependencies;
+    this.#queues = new CallerQueues(dependencies.throttle);
   }
 
   /** Returns true if a partition is in the state `empty`. Callers must not read it. */
@@ -159,13 +169,14 @@ export class PartitionPages {
     // A rescue from the surviving disks must continue, because there may be no majority to finish an entry.
     if (waiting !== undefined && !(await waiting) && request.withDependent !== true)
       throw new PageExpiredError('a transaction in this range is waiting for its leader');
-    return await this.#reads.run(async () => {
+    // One program may serve several tenants, or read small groups while it exports their bucket.
+    const queue = `${bucketNameOf(range.from)} ${isWithinKeyGroup(range)} ${request.caller ?? ''}`;
+    const { pages } = await this.#queues.run(queue, async () => {
       if (this.#deps.env.clock.monotonicMs() >= deadlineMs)
         throw new PageExpiredError('the deadline passed while the page request was queued');
-      const { pages, readRecords, readBytes } = await this.#list(request, range);
-      await this.#deps.throttle.take(readRecords, readBytes);
-      return pages;
+      return await this.#list(request, range);
     });
+    return pages;
   }
 
   #hashes({ ownerClass, partitions }: PagesRequest): readonly (string | undefined)[] {
@@ -178,11 +189,11 @@ export class PartitionPages {
 
   async #list(request: PagesRequest, range: RecordRange): Promise<PagesInProgress> {
     const { env, blocks } = this.#deps;
-    const { partitions } = request;
+    const { partitions, readMax = pageReadMax } = request;
     // Fault injection point. This is safe because the scan continues after the last record.
     const recordsMax = env.rarePath('scan-page-of-one') ? 1 : Math.min(pageRecordsMax, request.recordsMax);
     // Read one extra record to detect whether there are more.
-    const walk = blocks(partitions, range, recordsMax + 1)[Symbol.asyncIterator]();
+    const walk = blocks(partitions, range, Math.min(recordsMax, readMax.records) + 1)[Symbol.asyncIterator]();
     // The first `next()` takes the snapshot. The hashes must match it, so nothing may run between these two lines.
     let next = walk.next();
     const hashes = this.#hashes(request);
@@ -206,8 +217,9 @@ export class PartitionPages {
 /** Builds the pages for consecutive partitions, and counts the records and bytes that were read from disk. */
 class PagesInProgress {
   readonly pages: PartitionPage[] = [];
-  readRecords = 0;
-  readBytes = 0;
+  readonly read = { records: 0, bytes: 0 };
+  /** The cost of the current partition. */
+  #cost: { records: number; bytes: number; dead: number } | undefined;
   /** The records of the current partition. */
   #records: PagedRecord[] = [];
   /** The last key that was read. */
@@ -249,30 +261,43 @@ class PagesInProgress {
 
   #end(through: Uint8Array | undefined): void {
     const hash = this.#hashes[this.pages.length];
-    this.pages.push({ records: this.#records, through, hash, statusRecords: this.#statusRecords });
+    this.pages.push({
+      records: this.#records,
+      through,
+      hash,
+      statusRecords: this.#statusRecords,
+      cost: this.#cost,
+    });
+    this.#cost = undefined;
     this.#records = [];
     this.#statusRecords = undefined;
     this.#through = undefined;
   }
 
   get #isFull(): boolean {
+    const { readMax = pageReadMax } = this.#request;
     return (
       this.#listedRecords >= this.#request.recordsMax ||
       this.#listedBytes >= pageBytesMax ||
-      this.readRecords >= readRecordsMax ||
-      this.readBytes >= readBytesMax
+      this.read.records >= readMax.records ||
+      this.read.bytes >= readMax.bytes
     );
   }
 
   #add([key, read]: StoredEntry): void {
     this.#through = key;
-    this.readRecords++;
-    this.readBytes += key.length + (read.kind === 'found' ? read.record.length : 0);
+    const bytes = key.length + (read.kind === 'found' ? read.record.length : 0);
+    this.read.records++;
+    this.read.bytes += bytes;
+    this.#cost ??= { records: 0, bytes: 0, dead: 0 };
+    this.#cost.records++;
+    this.#cost.bytes += bytes;
     if (read.kind !== 'absent' && isStatusKey(key)) {
       this.#statusRecords = 'found';
       if (read.kind === 'found') return;
     }
     const isLive = isLiveRead(read, this.#nowMicros);
+    if (isLive === false) this.#cost.dead++;
     const { content, withDeleted, withDependent } = this.#request;
     if (isLive === undefined) this.#list({ key, digest: undefined, isLive: false, record: undefined });
     // Only the leader knows the state of a locked or attached key. Omitting the digest makes the scan read the key.

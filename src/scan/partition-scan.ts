@@ -27,6 +27,7 @@ import {
 import type { NodeId, PartitionId } from '../core/identity.ts';
 import {
   firstOfGroups,
+  isWithinKeyGroup,
   lastOfThrough,
   orderOf,
   type RecordRange,
@@ -42,11 +43,13 @@ import { completeGroups, exportAdvice } from './core/export-replicas.ts';
 import { joinPages } from './core/joined-pages.ts';
 import type {
   PageClient,
+  PageCost,
   PagedRecord,
   PageRequest,
   PartitionPage,
   StatusRecords,
 } from './partition-pages.ts';
+import type { ScanMeter } from './scan-meter.ts';
 
 /** A partition's replicas, and how many of them must respond. */
 export interface ScannedOwners {
@@ -97,6 +100,7 @@ export interface ScannedContent<Read> {
   readonly onStatusRecords?: (report: StatusRecords) => void;
   readonly witnesses?: ScanWitnesses | undefined;
   readonly replicas?: ReplicaMerge | undefined;
+  readonly meter?: ScanMeter | undefined;
 }
 
 export type FoundKey<Read> =
@@ -259,12 +263,21 @@ export class PartitionScan<Read> {
     const { ownerClass, mapVersion } = owners;
     const recordsMax = this.#content.recordsMax();
     const withDependent = this.#content.replicas?.allowsIncomplete === true || undefined;
+    const { caller, readMax } = this.#content.meter ?? {};
     const responses = await Promise.all(
       replicas.map((replica, at) =>
         this.#deps
           .clientOf(replica)
           .read(
-            { ownerClass, partition: this.#partition, recordsMax, withDependent, ...what(at) },
+            {
+              ownerClass,
+              partition: this.#partition,
+              recordsMax,
+              withDependent,
+              caller,
+              readMax,
+              ...what(at),
+            },
             mapVersion,
           ),
       ),
@@ -305,7 +318,9 @@ export class PartitionScan<Read> {
     first: PartitionPage,
     others: readonly PartitionPage[],
   ): Promise<ScannedPart<Read>> {
-    const { withDeleted, read, onStatusRecords, replicas } = this.#content;
+    const { withDeleted, read, onStatusRecords, replicas, meter } = this.#content;
+    // As with a get, the caller pays for one replica.
+    meter?.pageRead([first, ...others].map(costOf).reduce((a, b) => (b.bytes > a.bytes ? b : a)));
     for (const { statusRecords } of [first, ...others])
       if (statusRecords !== undefined) onStatusRecords?.(statusRecords);
     const { records, through } = joinPages(first, others, orderOf(range));
@@ -339,7 +354,9 @@ export class PartitionScan<Read> {
     }
     for (let from = 0; from < differing.length; from += readsMax) {
       const keys = differing.slice(from, from + readsMax);
-      await this.#deps.throttle.take(keys.length * recordsPerRead, 0);
+      // A read of a small group must not wait for the throttle because a few of its keys are being written.
+      if (differing.length > readsMax || !isWithinKeyGroup(range))
+        await this.#deps.throttle.take(keys.length * recordsPerRead, 0);
       await Promise.all(
         keys.map(async ({ at, recordKey }) => {
           const value = await read(recordKey);
@@ -386,6 +403,12 @@ function hasCorruptRecord({ records }: PartitionPage): boolean {
 
 function bytesOf({ records }: PartitionPage): number {
   return records.reduce((sum, { key, record }) => sum + keyBytes + key.length + (record?.length ?? 0), 0);
+}
+
+/** If a replica's release doesn't report what it has read, only the listed records count. */
+function costOf(page: PartitionPage): PageCost {
+  const records = page.records.length;
+  return page.cost ?? { records, bytes: bytesOf(page) - records * keyBytes, dead: 0 };
 }
 
 /** Computes the digest, which a replica omits when it sends the full record. */

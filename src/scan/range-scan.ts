@@ -158,7 +158,7 @@ export async function* scanRange<Read>(
     // fit.
     const fitting = Math.floor((aheadBytesMax / 2) * (seen.parts / Math.max(1, seen.bytes)));
     const wanted = keys <= fewKeys || isUnlimited ? width * 2 : width >> 1;
-    width = Math.max(aheadMin, Math.min(widthMax, fitting, wanted));
+    width = Math.max(aheadMin, Math.min(widthMax, fitting, wanted, options.meter?.pagesPerStep ?? wanted));
     const isLast = partition === last;
     const next = isLast ? undefined : { partition: partitionId(partition + 1), after: undefined };
     yield { partition, found: part.found, next };

@@ -174,6 +174,8 @@ interface ListPosition {
 interface RecordPage extends ListPosition {
   readonly entries: RangeEntry[];
   readonly done: boolean;
+  /** The size of the tombstones that were read but not listed. */
+  readonly skippedBytes?: number;
 }
 
 /**
@@ -184,7 +186,7 @@ const partitionsPerPage = 4_096;
 /** A page opens its partitions in groups that grow from this size, because a large range fills the page from the first few. */
 const partitionsFirst = 16;
 const entriesExpected = 64;
-const skippedBytes = 4;
+const skippedWeight = 4;
 
 /** Lists a whole range without searching the partitions. Resolves with `undefined` if that isn't possible. Rejects with EngineError. */
 async function listFromDirectory(
@@ -225,6 +227,7 @@ async function listRecords(
   }
   const entries: RangeEntry[] = [];
   let bytes = 0;
+  let skippedBytes = 0;
   const partitions = share.partitions.filter((partition) => partition >= from);
   let next = 0;
   while (next < partitions.length && next < partitionsPerPage) {
@@ -237,10 +240,11 @@ async function listRecords(
       for (const block of blocks)
         for (const [recordKey, read] of block.entries) {
           const isDeleted = omitsDeleted === true && read.kind === 'found' && isTombstone(read.record);
+          if (isDeleted) skippedBytes += recordKey.length + read.record.length;
           // Read the record again, because it may have changed since the iteration started.
           const record = isDeleted || isStatusKey(recordKey) ? 'skipped' : shown(recordKey);
           // A skipped key counts a little, which bounds the time that a page takes.
-          if (typeof record === 'string') bytes += skippedBytes;
+          if (typeof record === 'string') bytes += skippedWeight;
           else {
             // The copy keeps the entry from holding on to a whole page of the engine.
             entries.push({ key: new Uint8Array(recordKey), record });
@@ -248,8 +252,14 @@ async function listRecords(
           }
           if (bytes < pieceBytes) continue;
           const partition = group[block.at] as PartitionId;
-          return { entries, done: false, partition, after: new Uint8Array(recordKey) };
+          return { entries, skippedBytes, done: false, partition, after: new Uint8Array(recordKey) };
         }
   }
-  return { entries, done: next === partitions.length, partition: partitions[next] ?? 0, after: nothing };
+  return {
+    entries,
+    skippedBytes,
+    done: next === partitions.length,
+    partition: partitions[next] ?? 0,
+    after: nothing,
+  };
 }

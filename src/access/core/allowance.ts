@@ -25,12 +25,18 @@ export class Allowance {
 
   /** Returns the milliseconds until tokens are available, or 0 if they already are. The rate may change between calls. */
   waitMs(perSecond: number, nowMs: number): number {
+    const left = this.leftAt(perSecond, nowMs);
+    return left > 0 ? 0 : Math.ceil(((1 - left) / perSecond) * 1000);
+  }
+
+  /** Returns the number of tokens, which is negative while the bucket is in debt. */
+  leftAt(perSecond: number, nowMs: number): number {
     this.#left = Math.min(
       holds(perSecond) + this.#spare,
       this.#left + (Math.max(0, nowMs - this.#atMs) * perSecond) / 1000,
     );
     this.#atMs = nowMs;
-    return this.#left > 0 ? 0 : Math.ceil(((1 - this.#left) / perSecond) * 1000);
+    return this.#left;
   }
 
   /**

@@ -85,8 +85,13 @@ class ScriptedNode {
         if (this.running?.state === LongRunning_State.STATE_RUNNING) this.running = this.#view(--this.polls);
         return { operation: this.running };
       },
-      listOperations: async () => ({ operations: this.running === undefined ? [] : [this.running] }),
+      listOperations: async ({ ownOnly }) => {
+        if (this.scope.bucket === 'tenant' && ownOnly !== true)
+          throw new ServerError(Code.PERMISSION_DENIED, 'lacks inspect:*');
+        return { operations: this.running === undefined ? [] : [this.running] };
+      },
       cancelOperation: async ({ id }) => {
+        if (id === 'denied') throw new ServerError(Code.PERMISSION_DENIED, 'not yours');
         this.cancelled.push(id);
         if (this.running !== undefined) {
           this.running = { ...this.running, state: LongRunning_State.STATE_CANCELLED };
@@ -264,6 +269,24 @@ test('an interrupt cancels only the repairs that the command started', async () 
   expect([n1.cancelled, n2.cancelled]).toEqual([['repair-7'], []]);
   expect(said.out).toMatch(/n1 +repair +cancelled/);
   expect(said.out).toContain('n2: left running');
+});
+
+test('an interrupt reports a repair that it could not cancel', async () => {
+  n1.polls = 1;
+  await run('repair');
+  const client = new ClusterClient([n1.address], { timeoutMs: 30_000 });
+  const { terminal, said } = terminalOf();
+  const operation = LongRunning.create({ ...n1.running, id: 'denied' });
+  const repair = { node: { id: 'n1', address: n1.address }, operation, attached: false };
+  const code = await watchRepair(new CommandRun(client, watchFlags, terminal), [repair], AbortSignal.abort());
+  client.close();
+  expect([code, said.out]).toEqual([1, expect.stringContaining('not canceled: not yours')]);
+});
+
+test("repair --cancel finds the caller's own repair without the permission to list all", async () => {
+  n1.polls = 5;
+  await run('repair', 'tenant', '--node', 'n1');
+  expect([(await run('repair', '--cancel')).code, n1.cancelled]).toEqual([0, ['repair-7']]);
 });
 
 test('repair --cancel cancels the running repairs', async () => {

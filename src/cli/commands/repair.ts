@@ -7,8 +7,9 @@ import {
   longRunning_StateToJSON,
   OperationServiceDefinition,
 } from '../../gen/kindred/v1/operation.ts';
-import type { ClusterClient } from '../../toolkit/client/client.ts';
+import type { ClusterClient, Node } from '../../toolkit/client/client.ts';
 import { addNodeOption, askNode, askNodes, clusterNodes } from '../../toolkit/client/cluster-nodes.ts';
+import { CallError } from '../../toolkit/client/node-connection.ts';
 import type { ClusterNode } from '../../toolkit/client/node-route.ts';
 import { addConnectionOptions, type ConnectionFlags } from '../../toolkit/client/request-options.ts';
 import { CLIENT_EXIT } from '../../toolkit/exit-code.ts';
@@ -107,13 +108,8 @@ async function start(
       }
       const notStarted = { node, attached: false, error: one.failure.message };
       if (one.failure.code !== 'FAILED_PRECONDITION') return notStarted;
-      const listed = await askNode(client, node, (node) =>
-        node.call(OperationServiceDefinition, 'listOperations', { runningOnly: true }),
-      );
-      const already =
-        listed.kind === 'answer'
-          ? listed.response.operations.find(({ kind }) => kind === 'repair')
-          : undefined;
+      const listed = await askNode(client, node, runningRepairs);
+      const already = listed.kind === 'answer' ? listed.response[0] : undefined;
       // Attach only to a repair of the same kind: a dry run repairs nothing, and a repair of one bucket skips the other buckets.
       if (already === undefined || already.dryRun !== request.dryRun || already.bucket !== request.bucket) {
         return notStarted;
@@ -155,11 +151,7 @@ export async function watchRepair(
   while (repairs.some(isRunning)) {
     if (interrupted.aborted && !cancelled) {
       cancelled = true;
-      const own = repairs.filter((one) => isRunning(one) && !one.attached);
-      await Promise.all(own.map((one) => askOperation(client, one, 'cancelOperation')));
-      repairs = repairs.map((one) =>
-        one.attached && isRunning(one) ? { ...one, error: 'left running' } : one,
-      );
+      repairs = await Promise.all(repairs.map((one) => cancel(client, one)));
     }
     if (showsProgress) shown = progress(repairs, shown, terminal);
     await sleep(pollMs, undefined, cancelled ? {} : { signal: interrupted }).catch(() => {});
@@ -187,6 +179,33 @@ async function poll(client: ClusterClient, repair: NodeRepair): Promise<NodeRepa
   return { ...repair, error: response.failure.message };
 }
 
+async function cancel(client: ClusterClient, repair: NodeRepair): Promise<NodeRepair> {
+  if (!isRunning(repair)) return repair;
+  if (repair.attached) return { ...repair, error: 'left running' };
+  const response = await askOperation(client, repair, 'cancelOperation');
+  return response.kind === 'answer'
+    ? repair
+    : { ...repair, error: `not canceled: ${response.failure.message}` };
+}
+
+/** A caller that may not inspect the cluster gets its own repairs. If it has none, it gets the denial, because others may be running. */
+async function runningRepairs(node: Node): Promise<LongRunning[]> {
+  const list = async (ownOnly?: true): Promise<LongRunning[]> => {
+    const { operations } = await node.call(OperationServiceDefinition, 'listOperations', {
+      runningOnly: true,
+      ownOnly,
+    });
+    return operations.filter(({ kind }) => kind === 'repair');
+  };
+  try {
+    return await list();
+  } catch (error) {
+    const own = error instanceof CallError && error.code === 'PERMISSION_DENIED' ? await list(true) : [];
+    if (own.length === 0) throw error;
+    return own;
+  }
+}
+
 function askOperation(
   client: ClusterClient,
   { node, operation }: NodeRepair,
@@ -202,10 +221,7 @@ async function cancelAll(
   nodes: readonly ClusterNode[],
 ): Promise<number> {
   const responses = await askNodes(client, nodes, async (node) => {
-    const { operations } = await node.call(OperationServiceDefinition, 'listOperations', {
-      runningOnly: true,
-    });
-    const running = operations.filter(({ kind }) => kind === 'repair');
+    const running = await runningRepairs(node);
     const stopped = running.map(({ id }) => node.call(OperationServiceDefinition, 'cancelOperation', { id }));
     return (await Promise.all(stopped)).flatMap((response) => response.operation ?? []);
   });

@@ -97,13 +97,20 @@ test('sums the keys of all nodes, hottest first', async () => {
     written: [{ key: group, operationsPerSecond: 10 }],
     callers: [{ name: '10.0.0.9', operationsPerSecond: 600 }],
   };
-  second.spots = { period, operationsPerSecond: 400, read: [keyOf('all', 60)], callers: [] };
+  second.spots = {
+    period,
+    operationsPerSecond: 400,
+    read: [keyOf('all', 60)],
+    callers: [],
+    deadScans: [{ key: group, operationsPerSecond: 5_000 }],
+  };
   const { exit, out } = await top('--count', '2');
   expect(exit).toBe(0);
   expect(out).toContain('1,000 operations per second');
   expect(out).toMatch(/keys read\n150 +15\.0% +default "all"\n100 +10\.0% +default "one"\n/);
   expect(out).toMatch(/keys written\n10 +1\.0% +carts "user\/7" "a"\n/);
   expect(out).toMatch(/clients\n600 +60\.0% +10\.0\.0\.9\n/);
+  expect(out).toMatch(/deleted or expired keys\n5,000 +carts "user\/7"\n/);
   const [hottest] = JSON.parse((await top('--json')).out).read;
   expect(hottest).toEqual({ key: { bucket: 'default', base64: 'YWxs', text: 'all' }, perSecond: 150 });
 });

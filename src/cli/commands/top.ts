@@ -15,6 +15,7 @@ import {
   parseCount,
 } from '../../toolkit/client/request-options.ts';
 import { CLIENT_EXIT } from '../../toolkit/exit-code.ts';
+import { previewBytes } from '../../toolkit/output/bytes-text.ts';
 import { keyJson, keyText } from '../../toolkit/output/response-text.ts';
 import { plainTable } from '../../toolkit/output/table.ts';
 import { type CommandContext, type CommandRun, clientAction } from '../../toolkit/run-command.ts';
@@ -59,6 +60,7 @@ interface Spots {
   readonly read: readonly Spot<Key>[];
   readonly written: readonly Spot<Key>[];
   readonly callers: readonly Spot<string>[];
+  readonly deadScans: readonly Spot<Key>[];
 }
 
 function joined(responses: Responses, count: number): Spots {
@@ -78,6 +80,7 @@ function joined(responses: Responses, count: number): Spots {
     isKnown: all.some(({ period }) => period !== undefined),
     read: keys(({ read }) => read),
     written: keys(({ written }) => written),
+    deadScans: keys(({ deadScans }) => deadScans),
     callers: summed(
       all.flatMap(({ callers }) =>
         callers.map(({ name, operationsPerSecond }) => ({ what: name, perSecond: operationsPerSecond })),
@@ -114,16 +117,23 @@ function textOf(spots: Spots, responses: Responses): string {
           rows.map(({ what, perSecond }) => [rateText(perSecond), shareText(perSecond), text(what)]),
         )}\n`;
   const where = (key: Key): string => `${key.bucket} ${keyText(key)}`;
+  const dead = spots.deadScans.map(({ what: { bucket, group }, perSecond }) => [
+    rateText(perSecond),
+    group === undefined ? bucket : `${bucket} ${previewBytes(group)}`,
+  ]);
   return [
     `${rateText(spots.perSecond)} operations per second over the last ten seconds (sampled)\n\n`,
     table('keys read', spots.read, where),
     table('keys written', spots.written, where),
     table('clients', spots.callers, (name) => name || '-'),
+    dead.length === 0
+      ? ''
+      : plainTable(['dead keys/s', 'scans that mostly read deleted or expired keys'], dead),
     ...notes,
   ].join('');
 }
 
-function spotsJson({ perSecond, read, written, callers }: Spots, responses: Responses): object {
+function spotsJson({ perSecond, read, written, callers, deadScans }: Spots, responses: Responses): object {
   const keys = (spots: readonly Spot<Key>[]): readonly object[] =>
     spots.map((spot) => ({ key: keyJson(spot.what), perSecond: Math.round(spot.perSecond) }));
   return {
@@ -131,6 +141,7 @@ function spotsJson({ perSecond, read, written, callers }: Spots, responses: Resp
     read: keys(read),
     written: keys(written),
     clients: callers.map((spot) => ({ name: spot.what, perSecond: Math.round(spot.perSecond) })),
+    deadScans: keys(deadScans),
     errors: responses.flatMap((one) =>
       one.kind === 'failure' ? [{ node: one.node.id, error: one.failure.message }] : [],
     ),

@@ -111,6 +111,16 @@ function addDeleteCommand(program: Command, context: CommandContext): void {
       ).argParser(wholeNumber(1, UINT32_MAX)),
     )
     .addOption(localOption())
+    .addOption(
+      new Option('--cancel <id>', 'stop the range deletion with this ID').conflicts([
+        'prefix',
+        'start',
+        'end',
+        'wholeGroup',
+        'wholeBucket',
+        'dryRun',
+      ]),
+    )
     .action(clientAction(context, deleteKeys));
 }
 
@@ -184,7 +194,7 @@ function checkIsOneKey(flags: RangeDeletionFlags): void {
   const ofRange = [prefix, start, end, wholeGroup, wholeBucket, dryRun, writtenBefore, keysPerSecond];
   if (flags.local === true)
     throw new UsageError('--local applies to a range. To delete a key locally, use --level local-quorum');
-  if (ofRange.every((option) => option === undefined)) return;
+  if ([...ofRange, flags.cancel].every((option) => option === undefined)) return;
   throw new UsageError('KEY and range options cannot be used together');
 }
 

@@ -22,14 +22,14 @@ export class HeavyHitters {
     this.#capacity = capacity;
   }
 
-  add(name: string): void {
+  add(name: string, count = 1): void {
     const known = this.#counts.get(name);
     if (known !== undefined) {
-      known.count++;
+      known.count += count;
       return;
     }
     const error = this.#counts.size < this.#capacity ? 0 : this.#takeRarest();
-    this.#counts.set(name, { count: error + 1, error });
+    this.#counts.set(name, { count: error + count, error });
   }
 
   /**

@@ -19,6 +19,8 @@ export interface HotSpotReport {
   readonly reads: readonly HotName[];
   readonly writes: readonly HotName[];
   readonly callers: readonly HotName[];
+  /** The rates at which scans read dead keys, by key group or bucket. */
+  readonly dead: readonly HotName[];
 }
 
 class Span {
@@ -28,6 +30,7 @@ class Span {
   readonly reads: HeavyHitters = new HeavyHitters(namesMax);
   readonly writes: HeavyHitters = new HeavyHitters(namesMax);
   readonly callers: HeavyHitters = new HeavyHitters(namesMax);
+  readonly dead: HeavyHitters = new HeavyHitters(namesMax);
 
   constructor(startMs: number) {
     this.startMs = startMs;
@@ -69,10 +72,15 @@ export class HotSpots {
     span.callers.add(caller);
   }
 
+  /** Counts the deleted and expired keys that a scan has read. Scans aren't sampled. */
+  addDead(place: string, keys: number, nowMs: number): void {
+    this.#spanAt(nowMs).dead.add(place, keys / sampledOneIn);
+  }
+
   report(limit: number, nowMs: number): HotSpotReport {
     this.#spanAt(nowMs);
     const span = this.#complete;
-    if (span === undefined) return { seconds: 0, perSecond: 0, reads: [], writes: [], callers: [] };
+    if (span === undefined) return { seconds: 0, perSecond: 0, reads: [], writes: [], callers: [], dead: [] };
     const seconds = (span.endMs - span.startMs) / 1000;
     const rateOf = (count: number): number => (count * sampledOneIn) / seconds;
     const named = (hitters: readonly HeavyHitter[]): readonly HotName[] =>
@@ -83,6 +91,7 @@ export class HotSpots {
       reads: named(span.reads.top(limit)),
       writes: named(span.writes.top(limit)),
       callers: named(span.callers.top(limit)),
+      dead: named(span.dead.top(limit)),
     };
   }
 

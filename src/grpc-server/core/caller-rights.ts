@@ -39,11 +39,26 @@ export interface CallerRights {
   readonly isCounted: boolean;
   /** Charges the bytes of an operation's keys and values to the quotas. */
   moved(bucket: string, bytes: number): void;
+  /** Returns the quotas for long work in the bucket, which still apply after the caller's token has expired. Undefined if it is exempt. */
+  account?(bucket: string): QuotaAccount | undefined;
   /** Returns true if the caller could still change permissions under the policy `next`. */
   keepsAdministering(next: AccessPolicy): boolean;
   describe(): CallerDescription;
   /** Returns the grants that determine the result of `allows`. */
   grants(): readonly Grant[];
+}
+
+export interface QuotaAccount {
+  /** Returns what this node admits per second. A rate is infinite if no quota limits it. */
+  rates(): QuotaRates;
+  /** Returns how long it takes until the quotas have more than `spareSeconds` of their rates left, or 0 if they do now. */
+  waitMs(spareSeconds: number): number;
+  charge(operations: number, bytes: number): void;
+}
+
+export interface QuotaRates {
+  readonly operations: number;
+  readonly bytes: number;
 }
 
 export interface CallerDescription {

@@ -2,8 +2,7 @@
 
 import { z } from '@hono/zod-openapi';
 import { KeyValueServiceDefinition, ScanRequest_Content } from '../../gen/kindred/v1/kv.ts';
-import { ErrorReason, ReadOptions } from '../../gen/kindred/v1/types.ts';
-import { RpcError } from '../../grpc-server/rpc-error.ts';
+import { ReadOptions } from '../../gen/kindred/v1/types.ts';
 import { streamRpc } from '../rpc.ts';
 import { unescapedLength } from './json-pieces.ts';
 import { keyJson, keySchema, stateJson, stateSchema } from './key-json.ts';
@@ -30,6 +29,8 @@ const limitMax = 1000;
 const pageLength = 1024 * 1024;
 /** A page also ends early if the scan finds few keys, so that the response arrives before a proxy times out. */
 const pageMs = 1000;
+/** The same limit for a scan that keeps finding keys, but that a quota slows down. */
+const pacedPageMs = 5000;
 
 const rowSchema = keySchema.extend(stateSchema.partial().shape);
 
@@ -71,7 +72,7 @@ export const listKeys: Route = route(
   },
   async (exchange, { bucket }, query) => {
     const { clock } = exchange.context.env;
-    const endMs = clock.monotonicMs() + pageMs;
+    const startMs = clock.monotonicMs();
     const messages = scan(exchange, {
       range: rangeOf(bucket, query),
       content:
@@ -84,21 +85,15 @@ export const listKeys: Route = route(
     });
     const page: z.output<typeof pageSchema> = { keys: [] };
     let length = 0;
-    try {
-      for await (const { rows, resumeToken, done } of messages) {
-        const found = rows.flatMap(({ key, result }) =>
-          key ? [{ ...keyJson(key), ...(result && stateJson(result)) }] : [],
-        );
-        page.keys.push(...found);
-        page.resume = done ? undefined : tokenText(resumeToken);
-        length += unescapedLength(found);
-        if (!done && (length >= pageLength || (rows.length === 0 && clock.monotonicMs() >= endMs))) break;
-      }
-    } catch (error) {
-      // If a page were all or nothing, one that needs more than a second's worth of a quota would fail on every retry.
-      const isOverloaded =
-        error instanceof RpcError && error.detail?.reason === ErrorReason.ERROR_REASON_NODE_OVERLOADED;
-      if (!isOverloaded || page.resume === undefined) throw error;
+    for await (const { rows, resumeToken, done } of messages) {
+      const found = rows.flatMap(({ key, result }) =>
+        key ? [{ ...keyJson(key), ...(result && stateJson(result)) }] : [],
+      );
+      page.keys.push(...found);
+      page.resume = done ? undefined : tokenText(resumeToken);
+      length += unescapedLength(found);
+      const isLate = clock.monotonicMs() - startMs >= (rows.length === 0 ? pageMs : pacedPageMs);
+      if (!done && (length >= pageLength || isLate)) break;
     }
     exchange.context.transport.hold(exchange, length);
     await sendJson(exchange, 200, dataHeaders(), page);

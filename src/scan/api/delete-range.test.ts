@@ -60,13 +60,17 @@ class Deletion {
       throttle: unthrottled,
     };
     const request = StartDeleteRequest.fromPartial({ range, wholeBucket: true });
-    await deleteRange(dependencies, deleteRangeOf(request, dependencies), {
-      signal: this.controller.signal,
-      report: (progress, _detail, counters) => {
-        this.progress.push(progress);
-        this.counters = { ...counters };
+    await deleteRange(
+      dependencies,
+      deleteRangeOf(request, dependencies, { rights: undefined, address: undefined }),
+      {
+        signal: this.controller.signal,
+        report: (progress, _detail, counters) => {
+          this.progress.push(progress);
+          this.counters = { ...counters };
+        },
       },
-    });
+    );
     return this;
   }
 }

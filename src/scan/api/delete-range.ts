@@ -27,6 +27,7 @@ import { levelMessage } from '../../key-value/request-options.ts';
 import { OperationFailedError, type OperationRun, slowerThrottle } from '../../repair/operations.ts';
 import type { FoundKey } from '../partition-scan.ts';
 import { scanStart } from '../range-scan.ts';
+import { type MeteredCaller, ScanMeter } from '../scan-meter.ts';
 import { type NamedRange, namedRange } from './named-range.ts';
 import { ScanResponses } from './scan-responses.ts';
 import type { ScanDependencies } from './scan-stream.ts';
@@ -39,6 +40,7 @@ export interface DeleteRangeDependencies {
 }
 
 export interface DeleteRange extends NamedRange {
+  readonly meter: ScanMeter;
   readonly dryRun: boolean;
   /** Values written or touched at or after this time, in microseconds since the Unix epoch, are kept. */
   readonly writtenBefore: number | undefined;
@@ -60,7 +62,11 @@ const retryMs = 1_000;
 /** The deletion fails after this many attempts without progress. */
 const attemptsMax = 30;
 
-export function deleteRangeOf(request: StartDeleteRequest, { node }: DeleteRangeDependencies): DeleteRange {
+export function deleteRangeOf(
+  request: StartDeleteRequest,
+  { node }: DeleteRangeDependencies,
+  caller: MeteredCaller,
+): DeleteRange {
   const named = namedRange(request.range, node.buckets, node.limits);
   const { group, prefix, start, end } = request.range ?? {};
   // An empty group doesn't count as a bound, because the client probably forgot to set it.
@@ -74,6 +80,7 @@ export function deleteRangeOf(request: StartDeleteRequest, { node }: DeleteRange
   const { copies, conflictPolicy } = named.bucket;
   return {
     ...named,
+    meter: new ScanMeter(node, caller, named.range),
     dryRun,
     writtenBefore: writtenBefore && microsOfTimestamp(writtenBefore, 'written_before'),
     keysPerSecondMax: keysPerSecondMax === 0 ? undefined : keysPerSecondMax,
@@ -130,7 +137,7 @@ class RangeDeletion {
 
   async execute(): Promise<void> {
     const { scans, node } = this.#deps;
-    const { bucket, range, level } = this.#range;
+    const { bucket, range, level, meter } = this.#range;
     const strength: Strength = { kind: 'level', level: readLevelOf(this.#range) };
     const width = level === 'each-quorum' ? distantDeletesMax : deletesMax;
     let from = scanStart;
@@ -144,18 +151,21 @@ class RangeDeletion {
           records: true,
           withDeleted: this.#listsExpired,
           read,
+          meter,
         });
-        for await (const { found, next } of keys) {
+        for await (const { partition, found, next } of keys) {
           if (this.#run.signal.aborted) return;
           for (let at = 0; at < found.length; at += width) {
             if (this.#run.signal.aborted) return;
             await Promise.all(found.slice(at, at + width).map((key) => this.#delete(key)));
+            this.#report(fractionDone(range, partition, scans.partitions));
           }
           this.#requireBucket();
           this.#report(next === undefined ? 1 : fractionDone(range, next.partition, scans.partitions));
           if (next === undefined) return;
           from = next;
           attempt = 1;
+          await meter.pace(this.#keepsWaiting);
         }
         return;
       } catch (error) {
@@ -176,6 +186,11 @@ class RangeDeletion {
     this.#isBucketDeleted ||= !this.#deps.node.buckets.has(name);
     if (this.#isBucketDeleted) throw new OperationFailedError(`bucket "${name}" has been deleted`);
   }
+
+  readonly #keepsWaiting = (): boolean => {
+    this.#requireBucket();
+    return !this.#run.signal.aborted;
+  };
 
   /** Returns `undefined` for a linearizable key that has no value. Only its leader knows whether it has expired. */
   async #stateOf(found: FoundKey<GetResponse>): Promise<GetResponse | undefined> {
@@ -228,6 +243,7 @@ class RangeDeletion {
     if (dryRun && (await this.#isRecent(found, state))) return;
     counters.keys_seen++;
     if (dryRun) return;
+    await this.#range.meter.payForDelete(this.#keepsWaiting);
     await this.#throttle.take(1, found.recordKey.length);
     if (this.#run.signal.aborted) return;
     this.#requireBucket();

@@ -4,7 +4,6 @@ import type { Strength } from '../../core/consistency-level.ts';
 import { OperationError } from '../../core/failure.ts';
 import { partitionId } from '../../core/identity.ts';
 import { endOfGroup, endOfRange, fractionDone } from '../../core/layout/key-range.ts';
-import { sleep } from '../../env/async.ts';
 import type { Env } from '../../env/env.ts';
 import type { StreamingCall } from '../../grpc-server/service.ts';
 import { itemStatusOfError, reasonText, StatusError } from '../../grpc-server/status.ts';
@@ -15,6 +14,7 @@ import { strengthText } from '../../key-value/request-options.ts';
 import type { ScanPosition, ScanTokens } from '../core/resume-token.ts';
 import type { FoundKey, ScannedContent } from '../partition-scan.ts';
 import { type ScanBucket, scanStart } from '../range-scan.ts';
+import { ScanMeter } from '../scan-meter.ts';
 import type { NamedRange } from './named-range.ts';
 
 export interface ScanDependencies {
@@ -96,7 +96,7 @@ export async function serveScan<Read, Row, Response>(
   node: ScanningNode,
   optionsOf: () => ScanStreamOptions<Read, Row, Response>,
 ): Promise<boolean> {
-  const { env, buckets, metrics, mapVersion, reportIncident, scans } = node;
+  const { env, buckets, metrics, mapVersion, reportIncident } = node;
   const startedMs = env.clock.monotonicMs();
   let level = '';
   const ended = (code: string, reason: string): void => {
@@ -106,7 +106,7 @@ export async function serveScan<Read, Row, Response>(
   try {
     const options = optionsOf();
     if (method === 'Scan') level = strengthText(options.strength);
-    const isWhole = await new FoundStream(call, env, scans, options).run();
+    const isWhole = await new FoundStream(call, node, options).run();
     ended(isWhole ? 'OK' : 'CANCELLED', '');
     return isWhole;
   } catch (error) {
@@ -121,6 +121,7 @@ export async function serveScan<Read, Row, Response>(
 class FoundStream<Read, Row, Response> {
   readonly #call: StreamingCall<Response>;
   readonly #env: Env;
+  readonly #meter: ScanMeter;
   readonly #scans: ScanDependencies;
   readonly #options: ScanStreamOptions<Read, Row, Response>;
   /** See `StreamTokens`. */
@@ -137,11 +138,12 @@ class FoundStream<Read, Row, Response> {
   /** Throws OperationError if the resume token belongs to a different scan. */
   constructor(
     call: StreamingCall<Response>,
-    env: Env,
-    scans: ScanDependencies,
+    node: ScanningNode,
     options: ScanStreamOptions<Read, Row, Response>,
   ) {
+    const { env, scans } = node;
     this.#call = call;
+    this.#meter = new ScanMeter(node, call, options.named.range);
     this.#env = env;
     this.#scans = scans;
     this.#options = options;
@@ -166,6 +168,13 @@ class FoundStream<Read, Row, Response> {
     const { bucket, range } = named;
     const rowsMax = limit === undefined ? Number.POSITIVE_INFINITY : this.#total.rows + limit;
     const from = this.#position;
+    const rejection = this.#call.rights?.begin(bucket.name);
+    if (rejection !== undefined) {
+      // Released backup commands expect an export with witnesses to wait for the quota, even at its start.
+      if (witnesses === undefined) throw new OperationError(rejection);
+      await this.#meter.wait(() => !this.#call.cancelled);
+      if (this.#call.cancelled) return false;
+    }
     if (onStart !== undefined) await onStart();
     const keys = scanBucket(bucket.name, strength, {
       range,
@@ -175,6 +184,7 @@ class FoundStream<Read, Row, Response> {
       groups,
       witnesses,
       replicas: this.#options.replicas,
+      meter: this.#meter,
       read,
       limit: this.#options.isFiltered === true ? undefined : limit,
     });
@@ -195,16 +205,24 @@ class FoundStream<Read, Row, Response> {
       this.#position = position;
       if (next === undefined) break;
       if (this.#isDue) await this.#send(false);
+      await this.#meter.pace(this.#keepsWaiting);
       if (this.#call.cancelled) return false;
     }
     if (onEnd !== undefined)
-      await onEnd((bytes) => {
-        this.#bytes += bytes;
-        return this.#send(false);
+      await onEnd(async (bytes) => {
+        this.#meter.charge({ records: 0, bytes });
+        await this.#send(false);
+        await this.#meter.pace(this.#keepsWaiting);
       });
     await this.#send(true);
     return !this.#call.cancelled;
   }
+
+  /** Progress messages show the client that a scan is still alive while it waits for its quota. */
+  readonly #keepsWaiting = async (): Promise<boolean> => {
+    if (this.#rows.length > 0 || this.#isDue) await this.#send(false);
+    return !this.#call.cancelled;
+  };
 
   get #isDue(): boolean {
     const emptyMs = this.#options.isFiltered === true ? filteredProgressMs : progressMs;
@@ -224,24 +242,16 @@ class FoundStream<Read, Row, Response> {
     this.#total.bytes += bytes;
   }
 
-  /** Sends a message and waits for flow control. Throws OperationError if a quota is exhausted. */
+  /** Sends a message and waits for flow control. */
   async #send(done: boolean): Promise<void> {
-    const { named, messageOf, witnesses } = this.#options;
-    const { bucket, range } = named;
+    const { named, messageOf } = this.#options;
+    const { range } = named;
     const position = this.#position;
     const { rows, bytes } = this.#total;
-    const { rights } = this.#call;
-    for (let wait = rights?.begin(bucket.name); wait !== undefined; wait = rights?.begin(bucket.name)) {
-      // An export with witnesses would lose its proof if it were resumed, so it waits for the quota.
-      if (witnesses === undefined || wait.kind !== 'overloaded') throw new OperationError(wait);
-      await sleep(this.#env.timers, Math.min(wait.retryAfterMs, progressMs));
-      if (this.#call.cancelled) return;
-    }
     const fraction = done ? 1 : fractionDone(range, position.partition, this.#scans.partitions);
     const resumeToken = this.#scans.resumeTokens.encode({ position, rows, bytes }, this.#scope);
     const message = { rows: this.#rows, resumeToken, progress: { fraction, rows, bytes }, done };
     const sent = this.#call.send(messageOf(message));
-    if (rights?.isCounted === true) rights.moved(bucket.name, this.#bytes);
     this.#rows = [];
     this.#bytes = 0;
     await sent;

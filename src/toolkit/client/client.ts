@@ -4,6 +4,8 @@
  */
 
 import { isIPv6 } from 'node:net';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { backoffMs } from '../../../clients/typescript/src/backoff.ts';
 import { EndpointHealth } from '../../../clients/typescript/src/ejection-policy.ts';
 import { EndpointPicker } from '../../../clients/typescript/src/failover.ts';
 import { type Flight, Monitor, type Monitored } from '../../../clients/typescript/src/monitor.ts';
@@ -138,6 +140,10 @@ export class ClusterClient {
   /** The current token. It changes when the token file is rotated. */
   get token(): string | undefined {
     return this.#options.token?.();
+  }
+
+  get timeoutMs(): number {
+    return this.#options.timeoutMs;
   }
 
   /** Returns a client with the same endpoints and credentials, but with its own connections and timeouts. */
@@ -325,7 +331,10 @@ export class ClusterClient {
     return endpoint;
   }
 
-  /** Runs the client library's retry loop. A command tries each endpoint once, without backoff, and gives each the full timeout. */
+  /**
+   * Runs the client library's retry loop. A command tries each endpoint once, without backoff, and gives each the full timeout. It then
+   * returns to the endpoints where a quota has postponed the call, until the timeout has passed.
+   */
   #retried<Response>(
     rules: ResendRules,
     ask: (node: Node, progress: Progress) => Promise<Response>,
@@ -335,6 +344,8 @@ export class ClusterClient {
     let attempt = new AbortController();
     let reported: CallFailure | undefined;
     let missedDeadline = false;
+    const postponed = new Map<Endpoint, number>();
+    const giveUpMs = performance.now() + this.timeoutMs;
     const isLast = (): boolean => missedDeadline || tried.size === this.endpoints.length;
     const abandon = (): void => attempt.abort();
     return retried<Endpoint, Response, CallFailure>(
@@ -343,6 +354,13 @@ export class ClusterClient {
         monitor: this.monitor,
         remainingMs: this.#options.timeoutMs,
         choose: async () => {
+          if (tried.size === this.endpoints.length && postponed.size > 0) {
+            const waitMs = backoffMs(1, Math.random(), Math.min(...postponed.values()));
+            if (performance.now() + waitMs >= giveUpMs) throw reported;
+            await sleep(waitMs);
+            for (const endpoint of postponed.keys()) tried.delete(endpoint);
+            postponed.clear();
+          }
           const endpoint = this.#take(tried);
           if (endpoint === undefined) throw reported;
           return { kind: 'endpoint', endpoint };
@@ -384,6 +402,7 @@ export class ClusterClient {
             tried.delete(last as Endpoint);
             return;
           }
+          if (failure.quotaWaitMs !== undefined) postponed.set(last as Endpoint, failure.quotaWaitMs);
           if (failure.wasLostInForwarding) return;
           // NODE_OVERLOADED covers both an overloaded node and one that can't load the identity provider's keys.
           if (!failure.isEndpointSpecific && failure.reason !== 'NODE_OVERLOADED') throw reported;

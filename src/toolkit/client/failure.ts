@@ -93,6 +93,11 @@ export class CallFailure extends Error {
     return durationMsOf(this.detail?.retryAfter);
   }
 
+  /** How long to wait if a rate quota has rejected the call. Undefined for any other failure. */
+  get quotaWaitMs(): number | undefined {
+    return this.detail?.remedy === 'wait-for-quota' ? this.retryAfterMs : undefined;
+  }
+
   get exitCode(): number {
     if (this.outcome === 'unknown') return CLIENT_EXIT.unknown;
     return this.reason === 'CONFLICT' ? CLIENT_EXIT.conflict : CLIENT_EXIT.failed;

@@ -76,6 +76,29 @@ test('the command that resumes an interrupted dry run is also a dry run', async 
   expect(await goesOn({})).toContain('--whole-group --written-before 1970-01-01T00:00:01.000000Z\n');
 });
 
+test('fails if Ctrl-C cannot cancel the deletion', async () => {
+  const call = async (_service: unknown, method: string) => {
+    if (method === 'cancelOperation') throw new Error('denied');
+    const state = method === 'startDelete' ? LongRunning_State.STATE_RUNNING : LongRunning_State.STATE_DONE;
+    return { operation: LongRunning.create({ id: 'delete-1', state }) };
+  };
+  type Ask = (node: object) => unknown;
+  const client = {
+    writeOnce: (ask: Ask) => ask({ call }),
+    at: (_endpoint: string, _writes: boolean, ask: Ask) => ask({ call }),
+  } as unknown as ClusterClient;
+  const notes: string[] = [];
+  const terminal = { out: () => {}, err: (text: string) => notes.push(text) } as unknown as Terminal;
+  const run = new CommandRun(
+    client,
+    { bucket: 'default', timeout: '5s', endpoint: [], prefix: 'a' },
+    terminal,
+  );
+  run.catchInterrupt = () => AbortSignal.timeout(0);
+  await expect(deleteRange(run)).rejects.toThrow('denied');
+  expect(notes.join('')).toContain('kindred delete --cancel delete-1');
+});
+
 test('does not start a second deletion on another node if the response is lost', async () => {
   const { startDelete } = OperationServiceDefinition.methods;
   const server = createServer();

@@ -1,6 +1,7 @@
 /** `kindred delete` without a KEY: starts a range deletion on a node and shows its progress. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
+import { pause } from '../../../clients/typescript/src/waiting.ts';
 import type { Timestamp } from '../../gen/google/protobuf/timestamp.ts';
 import {
   type LongRunning,
@@ -17,6 +18,7 @@ import type { CommandRun } from '../run-command.ts';
 import { type ConditionFlags, type RangeFlags, rangeOf, type WriteFlags } from './request-options.ts';
 
 export interface RangeDeletionFlags extends WriteFlags, ConditionFlags, RangeFlags {
+  readonly cancel?: string;
   readonly wholeGroup?: boolean;
   readonly wholeBucket?: boolean;
   readonly dryRun?: boolean;
@@ -30,6 +32,7 @@ const pollMs = 300;
 /** Waits for the deletion and returns the exit code. Ctrl-C cancels the deletion. Throws CallFailure and UsageError. */
 export async function deleteRange(run: CommandRun<RangeDeletionFlags>): Promise<number> {
   const { client, flags } = run;
+  if (flags.cancel !== undefined) return await cancelDeletion(run, flags.cancel);
   run.whenUnknown = 'run the command again; the node rejects it while the first deletion is still running';
   const request = requestOf(flags);
   let endpoint = '';
@@ -41,24 +44,26 @@ export async function deleteRange(run: CommandRun<RangeDeletionFlags>): Promise<
   let now = operation as LongRunning;
   const id = { id: now.id };
   const goOn = (): string => restartCommand(flags, now.startedAt);
-  run.catchInterrupt().addEventListener('abort', () => {
-    void client
-      .at(endpoint, true, (node) => node.call(OperationServiceDefinition, 'cancelOperation', id))
-      .catch(() => undefined);
-  });
-  try {
-    while (now.state === State.STATE_RUNNING) {
-      await sleep(pollMs);
+  const interrupted = run.catchInterrupt();
+  let method: 'getOperation' | 'cancelOperation' = 'getOperation';
+  while (now.state === State.STATE_RUNNING) {
+    await (method === 'cancelOperation' ? sleep(pollMs) : pause(pollMs, interrupted));
+    method = interrupted.aborted ? 'cancelOperation' : 'getOperation';
+    try {
       const response = await client.at(endpoint, true, (node) =>
-        node.call(OperationServiceDefinition, 'getOperation', id),
+        node.call(OperationServiceDefinition, method, id),
       );
       now = response.operation ?? now;
-      const { progress: fraction, detail } = now;
-      run.progress.show(() => `${percentText(fraction)}  ${detail}`);
+    } catch (error) {
+      run.note(
+        `The deletion may still be running. To stop it: ${clusterCommand(flags, 'delete', '--cancel', now.id)}`,
+      );
+      if (method === 'getOperation')
+        run.note(`The progress of the deletion is unknown. To resume: ${goOn()}`);
+      throw error;
     }
-  } catch (error) {
-    run.note(`The progress of the deletion is unknown. To resume: ${goOn()}`);
-    throw error;
+    const { progress: fraction, detail } = now;
+    run.progress.show(() => `${percentText(fraction)}  ${detail}`);
   }
   const { keys_seen: seen = 0, keys_deleted: deleted = 0 } = now.counters;
   const { keys_skipped: skipped = 0, keys_left: failed = 0 } = now.counters;
@@ -72,6 +77,19 @@ export async function deleteRange(run: CommandRun<RangeDeletionFlags>): Promise<
     run.note(`${failed} keys could not be deleted: check "kindred status", and run the command again`);
   if (!done) run.note(`${now.error?.message ?? 'canceled'}. To resume: ${goOn()}`);
   return done && left === 0 ? CLIENT_EXIT.ok : CLIENT_EXIT.failed;
+}
+
+/** Cancels a deletion through any node, and waits until it has stopped. */
+async function cancelDeletion(run: CommandRun<RangeDeletionFlags>, id: string): Promise<number> {
+  for (; ; await sleep(pollMs)) {
+    const { operation } = await run.client.mutate(OperationServiceDefinition, 'cancelOperation', { id });
+    const { state, counters } = operation as LongRunning;
+    if (state === State.STATE_RUNNING) continue;
+    const canceled = state === State.STATE_CANCELLED;
+    const deleted = counters['keys_deleted'] ?? 0;
+    run.print({ canceled, deleted }, `${canceled ? 'canceled' : 'already ended'}; ${deleted} keys deleted\n`);
+    return canceled ? CLIENT_EXIT.ok : CLIENT_EXIT.failed;
+  }
 }
 
 /** Options that apply only to a single key. If one is used without KEY, the user probably passed an unset shell variable as KEY. */

@@ -71,8 +71,11 @@ export async function* resumedStream<Message>(
     return last;
   }
 
+  const startByMs = performance.now() + client.timeoutMs;
+  const isPostponed = ({ quotaWaitMs }: CallFailure): boolean =>
+    quotaWaitMs !== undefined && performance.now() + quotaWaitMs < startByMs;
   const retryAfterMs = (failure: CallFailure | undefined): number | undefined =>
-    stop.aborted || (failure !== undefined && !(mayWait && mayRetry))
+    stop.aborted || (failure !== undefined && !(mayWait && mayRetry) && !isPostponed(failure))
       ? undefined
       : Math.max(retryMsMin, failure?.retryAfterMs ?? 0);
   while (!stop.aborted) {

@@ -209,7 +209,7 @@ function adviceFor(failure: CallFailure, { flags, key }: FailedCommand): string 
     case 'NOT_READY':
       return `check that all nodes are up and upgraded: ${clusterCommand(flags, 'status')}`;
     case 'OPERATION_RUNNING':
-      return `wait for it to finish, or cancel it: ${clusterCommand(flags, 'repair', '--cancel')}`;
+      return `wait for it to finish, or cancel it: ${clusterCommand(flags, 'delete', '--cancel', 'ID')}, or ${clusterCommand(flags, 'repair', '--cancel')}`;
     case 'KEY_EXISTS':
       return 'to replace the value, pass the context below with --context, or use --blind overwrite';
     case 'TOO_MANY_SIBLINGS':

@@ -128,12 +128,12 @@ export class ClientWatch implements Watcher, KeyReader, MemoryHolder {
 
   transfer(transfer: Transfer<FollowedChanges>): Promise<void> {
     const { batches, reads } = this.#deps;
-    const costOf = ({ entries }: FollowedChanges): number => {
+    const costOf = ({ entries, skippedBytes = 0 }: FollowedChanges): number => {
       // A linearizable key is charged when it is read from its leader.
-      if (entries.length === 0 || isLinearizable(reads.current(this.bucket))) return 0;
+      if (entries.length === 0 || isLinearizable(reads.current(this.bucket))) return skippedBytes;
       return entries.reduce(
         (sum, { key, record }) => sum + key.length + (this.omitData ? 0 : record.length),
-        0,
+        skippedBytes,
       );
     };
     return this.#transfer(batches, { ...transfer, costOf });

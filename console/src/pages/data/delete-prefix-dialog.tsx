@@ -6,7 +6,6 @@ import { type ReactElement, useState } from 'react';
 import { keyValue, operations } from '../../api/clients.ts';
 import { failureOf, sentence } from '../../api/failure.ts';
 import { timeoutMs, writeTimeoutMs } from '../../api/queries.ts';
-import { usePermissions } from '../../api/session.ts';
 import { ScanRequest_Content } from '../../gen/kindred/v1/kv_pb.ts';
 import { type LongRunning, LongRunning_State } from '../../gen/kindred/v1/operation_pb.ts';
 import { keyOfText, keyText } from '../../text/bytes.ts';
@@ -109,7 +108,6 @@ export function DeletionProgress({
     gcTime: 0,
   });
   const stop = useMutation({ mutationFn: () => operations.cancelOperation({ id }, { timeoutMs }) });
-  const mayStop = usePermissions().may('operate');
   const { state, progress, counters, error } = query.data;
   const isRunning = state === LongRunning_State.RUNNING;
   const deleted = counters['keys_deleted'] ?? 0n;
@@ -139,7 +137,7 @@ export function DeletionProgress({
       {stop.isError && <WriteFailure error={stop.error} />}
       <div className="row dialog-actions">
         <Button onClick={onClose}>Close</Button>
-        {isRunning && mayStop && (
+        {isRunning && (
           <Button variant="danger" disabled={stop.isPending || query.isError} onClick={() => stop.mutate()}>
             Stop deleting
           </Button>

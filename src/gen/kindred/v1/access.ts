@@ -212,11 +212,14 @@ export interface Identity {
  */
 export interface Quota {
   /**
-   * The maximum number of operations per second. Each item of a batch or a pipeline counts as one operation. 0 means no
-   * limit.
+   * The maximum number of operations per second. Each item of a batch or a pipeline counts as one operation. So do each
+   * key that a range deletion removes, and every 100 records or partitions that a scan reads. 0 means no limit.
    */
   operationsPerSecond: number;
-  /** The maximum number of key and value bytes read and written per second. 0 means no limit. */
+  /**
+   * The maximum number of key and value bytes read and written per second, including those that a scan reads but
+   * doesn't return. 0 means no limit.
+   */
   bytesPerSecond: number;
 }
 

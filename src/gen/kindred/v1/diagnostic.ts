@@ -347,6 +347,11 @@ export interface GetHotSpotsResponse {
   written: HotKey[];
   /** The callers that sent the most operations. */
   callers: HotCaller[];
+  /**
+   * The key groups and buckets whose scans mostly read deleted or expired keys. Each key has only its bucket and its
+   * group, if any. Its rate is the number of such keys that were read per second.
+   */
+  deadScans: HotKey[];
 }
 
 /** A frequently used key. */
@@ -2927,7 +2932,7 @@ export const GetHotSpotsRequest: MessageFns<GetHotSpotsRequest> = {
 };
 
 function createBaseGetHotSpotsResponse(): GetHotSpotsResponse {
-  return { period: undefined, operationsPerSecond: 0, read: [], written: [], callers: [] };
+  return { period: undefined, operationsPerSecond: 0, read: [], written: [], callers: [], deadScans: [] };
 }
 
 export const GetHotSpotsResponse: MessageFns<GetHotSpotsResponse> = {
@@ -2946,6 +2951,9 @@ export const GetHotSpotsResponse: MessageFns<GetHotSpotsResponse> = {
     }
     for (const v of message.callers) {
       HotCaller.encode(v!, writer.uint32(42).fork()).join();
+    }
+    for (const v of message.deadScans) {
+      HotKey.encode(v!, writer.uint32(50).fork()).join();
     }
     return writer;
   },
@@ -3003,6 +3011,14 @@ export const GetHotSpotsResponse: MessageFns<GetHotSpotsResponse> = {
             message.callers.push(HotCaller.decode(reader, reader.uint32()));
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.deadScans.push(HotKey.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3026,6 +3042,11 @@ export const GetHotSpotsResponse: MessageFns<GetHotSpotsResponse> = {
       read: globalThis.Array.isArray(object?.read) ? object.read.map((e: any) => HotKey.fromJSON(e)) : [],
       written: globalThis.Array.isArray(object?.written) ? object.written.map((e: any) => HotKey.fromJSON(e)) : [],
       callers: globalThis.Array.isArray(object?.callers) ? object.callers.map((e: any) => HotCaller.fromJSON(e)) : [],
+      deadScans: globalThis.Array.isArray(object?.deadScans)
+        ? object.deadScans.map((e: any) => HotKey.fromJSON(e))
+        : globalThis.Array.isArray(object?.dead_scans)
+        ? object.dead_scans.map((e: any) => HotKey.fromJSON(e))
+        : [],
     };
   },
 
@@ -3046,6 +3067,9 @@ export const GetHotSpotsResponse: MessageFns<GetHotSpotsResponse> = {
     if (message.callers?.length) {
       obj.callers = message.callers.map((e) => HotCaller.toJSON(e));
     }
+    if (message.deadScans?.length) {
+      obj.deadScans = message.deadScans.map((e) => HotKey.toJSON(e));
+    }
     return obj;
   },
 
@@ -3061,6 +3085,7 @@ export const GetHotSpotsResponse: MessageFns<GetHotSpotsResponse> = {
     message.read = object.read?.map((e) => HotKey.fromPartial(e)) || [];
     message.written = object.written?.map((e) => HotKey.fromPartial(e)) || [];
     message.callers = object.callers?.map((e) => HotCaller.fromPartial(e)) || [];
+    message.deadScans = object.deadScans?.map((e) => HotKey.fromPartial(e)) || [];
     return message;
   },
 };

@@ -232,6 +232,11 @@ export interface GetOperationResponse {
 export interface ListOperationsRequest {
   /** Whether to omit operations that have ended. */
   runningOnly: boolean;
+  /**
+   * Whether to list only the operations that the caller's identity has started, which doesn't require the permission
+   * `inspect:*`. Releases up to 0.6.0 ignore this field. Default: false.
+   */
+  ownOnly?: boolean | undefined;
 }
 
 /** The node's operations. */
@@ -1398,13 +1403,16 @@ export const GetOperationResponse: MessageFns<GetOperationResponse> = {
 };
 
 function createBaseListOperationsRequest(): ListOperationsRequest {
-  return { runningOnly: false };
+  return { runningOnly: false, ownOnly: undefined };
 }
 
 export const ListOperationsRequest: MessageFns<ListOperationsRequest> = {
   encode(message: ListOperationsRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.runningOnly !== false) {
       writer.uint32(8).bool(message.runningOnly);
+    }
+    if (message.ownOnly !== undefined) {
+      writer.uint32(16).bool(message.ownOnly);
     }
     return writer;
   },
@@ -1430,6 +1438,14 @@ export const ListOperationsRequest: MessageFns<ListOperationsRequest> = {
             message.runningOnly = reader.bool();
             continue;
           }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.ownOnly = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1449,6 +1465,11 @@ export const ListOperationsRequest: MessageFns<ListOperationsRequest> = {
         : isSet(object.running_only)
         ? globalThis.Boolean(object.running_only)
         : false,
+      ownOnly: isSet(object.ownOnly)
+        ? globalThis.Boolean(object.ownOnly)
+        : isSet(object.own_only)
+        ? globalThis.Boolean(object.own_only)
+        : undefined,
     };
   },
 
@@ -1456,6 +1477,9 @@ export const ListOperationsRequest: MessageFns<ListOperationsRequest> = {
     const obj: any = {};
     if (message.runningOnly !== false) {
       obj.runningOnly = message.runningOnly;
+    }
+    if (message.ownOnly !== undefined) {
+      obj.ownOnly = message.ownOnly;
     }
     return obj;
   },
@@ -1466,6 +1490,7 @@ export const ListOperationsRequest: MessageFns<ListOperationsRequest> = {
   fromPartial(object: DeepPartial<ListOperationsRequest>): ListOperationsRequest {
     const message = createBaseListOperationsRequest();
     message.runningOnly = object.runningOnly ?? false;
+    message.ownOnly = object.ownOnly ?? undefined;
     return message;
   },
 };
@@ -1842,8 +1867,9 @@ export const OperationServiceDefinition = {
     },
     /**
      * Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
-     * survive. A node runs only one range deletion at a time, and a dry run counts as a deletion. If a range deletion is
-     * already running, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
+     * survive. It keeps to the quotas of its caller and its bucket. A node runs one range deletion at a time for each
+     * identity and bucket, and 32 in total. A dry run counts as a deletion. Beyond these limits, the call fails with
+     * `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
      */
     startDelete: {
       name: "StartDelete",
@@ -1885,7 +1911,10 @@ export const OperationServiceDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Cancels an operation. Work that the operation has already done is not undone. */
+    /**
+     * Cancels an operation. Work that the operation has already done is not undone. You can cancel the operations that
+     * your identity has started. Canceling any other operation requires the permission `operate:*`.
+     */
     cancelOperation: {
       name: "CancelOperation",
       requestType: CancelOperationRequest as typeof CancelOperationRequest,
@@ -1923,8 +1952,9 @@ export interface OperationServiceImplementation<CallContextExt = {}> {
   ): Promise<DeepPartial<StartRepairResponse>>;
   /**
    * Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
-   * survive. A node runs only one range deletion at a time, and a dry run counts as a deletion. If a range deletion is
-   * already running, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
+   * survive. It keeps to the quotas of its caller and its bucket. A node runs one range deletion at a time for each
+   * identity and bucket, and 32 in total. A dry run counts as a deletion. Beyond these limits, the call fails with
+   * `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
    */
   startDelete(
     request: StartDeleteRequest,
@@ -1950,7 +1980,10 @@ export interface OperationServiceImplementation<CallContextExt = {}> {
     request: ListOperationsRequest,
     context: CallContext & CallContextExt,
   ): Promise<DeepPartial<ListOperationsResponse>>;
-  /** Cancels an operation. Work that the operation has already done is not undone. */
+  /**
+   * Cancels an operation. Work that the operation has already done is not undone. You can cancel the operations that
+   * your identity has started. Canceling any other operation requires the permission `operate:*`.
+   */
   cancelOperation(
     request: CancelOperationRequest,
     context: CallContext & CallContextExt,
@@ -1979,8 +2012,9 @@ export interface OperationServiceClient<CallOptionsExt = {}> {
   ): Promise<StartRepairResponse>;
   /**
    * Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
-   * survive. A node runs only one range deletion at a time, and a dry run counts as a deletion. If a range deletion is
-   * already running, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
+   * survive. It keeps to the quotas of its caller and its bucket. A node runs one range deletion at a time for each
+   * identity and bucket, and 32 in total. A dry run counts as a deletion. Beyond these limits, the call fails with
+   * `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
    */
   startDelete(
     request: DeepPartial<StartDeleteRequest>,
@@ -2006,7 +2040,10 @@ export interface OperationServiceClient<CallOptionsExt = {}> {
     request: DeepPartial<ListOperationsRequest>,
     options?: CallOptions & CallOptionsExt,
   ): Promise<ListOperationsResponse>;
-  /** Cancels an operation. Work that the operation has already done is not undone. */
+  /**
+   * Cancels an operation. Work that the operation has already done is not undone. You can cancel the operations that
+   * your identity has started. Canceling any other operation requires the permission `operate:*`.
+   */
   cancelOperation(
     request: DeepPartial<CancelOperationRequest>,
     options?: CallOptions & CallOptionsExt,

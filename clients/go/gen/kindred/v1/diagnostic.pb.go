@@ -1349,7 +1349,10 @@ type GetHotSpotsResponse struct {
 	// The most frequently written keys, busiest first.
 	Written []*HotKey `protobuf:"bytes,4,rep,name=written,proto3" json:"written,omitempty"`
 	// The callers that sent the most operations.
-	Callers       []*HotCaller `protobuf:"bytes,5,rep,name=callers,proto3" json:"callers,omitempty"`
+	Callers []*HotCaller `protobuf:"bytes,5,rep,name=callers,proto3" json:"callers,omitempty"`
+	// The key groups and buckets whose scans mostly read deleted or expired keys. Each key has only its bucket and its
+	// group, if any. Its rate is the number of such keys that were read per second.
+	DeadScans     []*HotKey `protobuf:"bytes,6,rep,name=dead_scans,json=deadScans,proto3" json:"dead_scans,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1415,6 +1418,13 @@ func (x *GetHotSpotsResponse) GetWritten() []*HotKey {
 func (x *GetHotSpotsResponse) GetCallers() []*HotCaller {
 	if x != nil {
 		return x.Callers
+	}
+	return nil
+}
+
+func (x *GetHotSpotsResponse) GetDeadScans() []*HotKey {
+	if x != nil {
+		return x.DeadScans
 	}
 	return nil
 }
@@ -1786,13 +1796,15 @@ const file_kindred_v1_diagnostic_proto_rawDesc = "" +
 	"upperBound\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x04R\x05count\"*\n" +
 	"\x12GetHotSpotsRequest\x12\x14\n" +
-	"\x05limit\x18\x01 \x01(\rR\x05limit\"\x83\x02\n" +
+	"\x05limit\x18\x01 \x01(\rR\x05limit\"\xb6\x02\n" +
 	"\x13GetHotSpotsResponse\x121\n" +
 	"\x06period\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x06period\x122\n" +
 	"\x15operations_per_second\x18\x02 \x01(\x01R\x13operationsPerSecond\x12&\n" +
 	"\x04read\x18\x03 \x03(\v2\x12.kindred.v1.HotKeyR\x04read\x12,\n" +
 	"\awritten\x18\x04 \x03(\v2\x12.kindred.v1.HotKeyR\awritten\x12/\n" +
-	"\acallers\x18\x05 \x03(\v2\x15.kindred.v1.HotCallerR\acallers\"_\n" +
+	"\acallers\x18\x05 \x03(\v2\x15.kindred.v1.HotCallerR\acallers\x121\n" +
+	"\n" +
+	"dead_scans\x18\x06 \x03(\v2\x12.kindred.v1.HotKeyR\tdeadScans\"_\n" +
 	"\x06HotKey\x12!\n" +
 	"\x03key\x18\x01 \x01(\v2\x0f.kindred.v1.KeyR\x03key\x122\n" +
 	"\x15operations_per_second\x18\x02 \x01(\x01R\x13operationsPerSecond\"S\n" +
@@ -1902,23 +1914,24 @@ var file_kindred_v1_diagnostic_proto_depIdxs = []int32{
 	18, // 30: kindred.v1.GetHotSpotsResponse.read:type_name -> kindred.v1.HotKey
 	18, // 31: kindred.v1.GetHotSpotsResponse.written:type_name -> kindred.v1.HotKey
 	19, // 32: kindred.v1.GetHotSpotsResponse.callers:type_name -> kindred.v1.HotCaller
-	24, // 33: kindred.v1.HotKey.key:type_name -> kindred.v1.Key
-	32, // 34: kindred.v1.MeasureDivergenceResponse.oldest_divergence:type_name -> google.protobuf.Duration
-	0,  // 35: kindred.v1.DiagnosticService.InspectKey:input_type -> kindred.v1.InspectKeyRequest
-	3,  // 36: kindred.v1.DiagnosticService.GetNodeStatus:input_type -> kindred.v1.GetNodeStatusRequest
-	5,  // 37: kindred.v1.DiagnosticService.GetClusterHealth:input_type -> kindred.v1.GetClusterHealthRequest
-	16, // 38: kindred.v1.DiagnosticService.GetHotSpots:input_type -> kindred.v1.GetHotSpotsRequest
-	20, // 39: kindred.v1.DiagnosticService.MeasureDivergence:input_type -> kindred.v1.MeasureDivergenceRequest
-	1,  // 40: kindred.v1.DiagnosticService.InspectKey:output_type -> kindred.v1.InspectKeyResponse
-	4,  // 41: kindred.v1.DiagnosticService.GetNodeStatus:output_type -> kindred.v1.GetNodeStatusResponse
-	6,  // 42: kindred.v1.DiagnosticService.GetClusterHealth:output_type -> kindred.v1.GetClusterHealthResponse
-	17, // 43: kindred.v1.DiagnosticService.GetHotSpots:output_type -> kindred.v1.GetHotSpotsResponse
-	21, // 44: kindred.v1.DiagnosticService.MeasureDivergence:output_type -> kindred.v1.MeasureDivergenceResponse
-	40, // [40:45] is the sub-list for method output_type
-	35, // [35:40] is the sub-list for method input_type
-	35, // [35:35] is the sub-list for extension type_name
-	35, // [35:35] is the sub-list for extension extendee
-	0,  // [0:35] is the sub-list for field type_name
+	18, // 33: kindred.v1.GetHotSpotsResponse.dead_scans:type_name -> kindred.v1.HotKey
+	24, // 34: kindred.v1.HotKey.key:type_name -> kindred.v1.Key
+	32, // 35: kindred.v1.MeasureDivergenceResponse.oldest_divergence:type_name -> google.protobuf.Duration
+	0,  // 36: kindred.v1.DiagnosticService.InspectKey:input_type -> kindred.v1.InspectKeyRequest
+	3,  // 37: kindred.v1.DiagnosticService.GetNodeStatus:input_type -> kindred.v1.GetNodeStatusRequest
+	5,  // 38: kindred.v1.DiagnosticService.GetClusterHealth:input_type -> kindred.v1.GetClusterHealthRequest
+	16, // 39: kindred.v1.DiagnosticService.GetHotSpots:input_type -> kindred.v1.GetHotSpotsRequest
+	20, // 40: kindred.v1.DiagnosticService.MeasureDivergence:input_type -> kindred.v1.MeasureDivergenceRequest
+	1,  // 41: kindred.v1.DiagnosticService.InspectKey:output_type -> kindred.v1.InspectKeyResponse
+	4,  // 42: kindred.v1.DiagnosticService.GetNodeStatus:output_type -> kindred.v1.GetNodeStatusResponse
+	6,  // 43: kindred.v1.DiagnosticService.GetClusterHealth:output_type -> kindred.v1.GetClusterHealthResponse
+	17, // 44: kindred.v1.DiagnosticService.GetHotSpots:output_type -> kindred.v1.GetHotSpotsResponse
+	21, // 45: kindred.v1.DiagnosticService.MeasureDivergence:output_type -> kindred.v1.MeasureDivergenceResponse
+	41, // [41:46] is the sub-list for method output_type
+	36, // [36:41] is the sub-list for method input_type
+	36, // [36:36] is the sub-list for extension type_name
+	36, // [36:36] is the sub-list for extension extendee
+	0,  // [0:36] is the sub-list for field type_name
 }
 
 func init() { file_kindred_v1_diagnostic_proto_init() }

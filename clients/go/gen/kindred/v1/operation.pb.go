@@ -705,7 +705,10 @@ func (x *GetOperationResponse) GetOperation() *LongRunning {
 type ListOperationsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Whether to omit operations that have ended.
-	RunningOnly   bool `protobuf:"varint,1,opt,name=running_only,json=runningOnly,proto3" json:"running_only,omitempty"`
+	RunningOnly bool `protobuf:"varint,1,opt,name=running_only,json=runningOnly,proto3" json:"running_only,omitempty"`
+	// Whether to list only the operations that the caller's identity has started, which doesn't require the permission
+	// `inspect:*`. Releases up to 0.6.0 ignore this field. Default: false.
+	OwnOnly       *bool `protobuf:"varint,2,opt,name=own_only,json=ownOnly,proto3,oneof" json:"own_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -743,6 +746,13 @@ func (*ListOperationsRequest) Descriptor() ([]byte, []int) {
 func (x *ListOperationsRequest) GetRunningOnly() bool {
 	if x != nil {
 		return x.RunningOnly
+	}
+	return false
+}
+
+func (x *ListOperationsRequest) GetOwnOnly() bool {
+	if x != nil && x.OwnOnly != nil {
+		return *x.OwnOnly
 	}
 	return false
 }
@@ -1035,9 +1045,11 @@ const file_kindred_v1_operation_proto_rawDesc = "" +
 	"\x13GetOperationRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"M\n" +
 	"\x14GetOperationResponse\x125\n" +
-	"\toperation\x18\x01 \x01(\v2\x17.kindred.v1.LongRunningR\toperation\":\n" +
+	"\toperation\x18\x01 \x01(\v2\x17.kindred.v1.LongRunningR\toperation\"g\n" +
 	"\x15ListOperationsRequest\x12!\n" +
-	"\frunning_only\x18\x01 \x01(\bR\vrunningOnly\"Q\n" +
+	"\frunning_only\x18\x01 \x01(\bR\vrunningOnly\x12\x1e\n" +
+	"\bown_only\x18\x02 \x01(\bH\x00R\aownOnly\x88\x01\x01B\v\n" +
+	"\t_own_only\"Q\n" +
 	"\x16ListOperationsResponse\x127\n" +
 	"\n" +
 	"operations\x18\x01 \x03(\v2\x17.kindred.v1.LongRunningR\n" +
@@ -1143,6 +1155,7 @@ func file_kindred_v1_operation_proto_init() {
 	}
 	file_kindred_v1_types_proto_init()
 	file_kindred_v1_operation_proto_msgTypes[2].OneofWrappers = []any{}
+	file_kindred_v1_operation_proto_msgTypes[9].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

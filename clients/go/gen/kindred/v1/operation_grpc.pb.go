@@ -47,8 +47,9 @@ type OperationServiceClient interface {
 	// (`OPERATION_RUNNING`).
 	StartRepair(ctx context.Context, in *StartRepairRequest, opts ...grpc.CallOption) (*StartRepairResponse, error)
 	// Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
-	// survive. A node runs only one range deletion at a time, and a dry run counts as a deletion. If a range deletion is
-	// already running, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
+	// survive. It keeps to the quotas of its caller and its bucket. A node runs one range deletion at a time for each
+	// identity and bucket, and 32 in total. A dry run counts as a deletion. Beyond these limits, the call fails with
+	// `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
 	StartDelete(ctx context.Context, in *StartDeleteRequest, opts ...grpc.CallOption) (*StartDeleteResponse, error)
 	// Starts a barrier for a planned failover. When the operation is done, every replica in the region durably holds
 	// every write to its keys that was acknowledged before this call. Any member can run a barrier. If the member is
@@ -59,7 +60,8 @@ type OperationServiceClient interface {
 	GetOperation(ctx context.Context, in *GetOperationRequest, opts ...grpc.CallOption) (*GetOperationResponse, error)
 	// Returns the history of a node or a machine, newest first. It leaves out the shards that are down.
 	ListOperations(ctx context.Context, in *ListOperationsRequest, opts ...grpc.CallOption) (*ListOperationsResponse, error)
-	// Cancels an operation. Work that the operation has already done is not undone.
+	// Cancels an operation. Work that the operation has already done is not undone. You can cancel the operations that
+	// your identity has started. Canceling any other operation requires the permission `operate:*`.
 	CancelOperation(ctx context.Context, in *CancelOperationRequest, opts ...grpc.CallOption) (*CancelOperationResponse, error)
 	// Streams the state of an operation. The server sends the current state immediately, and then sends an update
 	// whenever the operation makes progress. When the operation ends, the server sends the final state and closes the
@@ -171,8 +173,9 @@ type OperationServiceServer interface {
 	// (`OPERATION_RUNNING`).
 	StartRepair(context.Context, *StartRepairRequest) (*StartRepairResponse, error)
 	// Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
-	// survive. A node runs only one range deletion at a time, and a dry run counts as a deletion. If a range deletion is
-	// already running, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
+	// survive. It keeps to the quotas of its caller and its bucket. A node runs one range deletion at a time for each
+	// identity and bucket, and 32 in total. A dry run counts as a deletion. Beyond these limits, the call fails with
+	// `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
 	StartDelete(context.Context, *StartDeleteRequest) (*StartDeleteResponse, error)
 	// Starts a barrier for a planned failover. When the operation is done, every replica in the region durably holds
 	// every write to its keys that was acknowledged before this call. Any member can run a barrier. If the member is
@@ -183,7 +186,8 @@ type OperationServiceServer interface {
 	GetOperation(context.Context, *GetOperationRequest) (*GetOperationResponse, error)
 	// Returns the history of a node or a machine, newest first. It leaves out the shards that are down.
 	ListOperations(context.Context, *ListOperationsRequest) (*ListOperationsResponse, error)
-	// Cancels an operation. Work that the operation has already done is not undone.
+	// Cancels an operation. Work that the operation has already done is not undone. You can cancel the operations that
+	// your identity has started. Canceling any other operation requires the permission `operate:*`.
 	CancelOperation(context.Context, *CancelOperationRequest) (*CancelOperationResponse, error)
 	// Streams the state of an operation. The server sends the current state immediately, and then sends an update
 	// whenever the operation makes progress. When the operation ends, the server sends the final state and closes the

@@ -425,8 +425,8 @@ const (
 	// The node has no long-running operation with this ID. The operation never existed, is too old, or started before the
 	// node restarted. Code: `NOT_FOUND`.
 	ErrorReason_ERROR_REASON_OPERATION_UNKNOWN ErrorReason = 26
-	// The node is already running the maximum number of operations of this kind: one repair, one range deletion or eight
-	// barriers. Wait for an operation to finish, or cancel it. Code: `FAILED_PRECONDITION`.
+	// The node is already running the maximum number of operations of this kind: one repair, eight barriers, or one range
+	// deletion for each identity and bucket. Wait for an operation to finish, or cancel it. Code: `FAILED_PRECONDITION`.
 	ErrorReason_ERROR_REASON_OPERATION_RUNNING ErrorReason = 27
 	// Some members can't store this kind of data yet, because they are down or are running an earlier release. The error
 	// message lists those members. Code: `FAILED_PRECONDITION`.
@@ -1851,9 +1851,9 @@ type ErrorDetail struct {
 	// `answered` count only the replicas in that region. If the reason is `NOT_ENOUGH_REPLICAS`, `alive` also counts only
 	// those replicas.
 	Region *string `protobuf:"bytes,12,opt,name=region,proto3,oneof" json:"region,omitempty"`
-	// The advice in the error message, for programs: `wait`, `use-weaker-level`, `use-other-region`, `use-other-node`,
-	// `use-linearizable-bucket`, `read-again` or `resolve-siblings`. It is set only if the reason has several remedies.
-	// Later releases may add values.
+	// The advice in the error message, for programs: `wait`, `wait-for-quota`, `use-weaker-level`, `use-other-region`,
+	// `use-other-node`, `use-linearizable-bucket`, `read-again` or `resolve-siblings`. It is set only if the reason has
+	// several remedies. Later releases may add values.
 	Remedy        *string `protobuf:"bytes,13,opt,name=remedy,proto3,oneof" json:"remedy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -795,6 +795,7 @@ class GetHotSpotsResponse(_message.Message):
     READ_FIELD_NUMBER: _builtins.int
     WRITTEN_FIELD_NUMBER: _builtins.int
     CALLERS_FIELD_NUMBER: _builtins.int
+    DEAD_SCANS_FIELD_NUMBER: _builtins.int
     operations_per_second: _builtins.float
     """The estimated total rate of key operations."""
     @_builtins.property
@@ -813,6 +814,12 @@ class GetHotSpotsResponse(_message.Message):
     def callers(self) -> _containers.RepeatedCompositeFieldContainer[Global___HotCaller]:
         """The callers that sent the most operations."""
 
+    @_builtins.property
+    def dead_scans(self) -> _containers.RepeatedCompositeFieldContainer[Global___HotKey]:
+        """The key groups and buckets whose scans mostly read deleted or expired keys. Each key has only its bucket and its
+        group, if any. Its rate is the number of such keys that were read per second.
+        """
+
     def __init__(
         self,
         *,
@@ -821,10 +828,11 @@ class GetHotSpotsResponse(_message.Message):
         read: _abc.Iterable[Global___HotKey] | None = ...,
         written: _abc.Iterable[Global___HotKey] | None = ...,
         callers: _abc.Iterable[Global___HotCaller] | None = ...,
+        dead_scans: _abc.Iterable[Global___HotKey] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["period", b"period"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["callers", b"callers", "operations_per_second", b"operations_per_second", "period", b"period", "read", b"read", "written", b"written"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["callers", b"callers", "dead_scans", b"dead_scans", "operations_per_second", b"operations_per_second", "period", b"period", "read", b"read", "written", b"written"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

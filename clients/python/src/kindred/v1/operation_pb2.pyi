@@ -410,18 +410,26 @@ class ListOperationsRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     RUNNING_ONLY_FIELD_NUMBER: _builtins.int
+    OWN_ONLY_FIELD_NUMBER: _builtins.int
     running_only: _builtins.bool
     """Whether to omit operations that have ended."""
+    own_only: _builtins.bool
+    """Whether to list only the operations that the caller's identity has started, which doesn't require the permission
+    `inspect:*`. Releases up to 0.6.0 ignore this field. Default: false.
+    """
     def __init__(
         self,
         *,
         running_only: _builtins.bool = ...,
+        own_only: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_own_only", b"_own_only", "own_only", b"own_only"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["running_only", b"running_only"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_own_only", b"_own_only", "own_only", b"own_only", "running_only", b"running_only"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__own_only: _TypeAlias = _typing.Literal["own_only"]  # noqa: Y015
+    _WhichOneofArgType__own_only: _TypeAlias = _typing.Literal["_own_only", b"_own_only"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__own_only) -> _WhichOneofReturnType__own_only | None: ...
 
 Global___ListOperationsRequest: _TypeAlias = ListOperationsRequest  # noqa: Y015
 

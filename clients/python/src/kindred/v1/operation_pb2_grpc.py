@@ -98,8 +98,9 @@ class OperationServiceServicer(object):
 
     def StartDelete(self, request, context):
         """Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
-        survive. A node runs only one range deletion at a time, and a dry run counts as a deletion. If a range deletion is
-        already running, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
+        survive. It keeps to the quotas of its caller and its bucket. A node runs one range deletion at a time for each
+        identity and bucket, and 32 in total. A dry run counts as a deletion. Beyond these limits, the call fails with
+        `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -130,7 +131,8 @@ class OperationServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def CancelOperation(self, request, context):
-        """Cancels an operation. Work that the operation has already done is not undone.
+        """Cancels an operation. Work that the operation has already done is not undone. You can cancel the operations that
+        your identity has started. Canceling any other operation requires the permission `operate:*`.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -47,8 +47,9 @@ class OperationServiceStub:
     """
     StartDelete: _grpc.UnaryUnaryMultiCallable[_operation_pb2.StartDeleteRequest, _operation_pb2.StartDeleteResponse]
     """Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
-    survive. A node runs only one range deletion at a time, and a dry run counts as a deletion. If a range deletion is
-    already running, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
+    survive. It keeps to the quotas of its caller and its bucket. A node runs one range deletion at a time for each
+    identity and bucket, and 32 in total. A dry run counts as a deletion. Beyond these limits, the call fails with
+    `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
     """
     StartBarrier: _grpc.UnaryUnaryMultiCallable[_operation_pb2.StartBarrierRequest, _operation_pb2.StartBarrierResponse]
     """Starts a barrier for a planned failover. When the operation is done, every replica in the region durably holds
@@ -61,7 +62,9 @@ class OperationServiceStub:
     ListOperations: _grpc.UnaryUnaryMultiCallable[_operation_pb2.ListOperationsRequest, _operation_pb2.ListOperationsResponse]
     """Returns the history of a node or a machine, newest first. It leaves out the shards that are down."""
     CancelOperation: _grpc.UnaryUnaryMultiCallable[_operation_pb2.CancelOperationRequest, _operation_pb2.CancelOperationResponse]
-    """Cancels an operation. Work that the operation has already done is not undone."""
+    """Cancels an operation. Work that the operation has already done is not undone. You can cancel the operations that
+    your identity has started. Canceling any other operation requires the permission `operate:*`.
+    """
     WatchOperation: _grpc.UnaryStreamMultiCallable[_operation_pb2.WatchOperationRequest, _operation_pb2.WatchOperationResponse]
     """Streams the state of an operation. The server sends the current state immediately, and then sends an update
     whenever the operation makes progress. When the operation ends, the server sends the final state and closes the
@@ -87,8 +90,9 @@ class OperationServiceAsyncStub(OperationServiceStub):
     """
     StartDelete: _aio.UnaryUnaryMultiCallable[_operation_pb2.StartDeleteRequest, _operation_pb2.StartDeleteResponse]  # type: ignore[assignment]
     """Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
-    survive. A node runs only one range deletion at a time, and a dry run counts as a deletion. If a range deletion is
-    already running, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
+    survive. It keeps to the quotas of its caller and its bucket. A node runs one range deletion at a time for each
+    identity and bucket, and 32 in total. A dry run counts as a deletion. Beyond these limits, the call fails with
+    `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
     """
     StartBarrier: _aio.UnaryUnaryMultiCallable[_operation_pb2.StartBarrierRequest, _operation_pb2.StartBarrierResponse]  # type: ignore[assignment]
     """Starts a barrier for a planned failover. When the operation is done, every replica in the region durably holds
@@ -101,7 +105,9 @@ class OperationServiceAsyncStub(OperationServiceStub):
     ListOperations: _aio.UnaryUnaryMultiCallable[_operation_pb2.ListOperationsRequest, _operation_pb2.ListOperationsResponse]  # type: ignore[assignment]
     """Returns the history of a node or a machine, newest first. It leaves out the shards that are down."""
     CancelOperation: _aio.UnaryUnaryMultiCallable[_operation_pb2.CancelOperationRequest, _operation_pb2.CancelOperationResponse]  # type: ignore[assignment]
-    """Cancels an operation. Work that the operation has already done is not undone."""
+    """Cancels an operation. Work that the operation has already done is not undone. You can cancel the operations that
+    your identity has started. Canceling any other operation requires the permission `operate:*`.
+    """
     WatchOperation: _aio.UnaryStreamMultiCallable[_operation_pb2.WatchOperationRequest, _operation_pb2.WatchOperationResponse]  # type: ignore[assignment]
     """Streams the state of an operation. The server sends the current state immediately, and then sends an update
     whenever the operation makes progress. When the operation ends, the server sends the final state and closes the
@@ -134,8 +140,9 @@ class OperationServiceServicer:
         context: _ServicerContext,
     ) -> _typing.Union[_operation_pb2.StartDeleteResponse, _abc.Awaitable[_operation_pb2.StartDeleteResponse]]:
         """Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
-        survive. A node runs only one range deletion at a time, and a dry run counts as a deletion. If a range deletion is
-        already running, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
+        survive. It keeps to the quotas of its caller and its bucket. A node runs one range deletion at a time for each
+        identity and bucket, and 32 in total. A dry run counts as a deletion. Beyond these limits, the call fails with
+        `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
         """
 
     def StartBarrier(
@@ -168,7 +175,9 @@ class OperationServiceServicer:
         request: _operation_pb2.CancelOperationRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_operation_pb2.CancelOperationResponse, _abc.Awaitable[_operation_pb2.CancelOperationResponse]]:
-        """Cancels an operation. Work that the operation has already done is not undone."""
+        """Cancels an operation. Work that the operation has already done is not undone. You can cancel the operations that
+        your identity has started. Canceling any other operation requires the permission `operate:*`.
+        """
 
     def WatchOperation(
         self,

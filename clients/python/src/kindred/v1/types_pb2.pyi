@@ -328,8 +328,8 @@ class _ErrorReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ErrorReas
     node restarted. Code: `NOT_FOUND`.
     """
     ERROR_REASON_OPERATION_RUNNING: _ErrorReason.ValueType  # 27
-    """The node is already running the maximum number of operations of this kind: one repair, one range deletion or eight
-    barriers. Wait for an operation to finish, or cancel it. Code: `FAILED_PRECONDITION`.
+    """The node is already running the maximum number of operations of this kind: one repair, eight barriers, or one range
+    deletion for each identity and bucket. Wait for an operation to finish, or cancel it. Code: `FAILED_PRECONDITION`.
     """
     ERROR_REASON_NOT_READY: _ErrorReason.ValueType  # 28
     """Some members can't store this kind of data yet, because they are down or are running an earlier release. The error
@@ -438,8 +438,8 @@ ERROR_REASON_OPERATION_UNKNOWN: ErrorReason.ValueType  # 26
 node restarted. Code: `NOT_FOUND`.
 """
 ERROR_REASON_OPERATION_RUNNING: ErrorReason.ValueType  # 27
-"""The node is already running the maximum number of operations of this kind: one repair, one range deletion or eight
-barriers. Wait for an operation to finish, or cancel it. Code: `FAILED_PRECONDITION`.
+"""The node is already running the maximum number of operations of this kind: one repair, eight barriers, or one range
+deletion for each identity and bucket. Wait for an operation to finish, or cancel it. Code: `FAILED_PRECONDITION`.
 """
 ERROR_REASON_NOT_READY: ErrorReason.ValueType  # 28
 """Some members can't store this kind of data yet, because they are down or are running an earlier release. The error
@@ -1265,9 +1265,9 @@ class ErrorDetail(_message.Message):
     those replicas.
     """
     remedy: _builtins.str
-    """The advice in the error message, for programs: `wait`, `use-weaker-level`, `use-other-region`, `use-other-node`,
-    `use-linearizable-bucket`, `read-again` or `resolve-siblings`. It is set only if the reason has several remedies.
-    Later releases may add values.
+    """The advice in the error message, for programs: `wait`, `wait-for-quota`, `use-weaker-level`, `use-other-region`,
+    `use-other-node`, `use-linearizable-bucket`, `read-again` or `resolve-siblings`. It is set only if the reason has
+    several remedies. Later releases may add values.
     """
     @_builtins.property
     def retry_after(self) -> _duration_pb2.Duration:

@@ -397,9 +397,9 @@ pub struct ErrorDetail {
     /// those replicas.
     #[prost(string, optional, tag="12")]
     pub region: ::core::option::Option<::prost::alloc::string::String>,
-    /// The advice in the error message, for programs: `wait`, `use-weaker-level`, `use-other-region`, `use-other-node`,
-    /// `use-linearizable-bucket`, `read-again` or `resolve-siblings`. It is set only if the reason has several remedies.
-    /// Later releases may add values.
+    /// The advice in the error message, for programs: `wait`, `wait-for-quota`, `use-weaker-level`, `use-other-region`,
+    /// `use-other-node`, `use-linearizable-bucket`, `read-again` or `resolve-siblings`. It is set only if the reason has
+    /// several remedies. Later releases may add values.
     #[prost(string, optional, tag="13")]
     pub remedy: ::core::option::Option<::prost::alloc::string::String>,
 }
@@ -732,8 +732,8 @@ pub enum ErrorReason {
     /// The node has no long-running operation with this ID. The operation never existed, is too old, or started before the
     /// node restarted. Code: `NOT_FOUND`.
     OperationUnknown = 26,
-    /// The node is already running the maximum number of operations of this kind: one repair, one range deletion or eight
-    /// barriers. Wait for an operation to finish, or cancel it. Code: `FAILED_PRECONDITION`.
+    /// The node is already running the maximum number of operations of this kind: one repair, eight barriers, or one range
+    /// deletion for each identity and bucket. Wait for an operation to finish, or cancel it. Code: `FAILED_PRECONDITION`.
     OperationRunning = 27,
     /// Some members can't store this kind of data yet, because they are down or are running an earlier release. The error
     /// message lists those members. Code: `FAILED_PRECONDITION`.
@@ -1684,6 +1684,10 @@ pub struct GetHotSpotsResponse {
     /// The callers that sent the most operations.
     #[prost(message, repeated, tag="5")]
     pub callers: ::prost::alloc::vec::Vec<HotCaller>,
+    /// The key groups and buckets whose scans mostly read deleted or expired keys. Each key has only its bucket and its
+    /// group, if any. Its rate is the number of such keys that were read per second.
+    #[prost(message, repeated, tag="6")]
+    pub dead_scans: ::prost::alloc::vec::Vec<HotKey>,
 }
 /// A frequently used key.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2935,6 +2939,10 @@ pub struct ListOperationsRequest {
     /// Whether to omit operations that have ended.
     #[prost(bool, tag="1")]
     pub running_only: bool,
+    /// Whether to list only the operations that the caller's identity has started, which doesn't require the permission
+    /// `inspect:*`. Releases up to 0.6.0 ignore this field. Default: false.
+    #[prost(bool, optional, tag="2")]
+    pub own_only: ::core::option::Option<bool>,
 }
 /// The node's operations.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -505,8 +505,8 @@ export const ErrorReason = {
    */
   ERROR_REASON_OPERATION_UNKNOWN: 26,
   /**
-   * ERROR_REASON_OPERATION_RUNNING - The node is already running the maximum number of operations of this kind: one repair, one range deletion or eight
-   * barriers. Wait for an operation to finish, or cancel it. Code: `FAILED_PRECONDITION`.
+   * ERROR_REASON_OPERATION_RUNNING - The node is already running the maximum number of operations of this kind: one repair, eight barriers, or one range
+   * deletion for each identity and bucket. Wait for an operation to finish, or cancel it. Code: `FAILED_PRECONDITION`.
    */
   ERROR_REASON_OPERATION_RUNNING: 27,
   /**
@@ -1197,9 +1197,9 @@ export interface ErrorDetail {
     | string
     | undefined;
   /**
-   * The advice in the error message, for programs: `wait`, `use-weaker-level`, `use-other-region`, `use-other-node`,
-   * `use-linearizable-bucket`, `read-again` or `resolve-siblings`. It is set only if the reason has several remedies.
-   * Later releases may add values.
+   * The advice in the error message, for programs: `wait`, `wait-for-quota`, `use-weaker-level`, `use-other-region`,
+   * `use-other-node`, `use-linearizable-bucket`, `read-again` or `resolve-siblings`. It is set only if the reason has
+   * several remedies. Later releases may add values.
    */
   remedy?: string | undefined;
 }
