@@ -155,6 +155,14 @@ impl<R: Compare> OnlyIf<R> {
     }
 }
 
+impl OnlyIf<proto::PutRequest> {
+    /// Gives the put a place in the queue of a lock.
+    pub(crate) fn waiter(mut self, id: &str) -> Self {
+        self.request.waiter_id = Some(id.to_owned());
+        self
+    }
+}
+
 impl<R: Compare> IntoFuture for OnlyIf<R> {
     type Output = Result<Compared, Error>;
     type IntoFuture = OperationFuture<Compared>;

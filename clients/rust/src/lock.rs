@@ -7,16 +7,21 @@ use bytes::Bytes;
 use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 use tokio::task::AbortHandle;
-use tokio::time::{Instant, sleep_until, timeout};
-use tonic::Code;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tonic::{Code, Status, Streaming};
 
 use crate::backoff::Backoff;
+use crate::connection::Transport;
 use crate::error::{Error, Kind, Outcome};
 use crate::lease::Lease;
 use crate::operation::{Expiry, OperationFuture};
+use crate::proto::key_value_service_client::KeyValueServiceClient;
+use crate::proto::{WaitForLockRequest, WaitForLockResponse};
+use crate::resumed::{Items, Resumable};
+use crate::trace::Trace;
 use crate::{
     Client, Compared, Condition, ConsistencyLevel, Context, Durability, ErrorReason, GetResult,
-    Handoff, PutResult, Value, WriteOptions, request,
+    Handoff, PutResult, RequestId, Value, WriteOptions, request,
 };
 
 /// A request to acquire a lock, created by [`Client::lock`]. Use `.await` to run it. It fails with
@@ -93,7 +98,7 @@ impl Acquire {
     /// Releases the lock if a failed acquisition may have taken it. If that fails too, the lock expires after its TTL.
     async fn abandon(&self, holder: &str, mut earlier: Earlier) {
         if earlier.unresolved.is_some() {
-            drop(self.attempt(holder, &mut earlier).await);
+            drop(self.attempt(holder, "", &mut earlier).await);
         }
         if let Some(held) = earlier.unconfirmed {
             drop(held.delete().await);
@@ -117,9 +122,16 @@ impl Acquire {
         let begun = Instant::now();
         let mut backoff = Backoff::new(Duration::from_millis(25), Duration::from_secs(1));
         let mut tries = 0;
+        let waiter_id = format!("{:x}", Bytes::from(RequestId::random()));
+        let left = || {
+            self.wait
+                .map_or(Duration::MAX, |wait| wait.saturating_sub(begun.elapsed()))
+        };
         loop {
             tries += 1;
-            let failure = match self.attempt(holder, earlier).await {
+            // A last attempt takes no place in the queue.
+            let waiter_id = if left().is_zero() { "" } else { &waiter_id };
+            let failure = match self.attempt(holder, waiter_id, earlier).await {
                 Ok(Attempt::Acquired(lock)) => return Ok(lock),
                 Ok(Attempt::Held { context, by }) => {
                     earlier.unresolved = None;
@@ -141,22 +153,44 @@ impl Acquire {
                 }
                 Err(error) => return Err(error),
             };
-            let mut delay = backoff.next_delay();
-            if let Some(wait) = self.wait {
-                let left = wait.saturating_sub(begun.elapsed());
-                if left.is_zero() {
-                    return Err(earlier.unresolved.clone().unwrap_or(failure));
-                }
-                delay = delay.min(left);
+            if left().is_zero() {
+                return Err(earlier.unresolved.clone().unwrap_or(failure));
             }
-            if timeout(delay, caller.closed()).await.is_ok() {
-                return Err(failure);
+            let is_held = failure.reason() == ErrorReason::KeyExists;
+            let delay = backoff.next_delay();
+            let pause = async {
+                if !(is_held && self.wait_for_turn(waiter_id).await) {
+                    sleep(delay).await;
+                }
+            };
+            tokio::select! {
+                biased;
+                () = caller.closed() => return Err(failure),
+                _ = timeout(left(), pause) => {}
             }
         }
     }
 
+    /// Waits in the lock's queue. Returns false if the call fails, as it does on a server without queues. The next put
+    /// reports any problem that lasts.
+    async fn wait_for_turn(&self, waiter_id: &str) -> bool {
+        let request = WaitForLockRequest {
+            key: Some(request::key(&self.bucket, &self.name)),
+            waiter_id: waiter_id.to_owned(),
+        };
+        let mut turns = Items::of(self.client.clone(), request, |message| {
+            if message.ready { vec![()] } else { Vec::new() }
+        });
+        matches!(turns.next().await, Some(Ok(())))
+    }
+
     /// Makes one attempt to acquire the lock.
-    async fn attempt(&self, holder: &str, earlier: &mut Earlier) -> Result<Attempt, Error> {
+    async fn attempt(
+        &self,
+        holder: &str,
+        waiter_id: &str,
+        earlier: &mut Earlier,
+    ) -> Result<Attempt, Error> {
         let mut put = self
             .client
             .put(&self.bucket, &self.name, holder)
@@ -169,6 +203,7 @@ impl Acquire {
         let put = put
             .only_if(Condition::Absent)
             .return_current()
+            .waiter(waiter_id)
             .within(self.ttl);
         let compared = put.await.inspect_err(|error| {
             if error.reason() == ErrorReason::RequestForgotten {
@@ -235,6 +270,27 @@ impl Acquire {
             unclaimed: Some(Handle::current()),
             held,
         }))
+    }
+}
+
+impl Resumable for WaitForLockRequest {
+    type Message = WaitForLockResponse;
+
+    // A node sends a heartbeat every 5 seconds.
+    const SILENCE_MAX: Duration = Duration::from_secs(15);
+
+    async fn open(
+        &self,
+        transport: Transport,
+        trace: &Trace,
+    ) -> Result<Streaming<WaitForLockResponse>, Status> {
+        let mut stub = KeyValueServiceClient::new(transport);
+        let response = stub.wait_for_lock(trace.request(self.clone())).await?;
+        Ok(response.into_inner())
+    }
+
+    fn advance(&mut self, message: &WaitForLockResponse) -> bool {
+        !message.ready
     }
 }
 
