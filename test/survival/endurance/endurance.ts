@@ -20,10 +20,12 @@ import { Churn } from './churn.ts';
 import { Journal, journalBuckets } from './journal.ts';
 import { type MachineUsage, probeEnvironment, usageOf } from './machine-usage.ts';
 import { SecuredCluster } from './secured-cluster.ts';
+import { ShortLived } from './short-lived.ts';
 
 const writersPerBucket = 2;
+const lockWaiters = 6;
 /** The pauses after each step, which keep the load at about one core in total. */
-const pauseMs = { key: 200, counter: 200, transfer: 400, visit: 2_000, bucket: 120_000 };
+const pauseMs = { key: 200, counter: 200, transfer: 400, lock: 100, visit: 2_000, bucket: 120_000 };
 const growthPercentMax = 10;
 
 export const endurance: Campaign = {
@@ -66,6 +68,7 @@ async function serve(
   await using scheduler = await secured.scheduleBackups(Math.ceil((0.7 * roundMs) / 1000));
   using client = secured.connect();
   const churn = new Churn(secured);
+  const shortLived = new ShortLived();
   await using load = new AsyncDisposableStack();
   const repeat = (loops: number, ms: number, step: (turn: number) => Promise<void>): Loops =>
     load.use(
@@ -77,10 +80,12 @@ async function serve(
   const loops = [
     ...journalBuckets.flatMap((bucket) => [
       repeat(writersPerBucket, pauseMs.key, () => journal.writeKey(client, bucket)),
+      repeat(1, pauseMs.key, (turn) => shortLived.writeValue(client, bucket, turn)),
       repeat(1, pauseMs.visit, (turn) => churn.visit(bucket, turn)),
     ]),
     repeat(1, pauseMs.counter, (turn) => journal.increment(client, turn)),
     repeat(1, pauseMs.transfer, () => journal.transfer(client)),
+    repeat(lockWaiters, pauseMs.lock, (turn) => shortLived.useLock(client, turn)),
     repeat(1, pauseMs.bucket, (turn) => churn.useBucket(turn)),
   ];
 
@@ -100,7 +105,7 @@ async function serve(
 
   const backups = (await scheduler.stop()).match(/backup of .* finished at/g)?.length ?? 0;
   const violations = await journal.violations(client);
-  sayViolations(say, [...journal.wrongReads, ...churn.missedEvents, ...violations]);
+  sayViolations(say, [...journal.wrongReads, ...churn.missedEvents, ...shortLived.violations, ...violations]);
   for (const failure of churn.failedCommands.slice(0, 5)) say(failure);
   await secured.backUp();
   return [
@@ -111,6 +116,9 @@ async function serve(
     atLeast('buckets that were created and deleted', churn.buckets, 1),
     shown('bucket commands that had to be repeated', churn.failedCommands.length),
     speedTarget(atLeast('scheduled backups', backups, rounds)),
+    speedTarget(atLeast('values with a short TTL that were seen to expire', shortLived.expired, 1)),
+    atLeast('locks that were acquired after waiting', shortLived.queued, 1),
+    none('late expiries, starved waiters and overlapping lock holders', shortLived.violations.length),
     none('wrong reads', journal.wrongReads.length),
     none('writes that a watch missed', churn.missedEvents.length),
     none('lost writes and wrong values at the end', violations.length),
