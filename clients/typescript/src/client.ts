@@ -30,18 +30,19 @@ import { KeyCalls } from './key-calls.ts';
 import { LinearizableBuckets } from './linearizable-buckets.ts';
 import { acquireLock, type Lock, type LockOptions } from './lock.ts';
 import { lockQueue } from './lock-queue.ts';
-import type {
-  BatchGetOptions,
-  BatchWriteOptions,
-  CallOptions,
-  DeleteOptions,
-  Expiry,
-  GetOptions,
-  Key,
-  PutOptions,
-  ReadOptions,
-  TouchOptions,
-  WriteOptions,
+import {
+  type BatchGetOptions,
+  type BatchWriteOptions,
+  type CallOptions,
+  type DeleteOptions,
+  type Expiry,
+  type GetOptions,
+  type Key,
+  keyBytes,
+  type PutOptions,
+  type ReadOptions,
+  type TouchOptions,
+  type WriteOptions,
 } from './options.ts';
 import { Pipeline, type PipelineOptions } from './pipeline.ts';
 import { checkRegions, type RegionOptions } from './regions.ts';
@@ -83,6 +84,7 @@ import {
   updateKey,
 } from './update.ts';
 import { UpdateLevels } from './update-levels.ts';
+import { UpdateQueue } from './update-queue.ts';
 import { type ParsedUrl, parseUrl } from './url.ts';
 import type { ValueLike } from './value.ts';
 import { Watch, type WatchOptions } from './watch.ts';
@@ -138,6 +140,7 @@ export class Client {
   readonly #routing: Routing;
   readonly #keyCalls: KeyCalls;
   readonly #updateLevels: UpdateLevels;
+  readonly #updateQueue = new UpdateQueue();
   readonly #resolvers: ReadonlyMap<string, Resolver>;
 
   /**
@@ -518,6 +521,10 @@ export class Client {
         resolver: options.resolver ?? this.#resolvers.get(prepared(true, () => bucketOf(bucket))),
         timeoutMs: options.timeoutMs ?? this.#attempts.defaults.timeoutMs,
         keepsExpiryByDefault,
+        queued: {
+          queue: this.#updateQueue,
+          name: `${bucket} ${Buffer.from(prepared(false, () => keyBytes(key))).toString('base64')}`,
+        },
       },
     );
   }

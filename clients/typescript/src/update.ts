@@ -21,6 +21,7 @@ import type {
 } from './options.ts';
 import type { Resolver } from './resolver.ts';
 import type { GetResult, WriteResult } from './results.ts';
+import type { UpdateQueue } from './update-queue.ts';
 import { Value, type ValueLike } from './value.ts';
 import type { Dot, Version } from './version.ts';
 import { pause } from './waiting.ts';
@@ -81,6 +82,8 @@ export interface UpdateSettings extends AsyncUpdateOptions {
   readonly timeoutMs: number;
   /** Applies `keepExpiry` if the key exists and the options set no other expiration time. */
   readonly keepsExpiryByDefault?: boolean;
+  /** The client's queue, and the key's name in it. */
+  readonly queued?: { readonly queue: UpdateQueue; readonly name: string };
 }
 
 /** Updates one key. Throws ConflictError if its siblings can't be resolved, or if it loses every race until the timeout. */
@@ -89,7 +92,9 @@ export async function updateKey(
   change: UpdateFunction,
   options: UpdateSettings,
 ): Promise<UpdateResult> {
-  return new Update(key, options).run(change);
+  const update = new Update(key, options);
+  const { queued } = options;
+  return queued ? queued.queue.run(queued.name, options, () => update.run(change)) : update.run(change);
 }
 
 /** Error reasons for which the change was definitely not applied, and may succeed after the key is read again. */
