@@ -3,6 +3,7 @@
 /** What leases cost, and what happens to their renewals and their expiry events under faults and overload. */
 
 import { describe, expect, test } from 'vitest';
+import { ConsistencyLevel } from '../../../src/gen/kindred/v1/types.ts';
 import { bank, key, put } from '../../support/transaction-parts.ts';
 import { OpenWatch, rangeOf } from './harness/open-watch.ts';
 import { names, ttl } from './harness/requests.ts';
@@ -27,6 +28,7 @@ async function start({ settings, ...options }: ClusterOptions = {}): Promise<voi
 
 interface Lease {
   renew(via: string): Promise<void>;
+  readonly context: Uint8Array;
   /** The nodes, starting with the leader of the lease key. */
   readonly nodes: readonly [string, string, string];
 }
@@ -41,6 +43,7 @@ async function acquire(name: string, attached: readonly string[] = []): Promise<
   const leader = report?.coordinator as string;
   return {
     nodes: [leader, ...cluster.ids.filter((id) => id !== leader)] as [string, string, string],
+    context,
     async renew(via) {
       const { applied } = await cluster
         .node(via)
@@ -200,6 +203,11 @@ describe('renewals', () => {
       'overloaded',
     );
     await lease.renew('n1');
+    const { keyValue } = cluster.node('n1');
+    const release = { key: key('lease'), causality: { $case: 'context', value: lease.context } } as const;
+    await expect(keyValue.delete(release)).rejects.toThrow('overloaded');
+    const value = ConsistencyLevel.CONSISTENCY_LEVEL_LINEARIZABLE;
+    await keyValue.delete({ ...release, options: { strength: { $case: 'consistency', value } } });
     held.release();
     await Promise.all(slow);
   });
