@@ -48,6 +48,8 @@ type attempts struct {
 	op    operation
 	limit int
 	count int
+	// throttled is the number of attempts that a quota rejected, and lastThrottled is the latest of them.
+	throttled, lastThrottled int
 	// endpoint is the target of the last attempt. The next attempt avoids it.
 	endpoint *endpoint
 	// origin is the first endpoint that may have applied an operation that stays in its region.
@@ -117,12 +119,19 @@ func (e *Error) interruptedBy(err error) *Error {
 
 // next reports whether to retry after a failure, and how long to wait first.
 func (a *attempts) next(f failure, ended bool, remaining time.Duration) (delay time.Duration, again bool) {
-	if a.count >= a.limit || !f.retryable(ended) || a.op.atMostOnce && a.unknown {
+	// Several items of a batch can report the same attempt.
+	if f.overQuota() && a.limit > 1 && a.lastThrottled != a.count {
+		a.throttled, a.lastThrottled = a.throttled+1, a.count
+	}
+	if a.isLast() || !f.retryable(ended) || a.op.atMostOnce && a.unknown {
 		return 0, false
 	}
 	delay = max(backoff(a.count), f.retryAfter(), a.wait)
 	return delay, delay < remaining
 }
+
+// isLast reports whether the current attempt reaches the limit. Attempts that a quota rejected don't count.
+func (a *attempts) isLast() bool { return a.count-a.throttled >= a.limit }
 
 // backoff returns a random delay to wait after the given number of attempts.
 func backoff(count int) time.Duration {

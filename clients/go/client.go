@@ -41,6 +41,7 @@ type Client struct {
 	routing   *routing // Nil if every request goes to the endpoints in round-robin order.
 
 	linearizable linearizableBuckets
+	updates      updateQueue
 
 	monitor *monitor
 	regions *regions

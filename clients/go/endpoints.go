@@ -26,6 +26,8 @@ type endpoint struct {
 	kv      kindredv1.KeyValueServiceClient
 	batcher *batcher // Nil if batching is off.
 	streams streamPool
+	// leases carries the renewals and releases of locks, so that they never wait behind other calls.
+	leases streamPool
 	// expected is the identity that a discovered node must report, or zero if the endpoint needs no verification. reported
 	// is zero until the current connection has been probed.
 	expected, reported atomic.Uint64
@@ -69,6 +71,7 @@ func newEndpoint(address string, o *options, discovered bool) (*endpoint, error)
 	e.conn, e.kv = conn, kindredv1.NewKeyValueServiceClient(conn)
 	opts = slices.Insert(opts, 0, grpc.WithTransportCredentials(o.credentials()))
 	e.streams.endpoint, e.streams.options, e.streams.idleTimeout = e, opts, streamIdleTimeout
+	e.leases.endpoint, e.leases.options, e.leases.idleTimeout = e, slices.Concat(fixedWindows, opts), streamIdleTimeout
 	if o.batches() {
 		e.batcher = &batcher{streamGroup: streamGroup{messageBytesMax: batchMessageBytesMax, now: time.Now}, kv: e.kv, options: o}
 	}
@@ -76,7 +79,7 @@ func newEndpoint(address string, o *options, discovered bool) (*endpoint, error)
 }
 
 func (e *endpoint) close() error {
-	return errors.Join(e.conn.Close(), e.streams.close())
+	return errors.Join(e.conn.Close(), e.streams.close(), e.leases.close())
 }
 
 // usable reports whether a call would be sent immediately to a responsive node. It also reconnects an idle channel.

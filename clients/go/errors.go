@@ -394,6 +394,9 @@ func (f failure) retryable(ended bool) bool {
 	return false
 }
 
+// overQuota reports whether a rate quota rejected the attempt.
+func (f failure) overQuota() bool { return f.detail.GetRemedy() == "wait-for-quota" }
+
 func (f failure) retryAfter() time.Duration {
 	if f.detail.GetRetryAfter() == nil {
 		return 0

@@ -222,6 +222,15 @@ func unaryWrite[Request, Response any](
 		// gRPC sets the peer address as soon as it opens a stream for the call. If there is no address, nothing was
 		// sent.
 		var to peer.Peer
+		if isLeaseCall(request) {
+			conn, release, err := a.endpoint.leases.acquire()
+			if err != nil {
+				return false, err
+			}
+			defer release()
+			response, err = method(kindredv1.NewKeyValueServiceClient(conn), ctx, request, grpc.Peer(&to))
+			return to.Addr != nil, err
+		}
 		// Retries are never batched, so a problem that affects only streams costs a call at most one attempt.
 		if a.count == 1 {
 			c.endpoints.inFlight.Add(1)
@@ -244,6 +253,17 @@ func unaryWrite[Request, Response any](
 		c.routing.wrote(op.key, response)
 	}
 	return response, unknown, nil
+}
+
+// isLeaseCall reports whether a request has the form in which a lock's holder renews or releases it.
+func isLeaseCall(request any) bool {
+	switch r := request.(type) {
+	case *kindredv1.TouchRequest:
+		return len(r.GetContext()) > 0 && Consistency(r.GetOptions().GetConsistency()) == Linearizable
+	case *kindredv1.DeleteRequest:
+		return len(r.GetContext()) > 0 && Consistency(r.GetOptions().GetConsistency()) == Linearizable
+	}
+	return false
 }
 
 // markRetry flags a write as a retry of an attempt that may have been applied. Without the flag, a node that has

@@ -223,7 +223,7 @@ func (p *Pipeline) leave() {
 func (p *Pipeline) send(ctx context.Context, op *pipelined) {
 	p.client.choose(ctx, &op.attempts)
 	call := &streamedCall{
-		request: op.request, bytes: op.bytes, deadline: op.deadline, movable: !op.op.write && op.count < op.limit,
+		request: op.request, bytes: op.bytes, deadline: op.deadline, movable: !op.op.write && !op.isLast(),
 	}
 	call.onDone = func() {
 		if err := errorOfCall(op.request, call); err != nil {

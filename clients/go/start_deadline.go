@@ -111,7 +111,7 @@ func (op operation) resending(request any) operation {
 
 // newFlight prepares the attempt that is about to start.
 func (a *attempts) newFlight(ctx context.Context, m *monitor, cancel func()) *flight {
-	op, last := &a.op, a.count >= a.limit
+	op, last := &a.op, a.isLast()
 	upload, allowance := m.uploads.begin(ctx, op.start.bytes)
 	f := &flight{endpoint: a.endpoint, upload: upload}
 	if !op.idempotent {

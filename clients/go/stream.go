@@ -70,6 +70,9 @@ func follow[Message any](
 		// was initially valid, so reopen the stream with the client's current token. If the token was rejected before
 		// the first message, the failure is permanent.
 		f.tokenExpired = delivered && f.code == codes.Unauthenticated
+		if f.overQuota() {
+			deadline = time.Now().Add(max(f.retryAfter(), backoffMax) + c.options.timeout)
+		}
 		failed := a.failed(f, ended)
 		delay, again := a.next(f, ended != nil, time.Until(deadline))
 		if !again {

@@ -153,6 +153,8 @@ func (u *update) run(ctx context.Context) (*UpdateResult, error) {
 	if u.deadline, ok = ctx.Deadline(); !ok {
 		u.deadline = time.Now().Add(u.client.options.timeout)
 	}
+	leave := u.client.updates.enter(ctx, u.key, time.Until(u.deadline))
+	defer leave()
 	for {
 		u.left--
 		current, err := u.read(ctx)
