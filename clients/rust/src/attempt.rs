@@ -5,7 +5,7 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use crate::Client;
-use crate::connection::Connection;
+use crate::connection::{Connection, stub};
 use crate::proto::{self, operation::Op, operation_result::Result as OpResult};
 use crate::start_deadline::StartDeadline;
 use crate::trace::Trace;
@@ -58,6 +58,24 @@ macro_rules! send {
     }};
 }
 
+/// Sends the renewal or release of a lock on one of the endpoint's connections for leases.
+macro_rules! send_for_lease {
+    ($attempt:ident, $request:ident, $method:ident) => {{
+        let reservation = $attempt.connection.endpoint.leases.reserve().await?;
+        let mut stub = stub(reservation.transport.clone());
+        let response = Box::pin(stub.$method($attempt.timed($request))).await?;
+        $attempt.wrote(response.get_ref().report.as_ref());
+        Ok(response.into_inner())
+    }};
+}
+
+/// Returns true if a touch or delete has the form in which a lock's holder renews or releases it.
+fn is_lease_call(context: &[u8], options: Option<&proto::WriteOptions>) -> bool {
+    let level = proto::ConsistencyLevel::Linearizable.into();
+    let strength = Some(proto::write_options::Strength::Consistency(level));
+    !context.is_empty() && options.is_some_and(|options| options.strength == strength)
+}
+
 impl Attempt {
     pub(crate) async fn get(
         self,
@@ -79,6 +97,11 @@ impl Attempt {
         mut request: proto::DeleteRequest,
     ) -> Result<proto::DeleteResponse, Status> {
         self.start.add_to(&mut request.options);
+        if let Some(proto::delete_request::Causality::Context(context)) = &request.causality
+            && is_lease_call(context, request.options.as_ref())
+        {
+            return send_for_lease!(self, request, delete);
+        }
         send!(self, request, delete, Delete).inspect(|it| self.wrote(it.report.as_ref()))
     }
 
@@ -95,6 +118,9 @@ impl Attempt {
         mut request: proto::TouchRequest,
     ) -> Result<proto::TouchResponse, Status> {
         self.start.add_to(&mut request.options);
+        if is_lease_call(&request.context, request.options.as_ref()) {
+            return send_for_lease!(self, request, touch);
+        }
         let response = self.connection.stub().touch(self.timed(request)).await?;
         self.wrote(response.get_ref().report.as_ref());
         Ok(response.into_inner())

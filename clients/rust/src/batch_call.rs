@@ -312,7 +312,7 @@ async fn round<I: Items>(
         let item = &mut pending[place];
         let result = match result {
             Ok(output) => Ok(output),
-            Err(error) if error.is_transient() && attempts.are_left() => {
+            Err(error) if attempts.may_retry(&error) => {
                 item.failed = Some(error);
                 continue;
             }

@@ -14,6 +14,7 @@ use crate::placement::Router;
 use crate::regions::RegionOptions;
 use crate::resolver::Resolver;
 use crate::trace::TraceSource;
+use crate::update_queue::UpdateQueue;
 use crate::url::{self, Url};
 use crate::{Client, ReadOptions, WriteOptions, environment, request};
 
@@ -327,6 +328,7 @@ impl ClientBuilder {
                 timeout: self.timeout,
                 attempts: self.attempts,
                 update_attempts: self.update_attempts,
+                updates: UpdateQueue::default(),
             }),
         })
     }

@@ -22,6 +22,7 @@ use crate::resolver::Resolver;
 use crate::retry::{self, Attempts, Budget};
 use crate::start_deadline::Resend;
 use crate::trace::TraceSource;
+use crate::update_queue::UpdateQueue;
 use crate::{
     BatchGet, BatchWrite, Change, ClientBuilder, Counter, Extremum, Flag, Mutation, Pipeline,
     ReadOptions, Register, RequestId, Session, SharedSet, Update, Value, WriteOptions,
@@ -64,6 +65,7 @@ pub(crate) struct Inner {
     pub(crate) timeout: Duration,
     pub(crate) attempts: u32,
     pub(crate) update_attempts: u32,
+    pub(crate) updates: UpdateQueue,
 }
 
 impl Client {

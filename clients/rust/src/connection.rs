@@ -143,6 +143,8 @@ impl Connection {
 pub(crate) struct Endpoint {
     pub(crate) address: String,
     pub(crate) pool: StreamPool,
+    /// Carries the renewals and releases of locks, so that they never wait behind other calls.
+    pub(crate) leases: StreamPool,
     pub(crate) batcher: Batcher,
     /// The identity that a discovered node must report, or 0 if the endpoint needs no verification.
     pub(crate) expected: Arc<AtomicU64>,
@@ -171,6 +173,7 @@ impl Endpoint {
     pub(crate) fn new(
         address: String,
         pool: StreamPool,
+        leases: StreamPool,
         batcher: Batcher,
         changed: Arc<watch::Sender<()>>,
         expected: Arc<AtomicU64>,
@@ -178,6 +181,7 @@ impl Endpoint {
         Self {
             address,
             pool,
+            leases,
             batcher,
             expected,
             received: Arc::default(),
@@ -325,6 +329,7 @@ impl Endpoint {
         self.update(|state| {
             if state.generation == generation && state.transport.take().is_some() {
                 self.pool.clear();
+                self.leases.clear();
                 self.broken.notify_one();
             }
         });

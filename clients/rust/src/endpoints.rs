@@ -308,11 +308,13 @@ impl Endpoints {
         let target = (self.connector)(&address)?;
         let expected = Arc::new(AtomicU64::new(identity));
         let for_streams = self.authorization.for_node(Arc::clone(&expected));
+        let leases = StreamPool::new(target.clone(), for_streams.clone());
         let pool = StreamPool::new(target.clone(), for_streams);
         let batcher = Batcher::new(self.authorization.clone());
         let endpoint = Arc::new(Endpoint::new(
             address,
             pool,
+            leases,
             batcher,
             Arc::clone(&self.changed),
             expected,
@@ -330,7 +332,11 @@ impl Endpoints {
                         discovery.reached();
                     }
                 });
-                tokio::join!(connected, maintained.pool.close_idle());
+                tokio::join!(
+                    connected,
+                    maintained.pool.close_idle(),
+                    maintained.leases.close_idle()
+                );
             });
         Ok(Maintained { endpoint, task })
     }

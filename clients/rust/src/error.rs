@@ -185,6 +185,12 @@ impl Error {
         self.0.broken
     }
 
+    /// Returns true if a rate quota rejected the attempt.
+    pub(crate) fn is_over_quota(&self) -> bool {
+        self.detail()
+            .is_some_and(|detail| detail.remedy() == "wait-for-quota")
+    }
+
     pub(crate) fn is_transient(&self) -> bool {
         self.0.transient
     }

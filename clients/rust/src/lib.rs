@@ -112,6 +112,7 @@ mod trace;
 mod transaction;
 mod unknown_fields;
 mod update;
+mod update_queue;
 mod update_reads;
 mod updater;
 mod uploads;

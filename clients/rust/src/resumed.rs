@@ -245,6 +245,9 @@ async fn follow<R: Resumable>(
         if defaults::are_rejected(&failure) && request.remove_defaults() {
             continue;
         }
+        if failure.is_over_quota() {
+            attempts.restart_timeout(&failure, inner.budget());
+        }
         // The retry delay of a full node doesn't apply to the other nodes.
         if failure.reason() == ErrorReason::NodeOverloaded
             && inner.endpoints.least_busy(&failed).is_some()

@@ -117,10 +117,25 @@ impl Attempts {
         self.made < self.budget.attempts
     }
 
+    /// Returns true if another attempt may follow this failure. An attempt that a quota rejected doesn't count.
+    pub(crate) fn may_retry(&self, failure: &Error) -> bool {
+        failure.is_transient()
+            && (self.are_left() || (failure.is_over_quota() && self.budget.attempts > 1))
+    }
+
+    /// Makes the timeout start over after the retry delay.
+    pub(crate) fn restart_timeout(&mut self, failure: &Error, fresh: Budget) {
+        let delay = failure.retry_after().unwrap_or_default().max(BACKOFF_MAX);
+        self.budget.deadline = fresh.deadline + delay;
+    }
+
     /// Waits for the retry delay. Returns false if the failure must not be retried.
     pub(crate) async fn pause(&mut self, failure: &Error) -> bool {
-        if !failure.is_transient() || !self.are_left() {
+        if !self.may_retry(failure) {
             return false;
+        }
+        if failure.is_over_quota() {
+            self.budget.attempts = self.budget.attempts.saturating_add(1);
         }
         let requested = failure.retry_after().unwrap_or_default();
         let delay = self.backoff.next_delay().max(requested);

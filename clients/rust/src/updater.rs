@@ -113,10 +113,12 @@ impl<'a> Updater<'a> {
     ) -> Result<Updated, Error> {
         self.read.check_complete()?;
         let not_applied = |error: Error| error.with_outcome(Some(Outcome::NotApplied));
+        let inner = &self.client.inner;
+        let _place = inner.updates.enter(&self.key, inner.timeout).await;
         let mut races = Races::until(self.budget.deadline);
         loop {
             races.begin_round();
-            let found = self.read(seen.as_ref()).await?;
+            let found = Box::pin(self.read(seen.as_ref())).await?;
             let versions = match &found {
                 GetResult::Conflict(conflict) => conflict.versions.clone(),
                 _ => Vec::new(),
@@ -133,10 +135,7 @@ impl<'a> Updater<'a> {
                 Change::Delete => None,
             };
             let options = self.write.clone();
-            match self
-                .write(value.clone(), &current.context, expiry, options)
-                .await
-            {
+            match Box::pin(self.write(value.clone(), &current.context, expiry, options)).await {
                 Ok(written) => return Box::pin(self.resolve_siblings(value, written, races)).await,
                 // A linearizable key's leader replays a write that was applied, so a conflict also rules out the attempts
                 // that got no response.
