@@ -22,6 +22,7 @@ import java.util.concurrent.RejectedExecutionException;
  * @param broken whether the connection broke during the attempt
  * @param endpoint the address that the attempt was sent to
  * @param cause the gRPC exception, or null for an item
+ * @param overQuota whether a rate quota rejected the attempt
  */
 record AttemptFailure(
     Status.Code code,
@@ -30,17 +31,20 @@ record AttemptFailure(
     boolean sent,
     boolean broken,
     String endpoint,
-    Throwable cause) {
+    Throwable cause,
+    boolean overQuota) {
 
   static AttemptFailure ofCall(Status status, Metadata trailers, boolean sent, String endpoint) {
+    Optional<io.kindred.v1.ErrorDetail> detail = detail(status, trailers);
     return new AttemptFailure(
         status.getCode(),
         describe(status),
-        detail(status, trailers),
+        detail.map(Responses::detail),
         sent,
         isConnectionBroken(status),
         endpoint,
-        status.asRuntimeException(trailers));
+        status.asRuntimeException(trailers),
+        detail.filter(AttemptFailure::isOverQuota).isPresent());
   }
 
   /** Creates the failure for a response that could not be decoded. */
@@ -62,7 +66,12 @@ record AttemptFailure(
         true,
         false,
         endpoint,
-        null);
+        null,
+        isOverQuota(status.getDetail()));
+  }
+
+  private static boolean isOverQuota(io.kindred.v1.ErrorDetail detail) {
+    return detail.getRemedy().equals("wait-for-quota");
   }
 
   /** Creates the failure for a request that is too large for the client to send. */
@@ -81,13 +90,13 @@ record AttemptFailure(
             Optional.empty(),
             "");
     return new AttemptFailure(
-        Status.Code.INVALID_ARGUMENT, message, Optional.of(detail), false, false, "", null);
+        Status.Code.INVALID_ARGUMENT, message, Optional.of(detail), false, false, "", null, false);
   }
 
   /** Returns a copy of this failure that looks like a broken connection (UNAVAILABLE). */
   AttemptFailure asUnavailable() {
     return new AttemptFailure(
-        Status.Code.UNAVAILABLE, message, Optional.empty(), sent, true, endpoint, cause);
+        Status.Code.UNAVAILABLE, message, Optional.empty(), sent, true, endpoint, cause, overQuota);
   }
 
   /**
@@ -133,13 +142,13 @@ record AttemptFailure(
         : text;
   }
 
-  private static Optional<ErrorDetail> detail(Status status, Metadata trailers) {
+  private static Optional<io.kindred.v1.ErrorDetail> detail(Status status, Metadata trailers) {
     com.google.rpc.Status packed =
         StatusProto.fromStatusAndTrailers(status, trailers == null ? new Metadata() : trailers);
     for (Any any : packed.getDetailsList()) {
       if (any.is(io.kindred.v1.ErrorDetail.class)) {
         try {
-          return Optional.of(Responses.detail(any.unpack(io.kindred.v1.ErrorDetail.class)));
+          return Optional.of(any.unpack(io.kindred.v1.ErrorDetail.class));
         } catch (InvalidProtocolBufferException malformed) {
           // Treat a malformed detail as missing. The outcome is unknown either way.
           return Optional.empty();

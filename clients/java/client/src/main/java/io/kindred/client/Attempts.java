@@ -13,11 +13,11 @@ import java.util.function.Predicate;
  */
 final class Attempts {
 
-  private final RetryPolicy policy;
+  private RetryPolicy policy;
   private final boolean write;
   private final boolean retryable;
   private final Optional<RequestId> requestId;
-  private final long deadlineNanos;
+  private long deadlineNanos;
   private int made;
   private boolean maybeApplied;
 
@@ -110,7 +110,21 @@ final class Attempts {
       omitsLevels = true;
       return Optional.of(Duration.ZERO);
     }
+    if (failure.overQuota()) {
+      throttled();
+    }
     return policy.nextAttempt(failure, retryable, made, remaining());
+  }
+
+  /** Records that a quota rejected the attempt, which then doesn't count toward the limit. */
+  void throttled() {
+    policy = policy.withFreeAttempt();
+  }
+
+  /** Makes the timeout start over after the retry delay. */
+  void restartTimeout(AttemptFailure failure, Duration timeout) {
+    Duration requested = failure.detail().flatMap(ErrorDetail::retryAfter).orElse(Duration.ZERO);
+    deadlineNanos = deadline(timeout.plus(requested).plus(RetryPolicy.BACKOFF_MAX));
   }
 
   /** Records the failure of the final attempt. */

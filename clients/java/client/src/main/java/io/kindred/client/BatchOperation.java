@@ -221,16 +221,21 @@ final class BatchOperation<Q, R, T> {
   /** Fails the items that can't be retried and returns the delay before retrying the rest. */
   private Optional<Duration> failItems(AttemptFailure callFailure) {
     Duration longest = null;
+    boolean overQuota = false;
     for (int i : open()) {
       AttemptFailure failure = failures[i] == null ? callFailure : failures[i];
       failures[i] = null;
       whole.note(failure);
+      overQuota |= failure.overQuota();
       Optional<Duration> wait = items.get(i).failed(failure);
       if (wait.isEmpty()) {
         finish(i, new BatchItem.Failure<>(i, items.get(i).exception(failure)));
       } else if (longest == null || longest.compareTo(wait.get()) < 0) {
         longest = wait.get();
       }
+    }
+    if (overQuota) {
+      whole.throttled();
     }
     return Optional.ofNullable(longest);
   }

@@ -33,6 +33,7 @@ final class Endpoint {
   private final ManagedChannel channel;
   private final ReceivedBytes received = new ReceivedBytes();
   private final StreamConnections streams;
+  private final StreamConnections leaseCalls;
   private final ScheduledExecutorService timer;
 
   /** When the current connection attempt started. */
@@ -61,6 +62,7 @@ final class Endpoint {
     this.expected = expected;
     this.channel = connectCalls.apply(received);
     this.streams = new StreamConnections(connectStreams, timer);
+    this.leaseCalls = new StreamConnections(connectStreams, timer);
     this.timer = timer;
     watch(channel.getState(true));
   }
@@ -123,10 +125,16 @@ final class Endpoint {
     return streams;
   }
 
+  /** Returns the connections on which renewals and releases of locks avoid all other calls. */
+  StreamConnections leaseCalls() {
+    return leaseCalls;
+  }
+
   /** Passes each of this endpoint's channels to a function that shuts it down. */
   void close(Consumer<ManagedChannel> shutDown) {
     shutDown.accept(channel);
     streams.close(shutDown);
+    leaseCalls.close(shutDown);
   }
 
   /**

@@ -38,6 +38,7 @@ final class Engine {
   private final Executor results = new BurstExecutor(this::execute);
   private final AtomicInteger batchable = new AtomicInteger();
   private final DefaultLevels levels = new DefaultLevels();
+  private final UpdateQueue updates = new UpdateQueue();
 
   Engine(
       EndpointPool pool,
@@ -75,6 +76,10 @@ final class Engine {
 
   DefaultLevels levels() {
     return levels;
+  }
+
+  UpdateQueue updates() {
+    return updates;
   }
 
   DirectRouting routing() {

@@ -170,6 +170,9 @@ final class ResumedStream<R> {
     // message, the token was initially valid, so reopen the stream with the client's current token.
     // If the token is rejected before the first message, the failure is permanent.
     boolean tokenExpired = delivered && status.getCode() == Status.Code.UNAUTHENTICATED;
+    if (failure.overQuota() && Context.current().getDeadline() == null) {
+      made.restartTimeout(failure, engine.timeoutNow());
+    }
     Duration wait =
         made.failed(tokenExpired ? failure.asUnavailable() : failure)
             .orElseThrow(() -> made.exception(failure));

@@ -17,7 +17,7 @@ import java.util.function.DoubleSupplier;
 record RetryPolicy(int attemptsMax, DoubleSupplier random) {
 
   private static final Duration BACKOFF_FIRST = Duration.ofMillis(25);
-  private static final Duration BACKOFF_MAX = Duration.ofSeconds(1);
+  static final Duration BACKOFF_MAX = Duration.ofSeconds(1);
 
   private static final Set<ErrorReason> TRANSIENT =
       EnumSet.of(
@@ -50,6 +50,15 @@ record RetryPolicy(int attemptsMax, DoubleSupplier random) {
     Duration requested = failure.detail().flatMap(ErrorDetail::retryAfter).orElse(Duration.ZERO);
     wait = wait.compareTo(requested) < 0 ? requested : wait;
     return wait.compareTo(remaining) < 0 ? Optional.of(wait) : Optional.empty();
+  }
+
+  /**
+   * Returns a policy that makes up for an attempt that a quota rejected, unless retries are off.
+   */
+  RetryPolicy withFreeAttempt() {
+    return attemptsMax == 1 || attemptsMax == Integer.MAX_VALUE
+        ? this
+        : new RetryPolicy(attemptsMax + 1, random);
   }
 
   private static boolean isTransient(AttemptFailure failure, boolean retryable) {

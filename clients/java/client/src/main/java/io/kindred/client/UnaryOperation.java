@@ -7,8 +7,11 @@ import io.grpc.Context;
 import io.grpc.Metadata;
 import io.grpc.MethodDescriptor;
 import io.grpc.Status;
+import io.kindred.v1.ConsistencyLevel;
+import io.kindred.v1.DeleteRequest;
 import io.kindred.v1.GetBucketRequest;
 import io.kindred.v1.Operation;
+import io.kindred.v1.TouchRequest;
 import io.kindred.v1.TransactRequest;
 import io.kindred.v1.UpdateRequest;
 import java.time.Duration;
@@ -122,6 +125,17 @@ final class UnaryOperation<Q, R, T> {
     return pipeline == null ? result.isCancelled() : result.isDone();
   }
 
+  /** Returns true if the request has the form in which a lock's holder renews or releases it. */
+  private boolean isLeaseCall() {
+    ConsistencyLevel level = ConsistencyLevel.CONSISTENCY_LEVEL_LINEARIZABLE;
+    if (request instanceof TouchRequest touch) {
+      return !touch.getContext().isEmpty() && touch.getOptions().getConsistency() == level;
+    }
+    return request instanceof DeleteRequest delete
+        && !delete.getContext().isEmpty()
+        && delete.getOptions().getConsistency() == level;
+  }
+
   private void cancelCall() {
     StreamedCall shared = streamed;
     if (shared != null) {
@@ -190,6 +204,7 @@ final class UnaryOperation<Q, R, T> {
     private volatile Uploads.Upload upload;
     private volatile StreamedCall queued;
     private volatile ClientCall<Q, R> alone;
+    private volatile StreamConnections.Lease reserved;
 
     /**
      * True while the request waits for a probe of its endpoint. Only its headers have been sent.
@@ -223,6 +238,7 @@ final class UnaryOperation<Q, R, T> {
       boolean batchable =
           endpoint == null
               && pipeline == null
+              && !isLeaseCall()
               && engine.batching().isPresent()
               && (transaction
                   ? key.filter(engine.routing()::batchesTransactions).isPresent()
@@ -359,7 +375,9 @@ final class UnaryOperation<Q, R, T> {
         options = options.withOption(BearerToken.CHOSEN, token);
       }
       Endpoint target = endpoint;
-      ClientCall<Q, R> next = target.channel().newCall(method, options);
+      reserved = isLeaseCall() ? target.leaseCalls().lease() : null;
+      ClientCall<Q, R> next =
+          (reserved == null ? target.channel() : reserved.channel()).newCall(method, options);
       next.start(this, trace.headers());
       call = next;
       if (result.isDone()) {
@@ -406,6 +424,9 @@ final class UnaryOperation<Q, R, T> {
     private void leave() {
       synchronized (this) {
         left = true;
+      }
+      if (reserved != null) {
+        reserved.release();
       }
       if (upload != null) {
         upload.end();

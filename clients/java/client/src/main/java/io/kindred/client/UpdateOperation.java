@@ -97,7 +97,20 @@ final class UpdateOperation {
             current.cancel(true);
           }
         });
-    read();
+    CompletableFuture<Void> started = engine.updates().enter(key, engine.timeoutNow(), result);
+    if (started.isDone()) {
+      read();
+      return result;
+    }
+    // The read reports a cancellation.
+    Context.CancellationListener listener = canceled -> started.complete(null);
+    context.addListener(listener, Runnable::run);
+    started.thenRunAsync(
+        () -> {
+          context.removeListener(listener);
+          callbacks.execute(this::read);
+        },
+        engine.results());
     return result;
   }
 

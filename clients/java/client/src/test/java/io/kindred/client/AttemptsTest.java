@@ -33,7 +33,7 @@ class AttemptsTest {
             Optional.empty(),
             "");
     return new AttemptFailure(
-        Status.Code.UNAVAILABLE, "refused", Optional.of(detail), true, false, "a:1", null);
+        Status.Code.UNAVAILABLE, "refused", Optional.of(detail), true, false, "a:1", null, false);
   }
 
   @Test

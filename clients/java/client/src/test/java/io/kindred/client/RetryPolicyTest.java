@@ -48,11 +48,11 @@ class RetryPolicyTest {
             Optional.empty(),
             "");
     return new AttemptFailure(
-        Status.Code.ABORTED, "failed", Optional.of(detail), true, false, "a:1", null);
+        Status.Code.ABORTED, "failed", Optional.of(detail), true, false, "a:1", null, false);
   }
 
   static AttemptFailure failure(Status.Code code, boolean sent, boolean broken) {
-    return new AttemptFailure(code, "failed", Optional.empty(), sent, broken, "a:1", null);
+    return new AttemptFailure(code, "failed", Optional.empty(), sent, broken, "a:1", null, false);
   }
 
   private boolean retries(AttemptFailure failure) {
