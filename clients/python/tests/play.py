@@ -13,7 +13,7 @@ from kindred._failure import Failure
 from kindred._operations import Operations
 from kindred._placement import Placements
 from kindred._settings import Settings
-from kindred._steps import Apply, Background, Call, Sleep, Steps, T
+from kindred._steps import Apply, Background, Call, Sleep, Steps, T, Wait
 from kindred.errors import ErrorDetail
 
 
@@ -57,7 +57,7 @@ class World:
                 case Call():
                     self.calls.append(step)
                     reply = self._respond(step)
-                case Sleep(seconds):
+                case Sleep(seconds) | Wait(_, seconds):
                     self.pauses.append(seconds)
                     self.now += seconds
                     reply = None

@@ -24,7 +24,7 @@ from kindred._failure import Failure, client_closed, from_rpc_error
 from kindred._monitor import Flight
 from kindred._monitor_asyncio import AsyncMonitor
 from kindred._settings import Metadata
-from kindred._steps import Apply, Background, Call, Probe, Sleep, Step, Steps, T
+from kindred._steps import Apply, Background, Call, Probe, Sleep, Step, Steps, T, Wait
 from kindred._streams import ResumedStream
 from kindred._trace import Trace, current_trace, with_trace
 from kindred.errors import ClientClosedError, ForkError
@@ -35,6 +35,7 @@ class _LoopChannels:
 
     def __init__(self, endpoints: Endpoints, transport: Transport) -> None:
         self.streams = StreamChannels(transport, aio)
+        self.leases = StreamChannels(transport, aio)
         self.batchers: dict[int, AsyncBatcher] = {}
         self.monitor = AsyncMonitor(endpoints, self.methods, self.streams.spare, self.spawn)
         self.monitor.close_channel = self._close_channel
@@ -64,7 +65,7 @@ class _LoopChannels:
         self.monitor.close()
         for batcher in self.batchers.values():
             batcher.closed = True
-        channels = [*self._channels.values(), *self.streams.drain()]
+        channels = [*self._channels.values(), *self.streams.drain(), *self.leases.drain()]
         self._channels.clear()
         loop = asyncio.get_running_loop()
         tasks = [task for task in (*self._watches.values(), *self._background) if task.get_loop() is loop]
@@ -190,7 +191,11 @@ class Connections:
                 return cast(T, done.value)
             if trace and isinstance(step, Call):
                 step.trace = trace
-            reply = await self._execute(step)
+            try:
+                reply = await self._execute(step)
+            except BaseException:
+                steps.close()  # The traceback would otherwise delay the operation's cleanup.
+                raise
 
     async def run_batch(self, batch: Batch[R]) -> AsyncIterator[BatchItem[R]]:
         """Sends a batch, retrying items as needed, and yields the completed items after each RPC."""
@@ -280,6 +285,8 @@ class Connections:
                     make = channels.methods(step.endpoint)[step.method]
                     channels.monitor.begin(flight)
                     try:
+                        if step.is_for_lease:
+                            return await self._call_for_lease(step, flight, channels.leases)
                         if step.batchable and self._transport.may_batch:
                             batcher = channels.batchers[step.endpoint]
                             return flight.explain(await self._call_or_batch(make, step, flight, batcher))
@@ -299,6 +306,9 @@ class Connections:
             case Sleep(seconds):
                 await asyncio.sleep(seconds)
                 return None
+            case Wait(waiting, seconds):
+                await asyncio.wait([asyncio.wrap_future(waiting)], timeout=seconds)
+                return None
             case Apply(function, argument):
                 result = function(argument)
                 return await result if inspect.isawaitable(result) else result
@@ -306,6 +316,19 @@ class Connections:
                 if not self._transport.instrumented and not self._closed:
                     self._current().spawn(self._run_optional(steps))
                 return None
+
+    async def _call_for_lease(self, step: Call, flight: Flight, leases: StreamChannels) -> Any:
+        """Uses a separate channel, so that the call never waits behind other calls."""
+        address = self._endpoints.addresses[step.endpoint]
+        channel = leases.acquire(address)
+        try:
+            return await _call(channel.methods[step.method], step, self.metadata(step.endpoint), flight)
+        except grpc.RpcError as error:
+            channel.broken |= from_rpc_error(error).broken
+            raise
+        finally:
+            if leases.release(address, channel):
+                await channel.raw.close()
 
     async def _call_or_batch(self, make: Any, step: Call, flight: Flight, batcher: AsyncBatcher) -> Any:
         metadata = self.metadata(step.endpoint)

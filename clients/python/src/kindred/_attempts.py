@@ -40,6 +40,8 @@ class Attempts:
             self._error = (failure, self._error[1] if self._error else "")
             return None
         self.made += 1
+        if failure.over_quota and self._limit > 1:
+            self._limit += 1  # Waiting for a quota costs only time.
         self._maybe_applied = self._maybe_applied or failure.maybe_applied
         if self._error is None or not _is_less_informative(failure, self._error[0]):
             self._error = (failure, endpoint)
@@ -48,6 +50,11 @@ class Attempts:
         backoff = min(DELAY_MAX_S, FIRST_DELAY_S * 2 ** min(self.made - 1, 10))
         delay = max(failure.retry_after, jitter * backoff)
         return delay if now + delay + _ATTEMPT_MIN_S < self.deadline else None
+
+    @property
+    def left(self) -> int:
+        """The number of attempts that may still start."""
+        return self._limit - self.made
 
     def error(self) -> KindredError:
         """Returns the error to raise. Call this only after an attempt fails or the client is closed."""

@@ -115,7 +115,8 @@ class Batch(Generic[R]):
     @property
     def may_resend(self) -> bool:
         """True if the next call is safe to resend while it is in flight."""
-        return self.method == "BatchGet" and len(self._tried) + 1 < self._settings.attempts
+        items = (self._attempts_of.get(index, self._whole) for index in self._pending)
+        return self.method == "BatchGet" and all(attempts.left > 1 for attempts in items)
 
     def wait_for_region(self) -> Steps[None]:
         outcome = Outcome.NOT_APPLIED if self.method == "BatchWrite" else Outcome.NONE

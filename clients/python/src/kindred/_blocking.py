@@ -7,7 +7,8 @@ import os
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager, nullcontext
+from concurrent import futures
+from contextlib import contextmanager, nullcontext, suppress
 from typing import Any, Protocol
 
 import grpc
@@ -22,7 +23,7 @@ from kindred._failure import Failure, client_closed, from_rpc_error
 from kindred._monitor import Flight
 from kindred._monitor_blocking import BlockingMonitor, make_cancelable
 from kindred._settings import Metadata
-from kindred._steps import Background, Call, Probe, Sleep, Step, Steps, T
+from kindred._steps import Background, Call, Probe, Sleep, Step, Steps, T, Wait
 from kindred._streams import ResumedStream
 from kindred._trace import Trace, current_trace, with_trace
 from kindred.errors import ClientClosedError, ForkError
@@ -95,6 +96,7 @@ class Connections:
         self._batchers: dict[int, BlockingBatcher] = {}
         self._wakeups = Wakeups()
         self._streams = StreamChannels(transport, grpc)
+        self._leases = StreamChannels(transport, grpc)
         self._watches: set[int] = set()
         self._monitor = BlockingMonitor(endpoints, self.methods, self._spare)
         self._monitor.close_channel = self._close_channel
@@ -147,7 +149,7 @@ class Connections:
         self._endpoints.regions.close()
         with self._lock:
             self._closed = True
-            channels = [*self._channels.values(), *self._streams.drain()]
+            channels = [*self._channels.values(), *self._streams.drain(), *self._leases.drain()]
             self._channels.clear()
         self._monitor.close()
         for batcher in self._batchers.values():
@@ -167,7 +169,11 @@ class Connections:
                 return result
             if trace and isinstance(step, Call):
                 step.trace = trace
-            reply = self._execute(step, cancellation)
+            try:
+                reply = self._execute(step, cancellation)
+            except BaseException:
+                steps.close()  # The traceback would otherwise delay the operation's cleanup.
+                raise
 
     def clean_up(self, steps: Steps[None]) -> None:
         """Runs steps in the background, and waits briefly in case the program closes the client next."""
@@ -275,6 +281,13 @@ class Connections:
         if isinstance(step, Sleep):
             _sleep(step.seconds, cancellation)
             return None
+        if isinstance(step, Wait):
+            with (
+                cancellation._covers(step.waiting) if cancellation else nullcontext(),
+                suppress(futures.CancelledError, futures.TimeoutError),
+            ):
+                step.waiting.result(step.seconds)
+            return None
         if isinstance(step, Background):
             if not self._transport.instrumented:
                 _fork.start_thread(lambda: self._run_optional(step.steps))
@@ -287,6 +300,8 @@ class Connections:
             if cancellation is not None and cancellation.cancelled:
                 return Failure(grpc.StatusCode.CANCELLED, _CANCELLED, sent=False)
             self._monitor.begin(flight)
+            if step.is_for_lease:
+                return self._call_for_lease(step, flight, cancellation)
             if step.batchable and self._transport.may_batch:
                 return self._call_or_batch(make, step, flight, cancellation)
             return _call(make, step, self.metadata(step.endpoint), flight, cancellation)
@@ -296,6 +311,23 @@ class Connections:
             return Failure(grpc.StatusCode.CANCELLED, _CANCELLED, cause=error)
         except (ClientClosedError, ValueError) as error:
             return self._when_closed(error)
+
+    def _call_for_lease(self, step: Call, flight: Flight, cancellation: Cancellation | None) -> Any:
+        """Uses a separate channel, so that the call never waits behind other calls."""
+        address = self._endpoints.addresses[step.endpoint]
+        with self._lock:
+            self._check_open()
+            channel = self._leases.acquire(address)
+        try:
+            return _call(
+                channel.methods[step.method], step, self.metadata(step.endpoint), flight, cancellation
+            )
+        except grpc.RpcError as error:
+            channel.broken |= from_rpc_error(error).broken
+            raise
+        finally:
+            if self._leases.release(address, channel):
+                channel.raw.close()
 
     def _call_or_batch(self, make: Any, step: Call, flight: Flight, cancellation: Cancellation | None) -> Any:
         batcher, metadata = self._batchers[step.endpoint], self.metadata(step.endpoint)

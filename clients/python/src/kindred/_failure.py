@@ -16,6 +16,7 @@ from kindred.errors import ErrorDetail, Outcome, Reason
 from kindred.v1 import types_pb2
 
 _DETAILS_KEY = "grpc-status-details-bin"
+_OVER_QUOTA = "wait-for-quota"
 
 _TRANSIENT = frozenset(
     {
@@ -59,6 +60,8 @@ class Failure:
 
     token_expired: bool = False
     """True if the stream's access token expired while the stream was open."""
+    over_quota: bool = False
+    """True if a rate quota rejected the attempt."""
 
     @property
     def reason(self) -> Reason:
@@ -114,27 +117,31 @@ def from_rpc_error(error: grpc.RpcError) -> Failure:
     """Converts an error from a blocking or asyncio gRPC call."""
     code = error.code()
     message = error.details() or ""
-    detail = _detail_in(error.trailing_metadata())
+    packed = _detail_in(error.trailing_metadata())
+    detail = None if packed is None else error_detail(packed)
+    over_quota = packed is not None and packed.remedy == _OVER_QUOTA
     if detail is None and _TOO_LARGE_FOR_PROXY.search(message):
         message += (
             ": a proxy limits the size of a request, and counts a whole pipeline as one request. "
             "In nginx, set client_max_body_size to 0"
         )
     unreachable = no_connection(message) if code is grpc.StatusCode.UNAVAILABLE else None
-    return Failure(code, message, detail, unreachable is None, error, unreachable)
+    return Failure(code, message, detail, unreachable is None, error, unreachable, over_quota=over_quota)
 
 
 def from_item_status(status: types_pb2.ItemStatus) -> Failure:
     """Converts the error status of a batch item or a pipelined operation."""
     detail = error_detail(status.detail) if status.HasField("detail") else None
-    return Failure(status_code(status.code), status.message, detail)
+    return Failure(
+        status_code(status.code), status.message, detail, over_quota=status.detail.remedy == _OVER_QUOTA
+    )
 
 
-def _detail_in(trailers: Iterable[Any] | None) -> ErrorDetail | None:
+def _detail_in(trailers: Iterable[Any] | None) -> types_pb2.ErrorDetail | None:
     for key, value in trailers or ():
         if key == _DETAILS_KEY:
             for packed in Status.FromString(value).details:
                 detail = types_pb2.ErrorDetail()
                 if packed.Unpack(detail):
-                    return error_detail(detail)
+                    return detail
     return None

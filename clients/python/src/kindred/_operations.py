@@ -20,6 +20,7 @@ from kindred._requests import Requests
 from kindred._settings import Settings
 from kindred._start_deadline import CLOCK_LIFETIME_S, KEY_WRITES, StartDeadline
 from kindred._steps import Background, Call, Probe, Sleep, Steps
+from kindred._update_queue import UpdateQueue
 from kindred.conditions import CompareResult, NotApplied
 from kindred.errors import KindredError, Outcome
 from kindred.options import (
@@ -70,6 +71,7 @@ class Operations:
         self.clock = clock
         self.jitter = jitter
         self.linearizable = LinearizableBuckets(clock)
+        self.updates = UpdateQueue(clock)
         self.listed: ListedReplicas | None = None
         # Without retries, a failed stream could fail a call that would have succeeded as a unary RPC.
         self._batching = settings.attempts > 1 if settings.batching is None else bool(settings.batching)
@@ -78,6 +80,7 @@ class Operations:
         """Returns a copy that has different settings and shares the endpoint state."""
         other = Operations(settings, self.endpoints, self.placements, self.clock, self.jitter)
         other.linearizable = self.linearizable
+        other.updates = self.updates
         other.listed = self.listed
         return other
 
@@ -346,7 +349,7 @@ class Operations:
                 now = self.clock()
             upload = cluster_clock.uploads.begin(size, now, deadline - now) if size else None
             window = math.inf
-            if monitored and len(tried) + 1 < settings.attempts:
+            if monitored and (attempts.left if attempts else settings.attempts) > 1:
                 # Reads and transactions are safe to resend at once.
                 window = start.prepare(now, upload.allowance if upload else 0.0) if start else 0.0
             try:

@@ -7,12 +7,15 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Generator
+from concurrent.futures import Future
 from dataclasses import dataclass
 from typing import Any, TypeAlias, TypeVar
 
 from google.protobuf.message import Message
 
 from kindred._trace import Trace
+from kindred.v1.kv_pb2 import DeleteRequest, TouchRequest
+from kindred.v1.types_pb2 import CONSISTENCY_LEVEL_LINEARIZABLE
 
 T = TypeVar("T")
 
@@ -31,6 +34,16 @@ class Call:
     trace: Trace = ()
     window: float = math.inf
     """How long the call must run before it is safe to resend."""
+
+    @property
+    def is_for_lease(self) -> bool:
+        """True if the request has the form in which a lock's holder renews or releases it."""
+        request = self.request
+        return (
+            isinstance(request, (TouchRequest, DeleteRequest))
+            and bool(request.context)
+            and request.options.consistency == CONSISTENCY_LEVEL_LINEARIZABLE
+        )
 
     def unary_after(self, seconds: float) -> Call:
         """Returns the same attempt as a unary RPC, with the time that is left."""
@@ -60,6 +73,14 @@ class Sleep:
 
 
 @dataclass(frozen=True, slots=True)
+class Wait:
+    """Waits for `seconds`, or until another operation cancels `waiting`. The generator receives None."""
+
+    waiting: Future[None]
+    seconds: float
+
+
+@dataclass(frozen=True, slots=True)
 class Apply:
     """Calls a user callback, which may be async in `AsyncClient`. The generator receives its result."""
 
@@ -74,7 +95,7 @@ class Background:
     steps: Steps[None]
 
 
-Step: TypeAlias = Call | Probe | Sleep | Apply | Background
+Step: TypeAlias = Call | Probe | Sleep | Wait | Apply | Background
 
 Steps: TypeAlias = Generator[Step, Any, T]
 """An operation that returns T."""

@@ -12,7 +12,7 @@ from typing import Any, Generic, TypeVar
 import grpc
 
 from kindred import _wire
-from kindred._attempts import Attempts
+from kindred._attempts import DELAY_MAX_S, Attempts
 from kindred._failure import Failure
 from kindred._operations import Operations
 from kindred._steps import Steps
@@ -101,6 +101,10 @@ class ResumedStream(ABC, Generic[R]):
         now = operations.clock()
         if self._attempts is None:
             self._attempts = Attempts(sys.maxsize, now + operations.settings.timeout, write=False)
+        if failure.over_quota:
+            self._attempts.deadline = (
+                now + max(failure.retry_after, DELAY_MAX_S) + operations.settings.timeout
+            )
         address = operations.endpoints.addresses[self._endpoint]
         delay = self._attempts.failed(failure, address, now, operations.jitter())
         if delay is None:

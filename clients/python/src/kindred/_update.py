@@ -89,50 +89,56 @@ def update(
         # These options omit data that the read's context still covers, so the write would replace data that
         # `change` never saw.
         raise InvalidRequestError("update needs all versions and data: remove PICK_LATEST or omit_data")
-    for _ in _attempt_numbers(settings.update_attempts):
-        races.start_attempt()
-        if read is None:
-            seen, read = yield from read_majority(operations, bucket, key, write, min_context)
-        else:
-            seen = yield from operations.get(bucket, key, read, min_context)
-        current = resolved(seen, resolver)
-        wanted = yield Apply(change, current)
-        if wanted is KEEP:
-            return UpdateResult(current, seen.context, 0)
-        value = None if wanted is DELETE else _wire.value_of(wanted)
-        keeps = keep_expiry and not (new_key_expires and current is None)
-        try:
-            stored = yield from _store(
-                operations,
-                bucket,
-                key,
-                value,
-                seen,
-                ttl=ttl,
-                expire_time=expire_time,
-                keep_expiry=keeps,
-                write=write,
+
+    def run(read: ReadOptions | None) -> Steps[UpdateResult]:
+        for _ in _attempt_numbers(settings.update_attempts):
+            races.start_attempt()
+            if read is None:
+                seen, read = yield from read_majority(operations, bucket, key, write, min_context)
+            else:
+                seen = yield from operations.get(bucket, key, read, min_context)
+            current = resolved(seen, resolver)
+            wanted = yield Apply(change, current)
+            if wanted is KEEP:
+                return UpdateResult(current, seen.context, 0)
+            value = None if wanted is DELETE else _wire.value_of(wanted)
+            keeps = keep_expiry and not (new_key_expires and current is None)
+            try:
+                stored = yield from _store(
+                    operations,
+                    bucket,
+                    key,
+                    value,
+                    seen,
+                    ttl=ttl,
+                    expire_time=expire_time,
+                    keep_expiry=keeps,
+                    write=write,
+                )
+            except KindredError as error:
+                # A linearizable key's leader replays a write that was applied, so a conflict also rules out
+                # the attempts that got no response.
+                is_final = seen.revision is not None and error.reason is Reason.CONFLICT
+                if not (is_final or _lost_race(error)):
+                    raise
+                lost = error
+                if (yield from races.pause()):
+                    continue
+                break
+            if resolver is None:
+                return UpdateResult(value, stored.context, stored.versions_held)
+            return (
+                yield from _merge_siblings(
+                    operations, bucket, key, resolver, read, write, value, stored, races
+                )
             )
-        except KindredError as error:
-            # A linearizable key's leader replays a write that was applied, so a conflict also rules out the
-            # attempts that got no response.
-            is_final = seen.revision is not None and error.reason is Reason.CONFLICT
-            if not (is_final or _lost_race(error)):
-                raise
-            lost = error
-            if (yield from races.pause()):
-                continue
-            break
-        if resolver is None:
-            return UpdateResult(value, stored.context, stored.versions_held)
-        return (
-            yield from _merge_siblings(operations, bucket, key, resolver, read, write, value, stored, races)
-        )
-    raise ConflictError(
-        f"other clients wrote first {races.lost} times",
-        versions=tuple(versions_of(seen)),
-        context=seen.context,
-    ) from lost
+        raise ConflictError(
+            f"other clients wrote first {races.lost} times",
+            versions=tuple(versions_of(seen)),
+            context=seen.context,
+        ) from lost
+
+    return (yield from operations.updates.run((bucket, _wire.key_bytes(key)), settings.timeout, run(read)))
 
 
 def _merge_siblings(
