@@ -22,6 +22,8 @@ type Build = (folder: string) => Promise<readonly [string, ...string[]]>;
 const timeoutMs = 900_000;
 const page = readFileSync(join(root, 'docs/develop/web-sessions.md'), 'utf8');
 let cluster: RealCluster;
+/** Both versions of Spring Boot use the same installed client. */
+let installed: Promise<unknown> | undefined;
 
 /** These match the routes of the Spring application. `/slow` loads the session, and changes it after `/release`. */
 const expressRoutes = `
@@ -84,7 +86,8 @@ function buildSpring(version: string, ...modules: readonly string[]): Build {
     <build><finalName>app</finalName><plugins><plugin>${boot('maven-plugin')}</plugin></plugins></build>
   </project>`;
   return async (folder) => {
-    await runOrThrow('bash', ['-c', example('Spring', 'sh')], { timeoutMs });
+    installed ??= runOrThrow('bash', ['-c', example('Spring', 'sh')], { timeoutMs });
+    await installed;
     cpSync(join(root, 'clients/java/spring-session/src/it'), join(folder, 'src/main'), { recursive: true });
     writeFileSync(
       join(folder, 'src/main/java/example/Sessions.java'),
