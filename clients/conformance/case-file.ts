@@ -144,7 +144,7 @@ interface CaseOfFile {
    * other step runs for each client in turn. Don't use it if a step must follow another within a time limit.
    */
   readonly shared?: true | undefined;
-  /** Permissions that the client needs in addition to reading, writing and deleting. */
+  /** Permissions that the client needs in addition to reading, writing and deleting. Even an empty list allows any bucket. */
   readonly needs?: readonly ExtraVerb[] | undefined;
   readonly steps: readonly Step[];
 }
@@ -223,6 +223,7 @@ const reply: z.ZodType<ScriptedReply> = z.union([
           reason: z.string(),
           outcome: z.enum(['NOT_APPLIED', 'UNKNOWN']).optional(),
           safeToRetry: z.boolean().optional(),
+          remedy: z.string().optional(),
           retryAfterMs: z.number().int().positive().optional(),
         })
         .optional(),
@@ -332,6 +333,7 @@ const order: readonly string[] = [
   'caches',
   'connecting',
   'traps',
+  'contention',
   'pipelining',
   'cancellation',
   'direct routing',

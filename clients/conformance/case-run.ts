@@ -35,7 +35,7 @@ export async function runCase(
   for (const [index, step] of testCase.steps.entries())
     await run.step(step, `step ${index + 1}, ${nameOf(step)}`);
   const problems = await run.end();
-  if (testCase.needs !== undefined) await bed.permit([]);
+  if (testCase.needs !== undefined) await bed.permit();
   return problems.map((problem) => ({ problem, ms: performance.now() - startedMs }));
 }
 

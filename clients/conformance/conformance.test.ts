@@ -1,7 +1,8 @@
-/** Runs each client's cases over TLS and with access control. The basic cases and those that clients share run in plaintext. */
+/** Runs each client's cases over TLS, as a tenant with the least permissions and a quota. The basic cases also run in plaintext. */
 
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import type { Case } from './case-file.ts';
+import { languages } from './languages.ts';
 import { runGenericTools } from './strangers.ts';
 import { allCases as all, isRequired, otherLanguages as others, play } from './suite-test.ts';
 import { TestBed } from './test-bed.ts';
@@ -34,8 +35,7 @@ describe('in plaintext', () => {
   test('typescript, the basics', { tags: 'gate' }, ({ skip }) =>
     play(bed, ['typescript'], basics.map(throughOneNode), skip),
   );
-  test.for(others)('%s, the basics', slow, (language, { skip }) => play(bed, [language], basics, skip));
-  test('the cases that the clients share', slow, ({ skip }) => play(bed, others, shared, skip));
+  test('the basics with the other clients', slow, ({ skip }) => play(bed, others, basics, skip));
 
   test('generic gRPC tools can call a node through reflection', { tags: 'slow' }, async () => {
     const results = await runGenericTools(bed);
@@ -55,6 +55,6 @@ describe('over TLS', () => {
   test('typescript, the basics', { tags: 'gate' }, ({ skip }) =>
     play(bed, ['typescript'], basics.map(throughOneNode), skip),
   );
-  test.for(others)('%s', slow, (language, { skip }) => play(bed, [language], separate, skip));
-  test('typescript', slow, ({ skip }) => play(bed, ['typescript'], all, skip));
+  test.for(languages)('%s', slow, (language, { skip }) => play(bed, [language], separate, skip));
+  test('the cases that the clients share', slow, ({ skip }) => play(bed, languages, shared, skip));
 });

@@ -15,6 +15,7 @@ import {
   KeyValueServiceDefinition,
   type PipelineRequest,
   type PutRequest,
+  type ScanRequest,
   type TransactRequest,
 } from '../../src/gen/kindred/v1/kv.ts';
 import { LongRunning_State, OperationServiceDefinition } from '../../src/gen/kindred/v1/operation.ts';
@@ -56,6 +57,7 @@ export type ScriptedReply =
               readonly reason: string;
               readonly outcome?: 'NOT_APPLIED' | 'UNKNOWN' | undefined;
               readonly safeToRetry?: boolean | undefined;
+              readonly remedy?: string | undefined;
               readonly retryAfterMs?: number | undefined;
             }
           | undefined;
@@ -157,7 +159,10 @@ export class ScriptedNode {
       operation: { state: LongRunning_State.STATE_DONE, counters: { keys_deleted: 2, keys_skipped: 1 } },
     })),
     watch: this.#stream(frozenWatch),
-    scan: this.#stream(frozenScan),
+    scan: this.#stream((request: ScanRequest, call) => {
+      this.#nextReply(call);
+      return frozenScan(request, call);
+    }),
     pipeline: (requests: AsyncIterable<PipelineRequest>, call: CallContext) =>
       this.#features.leads
         ? this.#transactions(requests, call)
@@ -205,15 +210,18 @@ export class ScriptedNode {
   ): (request: Request, call: CallContext) => object {
     return (request, call) => {
       this.#record(method, request, call);
-      const reply = this.#replies.shift() ?? { succeed: true };
-      if ('succeed' in reply) {
-        const { paddingBytes, isLinearizable, hasSiblings } = reply;
-        const changes = { ...(isLinearizable && linearizable), ...(hasSiblings && withSiblings) };
-        return { ...respond(request), ...changes, paddingBytes };
-      }
-      const { code, detail } = reply.fail;
-      return reject(call, codeOf(code), 'scripted failure', detail && detailOf(detail));
+      const { paddingBytes, isLinearizable, hasSiblings } = this.#nextReply(call);
+      const changes = { ...(isLinearizable && linearizable), ...(hasSiblings && withSiblings) };
+      return { ...respond(request), ...changes, paddingBytes };
     };
+  }
+
+  /** Rejects the call if the next reply is a failure. */
+  #nextReply(call: CallContext): Extract<ScriptedReply, { succeed: true }> {
+    const reply: ScriptedReply = this.#replies.shift() ?? { succeed: true };
+    if ('succeed' in reply) return reply;
+    const { code, detail } = reply.fail;
+    return reject(call, codeOf(code), 'scripted failure', detail && detailOf(detail));
   }
 
   #stream<Input>(serve: (input: Input, call: CallContext) => AsyncIterable<object>): typeof serve {
@@ -268,6 +276,7 @@ function detailOf(
   return ErrorDetail.fromPartial({
     reason,
     writeOutcome: WriteOutcome[`WRITE_OUTCOME_${outcome}`],
+    remedy: detail.remedy,
     safeToRetry: detail.safeToRetry ?? true,
     retryAfter: detail.retryAfterMs === undefined ? undefined : durationOfMs(detail.retryAfterMs),
   });

@@ -30,13 +30,29 @@ const extraVerbs: Readonly<Record<ExtraVerb, Verb>> = {
   administer: Verb.VERB_ADMINISTER,
 };
 
-/** Enables access control. Clients under test may read, write, delete and use the `extra` verbs. The test bed is an admin. */
-async function enforcePermissions(channel: Channel, extra: readonly ExtraVerb[] = []): Promise<void> {
-  const verbs = [Verb.VERB_READ, Verb.VERB_WRITE, Verb.VERB_DELETE, ...extra.map((name) => extraVerbs[name])];
-  const grants = [{ verbs, bucket: '*', keyPrefix: new Uint8Array(0) }];
+/** Only the largest bursts in the cases reach this quota. */
+const tenantQuota = { operationsPerSecond: 6000, bytesPerSecond: 300_000_000 };
+const meteredQuota = { bucket: 'metered', quota: { operationsPerSecond: 60 } };
+
+/**
+ * Enables access control. The clients under test are a tenant with a quota, who may only read, write and delete in the test bed's
+ * buckets. With `extra`, they may use those verbs too, and any bucket. The test bed is an admin.
+ */
+async function enforcePermissions(channel: Channel, extra?: readonly ExtraVerb[]): Promise<void> {
+  const verbs = [
+    Verb.VERB_READ,
+    Verb.VERB_WRITE,
+    Verb.VERB_DELETE,
+    ...(extra ?? []).map((name) => extraVerbs[name]),
+  ];
+  const grants = (extra === undefined ? tenantBuckets : ['*']).map((bucket) => ({
+    verbs,
+    bucket,
+    keyPrefix: new Uint8Array(0),
+  }));
   const identity = (name: string, role: string): NonNullable<AccessChange['change']> => ({
     $case: 'identity',
-    value: { name, roles: [role], certificates: [], quota: undefined },
+    value: { name, roles: [role], certificates: [], quota: name === clientName ? tenantQuota : undefined },
   });
   const changes: readonly NonNullable<AccessChange['change']>[] = [
     { $case: 'role', value: { name: 'client', grants } },
@@ -60,7 +76,10 @@ const buckets = [
   { name: 'one', read_level: 'one', write_level: 'one' },
   { name: 'single', replication: 1 },
   { name: 'exact', conflict_policy: 'linearizable' },
+  { name: 'metered' },
 ];
+/** The cases also use three buckets that don't exist. */
+const tenantBuckets = ['default', 'no-such-bucket', 'nobody', 'nowhere', ...buckets.map(({ name }) => name)];
 
 /** Background repair is off, so cases can rely on a replica staying stale until a read repairs it. Nodes reconnect quickly. */
 const settings = [
@@ -153,6 +172,9 @@ export class TestBed {
     try {
       await cluster.ready();
       await allNodesVote(cluster);
+      await createClient(AccessServiceDefinition, first.channel).changeAccess({
+        changes: [{ change: { $case: 'bucketQuota', value: meteredQuota } }],
+      });
       if (isSecure) await enforcePermissions(first.channel);
     } catch (error) {
       const logs = bed.logs(5);
@@ -238,7 +260,7 @@ export class TestBed {
   }
 
   /** Sets the permissions that the clients have in addition to reading, writing and deleting. A plaintext cluster allows everything. */
-  async permit(extra: readonly ExtraVerb[]): Promise<void> {
+  async permit(extra?: readonly ExtraVerb[]): Promise<void> {
     if (this.environment !== plainEnvironment) await enforcePermissions(this.node('n1').channel, extra);
   }
 
