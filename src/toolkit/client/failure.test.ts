@@ -177,6 +177,8 @@ test.each<[string, Code, string, Partial<ErrorDetail>, RegExp | undefined]>([
   ['OPERATION_RUNNING', Code.FAILED_PRECONDITION, '', {}, /kindred repair --cancel$/],
   ['NODE_OVERLOADED', Code.RESOURCE_EXHAUSTED, 'or use another node', {}, /later, or use another node$/],
   ['NODE_OVERLOADED', Code.RESOURCE_EXHAUSTED, 'or allow a longer deadline', {}, /^try again later$/],
+  ['NODE_DRAINING', Code.UNAVAILABLE, '', {}, /^use another node/],
+  ['NODE_DRAINING', Code.UNAVAILABLE, 'Start n2, n3', { remedy: 'wait' }, undefined],
   ['OPERATION_UNKNOWN', Code.NOT_FOUND, '', {}, undefined],
   ['WRITER_EXPIRED', Code.FAILED_PRECONDITION, '', {}, undefined],
   ['TOO_LARGE', Code.RESOURCE_EXHAUSTED, 'the quota is used up', {}, undefined],

@@ -227,7 +227,8 @@ function adviceFor(failure: CallFailure, { flags, key }: FailedCommand): string 
     case 'STORAGE_FAILED':
       return "check that node's log; the other replicas are still serving requests";
     case 'NODE_DRAINING':
-      return 'use another node (--endpoint)';
+      // A node that is waiting for its cluster names the nodes to start.
+      return failure.detail?.remedy === 'wait' ? undefined : 'use another node (--endpoint)';
     case 'BUCKET_UNKNOWN':
       return `list the existing buckets (${clusterCommand(flags, 'buckets')}), or create the bucket: ${clusterCommand(flags, 'bucket', 'create', 'NAME')}`;
     case 'TOO_LARGE':
