@@ -143,7 +143,7 @@ export class LockHolders {
 }
 
 async function waitForTurn(node: ClientConnection, waiterId: string, timeoutMs: number): Promise<boolean> {
-  const request = Buffer.from(WaitForLockRequest.encode({ key, waiterId }).finish());
+  const request = Buffer.from(WaitForLockRequest.encode({ key, waiterId, leave: false }).finish());
   let isReady = false;
   await node.sendOnce('WaitForLock', request, { timeoutMs }, (message) => {
     isReady = WaitForLockResponse.decode(message).ready;

@@ -33,10 +33,12 @@ export class LockQueue {
   isFree = false;
   /** The places by waiter ID, oldest first. */
   readonly #places = new Map<string, Place>();
+  /** When each waiter gave up. A request that was still in flight must not give it a new place. */
+  readonly #goneMs = new Map<string, number>();
   #holder: string | undefined;
 
   get size(): number {
-    return this.#places.size;
+    return this.#places.size + this.#goneMs.size;
   }
 
   has(id: string): boolean {
@@ -45,6 +47,7 @@ export class LockQueue {
 
   /** Adds a waiter at the end, or extends its place. `node` is undefined for a put. */
   heard(id: string, node: string | undefined, nowMs: number): void {
+    if (this.#goneMs.has(id)) return;
     const place = this.#places.get(id);
     // A keepalive can arrive after the put that acquired the lock.
     if (place === undefined && node !== undefined && id === this.#holder) return;
@@ -57,6 +60,11 @@ export class LockQueue {
     const place = this.#places.get(id);
     if (place === undefined || (place.node ?? node) !== node) return;
     this.#places.set(id, { ...place, node: undefined, untilMs: nowMs, owesResponse: false });
+  }
+
+  gaveUp(id: string, nowMs: number): void {
+    this.#places.delete(id);
+    this.#goneMs.set(id, nowMs);
   }
 
   acquired(id: string): void {
@@ -99,6 +107,7 @@ export class LockQueue {
 
   /** Forgets the waiters that have not reconnected. */
   prune(nowMs: number): void {
+    for (const [id, goneMs] of this.#goneMs) if (goneMs + silentMsMax <= nowMs) this.#goneMs.delete(id);
     for (const [id, { untilMs }] of this.#places) if (untilMs + reconnectMs <= nowMs) this.#places.delete(id);
   }
 }

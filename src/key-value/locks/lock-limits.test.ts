@@ -12,7 +12,7 @@ test('a full leader rejects further waiters, until the silent ones are forgotten
   const keyOperations = { execute: () => new Promise<never>(() => {}) };
   const queues = new LockQueues(partial<LockQueuesDependencies>({ env, keyOperations, ledKey: () => key }));
   const rejected = (waiting: string[]) =>
-    queues.update('n1', { key: key.recordKey, waiting, left: [] }).rejected;
+    queues.update('n1', { key: key.recordKey, waiting, left: [], gone: [] }).rejected;
   expect(rejected(Array.from({ length: 30_000 }, (_, at) => String(at)))).toEqual(['29999']);
   expect(rejected(['0', 'new'])).toEqual(['new']);
   env.advance(14_000);

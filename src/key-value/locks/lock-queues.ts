@@ -102,11 +102,12 @@ export class LockQueues implements BackgroundService {
   }
 
   /** Records which waiters have streams on `node`. */
-  update(node: string, { key, waiting, left }: LockWaiters): LockWaitersQueued {
+  update(node: string, { key, waiting, left, gone }: LockWaiters): LockWaitersQueued {
     const lock = this.#open(key, 0);
     if (lock === undefined) return { leads: false, next: '', rejected: [] };
     const { queue } = lock;
     for (const id of left) queue.left(id, node, this.#nowMs);
+    for (const id of gone) if (this.#hasRoom(queue, id)) queue.gaveUp(id, this.#nowMs);
     const rejected = waiting.filter((id) => !this.#place(lock, id, node));
     this.#advance(lock);
     return { leads: true, next: queue.isFree ? (queue.next(this.#nowMs) ?? '') : '', rejected };
@@ -148,9 +149,13 @@ export class LockQueues implements BackgroundService {
     return lock;
   }
 
+  #hasRoom(queue: LockQueue, id: string): boolean {
+    return queue.has(id) || this.#entries++ < entriesMax;
+  }
+
   /** Returns false if there is no room for the waiter. */
   #place({ queue }: LedLock, id: string, node: string | undefined): boolean {
-    if (!queue.has(id) && this.#entries++ >= entriesMax) return false;
+    if (!this.#hasRoom(queue, id)) return false;
     queue.heard(id, node, this.#nowMs);
     return true;
   }

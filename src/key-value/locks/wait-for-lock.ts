@@ -7,10 +7,10 @@ import { checkWaiterId, keepaliveMs } from './lock-leader.ts';
 import type { WaitingStreams } from './waiting-streams.ts';
 
 export async function waitForLock(
-  { key, waiterId }: WaitForLockRequest,
+  { key, waiterId, leave }: WaitForLockRequest,
   call: StreamingCall<WaitForLockResponse>,
   node: OperationDependencies,
-  streams: Pick<WaitingStreams, 'wait'> | undefined,
+  streams: Pick<WaitingStreams, 'wait' | 'leave'> | undefined,
 ): Promise<void> {
   try {
     const named = namedKey(key, node.buckets, node.limits);
@@ -18,7 +18,7 @@ export async function waitForLock(
       throw invalid('key.bucket', 'must be a bucket with conflict_policy linearizable');
     if (waiterId === '') throw invalid('waiter_id', 'is required; use the ID that you sent with the put');
     checkWaiterId(waiterId);
-    await streams?.wait(named, waiterId, call);
+    await (leave ? streams?.leave(named, waiterId) : streams?.wait(named, waiterId, call));
   } catch (error) {
     throw await confirmedError(error, node, node.env.clock.monotonicMs() + keepaliveMs);
   }

@@ -27,12 +27,15 @@ export interface WaitingStreamsDependencies extends Pick<NodeContext, 'env' | 'r
 
 type Call = Pick<StreamingCall<WaitForLockResponse>, 'send' | 'onCancel'>;
 
-interface AwaitedLock {
+interface LockRoute {
   readonly recordKey: Uint8Array;
+  leader: string | undefined;
+}
+
+interface AwaitedLock extends LockRoute {
   /** Ends each waiter's wait, by waiter ID, oldest first. */
   readonly waiters: Map<string, () => void>;
   readonly keepalive: Timer;
-  leader: string | undefined;
   search: Promise<void> | undefined;
 }
 
@@ -54,21 +57,19 @@ export class WaitingStreams {
 
   /** Resolves when the waiter should send its put, or when the call is canceled. Throws OperationError if the node is full. */
   wait(key: NamedKey, id: string, call: Call): Promise<void> {
-    if (this.#streams >= this.#streamsMax) {
-      const problem = `this node has reached its limit of ${grouped(this.#streamsMax)} lock waiters; use another node, or raise memory.budget_bytes`;
-      throw new OperationError({ kind: 'overloaded', retryAfterMs: 1_000, problem });
-    }
+    this.#checkRoom();
     // A waiter that reconnects replaces its earlier stream.
     this.wake(key.recordKey, id);
     const lock = this.#open(key);
     const { promise, resolve } = Promise.withResolvers<void>();
     let isUnread = false;
-    const heartbeat = this.#deps.env.timers.every(heartbeatMs, async () => {
+    const beat = async (): Promise<void> => {
       if (isUnread) return;
       isUnread = true;
       await call.send({ ready: false });
       isUnread = false;
-    });
+    };
+    const heartbeat = this.#deps.env.timers.every(heartbeatMs, () => void beat());
     const end = (): void => {
       if (lock.waiters.get(id) !== end) return;
       lock.waiters.delete(id);
@@ -84,7 +85,7 @@ export class WaitingStreams {
     call.onCancel(() => {
       if (lock.waiters.get(id) !== end) return;
       end();
-      void this.#send(lock, [], [id]);
+      void this.#send(lock, { left: [id] });
     });
     this.#announce(lock, [id]).catch(this.#deps.reportIncident);
     return promise;
@@ -92,6 +93,27 @@ export class WaitingStreams {
 
   wake(recordKey: Uint8Array, id: string): void {
     this.#locks.get(nameOf(recordKey))?.waiters.get(id)?.();
+  }
+
+  /** Tells the leader that a waiter has given up. If that fails, its place times out. Throws OperationError if the node is full. */
+  async leave(key: NamedKey, id: string): Promise<void> {
+    this.#checkRoom();
+    const route: LockRoute = { recordKey: key.recordKey, leader: this.#deps.likelyLeader(key) };
+    this.#streams++;
+    try {
+      if ((await this.#send(route, { gone: [id] })) !== undefined) return;
+      await this.#findLeader(route);
+      await this.#send(route, { gone: [id] });
+    } finally {
+      this.#streams--;
+    }
+  }
+
+  #checkRoom(): void {
+    if (this.#streams >= this.#streamsMax) {
+      const problem = `this node has reached its limit of ${grouped(this.#streamsMax)} lock waiters; use another node, or raise memory.budget_bytes`;
+      throw new OperationError({ kind: 'overloaded', retryAfterMs: 1_000, problem });
+    }
   }
 
   #open(key: NamedKey): AwaitedLock {
@@ -112,17 +134,13 @@ export class WaitingStreams {
 
   async #announce(lock: AwaitedLock, ids: string[]): Promise<void> {
     const { timers, random } = this.#deps.env;
-    let reply = await this.#send(lock, ids, []);
+    let reply = await this.#send(lock, { waiting: ids });
     if (reply === undefined && lock.waiters.size > 0) {
       lock.search ??= this.#findLeader(lock).finally(() => {
         lock.search = undefined;
       });
       await lock.search;
-      reply = await this.#send(
-        lock,
-        ids.filter((id) => lock.waiters.has(id)),
-        [],
-      );
+      reply = await this.#send(lock, { waiting: ids.filter((id) => lock.waiters.has(id)) });
     }
     if (reply !== undefined) lock.waiters.get(reply.next)?.();
     for (const id of reply?.rejected ?? ids) {
@@ -132,17 +150,18 @@ export class WaitingStreams {
   }
 
   async #send(
-    { recordKey, leader }: AwaitedLock,
-    waiting: string[],
-    left: string[],
+    { recordKey, leader }: LockRoute,
+    { waiting = [], left = [], gone = [] }: Partial<LockWaiters>,
   ): Promise<LockWaitersQueued | undefined> {
     const reply =
-      leader === undefined ? undefined : await this.#deps.send(leader, { key: recordKey, waiting, left });
+      leader === undefined
+        ? undefined
+        : await this.#deps.send(leader, { key: recordKey, waiting, left, gone });
     return reply?.leads === true ? reply : undefined;
   }
 
   /** Reads the key, which also elects a leader if there is none. */
-  async #findLeader(lock: AwaitedLock): Promise<void> {
+  async #findLeader(lock: LockRoute): Promise<void> {
     const { env, keyOf, keyOperations } = this.#deps;
     const key = keyOf(lock.recordKey);
     lock.leader = undefined;

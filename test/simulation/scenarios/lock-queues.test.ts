@@ -106,6 +106,21 @@ test('a waiter gets heartbeats, and delays no other waiter once it has canceled'
   expect(await drainMs(turns)).toBeLessThan(200);
 });
 
+test('a waiter that gives up on its turn delays no other waiter, even if its put arrives late', async () => {
+  await start();
+  const called = collect(wait(others[0], 'gone'));
+  await cluster.advance(10);
+  const next = collect(wait(leader, 'a'));
+  await release();
+  await called;
+  const startMs = cluster.nowMs;
+  await collect(cluster.node(others[1]).keyValue.waitForLock({ key, waiterId: 'gone', leave: true }));
+  await next;
+  expect(await tryLock(leader, 'gone')).toBe(false);
+  await Promise.all(await line(['a', 'b']));
+  expect(cluster.nowMs - startMs).toBeLessThan(200);
+});
+
 test('hundreds of frozen waiters time out together, and the others keep their order', async () => {
   await start();
   const turns: Promise<unknown>[] = [];

@@ -240,6 +240,11 @@ export interface WaitForLockRequest {
     | undefined;
   /** The `PutRequest.waiter_id` of the put that was not applied. Required. */
   waiterId: string;
+  /**
+   * If true, the waiter leaves the queue, and the call ends without waiting. Send this when you give up, and don't
+   * reuse the ID. If you only cancel your call just as your turn comes, the next waiter is delayed by 2 seconds.
+   */
+  leave: boolean;
 }
 
 /** The end of a wait, or a heartbeat. */
@@ -1684,7 +1689,7 @@ export const PutRequest: MessageFns<PutRequest> = {
 };
 
 function createBaseWaitForLockRequest(): WaitForLockRequest {
-  return { key: undefined, waiterId: "" };
+  return { key: undefined, waiterId: "", leave: false };
 }
 
 export const WaitForLockRequest: MessageFns<WaitForLockRequest> = {
@@ -1694,6 +1699,9 @@ export const WaitForLockRequest: MessageFns<WaitForLockRequest> = {
     }
     if (message.waiterId !== "") {
       writer.uint32(18).string(message.waiterId);
+    }
+    if (message.leave !== false) {
+      writer.uint32(24).bool(message.leave);
     }
     return writer;
   },
@@ -1727,6 +1735,14 @@ export const WaitForLockRequest: MessageFns<WaitForLockRequest> = {
             message.waiterId = reader.string();
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.leave = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1747,6 +1763,7 @@ export const WaitForLockRequest: MessageFns<WaitForLockRequest> = {
         : isSet(object.waiter_id)
         ? globalThis.String(object.waiter_id)
         : "",
+      leave: isSet(object.leave) ? globalThis.Boolean(object.leave) : false,
     };
   },
 
@@ -1758,6 +1775,9 @@ export const WaitForLockRequest: MessageFns<WaitForLockRequest> = {
     if (message.waiterId !== "") {
       obj.waiterId = message.waiterId;
     }
+    if (message.leave !== false) {
+      obj.leave = message.leave;
+    }
     return obj;
   },
 
@@ -1768,6 +1788,7 @@ export const WaitForLockRequest: MessageFns<WaitForLockRequest> = {
     const message = createBaseWaitForLockRequest();
     message.key = (object.key !== undefined && object.key !== null) ? Key.fromPartial(object.key) : undefined;
     message.waiterId = object.waiterId ?? "";
+    message.leave = object.leave ?? false;
     return message;
   },
 };
@@ -6313,7 +6334,7 @@ export const KeyValueServiceDefinition = {
     },
     /**
      * Waits until a put with `PutRequest.waiter_id` is worth repeating. The call doesn't acquire the lock, and doesn't
-     * count toward a quota. Cancel it to leave the queue. If it fails, repeat the put within a second to keep your place.
+     * count toward a quota. If it fails, repeat the put within a second to keep your place.
      * Releases before 0.7.0 don't have this method.
      */
     waitForLock: {
@@ -6400,7 +6421,7 @@ export interface KeyValueServiceImplementation<CallContextExt = {}> {
   ): Promise<DeepPartial<TransactGetResponse>>;
   /**
    * Waits until a put with `PutRequest.waiter_id` is worth repeating. The call doesn't acquire the lock, and doesn't
-   * count toward a quota. Cancel it to leave the queue. If it fails, repeat the put within a second to keep your place.
+   * count toward a quota. If it fails, repeat the put within a second to keep your place.
    * Releases before 0.7.0 don't have this method.
    */
   waitForLock(
@@ -6479,7 +6500,7 @@ export interface KeyValueServiceClient<CallOptionsExt = {}> {
   ): Promise<TransactGetResponse>;
   /**
    * Waits until a put with `PutRequest.waiter_id` is worth repeating. The call doesn't acquire the lock, and doesn't
-   * count toward a quota. Cancel it to leave the queue. If it fails, repeat the put within a second to keep your place.
+   * count toward a quota. If it fails, repeat the put within a second to keep your place.
    * Releases before 0.7.0 don't have this method.
    */
   waitForLock(

@@ -606,7 +606,10 @@ type WaitForLockRequest struct {
 	// The key of the lock, in a linearizable bucket. Required. You need the permission to write it.
 	Key *Key `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	// The `PutRequest.waiter_id` of the put that was not applied. Required.
-	WaiterId      string `protobuf:"bytes,2,opt,name=waiter_id,json=waiterId,proto3" json:"waiter_id,omitempty"`
+	WaiterId string `protobuf:"bytes,2,opt,name=waiter_id,json=waiterId,proto3" json:"waiter_id,omitempty"`
+	// If true, the waiter leaves the queue, and the call ends without waiting. Send this when you give up, and don't
+	// reuse the ID. If you only cancel your call just as your turn comes, the next waiter is delayed by 2 seconds.
+	Leave         bool `protobuf:"varint,3,opt,name=leave,proto3" json:"leave,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -653,6 +656,13 @@ func (x *WaitForLockRequest) GetWaiterId() string {
 		return x.WaiterId
 	}
 	return ""
+}
+
+func (x *WaitForLockRequest) GetLeave() bool {
+	if x != nil {
+		return x.Leave
+	}
+	return false
 }
 
 // The end of a wait, or a heartbeat.
@@ -3747,10 +3757,11 @@ const file_kindred_v1_kv_proto_rawDesc = "" +
 	"\x0f_return_currentB\x0e\n" +
 	"\f_keeps_laterB\f\n" +
 	"\n" +
-	"_waiter_id\"T\n" +
+	"_waiter_id\"j\n" +
 	"\x12WaitForLockRequest\x12!\n" +
 	"\x03key\x18\x01 \x01(\v2\x0f.kindred.v1.KeyR\x03key\x12\x1b\n" +
-	"\twaiter_id\x18\x02 \x01(\tR\bwaiterId\"+\n" +
+	"\twaiter_id\x18\x02 \x01(\tR\bwaiterId\x12\x14\n" +
+	"\x05leave\x18\x03 \x01(\bR\x05leave\"+\n" +
 	"\x13WaitForLockResponse\x12\x14\n" +
 	"\x05ready\x18\x01 \x01(\bR\x05ready\"}\n" +
 	"\tCondition\x12\x18\n" +

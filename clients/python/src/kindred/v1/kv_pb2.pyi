@@ -286,8 +286,13 @@ class WaitForLockRequest(_message.Message):
 
     KEY_FIELD_NUMBER: _builtins.int
     WAITER_ID_FIELD_NUMBER: _builtins.int
+    LEAVE_FIELD_NUMBER: _builtins.int
     waiter_id: _builtins.str
     """The `PutRequest.waiter_id` of the put that was not applied. Required."""
+    leave: _builtins.bool
+    """If true, the waiter leaves the queue, and the call ends without waiting. Send this when you give up, and don't
+    reuse the ID. If you only cancel your call just as your turn comes, the next waiter is delayed by 2 seconds.
+    """
     @_builtins.property
     def key(self) -> _types_pb2.Key:
         """The key of the lock, in a linearizable bucket. Required. You need the permission to write it."""
@@ -297,10 +302,11 @@ class WaitForLockRequest(_message.Message):
         *,
         key: _types_pb2.Key | None = ...,
         waiter_id: _builtins.str = ...,
+        leave: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["key", b"key"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "waiter_id", b"waiter_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "leave", b"leave", "waiter_id", b"waiter_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1911,6 +1911,10 @@ pub struct WaitForLockRequest {
     /// The `PutRequest.waiter_id` of the put that was not applied. Required.
     #[prost(string, tag="2")]
     pub waiter_id: ::prost::alloc::string::String,
+    /// If true, the waiter leaves the queue, and the call ends without waiting. Send this when you give up, and don't
+    /// reuse the ID. If you only cancel your call just as your turn comes, the next waiter is delayed by 2 seconds.
+    #[prost(bool, tag="3")]
+    pub leave: bool,
 }
 /// The end of a wait, or a heartbeat.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
