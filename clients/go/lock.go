@@ -92,13 +92,16 @@ func (c *Client) Lock(ctx context.Context, bucket, name string, opts ...LockOpti
 		host, _ := os.Hostname()
 		o.holder = fmt.Sprint(host, " ", os.Getpid())
 	}
-	a := acquisition{client: c, key: op.key, options: o, waiterID: rand.Text()}
+	a := acquisition{client: c, key: op.key, options: o}
+	if o.wait != 0 {
+		a.waiterID = rand.Text()
+	}
 	lock, err := a.wait(ctx, op)
 	if err != nil {
 		cleaning, done := context.WithTimeout(c.ctx, lockCleanupWait)
 		go func() {
 			defer done()
-			a.abandon(context.WithoutCancel(ctx))
+			a.abandon(context.WithoutCancel(ctx), op)
 		}()
 		<-cleaning.Done()
 	}
@@ -107,8 +110,8 @@ func (c *Client) Lock(ctx context.Context, bucket, name string, opts ...LockOpti
 
 // abandon releases the lock if the failed acquisition may have taken it. If that fails too, the lock expires after its
 // TTL, and the caller already has an error.
-func (a *acquisition) abandon(ctx context.Context) {
-	a.waiterID = ""
+func (a *acquisition) abandon(ctx context.Context, op operation) {
+	a.leave(ctx, op)
 	if a.unresolved != nil {
 		if taken, err := a.put(ctx); err == nil && taken.Applied {
 			a.unconfirmed = &Lock{client: a.client, key: a.key, causal: taken.Context}
@@ -124,7 +127,7 @@ func (a *acquisition) wait(ctx context.Context, op operation) (*Lock, error) {
 	c, o, start := a.client, a.options, time.Now()
 	for tries := 1; ; tries++ {
 		if o.wait >= 0 && time.Since(start) >= o.wait {
-			a.waiterID = ""
+			a.leave(ctx, op)
 		}
 		lock, taken, err := a.try(ctx)
 		if lock != nil {
@@ -164,7 +167,25 @@ func (a *acquisition) waitForTurn(ctx context.Context, op operation, start time.
 		timer := time.AfterFunc(a.options.wait-time.Since(start), cancel)
 		defer timer.Stop()
 	}
-	request := &kindredv1.WaitForLockRequest{Key: a.key.proto(), WaiterId: a.waiterID}
+	return a.callQueue(ctx, op, &kindredv1.WaitForLockRequest{Key: a.key.proto(), WaiterId: a.waiterID})
+}
+
+// leave gives up the place in the queue. Canceling the stream isn't enough, because a waiter has none during a put or
+// once its turn has come. If the call fails, the place times out.
+func (a *acquisition) leave(ctx context.Context, op operation) {
+	if a.waiterID == "" {
+		return
+	}
+	request := &kindredv1.WaitForLockRequest{Key: a.key.proto(), WaiterId: a.waiterID, Leave: true}
+	a.waiterID = ""
+	go func() {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lockCleanupWait)
+		defer cancel()
+		a.callQueue(ctx, op, request)
+	}()
+}
+
+func (a *acquisition) callQueue(ctx context.Context, op operation, request *kindredv1.WaitForLockRequest) bool {
 	open := func(
 		ctx context.Context, conn grpc.ClientConnInterface,
 	) (grpc.ServerStreamingClient[kindredv1.WaitForLockResponse], error) {

@@ -84,8 +84,8 @@ export class LockKey implements LeaseKey<CallFailure> {
     return this.#lastPut.report?.replayed === true ? 'replayed' : 'applied';
   }
 
-  async waitForTurn(waiterId: string, signal: AbortSignal): Promise<boolean> {
-    const requests = [{ key: this.#key, waiterId }];
+  async waitForTurn(waiterId: string, signal: AbortSignal, leave: boolean): Promise<boolean> {
+    const requests = [{ key: this.#key, waiterId, leave }];
     const messages = resumedStream(this.#client, {
       stop: signal,
       mayWait: false,

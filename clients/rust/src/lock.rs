@@ -87,6 +87,7 @@ impl Acquire {
             // If the caller is gone, this drops the unclaimed lock, which releases it.
             drop(caller.send(acquired));
             if has_failed {
+                self.leave(&mut earlier);
                 self.abandon(&holder, earlier).await;
             }
         }));
@@ -122,7 +123,9 @@ impl Acquire {
         let begun = Instant::now();
         let mut backoff = Backoff::new(Duration::from_millis(25), Duration::from_secs(1));
         let mut tries = 0;
-        let waiter_id = format!("{:x}", Bytes::from(RequestId::random()));
+        if self.wait != Some(Duration::ZERO) {
+            earlier.waiter_id = Some(format!("{:x}", Bytes::from(RequestId::random())));
+        }
         let left = || {
             self.wait
                 .map_or(Duration::MAX, |wait| wait.saturating_sub(begun.elapsed()))
@@ -130,7 +133,10 @@ impl Acquire {
         loop {
             tries += 1;
             // A last attempt takes no place in the queue.
-            let waiter_id = if left().is_zero() { "" } else { &waiter_id };
+            if left().is_zero() {
+                self.leave(earlier);
+            }
+            let waiter_id = &earlier.waiter_id.clone().unwrap_or_default();
             let failure = match self.attempt(holder, waiter_id, earlier).await {
                 Ok(Attempt::Acquired(lock)) => return Ok(lock),
                 Ok(Attempt::Held { context, by }) => {
@@ -174,14 +180,28 @@ impl Acquire {
     /// Waits in the lock's queue. Returns false if the call fails, as it does on a server without queues. The next put
     /// reports any problem that lasts.
     async fn wait_for_turn(&self, waiter_id: &str) -> bool {
+        self.call_queue(waiter_id.to_owned(), false).await
+    }
+
+    /// Gives up the place in the queue. Dropping the stream isn't enough, because a waiter has none during a put or once
+    /// its turn has come. If the call fails, the place times out.
+    fn leave(&self, earlier: &mut Earlier) {
+        if let Some(waiter_id) = earlier.waiter_id.take() {
+            let call = self.call_queue(waiter_id, true);
+            tokio::spawn(timeout(Duration::from_millis(250), call));
+        }
+    }
+
+    fn call_queue(&self, waiter_id: String, leave: bool) -> impl Future<Output = bool> + use<> {
         let request = WaitForLockRequest {
             key: Some(request::key(&self.bucket, &self.name)),
-            waiter_id: waiter_id.to_owned(),
+            waiter_id,
+            leave,
         };
         let mut turns = Items::of(self.client.clone(), request, |message| {
             if message.ready { vec![()] } else { Vec::new() }
         });
-        matches!(turns.next().await, Some(Ok(())))
+        async move { matches!(turns.next().await, Some(Ok(()))) }
     }
 
     /// Makes one attempt to acquire the lock.
@@ -297,6 +317,8 @@ impl Resumable for WaitForLockRequest {
 /// What the earlier attempts of one acquisition may have left behind.
 #[derive(Default)]
 struct Earlier {
+    /// Identifies a place in the lock's queue.
+    waiter_id: Option<String>,
     /// The error from a put whose outcome is unknown. Retrying with the same request ID reveals whether it was applied.
     unresolved: Option<Error>,
     /// A lease whose first renewal failed. A later attempt can still return this lease to the caller, so it must not be

@@ -24,8 +24,11 @@ export interface LeaseFailure extends Error {
 export interface LeaseKey<Failure extends LeaseFailure> {
   /** Writes the key if it is absent. A retry must reuse the request ID of the previous put. `waiterId` is empty in a last attempt. */
   put(isRetry: boolean, waiterId: string): Promise<'applied' | 'replayed' | 'held'>;
-  /** Waits in the lock's queue. Resolves with false if `signal` is aborted or the call fails, as it does on a server without queues. */
-  waitForTurn(waiterId: string, signal: AbortSignal): Promise<boolean>;
+  /**
+   * Waits in the lock's queue, or leaves it. Resolves with false if `signal` is aborted or the call fails, as it does on a server
+   * without queues.
+   */
+  waitForTurn(waiterId: string, signal: AbortSignal, leave: boolean): Promise<boolean>;
   /**
    * Extends the key's TTL. While the lease is being acquired, `renewal` is omitted and this method may throw. During a renewal, it
    * never throws and reports errors through its return value.
@@ -65,6 +68,8 @@ export interface NotAcquired<Failure> {
 /** The fraction of the TTL after which a lease is renewed. This leaves enough time for two renewals to fail. */
 const renewAfter = 0.3;
 const timerErrorMs = 5;
+/** How long a waiter tries to leave the queue. If that fails, its place times out. */
+const leaveMsMax = 250;
 
 /** A lease that has been acquired. It expires unless `keep` is running. */
 export class Lease {
@@ -119,14 +124,14 @@ export async function acquireLease<Failure extends LeaseFailure>(
   }: AcquireOptions<Failure>,
 ): Promise<Lease | NotAcquired<Failure>> {
   let waitUntilMs = performance.now() + waitMs;
-  const waiterId = randomUUID();
+  let waiterId = waitMs > 0 ? randomUUID() : '';
   /** True if an earlier put may have acquired the key. A retry with the same request ID reveals whether it did. */
   let isUncertain = false;
 
   async function tryOnce(): Promise<Lease | undefined> {
     const isRetry = isUncertain;
     const putSentMs = performance.now();
-    const put = await key.put(isRetry, putSentMs < waitUntilMs ? waiterId : '').catch((failure: Failure) => {
+    const put = await key.put(isRetry, waiterId).catch((failure: Failure) => {
       isUncertain = failure.reason !== 'REQUEST_FORGOTTEN' && (isRetry || key.isUncertain(failure));
       throw failure;
     });
@@ -149,24 +154,36 @@ export async function acquireLease<Failure extends LeaseFailure>(
       ended.abort();
     }, withinMs);
     try {
-      return await key.waitForTurn(waiterId, AbortSignal.any([signal, ended.signal]));
+      return await key.waitForTurn(waiterId, AbortSignal.any([signal, ended.signal]), false);
     } finally {
       clearTimeout(timer);
     }
   }
 
+  /** Canceling the stream isn't enough, because a waiter has none during a put or once its turn has come. */
+  async function leave(): Promise<void> {
+    if (waiterId !== '') await key.waitForTurn(waiterId, AbortSignal.timeout(leaveMsMax), true);
+    waiterId = '';
+  }
+
   let wasFailing = false;
   for (let tries = 1; ; tries++) {
+    if (performance.now() >= waitUntilMs) await leave();
     let failure: Failure | undefined;
     try {
       const lease = await tryOnce();
       if (lease !== undefined) return lease;
     } catch (error) {
+      // The canceled put may have acquired the lock, so its release must not wait for this call.
+      if (signal.aborted) void leave();
       if (!key.isTransient(error, tries === 1)) throw error;
       failure = error;
     }
     const leftMs = waitUntilMs - performance.now();
-    if (leftMs <= 0) return { failure, isUncertain, tries };
+    if (leftMs <= 0) {
+      await leave();
+      return { failure, isUncertain, tries };
+    }
     if (failure !== undefined && !wasFailing) onFailing?.(failure);
     if (failure === undefined && tries === 1) onHeld?.();
     wasFailing = failure !== undefined;

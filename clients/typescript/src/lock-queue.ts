@@ -10,7 +10,7 @@ import { resumedStream, type StreamCalls } from './resumed-stream.ts';
 /** See `LeaseKey`. */
 export interface LockQueue {
   put(waiterId: string, holder: string, options: CompareOptions & Expiry): Promise<CompareResult>;
-  waitForTurn(waiterId: string, signal: AbortSignal): Promise<boolean>;
+  waitForTurn(waiterId: string, signal: AbortSignal, leave: boolean): Promise<boolean>;
 }
 
 export function lockQueue(calls: StreamCalls, keyCalls: KeyCalls, bucket: string, name: string): LockQueue {
@@ -25,8 +25,8 @@ export function lockQueue(calls: StreamCalls, keyCalls: KeyCalls, bucket: string
         compareResultOf(response, 'absent', progress),
       );
     },
-    async waitForTurn(waiterId, signal) {
-      const request = { key: wireKey(bucket, name), waiterId };
+    async waitForTurn(waiterId, signal, leave) {
+      const request = { key: wireKey(bucket, name), waiterId, leave };
       const messages = resumedStream(calls, { signal }, ({ keyValue }, call) =>
         keyValue.waitForLock(request, call),
       );

@@ -193,8 +193,8 @@ class LockKey implements LeaseKey<KindredError> {
     return this.lastPut.report.replayed ? 'replayed' : 'applied';
   }
 
-  waitForTurn(waiterId: string, signal: AbortSignal): Promise<boolean> {
-    return this.#queue.waitForTurn(waiterId, signal);
+  waitForTurn(waiterId: string, signal: AbortSignal, leave: boolean): Promise<boolean> {
+    return this.#queue.waitForTurn(waiterId, signal, leave);
   }
 
   async touch(renewal?: Pick<LockCall, 'timeoutMs' | 'signal'>): Promise<HolderWrite> {

@@ -40,7 +40,13 @@ class ScriptedClient implements LockClient {
 
   readonly waiterIds: string[] = [];
   /** By default, the server has no queues. */
-  waitForTurn: (waiterId: string, signal: AbortSignal) => Promise<boolean> = async () => false;
+  onWait: (waiterId: string, signal: AbortSignal) => Promise<boolean> = async () => false;
+  readonly leftIds: string[] = [];
+
+  async waitForTurn(waiterId: string, signal: AbortSignal, leave: boolean): Promise<boolean> {
+    if (leave) this.leftIds.push(waiterId);
+    return leave || (await this.onWait(waiterId, signal));
+  }
 
   async put(waiterId: string): Promise<CompareResult> {
     this.waiterIds.push(waiterId);
@@ -159,7 +165,7 @@ test('a lock without renewal ends exactly one TTL after it was acquired', async 
 
 test('a waiter sends nothing until its turn, and counts the TTL from the put that follows', async () => {
   client.puts = [heldByBen, taken];
-  client.waitForTurn = (_, signal) => pause(5 * TTL_MS, signal).then(() => true);
+  client.onWait = (_, signal) => pause(5 * TTL_MS, signal).then(() => true);
   const acquiring = acquire({ renew: false });
   await vi.advanceTimersByTimeAsync(6 * TTL_MS - 1);
   const lock = await acquiring;
@@ -171,9 +177,22 @@ test('a waiter sends nothing until its turn, and counts the TTL from the put tha
 
 test('the last attempt of a waiter does not join the queue again', async () => {
   client.puts = [heldByBen];
-  client.waitForTurn = (_, signal) => pause(TTL_MS, signal).then(() => false);
+  client.onWait = (_, signal) => pause(TTL_MS, signal).then(() => false);
   const failure = failureOf(acquire({ waitMs: 3000 }));
   await vi.advanceTimersByTimeAsync(3010);
   expect((await failure).reason).toBe('KEY_EXISTS');
   expect(client.waiterIds.slice(1)).toEqual(['']);
+  expect(client.leftIds).toEqual([client.waiterIds[0]]);
+});
+
+test('a waiter that is canceled on its turn leaves the queue', async () => {
+  const canceled = new AbortController();
+  client.puts = [heldByBen];
+  client.onWait = async () => {
+    canceled.abort();
+    client.put = () => Promise.reject(canceled.signal.reason);
+    return true;
+  };
+  await expect(acquire({ signal: canceled.signal })).rejects.toThrow('aborted');
+  expect(client.leftIds).toEqual(client.waiterIds);
 });

@@ -97,9 +97,14 @@ class Cleanup:
     acquisition: _Acquisition | None = None
 
     def steps(self) -> Steps[None] | None:
-        """Returns the steps to run without cancellation, or None if the lock can't have been taken."""
+        """Returns the steps to run without cancellation, or None if there is nothing to undo."""
         acquisition = self.acquisition
-        return acquisition.abandon() if acquisition and (acquisition.sent_id or acquisition.holding) else None
+        if acquisition and (acquisition.sent_id or acquisition.holding or acquisition.has_place):
+            return acquisition.abandon()
+        return None
+
+
+LEAVE_MAX_S = 0.25
 
 
 class Turn(ResumedStream[bool]):
@@ -111,6 +116,7 @@ class Turn(ResumedStream[bool]):
 
     def __init__(self, operations: Operations, request: kv_pb2.WaitForLockRequest, within: float) -> None:
         super().__init__(operations, request)
+        self.leaves = request.leave
         self.within = None if within == math.inf else within
         """How many seconds the caller is willing to wait."""
 
@@ -146,10 +152,12 @@ def take(
     operations = _within(operations, seconds)
     holder = holder or f"{socket.gethostname()} {os.getpid()}"
     wait_until = math.inf if wait is None else operations.clock() + duration("wait", wait).total_seconds()
-    acquisition = cleanup.acquisition = _Acquisition(operations, bucket, name, ttl, holder)
+    waiter_id = uuid.uuid4().hex if operations.clock() < wait_until else ""
+    acquisition = _Acquisition(operations, bucket, name, ttl, holder, wait_for_turn, waiter_id)
+    cleanup.acquisition = acquisition
     for tries in itertools.count(1):
         if operations.clock() >= wait_until:
-            acquisition.waiter_id = ""
+            yield from acquisition.leave()
         is_held = False
         try:
             result = yield from acquisition.attempt()
@@ -165,11 +173,8 @@ def take(
         left = wait_until - operations.clock()
         if left <= 0:
             raise failure
-        if is_held:
-            key = _wire.key_message(bucket, _wire.key_bytes(name))
-            request = kv_pb2.WaitForLockRequest(key=key, waiter_id=acquisition.waiter_id)
-            if (yield Apply(wait_for_turn, Turn(operations, request, left))):
-                continue
+        if is_held and (yield acquisition.turn(left)):
+            continue
         delay = operations.jitter() * min(DELAY_MAX_S, FIRST_DELAY_S * 2 ** min(tries, 10))
         yield Sleep(max(0.0, min(delay, wait_until - operations.clock())))
     raise AssertionError("unreachable")
@@ -184,8 +189,10 @@ class _Acquisition:
     name: str
     ttl: timedelta
     holder: str
-    waiter_id: str = field(default_factory=lambda: uuid.uuid4().hex)
+    wait_for_turn: Callable[[Turn], Any]
+    waiter_id: str
     """Identifies the place in the lock's queue. It is empty in a last attempt."""
+    has_place: bool = False
     unresolved: KindredError | None = None
     """The error from an earlier put that may have acquired the lock.
 
@@ -197,8 +204,19 @@ class _Acquisition:
     holding: Holding | None = None
     """The lock from the last put that was applied."""
 
+    def turn(self, within: float, *, leave: bool = False) -> Apply:
+        key = _wire.key_message(self.bucket, _wire.key_bytes(self.name))
+        request = kv_pb2.WaitForLockRequest(key=key, waiter_id=self.waiter_id, leave=leave)
+        return Apply(self.wait_for_turn, Turn(self.operations, request, within))
+
+    def leave(self) -> Steps[None]:
+        """Gives up the place in the queue. If the call fails, the place times out."""
+        if self.has_place:
+            yield self.turn(LEAVE_MAX_S, leave=True)
+        self.waiter_id, self.has_place = "", False
+
     def abandon(self) -> Steps[None]:
-        self.waiter_id = ""
+        yield from self.leave()
         try:
             if self.sent_id:
                 # Resending the put reveals whether it was applied.
@@ -231,6 +249,7 @@ class _Acquisition:
                 return cast(CompareResult, done.value)
             if isinstance(step, Call) and isinstance(step.request, kv_pb2.PutRequest):
                 step.request.waiter_id = self.waiter_id
+                self.has_place = bool(self.waiter_id)
                 self.sent_id = step.request.options.request_id
             reply = yield step
 

@@ -80,7 +80,7 @@ def _wait_for_turn(connections: Connections, cancellation: Cancellation | None, 
     try:
         if turn.within is not None:
             timer.start()
-        with cancellation._covers(ended) if cancellation else nullcontext():
+        with cancellation._covers(ended) if cancellation and not turn.leaves else nullcontext():
             for _ in connections.run_stream(turn, ended):
                 pass
     except KindredError:

@@ -139,7 +139,7 @@ public final class KindredLock {
     private final CompletableFuture<HeldLock> result = new CompletableFuture<>();
     private final Value value = Value.of(holder.orElseGet(KindredLock::thisProcess));
     private final long beganNanos = System.nanoTime();
-    private final String waiterId = UUID.randomUUID().toString();
+    private String waiterId = leftNanos() > 0 ? UUID.randomUUID().toString() : "";
     private int tries;
 
     /** The latest wait in the lock's queue. */
@@ -162,7 +162,10 @@ public final class KindredLock {
       tries++;
       long sentNanos = System.nanoTime();
       // A last attempt takes no place in the queue.
-      put(context, leftNanos() > 0 ? waiterId : "")
+      if (leftNanos() == 0) {
+        leave();
+      }
+      put(context, waiterId)
           .whenComplete(
               (taken, error) -> {
                 if (error != null) {
@@ -191,6 +194,7 @@ public final class KindredLock {
      * fails too, the lock expires after its TTL.
      */
     private void giveUp(Throwable error) {
+      leave();
       CompletableFuture<HeldLock> taken =
           unresolved == null
               ? CompletableFuture.completedFuture(unconfirmed)
@@ -202,6 +206,15 @@ public final class KindredLock {
           .orTimeout(CLEANUP_WAIT_MILLIS, TimeUnit.MILLISECONDS)
           .whenCompleteAsync(
               (released, failure) -> result.completeExceptionally(error), engine::execute);
+    }
+
+    /** Gives up the place in the queue. If the call fails, the place times out. */
+    private void leave() {
+      if (!waiterId.isEmpty()) {
+        LockTurn.await(engine, context.fork(), trace, key, waiterId, true)
+            .completeOnTimeout(false, CLEANUP_WAIT_MILLIS, TimeUnit.MILLISECONDS);
+        waiterId = "";
+      }
     }
 
     private HeldLock lockOf(ConditionalResult resent) {
@@ -309,7 +322,7 @@ public final class KindredLock {
         giveUp(heldByOther(taken));
         return;
       }
-      turn = LockTurn.await(engine, context, trace, key, waiterId);
+      turn = LockTurn.await(engine, context, trace, key, waiterId, false);
       if (result.isDone()) {
         turn.complete(false);
       } else if (maxWait.isPresent()) {

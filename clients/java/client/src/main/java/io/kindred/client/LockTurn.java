@@ -29,10 +29,10 @@ final class LockTurn implements StreamObserver<WaitForLockResponse> {
 
   /**
    * Starts to wait. The result is false if the call fails, as it does on a server without queues.
-   * The next put reports any problem that lasts. Complete the future to leave the queue.
+   * The next put reports any problem that lasts. Complete the future to cancel the call.
    */
   static CompletableFuture<Boolean> await(
-      Engine engine, Context caller, Trace trace, Key key, String waiterId) {
+      Engine engine, Context caller, Trace trace, Key key, String waiterId, boolean leave) {
     Endpoint endpoint;
     StreamConnections.Lease lease;
     try {
@@ -57,7 +57,11 @@ final class LockTurn implements StreamObserver<WaitForLockResponse> {
           lease.release();
         });
     WaitForLockRequest request =
-        WaitForLockRequest.newBuilder().setKey(Requests.key(key)).setWaiterId(waiterId).build();
+        WaitForLockRequest.newBuilder()
+            .setKey(Requests.key(key))
+            .setWaiterId(waiterId)
+            .setLeave(leave)
+            .build();
     var stub = KeyValueServiceGrpc.newStub(trace.addTo(lease.channel()));
     call.run(() -> stub.waitForLock(request, new LockTurn(ready, flight)));
     return ready;
