@@ -12,7 +12,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        job: [planted-bugs, fresh-seeds, client-mutations, oldest-dependencies, flaky-tests, scale, systemd]
+        job: [planted-bugs, fresh-seeds, client-mutations, oldest-dependencies, flaky-tests, scale, reproducible-builds, systemd]
     steps:
       - uses: actions/checkout@v4
         with:

@@ -17,6 +17,7 @@ export const nightlyJobs = [
   'oldest-dependencies',
   'flaky-tests',
   'scale',
+  'reproducible-builds',
   'systemd',
 ] as const;
 export type Job = (typeof releaseJobs | typeof nightlyJobs)[number];

@@ -80,7 +80,6 @@ function testSteps(group: TestGroup): Step[] {
 
 export const releaseSteps: readonly Step[] = [
   ...staticChecks.map((step): Step => ({ ...step, job: 'checks', phase: 'compute', gate: 'always' })),
-  { name: 'release-packages', job: 'checks', phase: 'alone', command: npm('release', '--check') },
   {
     name: 'quick-tests',
     job: 'checks',
@@ -132,13 +131,13 @@ export const releaseSteps: readonly Step[] = [
     needs: packages,
     gate: 'always',
   },
-  ...['faults', 'transfers'].map(
-    (suite): Step => ({
-      name: `network-${suite}`,
+  ...Object.entries({ faults: ['faults'], transfers: ['archive', 'transfers'] }).map(
+    ([name, suites]): Step => ({
+      name: `network-${name}`,
       job: 'hosts',
       phase: 'clusters',
-      command: onHosts(suite),
-      needs: ['system-packages', ...otherClients],
+      command: onHosts(...suites),
+      needs: ['system-packages', 'guest', ...otherClients],
     }),
   ),
   ...testGroups.flatMap(testSteps),
@@ -225,6 +224,12 @@ export function nightlySteps(seed: number): Step[] {
         needs: [client],
       }),
     ),
+    {
+      name: 'release-packages',
+      job: 'reproducible-builds',
+      phase: 'alone',
+      command: npm('release', '--check'),
+    },
     {
       name: 'guest',
       job: 'systemd',

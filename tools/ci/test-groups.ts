@@ -84,6 +84,7 @@ export const testGroups: readonly TestGroup[] = [
       'reference/protocols.md',
     ].map((path) => `docs/${path}`),
   },
+  { name: 'web-sessions', job: 'clients', paths: integration('web-sessions-page'), needs: ['java'] },
   {
     name: 'procedures',
     job: 'operations',
@@ -103,7 +104,12 @@ export const testGroups: readonly TestGroup[] = [
     gate: ['docs/operating/', ...transport],
   },
   { name: 'console', job: 'operations', paths: ['test/console/'], gate: ['console/', lockFile] },
-  { name: 'deploy', job: 'operations', paths: ['test/deploy/'], gate: ['deploy/'] },
+  {
+    name: 'deploy',
+    job: 'operations',
+    paths: ['test/deploy/'],
+    gate: ['deploy/', 'tools/packaging/', 'tools/prepare-package.ts'],
+  },
   ...clients.map(
     (client): TestGroup => ({
       name: `conformance-${client}`,
@@ -119,8 +125,8 @@ export const testGroups: readonly TestGroup[] = [
     job: 'clients',
     paths: conformance,
     pattern: String.raw`^(?!.*\b(${clients.join('|')})\b)`,
-    needs: [...otherClients, 'ghz'],
-    gate: [...otherClients.flatMap(inputsOf), ...transport],
+    needs: [...clients, 'ghz'],
+    gate: [...clients.flatMap(inputsOf), ...transport],
   },
   {
     name: 'json-contract',
@@ -194,7 +200,6 @@ export const testGroups: readonly TestGroup[] = [
     gate: ['src/dev/', 'src/server/', 'src/supervisor/'],
   },
   { name: 'django', job: 'clients', paths: integration('django'), needs: ['python'] },
-  { name: 'web-sessions', job: 'clients', paths: integration('web-sessions-page'), needs: ['java'] },
   {
     name: 'released-clients',
     job: 'clients',
