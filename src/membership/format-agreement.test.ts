@@ -11,6 +11,7 @@ let storing: Map<number, () => void>;
 let identity: {
   format: number;
   writtenFormat: number;
+  openedAtMark: number;
   layoutWitnesses: NodeId[];
   founding: Founding;
   raiseFormat(format: number): Promise<void>;
@@ -32,6 +33,7 @@ beforeEach(() => {
   identity = {
     format: 1,
     writtenFormat: 0,
+    openedAtMark: 1,
     layoutWitnesses: [nodeId('n2')],
     founding: 'upgraded',
     async raiseFormat(format) {

@@ -209,7 +209,6 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     name: 'keepalive-moves-waiter-back',
     bug: "A lock's waiter goes to the end of the queue whenever its node confirms that it is still waiting.",
     repeats: 'Release 0.6.0, whose locks had no order',
-    profile: 'locks',
     patches: [
       {
         file: 'src/key-value/core/lock-queue.ts',

@@ -167,6 +167,10 @@ function verbOf(call: ReplicaCall['call']): string {
       return `barrier step ${call.value.step}`;
     case 'readHealth':
       return 'read health';
+    case 'lockWaiters':
+      return `lock waiters: ${call.value.waiting.length} waiting, ${call.value.left.length} left`;
+    case 'wakeWaiter':
+      return `wake waiter ${call.value.id}`;
     case 'adminCall':
       return `call ${call.value.method}`;
     case 'askWitness':
@@ -247,6 +251,10 @@ function resultOf(reply: ReplicaReply['reply']): string {
       return `${reply.value.granted ? 'granted' : 'not granted'}, promised ${reply.value.promised}`;
     case 'barrierProgress':
       return reply.value.done ? 'barrier step done' : `barrier waits: ${reply.value.waitsFor}`;
+    case 'lockWaitersQueued':
+      return reply.value.leads ? 'waiters queued' : 'no lock queue';
+    case 'waiterWoken':
+      return 'waiter woken';
     case 'adminResult':
       return 'admin result';
     case 'memberHealth':
