@@ -276,7 +276,7 @@ func (b *Bucket[T]) List(ctx context.Context, prefix string) iter.Seq2[KeyValue[
 //
 // The deletion runs on a node and isn't atomic. A key that is written during the call may survive. If some keys can't
 // be deleted, DeletePrefix returns the count so far and an error. Only ctx limits the total time, and canceling ctx
-// stops the deletion. A node runs one range deletion at a time, so concurrent calls may wait for each other.
+// stops the deletion. A node limits its range deletions, so concurrent calls may wait for each other.
 func (b *Bucket[T]) DeletePrefix(ctx context.Context, prefix string) (deleted uint64, err error) {
 	result, err := b.client.deletePrefix(ctx, b.name, prefix, b.local)
 	return result.Deleted, err

@@ -89,7 +89,7 @@ func (c *Client) deleteRange(ctx context.Context, op operation, request *kindred
 	return counts(), nil
 }
 
-// startDeletion starts a range deletion and returns the endpoint that runs it. A node runs one deletion at a time, so
+// startDeletion starts a range deletion and returns the endpoint that runs it. A node limits its range deletions, so
 // startDeletion waits until a node is free.
 func (c *Client) startDeletion(
 	ctx context.Context, op operation, request *kindredv1.StartDeleteRequest,

@@ -213,7 +213,7 @@ impl<T: 'static> Bucket<T> {
     ///
     /// The deletion isn't atomic, and a key that is written during the call may survive. If it fails with
     /// [`Outcome::Unknown`](crate::Outcome::Unknown), some keys may remain, and you can call this method again. A node
-    /// runs one deletion at a time, so this method waits for any earlier deletion to end. Dropping the future doesn't
+    /// limits its range deletions, so this method may wait for an earlier one to end. Dropping the future doesn't
     /// stop a deletion that has started.
     pub async fn delete_prefix(&self, prefix: impl AsRef<[u8]>) -> Result<u64, Error> {
         self.delete_range(delete_range::nonempty(prefix.as_ref())?, false)

@@ -108,7 +108,7 @@ async fn start(
             }
             Err(error) => error,
         };
-        // A node runs one deletion at a time, which can take much longer than the client's timeout.
+        // An earlier deletion can take much longer than the client's timeout.
         if error.reason() == ErrorReason::OperationRunning {
             sleep(backoff.next_delay()).await;
             attempts = Attempts::new(Kind::Write, until_timeout(client));

@@ -132,7 +132,7 @@ class Deletion {
         );
       } catch (error) {
         if (!(error instanceof KindredError) || !isNotStarted(error)) throw error;
-        // A node runs one deletion at a time, so wait for the current one.
+        // A node limits its range deletions, so wait for an earlier one.
         const isBusy = error.reason === 'OPERATION_RUNNING';
         const isTransient = error.code === 'UNAVAILABLE' || error.reason === 'NODE_OVERLOADED';
         if (!isBusy && !(isTransient && ++failures < this.#budget.attempts))

@@ -168,7 +168,7 @@ def _start_deletion(
         if not isinstance(reply, Failure):
             return endpoint, reply.operation
         if reply.reason is Reason.OPERATION_RUNNING:
-            # A node runs one deletion at a time, which can take much longer than the client's timeout.
+            # An earlier deletion can take much longer than the client's timeout.
             waits += 1
             yield Sleep(min(DELAY_MAX_S, FIRST_DELAY_S * waits) * operations.jitter())
             attempts.deadline = operations.clock() + settings.timeout

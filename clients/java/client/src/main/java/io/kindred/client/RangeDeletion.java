@@ -39,7 +39,7 @@ final class RangeDeletion {
     return deletion.finish();
   }
 
-  /** A node runs one deletion at a time, so this waits for any earlier deletion to end. */
+  /** A node limits its range deletions, so this may wait for an earlier one to end. */
   private void start(StartDeleteRequest request) {
     for (int round = 0; operation == null; round++) {
       try {
