@@ -266,20 +266,18 @@ export class PartitionScan<Read> {
     const { caller, readMax } = this.#content.meter ?? {};
     const responses = await Promise.all(
       replicas.map((replica, at) =>
-        this.#deps
-          .clientOf(replica)
-          .read(
-            {
-              ownerClass,
-              partition: this.#partition,
-              recordsMax,
-              withDependent,
-              caller,
-              readMax,
-              ...what(at),
-            },
-            mapVersion,
-          ),
+        this.#deps.clientOf(replica).read(
+          {
+            ownerClass,
+            partition: this.#partition,
+            recordsMax,
+            withDependent,
+            caller,
+            readMax,
+            ...what(at),
+          },
+          mapVersion,
+        ),
       ),
     );
     const pages: PartitionPage[] = [];
