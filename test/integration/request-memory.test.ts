@@ -387,7 +387,7 @@ describe.skipIf(process.platform !== 'linux').each(['own', 'node'])('listen.http
   });
 });
 
-/** Returns a request with almost as many values as a JSON body may have. */
+/** Returns a request with almost as many values or members as a JSON body may have. */
 function longestJson([first, ...rest]: readonly DescField[]): string {
   const { fieldKind, jsonName, message, scalar } = first as DescField;
   if (rest.length > 0)
@@ -396,8 +396,7 @@ function longestJson([first, ...rest]: readonly DescField[]): string {
       : `{"${jsonName}":${longestJson(rest)}}`;
   const item =
     message !== undefined ? '{}' : scalar === ScalarType.STRING || scalar === ScalarType.BYTES ? '"AA"' : '1';
-  const items = Array.from({ length: message === undefined ? 199_000 : 99_000 }, (_, at) =>
-    fieldKind === 'map' ? `"${at}":${item}` : item,
-  );
+  const length = fieldKind === 'map' ? 29_900 : message === undefined ? 199_000 : 99_000;
+  const items = Array.from({ length }, (_, at) => (fieldKind === 'map' ? `"${at}":${item}` : item));
   return fieldKind === 'map' ? `{"${jsonName}":{${items}}}` : `{"${jsonName}":[${items}]}`;
 }
