@@ -79,9 +79,12 @@ describe('a cluster of three nodes', () => {
     const add = (item: string) => (current: Value | undefined) =>
       Value.json([...(current?.json<string[]>() ?? []), item]);
     await Promise.all(
-      items.map((item) =>
-        client.update('default', 'race', add(item), { updateAttempts: 100, timeoutMs: 30_000 }),
-      ),
+      items.map((item) => {
+        // The updates of one client would take turns.
+        const rival = new Client(endpoints, { resolvers: { default: jsonSetUnion }, timeoutMs: 30_000 });
+        onTestFinished(() => rival.close());
+        return rival.update('default', 'race', add(item), { updateAttempts: 100 });
+      }),
     );
     const { value } = await client.update('default', 'race', () => undefined);
     expect(value?.json<string[]>().toSorted()).toEqual(items);
