@@ -15,7 +15,7 @@ const records = 'src/replica/linearizable-records.ts';
 const sweep = 'src/transaction/quota-sweep.ts';
 const voters = 'src/core/cluster-map/voting-stores.ts';
 
-const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
+const bugs: readonly BrokenVersion[] = [
   {
     name: 'lower-round-accepted',
     bug: 'an acceptor accepts writes with a ballot that it has promised to reject',
@@ -209,6 +209,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     name: 'keepalive-moves-waiter-back',
     bug: "A lock's waiter goes to the end of the queue whenever its node confirms that it is still waiting.",
     repeats: 'Release 0.6.0, whose locks had no order',
+    profile: 'locks',
     patches: [
       {
         file: 'src/key-value/core/lock-queue.ts',
@@ -220,6 +221,6 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
 ];
 
 export const brokenLinearizable: readonly BrokenVersion[] = bugs.map((bug) => ({
-  ...bug,
   profile: 'linearizable',
+  ...bug,
 }));
