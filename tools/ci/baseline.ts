@@ -1,4 +1,4 @@
-/** A release job's baseline is the latest commit that passed it. The gate skips the job's slow tests whose inputs haven't changed since then. */
+/** A release job's baseline is a commit that passed it or the gate. The gate skips the job's slow tests whose inputs haven't changed since then. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { root, runCommand } from '../command.ts';
