@@ -39,6 +39,7 @@ import { isReliable } from '../core/partition-state.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
 import { sleep } from '../env/async.ts';
 import { digestName64 } from '../env/xxhash.ts';
+import type { ReadAmount } from './caller-queues.ts';
 import { completeGroups, exportAdvice } from './core/export-replicas.ts';
 import { joinPages } from './core/joined-pages.ts';
 import type {
@@ -49,7 +50,14 @@ import type {
   PartitionPage,
   StatusRecords,
 } from './partition-pages.ts';
-import type { ScanMeter } from './scan-meter.ts';
+
+/** Limits a scan's reads to its caller's quota, and is told what they cost. */
+export interface PageMeter {
+  readonly caller: string;
+  readonly readMax: ReadAmount;
+  readonly pagesPerStep: number;
+  pageRead(cost: PageCost): void;
+}
 
 /** A partition's replicas, and how many of them must respond. */
 export interface ScannedOwners {
@@ -100,7 +108,7 @@ export interface ScannedContent<Read> {
   readonly onStatusRecords?: (report: StatusRecords) => void;
   readonly witnesses?: ScanWitnesses | undefined;
   readonly replicas?: ReplicaMerge | undefined;
-  readonly meter?: ScanMeter | undefined;
+  readonly meter?: PageMeter | undefined;
 }
 
 export type FoundKey<Read> =

@@ -27,8 +27,8 @@ import { levelMessage } from '../../key-value/request-options.ts';
 import { OperationFailedError, type OperationRun, slowerThrottle } from '../../repair/operations.ts';
 import type { FoundKey } from '../partition-scan.ts';
 import { scanStart } from '../range-scan.ts';
-import { type MeteredCaller, ScanMeter } from '../scan-meter.ts';
 import { type NamedRange, namedRange } from './named-range.ts';
+import { type MeteredCaller, ScanMeter } from './scan-meter.ts';
 import { ScanResponses } from './scan-responses.ts';
 import type { ScanDependencies } from './scan-stream.ts';
 

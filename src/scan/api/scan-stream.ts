@@ -14,8 +14,8 @@ import { strengthText } from '../../key-value/request-options.ts';
 import type { ScanPosition, ScanTokens } from '../core/resume-token.ts';
 import type { FoundKey, ScannedContent } from '../partition-scan.ts';
 import { type ScanBucket, scanStart } from '../range-scan.ts';
-import { ScanMeter } from '../scan-meter.ts';
 import type { NamedRange } from './named-range.ts';
+import { ScanMeter } from './scan-meter.ts';
 
 export interface ScanDependencies {
   readonly scanBucket: ScanBucket;

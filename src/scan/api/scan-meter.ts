@@ -3,16 +3,17 @@
  * leaves part of the quota unused, so that it doesn't lock out the caller's own gets and puts.
  */
 
-import type { NodeContext } from '../context/node-context.ts';
-import { isWithinKeyGroup, type RecordRange } from '../core/layout/key-range.ts';
-import { bucketNameOf, placingPart, recordKeyOf } from '../core/layout/record-key.ts';
-import type { HotSpots } from '../core/traffic/hot-spots.ts';
-import { Semaphore, sleep } from '../env/async.ts';
-import { nameOf } from '../env/key-name.ts';
-import type { QuotaAccount } from '../grpc-server/core/caller-rights.ts';
-import type { Call } from '../grpc-server/service.ts';
-import type { ReadAmount } from './caller-queues.ts';
-import { type PageCost, pageReadMax } from './partition-pages.ts';
+import type { NodeContext } from '../../context/node-context.ts';
+import { isWithinKeyGroup, type RecordRange } from '../../core/layout/key-range.ts';
+import { bucketNameOf, placingPart, recordKeyOf } from '../../core/layout/record-key.ts';
+import type { HotSpots } from '../../core/traffic/hot-spots.ts';
+import { Semaphore, sleep } from '../../env/async.ts';
+import { nameOf } from '../../env/key-name.ts';
+import type { QuotaAccount } from '../../grpc-server/core/caller-rights.ts';
+import type { Call } from '../../grpc-server/service.ts';
+import type { ReadAmount } from '../caller-queues.ts';
+import { type PageCost, pageReadMax } from '../partition-pages.ts';
+import type { PageMeter } from '../partition-scan.ts';
 
 export interface ScanMeterDependencies extends Pick<NodeContext, 'env' | 'metrics'> {
   readonly hotSpots?: HotSpots | undefined;
@@ -36,7 +37,7 @@ const debtSeconds = 0.05;
 /** A wait is checked this often, because the quota or this node's share of it may grow. */
 const checkMs = 250;
 
-export class ScanMeter {
+export class ScanMeter implements PageMeter {
   /** The caller's identity, or its address if it has none. */
   readonly caller: string;
   readonly #deps: ScanMeterDependencies;
