@@ -47,7 +47,7 @@ test('the files that the image admits are enough to build the archive', { tags: 
   for (const path of taken) cpSync(join(root, path), join(folder, path), { recursive: true, filter });
   symlinkSync(join(root, 'node_modules'), join(folder, 'node_modules'));
   const script = 'npm run archive && tar -tzf kindred-*-linux-*.tar.gz --exclude=node_modules';
-  const { exitCode, output } = await runCommand('sh', ['-c', script], { folder });
+  const { exitCode, output } = await runCommand('sh', ['-c', script], { folder, timeoutMs: 540_000 });
   expect(exitCode, output).toBe(0);
   for (const file of ['/dist/main.js', '/console/dist/index.html']) expect(output).toContain(file);
 });

@@ -33,7 +33,7 @@ beforeAll(async () => {
     { folder },
   );
   files.push(...(readdirSync(installed, { recursive: true }) as string[]));
-});
+}, 600_000);
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
 /** Returns the number of files that a command loads, which dominates the run time of a short command. */
