@@ -132,9 +132,9 @@ class Bucket(Generic[V]):
         """Deletes the keys that have a prefix, waits until the server is done, and returns their number.
 
         An empty prefix requires `everything=True`. A key that is written during the call may survive. If
-        some keys can't be deleted, this method raises a `KindredError` with the outcome UNKNOWN. A node limits
-        its range deletions, so this method may wait for an earlier one. Canceling the call doesn't stop a
-        deletion that has started.
+        some keys can't be deleted, this method raises a `KindredError` with the outcome UNKNOWN. A node
+        limits its range deletions, so this method may wait for an earlier one. Canceling the call doesn't
+        stop a deletion that has started.
 
         With `local=True`, the deletion works at LOCAL_QUORUM instead of EACH_QUORUM, so writes that haven't
         arrived from other regions survive.
