@@ -11,7 +11,10 @@ export interface CaseOutcome {
   readonly ms: number;
 }
 
-/** Clients may use their old routing tables for a second after a change, so a case continues for longer than that. */
+/**
+ * A client refreshes its routing table only when it gets a response, and at most once a second. The last round of requests therefore
+ * starts at least this long after a change.
+ */
 const afterChangeMs = 1_500;
 /** Membership changes yield to client load, so the clients pause to let the change progress. */
 const changePauseMs = 100;
@@ -134,7 +137,8 @@ class CaseRun {
       .finally(() => {
         endedMs = performance.now();
       });
-    for (let round = 0; performance.now() < endedMs + afterChangeMs; round++) {
+    for (let round = 0, isLast = false; !isLast; round++) {
+      isLast = performance.now() >= endedMs + afterChangeMs;
       // The test bed finishes the change before the next case.
       if (this.#passing.length === 0) return;
       for (const client of this.#clients) client.setRound(round);
