@@ -75,8 +75,10 @@ export async function runWhileHeld(
   if (!wasStopped) {
     const released = await lock.release();
     if (!isOverdue && released !== 'refused') {
-      if (released === 'failed')
-        terminal.err(`warning: the lock could not be released; it expires after ${lease.ttlMs} ms\n`);
+      if (released !== 'done')
+        terminal.err(
+          `warning: the lock could not be released, and expires within ${lease.ttlMs} ms: ${released.message}\n`,
+        );
       return code;
     }
     terminal.err(`error: the lock was lost before ${command} exited\n`);

@@ -112,11 +112,12 @@ export class LockKey implements LeaseKey<CallFailure> {
         node.call(KeyValueServiceDefinition, 'touch', request),
       ),
     );
-    if (outcome === 'failed') this.#touchesFailed++;
-    return outcome;
+    if (!(outcome instanceof CallFailure)) return outcome;
+    this.#touchesFailed++;
+    return 'failed';
   }
 
-  release(): Promise<HolderWrite> {
+  release(): Promise<WriteResult> {
     const causality = { $case: 'context', value: this.#lastPut.context } as const;
     const request = { key: this.#key, causality, options: newWriteOptions() };
     return outcomeOf(this.#client.mutate(KeyValueServiceDefinition, 'delete', request));
@@ -145,9 +146,11 @@ export class LockKey implements LeaseKey<CallFailure> {
   }
 }
 
-async function outcomeOf(write: Promise<{ readonly applied?: boolean | undefined }>): Promise<HolderWrite> {
+type WriteResult = Exclude<HolderWrite, 'failed'> | CallFailure;
+
+async function outcomeOf(write: Promise<{ readonly applied?: boolean | undefined }>): Promise<WriteResult> {
   const response = await write.catch(asFailure);
-  if (response instanceof CallFailure) return response.reason === 'CONFLICT' ? 'refused' : 'failed';
+  if (response instanceof CallFailure) return response.reason === 'CONFLICT' ? 'refused' : response;
   return response.applied === false ? 'refused' : 'done';
 }
 

@@ -59,6 +59,16 @@ test('tells a user at a terminal once who holds the lock', async () => {
   expect(err).toBe('waiting for the lock reports, which is held by web-3 4711\n');
 });
 
+test('says why the release fails', async () => {
+  node.responses.put = () => {
+    node.failure = failureOf(Code.PERMISSION_DENIED, 'shop lacks the permission delete:locks', {});
+    return taken();
+  };
+  const { code, err } = await run(['lock', 'reports', '--ttl', '10m', '--', 'true']);
+  expect(code).toBe(0);
+  expect(err).toMatch(/could not be released.*delete:locks/);
+});
+
 test('--wait 0 tries once', async () => {
   node.responses.put = () => ({ applied: false });
   expect((await run(['lock', 'reports', '--wait', '0', ...program('')])).code).toBe(1);

@@ -123,3 +123,9 @@ test('reports a node that does not respond and a node that has just started', as
   expect(out).toContain('no node has been up for ten seconds');
   expect(out).toContain('n2: request failed');
 });
+
+test('prints only the failures if every request fails', async () => {
+  first.spots = undefined;
+  second.spots = undefined;
+  expect((await top()).out).toMatch(/^n1: request failed/);
+});

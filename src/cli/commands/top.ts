@@ -106,6 +106,7 @@ function summed<What>(
 
 function textOf(spots: Spots, responses: Responses): string {
   const notes = failureLines(responses);
+  if (responses.every(({ kind }) => kind !== 'answer')) return notes.join('');
   if (!spots.isKnown) return ['no node has been up for ten seconds yet\n', ...notes].join('');
   const rateText = (perSecond: number): string => grouped(Math.round(perSecond));
   const shareText = (perSecond: number): string => `${((100 * perSecond) / spots.perSecond).toFixed(1)}%`;

@@ -96,6 +96,7 @@ const FLAG_OF_FIELD: ReadonlyMap<string, string> = new Map([
   ['key.bucket', '--bucket'],
   ['key.group', '--group'],
   ['key.group_key', 'KEY'],
+  ['range.bucket', '--bucket'],
   ['range.group', '--group'],
   ['name', 'NAME'],
   ['condition.data', '--if-value'],
@@ -171,6 +172,17 @@ function againAdvice(requestId: string | undefined): string {
     : `retry with --request-id ${shellWord(requestId)}, so that the write is applied only once`;
 }
 
+/** Suggests the command that cancels the operation whose ID is in the message. No command cancels a barrier. */
+function cancelAdvice({ message }: CallFailure, flags: FailedCommand['flags']): string | undefined {
+  const [, id, kind] = /: ((delete|repair)-\S+)\. /.exec(message) ?? [];
+  if (id === undefined) return undefined;
+  const command =
+    kind === 'delete'
+      ? clusterCommand(flags, 'delete', '--cancel', id)
+      : clusterCommand(flags, 'repair', '--cancel');
+  return `wait for it to finish, or cancel it: ${command}`;
+}
+
 /** Returns advice that is specific to the failure's reason, if there is any. */
 function adviceFor(failure: CallFailure, { flags, key }: FailedCommand): string | undefined {
   const aboutKey = (name: string): string =>
@@ -209,7 +221,7 @@ function adviceFor(failure: CallFailure, { flags, key }: FailedCommand): string 
     case 'NOT_READY':
       return `check that all nodes are up and upgraded: ${clusterCommand(flags, 'status')}`;
     case 'OPERATION_RUNNING':
-      return `wait for it to finish, or cancel it: ${clusterCommand(flags, 'delete', '--cancel', 'ID')}, or ${clusterCommand(flags, 'repair', '--cancel')}`;
+      return cancelAdvice(failure, flags);
     case 'KEY_EXISTS':
       return 'to replace the value, pass the context below with --context, or use --blind overwrite';
     case 'TOO_MANY_SIBLINGS':
