@@ -1,5 +1,5 @@
 import { createServer, ServerError, Status } from 'nice-grpc';
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { startLocalNodes } from '../../../test/support/clusters/local-nodes.ts';
 import { useScriptedNode } from '../../../test/support/fakes/scripted-node.ts';
 import {
@@ -76,12 +76,10 @@ test('the command that resumes an interrupted dry run is also a dry run', async 
   expect(await goesOn({})).toContain('--whole-group --written-before 1970-01-01T00:00:01.000000Z\n');
 });
 
-test('fails if Ctrl-C cannot cancel the deletion', async () => {
-  const call = async (_service: unknown, method: string) => {
-    if (method === 'cancelOperation') throw new Error('denied');
-    const state = method === 'startDelete' ? LongRunning_State.STATE_RUNNING : LongRunning_State.STATE_DONE;
-    return { operation: LongRunning.create({ id: 'delete-1', state }) };
-  };
+function scriptedRun(stateAfter: (method: string) => LongRunning_State) {
+  const call = async (_service: unknown, method: string) => ({
+    operation: LongRunning.create({ id: 'delete-1', state: stateAfter(method) }),
+  });
   type Ask = (node: object) => unknown;
   const client = {
     writeOnce: (ask: Ask) => ask({ call }),
@@ -89,14 +87,33 @@ test('fails if Ctrl-C cannot cancel the deletion', async () => {
   } as unknown as ClusterClient;
   const notes: string[] = [];
   const terminal = { out: () => {}, err: (text: string) => notes.push(text) } as unknown as Terminal;
-  const run = new CommandRun(
-    client,
-    { bucket: 'default', timeout: '5s', endpoint: [], prefix: 'a' },
-    terminal,
-  );
+  const flags = { bucket: 'default', timeout: '5s', endpoint: [], prefix: 'a' };
+  return { run: new CommandRun(client, flags, terminal), notes };
+}
+
+test('fails if Ctrl-C cannot cancel the deletion', async () => {
+  const { run, notes } = scriptedRun((method) => {
+    if (method === 'cancelOperation') throw new Error('denied');
+    return method === 'startDelete' ? LongRunning_State.STATE_RUNNING : LongRunning_State.STATE_DONE;
+  });
   run.catchInterrupt = () => AbortSignal.timeout(0);
   await expect(deleteRange(run)).rejects.toThrow('denied');
   expect(notes.join('')).toContain('kindred delete --cancel delete-1');
+});
+
+test.each([
+  [3, []],
+  [50, [expect.stringContaining('kindred delete --cancel delete-1')]],
+])('only a long deletion prints the command that cancels it: %i polls', async (polls, expected) => {
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
+  onTestFinished(() => void vi.useRealTimers());
+  let calls = 0;
+  const { run, notes } = scriptedRun(() =>
+    calls++ < polls ? LongRunning_State.STATE_RUNNING : LongRunning_State.STATE_DONE,
+  );
+  run.catchInterrupt = () => new AbortController().signal;
+  const [code] = await Promise.all([deleteRange(run), vi.advanceTimersByTimeAsync(60_000)]);
+  expect([code, notes]).toEqual([0, expected]);
 });
 
 test('does not start a second deletion on another node if the response is lost', async () => {

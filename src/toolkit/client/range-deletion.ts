@@ -28,12 +28,15 @@ export interface RangeDeletionFlags extends WriteFlags, ConditionFlags, RangeFla
 }
 
 const pollMs = 300;
+/** A deletion outlives a killed command, so a long one prints its ID. */
+const quietPolls = 10;
 
 /** Waits for the deletion and returns the exit code. Ctrl-C cancels the deletion. Throws CallFailure and UsageError. */
 export async function deleteRange(run: CommandRun<RangeDeletionFlags>): Promise<number> {
   const { client, flags } = run;
   if (flags.cancel !== undefined) return await cancelDeletion(run, flags.cancel);
-  run.whenUnknown = 'run the command again; the node rejects it while the first deletion is still running';
+  run.whenUnknown =
+    'run the command again with the same --endpoint; that node rejects it while the first deletion is still running';
   const request = requestOf(flags);
   let endpoint = '';
   // Don't fail over after sending: another node would start a second deletion, and Ctrl-C would cancel only that one.
@@ -46,7 +49,9 @@ export async function deleteRange(run: CommandRun<RangeDeletionFlags>): Promise<
   const goOn = (): string => restartCommand(flags, now.startedAt);
   const interrupted = run.catchInterrupt();
   let method: 'getOperation' | 'cancelOperation' = 'getOperation';
-  while (now.state === State.STATE_RUNNING) {
+  const cancel = clusterCommand(flags, 'delete', '--cancel', now.id);
+  for (let polls = 0; now.state === State.STATE_RUNNING; polls++) {
+    if (polls === quietPolls) run.note(`To stop the deletion, press Ctrl-C or run: ${cancel}`);
     await (method === 'cancelOperation' ? sleep(pollMs) : pause(pollMs, interrupted));
     method = interrupted.aborted ? 'cancelOperation' : 'getOperation';
     try {
@@ -55,9 +60,7 @@ export async function deleteRange(run: CommandRun<RangeDeletionFlags>): Promise<
       );
       now = response.operation ?? now;
     } catch (error) {
-      run.note(
-        `The deletion may still be running. To stop it: ${clusterCommand(flags, 'delete', '--cancel', now.id)}`,
-      );
+      run.note(`The deletion may still be running. To stop it: ${cancel}`);
       if (method === 'getOperation')
         run.note(`The progress of the deletion is unknown. To resume: ${goOn()}`);
       throw error;
