@@ -7,6 +7,8 @@ import type { Socket } from 'node:net';
 import { gzipSync } from 'node:zlib';
 import { encodeEnvelope } from '@connectrpc/connect/protocol';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
+import { Admission } from '../../src/grpc-server/admission.ts';
+import { MessageSender } from '../../src/grpc-server/handlers/message-sender.ts';
 import { type LocalNode, type LocalNodes, startLocalNodes } from '../support/clusters/local-nodes.ts';
 import {
   call,
@@ -355,6 +357,17 @@ describe('memory and connections', () => {
     expect(bytesInFlight()).toBeLessThan(64 * mib);
     socket.destroy();
     await expect.poll(bytesInFlight).toBe(0);
+  });
+
+  test('a listing returns a short page if the node fills up halfway', async () => {
+    const put = { method: 'PUT', body: Buffer.alloc(100_000, 'x') };
+    for (const key of 'abc') await send(port, `/v1/buckets/default/keys/halfway-${key}`, put);
+    const sent = vi.spyOn(MessageSender.prototype, 'send');
+    vi.spyOn(Admission.prototype, 'isFlooded').mockImplementation(() => sent.mock.calls.length > 0);
+    onTestFinished(() => void vi.restoreAllMocks());
+    const list = () => send(port, '/v1/buckets/default/keys?prefix=halfway&values=true');
+    expect(await list()).toMatchObject({ status: 200, json: { resume: expect.any(String) } });
+    expect(await list()).toMatchObject({ json: { reason: 'NODE_OVERLOADED' } });
   });
 
   test('an unread page of keys counts toward the memory limit', async () => {

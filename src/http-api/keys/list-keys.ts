@@ -2,7 +2,8 @@
 
 import { z } from '@hono/zod-openapi';
 import { KeyValueServiceDefinition, ScanRequest_Content } from '../../gen/kindred/v1/kv.ts';
-import { ReadOptions } from '../../gen/kindred/v1/types.ts';
+import { ErrorReason, ReadOptions } from '../../gen/kindred/v1/types.ts';
+import { RpcError } from '../../grpc-server/rpc-error.ts';
 import { streamRpc } from '../rpc.ts';
 import { unescapedLength } from './json-pieces.ts';
 import { keyJson, keySchema, stateJson, stateSchema } from './key-json.ts';
@@ -85,15 +86,22 @@ export const listKeys: Route = route(
     });
     const page: z.output<typeof pageSchema> = { keys: [] };
     let length = 0;
-    for await (const { rows, resumeToken, done } of messages) {
-      const found = rows.flatMap(({ key, result }) =>
-        key ? [{ ...keyJson(key), ...(result && stateJson(result)) }] : [],
-      );
-      page.keys.push(...found);
-      page.resume = done ? undefined : tokenText(resumeToken);
-      length += unescapedLength(found);
-      const isLate = clock.monotonicMs() - startMs >= (rows.length === 0 ? pageMs : pacedPageMs);
-      if (!done && (length >= pageLength || isLate)) break;
+    try {
+      for await (const { rows, resumeToken, done } of messages) {
+        const found = rows.flatMap(({ key, result }) =>
+          key ? [{ ...keyJson(key), ...(result && stateJson(result)) }] : [],
+        );
+        page.keys.push(...found);
+        page.resume = done ? undefined : tokenText(resumeToken);
+        length += unescapedLength(found);
+        const isLate = clock.monotonicMs() - startMs >= (rows.length === 0 ? pageMs : pacedPageMs);
+        if (!done && (length >= pageLength || isLate)) break;
+      }
+    } catch (error) {
+      // If a page were all or nothing, a busy node could interrupt a long one on every retry.
+      const isOverloaded =
+        error instanceof RpcError && error.detail?.reason === ErrorReason.ERROR_REASON_NODE_OVERLOADED;
+      if (!isOverloaded || page.resume === undefined) throw error;
     }
     exchange.context.transport.hold(exchange, length);
     await sendJson(exchange, 200, dataHeaders(), page);
