@@ -57,8 +57,10 @@ const starterPermission: Permission<unknown> = {
   or: () => ({ verb: 'delete', target: anything }),
 };
 
-/** The maximum number of concurrent range deletions on a node. Each identity may run one in each bucket. */
+/** The maximum number of concurrent range deletions on a node. */
 const deletionsMax = 32;
+/** An identity may run this many of them, each in a different bucket. */
+const ownDeletionsMax = 4;
 
 /** The interval at which a watch polls for progress. */
 const watchMs = 200;
@@ -235,8 +237,13 @@ function startDelete(
   const own = operations
     .list()
     .filter(({ kind, state }) => kind === 'delete' && state === 'running')
-    .find(({ scope: { bucket, startedBy } }) => bucket === scope.bucket && startedBy === scope.startedBy);
-  if (own !== undefined) throw alreadyRunning(textOf.delete, operationMessage(own, self));
+    .filter((one) => one.scope.startedBy === scope.startedBy)
+    .map((one) => operationMessage(one, self));
+  const inBucket = own.find(({ bucket }) => bucket === scope.bucket);
+  if (inBucket !== undefined) throw alreadyRunning(textOf.delete, inBucket);
+  const atLimit = own[ownDeletionsMax - 1];
+  if (atLimit !== undefined)
+    throw alreadyRunning(() => `this identity's maximum of ${ownDeletionsMax} range deletions`, atLimit);
   const started = operations.start(
     'delete',
     (run) => deleteRange(deletions, range, run),

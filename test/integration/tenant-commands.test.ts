@@ -12,6 +12,7 @@ import { type CommandResult, runCommandLine } from '../support/fakes/scripted-no
 let cluster: LocalNodes;
 let admin = '';
 let tenants = 0;
+const archives = Array.from({ length: 4 }, (_, n) => `archive${n}`);
 
 const nodeAt = (index: number): LocalNode => cluster.nodes[index] as LocalNode;
 const as = (token: string) => ({ metadata: new Metadata({ authorization: `Bearer ${token}` }) });
@@ -53,7 +54,8 @@ async function succeedsAtQuota(permission: string, line: string, input = ''): Pr
 
 beforeAll(async () => {
   const linearizable = ['bank', 'debts'].map((name) => ({ name, conflict_policy: 'linearizable' }));
-  const buckets = [{ name: 'default' }, ...linearizable].map((one) => ({ ...one, replication: 2 }));
+  const plain = ['default', ...archives].map((name) => ({ name }));
+  const buckets = [...plain, ...linearizable].map((one) => ({ ...one, replication: 2 }));
   cluster = await startLocalNodes(2, { buckets });
   await succeeds('', 'access identity ops --role admin');
   admin = (await succeeds('', 'token create ops')).trim();
@@ -110,6 +112,20 @@ test("a tenant's deletion blocks no other tenant, and only its own identity can 
     err: expect.stringContaining('operate:*'),
   });
   expect(await succeeds(own, cancel, '', 1)).toContain('canceled');
+});
+
+test("one tenant can't take all of a node's range deletions", async () => {
+  const [own, other] = [await tenant('delete:*'), await tenant('delete:default')];
+  for (const bucket of archives) await succeeds(admin, `import -b ${bucket} --key-field id`, rows('k', 100));
+  const ids: string[] = [];
+  for (const bucket of archives) {
+    const request = { range: { bucket, prefix: Buffer.from('k') }, keysPerSecondMax: 1 };
+    ids.push((await operationsAt(0).startDelete(request, as(own))).operation?.id ?? '');
+  }
+  const fifth = operationsAt(0).startDelete({ range: { prefix: Buffer.from('none/') } }, as(own));
+  await expect(fifth).rejects.toThrow('4 range deletions');
+  await succeeds(other, 'delete --prefix none/');
+  for (const id of ids) await operationsAt(0).cancelOperation({ id }, as(own));
 });
 
 test('a tenant follows and cancels its own repair', async () => {
