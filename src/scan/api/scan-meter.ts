@@ -65,10 +65,11 @@ export class ScanMeter implements PageMeter {
     return { records: Math.min(pageReadMax.records, records), bytes: Math.min(pageReadMax.bytes, bytes) };
   }
 
-  /** The number of pages that fit in a step, judging by the earlier ones. */
+  /** The number of pages that fit in a step. A few empty pages prove little, so the estimate adds a full one to those that were read. */
   get pagesPerStep(): number {
     const { pages, records, bytes } = this.#total;
-    return Math.floor(Math.max(1, pages) * Math.min(this.#step.records / records, this.#step.bytes / bytes));
+    const fitting = Math.min(this.#step.records / records, this.#step.bytes / (bytes + this.readMax.bytes));
+    return Math.floor(Math.max(1, pages) * fitting);
   }
 
   pageRead({ records, bytes, dead }: PageCost): void {

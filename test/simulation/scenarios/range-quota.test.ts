@@ -5,6 +5,7 @@
 import { expect, test } from 'vitest';
 import { ScanRequest_Content } from '../../../src/gen/kindred/v1/kv.ts';
 import { LongRunning_State } from '../../../src/gen/kindred/v1/operation.ts';
+import { clusterId } from '../world/node-config.ts';
 import { OpenWatch } from './harness/open-watch.ts';
 import { collect, names } from './harness/requests.ts';
 import { SimulatedCluster } from './harness/simulated-cluster.ts';
@@ -74,4 +75,19 @@ test("a range deletion keeps to the quota, and leaves room for its caller's gets
   }
   expect(operation?.counters).toMatchObject({ keys_deleted: 100 });
   expect(cluster.nowMs - startMs).toBeGreaterThan(3_000);
+});
+
+test('a few empty partitions do not make a scan run up a debt for all the others', async () => {
+  const cluster = await SimulatedCluster.start({ settings: { cluster: { id: clusterId, partitions: 256 } } });
+  const node = cluster.node('n1');
+  const scan = () => collect(node.keyValue.scan({ range: {}, content: ScanRequest_Content.CONTENT_KEYS }));
+  for (const name of names(20)) await node.keyValue.put({ key: { key: Buffer.from(name) }, value: {} });
+  const [, ...later] = (await scan()).flatMap(({ rows }) => rows);
+  for (const { key } of later) await node.keyValue.put({ key, value: { data: Buffer.alloc(50_000) } });
+  const quota = { bytesPerSecond: 90_000 };
+  await node.access.changeAccess({
+    changes: [{ change: { $case: 'bucketQuota', value: { bucket: 'default', quota } } }],
+  });
+  // Each value takes a whole step, so the keys of one message were paid for at once.
+  expect(Math.max(...(await scan()).map(({ rows }) => rows.length))).toBeLessThan(6);
 });
