@@ -1867,8 +1867,8 @@ export const OperationServiceDefinition = {
     },
     /**
      * Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
-     * survive. It keeps to the quotas of its caller and its bucket. A node runs one range deletion at a time for each
-     * identity and bucket, and 32 in total. A dry run counts as a deletion. Beyond these limits, the call fails with
+     * survive. It keeps to the quotas of its caller and its bucket. A node runs up to 32 range deletions, and four for
+     * each identity, in different buckets. A dry run counts as a deletion. Beyond these limits, the call fails with
      * `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
      */
     startDelete: {
@@ -1952,8 +1952,8 @@ export interface OperationServiceImplementation<CallContextExt = {}> {
   ): Promise<DeepPartial<StartRepairResponse>>;
   /**
    * Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
-   * survive. It keeps to the quotas of its caller and its bucket. A node runs one range deletion at a time for each
-   * identity and bucket, and 32 in total. A dry run counts as a deletion. Beyond these limits, the call fails with
+   * survive. It keeps to the quotas of its caller and its bucket. A node runs up to 32 range deletions, and four for
+   * each identity, in different buckets. A dry run counts as a deletion. Beyond these limits, the call fails with
    * `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
    */
   startDelete(
@@ -2012,8 +2012,8 @@ export interface OperationServiceClient<CallOptionsExt = {}> {
   ): Promise<StartRepairResponse>;
   /**
    * Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
-   * survive. It keeps to the quotas of its caller and its bucket. A node runs one range deletion at a time for each
-   * identity and bucket, and 32 in total. A dry run counts as a deletion. Beyond these limits, the call fails with
+   * survive. It keeps to the quotas of its caller and its bucket. A node runs up to 32 range deletions, and four for
+   * each identity, in different buckets. A dry run counts as a deletion. Beyond these limits, the call fails with
    * `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
    */
   startDelete(

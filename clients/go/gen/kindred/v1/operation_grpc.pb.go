@@ -47,8 +47,8 @@ type OperationServiceClient interface {
 	// (`OPERATION_RUNNING`).
 	StartRepair(ctx context.Context, in *StartRepairRequest, opts ...grpc.CallOption) (*StartRepairResponse, error)
 	// Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
-	// survive. It keeps to the quotas of its caller and its bucket. A node runs one range deletion at a time for each
-	// identity and bucket, and 32 in total. A dry run counts as a deletion. Beyond these limits, the call fails with
+	// survive. It keeps to the quotas of its caller and its bucket. A node runs up to 32 range deletions, and four for
+	// each identity, in different buckets. A dry run counts as a deletion. Beyond these limits, the call fails with
 	// `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
 	StartDelete(ctx context.Context, in *StartDeleteRequest, opts ...grpc.CallOption) (*StartDeleteResponse, error)
 	// Starts a barrier for a planned failover. When the operation is done, every replica in the region durably holds
@@ -173,8 +173,8 @@ type OperationServiceServer interface {
 	// (`OPERATION_RUNNING`).
 	StartRepair(context.Context, *StartRepairRequest) (*StartRepairResponse, error)
 	// Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
-	// survive. It keeps to the quotas of its caller and its bucket. A node runs one range deletion at a time for each
-	// identity and bucket, and 32 in total. A dry run counts as a deletion. Beyond these limits, the call fails with
+	// survive. It keeps to the quotas of its caller and its bucket. A node runs up to 32 range deletions, and four for
+	// each identity, in different buckets. A dry run counts as a deletion. Beyond these limits, the call fails with
 	// `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
 	StartDelete(context.Context, *StartDeleteRequest) (*StartDeleteResponse, error)
 	// Starts a barrier for a planned failover. When the operation is done, every replica in the region durably holds

@@ -98,8 +98,8 @@ class OperationServiceServicer(object):
 
     def StartDelete(self, request, context):
         """Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
-        survive. It keeps to the quotas of its caller and its bucket. A node runs one range deletion at a time for each
-        identity and bucket, and 32 in total. A dry run counts as a deletion. Beyond these limits, the call fails with
+        survive. It keeps to the quotas of its caller and its bucket. A node runs up to 32 range deletions, and four for
+        each identity, in different buckets. A dry run counts as a deletion. Beyond these limits, the call fails with
         `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)

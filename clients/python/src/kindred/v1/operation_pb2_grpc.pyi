@@ -47,8 +47,8 @@ class OperationServiceStub:
     """
     StartDelete: _grpc.UnaryUnaryMultiCallable[_operation_pb2.StartDeleteRequest, _operation_pb2.StartDeleteResponse]
     """Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
-    survive. It keeps to the quotas of its caller and its bucket. A node runs one range deletion at a time for each
-    identity and bucket, and 32 in total. A dry run counts as a deletion. Beyond these limits, the call fails with
+    survive. It keeps to the quotas of its caller and its bucket. A node runs up to 32 range deletions, and four for
+    each identity, in different buckets. A dry run counts as a deletion. Beyond these limits, the call fails with
     `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
     """
     StartBarrier: _grpc.UnaryUnaryMultiCallable[_operation_pb2.StartBarrierRequest, _operation_pb2.StartBarrierResponse]
@@ -90,8 +90,8 @@ class OperationServiceAsyncStub(OperationServiceStub):
     """
     StartDelete: _aio.UnaryUnaryMultiCallable[_operation_pb2.StartDeleteRequest, _operation_pb2.StartDeleteResponse]  # type: ignore[assignment]
     """Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
-    survive. It keeps to the quotas of its caller and its bucket. A node runs one range deletion at a time for each
-    identity and bucket, and 32 in total. A dry run counts as a deletion. Beyond these limits, the call fails with
+    survive. It keeps to the quotas of its caller and its bucket. A node runs up to 32 range deletions, and four for
+    each identity, in different buckets. A dry run counts as a deletion. Beyond these limits, the call fails with
     `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
     """
     StartBarrier: _aio.UnaryUnaryMultiCallable[_operation_pb2.StartBarrierRequest, _operation_pb2.StartBarrierResponse]  # type: ignore[assignment]
@@ -140,8 +140,8 @@ class OperationServiceServicer:
         context: _ServicerContext,
     ) -> _typing.Union[_operation_pb2.StartDeleteResponse, _abc.Awaitable[_operation_pb2.StartDeleteResponse]]:
         """Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
-        survive. It keeps to the quotas of its caller and its bucket. A node runs one range deletion at a time for each
-        identity and bucket, and 32 in total. A dry run counts as a deletion. Beyond these limits, the call fails with
+        survive. It keeps to the quotas of its caller and its bucket. A node runs up to 32 range deletions, and four for
+        each identity, in different buckets. A dry run counts as a deletion. Beyond these limits, the call fails with
         `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
         """
 
