@@ -82,7 +82,8 @@ export async function compareOverload(
       say(
         `        ${whole(perSecond)} calls per second: ${run.failures} failed, and ${ended} terms have ended since the start`,
       );
-      return { ...run, leases, failedPercent: Math.round((100 * run.failures) / (perSecond * options.seconds)) };
+      const failedPercent = Math.round((100 * run.failures) / (perSecond * options.seconds));
+      return { ...run, leases, failedPercent };
     });
     const what = `${operation} at twice the sustainable rate`;
     card.add(
