@@ -36,8 +36,11 @@ const bytesPerOperation = 2_000;
 const buckets = ['jobs', 'rows', 'old'];
 const keys = 10_000;
 const value = 'x'.repeat(100);
-/** The measured tenant starts a request this often, whether or not the previous one has finished. */
-const intervalMs = 4;
+/**
+ * The measured tenant starts a request this often, whether or not the previous one has finished. At twice this rate, it alone takes
+ * more than half of a two-core machine, and the nodes wait for each other's CPU time.
+ */
+const intervalMs = 8;
 const slowdownMax = 3;
 
 const neighbors: Readonly<Record<string, Neighbor>> = {
@@ -100,6 +103,8 @@ export async function runTenants(session: Session, options: TenantsOptions): Pro
   };
   const card = new Scorecard();
   try {
+    // The same goes for the code of a bucket scan, which runs rarely once there is a quota.
+    await neighbors['scans']?.(other, AbortSignal.timeout(warmUpMs / 2));
     const changes = buckets.map((bucket) => ({
       change: { $case: 'bucketQuota', value: { bucket, quota } } as const,
     }));
