@@ -3,6 +3,7 @@
 import asyncio
 import os
 import pickle
+import socket
 import threading
 import time
 import warnings
@@ -362,9 +363,12 @@ class SessionTests(SimpleTestCase):
         self.assertEqual(SessionStore(login.session_key).load(), expected)
 
     def test_a_failed_read_does_not_end_the_session(self):
-        unreachable = DEFAULT | {"OPTIONS": {"timeout": 1e-9}}
-        with override_settings(CACHES={"default": unreachable}), self.assertRaises(KindredError):
-            SessionStore(self.key).load()
+        with socket.socket() as closed:
+            closed.bind(("127.0.0.1", 0))
+            location = f"kindred://127.0.0.1:{closed.getsockname()[1]}"
+            unreachable = DEFAULT | {"LOCATION": location, "OPTIONS": {"timeout": 0.1}}
+            with override_settings(CACHES={"default": unreachable}), self.assertRaises(KindredError):
+                SessionStore(self.key).load()
 
     def test_a_session_that_cannot_be_unpickled_ends(self):
         with connect() as client:
