@@ -103,7 +103,7 @@ export async function runTenants(session: Session, options: TenantsOptions): Pro
   };
   const card = new Scorecard();
   try {
-    // The same goes for the code of a bucket scan, which runs rarely once there is a quota.
+    // Warm up the scan code before the quota applies. Otherwise, V8 would compile it during the rounds.
     await neighbors['scans']?.(other, AbortSignal.timeout(warmUpMs / 2));
     const changes = buckets.map((bucket) => ({
       change: { $case: 'bucketQuota', value: { bucket, quota } } as const,

@@ -97,7 +97,7 @@ test("a tenant's deletion blocks no other tenant, and only its own identity can 
   await succeeds(other, 'delete --prefix none/');
   expect(await run(own, 'delete --prefix none/')).toMatchObject({
     code: 1,
-    err: expect.stringContaining(id),
+    err: expect.stringContaining(`kindred delete --cancel ${id}`),
   });
 
   const listed = async (token: string) => {

@@ -28,7 +28,7 @@ export interface RangeDeletionFlags extends WriteFlags, ConditionFlags, RangeFla
 }
 
 const pollMs = 300;
-/** A deletion outlives a killed command, so a long one prints its ID. */
+/** The command prints the deletion's ID after this many polls, because the deletion continues if the command is killed. */
 const quietPolls = 10;
 
 /** Waits for the deletion and returns the exit code. Ctrl-C cancels the deletion. Throws CallFailure and UsageError. */
