@@ -156,10 +156,15 @@ function growthFigures(usages: readonly MachineUsage[]): Figure[] {
   const growth = (name: keyof MachineUsage): number => 100 * (end[name] / middle[name] - 1);
   const limited = (what: string, name: keyof MachineUsage): Figure =>
     speedTarget(atMost(`growth in the second half: ${what}`, growth(name), growthPercentMax, '%'));
+  // The journal keeps adding keys, so whatever stores them grows.
+  const unlimited = (what: string, name: keyof MachineUsage): Figure =>
+    shown(`growth in the second half: ${what}`, growth(name), '%', 1);
   return [
     limited('heap after a collection', 'heapBytes'),
     limited('file descriptors', 'descriptors'),
     limited('metric series', 'series'),
-    shown('growth in the second half: buffers, which include the caches', growth('bufferBytes'), '%', 1),
+    unlimited('buffers, which include the caches', 'bufferBytes'),
+    unlimited('resident memory', 'residentBytes'),
+    unlimited('disk usage', 'diskBytes'),
   ];
 }

@@ -1,5 +1,6 @@
 /** Measures the resources that a leak would use up, for all processes of one machine. */
 
+import { globSync, statSync } from 'node:fs';
 import { connect } from 'node:net';
 import { join } from 'node:path';
 import { json } from 'node:stream/consumers';
@@ -7,7 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { RealNode } from '../../support/clusters/real-cluster.ts';
 import type { ProcessUsage } from './usage-probe.ts';
 
-export type MachineUsage = ProcessUsage & { readonly series: number };
+export type MachineUsage = ProcessUsage & { readonly series: number; readonly diskBytes: number };
 
 const readings = 5;
 
@@ -26,8 +27,10 @@ export async function usageOf(machine: RealNode, directory: string, pauseMs: num
   return {
     heapBytes: lowest('heapBytes'),
     bufferBytes: lowest('bufferBytes'),
+    residentBytes: lowest('residentBytes'),
     descriptors: lowest('descriptors'),
     series: lowest('series'),
+    diskBytes: lowest('diskBytes'),
   };
 }
 
@@ -42,7 +45,16 @@ async function read(machine: RealNode, directory: string): Promise<MachineUsage>
   return {
     heapBytes: total('heapBytes'),
     bufferBytes: total('bufferBytes'),
+    residentBytes: total('residentBytes'),
     descriptors: total('descriptors'),
     series,
+    diskBytes: bytesBelow(machine.data),
   };
+}
+
+/** Skips the files that a compaction deletes concurrently. */
+function bytesBelow(directory: string): number {
+  return globSync('**', { cwd: directory })
+    .map((name) => statSync(join(directory, name), { throwIfNoEntry: false }))
+    .reduce((sum, file) => sum + (file?.isFile() ? file.size : 0), 0);
 }

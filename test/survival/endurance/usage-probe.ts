@@ -12,6 +12,8 @@ export interface ProcessUsage {
   /** The size of the heap after a full collection. */
   readonly heapBytes: number;
   readonly bufferBytes: number;
+  /** The resident memory, which includes the storage engine's. */
+  readonly residentBytes: number;
   readonly descriptors: number;
 }
 
@@ -23,8 +25,9 @@ if (isMainThread) {
     throw new Error('use --expose-gc --import=usage-probe.ts?in=<directory>');
   const server = createServer((socket) => {
     collect();
-    const { heapUsed: heapBytes, external: bufferBytes } = process.memoryUsage();
-    const usage: ProcessUsage = { heapBytes, bufferBytes, descriptors: readdirSync('/proc/self/fd').length };
+    const { heapUsed: heapBytes, external: bufferBytes, rss: residentBytes } = process.memoryUsage();
+    const descriptors = readdirSync('/proc/self/fd').length;
+    const usage: ProcessUsage = { heapBytes, bufferBytes, residentBytes, descriptors };
     socket.end(JSON.stringify(usage));
   });
   server.listen(join(directory, String(process.pid))).unref();
