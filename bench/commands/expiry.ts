@@ -4,12 +4,12 @@ import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Client } from '../../clients/typescript/src/index.ts';
+import { diskBytes } from '../../test/support/disk-bytes.ts';
 import { whole } from '../report/format.ts';
 import { atMost } from '../report/results.ts';
 import { Scorecard } from '../report/scorecard.ts';
 import { notify, type Session } from '../session.ts';
 import { otherBucketTypes, startKindred } from '../targets/cluster-kindred.ts';
-import { diskBytes } from './scale.ts';
 
 export interface ExpiryOptions {
   readonly minutes: number;

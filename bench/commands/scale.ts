@@ -1,8 +1,8 @@
 /** `bench scale` measures what a node can hold. Keys are chosen uniformly, which is the worst case for every cache. */
 
-import { readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import type { RealNode } from '../../test/support/clusters/real-cluster.ts';
+import { diskBytes } from '../../test/support/disk-bytes.ts';
 import { hashOf, levelDbReleases, releaseCommits } from '../../tools/releases.ts';
 import { createInjector } from '../faults/injector.ts';
 import { keyName } from '../load/request-template.ts';
@@ -260,10 +260,4 @@ async function disk({ session, card, overwrittenKeys: keys }: RowContext): Promi
       `${whole(liveBytes / 2 ** 20)} MiB of live data`,
     ),
   );
-}
-
-export function diskBytes(directory: string): number {
-  return readdirSync(directory, { recursive: true, encoding: 'utf8' })
-    .map((path) => statSync(join(directory, path), { throwIfNoEntry: false })?.blocks ?? 0)
-    .reduce((sum, blocks) => sum + 512 * blocks, 0);
 }

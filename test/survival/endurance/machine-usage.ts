@@ -1,11 +1,11 @@
 /** Measures the resources that a leak would use up, for all processes of one machine. */
 
-import { globSync, statSync } from 'node:fs';
 import { connect } from 'node:net';
 import { join } from 'node:path';
 import { json } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { RealNode } from '../../support/clusters/real-cluster.ts';
+import { diskBytes } from '../../support/disk-bytes.ts';
 import type { ProcessUsage } from './usage-probe.ts';
 
 export type MachineUsage = ProcessUsage & { readonly series: number; readonly diskBytes: number };
@@ -48,13 +48,6 @@ async function read(machine: RealNode, directory: string): Promise<MachineUsage>
     residentBytes: total('residentBytes'),
     descriptors: total('descriptors'),
     series,
-    diskBytes: bytesBelow(machine.data),
+    diskBytes: diskBytes(machine.data),
   };
-}
-
-/** Skips the files that a compaction deletes concurrently. */
-function bytesBelow(directory: string): number {
-  return globSync('**', { cwd: directory })
-    .map((name) => statSync(join(directory, name), { throwIfNoEntry: false }))
-    .reduce((sum, file) => sum + (file?.isFile() ? file.size : 0), 0);
 }
