@@ -96,10 +96,15 @@ export function withRemainingLifetime(record: LinearizableRecord, clock: ExpiryC
 
 /**
  * Returns true if the value may have expired, in which case the read must go to the leader. Only the leader may declare a value
- * expired, which ensures that the value never reappears. `ageMs` is `undefined` if this node does not store the record.
+ * expired, which ensures that the value never reappears. `readAgeMs` reads the store, and returns `undefined` if it lacks the record.
  */
-export function mayHaveExpired(record: Expiring, nowMicros: number, ageMs: number | undefined): boolean {
+export function mayHaveExpired(
+  record: Expiring,
+  nowMicros: number,
+  readAgeMs: () => number | undefined,
+): boolean {
   if (record.expiresAt <= nowMicros) return true;
+  const ageMs = readAgeMs();
   if (ageMs === undefined) return record.expiresAt - record.writtenAt <= leaseMicrosMax;
   return remainingMicros(record, nowMicros, ageMs) <= 0;
 }

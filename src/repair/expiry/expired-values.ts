@@ -10,7 +10,11 @@ import type { Strength } from '../../core/consistency-level.ts';
 import { OperationError } from '../../core/failure.ts';
 import type { NodeId } from '../../core/identity.ts';
 import { stableClassOf } from '../../core/layout/owner-class.ts';
-import { isLinearizableRecord } from '../../core/linearizable/linearizable-record-codec.ts';
+import { expires, remainingMicros } from '../../core/linearizable/expiry.ts';
+import {
+  decodeLinearizableRecord,
+  isLinearizableRecord,
+} from '../../core/linearizable/linearizable-record-codec.ts';
 import { crc32 } from '../../env/crc32.ts';
 import type { FormatOnDemand } from '../../membership/format-on-demand.ts';
 import type { Peers } from '../../membership/peers.ts';
@@ -23,7 +27,7 @@ export interface ExpiredValuesDependencies extends Pick<NodeContext, 'self' | 'e
   readonly replica: Pick<Replica, 'pending'>;
   readonly records: Pick<PlacedRecords, 'place'>;
   readonly peers: Pick<Peers, 'isUp'>;
-  readonly tombstones: Pick<TombstonePolicy, 'hasLivedOut'>;
+  readonly tombstones: Pick<TombstonePolicy, 'hasLivedOut' | 'ageMs'>;
   readonly coordinator: Pick<Coordination, 'read'>;
   /** Earlier releases would never converge on a version that has lost its value. */
   readonly format: Pick<FormatOnDemand, 'isOpen' | 'taken'>;
@@ -55,8 +59,8 @@ export class ExpiredValues {
     if (!replicas.includes(self)) return false;
     if (isLinearizableRecord(bytes)) {
       // The likely leader goes first. Its deletion removes the other replicas' entries before they retry.
-      if (isRetry || replicas.find((node) => peers.isUp(node)) === self)
-        await askLeader(place, this.#deadlineMs);
+      const hasTurn = isRetry || replicas.find((node) => peers.isUp(node)) === self;
+      if (hasTurn && this.#hasHeldLongEnough(place, bytes)) await askLeader(place, this.#deadlineMs);
       return false;
     }
     const reclaimed = reclaimedRecord(decodeRecord(bytes));
@@ -91,6 +95,15 @@ export class ExpiredValues {
   async #dismiss(entry: ExpiryEntry): Promise<true> {
     await this.#deps.store.expiries.remove(entry);
     return true;
+  }
+
+  /** The leader uses the greatest age of a linearizable value, so only the replica that knows that age needs to ask. */
+  #hasHeldLongEnough(place: PlacedKey, bytes: Uint8Array): boolean {
+    const { env, tombstones } = this.#deps;
+    const record = decodeLinearizableRecord(bytes);
+    return (
+      expires(record) && remainingMicros(record, env.clock.wallMicros(), tombstones.ageMs(place, bytes)) <= 0
+    );
   }
 
   #replicasOf({ bucket, partition }: PlacedKey): readonly NodeId[] {

@@ -18,6 +18,12 @@ async function liveCount(cluster: SimulatedCluster): Promise<number> {
   return (await Promise.all(keys.map((key) => cluster.get('n1', key)))).flat().length;
 }
 
+function storedValues(cluster: SimulatedCluster) {
+  return keys.flatMap(
+    (key) => decodeLinearizableRecord(cluster.node('n1').stored(key) as Uint8Array).value ?? [],
+  );
+}
+
 async function pauseOneNode(cluster: SimulatedCluster): Promise<void> {
   await cluster.stop('n3');
   await cluster.advance(10_000);
@@ -54,8 +60,27 @@ test('values that no client reads are deleted when they are due, even while thei
   const { cluster } = await startWithKeys(10);
   await cluster.kill('n3');
   await cluster.advance(20_000);
-  const stored = keys.map((key) => decodeLinearizableRecord(cluster.node('n1').stored(key) as Uint8Array));
-  expect(stored.filter(({ value }) => value !== undefined)).toEqual([]);
+  expect(storedValues(cluster)).toEqual([]);
+});
+
+test('after downtime, the replicas ask nothing about a value until one has held it for its TTL', async () => {
+  const { cluster } = await startWithKeys(60);
+  const ids = cluster.nodes.map(({ id }) => id);
+  for (const id of ids) await cluster.stop(id);
+  await cluster.advance(90_000);
+  await Promise.all(ids.map((id) => cluster.start(id)));
+  await cluster.advance(10_000);
+  const asked: string[] = [];
+  cluster.hold(({ call }) => {
+    if (call.$case === 'askOwner' || call.$case === 'leadKey') asked.push(call.$case);
+    return false;
+  });
+  await cluster.advance(30_000);
+  expect(asked).toEqual([]);
+
+  await cluster.advance(30_000);
+  expect(asked).not.toEqual([]);
+  expect(storedValues(cluster)).toEqual([]);
 });
 
 test('no value is deleted early when all clocks jump ahead', async () => {
