@@ -36,6 +36,10 @@ beforeAll(async () => {
 }, 600_000);
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
+function packagePaths() {
+  return files.filter((name) => /node_modules\/(@[^/]+\/)?[^/]+\/package\.json$/.test(name)).map(dirname);
+}
+
 /** Returns the number of files that a command loads, which dominates the run time of a short command. */
 async function loadedFiles(args: readonly string[]): Promise<number> {
   const coverage = mkdtempSync(join(folder, 'coverage-'));
@@ -56,15 +60,23 @@ test('contains only compiled code, and packing leaves no build output in the che
 
 test('installs only the versions in the lock file, and leaves npm no version to choose', () => {
   const { packages } = readJson(root, 'package-lock.json');
-  const paths = files
-    .filter((name) => /node_modules\/(@[^/]+\/)?[^/]+\/package\.json$/.test(name))
-    .map(dirname);
+  const paths = packagePaths();
   expect(paths.length).toBeGreaterThan(100);
   for (const path of paths) {
     const { version, dependencies } = readJson(installed, path, 'package.json');
     expect(version, path).toBe(packages[path.replace(/^dist\//, '')]?.version);
     if (!path.startsWith('dist/')) expect(dependencies, path).toBeUndefined();
   }
+});
+
+test('has a license text for every package that it contains', () => {
+  const notices = readFileSync(join(installed, 'dist/THIRD-PARTY-NOTICES.txt'), 'utf8');
+  const withoutText = packagePaths()
+    .filter((path) => path.startsWith('dist/'))
+    .filter((path) => !readdirSync(join(installed, path)).some((name) => /^licen[sc]e/i.test(name)))
+    .map((path) => readJson(installed, path, 'package.json').name);
+  expect(withoutText.filter((name) => !notices.includes(`  ${name} `))).toEqual([]);
+  for (const path of notices.match(/(?<=See )dist\S+(?=\.$)/gm) ?? []) expect(files).toContain(path);
 });
 
 test('can be published, has no install script, and names the binaries of other platforms', () => {

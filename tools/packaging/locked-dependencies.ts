@@ -42,6 +42,7 @@ export function copyDependencies(root: string): void {
       filter: (file) => !omittedFiles.test(relative(folder, file)),
     });
   }
+  cpSync(join(import.meta.dirname, 'third-party-notices.txt'), join(root, 'dist/THIRD-PARTY-NOTICES.txt'));
 }
 
 /**
