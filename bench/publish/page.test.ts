@@ -2,8 +2,9 @@ import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 import { hasFailures, pagePath } from '../commands/publish.ts';
 import { atLeast, atMost } from '../report/results.ts';
+import { pairedRatioOf } from '../report/rounds.ts';
 import { commandOf, withTable } from './page.ts';
-import { cellOf, percent } from './saved-run.ts';
+import { cellOf, percent, withMargin } from './saved-run.ts';
 import { sections } from './sections.ts';
 
 const other = '## Other\n\n| A |\n|---|\n| 1 |\n\nMeasured on another commit.\n';
@@ -31,6 +32,16 @@ test('every measured section of the real page is rewritten', () => {
   const measured = headings.filter((heading) => commandOf(real, heading).length > 0);
   expect(measured.toSorted()).toEqual(Object.keys(sections).toSorted());
   expect(real.match(/^Measured on /gm)).toHaveLength(measured.length);
+});
+
+test('a saved ratio shows its confidence interval only if it has enough rounds for one', () => {
+  const saved = (rates: readonly number[]) => {
+    const own = rates.map((rate) => ({ rate }));
+    const other = rates.map(() => ({ rate: 100 }));
+    return JSON.parse(JSON.stringify(pairedRatioOf('rate', own, other)));
+  };
+  expect(withMargin(saved([180, 190, 200, 210, 220]))).toBe('2.00 ±10%');
+  expect(withMargin(saved([180, 200, 220]))).toBe('2.00');
 });
 
 test('a cell shows the range of the matching results, and never stays empty', () => {

@@ -20,8 +20,9 @@ export type Format = (value: number) => string;
 const times: Format = (value) => value.toFixed(2);
 export const percent: Format = (share) => `${whole(100 * share)}%`;
 
+/** An unbounded margin is saved as `null`. */
 export function withMargin({ value, margin }: Pick<PairedRatio, 'value' | 'margin'>): string {
-  return margin === 0 ? times(value) : `${times(value)} ±${percent(margin)}`;
+  return Number.isFinite(margin) ? `${times(value)} ±${percent(margin)}` : times(value);
 }
 
 /** Keeps one decimal place of a small figure. */
