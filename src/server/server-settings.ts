@@ -73,7 +73,13 @@ export function addServerOptions(command: Command): Command {
     )
     .option('--listen <address>', "address to bind to (default: this member's host)")
     .option('-d, --data <directory>', 'data directory of this node')
-    .addOption(new Option('--engine <kind>', 'storage engine').choices(['lsm', 'btree', 'memory']))
+    .addOption(
+      new Option('--engine <kind>', 'storage engine (lsm is RocksDB, and btree is LMDB)').choices([
+        'lsm',
+        'btree',
+        'memory',
+      ]),
+    )
     .option('--log-level <level>', 'log level: fatal, error, warn, info, debug, trace or silent')
     .option('--log-format <format>', 'log format: pretty or json')
     .addOption(

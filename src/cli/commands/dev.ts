@@ -64,7 +64,9 @@ export function addDevCommand(program: Command, context: DevContext): void {
     )
     .option('--no-secure', 'turn TLS off again')
     .addOption(
-      new Option('--engine <kind>', 'storage engine').choices(['lsm', 'btree', 'memory']).default('lsm'),
+      new Option('--engine <kind>', 'storage engine (lsm is RocksDB, and btree is LMDB)')
+        .choices(['lsm', 'btree', 'memory'])
+        .default('lsm'),
     )
     .option('--log-level <level>', 'log level of the nodes', 'info')
     .option('--json', "print the nodes' JSON log lines unchanged")

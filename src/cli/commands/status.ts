@@ -204,7 +204,7 @@ function migrationNote(nodes: readonly NodeReport[], colors: Colors): string {
   if (waiting.length === 0) return '';
   return (
     `${colors.yellow('!')} not migrated from LevelDB to RocksDB: ${waiting.join(', ')}. When you no longer need to roll back, ` +
-    'restart one node at a time with storage.migrate: true (docs/operating/upgrading.md)\n'
+    'restart one node at a time with storage.migrate: true (docs/operating/upgrading.md). If a node stays in this list, its log says why\n'
   );
 }
 
