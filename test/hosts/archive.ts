@@ -32,11 +32,19 @@ async function withNode(flags: string, use: () => void): Promise<void> {
   assert.deepEqual(await exited, [0, null]);
 }
 
-await step('the root has no Node.js, and the archive has the licenses', async () => {
-  assert.equal(sh(`${inDebian} bash -c 'type -p node nodejs npm || true'`), '');
-  for (const path of ['LICENSE', 'runtime/LICENSE', 'dist/node_modules/@harperfast/rocksdb-js/LICENSE'])
-    assert.equal(globSync(`debian/usr/local/lib/kindred-*/${path}`).length, 1, path);
-});
+await step(
+  'the root has no Node.js, and the archive has the licenses and the pages that messages refer to',
+  async () => {
+    assert.equal(sh(`${inDebian} bash -c 'type -p node nodejs npm || true'`), '');
+    for (const path of [
+      'LICENSE',
+      'runtime/LICENSE',
+      'dist/node_modules/@harperfast/rocksdb-js/LICENSE',
+      'docs/operating/upgrading.md',
+    ])
+      assert.equal(globSync(`debian/usr/local/lib/kindred-*/${path}`).length, 1, path);
+  },
+);
 
 for (const [engine, directory] of Object.entries({ lsm: 'rocksdb', btree: 'btree' })) {
   await step(`a value in ${directory} survives a restart`, async () => {

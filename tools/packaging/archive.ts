@@ -30,7 +30,7 @@ export async function buildServer(source: string): Promise<[tarball: string, arc
   const binaries = Object.keys(optionalDependencies)
     .map((name) => `node_modules/${name}`)
     .filter((path) => existsSync(join(source, path)));
-  for (const path of [...binaries, 'deploy/systemd', 'deploy/monitoring'])
+  for (const path of [...binaries, 'deploy/systemd', 'deploy/monitoring', 'docs'])
     cpSync(join(source, path), join(folder, path), { recursive: true });
   for (const path of ['bin/node', 'LICENSE'])
     cpSync(join(runtime, path), join(folder, 'runtime', basename(path)));
