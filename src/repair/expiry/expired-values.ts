@@ -59,8 +59,10 @@ export class ExpiredValues {
     if (!replicas.includes(self)) return false;
     if (isLinearizableRecord(bytes)) {
       // The likely leader goes first. Its deletion removes the other replicas' entries before they retry.
-      const hasTurn = isRetry || replicas.find((node) => peers.isUp(node)) === self;
-      if (hasTurn && this.#hasHeldLongEnough(place, bytes)) await askLeader(place, this.#deadlineMs);
+      const hasTurn = isRetry
+        ? this.#hasHeldLongEnough(place, bytes)
+        : replicas.find((node) => peers.isUp(node)) === self;
+      if (hasTurn) await askLeader(place, this.#deadlineMs);
       return false;
     }
     const reclaimed = reclaimedRecord(decodeRecord(bytes));
@@ -97,7 +99,7 @@ export class ExpiredValues {
     return true;
   }
 
-  /** The leader uses the greatest age of a linearizable value, so only the replica that knows that age needs to ask. */
+  /** The leader uses the greatest age of a linearizable value, so only the replica that knows that age needs to ask again. */
   #hasHeldLongEnough(place: PlacedKey, bytes: Uint8Array): boolean {
     const { env, tombstones } = this.#deps;
     const record = decodeLinearizableRecord(bytes);

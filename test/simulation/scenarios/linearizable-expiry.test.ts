@@ -2,41 +2,52 @@
 
 import { expect, test } from 'vitest';
 import { decodeLinearizableRecord } from '../../../src/core/linearizable/linearizable-record-codec.ts';
-import { names, ttl } from './harness/requests.ts';
+import { keyOf, names, ttl } from './harness/requests.ts';
 import { locks } from './harness/settings.ts';
 import { SimulatedCluster } from './harness/simulated-cluster.ts';
 
 const keys = names(16, 'locks:k');
+const leader = 'n1';
+const follower = 'n2';
 
 async function startWithKeys(seconds: number): Promise<{ cluster: SimulatedCluster; endMs: number }> {
   const cluster = await SimulatedCluster.start({ buckets: [{ name: 'default' }, locks] });
-  await Promise.all(keys.map((key) => cluster.put('n1', key, 'v', ttl(seconds))));
+  await Promise.all(keys.map((key) => cluster.put(follower, key, 'v', ttl(seconds))));
+  await expectLeader(cluster, leader);
   return { cluster, endMs: cluster.nowMs + seconds * 1_000 };
 }
 
+async function expectLeader(cluster: SimulatedCluster, id: string): Promise<void> {
+  for (const key of keys) {
+    const { replicas } = await cluster.node(follower).topology.locate({ key: keyOf(key) });
+    expect(replicas[0]?.nodeId).toBe(id);
+  }
+}
+
 async function liveCount(cluster: SimulatedCluster): Promise<number> {
-  return (await Promise.all(keys.map((key) => cluster.get('n1', key)))).flat().length;
+  return (await Promise.all(keys.map((key) => cluster.get(follower, key)))).flat().length;
 }
 
 function storedValues(cluster: SimulatedCluster) {
   return keys.flatMap(
-    (key) => decodeLinearizableRecord(cluster.node('n1').stored(key) as Uint8Array).value ?? [],
+    (key) => decodeLinearizableRecord(cluster.node(follower).stored(key) as Uint8Array).value ?? [],
   );
 }
 
-async function pauseOneNode(cluster: SimulatedCluster): Promise<void> {
-  await cluster.stop('n3');
+async function pauseLeader(cluster: SimulatedCluster): Promise<void> {
+  await cluster.stop(leader);
   await cluster.advance(10_000);
-  await cluster.start('n3');
+  await cluster.start(leader);
 }
 
 test.for([
-  ['was down', pauseOneNode],
+  ['was down', pauseLeader],
   [
     'is new',
     async (cluster: SimulatedCluster) => {
       await cluster.advance(10_000);
-      await cluster.change('n1', { replace: [{ oldId: 'n3', newId: 'n4' }] });
+      await cluster.change(follower, { replace: [{ oldId: leader, newId: 'n0' }] });
+      await expectLeader(cluster, 'n0');
     },
   ],
 ] as const)('values expire on time under a leader that %s', async ([, disturb]) => {
@@ -50,18 +61,30 @@ test.for([
 
 test("a put that keeps the expiry doesn't add the leader's downtime to it", async () => {
   const { cluster, endMs } = await startWithKeys(30);
-  await pauseOneNode(cluster);
-  for (const key of keys) await cluster.put('n3', key, 'w', { expiry: { $case: 'keepExpiry', value: true } });
+  await pauseLeader(cluster);
+  for (const key of keys)
+    await cluster.put(leader, key, 'w', { expiry: { $case: 'keepExpiry', value: true } });
   await cluster.advance(endMs + 300 - cluster.nowMs);
   expect(await liveCount(cluster)).toBe(0);
 });
 
 test('values that no client reads are deleted when they are due, even while their leader is down', async () => {
   const { cluster } = await startWithKeys(10);
-  await cluster.kill('n3');
+  await cluster.kill(leader);
   await cluster.advance(20_000);
   expect(storedValues(cluster)).toEqual([]);
 });
+
+// The lifetimes end at different points of the five-second cycle of retries.
+test.for([30, 32, 34])(
+  'unread values with a TTL of %d s are deleted on time after their leader was down',
+  async (seconds) => {
+    const { cluster, endMs } = await startWithKeys(seconds);
+    await pauseLeader(cluster);
+    await cluster.advance(endMs + 2_000 - cluster.nowMs);
+    expect(storedValues(cluster)).toEqual([]);
+  },
+);
 
 test('after downtime, the replicas ask nothing about a value until one has held it for its TTL', async () => {
   const { cluster } = await startWithKeys(60);
