@@ -250,13 +250,13 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
   },
   {
     name: 'catch-up-needs-global-quorum',
-    bug: 'a deletion at a local level first reads a quorum of all replicas',
+    bug: 'a write at a local level first reads a quorum of all replicas',
     repeats: 'a local request that depends on another region',
     patches: [
       {
-        file: 'src/coordinator/read-repair.ts',
-        was: "requireLevel(quorumLevelOf(strength), placed, 'read')",
-        becomes: "requireLevel(globalQuorum, placed, 'read')",
+        file: 'src/coordinator/read-before-write.ts',
+        was: 'isQuorum ? groups : requireLevel(quorumLevelOf(strength),',
+        becomes: "requireLevel({ kind: 'level', level: 'quorum' },",
       },
     ],
   },

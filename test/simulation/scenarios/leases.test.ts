@@ -132,7 +132,8 @@ describe('a watch of attached keys', () => {
     const lease = await acquire('lease', ['k']);
     const [leader, other] = lease.nodes;
     const watching = await watch(leader);
-    await cluster.advance(ttlMs / 2);
+    // The renewal is still pending when the watch checks the lease. Later, the leader's next term would reveal that it's uncommitted.
+    await cluster.advance(dueMs - 200 - cluster.nowMs);
     const isolated = cluster.hold(
       ({ from, to, call }) =>
         call.$case === 'askOwner' &&
@@ -142,7 +143,9 @@ describe('a watch of attached keys', () => {
     await expect(lease.renew(leader)).rejects.toThrow();
     await cluster.eventually(() => cluster.get(other, 'bank:lease'));
     expect(isolated.hasCaught()).toBe(true);
-    expect(await reportedAtMs(watching, 'k', dueMs + ttlMs)).toBeLessThan(dueMs + 2_000);
+    const expiredMs = cluster.nowMs;
+    expect(expiredMs).toBeLessThan(dueMs + ttlMs / 2);
+    expect(await reportedAtMs(watching, 'k', dueMs + ttlMs)).toBeLessThan(expiredMs + 2_000);
   });
 
   test("reports the end of a renewed lease although its node's clock is behind", async () => {
