@@ -5,7 +5,7 @@ import { type LocalRun, lacksContext, localStaysLocal } from './local-stays-loca
 import type { UpdateAttempt } from './updates-count.ts';
 
 function check(history: HandMadeHistory, run: Partial<LocalRun> = {}): readonly string[] {
-  const whole = { deadlineMs: 40, lackedContext: new Set<number>(), updates: [], ...run };
+  const whole = { deadlineMs: 40, exempt: new Set<number>(), updates: [], ...run };
   return localStaysLocal(history.history(), whole).map(({ message }) => message);
 }
 
@@ -28,7 +28,7 @@ test('a local request must not fail for lack of replicas, but may be rejected fo
 test('other levels, a region without copies and a missing context may wait', () => {
   expect(check(inRegions().put('v1', 0, 99, 'a1', through('eu', 'each-quorum', 4)))).toEqual([]);
   expect(check(inRegions().put('v1', 0, 99, 'a1', through('ap', 'local-quorum', 4)))).toEqual([]);
-  expect(check(inRegions().read(0, 99, '', [], local), { lackedContext: new Set([1]) })).toEqual([]);
+  expect(check(inRegions().read(0, 99, '', [], local), { exempt: new Set([1]) })).toEqual([]);
 });
 
 test('only the first attempt of an update must be fast', () => {

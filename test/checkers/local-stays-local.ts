@@ -3,7 +3,8 @@
  * regions fail, it must finish in less than one round trip between them, and it must not fail for lack of replicas.
  *
  * Exempt are requests through a region that has no copies, requests with a context that the region's replicas didn't hold when the
- * request started, and retried updates. Runs that this checker applies to have no corrupt records or empty stores.
+ * request started, touches through a node that hadn't adopted their storage format, and retried updates. Runs that this checker applies
+ * to have no corrupt records or empty stores.
  */
 
 import { attemptText, violationOf } from './attempt-text.ts';
@@ -13,8 +14,8 @@ import type { UpdateAttempt } from './updates-count.ts';
 
 export interface LocalRun {
   readonly deadlineMs: number;
-  /** The IDs of the attempts whose context was missing in their region. */
-  readonly lackedContext: ReadonlySet<number>;
+  /** The IDs of the attempts whose context was missing in their region, or whose node lacked the format for touches. */
+  readonly exempt: ReadonlySet<number>;
   readonly updates: readonly UpdateAttempt[];
 }
 
@@ -24,13 +25,12 @@ const unavailableReasons: ReadonlySet<number | undefined> = new Set([1, 3, 4, 13
 
 export function localStaysLocal(
   key: KeyHistory,
-  { deadlineMs, lackedContext, updates }: LocalRun,
+  { deadlineMs, exempt, updates }: LocalRun,
 ): readonly Violation[] {
   const isServedLocally = ({ level, region = '' }: Request, fromMs: number, untilMs: number): boolean =>
     isLocal(level) && placementsDuring(key, fromMs, untilMs).every((replicas) => region in replicas);
   const ofAttempts = key.attempts.flatMap((attempt) => {
-    if (lackedContext.has(attempt.id) || !isServedLocally(attempt, attempt.invokedMs, attempt.returnedMs))
-      return [];
+    if (exempt.has(attempt.id) || !isServedLocally(attempt, attempt.invokedMs, attempt.returnedMs)) return [];
     const problem = problemOf(attempt, deadlineMs);
     if (problem === undefined) return [];
     return [violationOf(name, key, [attempt], attempt.returnedMs, `${attemptText(attempt)} ${problem}`)];

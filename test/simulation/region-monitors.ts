@@ -60,7 +60,7 @@ export class RegionMonitors {
     // A round trip to another region takes twice as long.
     const local = {
       deadlineMs: plan.regions.delayMs,
-      lackedContext: cluster.lackedContext,
+      exempt: cluster.mayWaitForRegions,
       updates: recorder.updates,
     };
     return [

@@ -106,8 +106,8 @@ export class Cluster {
   /** Absent if the disks are large. */
   readonly space: SpaceObserver | undefined;
   readonly disks: readonly SimulatedDisk[];
-  /** See `LocalRun.lackedContext`. */
-  readonly lackedContext: Set<number> = new Set();
+  /** See `LocalRun.exempt`. */
+  readonly mayWaitForRegions: Set<number> = new Set();
   readonly #graceMs: number | undefined;
   #clockErrorMsEver = 0;
   /** When the current joint phase began. */
@@ -504,18 +504,15 @@ export class Cluster {
     });
   }
 
-  /** Notes whether the attempt's region holds its context. */
+  /** Notes whether the attempt may wait for another region. */
   attemptBegun(attempt: Attempt): void {
     if (this.#regions?.isLocallyCalm !== true) return;
     const { ofNodes } = this.#regions;
     const { replicas } = this.observed(attempt.bucket, attempt.key);
-    if (
-      lacksContext(
-        attempt,
-        replicas.filter(({ node }) => ofNodes[node] === attempt.region),
-      )
-    )
-      this.lackedContext.add(attempt.id);
+    const inRegion = replicas.filter(({ node }) => ofNodes[node] === attempt.region);
+    const isTouch = attempt.kind === 'write' && attempt.action === 'touch';
+    const lacksFormat = isTouch && this.#processes.get(attempt.node)?.parts?.touches.isOpen === false;
+    if (lacksFormat || lacksContext(attempt, inRegion)) this.mayWaitForRegions.add(attempt.id);
   }
 
   /** Returns the replicas that the key will have when the current change has finished. */
