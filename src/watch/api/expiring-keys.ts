@@ -251,7 +251,7 @@ export class ExpiringKeys {
       return Math.max(retryMs, delayMs);
     }
     timed.overdueSinceMs ??= clock.monotonicMs();
-    return Math.min(overdueMsMax, Math.max(retryMs, (clock.monotonicMs() - timed.overdueSinceMs) / 2));
+    return Math.min(overdueMsMax, Math.max(retryMs, clock.monotonicMs() - timed.overdueSinceMs));
   }
 
   #nextRetryMs(): number {
