@@ -96,3 +96,18 @@ test('retries at most 1,000 failed reads per second, however many keys are due',
   expect(env.clock.monotonicMs() - startMs).toBeGreaterThanOrEqual(1_000);
   events.stop();
 });
+
+test('doubles the interval between reads of a key that outlives its expiration time, up to five seconds', async () => {
+  const overdue = GetResponse.create({ ...expired, state: GetResponse_State.STATE_FOUND, revision: 1 });
+  const readsAtMs: number[] = [];
+  const { env, events } = watching(0, async () => {
+    readsAtMs.push(env.clock.monotonicMs());
+    return overdue;
+  });
+  events.sent(a, overdue);
+  await passUntil(env, () => readsAtMs.length === 9);
+  const intervalsMs = readsAtMs.slice(1).map((atMs, index) => atMs - (readsAtMs[index] as number));
+  // The clock advances in steps of 20 ms, so the first interval of 250 ms takes 260 ms.
+  expect(intervalsMs).toEqual([260, 260, 520, 1_040, 2_080, 4_160, 5_000, 5_000]);
+  events.stop();
+});
