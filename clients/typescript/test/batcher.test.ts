@@ -1,7 +1,7 @@
 import { PassThrough } from 'node:stream';
 import { Client as GrpcClient } from '@grpc/grpc-js';
 import { type CallContext, Status } from 'nice-grpc';
-import { afterEach, beforeEach, expect, test, vi } from 'vitest';
+import { afterEach, beforeEach, expect, onTestFinished, test, vi } from 'vitest';
 import { reject } from '../../../test/support/grpc/scripted-server.ts';
 import { type Operation, OperationResult, type PipelineResponse } from '../src/gen/kindred/v1/kv.ts';
 import { ErrorReason, WriteOutcome } from '../src/gen/kindred/v1/types.ts';
@@ -67,8 +67,11 @@ class Rig {
 
   /** Keeps seven unary calls in flight, so that the next call reaches the threshold. */
   occupy(calls = 7): void {
-    // These calls fail when the test ends.
-    for (let call = 0; call < calls; call++) void Promise.allSettled([this.client.get('b', 'hold')]);
+    // Closing the client isn't enough, because it would keep retrying these calls during later tests.
+    const ended = new AbortController();
+    onTestFinished(() => ended.abort());
+    for (let call = 0; call < calls; call++)
+      void Promise.allSettled([this.client.get('b', 'hold', { signal: ended.signal })]);
   }
 
   async isBatched(call: () => Promise<unknown> = () => this.client.put('b', 'k', 'v')): Promise<boolean> {

@@ -17,12 +17,23 @@ function endpointsOf(address: string): Endpoints {
   return endpoints;
 }
 
-/** gRPC resolves an IP address and opens its socket within one event-loop iteration. */
-async function expectToStayClosed(channel: Channel): Promise<void> {
+/**
+ * gRPC resolves an IP address and opens its socket within one event-loop iteration. The spies in this file check the address, because
+ * they also see the clients of other tests in this process.
+ */
+async function expectToStayClosed({ address, channel }: Endpoint): Promise<void> {
   using connect = vi.spyOn(net, 'connect');
   for (let count = 0; count < 3; count++) await nextIteration();
-  expect(connect).not.toHaveBeenCalled();
+  const ports = connect.mock.calls.map(([options]) => (options as unknown as net.TcpNetConnectOpts).port);
+  expect(ports).not.toContain(Number(address.split(':')[1]));
   expect(channel.getConnectivityState(false)).toBe(connectivityState.SHUTDOWN);
+}
+
+/** Returns a function that counts how often the endpoint at this address has been closed. */
+function countDisconnects(address: string): () => number {
+  const close = vi.spyOn(Endpoint.prototype, 'close');
+  onTestFinished(() => close.mockRestore());
+  return () => close.mock.contexts.filter((endpoint) => (endpoint as Endpoint).address === address).length;
 }
 
 test('looking for a connection does not reopen a closed channel', async () => {
@@ -30,7 +41,7 @@ test('looking for a connection does not reopen a closed channel', async () => {
   const endpoints = endpointsOf(address);
   endpoints.close();
   endpoints.next();
-  await expectToStayClosed(endpoints.at(address).channel);
+  await expectToStayClosed(endpoints.at(address));
 });
 
 test('a pending name resolution does not reopen a closed channel', async () => {
@@ -38,7 +49,7 @@ test('a pending name resolution does not reopen a closed channel', async () => {
   const endpoints = endpointsOf(address);
   endpoints.next();
   endpoints.close();
-  await expectToStayClosed(endpoints.at(address).channel);
+  await expectToStayClosed(endpoints.at(address));
 });
 
 test('a pending reconnect does not open a socket for a closed channel', async () => {
@@ -51,7 +62,7 @@ test('a pending reconnect does not open a socket for a closed channel', async ()
   endpoints.close();
   await nextIteration();
   vi.runOnlyPendingTimers();
-  await expectToStayClosed(endpoints.at(fake.address).channel);
+  await expectToStayClosed(endpoints.at(fake.address));
 });
 
 test('a closed client does not connect to a newly discovered node', async () => {
@@ -60,18 +71,19 @@ test('a closed client does not connect to a newly discovered node', async () => 
   endpoints.close();
   const endpoint = endpoints.at(discovered.address, 7);
   endpoint.connect();
-  await expectToStayClosed(endpoint.channel);
+  await expectToStayClosed(endpoint);
 });
 
 test.each(['connecting', 'connected'])('a %s client finishes a write before it closes', async (state) => {
-  const client = clientOf([await node({ put: stored })]);
+  const fake = await node({ put: stored });
+  const client = clientOf([fake]);
   if (state === 'connected') await client.put('b', 'k', 'v');
-  using disconnect = vi.spyOn(Endpoint.prototype, 'close');
+  const disconnects = countDisconnects(fake.address);
   const written = client.put('b', 'k', 'v');
   client.close();
   expect(await failureOf(client.put('b', 'k', 'v'))).toMatchObject({ outcome: 'NOT_APPLIED' });
   await written;
-  expect(disconnect).toHaveBeenCalledOnce();
+  expect(disconnects()).toBe(1);
 });
 
 test('a write that is interrupted after the client closes is retried', async () => {
@@ -107,9 +119,9 @@ test('a pending lookup of the placement does not keep a closed client connected'
   const fake = await node({ put: stored, getPlacement: () => new Promise(() => {}) });
   const client = clientOf([fake], { directRouting: true });
   await client.put('b', 'k', 'v');
-  using disconnect = vi.spyOn(Endpoint.prototype, 'close');
+  const disconnects = countDisconnects(fake.address);
   client.close();
-  await expect.poll(() => disconnect).toHaveBeenCalledOnce();
+  await expect.poll(disconnects).toBe(1);
 });
 
 test.each([undefined, {}, { subchannelPool: {}, resolvingLoadBalancer: {} }])(

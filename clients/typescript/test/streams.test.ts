@@ -7,6 +7,7 @@ import { type CallContext, Status } from 'nice-grpc';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { stopClock } from '../../../test/support/fakes/process-clock.ts';
 import { reject } from '../../../test/support/grpc/scripted-server.ts';
+import type { Endpoint } from '../src/endpoints.ts';
 import { ScanResponse } from '../src/gen/kindred/v1/kv.ts';
 import { ErrorReason } from '../src/gen/kindred/v1/types.ts';
 import { WatchResponse } from '../src/gen/kindred/v1/watch.ts';
@@ -127,7 +128,8 @@ test.each(['watch', 'scan'] as const)(
       watch: serving(WatchResponse.fromPartial({ synced: true })),
       scan: serving(ScanResponse.fromPartial({ rows: [{ key: { key: Buffer.from('k') } }] })),
     };
-    const client = clientOf([await node(methods), await node(methods)], { timeoutMs: 60_000 });
+    const addresses = [(await node(methods)).address, (await node(methods)).address];
+    const client = clientOf(addresses, { timeoutMs: 60_000 });
     using begin = vi.spyOn(Monitor.prototype, 'begin');
     using end = vi.spyOn(Monitor.prototype, 'end');
     const abort = new AbortController();
@@ -137,6 +139,9 @@ test.each(['watch', 'scan'] as const)(
     expect(open).toBe(1);
     abort.abort();
     await expect.poll(() => open).toBe(0);
-    expect(end).toHaveBeenCalledWith(begin.mock.results.at(-1)?.value);
+    // The spies also see the clients of other tests in this process.
+    const last = begin.mock.calls.findLastIndex(([one]) => addresses.includes((one as Endpoint).address));
+    expect(last).not.toBe(-1);
+    expect(end).toHaveBeenCalledWith(begin.mock.results[last]?.value);
   },
 );
