@@ -29,6 +29,7 @@ const released: Readonly<Record<string, string>> = {
   'operating/deploying.md': 'Helm',
   'operating/disaster-recovery.md': 'kindred cluster recover',
   'operating/growing.md': '--replace',
+  'operating/kubernetes.md': 'Helm',
   'operating/kubernetes.md#change-the-number-of-shards': 'restore',
   'operating/memory.md': 'budget',
   'operating/memory.md#the-digest-table': 'digest',
@@ -44,11 +45,14 @@ const released: Readonly<Record<string, string>> = {
   'operating/upgrading.md': 'RocksDB',
   'operating/upgrading.md#migrate-to-rocksdb': 'storage.migrate',
   'reference/cli.md': 'Exit code',
+  'reference/clients.md': 'JSON values',
   'reference/clients.md#json-values': 'JSON',
   'reference/configuration.md': 'storage.path',
   'reference/errors.md': 'NOT_ENOUGH_REPLICAS',
   'reference/limits.md': 'TOO_LARGE',
   'reference/metrics.md': 'kindred_requests_total',
+  'reference/nodes.md#cloning-a-cluster': 'copy_of',
+  'reference/performance.md': 'etcd',
 };
 
 const read = (file: string): string => readFileSync(join(root, file), 'utf8');

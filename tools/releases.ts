@@ -13,6 +13,7 @@ export const releaseCommits = {
   '0.4.0': '826ce1612b8d9547c60840ea63b3b03d5ad9ee8a',
   '0.5.0': 'e8ceb0b9a06860547c70f45d6aeff99860684982',
   '0.6.0': 'dced065bb3dea7a2577e4f5e140714b510fb957b',
+  '0.7.0': '399c9d48e46838943f48626b3f95b2e090ada8db',
 } as const;
 
 export type Release = keyof typeof releaseCommits;

@@ -33,7 +33,7 @@ async function rollBack(engine: 'lsm' | 'btree', release: Release, shards: numbe
   await using cluster = await RealCluster.plan({ nodes: 1, shards, engine, flags });
   const [node] = cluster.nodes as [RealNode];
   const written = new Map<string, string>();
-  // A cluster that this release founds starts with a storage format that no earlier release can read.
+  // A cluster that this release founds starts with a storage format that releases before 0.7.0 can't read.
   const checkouts = [released, root, released, root];
   for (const [run, checkout] of checkouts.entries()) {
     node.runsFrom(checkout);

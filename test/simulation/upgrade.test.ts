@@ -35,6 +35,7 @@ test.each([
     ['0.4.0', profile] as const,
     ['0.5.0', profile] as const,
     ['0.6.0', profile] as const,
+    ['0.7.0', profile] as const,
   ]),
   ...releasesWithShards.map((release) => [release, 'machines'] as const),
 ])(

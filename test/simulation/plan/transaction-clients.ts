@@ -21,6 +21,7 @@ const clientStream = 0x1_0000_0000 * 0x7478;
 const baseStream = 0x1_0000_0000 * 0x7479;
 const backupStream = 0x1_0000_0000 * 0x626b;
 const journalStream = 0x1_0000_0000 * 0x6a6e;
+const rollingStream = 0x1_0000_0000 * 0x7275;
 
 /** Takes the faults from one of `bases` or from a story with regions, adds slow nodes, and leaves out most other clients. */
 export function transactionsPlanOf(
@@ -65,11 +66,12 @@ export function backupsPlanOf(
 }
 
 /**
- * Turns two of every seven `upgrade` plans into a rolling upgrade from 0.6.0 under transactions. It has no rollbacks, because the journal
- * prevents them. The first seeds, which cover each release once, stay as they are.
+ * Turns 30% of the `upgrade` plans into a rolling upgrade from 0.6.0 under transactions. It has no rollbacks, because the journal
+ * prevents them. The first seeds, which cover each release once, stay as they are. The choice is random, because the remainder of the
+ * seed selects the release, and a fixed pattern could always displace the same releases.
  */
 export function withRollingUpgrade(plan: SeedPlan): SeedPlan {
-  if (plan.seed < 14 || plan.seed % 7 > 1) return plan;
+  if (plan.seed < 14 || !new SeededRandom(plan.seed + rollingStream).percent(30)) return plan;
   const firstId = Math.max(0, ...plan.faults.map(({ id }) => id)) + 1;
   const restarts = plan.nodes.map(
     (node, at): FaultPlan => ({
