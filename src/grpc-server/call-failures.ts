@@ -6,6 +6,7 @@ import type { Admission } from './admission.ts';
 import { decodedSize, shapeOf } from './decoded-size.ts';
 import type { CallHeaders, IncomingCall, UnreadRequest } from './incoming-call.ts';
 import { type Method, smallRequestBytes } from './method.ts';
+import { followsUnknownAttempt } from './retry-outcome.ts';
 import {
   type Attempt,
   grpcStatusOf,
@@ -41,6 +42,7 @@ export class CallFailures {
     [readAttempt, []],
     [writeAttempt, []],
     [writeWithIdAttempt, []],
+    [markedRetryAttempt, []],
   ]);
 
   constructor(dependencies: CallFailuresDependencies, { queueMsMax }: { readonly queueMsMax: number }) {
@@ -149,7 +151,9 @@ function retryAfterOf(chance: number): number {
 
 function attemptOf(method: Method, call: CallHeaders, request: Buffer | undefined): Attempt {
   if (!method.writes) return readAttempt;
-  const attempt = hasRequestId(method, request) ? writeWithIdAttempt : writeAttempt;
+  const options = optionsOf(method, request);
+  const first = (options?.requestId?.length ?? 0) > 0 ? writeWithIdAttempt : writeAttempt;
+  const attempt = followsUnknownAttempt(method.name, options) ? markedRetryAttempt : first;
   return call.isRetry() ? { ...attempt, isRetry: true } : attempt;
 }
 
@@ -158,18 +162,17 @@ function isRepeatable({ kind, hasRequestId }: Attempt): boolean {
   return kind === 'read' || hasRequestId;
 }
 
-/** Returns true only if every write in the message is known to have a request ID. */
-function hasRequestId(method: Method, request: Buffer | undefined): boolean {
-  if (request === undefined) return false;
+/** Returns the options that apply to every write in the message, if they are known. */
+function optionsOf(method: Method, request: Buffer | undefined): Partial<WriteOptions> | undefined {
+  if (request === undefined) return undefined;
   // A large request may be the one that is rejected for its size, so decode only its options.
   const shape = request.length > smallRequestBytes ? shapeOf(method.fullName) : undefined;
   const bytes = shape === undefined ? request : decodedSize(shape, request, Number.POSITIVE_INFINITY).options;
-  if (bytes === undefined || (shape !== undefined && bytes.length > smallRequestBytes)) return false;
+  if (bytes === undefined || (shape !== undefined && bytes.length > smallRequestBytes)) return undefined;
   try {
-    const { options } = method.requestType.decode(bytes) as { readonly options?: Partial<WriteOptions> };
-    return (options?.requestId?.length ?? 0) > 0;
+    return (method.requestType.decode(bytes) as { readonly options?: Partial<WriteOptions> }).options;
   } catch {
-    return false; // The message is malformed, which is reported separately.
+    return undefined; // The message is malformed, which is reported separately.
   }
 }
 
@@ -182,3 +185,4 @@ const readAttempt: Attempt = {
 };
 const writeAttempt: Attempt = { ...readAttempt, kind: 'write' };
 const writeWithIdAttempt: Attempt = { ...writeAttempt, hasRequestId: true };
+const markedRetryAttempt: Attempt = { ...writeWithIdAttempt, followsUnknown: true };

@@ -206,6 +206,12 @@ const statuses: {
     message:
       'this attempt was not applied, but an earlier one may have been. The key has been written since, and its request history is too short to tell: read the key to check',
   }),
+  'may-be-touched': (_failure, operation) => ({
+    code: status.ABORTED,
+    reason: ErrorReason.ERROR_REASON_REPLICA_FAILURE,
+    outcome: 'unknown',
+    message: `the value has expired on the replicas that responded, but an earlier attempt of this touch may have extended it on another one. ${advice('unknown', operation)}`,
+  }),
   'writer-expired': ({ outcome }) => ({
     code: outcome === 'unknown' ? status.ABORTED : status.FAILED_PRECONDITION,
     reason: ErrorReason.ERROR_REASON_WRITER_EXPIRED,

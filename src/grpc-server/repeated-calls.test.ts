@@ -32,16 +32,19 @@ const key = { key: Buffer.from('k') };
 const value = { data: Buffer.from('x') };
 
 /** Returns the write calls that have a single request message, with or without a request ID. */
-function writeCalls(options: object): Record<string, (requestId: Uint8Array) => Promise<unknown>> {
+function writeCalls(
+  options: object,
+  retry = false,
+): Record<string, (requestId: Uint8Array) => Promise<unknown>> {
   const { keyValue } = clients;
   const expiry = { $case: 'never', value: true } as const;
   return {
-    Put: (requestId) => keyValue.put({ key, value, options: { requestId } }, options),
-    Delete: (requestId) => keyValue.delete({ key, options: { requestId } }, options),
-    Touch: (requestId) => keyValue.touch({ key, expiry, options: { requestId } }, options),
+    Put: (requestId) => keyValue.put({ key, value, options: { requestId, retry } }, options),
+    Delete: (requestId) => keyValue.delete({ key, options: { requestId, retry } }, options),
+    Touch: (requestId) => keyValue.touch({ key, expiry, options: { requestId, retry } }, options),
     async BatchWrite(requestId) {
       const mutations = [{ op: { $case: 'put', value: { key, value } } as const }];
-      for await (const _ of keyValue.batchWrite({ mutations, options: { requestId } }, options));
+      for await (const _ of keyValue.batchWrite({ mutations, options: { requestId, retry } }, options));
     },
   };
 }
@@ -80,6 +83,20 @@ test('a draining node reports an unknown outcome for a retried write', async () 
   release();
   await slow;
   await drained;
+});
+
+test('a full node reports an unknown outcome for a write that its caller has marked as a retry', async () => {
+  await start({ requestsInFlightMax: 1 });
+  let release: () => void = () => {};
+  port.coordination.before = () => new Promise<void>((resolve) => (release = resolve));
+  const slow = clients.keyValue.get({ key });
+  await expect.poll(() => port.coordination.reads).toBe(1);
+  for (const name of Object.keys(writeCalls({}))) {
+    const failure = await failureOf(async (options) => await writeCalls(options, true)[name]?.(requestId));
+    expect(failure, name).toMatchObject({ code: 8, detail: { writeOutcome: 2, safeToRetry: true } });
+  }
+  release();
+  await slow;
 });
 
 test('a full node reports an unknown outcome for a retried write', async () => {

@@ -60,6 +60,7 @@ const failures: { readonly [K in Failure['kind']]: readonly (Failure & { readonl
   misdirected: [{ kind: 'misdirected' }],
   contention: [{ kind: 'contention' }],
   'request-forgotten': [{ kind: 'request-forgotten' }],
+  'may-be-touched': [{ kind: 'may-be-touched' }],
   late: [{ kind: 'late' }],
   'writer-expired': [
     { kind: 'writer-expired', outcome: 'unknown' },

@@ -1,8 +1,8 @@
 /**
  * Builds the gRPC status and ErrorDetail for each failure, using the table in `failure-status.ts`.
  *
- * Service configs, proxies and users all retry UNAVAILABLE, so that code is used only if nothing was applied. If a write may have
- * been applied, the code is DEADLINE_EXCEEDED or ABORTED, or INTERNAL for a bug.
+ * Service configs, proxies and users all retry UNAVAILABLE, so that code is used only if the call applied nothing. If it may have
+ * applied a write, the code is DEADLINE_EXCEEDED or ABORTED, or INTERNAL for a bug.
  */
 
 import { Metadata, type StatusObject, status } from '@grpc/grpc-js';
@@ -19,10 +19,13 @@ import { boundedMessage } from './bounded-message.ts';
 import { detailsTrailer, errorDetailType } from './error-detail.ts';
 import { advice, type FailedOperation, failureStatusOf, remedyOf } from './failure-status.ts';
 import { durationMsOf, durationOfMs } from './protobuf-time.ts';
+import { afterUnknownAttempt, scopeOf } from './retry-outcome.ts';
 
 export interface Attempt extends FailedOperation {
   /** True if the client's gRPC library retried the operation automatically. The outcome of the earlier attempt is unknown. */
   readonly isRetry: boolean;
+  /** True if the caller says that an earlier attempt may have been applied. See `followsUnknownAttempt`. */
+  readonly followsUnknown?: boolean;
   /** True if the failure ends a stream. Other operations on it may have been applied, but the client won't get their results. */
   readonly endsOthers?: boolean;
   /** The current cluster map version, or 0 if it is irrelevant to the failure. */
@@ -58,8 +61,9 @@ export function itemStatusOf(failure: Failure, attempt: Attempt): ItemStatus {
  */
 function withUnknownOutcome(item: ItemStatus, attempt: Attempt): ItemStatus {
   const { code, message, detail } = item;
-  const { isRetry, endsOthers } = attempt;
-  if (!isRetry && endsOthers !== true) return item;
+  const { isRetry, endsOthers, followsUnknown } = attempt;
+  if (!isRetry && endsOthers !== true)
+    return followsUnknown === true && scopeOf(item) === 'attempt' ? afterUnknownAttempt(item) : item;
   if (detail?.writeOutcome !== WireOutcome.WRITE_OUTCOME_NOT_APPLIED) return item;
   return {
     code: code === status.DEADLINE_EXCEEDED ? code : status.ABORTED,

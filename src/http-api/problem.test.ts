@@ -5,7 +5,7 @@ import { RpcError } from '../grpc-server/rpc-error.ts';
 import { grpcStatusOf, itemStatusOf } from '../grpc-server/status.ts';
 import { type Problem, problemOf } from './problem.ts';
 
-function problemOfWrite(failure: Failure): Problem {
+function problemOfWrite(failure: Failure, mayBeRetry = false): Problem {
   const attempt = {
     kind: 'write',
     hasRequestId: false,
@@ -13,7 +13,7 @@ function problemOfWrite(failure: Failure): Problem {
     mapVersion: 0,
     encodeContext: undefined,
   } as const;
-  return problemOf(RpcError.of(grpcStatusOf(itemStatusOf(failure, attempt))), 'PUT');
+  return problemOf(RpcError.of(grpcStatusOf(itemStatusOf(failure, attempt))), 'PUT', mayBeRetry);
 }
 
 test.for<[Failure, number, string]>([
@@ -29,6 +29,15 @@ test.for<[Failure, number, string]>([
     status,
     document: { status, outcome, safeToRetry: outcome !== 'unknown' },
   });
+});
+
+test.for<[Failure, number, string]>([
+  [{ kind: 'invalid', reason: 'too-large', field: 'value.data', problem: '' }, 413, 'not_applied'],
+  [{ kind: 'type-mismatch', record: undefined, problem: '' }, 409, 'not_applied'],
+  [{ kind: 'bucket-full', bucket: 'carts' }, 507, 'unknown'],
+  [{ kind: 'draining' }, 503, 'unknown'],
+])('with an Idempotency-Key, %o has the status %i and the outcome %s', ([failure, status, outcome]) => {
+  expect(problemOfWrite(failure, true)).toMatchObject({ status, document: { outcome, safeToRetry: true } });
 });
 
 test('an overloaded node says when to retry', () => {

@@ -2,9 +2,10 @@
 
 import { type ServerResponse, STATUS_CODES } from 'node:http';
 import { status } from '@grpc/grpc-js';
-import { ErrorReason, WriteOutcome } from '../gen/kindred/v1/types.ts';
+import { ErrorReason } from '../gen/kindred/v1/types.ts';
 import { boundedMessage } from '../grpc-server/bounded-message.ts';
 import { durationMsOf, durationOfMs } from '../grpc-server/protobuf-time.ts';
+import { scopeOf } from '../grpc-server/retry-outcome.ts';
 import { RpcError } from '../grpc-server/rpc-error.ts';
 import { type ReportIncident, reasonText } from '../grpc-server/status.ts';
 import { codeText } from '../grpc-server/status-code.ts';
@@ -37,7 +38,7 @@ export interface Problem {
 
 export const problemContentType = 'application/problem+json';
 
-/** A write with an unknown outcome never gets 429 or 503, because clients and proxies retry those statuses automatically. */
+/** A request that may have applied a write never gets 429 or 503, because clients and proxies retry those statuses automatically. */
 const statusByCode: Readonly<Partial<Record<status, number>>> = {
   [status.CANCELLED]: 499,
   [status.INVALID_ARGUMENT]: 400,
@@ -111,8 +112,8 @@ export function rpcErrorOf(
   );
 }
 
-/** Describes an error for a request with this method. */
-export function problemOf(error: RpcError, method: string | undefined): Problem {
+/** Describes an error for a request with this method. Any request with an `Idempotency-Key` may be a retry. */
+export function problemOf(error: RpcError, method: string | undefined, mayBeRetry = false): Problem {
   const httpStatus = httpStatusOf(error);
   const { code, message, detail } = error;
   const isWrite = method !== 'GET' && method !== 'HEAD' && method !== 'OPTIONS';
@@ -125,7 +126,8 @@ export function problemOf(error: RpcError, method: string | undefined): Problem 
     headers['Retry-After'] = String(Math.max(1, Math.ceil((retryAfterMs ?? 0) / 1000)));
   }
   if (httpStatus === 401) headers['WWW-Authenticate'] = 'Bearer realm="kindred"';
-  const outcome = detail?.writeOutcome === WriteOutcome.WRITE_OUTCOME_NOT_APPLIED ? 'not_applied' : 'unknown';
+  const scope = scopeOf(error);
+  const outcome = scope === undefined || (mayBeRetry && scope === 'attempt') ? 'unknown' : 'not_applied';
   const document: ProblemDocument = {
     type: name === undefined ? 'about:blank' : `urn:kindred:error:${name.replaceAll('_', '-')}`,
     title:
@@ -153,7 +155,7 @@ export function sendProblem(response: ServerResponse, error: RpcError): void {
     return;
   }
   const { method, url = '', headers } = response.req;
-  const problem = problemOf(error, method);
+  const problem = problemOf(error, method, 'idempotency-key' in headers);
   // A person who opens a page gets a sentence. The API ignores Accept, because some HTTP libraries ask for HTML by default.
   const isPerson =
     method === 'GET' &&

@@ -37,6 +37,7 @@ import { invalid, OperationError } from '../core/failure.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { matchesSum, type RequestSum } from '../core/request-sum.ts';
 import type { TouchResponse } from '../gen/kindred/v1/kv.ts';
+import { isUnseenEverywhere } from './earlier-attempt.ts';
 import { expirySumOf, requestSumOf } from './expiry-sum.ts';
 import { touchLinearizable } from './linearizable/linearizable-writes.ts';
 import type { ClientOperation, OperationDependencies } from './operation.ts';
@@ -106,6 +107,10 @@ export const touch: ClientOperation<'touch'> = {
       const state = readStateOf(record, timeForRecord(record, env.clock.wallMicros(), node.clusterMicros));
       const seen = contextOf(record);
       if (state.kind === 'absent') {
+        // This lookup must follow the read, because the first attempt can reach a replica until the value expires.
+        const retried = earlier === undefined && hasExpiry(record) ? run.retriedId : undefined;
+        if (retried !== undefined && !(await isUnseenEverywhere(node, write, retried)))
+          throw new OperationError({ kind: 'may-be-touched' });
         return { applied: false, context: tokens.encode(seen, recordKey), report: undefined };
       }
       if (state.kind === 'conflict') {
@@ -144,6 +149,12 @@ export const touch: ClientOperation<'touch'> = {
     }
   },
 };
+
+/** An expired value comes back if any replica has stored a touch of it. A deleted one doesn't. */
+function hasExpiry(record: VersionedRecord | undefined): boolean {
+  const { versions = [], state } = record ?? {};
+  return [...versions, state?.expiry].some((value) => value?.expiresAt !== undefined);
+}
 
 /**
  * Returns true if the touch took effect on a value that would have expired at `oldEnd`. A value whose expiry was set before that time

@@ -60,6 +60,7 @@ export function forwardedRewind(bytes: Uint8Array, node: OperationDependencies):
 function asPut(request: RewindRequest): [ClientOperation<'put'>, PutRequest] {
   const operation: ClientOperation<'put'> = {
     name: 'put',
+    method: 'Rewind',
     kind: 'write',
     verb: 'write',
     execute: (_, run) => rewind(request, run),

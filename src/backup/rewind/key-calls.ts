@@ -15,7 +15,7 @@ import {
   type ScanResponse,
 } from '../../gen/kindred/v1/kv.ts';
 import type { WriteOptions } from '../../gen/kindred/v1/types.ts';
-import type { RequestOf, ResponseOf } from '../../key-value/operation.ts';
+import type { RequestOf, ResponseOf } from '../../key-value/operation-messages.ts';
 import type { ClusterClient } from '../../toolkit/client/client.ts';
 import { CallFailure, itemFailure } from '../../toolkit/client/failure.ts';
 import { resumedScan } from '../../toolkit/client/resumed-stream.ts';

@@ -18,6 +18,7 @@ import { expandHome } from '../../toolkit/home-path.ts';
 import { bodyPreview, getJson, keyText } from '../../toolkit/output/response-text.ts';
 import { lineColumns, type Terminal, UsageError } from '../../toolkit/output/terminal.ts';
 import { type CommandContext, type CommandRun, clientAction } from '../../toolkit/run-command.ts';
+import { announcedOptions } from './write.ts';
 
 /** A transaction is at most 4 MiB, and JSON needs up to six characters for a byte. */
 const textLengthMax = 32 * 1024 * 1024;
@@ -60,12 +61,12 @@ async function transact(
   try {
     const transaction = transactionOf(flags.bucket, json, Buffer.from(text));
     if (transaction.kind === 'read') return await readKeys(run, transaction.keys);
-    run.beginWrite(options);
+    const announced = announcedOptions(run, options);
     const { requestId } = run;
     run.whenUnknown = `run the same transaction with --request-id ${shellWord(requestId as string)} within 10 minutes, so that it is applied only once`;
     const response = await client.mutate(KeyValueServiceDefinition, 'transact', {
       ...transaction.request,
-      options,
+      options: announced,
     });
     const { applied, failedCheck = null, revisions, replayed } = response;
     run.print({ applied, failedCheck, revisions, replayed, requestId }, () => {

@@ -160,8 +160,8 @@ async function touch(
   const key = keyOf(keyText, flags);
   const options = writeOptionsOf(flags);
   const context = parseContext(flags.context, '--context') ?? new Uint8Array();
-  const request = { key, options, context, expiry: touchExpiryOf(flags) };
-  run.beginWrite(options);
+  const expiry = touchExpiryOf(flags);
+  const request = { key, context, expiry, options: announcedOptions(run, options) };
   const response = await client.mutate(KeyValueServiceDefinition, 'touch', request);
   if (!response.applied) run.note('absent: nothing to touch');
   printWritten(run, key, response);

@@ -19,12 +19,8 @@ import { ConsistencyLevel, type ReadOptions } from '../../gen/kindred/v1/types.t
 import { readRequest, revisionUnder } from '../../linearizable/core/key-request.ts';
 import type { KeyReport } from '../../linearizable/key-operation.ts';
 import type { NamedKey } from '../named-key.ts';
-import {
-  decodeResult,
-  encodeOperation,
-  type OperationDependencies,
-  type OperationRun,
-} from '../operation.ts';
+import type { OperationDependencies, OperationRun } from '../operation.ts';
+import { decodeResult, encodeOperation } from '../operation-messages.ts';
 import { getResponseOf } from '../read-response.ts';
 import { checkReadOptions } from './linearizable-options.ts';
 

@@ -105,7 +105,7 @@ export async function touchLinearizable(
   const choices = writeChoices({ causality, options }, key, asked);
   // Use the condition only if it comes from a context. The blind write mode REJECT also implies a condition (that the key is
   // absent), but that condition must not apply to a touch.
-  const condition = choices.from === 'context' ? choices.condition : undefined;
+  const condition = choices.from === 'context' ? choices.condition : ({ kind: 'present' } as const);
   let error: OperationError | undefined;
   const change = (state: LinearizableRecord, _stamp: number, nowMicros: number): ChangedValue | undefined => {
     const { value } = state;

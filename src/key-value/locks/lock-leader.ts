@@ -5,7 +5,7 @@ import { readRequest } from '../../linearizable/core/key-request.ts';
 import { NotLeadingError } from '../../linearizable/core/leadership.ts';
 import type { KeyOperation } from '../../linearizable/key-operation.ts';
 import type { NamedKey } from '../named-key.ts';
-import { encodeOperation } from '../operation.ts';
+import { encodeOperation } from '../operation-messages.ts';
 
 /** The interval of a node's keepalives for its waiters, and of a leader's reads of a contended lock. Also the timeout of a peer call. */
 export const keepaliveMs = 1_000;

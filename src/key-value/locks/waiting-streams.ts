@@ -13,7 +13,7 @@ import type { WaitForLockResponse } from '../../gen/kindred/v1/kv.ts';
 import type { StreamingCall } from '../../grpc-server/service.ts';
 import type { KeyOperations } from '../../linearizable/key-operation.ts';
 import type { NamedKey } from '../named-key.ts';
-import { decodeResult } from '../operation.ts';
+import { decodeResult } from '../operation-messages.ts';
 import { isLeaderFailure, keepaliveMs, leaderRead } from './lock-leader.ts';
 
 export interface WaitingStreamsDependencies extends Pick<NodeContext, 'env' | 'reportIncident'> {

@@ -1,5 +1,6 @@
 /** How a leader consults the request histories (`request-history.ts`) of its own store and of the other acceptors. */
 
+import { allAcceptors } from '../../core/cluster-map/acceptor-groups.ts';
 import { roundOf } from '../../core/cluster-map/stamp.ts';
 import { findRequest, nextEvictedStamp } from '../../core/linearizable/applied-requests.ts';
 import type { LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
@@ -10,7 +11,7 @@ import {
   recallRequest,
   type ShownHistory,
 } from '../../core/linearizable/request-history.ts';
-import type { Asking } from './key-agreement.ts';
+import { type Asking, type ShownState, settle, writeRecord } from './key-agreement.ts';
 import { holds, type KeyRequest } from './key-request.ts';
 import type { Leadership, LedKey } from './leadership.ts';
 
@@ -65,6 +66,34 @@ export function* fetchHistories(
     if (others === undefined || key.latest === state) break;
   }
   return others;
+}
+
+/**
+ * Makes the rejection of a retry final, and returns false if that fails. A minority may hold the first attempt on top of other
+ * uncommitted writes, and a later leader would adopt that record. Unless every acceptor shows that it has no such record, the key is
+ * therefore rewritten under the current ballot.
+ */
+export function* outrankEarlierAttempt(
+  lead: Leadership,
+  key: LedKey,
+  { isRetry, mark, change, condition }: KeyRequest,
+  state: LinearizableRecord,
+): Asking<boolean> {
+  // A revision that has been replaced never matches again.
+  if (!isRetry || mark === undefined || change === undefined || condition?.kind === 'revision') return true;
+  // A missing key that meets the condition was rejected for lack of space, so it must not get a record.
+  if (state.stamp === 0 && (condition === undefined || holds(condition, state))) return true;
+  const isOutranked = (): boolean => roundOf(key.committed) === lead.round;
+  if (isOutranked()) return true;
+  const isEnough = (shown: readonly ShownState[]): boolean =>
+    allAcceptors(lead.groups).every((acceptor) =>
+      shown.some((one) => one.acceptor === acceptor && one.stamp <= state.stamp),
+    );
+  const shown = yield { kind: 'recall', id: mark.id, isEnough, isBrief: true };
+  if (shown === undefined) return false;
+  if (isEnough(shown) || isOutranked()) return true;
+  if (key.latest !== state) return (yield* settle(lead, key, key.latest as LinearizableRecord)) !== undefined;
+  return yield* writeRecord(key, { ...state, stamp: lead.nextStamp() });
 }
 
 /**

@@ -18,7 +18,7 @@ import type { WriteOptions } from '../../gen/kindred/v1/types.ts';
 import { nodeHeader } from '../../grpc-server/incoming-call.ts';
 import { UsageError } from '../output/terminal.ts';
 import type { StreamOptions } from './call-response.ts';
-import { asFailure, type CallFailure, callFailure } from './failure.ts';
+import { asFailure, CallFailure, callFailure } from './failure.ts';
 import { CallError, type ConnectionOptions, NodeConnection } from './node-connection.ts';
 import type { TokenSource } from './token-source.ts';
 
@@ -193,7 +193,11 @@ export class ClusterClient {
         keyWrite.options.retry = true;
       return node.call(service, method, keyWrite ?? request);
     };
-    return this.#retried({ isWrite: true, keyWrite, isIdempotent: method === 'transact' }, send, mayRetryAt);
+    const rules = { isWrite: true, keyWrite, isIdempotent: method === 'transact' };
+    return this.#retried(rules, send, mayRetryAt).catch((error) => {
+      const isUndecided = options?.retry === true && error instanceof CallFailure && !error.isFinal;
+      throw isUndecided ? error.afterUnknown() : error;
+    });
   }
 
   /** Runs `ask` against each endpoint in turn until one is reachable. Throws CallFailure. */

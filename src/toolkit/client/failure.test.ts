@@ -69,6 +69,19 @@ test.each([
   expect(result.err).toContain(`--request-id ${id}`);
 });
 
+test.each(['put k v', 'delete k', 'touch k --never', 'update k --count 1'])(
+  '`%s` with --request-id is not applied only if the failure covers earlier attempts',
+  async (command) => {
+    const args = [...command.split(' '), '--request-id', '1'.repeat(32)];
+    const writeOutcome = WriteOutcome.WRITE_OUTCOME_NOT_APPLIED;
+    node.failure = failureOf(Code.UNAUTHENTICATED, 'the token has expired', { writeOutcome });
+    expect((await run(args)).code).toBe(3);
+    const reason = ErrorReason.ERROR_REASON_TYPE_MISMATCH;
+    node.failure = failureOf(Code.FAILED_PRECONDITION, 'the key has another type', { reason, writeOutcome });
+    expect((await run(args)).code).toBe(1);
+  },
+);
+
 test('errors use option names instead of request field names', async () => {
   const detail = { reason: ErrorReason.ERROR_REASON_INVALID_REQUEST, field: 'options.replicas' };
   node.failure = failureOf(Code.INVALID_ARGUMENT, 'options.replicas: must be 1 to 3', detail);

@@ -14,6 +14,12 @@ import type { CallError } from './node-connection.ts';
 
 export type Outcome = 'not-a-write' | 'not-applied' | 'unknown';
 
+const finalCodes: readonly string[] = [
+  'INVALID_ARGUMENT',
+  'NOT_FOUND',
+  'UNIMPLEMENTED',
+  'FAILED_PRECONDITION',
+];
 const transientCodes: readonly string[] = [
   'UNAVAILABLE',
   'ABORTED',
@@ -58,6 +64,11 @@ export class CallFailure extends Error {
   afterUnknown(): CallFailure {
     if (this.outcome !== 'not-applied') return this;
     return new CallFailure({ ...this, message: this.message, outcome: 'unknown' }, { cause: this });
+  }
+
+  /** True if the outcome also covers earlier attempts with the same request ID. See grpc-server/retry-outcome.ts. */
+  get isFinal(): boolean {
+    return finalCodes.includes(this.code) || (this.reason === 'TOO_LARGE' && this.detail?.field !== '');
   }
 
   /** True if another attempt may succeed: no server responded, the node is draining, or there is a new token to send. */

@@ -7,7 +7,8 @@ import { ReadOptions } from '../../gen/kindred/v1/types.ts';
 import { StatusError } from '../../grpc-server/status.ts';
 import { stateResponse } from '../../key-value/linearizable/linearizable-reads.ts';
 import type { NamedKey } from '../../key-value/named-key.ts';
-import { decodeResult, encodeOperation, type OperationDependencies } from '../../key-value/operation.ts';
+import type { OperationDependencies } from '../../key-value/operation.ts';
+import { decodeResult, encodeOperation } from '../../key-value/operation-messages.ts';
 import { readRequest } from '../../linearizable/core/key-request.ts';
 
 /** Reads a linearizable key through its leader. */

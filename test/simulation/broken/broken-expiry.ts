@@ -17,6 +17,13 @@ export const brokenExpiry: readonly BrokenVersion[] = [
     ],
   },
   {
+    name: 'retry-trusts-a-quorum',
+    bug: 'A retry reports that its write was not applied, although a cut-off replica has stored the first attempt.',
+    repeats: 'Release 0.7.0',
+    caughtBy: 'test/simulation/scenarios/rejected-retries.test.ts',
+    patches: [{ file: 'src/key-value/earlier-attempt.ts', was: "level: 'all'", becomes: "level: 'quorum'" }],
+  },
+  {
     name: 'put-trusts-one-replica',
     bug: "A blind put doesn't read first, so a write that its coordinator has missed remains as a sibling.",
     repeats: 'Release 0.6.0',

@@ -17,6 +17,19 @@ const voters = 'src/core/cluster-map/voting-stores.ts';
 
 const bugs: readonly BrokenVersion[] = [
   {
+    name: 'rejected-retry-is-adopted',
+    bug: "A retry's condition is false, but a later leader adopts the first attempt from a minority.",
+    repeats: 'Release 0.7.0',
+    caughtBy: 'test/simulation/scenarios/rejected-retries.test.ts',
+    patches: [
+      {
+        file: 'src/linearizable/core/recall.ts',
+        was: 'if (isEnough(shown) || isOutranked()) return true;',
+        becomes: 'return true;',
+      },
+    ],
+  },
+  {
     name: 'lower-round-accepted',
     bug: 'an acceptor accepts writes with a ballot that it has promised to reject',
     repeats: 'two simultaneous leaders, where the writes of the older one are lost',

@@ -207,9 +207,10 @@ class ScriptedNode {
         node.failure?.(context);
         return { context: CONTEXT, dot: undefined, report: undefined };
       },
-      async touch(request, { metadata }) {
+      async touch(request, context) {
         node.asked.touches.push(structuredClone(request));
-        node.asked.tokens.push(metadata.get('authorization'));
+        node.asked.tokens.push(context.metadata.get('authorization'));
+        node.failure?.(context);
         return { ...node.responses.touch(request), context: CONTEXT, report: undefined };
       },
       async *batchGet() {},
