@@ -36,11 +36,8 @@ const bytesPerOperation = 2_000;
 const buckets = ['jobs', 'rows', 'old'];
 const keys = 10_000;
 const value = 'x'.repeat(100);
-/**
- * The measured tenant starts a request this often, whether or not the previous one has finished. At twice this rate, it alone takes
- * more than half of a two-core machine, and the nodes wait for each other's CPU time.
- */
-const intervalMs = 8;
+/** The measured tenant starts a request this often, whether or not the previous one has finished. */
+const intervalMs = 4;
 const slowdownMax = 3;
 
 const neighbors: Readonly<Record<string, Neighbor>> = {
@@ -103,8 +100,6 @@ export async function runTenants(session: Session, options: TenantsOptions): Pro
   };
   const card = new Scorecard();
   try {
-    // Warm up the scan code before the quota applies. Otherwise, V8 would compile it during the rounds.
-    await neighbors['scans']?.(other, AbortSignal.timeout(warmUpMs / 2));
     const changes = buckets.map((bucket) => ({
       change: { $case: 'bucketQuota', value: { bucket, quota } } as const,
     }));

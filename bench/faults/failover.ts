@@ -1,16 +1,12 @@
 /** Compares how this checkout and an earlier commit serve linearizable keys while their leader fails or is overloaded. */
 
-import { setTimeout as sleep } from 'node:timers/promises';
 import { checkoutOfRelease, hashOf } from '../../tools/releases.ts';
-import { installOrThrow } from '../real-clients/install.ts';
-import { LoadProgram } from '../real-clients/load-program.ts';
 import type { Timeline } from '../real-clients/typescript/main.ts';
 import { whole } from '../report/format.ts';
 import { atMost, type Result } from '../report/results.ts';
 import type { Scorecard } from '../report/scorecard.ts';
 import { type Session, say } from '../session.ts';
 import { Testbed, type TestbedOptions } from './testbed.ts';
-import { healthySeconds } from './timeline.ts';
 
 export interface FailoverOptions extends Pick<TestbedOptions, 'warmUpSeconds' | 'lossPercent'> {
   readonly seconds: number;
@@ -19,8 +15,6 @@ export interface FailoverOptions extends Pick<TestbedOptions, 'warmUpSeconds' | 
 
 /** A node looks for stalled peers only every 100 ms, and a client's delay between attempts is random. */
 const pauseNoiseMs = 200;
-/** An overload outlasts its last call by the client's default timeout. */
-const backlogSeconds = 5;
 
 export async function compareFailover(
   session: Session,
@@ -70,25 +64,19 @@ export async function compareOverload(
       await saturate(options.warmUpSeconds);
       const sustained = await saturate(2);
       perSecond ||= Math.round(2 * sustained.perSecond);
-      // The leases have their own process, because the backlog of calls stalls the load program for up to a second at a time.
-      using holders = new LoadProgram(await installOrThrow('go'), 'kindred', testbed.cluster);
-      const flood = { ...testbed.job([], options.seconds), callers: 0, perSecond, pacedOperation: operation };
-      const [leases, run] = await Promise.all([
-        holders.timeline(testbed.job(['hold-lease'], healthySeconds + options.seconds + backlogSeconds)),
-        sleep(healthySeconds * 1000).then(() => program.timeline(flood)),
-      ]);
+      const job = { ...testbed.job(['hold-lease'], options.seconds), perSecond, pacedOperation: operation };
+      const run = await program.timeline(job);
       const metrics = await Promise.all(testbed.nodes.map((node) => node.metrics()));
       const ended = metrics.reduce((sum, samples) => sum + samples.sum('kindred_leads_ended_total'), 0);
       say(
         `        ${whole(perSecond)} calls per second: ${run.failures} failed, and ${ended} terms have ended since the start`,
       );
-      const failedPercent = Math.round((100 * run.failures) / (perSecond * options.seconds));
-      return { ...run, leases, failedPercent };
+      return { ...run, failedPercent: Math.round((100 * run.failures) / (perSecond * options.seconds)) };
     });
     const what = `${operation} at twice the sustainable rate`;
     card.add(
       atMost(`${what}: percent failed`, own.failedPercent, earlier.failedPercent, own.firstError),
-      lostLeases(what, own.leases, earlier.leases),
+      lostLeases(what, own, earlier),
     );
   }
 }
