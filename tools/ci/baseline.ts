@@ -1,17 +1,51 @@
-/** A release job's baseline is a commit that passed it or the gate. The gate skips the job's slow tests whose inputs haven't changed since then. */
+/**
+ * A release job's baseline is a commit that passed it. The gate skips the job's slow tests whose inputs haven't changed since then. Only
+ * the runner writes the file, and a checksum exposes any other edit.
+ */
+import { createHash } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { root, runCommand } from '../command.ts';
 
-const baselineFile = join(root, '.ci/baseline');
+export const baselineFile: string = join(root, '.ci/baseline');
 
-/** Returns the commits by job. */
-function readBaselines(): Record<string, string> {
-  return JSON.parse(readFileSync(baselineFile, 'utf8'));
+/** The commits by job. */
+export type Baselines = Readonly<Record<string, string>>;
+
+export function baselineText(baselines: Baselines): string {
+  const checksum = createHash('sha256').update(JSON.stringify(baselines)).digest('hex').slice(0, 16);
+  return `${JSON.stringify({ ...baselines, checksum }, undefined, 2)}\n`;
+}
+
+/** Returns `undefined` if the entries aren't those that the runner wrote. */
+export function parseBaselines(text: string): Baselines | undefined {
+  const { checksum, ...baselines } = JSON.parse(text);
+  return checksum === undefined || checksum === JSON.parse(baselineText(baselines)).checksum
+    ? baselines
+    : undefined;
+}
+
+function readBaselines(): Baselines {
+  const baselines = parseBaselines(readFileSync(baselineFile, 'utf8'));
+  if (baselines === undefined)
+    console.error('.ci/baseline was edited by hand, so it is ignored. Restore it from Git.');
+  return baselines ?? {};
 }
 
 export async function currentCommit(): Promise<string> {
   return (await runCommand('git', ['rev-parse', 'HEAD'])).stdout.trim();
+}
+
+/** Returns true if the working tree isn't the current commit, so that a passing job proves nothing about that commit. */
+export async function hasUncommittedChanges(): Promise<boolean> {
+  const { exitCode, stdout } = await runCommand('git', [
+    'status',
+    '--porcelain',
+    '--',
+    '.',
+    ':!.ci/baseline',
+  ]);
+  return exitCode !== 0 || stdout !== '';
 }
 
 /** If the job was resumed after a fix, the baseline is the oldest of the tested commits, so that the gate still covers the fix. */
@@ -22,10 +56,7 @@ export async function saveBaseline(job: string, commits: readonly string[]): Pro
     ...new Set(commits),
   ]);
   if (exitCode !== 0) throw new Error(`The tested commits have no common ancestor. ${output}`);
-  writeFileSync(
-    baselineFile,
-    `${JSON.stringify({ ...readBaselines(), [job]: stdout.trim() }, undefined, 2)}\n`,
-  );
+  writeFileSync(baselineFile, baselineText({ ...readBaselines(), [job]: stdout.trim() }));
   console.log(
     `The job ${job} has passed. Commit .ci/baseline, so that the gate can skip its tests of unchanged files.`,
   );

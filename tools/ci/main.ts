@@ -6,7 +6,7 @@ import { join, relative } from 'node:path';
 import { Command, InvalidArgumentError } from 'commander';
 import { forEachConcurrently } from '../../src/env/async.ts';
 import { root } from '../command.ts';
-import { changedFiles, currentCommit, saveBaseline } from './baseline.ts';
+import { changedFiles, currentCommit, hasUncommittedChanges, saveBaseline } from './baseline.ts';
 import { deleteResult, omissions, readResult, type SavedResult, saveResult } from './results.ts';
 import { logOf, runStep } from './run-step.ts';
 import { gateSteps, installSteps, namedSteps } from './select-steps.ts';
@@ -148,7 +148,10 @@ async function runJobs(commit: string): Promise<StepResult[]> {
 async function moveBaseline(job: string): Promise<void> {
   const steps = namedSteps(releaseSteps, [job]);
   const passed = steps.flatMap((step) => readResult(folder, step) ?? []).filter(({ hasPassed }) => hasPassed);
-  if (passed.length === steps.length)
+  if (passed.length < steps.length) return;
+  if (passed.some(({ isModified }) => isModified))
+    console.log(`The job ${job} ran with uncommitted changes, so its baseline stays the same.`);
+  else
     await saveBaseline(
       job,
       passed.map(({ commit }) => commit),
@@ -160,9 +163,10 @@ async function runPhases(steps: readonly Step[], commit: string): Promise<StepRe
   const runOne = async (step: Step): Promise<void> => {
     if (interruption.signal.aborted) return;
     const earlier = readResult(folder, step);
+    const isModified = earlier?.isModified === true || (await hasUncommittedChanges());
     const result = await runStep(step, folder, interruption.signal, earlier && passedFiles(earlier));
     if (interruption.signal.aborted) return;
-    saveResult(folder, { ...result, commit: earlier?.commit ?? commit });
+    saveResult(folder, { ...result, commit: earlier?.commit ?? commit, isModified });
     results.push(result);
     console.log(resultLine(result));
   };

@@ -7,6 +7,8 @@ import { type StepResult, testsNeverRun } from './summary.ts';
 export interface SavedResult extends StepResult {
   /** The commit that the step tested. If the step was resumed, this is the commit of its first attempt. */
   readonly commit: string;
+  /** True if any attempt ran with uncommitted changes. */
+  readonly isModified: boolean;
 }
 
 function pathOf(folder: string, step: string): string {
