@@ -223,6 +223,7 @@ const reply: z.ZodType<ScriptedReply> = z.union([
           reason: z.string(),
           outcome: z.enum(['NOT_APPLIED', 'UNKNOWN']).optional(),
           safeToRetry: z.boolean().optional(),
+          field: z.string().optional(),
           remedy: z.string().optional(),
           retryAfterMs: z.number().int().positive().optional(),
         })

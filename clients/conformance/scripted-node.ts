@@ -57,6 +57,7 @@ export type ScriptedReply =
               readonly reason: string;
               readonly outcome?: 'NOT_APPLIED' | 'UNKNOWN' | undefined;
               readonly safeToRetry?: boolean | undefined;
+              readonly field?: string | undefined;
               readonly remedy?: string | undefined;
               readonly retryAfterMs?: number | undefined;
             }
@@ -276,6 +277,7 @@ function detailOf(
   return ErrorDetail.fromPartial({
     reason,
     writeOutcome: WriteOutcome[`WRITE_OUTCOME_${outcome}`],
+    field: detail.field,
     remedy: detail.remedy,
     safeToRetry: detail.safeToRetry ?? true,
     retryAfter: detail.retryAfterMs === undefined ? undefined : durationOfMs(detail.retryAfterMs),

@@ -26,6 +26,8 @@ type operation struct {
 	key   Key
 	// requestID is the ID of a write, once one has been assigned.
 	requestID RequestID
+	// resent is true if the caller supplied requestID, so an earlier call may have applied the write.
+	resent bool
 	// at is the only endpoint that can serve the operation, or nil if any endpoint can.
 	at *endpoint
 	// spread is true for watches, which are distributed evenly over the endpoints.
@@ -97,7 +99,7 @@ func (a *attempts) failed(f failure, ended error) *Error {
 			e.SafeToRetry = e.SafeToRetry && !a.op.atMostOnce
 		}
 	}
-	return e
+	return e.afterEarlierCall(a.op.resent)
 }
 
 func (a *attempts) connectFailureMessage(cause *connectFailure) string {

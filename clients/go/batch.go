@@ -99,6 +99,7 @@ func (c *Client) BatchWrite(ctx context.Context, mutations []Mutation, opts ...W
 		op:     op,
 		keys:   make([]Key, len(mutations)),
 		ids:    make([]RequestID, len(mutations)),
+		resent: make([]bool, len(mutations)),
 		call: func(ctx context.Context, kv kindredv1.KeyValueServiceClient, pending []int, _ bool, to grpc.CallOption) (receiver[*WriteResult], error) {
 			stream, err := kv.BatchWrite(ctx, &kindredv1.BatchWriteRequest{Mutations: selectItems(all, pending)}, to)
 			return func() (int, *kindredv1.ItemStatus, func() *WriteResult, error) {
@@ -121,10 +122,12 @@ func (c *Client) BatchWrite(ctx context.Context, mutations []Mutation, opts ...W
 	for i, mutation := range mutations {
 		op.key, b.keys[i] = mutation.key, mutation.key
 		all[i], b.ids[i] = mutation.proto(options, i)
+		b.resent[i] = cmp.Or(all[i].GetPut().GetOptions(), all[i].GetDelete().GetOptions()).GetRetry()
 		if err := cmp.Or(op.invalid(mutation.value), op.invalidTTL(all[i].GetPut())); err != nil {
 			b.invalid = fmt.Errorf("mutations[%d]: %w", i, err)
 		}
 	}
+	b.op.resent = slices.Contains(b.resent, true)
 	return slices.Values(slices.Collect(b.items(ctx)))
 }
 
@@ -189,6 +192,8 @@ type batch[T any] struct {
 	invalid error
 	// ids holds the request ID of each item. It is nil for reads.
 	ids []RequestID
+	// resent is true for each item whose request ID came from the caller. It is nil for reads.
+	resent []bool
 	// markRetries flags the given items as retries of writes that may already have been applied. It is nil for reads.
 	markRetries func(pending []int)
 	// dropDefaults removes the client's default levels from an item. It is nil for reads, whose options apply to the
@@ -288,7 +293,7 @@ func (b *batch[T]) unfinished(index int, state itemState, call error) error {
 	if state.unknown {
 		item.Outcome = OutcomeUnknown
 	}
-	return &item
+	return item.afterEarlierCall(b.resent[index])
 }
 
 // failed records that an item failed. It returns the error to report if the item is not retried.
@@ -297,7 +302,7 @@ func (b *batch[T]) failed(index int, state *itemState, a *attempts, f failure) *
 	item := *a
 	item.unknown = state.unknown
 	if b.ids != nil {
-		item.op.requestID = b.ids[index]
+		item.op.requestID, item.op.resent = b.ids[index], b.resent[index]
 	}
 	e := item.failed(f, nil)
 	state.unknown = item.unknown

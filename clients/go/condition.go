@@ -74,7 +74,7 @@ func (c *Client) CompareAndSet(
 		opt.applyToPut(request)
 	}
 	ensureRequestID(request.Options)
-	op.requestID = RequestID(request.Options.RequestId)
+	op.identify(request.Options)
 	response, unknown, err := unaryWrite(ctx, c, op, request, conditionalPut)
 	if err != nil {
 		return nil, err
@@ -95,7 +95,7 @@ func (c *Client) CompareAndDelete(
 		opt.applyToDelete(request)
 	}
 	ensureRequestID(request.Options)
-	op.requestID = RequestID(request.Options.RequestId)
+	op.identify(request.Options)
 	response, unknown, err := unaryWrite(ctx, c, op, request, conditionalDelete)
 	if err != nil {
 		return nil, err

@@ -431,7 +431,31 @@ func notStarted(op operation, code codes.Code, cause error) *Error {
 	if op.write {
 		e.Outcome = OutcomeNotApplied
 	}
+	return e.afterEarlierCall(op.resent)
+}
+
+// afterEarlierCall makes the outcome of a resent write unknown, unless the failure is final for every attempt.
+func (e *Error) afterEarlierCall(resent bool) *Error {
+	if resent && e.Outcome == OutcomeNotApplied && !e.isFinal() {
+		e.Outcome = OutcomeUnknown
+	}
 	return e
+}
+
+// isFinal reports whether a rejection also covers earlier calls with the same request ID. If a node can't rule out an
+// earlier call, it reports these rejections with an unknown outcome.
+func (e *Error) isFinal() bool {
+	switch {
+	case e.Code == codes.InvalidArgument:
+		return true
+	case e.Detail == nil:
+		return false
+	case e.Code == codes.NotFound, e.Code == codes.Unimplemented, e.Code == codes.FailedPrecondition:
+		return true
+	default:
+		// Without a field, ReasonTooLarge means that the bucket has reached its storage quota.
+		return e.Reason == ReasonTooLarge && e.Detail.Field != ""
+	}
 }
 
 // tooLarge returns the error for an operation that does not fit in a message.

@@ -133,6 +133,9 @@ func WithDurability(durability Durability) WriteOption {
 
 // WithRequestID sets the write's request ID, so that any process can later retry the write or look it up with
 // [Client.WriteOutcome]. By default, each write gets a random ID for the client's own retries.
+//
+// An earlier call may have used the ID, so a failure has [OutcomeUnknown] unless it is final for every attempt, as an
+// invalid argument is.
 func WithRequestID(id RequestID) WriteOption {
 	return writeOption(func(o *kindredv1.WriteOptions) {
 		// The caller may have sent this ID before, so always mark the write as a retry.

@@ -75,8 +75,8 @@ func (p *Pipeline) Close() error {
 func (p *Pipeline) Get(ctx context.Context, bucket, key string, opts ...ReadOption) *Future[GetResult] {
 	op := operation{name: "get", key: Key{bucket, key}}
 	opts = slices.Clone(opts)
-	request := func(linearizable bool) (*kindredv1.Operation, RequestID) {
-		return &kindredv1.Operation{Op: &kindredv1.Operation_Get{Get: p.client.getRequest(linearizable, op.key, opts)}}, RequestID{}
+	request := func(linearizable bool) (*kindredv1.Operation, *kindredv1.WriteOptions) {
+		return &kindredv1.Operation{Op: &kindredv1.Operation_Get{Get: p.client.getRequest(linearizable, op.key, opts)}}, nil
 	}
 	return enqueue(ctx, p, op, Value{}, request, func(r *kindredv1.OperationResult) GetResult {
 		p.client.observe(r.GetGet().GetReport().GetTopologyEpoch())
@@ -88,9 +88,9 @@ func (p *Pipeline) Get(ctx context.Context, bucket, key string, opts ...ReadOpti
 func (p *Pipeline) Put(ctx context.Context, bucket, key string, value Value, opts ...PutOption) *Future[*WriteResult] {
 	op := operation{name: "put", write: true, key: Key{bucket, key}}
 	value, opts = value.clone(), slices.Clone(opts)
-	request := func(linearizable bool) (*kindredv1.Operation, RequestID) {
+	request := func(linearizable bool) (*kindredv1.Operation, *kindredv1.WriteOptions) {
 		put := p.client.putRequest(linearizable, op.key, value, opts)
-		return &kindredv1.Operation{Op: &kindredv1.Operation_Put{Put: put}}, RequestID(put.Options.RequestId)
+		return &kindredv1.Operation{Op: &kindredv1.Operation_Put{Put: put}}, put.Options
 	}
 	return enqueue(ctx, p, op, value, request, func(r *kindredv1.OperationResult) *WriteResult {
 		p.client.observe(r.GetPut().GetReport().GetTopologyEpoch())
@@ -102,9 +102,9 @@ func (p *Pipeline) Put(ctx context.Context, bucket, key string, value Value, opt
 func (p *Pipeline) Delete(ctx context.Context, bucket, key string, opts ...DeleteOption) *Future[*WriteResult] {
 	op := operation{name: "delete", write: true, key: Key{bucket, key}}
 	opts = slices.Clone(opts)
-	request := func(linearizable bool) (*kindredv1.Operation, RequestID) {
+	request := func(linearizable bool) (*kindredv1.Operation, *kindredv1.WriteOptions) {
 		del := p.client.deleteRequest(linearizable, op.key, opts)
-		return &kindredv1.Operation{Op: &kindredv1.Operation_Delete{Delete: del}}, RequestID(del.Options.RequestId)
+		return &kindredv1.Operation{Op: &kindredv1.Operation_Delete{Delete: del}}, del.Options
 	}
 	return enqueue(ctx, p, op, Value{}, request, func(r *kindredv1.OperationResult) *WriteResult {
 		p.client.observe(r.GetDelete().GetReport().GetTopologyEpoch())
@@ -116,9 +116,9 @@ func (p *Pipeline) Delete(ctx context.Context, bucket, key string, opts ...Delet
 func (p *Pipeline) Touch(ctx context.Context, bucket, key string, opts ...TouchOption) *Future[*TouchResult] {
 	op := operation{name: "touch", write: true, key: Key{bucket, key}}
 	opts = slices.Clone(opts)
-	request := func(linearizable bool) (*kindredv1.Operation, RequestID) {
+	request := func(linearizable bool) (*kindredv1.Operation, *kindredv1.WriteOptions) {
 		touch := p.client.touchRequest(linearizable, op.key, opts)
-		return &kindredv1.Operation{Op: &kindredv1.Operation_Touch{Touch: touch}}, RequestID(touch.Options.RequestId)
+		return &kindredv1.Operation{Op: &kindredv1.Operation_Touch{Touch: touch}}, touch.Options
 	}
 	return enqueue(ctx, p, op, Value{}, request, func(r *kindredv1.OperationResult) *TouchResult {
 		p.client.observe(r.GetTouch().GetReport().GetTopologyEpoch())
@@ -139,16 +139,17 @@ type pipelined struct {
 	rebuild requestBuilder
 }
 
-// A requestBuilder returns the request for an operation, and its request ID if the operation is a write.
-type requestBuilder func(linearizable bool) (*kindredv1.Operation, RequestID)
+// A requestBuilder returns the request for an operation, and its options if the operation is a write.
+type requestBuilder func(linearizable bool) (*kindredv1.Operation, *kindredv1.WriteOptions)
 
 func enqueue[T any](
 	ctx context.Context, p *Pipeline, op operation, value Value, build requestBuilder,
 	convert func(*kindredv1.OperationResult) T,
 ) *Future[T] {
 	linearizable := p.client.linearizable.has(op.key)
-	request, id := build(linearizable)
-	op.requestID, op.pipelined = id, true
+	request, options := build(linearizable)
+	op.identify(options)
+	op.pipelined = true
 	if linearizable {
 		build = nil
 	}
@@ -265,7 +266,9 @@ func (p *Pipeline) retry(op *pipelined, s *callStream, f failure) {
 			op.resolve(nil, err)
 			return
 		}
-		op.request, op.op.requestID = op.rebuild(true)
+		request, options := op.rebuild(true)
+		op.request = request
+		op.op.identify(options)
 		op.trace.addTo(op.request)
 		op.rebuild, op.attempts = nil, attempts{op: op.op, limit: op.limit}
 	}

@@ -78,9 +78,11 @@ func (s *Session) Put(ctx context.Context, bucket, key string, value Value, opts
 	if err := op.invalid(value); err != nil {
 		return nil, err
 	}
-	if _, ok := s.client.putRequest(false, op.key, value, opts).GetCausality().(*kindredv1.PutRequest_Context); ok {
+	request := s.client.putRequest(false, op.key, value, opts)
+	if _, ok := request.GetCausality().(*kindredv1.PutRequest_Context); ok {
 		return nil, contextInSession(op)
 	}
+	op.resent = request.Options.GetRetry()
 	return s.write(ctx, op, func(seen CausalContext) (*WriteResult, error) {
 		if !seen.IsZero() {
 			opts = append(slices.Clip(opts), WithCausalContext(seen))
@@ -96,9 +98,11 @@ func (s *Session) Delete(ctx context.Context, bucket, key string, opts ...Delete
 	if err := op.invalid(Value{}); err != nil {
 		return nil, err
 	}
-	if _, ok := s.client.deleteRequest(false, op.key, opts).GetCausality().(*kindredv1.DeleteRequest_Context); ok {
+	request := s.client.deleteRequest(false, op.key, opts)
+	if _, ok := request.GetCausality().(*kindredv1.DeleteRequest_Context); ok {
 		return nil, contextInSession(op)
 	}
+	op.resent = request.Options.GetRetry()
 	return s.write(ctx, op, func(seen CausalContext) (*WriteResult, error) {
 		if !seen.IsZero() {
 			opts = append(slices.Clip(opts), WithCausalContext(seen))

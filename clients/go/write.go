@@ -64,7 +64,7 @@ func (c *Client) put(ctx context.Context, key Key, value Value, opts []PutOption
 }
 
 func (c *Client) sendPut(ctx context.Context, op operation, request *kindredv1.PutRequest) (*WriteResult, error) {
-	op.requestID = RequestID(request.GetOptions().GetRequestId())
+	op.identify(request.GetOptions())
 	response, err := unary(ctx, c, op, request, kindredv1.KeyValueServiceClient.Put)
 	if err != nil {
 		return nil, err
@@ -90,7 +90,7 @@ func (c *Client) delete(ctx context.Context, key Key, opts []DeleteOption) (*Wri
 }
 
 func (c *Client) sendDelete(ctx context.Context, op operation, request *kindredv1.DeleteRequest) (*WriteResult, error) {
-	op.requestID = RequestID(request.GetOptions().GetRequestId())
+	op.identify(request.GetOptions())
 	response, err := unary(ctx, c, op, request, kindredv1.KeyValueServiceClient.Delete)
 	if err != nil {
 		return nil, err
@@ -108,7 +108,7 @@ func (c *Client) Touch(ctx context.Context, bucket, key string, opts ...TouchOpt
 	}
 	response, err := withDefaults(ctx, c, op.key, func(linearizable bool) (*kindredv1.TouchResponse, error) {
 		request := c.touchRequest(linearizable, op.key, opts)
-		op.requestID = RequestID(request.GetOptions().GetRequestId())
+		op.identify(request.GetOptions())
 		return unary(ctx, c, op, request, kindredv1.KeyValueServiceClient.Touch)
 	})
 	if err != nil {
@@ -160,6 +160,12 @@ func (c *Client) writeOptions(linearizable bool, opts ...WriteOption) *kindredv1
 		opt.applyToWrite(o)
 	}
 	return o
+}
+
+// identify records the request ID of a write. Before the first attempt, only [WithRequestID] can have set the retry flag.
+func (op *operation) identify(o *kindredv1.WriteOptions) {
+	op.resent = o.GetRetry()
+	copy(op.requestID[:], o.GetRequestId())
 }
 
 // ensureRequestID assigns a random request ID if the write has none, which makes retries idempotent.

@@ -27,6 +27,7 @@ from kindred import (
     Put,
     PutResult,
     Reason,
+    WriteOptions,
 )
 from kindred.v1 import kv_pb2, types_pb2
 
@@ -249,6 +250,20 @@ async def test_closed_client_rejects_operations(node: ScriptedNode, make_client:
     await awaited(client.close())
     with pytest.raises(ClientClosedError):
         await awaited(client.get("carts", "ann"))
+
+
+async def test_closed_client_cannot_rule_out_an_earlier_call(
+    node: ScriptedNode, make_client: MakeClient
+) -> None:
+    client = make_client(node)
+    pipeline = client.pipeline()
+    await awaited(pipeline.close())
+    await awaited(client.close())
+    for write, outcome in (None, Outcome.NOT_APPLIED), (WriteOptions(request_id=bytes(16)), Outcome.UNKNOWN):
+        for target in client, client.session(), pipeline:
+            with pytest.raises(ClientClosedError) as raised:
+                await awaited(target.put("carts", "ann", b"x", write=write))
+            assert raised.value.outcome is outcome
 
 
 async def test_closed_client_rejects_batches(node: ScriptedNode, make_client: MakeClient) -> None:

@@ -28,6 +28,11 @@ pub(crate) trait Items: Send + Sync + 'static {
     /// Returns the request ID of a write item, or of the whole batch if `index` is `None`.
     fn request_id(&self, index: Option<usize>) -> Option<RequestId>;
 
+    /// Returns true if the caller supplied the item's request ID.
+    fn is_resent(&self, _index: usize) -> bool {
+        false
+    }
+
     fn send(
         &self,
         stub: Stub,
@@ -116,6 +121,14 @@ impl Items for Writes {
             mutation::Op::Update(update) => &update.options,
         };
         RequestId::try_from(options.as_ref()?.request_id.as_ref()).ok()
+    }
+
+    fn is_resent(&self, index: usize) -> bool {
+        match &self.mutations[index].op {
+            Some(mutation::Op::Put(put)) => request::Request::is_retry(put),
+            Some(mutation::Op::Delete(delete)) => request::Request::is_retry(delete),
+            Some(mutation::Op::Update(_)) | None => false,
+        }
     }
 
     async fn send(
@@ -270,13 +283,16 @@ async fn send_all<I: Items>(
             && pending.len() == items.len()
         {
             let unknown = pending.iter().any(|item| item.unknown);
+            let is_resent = pending.iter().any(|item| items.is_resent(item.index));
             let error = error.after(attempts.made(), unknown);
+            let error = error.after_earlier_call(is_resent);
             deliver(Err(error.of(items.request_id(None))));
             return;
         }
         for item in pending {
             if let Some(error) = item.failed {
                 let error = error.after(attempts.made(), item.unknown);
+                let error = error.after_earlier_call(items.is_resent(item.index));
                 let error = error.of(items.request_id(Some(item.index)));
                 deliver(Ok((item.index, Err(error))));
             }
@@ -318,6 +334,7 @@ async fn round<I: Items>(
             }
             Err(error) => {
                 let error = error.after(attempts.made(), item.unknown);
+                let error = error.after_earlier_call(items.is_resent(item.index));
                 Err(error.of(items.request_id(Some(item.index))))
             }
         };

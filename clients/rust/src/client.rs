@@ -416,6 +416,7 @@ impl Client {
             },
         )
         .await
+        .map_err(|error| error.after_earlier_call(request.is_retry()))
     }
 
     /// Returns a connected replica of the key, or `None` if the caller should use any endpoint.

@@ -426,6 +426,27 @@ impl Error {
         self
     }
 
+    /// Makes the outcome unknown if the caller supplied the request ID (`is_resent`), because an earlier call may have
+    /// applied the write. A failure that is final for every attempt keeps its outcome.
+    pub(crate) fn after_earlier_call(mut self, is_resent: bool) -> Self {
+        if is_resent && self.0.outcome.is_some() && !self.is_final() {
+            self.0.outcome = Some(Outcome::Unknown);
+        }
+        self
+    }
+
+    /// Returns true if a rejection also covers earlier calls with the same request ID. If a node can't rule out an
+    /// earlier call, it reports these rejections with an unknown outcome.
+    fn is_final(&self) -> bool {
+        match (self.0.code, &self.0.detail) {
+            (Code::InvalidArgument, _)
+            | (Code::NotFound | Code::Unimplemented | Code::FailedPrecondition, Some(_)) => true,
+            // Without a field, `TooLarge` means that the bucket has reached its storage quota.
+            (_, Some(detail)) => self.0.reason == ErrorReason::TooLarge && !detail.field.is_empty(),
+            (_, None) => false,
+        }
+    }
+
     /// Turns the error of the last attempt into the error of the whole operation.
     pub(crate) fn after(mut self, attempts: u32, an_attempt_is_unknown: bool) -> Self {
         self.0.attempts = attempts;

@@ -86,6 +86,9 @@ macro_rules! write_options {
             }
 
             /// Sets the request ID, which must be the same for every retry of the write. The default is a random ID.
+            ///
+            /// An earlier call may have used the ID, so a failure has [`Outcome::Unknown`](crate::Outcome::Unknown) unless
+            /// it is final for every attempt, as an invalid argument is.
             pub fn request_id(mut self, id: impl Into<RequestId>) -> Self {
                 let options = self.request.options.get_or_insert_default();
                 options.request_id = id.into().into();

@@ -231,6 +231,9 @@ impl WriteOptions {
     }
 
     /// Sets the request ID. By default, each write gets a random ID.
+    ///
+    /// An earlier call may have used the ID, so a failure has [`Outcome::Unknown`](crate::Outcome::Unknown) unless
+    /// it is final for every attempt, as an invalid argument is.
     pub fn request_id(mut self, id: impl Into<RequestId>) -> Self {
         self.request_id = Some(id.into());
         self

@@ -173,9 +173,11 @@ impl Call for Pipeline {
     async fn call<R: Request>(self, mut request: R) -> Result<R::Output, Error> {
         let inner = &*self.inner;
         let trace = inner.client.inner.trace();
+        let is_resent = request.is_retry();
         let Ok(_permit) = inner.permits.acquire().await else {
             let message = "the pipeline is closed";
-            return Err(Error::local(R::KIND, Code::FailedPrecondition, message));
+            let error = Error::local(R::KIND, Code::FailedPrecondition, message);
+            return Err(error.after_earlier_call(is_resent));
         };
         let id = request.identify();
         let key = request.key().clone();
@@ -231,7 +233,7 @@ impl Call for Pipeline {
             if error.code() == Code::DeadlineExceeded {
                 inner.retire_silent_streams();
             }
-            error.of(id)
+            error.of(id).after_earlier_call(is_resent)
         })?;
         client.learn_from(&key, &response);
         Ok(response)

@@ -42,6 +42,12 @@ pub trait Request: Clone + Send + Sync + 'static {
     /// the request ID would treat the write as new.
     fn mark_retry(&mut self);
 
+    /// Returns true if the write is marked as a retry. Before the first attempt, this means that the caller supplied
+    /// the request ID.
+    fn is_retry(&self) -> bool {
+        false
+    }
+
     /// Sends the request once.
     fn send(self, attempt: Attempt) -> impl Future<Output = Result<Self::Output, Status>> + Send;
 
@@ -222,6 +228,12 @@ impl Request for proto::PutRequest {
         mark(&mut self.options);
     }
 
+    fn is_retry(&self) -> bool {
+        self.options
+            .as_ref()
+            .is_some_and(proto::WriteOptions::retry)
+    }
+
     async fn send(self, attempt: Attempt) -> Result<PutResult, Status> {
         Ok(attempt.put(self).await?.into())
     }
@@ -260,6 +272,12 @@ impl Request for proto::DeleteRequest {
         mark(&mut self.options);
     }
 
+    fn is_retry(&self) -> bool {
+        self.options
+            .as_ref()
+            .is_some_and(proto::WriteOptions::retry)
+    }
+
     async fn send(self, attempt: Attempt) -> Result<PutResult, Status> {
         Ok(attempt.delete(self).await?.into())
     }
@@ -294,6 +312,12 @@ impl Request for proto::TouchRequest {
 
     fn mark_retry(&mut self) {
         mark(&mut self.options);
+    }
+
+    fn is_retry(&self) -> bool {
+        self.options
+            .as_ref()
+            .is_some_and(proto::WriteOptions::retry)
     }
 
     async fn send(self, attempt: Attempt) -> Result<TouchResult, Status> {

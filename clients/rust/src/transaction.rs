@@ -316,6 +316,9 @@ impl<B> Transaction<B> {
 
     /// Sets the request ID. By default, each commit has a random ID. If the outcome of a commit is unknown, pass
     /// [`Error::request_id`] and commit again within 10 minutes.
+    ///
+    /// An earlier call may have used the ID, so a failure has [`Outcome::Unknown`](crate::Outcome::Unknown) unless
+    /// it is final for every attempt, as an invalid argument is.
     pub fn request_id(mut self, id: impl Into<RequestId>) -> Self {
         self.id = Some(id.into());
         self
@@ -337,7 +340,9 @@ impl<B> Transaction<B> {
             .as_ref()
             .map(|lease| lease.attach(&request.mutations));
         let response = self.client.transact(&request).await;
-        let response = response.map_err(|error| error.of(Some(id)))?;
+        let is_resent = self.id.is_some() && !request.mutations.is_empty();
+        let response =
+            response.map_err(|error| error.of(Some(id)).after_earlier_call(is_resent))?;
         Ok(TransactionResult {
             applied: response.applied,
             failed_check: response.failed_check.map(|index| index as usize),

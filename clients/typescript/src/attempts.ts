@@ -64,6 +64,8 @@ export class StubCall {
 export interface RetryRules extends ResendRules {
   /** Undefined for reads. */
   readonly requestId?: Uint8Array | undefined;
+  /** True if the caller supplied the request ID. It affects only the reported outcome. */
+  readonly isResent?: boolean | undefined;
   /** The endpoint to try first, if it is reachable. */
   readonly preferred?: Endpoint | undefined;
   /**
@@ -304,13 +306,13 @@ class GrpcTransport<Result> implements Transport<Endpoint, Result, Failure> {
     failure: Failure,
     { failures: attempts, isUncertain }: AttemptHistory<Endpoint>,
   ): Promise<void> {
-    const { isWrite, requestId, only } = this.#operation;
+    const { isWrite, requestId, isResent, only } = this.#operation;
     if (isOverQuota(failure) && this.#budget.attempts > 1) this.#throttled += 1;
     const waitMs = backoffMs(attempts, Math.random(), retryAfterMs(failure));
     const isHopeless = !isRetryable(failure) || only?.health.isUnresponsive === true;
     // Don't back off past the deadline.
     if (this.isLast(attempts) || isHopeless || waitMs >= this.#budget.remainingMs)
-      throw errorOf(failure, { isWrite, requestId, attempts, isUncertain });
+      throw errorOf(failure, { isWrite, requestId, attempts, isUncertain, isResent });
     await pause(waitMs, this.#budget.signal);
   }
 }

@@ -74,16 +74,19 @@ export function batchWrite(
       checkItems('mutations', mutations, true);
       items = captured(mutations);
       const requestIds = items.map(({ requestId }, place) => requestId ?? itemRequestId(batchId, place));
+      const resent = items.map(({ requestId }) => (requestId ?? options.requestId) !== undefined);
+      const isResent = (place: number): boolean => resent[place] === true;
       await runItems(calls, items, onResult, (places, onItem) => {
         const writes = prepared(true, () =>
           items.map((item, place) => requests.mutation(item, options, requestIds[place] as Uint8Array)),
         );
-        throwIfClosed(endpoints, requestIds[0]);
+        throwIfClosed(endpoints, requestIds[0], places.some(isResent));
         return runBatch(
           {
             isWrite: true,
             places,
             requestId: (place) => requestIds[place],
+            isResent,
             send: (open, { keyValue }, call) => {
               const sent = open.map((item) => ({
                 op: itemAsSent(writes[item.place] as (typeof writes)[number], item),

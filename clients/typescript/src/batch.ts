@@ -61,6 +61,8 @@ interface BatchCall<Response extends ItemResponse, Result> {
   readonly places: readonly number[];
   /** Returns the request ID of an item, or undefined for reads. */
   requestId(place: number): Uint8Array | undefined;
+  /** Reports whether the caller supplied an item's request ID. */
+  isResent?(place: number): boolean;
   send(items: readonly OpenItem[], endpoint: Endpoint, call: StubCall): AsyncIterable<Response>;
   /** Extracts the result from a response that has no error status. */
   read(response: Response): Result | undefined;
@@ -80,7 +82,8 @@ export async function runBatch<Response extends ItemResponse, Result>(
   const fail = (item: Item, failure: Failure, attempt: number): void => {
     const { place, isUncertain } = item;
     const requestId = batch.requestId(place);
-    const error = errorOf(failure, { isWrite, requestId, attempts: attempt, isUncertain });
+    const isResent = batch.isResent?.(place);
+    const error = errorOf(failure, { isWrite, requestId, attempts: attempt, isUncertain, isResent });
     open.delete(item);
     batch.onResult({ kind: 'failed', index: place, error });
   };
@@ -88,6 +91,9 @@ export async function runBatch<Response extends ItemResponse, Result>(
     {
       isWrite,
       isUncertain: () => [...open].some((item) => item.isUncertain),
+      get isResent() {
+        return [...open].some(({ place }) => batch.isResent?.(place));
+      },
       send: async (endpoint, call, { attempt, isUncertain }) => {
         const items = [...open];
         for (const item of items) {

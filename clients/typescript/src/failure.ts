@@ -277,12 +277,14 @@ export function errorOf(
     readonly attempts: number;
     /** True if an earlier attempt may have been applied. */
     readonly isUncertain: boolean;
+    /** True if the caller supplied the request ID, so an earlier call may have applied the write. */
+    readonly isResent?: boolean | undefined;
   },
 ): KindredError {
   const { detail } = failure;
   const outcome: WriteOutcome = !operation.isWrite
     ? 'NONE'
-    : operation.isUncertain
+    : operation.isUncertain || (operation.isResent === true && !coversEarlierCalls(failure))
       ? 'UNKNOWN'
       : outcomeOf(failure);
   return new KindredError(
@@ -301,6 +303,25 @@ export function errorOf(
   );
 }
 
+/**
+ * Reports whether a rejection is final for every attempt with the same request ID. If a node can't rule out an earlier call, it
+ * reports these rejections with an unknown outcome.
+ */
+function coversEarlierCalls({ code, detail }: Failure): boolean {
+  if (detail === undefined) return false;
+  // Without a field, TOO_LARGE means that the bucket has reached its storage quota.
+  return (
+    finalCodes.has(code) || (detail.reason === ErrorReason.ERROR_REASON_TOO_LARGE && detail.field !== '')
+  );
+}
+
+const finalCodes: ReadonlySet<StatusCode> = new Set([
+  'INVALID_ARGUMENT',
+  'NOT_FOUND',
+  'UNIMPLEMENTED',
+  'FAILED_PRECONDITION',
+]);
+
 /** Calls `prepare` to build a request. If it throws InvalidArgument, rethrows the error as a KindredError. */
 export function prepared<Request>(isWrite: boolean, prepare: () => Request): Request {
   try {
@@ -314,10 +335,17 @@ export function prepared<Request>(isWrite: boolean, prepare: () => Request): Req
 export function throwIfClosed(
   client: { readonly isClosed: boolean },
   requestId: Uint8Array | undefined,
+  isResent = false,
 ): void {
   if (!client.isClosed) return;
   const isWrite = requestId !== undefined;
-  throw errorOf(alreadyClosed('the client'), { isWrite, requestId, attempts: 0, isUncertain: false });
+  throw errorOf(alreadyClosed('the client'), {
+    isWrite,
+    requestId,
+    attempts: 0,
+    isUncertain: false,
+    isResent,
+  });
 }
 
 function withAdvice(message: string): string {

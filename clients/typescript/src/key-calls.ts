@@ -18,7 +18,7 @@ import type {
 import { ConsistencyLevel, type WriteReport } from './gen/kindred/v1/types.ts';
 import type { CallOptions, Key } from './options.ts';
 import type { Op } from './pipeline-stream.ts';
-import { asSent, type Requests, withOptionsOf } from './requests.ts';
+import { asSent, isMarkedRetry, type Requests, withOptionsOf } from './requests.ts';
 import type { Routing } from './routing.ts';
 import type { KeyWrite } from './start-deadline.ts';
 
@@ -92,7 +92,8 @@ export class KeyCalls {
       const built = prepared(isWrite, build);
       const request = first === undefined ? built : withOptionsOf(first, built);
       first = request;
-      throwIfClosed(endpoints, requestId);
+      const isResent = isWrite && isMarkedRetry(request as PutRequest);
+      throwIfClosed(endpoints, requestId, isResent);
       const isLease =
         (method === 'touch' || method === 'delete') && isLeaseCall(request as TouchRequest | DeleteRequest);
       const mayBatch =
@@ -102,6 +103,7 @@ export class KeyCalls {
         {
           isWrite,
           requestId,
+          isResent,
           keyWrite: isWrite ? (request as KeyWrite) : undefined,
           staysInRegion: method === 'update',
           preferred: routing.preferred(bucket, key, position, isWrite) ?? endpoints.connectedAt(position),
@@ -142,6 +144,7 @@ export class KeyCalls {
         isWrite: true,
         isIdempotent: true,
         requestId: request.options?.requestId,
+        isResent: request.mutations.length > 0 && request.options?.requestIdGenerated !== true,
         valueBytes,
         preferred:
           (first && routing.preferred(first.bucket, first.key, position, true)) ??

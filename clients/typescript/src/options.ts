@@ -85,7 +85,8 @@ export interface WriteOptions {
   readonly durability?: Durability | undefined;
   /**
    * 16 random bytes that identify the write, so that it is applied once even if it is retried. To retry a write whose outcome is
-   * unknown, pass `KindredError.requestId`. Default: a new ID for each call.
+   * unknown, pass `KindredError.requestId`. An earlier call may have used the ID, so a failure has the outcome UNKNOWN unless it is
+   * final for every attempt, as an invalid argument is. Default: a new ID for each call.
    */
   readonly requestId?: Uint8Array | undefined;
 }

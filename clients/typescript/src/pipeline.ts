@@ -25,7 +25,7 @@ import {
 } from './gen/kindred/v1/kv.ts';
 import type { CallOptions, DeleteOptions, GetOptions, Key, PutOptions, TouchOptions } from './options.ts';
 import { encodeOperation, type Op, PipelineStream } from './pipeline-stream.ts';
-import { itemAsSent, type Requests, requestIdOf, withOptionsOf } from './requests.ts';
+import { isMarkedRetry, itemAsSent, type Requests, requestIdOf, withOptionsOf } from './requests.ts';
 import {
   type GetResult,
   getResultOf,
@@ -201,13 +201,18 @@ export class Pipeline {
     const isWrite = requestId !== undefined;
     // Check the arguments before the operation waits.
     const op = prepared(isWrite, build);
+    const isResent = op.$case !== 'get' && isMarkedRetry(op.value);
     if (this.#isClosed || this.#endpoints.isClosed)
-      throw unstarted(alreadyClosed(this.#endpoints.isClosed ? 'the client' : 'the pipeline'), requestId);
+      throw unstarted(
+        alreadyClosed(this.#endpoints.isClosed ? 'the client' : 'the pipeline'),
+        requestId,
+        isResent,
+      );
     const budget = prepared(isWrite, () => new RetryBudget(options, this.#attempts.defaults));
     if (this.#inFlight < this.#inFlightMax) this.#inFlight += 1;
     else if (!(await this.#waitForSlot(budget))) {
       budget[Symbol.dispose]();
-      throw unstarted(budget.failure(notSent), requestId);
+      throw unstarted(budget.failure(notSent), requestId, isResent);
     }
     try {
       const preferred = this.#routing?.preferred(bucket, key) ?? this.#currentEndpoint();
@@ -222,7 +227,7 @@ export class Pipeline {
       // unresponsive node, whereas a read is resent.
       const retry = (request: Op, failed?: FailedAttempt): Promise<Result> =>
         this.#attempts.retry(
-          { isWrite, requestId, preferred },
+          { isWrite, requestId, isResent, preferred },
           budget,
           (endpoint, progress) =>
             this.#once(
@@ -372,8 +377,9 @@ export class Pipeline {
 }
 
 /** Builds the error for an operation that made no attempt. */
-function unstarted(failure: Failure, requestId: Uint8Array | undefined): KindredError {
-  return errorOf(failure, { isWrite: requestId !== undefined, requestId, attempts: 0, isUncertain: false });
+function unstarted(failure: Failure, requestId: Uint8Array | undefined, isResent: boolean): KindredError {
+  const isWrite = requestId !== undefined;
+  return errorOf(failure, { isWrite, requestId, attempts: 0, isUncertain: false, isResent });
 }
 
 /** Throws InvalidArgument if a value is so large that the server would end the stream and fail all other operations on it. */

@@ -197,6 +197,11 @@ export function asSent<Request extends { readonly options?: WireWriteOptions | u
     : request;
 }
 
+/** Reports whether a write is flagged as a retry. Before {@link asSent}, this means that the caller supplied its request ID. */
+export function isMarkedRetry({ options }: Parameters<typeof asSent>[0]): boolean {
+  return options?.retry === true;
+}
+
 /**
  * Returns the request to send after a linearizable bucket has rejected the client's defaults. It takes only the options of the rebuilt
  * request, because the caller may have reused its buffers by now.

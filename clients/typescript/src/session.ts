@@ -151,7 +151,14 @@ export class Session {
     await resolvedOrAborted(before, budget.signal);
     if (budget.signal.aborted) {
       const { requestId } = options;
-      throw errorOf(budget.failure(notSent), { isWrite, requestId, attempts: 0, isUncertain: false });
+      const isResent = requestId !== undefined;
+      throw errorOf(budget.failure(notSent), {
+        isWrite,
+        requestId,
+        attempts: 0,
+        isUncertain: false,
+        isResent,
+      });
     }
     return Math.max(1, Math.ceil(budget.remainingMs));
   }

@@ -179,7 +179,7 @@ export class Transaction<T> {
     const requestId = requestIdOf(options);
     const isGenerated = options.requestId === undefined;
     if (isGenerated) requestId.set(GENERATED_ID_PREFIX);
-    throwIfClosed(this.#calls.endpoints, requestId);
+    throwIfClosed(this.#calls.endpoints, requestId, !isGenerated && this.#mutations.length > 0);
     this.#isNewlyAttached = false;
     const request = {
       checks: [...this.#checks],

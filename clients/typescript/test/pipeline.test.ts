@@ -380,6 +380,22 @@ describe('a pipeline', () => {
     await expect.poll(() => isEnded).toBe(true);
   });
 
+  test("a closed client can't rule out an earlier call with the caller's request ID", async () => {
+    const client = clientOf([await node({})]);
+    const pipeline = client.pipeline();
+    client.close();
+    const options = { requestId: new Uint8Array(16) };
+    const errors = await Promise.all([
+      failureOf(pipeline.put('b', 'k', 'v', options)),
+      failureOf(client.put('b', 'k', 'v', options)),
+      failureOf(client.session().delete('b', 'k', options)),
+      failureOf(client.transaction('b').put('k', 'v').commit(options)),
+      failureOf(client.batchWrite([{ kind: 'delete', bucket: 'b', key: 'k' }], options).then()),
+    ]);
+    for (const error of errors)
+      expect(error).toMatchObject({ code: 'FAILED_PRECONDITION', outcome: 'UNKNOWN', attempts: 0 });
+  });
+
   test('closes after all operations complete, and rejects new ones', async () => {
     const responses = await node({ pipeline: (requests) => responseAll(requests) });
     const pipeline = clientOf([responses]).pipeline();

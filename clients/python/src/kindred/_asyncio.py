@@ -8,13 +8,14 @@ import os
 import sys
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Coroutine
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from functools import partial
 from typing import Any, cast
 
 import grpc
 from grpc import aio
 
+from kindred._attempts import after_earlier_call
 from kindred._batch import Batch, BatchItem, R
 from kindred._batching import CALLS_MIN, UNSENT
 from kindred._batching_asyncio import AsyncBatcher
@@ -27,7 +28,7 @@ from kindred._settings import Metadata
 from kindred._steps import Apply, Background, Call, Probe, Sleep, Step, Steps, T, Wait
 from kindred._streams import ResumedStream
 from kindred._trace import Trace, current_trace, with_trace
-from kindred.errors import ClientClosedError, ForkError
+from kindred.errors import ClientClosedError, ForkError, KindredError
 
 
 class _LoopChannels:
@@ -193,7 +194,11 @@ class Connections:
                 step.trace = trace
             try:
                 reply = await self._execute(step)
-            except BaseException:
+            except BaseException as error:
+                if isinstance(error, ForkError):
+                    # The operation knows whether an earlier call may have applied it, and sets the outcome.
+                    with suppress(KindredError, StopIteration):
+                        steps.throw(error)
                 steps.close()  # The traceback would otherwise delay the operation's cleanup.
                 raise
 
@@ -234,6 +239,9 @@ class Connections:
             return items, from_rpc_error(error)
         except (ClientClosedError, aio.UsageError) as error:
             return items, self._when_closed(error)
+        except ForkError as error:
+            after_earlier_call(error, batch.is_resent)
+            raise
         except asyncio.CancelledError as error:
             return items, self._when_cancelled(error, flight)
         return items, None

@@ -5,12 +5,14 @@ from __future__ import annotations
 import grpc
 
 from kindred._failure import Failure
-from kindred.errors import ClientClosedError, DeadlineError, KindredError, Outcome
+from kindred._steps import Steps, T
+from kindred.errors import ClientClosedError, DeadlineError, KindredError, Outcome, Reason
 
 FIRST_DELAY_S = 0.025
 DELAY_MAX_S = 1.0
 # Don't start an attempt with less time left than this, because it would just time out.
 _ATTEMPT_MIN_S = 0.005
+_FINAL_CODES = (grpc.StatusCode.NOT_FOUND, grpc.StatusCode.UNIMPLEMENTED, grpc.StatusCode.FAILED_PRECONDITION)
 
 
 class Attempts:
@@ -89,6 +91,35 @@ class Attempts:
         if not self._write:
             return Outcome.NONE
         return Outcome.UNKNOWN if self._maybe_applied else Outcome.NOT_APPLIED
+
+
+def after_earlier_call(error: KindredError, is_resent: bool) -> KindredError:
+    """Makes the outcome UNKNOWN if the caller supplied the request ID, unless the failure is final."""
+    if is_resent and error.outcome is Outcome.NOT_APPLIED and not _is_final(error):
+        error.outcome = Outcome.UNKNOWN
+    return error
+
+
+def resending(steps: Steps[T]) -> Steps[T]:
+    """Runs a write whose request ID came from the caller, so an earlier call may have applied it."""
+    try:
+        return (yield from steps)
+    except KindredError as error:
+        after_earlier_call(error, is_resent=True)
+        raise
+
+
+def _is_final(error: KindredError) -> bool:
+    """Returns True if a rejection also covers earlier calls with the same request ID.
+
+    If a node can't rule out an earlier call, it reports these rejections with the outcome UNKNOWN.
+    """
+    if error.code is grpc.StatusCode.INVALID_ARGUMENT:
+        return True
+    if error.detail is None:
+        return False
+    # Without a field, TOO_LARGE means that the bucket has reached its storage quota.
+    return error.code in _FINAL_CODES or (error.reason is Reason.TOO_LARGE and bool(error.detail.field))
 
 
 def _is_less_informative(failure: Failure, before: Failure) -> bool:

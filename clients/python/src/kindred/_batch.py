@@ -11,7 +11,7 @@ from typing import Any, Generic, Literal, TypeAlias, TypeVar, cast
 import grpc
 
 from kindred import _wire
-from kindred._attempts import Attempts
+from kindred._attempts import Attempts, after_earlier_call, resending
 from kindred._checks import wrong_type
 from kindred._default_levels import clear_levels, rejects_levels
 from kindred._failure import Failure, from_item_status
@@ -88,6 +88,9 @@ class Batch(Generic[R]):
         self._settings = operations.settings
         self._items = items
         self._request_ids = request_ids
+        writes = items if method == "BatchWrite" else ()
+        self._resent = {index for index, item in enumerate(writes) if _options_of(item).retry}
+        """The items whose request IDs came from the caller."""
         self._request_of = request_of
         self._result_of = result_of
         self._inherited = inherited
@@ -113,6 +116,11 @@ class Batch(Generic[R]):
         return bool(self._pending) or self._started_at is None
 
     @property
+    def is_resent(self) -> bool:
+        """True if the caller supplied the request ID of any item."""
+        return bool(self._resent)
+
+    @property
     def may_resend(self) -> bool:
         """True if the next call is safe to resend while it is in flight."""
         items = (self._attempts_of.get(index, self._whole) for index in self._pending)
@@ -120,7 +128,8 @@ class Batch(Generic[R]):
 
     def wait_for_region(self) -> Steps[None]:
         outcome = Outcome.NOT_APPLIED if self.method == "BatchWrite" else Outcome.NONE
-        return self._operations.endpoints.regions.wait(self._settings.timeout, outcome)
+        steps = self._operations.endpoints.regions.wait(self._settings.timeout, outcome)
+        return resending(steps) if self.is_resent else steps
 
     def request(self) -> tuple[Any, float]:
         """Returns the next request, which goes to `endpoint`, and its timeout in seconds."""
@@ -175,7 +184,7 @@ class Batch(Generic[R]):
                 self._operations.endpoints.broke(self.endpoint)
             give_up = self._failed(self._whole, failure) is None
             if give_up and not self._any_response:
-                raise self._whole.error()
+                raise after_earlier_call(self._whole.error(), self.is_resent)
             for index in sorted(self._awaiting_response):
                 item = self._item_failed(index, failure)
                 if item is not None:
@@ -204,7 +213,7 @@ class Batch(Generic[R]):
             attempts = self._attempts_of[index] = self._attempts(self._request_ids[index])
         delay = self._failed(attempts, failure)
         if delay is None:
-            return BatchItem(index, attempts.error())
+            return BatchItem(index, after_earlier_call(attempts.error(), index in self._resent))
         if attempts.outcome is Outcome.UNKNOWN:
             _options_of(self._items[index]).retry = True
         self._again.append(index)

@@ -14,6 +14,7 @@ from typing import Any, Protocol
 import grpc
 
 from kindred import _fork, _gevent
+from kindred._attempts import after_earlier_call
 from kindred._batch import Batch, BatchItem, R
 from kindred._batching import CALLS_MIN, UNSENT
 from kindred._batching_blocking import BlockingBatcher, Wakeups
@@ -26,7 +27,7 @@ from kindred._settings import Metadata
 from kindred._steps import Background, Call, Probe, Sleep, Step, Steps, T, Wait
 from kindred._streams import ResumedStream
 from kindred._trace import Trace, current_trace, with_trace
-from kindred.errors import ClientClosedError, ForkError
+from kindred.errors import ClientClosedError, ForkError, KindredError
 from kindred.v1.topology_pb2 import ProbeRequest
 
 _CANCELLED = "canceled by the caller"
@@ -171,7 +172,11 @@ class Connections:
                 step.trace = trace
             try:
                 reply = self._execute(step, cancellation)
-            except BaseException:
+            except BaseException as error:
+                if isinstance(error, ForkError):
+                    # The operation knows whether an earlier call may have applied it, and sets the outcome.
+                    with suppress(KindredError, StopIteration):
+                        steps.throw(error)
                 steps.close()  # The traceback would otherwise delay the operation's cleanup.
                 raise
 
@@ -226,6 +231,9 @@ class Connections:
             return items, flight.explain(from_rpc_error(error))
         except (ClientClosedError, ValueError) as error:
             return items, self._when_closed(error)
+        except ForkError as error:
+            after_earlier_call(error, batch.is_resent)
+            raise
         return items, None
 
     def run_stream(self, stream: ResumedStream[R], cancellation: Cancellation | None) -> Iterator[R]:

@@ -9,7 +9,7 @@ from datetime import datetime, timedelta
 from typing import Any, NamedTuple, cast
 
 from kindred import _wire
-from kindred._attempts import Attempts
+from kindred._attempts import Attempts, resending
 from kindred._batching import FIELDS
 from kindred._checks import check_options
 from kindred._default_levels import LinearizableBuckets
@@ -116,8 +116,8 @@ class Operations:
         write: WriteOptions | None = None,
     ) -> Steps[PutResult]:
         request = self.requests.put(bucket, key, value, context, blind, ttl, expire_time, keep_expiry, write)
-        response: kv_pb2.PutResponse = yield from self._unary(
-            "Put", request, bucket, request.key.key, request.options.request_id, inherited=write is None
+        response: kv_pb2.PutResponse = yield from self._write(
+            "Put", request, bucket, request.key.key, inherited=write is None
         )
         if self.placements is not None:
             self.placements.saw(bucket, response.report.topology_epoch)
@@ -133,8 +133,8 @@ class Operations:
         write: WriteOptions | None = None,
     ) -> Steps[PutResult]:
         request = self.requests.delete(bucket, key, context, blind, write)
-        response: kv_pb2.DeleteResponse = yield from self._unary(
-            "Delete", request, bucket, request.key.key, request.options.request_id, inherited=write is None
+        response: kv_pb2.DeleteResponse = yield from self._write(
+            "Delete", request, bucket, request.key.key, inherited=write is None
         )
         if self.placements is not None:
             self.placements.saw(bucket, response.report.topology_epoch)
@@ -180,8 +180,8 @@ class Operations:
         request_id = request.options.request_id
         deadline = self.clock() + self.settings.timeout
         attempts = Attempts(self.settings.attempts, deadline, write=True, request_id=request_id)
-        response: kv_pb2.PutResponse | kv_pb2.DeleteResponse = yield from self._unary(
-            method, request, bucket, request.key.key, request_id, attempts
+        response: kv_pb2.PutResponse | kv_pb2.DeleteResponse = yield from self._write(
+            method, request, bucket, request.key.key, attempts
         )
         if response.applied:
             return _wire.put_result(response)
@@ -206,8 +206,8 @@ class Operations:
         write: WriteOptions | None = None,
     ) -> Steps[TouchResult]:
         request = self.requests.touch(bucket, key, ttl, expire_time, context, write)
-        response: kv_pb2.TouchResponse = yield from self._unary(
-            "Touch", request, bucket, request.key.key, request.options.request_id, inherited=write is None
+        response: kv_pb2.TouchResponse = yield from self._write(
+            "Touch", request, bucket, request.key.key, inherited=write is None
         )
         return _wire.touch_result(response)
 
@@ -267,7 +267,8 @@ class Operations:
         self, request: kv_pb2.TransactRequest, bucket: str, key: bytes | None
     ) -> Steps[kv_pb2.TransactResponse]:
         """Sends a transaction to the leader of the first key that it writes, if it writes any."""
-        return self._unary("Transact", request, bucket, key, request.options.request_id)
+        steps = self._unary("Transact", request, bucket, key, request.options.request_id)
+        return resending(steps) if request.options.retry and request.mutations else steps
 
     def read(self, method: str, request: Any) -> Steps[Any]:
         """Makes a read-only call that any node can serve."""
@@ -280,9 +281,35 @@ class Operations:
 
         The pipeline itself waits for the region, fetches placements and reports broken connections.
         """
-        request_id = b"" if method == "Get" else request.options.request_id
         key = request.key.key
-        return self._unary(method, request, bucket, key, request_id, inherited=inherited, pipelined=first)
+        if method == "Get":
+            return self._unary(method, request, bucket, key, inherited=inherited, pipelined=first)
+        return self._write(method, request, bucket, key, inherited=inherited, pipelined=first)
+
+    def _write(
+        self,
+        method: str,
+        request: Any,
+        bucket: str,
+        key: bytes,
+        attempts: Attempts | None = None,
+        *,
+        inherited: bool = False,
+        pipelined: FirstAttempt | None = None,
+    ) -> Steps[Any]:
+        options = request.options
+        steps = self._unary(
+            method,
+            request,
+            bucket,
+            key,
+            options.request_id,
+            attempts,
+            inherited=inherited,
+            pipelined=pipelined,
+        )
+        # Before the first attempt, the flag is set only if the caller supplied the request ID.
+        return resending(steps) if options.retry else steps
 
     def _unary(
         self,

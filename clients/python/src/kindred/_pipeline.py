@@ -18,6 +18,7 @@ from typing import Any, Generic, TypeVar
 import grpc
 
 from kindred import _wire
+from kindred._attempts import after_earlier_call, resending
 from kindred._failure import Failure, from_item_status
 from kindred._operations import FirstAttempt, Operations
 from kindred._steps import Call, Sleep, Step, Steps
@@ -272,7 +273,8 @@ class PipelineCore(Generic[S]):
 
     def wait_for_region(self, request: Any) -> Steps[None]:
         outcome = Outcome.NONE if isinstance(request, kv_pb2.GetRequest) else Outcome.NOT_APPLIED
-        return self._endpoints.regions.wait(self._operations.settings.timeout, outcome)
+        steps = self._endpoints.regions.wait(self._operations.settings.timeout, outcome)
+        return resending(steps) if _is_resent(request) else steps
 
     def placement_wanted(self, bucket: str) -> bool:
         """Returns True if the caller should fetch the bucket's placement in the background."""
@@ -348,6 +350,15 @@ class PipelineCore(Generic[S]):
             return
         due = self._operations.clock() + step.seconds if isinstance(step, Sleep) else -math.inf
         heapq.heappush(self._later, (due, next(self._ids), pipelined))
+
+
+def not_submitted(error: KindredError, request: Any) -> KindredError:
+    """Sets the outcome of an operation that the pipeline couldn't accept, and returns the error."""
+    return after_earlier_call(error, _is_resent(request))
+
+
+def _is_resent(request: Any) -> bool:
+    return not isinstance(request, kv_pb2.GetRequest) and request.options.retry
 
 
 def _is_outdated(stream: Stream[S]) -> bool:

@@ -151,7 +151,7 @@ class AsyncPipeline:
         future: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
         try:
             if self._closed:
-                raise ClientClosedError("pipeline")
+                raise _pipeline.not_submitted(ClientClosedError("pipeline"), request)
             stream, new = self._core.submit(message, request, result_of, future, inherited)
         except BaseException:
             self._room.release()

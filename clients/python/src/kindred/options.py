@@ -104,7 +104,11 @@ class WriteOptions:
     handoff: Handoff | None = None
     durability: Durability | None = None
     request_id: bytes | None = None
-    """16 random bytes that stay the same across retries of a write. By default, the client generates them."""
+    """16 random bytes that stay the same across retries of a write. By default, the client generates them.
+
+    An earlier call may have used an ID that you pass, so a failure has the outcome UNKNOWN unless it is final
+    for every attempt, as an invalid argument is.
+    """
 
 
 class DataTypeOptions(TypedDict, total=False):

@@ -22,7 +22,7 @@ from kindred._operations import Operations
 from kindred._pipeline import IN_FLIGHT, Completion, PipelineCore, Stream
 from kindred._settings import Metadata
 from kindred._trace import current_trace
-from kindred.errors import ClientClosedError, InvalidRequestError
+from kindred.errors import ClientClosedError, ForkError, InvalidRequestError
 from kindred.options import Blind, ReadOptions, WriteOptions
 from kindred.v1 import kv_pb2
 from kindred.values import Context, GetResult, PutResult, TouchResult, ValueLike
@@ -136,7 +136,11 @@ class Pipeline:
         result_of: Callable[[kv_pb2.OperationResult], Any],
         inherited: bool,
     ) -> Future[Any]:
-        self._connections.check_process()
+        try:
+            self._connections.check_process()
+        except ForkError as error:
+            _pipeline.not_submitted(error, request)
+            raise
         if not self._operations.endpoints.active:
             self._connections.run(self._core.wait_for_region(request), None)
         if source := self._connections.trace_source:
@@ -149,7 +153,7 @@ class Pipeline:
             while core.outstanding >= self._in_flight and not self._closed:
                 self._room.wait()
             if self._closed:
-                raise ClientClosedError("pipeline")
+                raise _pipeline.not_submitted(ClientClosedError("pipeline"), request)
             stream, new = core.submit(message, request, result_of, future, inherited)
             if new:
                 self._start(partial(self._serve, stream), f"stream {stream.endpoint}")

@@ -59,6 +59,7 @@ class Session:
         """Reads a key. The result is never older than what this session has already seen."""
         return self._run_queued(bucket, key, self._operations.get(bucket, key, read), Outcome.NONE)
 
+    # Handwritten, because the outcome of a timeout in the queue depends on the request ID.
     def put(
         self,
         bucket: str,
@@ -77,14 +78,16 @@ class Session:
         steps = self._operations.put(
             bucket, key, value, ttl=ttl, expire_time=expire_time, keep_expiry=keep_expiry, write=write
         )
-        return self._run_queued(bucket, key, steps)
+        return self._run_queued(bucket, key, steps, _unsent_outcome(write))
 
+    # Handwritten, because the outcome of a timeout in the queue depends on the request ID.
     def delete(self, bucket: str, key: str | bytes, *, write: WriteOptions | None = None) -> PutResult:
         """Deletes the versions of a key that this session has seen.
 
         The delete is blind if the session hasn't seen the key.
         """
-        return self._run_queued(bucket, key, self._operations.delete(bucket, key, write=write))
+        steps = self._operations.delete(bucket, key, write=write)
+        return self._run_queued(bucket, key, steps, _unsent_outcome(write))
 
     def update(
         self,
@@ -133,6 +136,12 @@ class Session:
             # A canceled operation can get here before it reaches the front of the queue. That is safe,
             # because it sends no request.
             return client._connections.run(steps, client._cancellation)
+
+
+def _unsent_outcome(write: WriteOptions | None) -> Outcome:
+    """If the caller supplied the request ID, an earlier call may have applied the write."""
+    is_resent = isinstance(write, WriteOptions) and write.request_id is not None
+    return Outcome.UNKNOWN if is_resent else Outcome.NOT_APPLIED
 
 
 class _Ticket(threading.Event):

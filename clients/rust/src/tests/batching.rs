@@ -201,7 +201,8 @@ async fn a_batched_call_fails_like_a_unary_call() {
     held.shutdown().await;
     let unary = put.await.unwrap_err();
     assert_eq!(batched_and_unary(&node, "denied"), (1, 1));
-    assert_eq!(batched.outcome(), Some(Outcome::NotApplied));
+    // The caller supplied the request ID, so this rejection says nothing about an earlier call.
+    assert_eq!(batched.outcome(), Some(Outcome::Unknown));
     assert_eq!(format!("{batched:?}"), format!("{unary:?}"));
 }
 

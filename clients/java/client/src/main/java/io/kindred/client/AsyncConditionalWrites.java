@@ -60,6 +60,9 @@ public final class AsyncConditionalWrites {
   /**
    * Sets the request ID, so that you can safely retry the write after your program restarts.
    *
+   * <p>An earlier call may have used the ID, so a failure has the outcome {@link
+   * WriteOutcome#UNKNOWN} unless it is final for every attempt, as an invalid argument is.
+   *
    * @param id an ID that is unique to this write and the same for all of its retries
    * @return a copy of this object with the new setting
    */
@@ -85,7 +88,7 @@ public final class AsyncConditionalWrites {
       return rejectRevision();
     }
     WriteOptions write = options.write().orElseThrow().identified();
-    Attempts attempts = engine.newWrite(write.requestId().orElseThrow());
+    Attempts attempts = engine.newWrite(key, write);
     PutRequest.Builder request =
         Requests.put(key, value, options, write).toBuilder()
             .setCondition(Requests.condition(condition))
@@ -116,7 +119,7 @@ public final class AsyncConditionalWrites {
       return rejectRevision();
     }
     WriteOptions write = options.write().orElseThrow().identified();
-    Attempts attempts = engine.newWrite(write.requestId().orElseThrow());
+    Attempts attempts = engine.newWrite(key, write);
     DeleteRequest request =
         Requests.delete(key, DeleteOptions.DEFAULT, write).toBuilder()
             .setCondition(Requests.condition(condition))

@@ -134,6 +134,22 @@ record AttemptFailure(
     return sent ? WriteOutcome.UNKNOWN : WriteOutcome.NOT_APPLIED;
   }
 
+  /**
+   * Returns true if this rejection also covers earlier calls with the same request ID. If a node
+   * can't rule out an earlier call, it reports these rejections with an unknown outcome.
+   */
+  boolean isFinal() {
+    return switch (code) {
+      case INVALID_ARGUMENT -> true;
+      case NOT_FOUND, UNIMPLEMENTED, FAILED_PRECONDITION -> detail.isPresent();
+      // Without a field, TOO_LARGE means that the bucket has reached its storage quota.
+      default ->
+          detail
+              .filter(one -> one.reason() == ErrorReason.TOO_LARGE && !one.field().isEmpty())
+              .isPresent();
+    };
+  }
+
   private static String describe(Status status) {
     String text = Optional.ofNullable(status.getDescription()).orElse(status.getCode().name());
     return text.startsWith("HTTP status code 413")

@@ -21,6 +21,9 @@ final class Attempts {
   private int made;
   private boolean maybeApplied;
 
+  /** Whether the caller supplied the request ID, so an earlier call may have applied the write. */
+  private boolean resent;
+
   /** Recognizes a rejection of the client's default levels, if the operation uses them. */
   private Predicate<AttemptFailure> rejectsDefaults = failure -> false;
 
@@ -56,6 +59,16 @@ final class Attempts {
   /** Returns the state of a write without a request ID, which is never sent twice. */
   static Attempts ofSingleWrite(RetryPolicy policy, Duration timeout) {
     return new Attempts(policy, true, false, Optional.empty(), deadline(timeout));
+  }
+
+  /** Records whether the caller supplied the request ID, and returns this object. */
+  Attempts resent(boolean isResent) {
+    resent = isResent;
+    return this;
+  }
+
+  boolean isResent() {
+    return resent;
   }
 
   /** Records that the operation uses the client's default levels, and returns this object. */
@@ -146,7 +159,7 @@ final class Attempts {
     return new KindredException(
         describe(failure),
         failure.code(),
-        outcome(),
+        outcome(failure.isFinal()),
         failure.detail(),
         requestId,
         made,
@@ -160,7 +173,7 @@ final class Attempts {
     return new KindredException(
         "canceled by the caller",
         Status.Code.CANCELLED,
-        outcome(),
+        outcome(false),
         Optional.empty(),
         requestId,
         made,
@@ -168,11 +181,11 @@ final class Attempts {
         null);
   }
 
-  private WriteOutcome outcome() {
+  private WriteOutcome outcome(boolean isFinal) {
     if (!write) {
       return WriteOutcome.NONE;
     }
-    return maybeApplied ? WriteOutcome.UNKNOWN : WriteOutcome.NOT_APPLIED;
+    return maybeApplied || (resent && !isFinal) ? WriteOutcome.UNKNOWN : WriteOutcome.NOT_APPLIED;
   }
 
   private String describe(AttemptFailure failure) {
@@ -184,7 +197,7 @@ final class Attempts {
     StringBuilder text = new StringBuilder(message).append(" [").append(failure.code());
     failure.detail().ifPresent(detail -> text.append(", ").append(detail.reason()));
     if (write) {
-      text.append(", outcome ").append(outcome());
+      text.append(", outcome ").append(outcome(failure.isFinal()));
     }
     text.append("; ").append(failure.endpoint());
     if (made > 1) {

@@ -79,7 +79,8 @@ final class Batches {
             item -> item.hasStatus() ? Optional.of(item.getStatus()) : Optional.empty(),
             item ->
                 item.hasPut() ? Responses.put(item.getPut()) : Responses.delete(item.getDelete()));
-    return new BatchOperation<>(engine, kind, engine.newWrite(batchId), items, onItem).start();
+    Attempts whole = engine.newWrite(batchId).resent(items.stream().anyMatch(Attempts::isResent));
+    return new BatchOperation<>(engine, kind, whole, items, onItem).start();
   }
 
   private static io.kindred.v1.Mutation nextAttempt(

@@ -31,6 +31,9 @@ public final class ConditionalWrites {
   /**
    * Sets the request ID, so that you can safely retry the write after your program restarts.
    *
+   * <p>An earlier call may have used the ID, so a failure has the outcome {@link
+   * WriteOutcome#UNKNOWN} unless it is final for every attempt, as an invalid argument is.
+   *
    * @param id an ID that is unique to this write and the same for all of its retries
    * @return a copy of this object with the new setting
    */

@@ -137,7 +137,7 @@ final class Engine {
 
   /** Returns the retry state of a write whose options have a request ID. */
   Attempts newWrite(Key key, WriteOptions options) {
-    Attempts attempts = newWrite(options.requestId().orElseThrow());
+    Attempts attempts = newWrite(options.requestId().orElseThrow()).resent(!options.isGenerated());
     return options.isInherited() ? attempts.inheriting(levels, key.place().bucket()) : attempts;
   }
 

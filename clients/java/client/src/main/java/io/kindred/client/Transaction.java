@@ -215,13 +215,14 @@ public final class Transaction<K, V> {
     if (options.requestId().isEmpty()) {
       request.getOptionsBuilder().setRequestId(id.toByteString()).setRequestIdGenerated(true);
     }
+    boolean isResent = options.requestId().isPresent() && request.getMutationsCount() > 0;
     return new UnaryOperation<>(
             engine,
             KeyValueServiceGrpc.getTransactMethod(),
             request.build(),
             Requests::asRetry,
             Optional.ofNullable(firstWritten),
-            engine.newWrite(id),
+            engine.newWrite(id).resent(isResent),
             TransactionResult::of)
         .start();
   }
