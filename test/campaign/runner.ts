@@ -2,6 +2,7 @@
 
 import { availableParallelism, loadavg } from 'node:os';
 import { inspect } from 'node:util';
+import { type ExemptionCounts, takeUses, usesText } from '../checkers/exemptions.ts';
 import { type Campaign, type Figure, figureTable, none, type Sizes, usualSizes } from './campaign.ts';
 import { RunDirectory, removeDeadRuns } from './run-directory.ts';
 
@@ -22,6 +23,7 @@ export interface Plan {
 interface Result extends Sizes {
   readonly name: string;
   readonly figures: readonly Figure[];
+  readonly exemptions: ExemptionCounts;
   readonly passed: boolean;
 }
 
@@ -83,9 +85,11 @@ async function runOne(run: Run, directory: RunDirectory, print: (line: string) =
     return [none('errors that ended the run', 1)];
   });
   print(`\n${figureTable(name, figures)}`);
+  const exemptions = takeUses();
+  print(usesText(exemptions));
   // The load average puts the timings in context. Five nodes and their clients alone produce about 4.
   print(`load average of the last minute: ${loadavg()[0]?.toFixed(1)} on ${availableParallelism()} cores\n`);
-  return { name, ...sizes, figures, passed: figures.every(({ kept }) => kept) };
+  return { name, ...sizes, figures, exemptions, passed: figures.every(({ kept }) => kept) };
 }
 
 export function named<Item extends { readonly name: string }>(

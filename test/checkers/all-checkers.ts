@@ -2,8 +2,11 @@ import { acknowledgedNotLost } from './acknowledged-not-lost.ts';
 import { deletedStaysDeleted } from './deleted-stays-deleted.ts';
 import { dotNamesOneValue } from './dot-names-one-value.ts';
 import { errorReports } from './error-reports.ts';
-import type { Checker, RunHistory, Violation } from './history.ts';
+import { withExemptions } from './exemptions.ts';
+import type { Checker, KeyHistory, RunHistory, Violation } from './history.ts';
+import { mayCopy } from './known-versions.ts';
 import { linearizableRegister } from './linearizable-register.ts';
+import { despiteLosses } from './lost-data.ts';
 import { notAppliedNeverRead } from './not-applied-never-read.ts';
 import { quorumReadsNeverGoBack } from './quorum-reads-never-go-back.ts';
 import { readValues } from './read-values.ts';
@@ -30,9 +33,16 @@ export const checkers: ReadonlyMap<string, Checker> = new Map<string, Checker>([
 
 /** Runs every checker on every key. The history must be complete, because results for each key are cached. */
 export function checkRun(run: RunHistory): Violation[] {
-  const violations: Violation[] = [];
-  for (const key of run.keys) {
-    for (const check of checkers.values()) violations.push(...check(key, run));
-  }
-  return violations;
+  return run.keys.flatMap((key) => {
+    const mayHaveCopies = key.attempts.some((attempt) => attempt.kind === 'write' && mayCopy(attempt));
+    if (!mayHaveCopies) return despiteLosses(key, run, checkKey);
+    const inFormat14 = { ...key, attempts: key.attempts.map((attempt) => ({ ...attempt, mayCopy: false })) };
+    return withExemptions(['touch-copies-value'], (allowed) =>
+      allowed.size > 0 ? despiteLosses(key, run, checkKey) : checkKey(inFormat14, run),
+    );
+  });
+}
+
+function checkKey(key: KeyHistory, run: RunHistory): readonly Violation[] {
+  return [...checkers.values()].flatMap((check) => check(key, run));
 }

@@ -6,6 +6,7 @@ import {
   type MapRequest,
   type MapValue,
 } from './behaves-like-a-map.ts';
+import { takeUses } from './exemptions.ts';
 
 /** Each call takes 10 ms. */
 function call(startMs: number, request: MapRequest, result?: MapCall['result']): MapCall {
@@ -27,6 +28,9 @@ const remove = (atMs: number) => call(atMs, { kind: 'delete' });
 const replace = (atMs: number, value: string) => call(atMs, { kind: 'replace', value });
 const add = (atMs: number, amount = 1, ttlMs = 100) => call(atMs, { kind: 'add', amount, ttlMs });
 const failed = (outcome: MapCall['outcome'], made: MapCall): MapCall => ({ ...made, outcome });
+const unknown = (made: MapCall): MapCall => failed('unknown', made);
+const retried = (made: MapCall): MapCall => ({ ...made, isRetried: true });
+const addMember = (atMs: number) => call(atMs, { kind: 'add', amount: 1, ttlMs: 100, isMember: true });
 const legacy = (made: MapCall): MapCall => ({ ...made, isLegacy: true });
 const skewed = (made: MapCall): MapCall => ({ ...made, clockErrorMs: 500 });
 
@@ -43,7 +47,15 @@ test.each<[string, MapCall[]]>([
   ['a touch after an overlapping put', [touch(20), put(25, 'b'), get(500, 'b')]],
   ['an update that misses an overlapping touch', [touch(20), replace(25, 'b'), get(500)]],
   ['a counter that starts over', [add(200), add(220), get(240, 2), add(320), get(340, 1)]],
-  ['a write with an unknown outcome', [failed('unknown', put(20, 'b')), get(40, 'a'), get(60, 'b')]],
+  ['an unknown write that applies late', [unknown(put(20, 'b')), get(40, 'a'), get(60, 'b')]],
+  ['an unknown write that never applies', [unknown(remove(20)), get(40, 'a'), get(500)]],
+  [
+    'an unknown put that becomes a sibling',
+    [unknown(put(20, 'b')), put(40, 'c'), failed('conflict', get(60))],
+  ],
+  ['an unknown touch that brings a value back', [unknown(touch(20)), get(200), get(300, 'a')]],
+  ['a retried increment that counts twice', [retried(add(200)), get(220, 1), get(240, 2)]],
+  ['a retried member that comes back', [retried(addMember(200)), remove(220), get(240, 1)]],
   ['a value that a wrong clock hides', [skewed(get(20)), get(40, 'a')]],
   ['a sibling from an upgrade', [legacy(put(20, 'b')), failed('conflict', get(40))]],
   ['a touch that undoes a put in an upgrade', [put(20, 'b'), legacy(touch(25)), get(40, 'a')]],
@@ -65,6 +77,19 @@ test.each<[string, MapCall[], string]>([
   ['reads that go back', [{ ...put(20, 'b'), endMs: 90 }, get(30, 'b'), get(50, 'a')], 'no order'],
   ['a rejected write that is read', [failed('not-applied', put(20, 'b')), get(40, 'b')], 'wrong value'],
   ['a value that a wrong clock destroys', [skewed(get(20)), get(40)], 'missing'],
+  ['a wrong value after an unknown write', [unknown(put(20, 'b')), get(40, 'c')], 'wrong value'],
+  ['an unknown write that is undone', [unknown(put(20, 'b')), get(40, 'b'), get(60, 'a')], 'wrong value'],
+  ['an unknown write that is read too early', [get(20, 'b'), unknown(put(40, 'b'))], 'wrong value'],
+  ['an unknown touch that causes a conflict', [unknown(touch(20)), failed('conflict', get(40))], 'conflict'],
+  [
+    'a value that returns after a retried touch found nothing',
+    [{ ...retried(touch(20, 9_000, false)), endMs: 1_500 }, get(1_600), get(2_000, 'a')],
+    'outlived',
+  ],
+  ['a retried increment that is lost', [retried(add(200)), get(220)], 'missing'],
+  ['a retried increment that counts three times', [retried(add(200)), get(220, 3)], 'wrong value'],
+  ['an increment that counts twice without a retry', [add(200), get(220, 2)], 'wrong value'],
+  ['a retried member that counts twice', [retried(addMember(200)), get(220, 2)], 'wrong value'],
   ['a lost increment', [add(200), add(220), get(240, 1)], 'wrong value'],
   ['a lifetime that starts with nothing', [add(200, 0, 9_000), add(220), get(500, 1)], 'outlived'],
   ['a lost put in an upgrade', [legacy(put(20, 'b')), legacy(get(40, 'a'))], 'wrong value'],
@@ -89,4 +114,14 @@ test('lets a last-write-wins put lose to an earlier one only during an upgrade',
   const more = { policy: 'last-write-wins' } as const;
   expect(symptomOf([legacy(put(20, 'b')), get(40, 'a')], more)).toBeUndefined();
   expect(symptomOf([put(20, 'b'), get(40, 'a')], more)).toBe('a get returned the wrong value');
+});
+
+test('counts only the exemptions that a history needs', () => {
+  const usedBy = (calls: readonly MapCall[]) => {
+    takeUses();
+    symptomOf(calls);
+    return Object.entries(takeUses()).filter(([, count]) => count > 0);
+  };
+  expect(usedBy([retried(add(200)), skewed(get(220, 1))])).toEqual([]);
+  expect(usedBy([retried(add(200)), skewed(get(220, 2))])).toEqual([['retried-update', 1]]);
 });

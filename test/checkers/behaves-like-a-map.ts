@@ -2,10 +2,11 @@
  * Compares what a program sees through the typed client with a plain map that has TTLs. Calls that don't overlap must behave exactly
  * like that map, and overlapping calls must behave like it in some order. A touch changes only an expiration time.
  *
- * The checker knows nothing about versions or replicas. It doesn't check a key after a write with an unknown outcome. It also assumes
- * that no two writes overlap in a bucket with siblings, where they would rightly conflict.
+ * The checker knows nothing about versions or replicas. A write with an unknown outcome may take effect at any later time,
+ * or never. Apart from those writes, it assumes that no two overlap in a bucket with siblings, where they would rightly conflict.
  */
 
+import { withExemptions } from './exemptions.ts';
 import type { Violation } from './history.ts';
 
 /** A string is a plain value, and a number is a count or the size of a set. */
@@ -18,7 +19,8 @@ export type MapRequest =
   /** The write of an update that found a value. It keeps the expiration time. */
   | { readonly kind: 'replace'; readonly value: string }
   | { readonly kind: 'touch'; readonly ttlMs: number }
-  | { readonly kind: 'add'; readonly amount: number; readonly ttlMs: number };
+  /** Adding the same member to a set again doesn't change its size. */
+  | { readonly kind: 'add'; readonly amount: number; readonly ttlMs: number; readonly isMember?: boolean };
 
 export type MapCall = MapRequest & {
   readonly startMs: number;
@@ -30,6 +32,8 @@ export type MapCall = MapRequest & {
   readonly clockErrorMs: number;
   /** True until an upgrade has finished. Such a call has only the guarantees of release 0.6.0. */
   readonly isLegacy: boolean;
+  /** True if the client sent the call again because a node had failed. */
+  readonly isRetried?: boolean;
 };
 
 export interface MapHistory {
@@ -50,28 +54,57 @@ interface Entry {
   readonly isLegacy: boolean;
 }
 
-/** A key is `unspecified` after one of the exceptions of release 0.6.0, until it is overwritten. */
+/** A key is `unspecified` while it may have siblings, and after an exception of release 0.6.0, until it is overwritten. */
 type State = Entry | 'unspecified';
+
+/** One explanation of the calls so far. */
+interface Branch {
+  readonly state: State;
+  /** The writes that may still take effect. */
+  readonly pending: readonly MapCall[];
+}
+
+const exemptions = [
+  'retried-update',
+  'overlapped-touch',
+  'put-in-0.6.0',
+  'touch-copies-value',
+  'wrong-clock',
+  'late-expiry',
+] as const;
+
+type Rules = MapHistory & { readonly allowed: ReadonlySet<(typeof exemptions)[number]> };
 
 const absent: Entry = { value: undefined, earliestMs: 0, latestMs: 0, isLegacy: false };
 const shownCallsMax = 14;
+/** Clocks and expiration times have a resolution of a millisecond. */
+const roundingMs = 2;
 
 export function behavesLikeAMap(history: MapHistory): readonly Violation[] {
-  let states: readonly State[] = [absent];
+  return withExemptions(exemptions, (allowed) => check({ ...history, allowed }));
+}
+
+function check(rules: Rules): readonly Violation[] {
+  let branches: readonly Branch[] = [{ state: absent, pending: [] }];
   const seen: MapCall[] = [];
-  for (const group of overlappingGroups(history.calls.filter(({ outcome }) => outcome !== 'not-applied'))) {
-    if (group.some(({ outcome }) => outcome === 'unknown')) break;
+  for (const group of overlappingGroups(rules.calls.filter(({ outcome }) => outcome !== 'not-applied'))) {
     seen.push(...group);
-    const next: readonly State[] = hasLegacyRace(history, group)
-      ? ['unspecified']
-      : statesAfterAll(states, group, (state, call) => statesAfter(state, call, group, history));
+    const next: readonly Branch[] = hasLegacyRace(rules, group)
+      ? distinct(
+          branches.map(({ pending }) => ({
+            state: 'unspecified',
+            pending: [...pending, ...group.filter((call) => mayApplyLater(call, rules))],
+          })),
+        )
+      : branchesAfterAll(branches, group, (branch, call) => branchesAfter(branch, call, group, rules));
     if (next.length === 0) {
-      const { bucket, key } = history;
+      const { bucket, key } = rules;
+      const states = branches.map(({ state }) => state);
       const message = [symptomOf(states, group), ...seen.slice(-shownCallsMax).map(callText)].join('\n');
       const atMs = Math.max(...group.map(({ endMs }) => endMs));
       return [{ checker: 'behaves-like-a-map', bucket, key, message, attempts: [], atMs }];
     }
-    states = next;
+    branches = next;
   }
   return [];
 }
@@ -88,66 +121,126 @@ function overlappingGroups(calls: readonly MapCall[]): readonly (readonly MapCal
 }
 
 /** In release 0.6.0, a touch writes the old value again, so it competes with other writes. */
-function hasLegacyRace({ policy }: MapHistory, group: readonly MapCall[]): boolean {
+function hasLegacyRace({ policy, allowed }: Rules, group: readonly MapCall[]): boolean {
   const writes = group.filter(({ kind }) => kind !== 'get');
   const hasLegacyTouch = writes.some(({ kind, isLegacy }) => kind === 'touch' && isLegacy);
-  return policy !== 'linearizable' && hasLegacyTouch && writes.length > 1;
+  return (
+    allowed.has('touch-copies-value') && policy !== 'linearizable' && hasLegacyTouch && writes.length > 1
+  );
 }
 
 /** Tries every order that respects real time. */
-function statesAfterAll(
-  states: readonly State[],
+function branchesAfterAll(
+  branches: readonly Branch[],
   calls: readonly MapCall[],
-  step: (state: State, call: MapCall) => readonly State[],
-): readonly State[] {
-  if (calls.length === 0 || states.length === 0) return states;
+  step: (branch: Branch, call: MapCall) => readonly Branch[],
+): readonly Branch[] {
+  if (calls.length === 0 || branches.length === 0) return branches;
   const results = calls.flatMap((call) => {
     const others = calls.filter((other) => other !== call);
     if (others.some(({ endMs }) => endMs <= call.startMs)) return [];
-    const next = states.flatMap((state) => step(state, call));
-    return statesAfterAll(next, others, step);
+    const next = branches.flatMap((branch) => step(branch, call));
+    return branchesAfterAll(next, others, step);
   });
-  return [...new Map(results.map((state) => [JSON.stringify(state), state])).values()];
+  return distinct(results);
+}
+
+function distinct(branches: readonly Branch[]): readonly Branch[] {
+  return [...new Map(branches.map((branch) => [JSON.stringify(branch), branch])).values()];
+}
+
+/** Returns true if the call has an unknown outcome, or is an update whose first attempt may count too. */
+function mayApplyLater({ kind, outcome, isRetried }: MapCall, { policy, allowed }: Rules): boolean {
+  if (outcome === 'unknown') return kind !== 'get';
+  return allowed.has('retried-update') && policy !== 'linearizable' && kind === 'add' && isRetried === true;
+}
+
+function branchesAfter(
+  branch: Branch,
+  call: MapCall,
+  group: readonly MapCall[],
+  rules: Rules,
+): readonly Branch[] {
+  const added = mayApplyLater(call, rules) ? [call] : [];
+  if (call.outcome === 'unknown') {
+    const repeated = mayApplyLater({ ...call, outcome: 'done' }, rules)
+      ? [{ ...call, outcome: 'done' as const }]
+      : [];
+    return [{ ...branch, pending: [...branch.pending, ...added, ...repeated] }];
+  }
+  return withLateWrites(branch, call, rules).flatMap(({ state, pending }) =>
+    statesAfter(state, call, group, rules).map((next) => ({ state: next, pending: [...pending, ...added] })),
+  );
+}
+
+/** Lets any of the pending writes take effect before the call `next`, in any order. */
+function withLateWrites(branch: Branch, next: MapCall, rules: Rules): readonly Branch[] {
+  const found = new Map([[JSON.stringify(branch), branch]]);
+  for (const { state, pending } of found.values()) {
+    for (const write of pending) {
+      const others = pending.filter((other) => other !== write);
+      for (const after of statesAfterLate(state, write, next, rules)) {
+        const later = { state: after, pending: others };
+        found.set(JSON.stringify(later), later);
+      }
+    }
+  }
+  return [...found.values()];
+}
+
+function statesAfterLate(state: State, write: MapCall, next: MapCall, rules: Rules): readonly State[] {
+  // A late value becomes a sibling of the values that its writer hadn't seen.
+  if (next.outcome === 'conflict' && rules.policy === 'siblings' && 'value' in write) return ['unspecified'];
+  // The value that the update read may be gone by now, along with its expiration time.
+  if (write.kind === 'replace')
+    return [
+      { value: write.value, earliestMs: 0, latestMs: Number.POSITIVE_INFINITY, isLegacy: write.isLegacy },
+    ];
+  const late = { ...write, outcome: 'done', result: true, endMs: Math.max(write.endMs, next.endMs) } as const;
+  const states = statesAfter(state, late, [], rules);
+  // The second attempt of an addition can only bring its member back.
+  const isRepeatedMember = write.kind === 'add' && write.isMember === true && write.outcome === 'done';
+  return isRepeatedMember ? states.filter((after) => after === 'unspecified' || after.value === 1) : states;
 }
 
 /** Returns the states that the call can leave, or none if its result is impossible. */
-function statesAfter(
-  state: State,
-  call: MapCall,
-  group: readonly MapCall[],
-  history: MapHistory,
-): readonly State[] {
-  const { policy } = history;
+function statesAfter(state: State, call: MapCall, group: readonly MapCall[], rules: Rules): readonly State[] {
+  const { policy, allowed } = rules;
+  const clockErrorMs = clockErrorOf(call, rules);
+  const excusesPuts = allowed.has('put-in-0.6.0');
   const created = (value: MapValue, ttlMs: number): Entry => ({
     value,
-    ...expiryOf(call, ttlMs, history),
+    ...expiryOf(call, ttlMs, rules),
     isLegacy: call.isLegacy,
   });
   if (call.outcome === 'done' && call.kind === 'put') {
     // After a peer has restarted, a lagging node of release 0.6.0 can stamp a put below the previous value.
-    const mayLose = call.isLegacy && policy === 'last-write-wins' && state !== absent;
+    const mayLose = excusesPuts && call.isLegacy && policy === 'last-write-wins' && state !== absent;
     return [created(call.value, call.ttlMs), ...(mayLose ? [state] : [])];
   }
   if (call.outcome === 'done' && call.kind === 'delete') return [absent];
   if (state === 'unspecified') return [state];
 
-  const mayBeLive = state.value !== undefined && call.startMs - call.clockErrorMs <= state.latestMs;
-  const mayBeGone = state.value === undefined || call.endMs + call.clockErrorMs >= state.earliestMs;
+  const mayBeLive = state.value !== undefined && call.startMs - clockErrorMs <= state.latestMs;
+  const mayBeGone = state.value === undefined || call.endMs + clockErrorMs >= state.earliestMs;
   // In release 0.6.0, a put can leave the old value as a sibling, which may outlive the new one.
-  if (state.isLegacy && policy === 'siblings' && (mayBeGone || call.outcome === 'conflict'))
+  if (excusesPuts && state.isLegacy && policy === 'siblings' && (mayBeGone || call.outcome === 'conflict'))
     return ['unspecified'];
   if (call.outcome === 'conflict') return [];
 
   const ifLive = (...states: State[]): State[] => (mayBeLive ? states : []);
   const ifGone = (...states: State[]): State[] => (mayBeGone ? states : []);
-  // In other buckets, the next node's clock may be behind.
-  const gone = policy === 'linearizable' && !call.isLegacy ? absent : state;
+  // In other buckets, and in release 0.6.0, the next node's clock may be behind.
+  const gone = policy === 'linearizable' && !(call.isLegacy && allowed.has('wrong-clock')) ? absent : state;
   switch (call.kind) {
     case 'touch': {
       if (call.result === false) return ifGone(gone);
-      const touched = { ...state, ...expiryOf(call, call.ttlMs, history) };
+      const touched = { ...state, ...expiryOf(call, call.ttlMs, rules) };
       // An update can't keep an expiration time that it hasn't seen.
-      const mayBeMissed = policy !== 'linearizable' && group.some(({ kind }) => kind === 'replace');
+      const mayBeMissed =
+        allowed.has('overlapped-touch') &&
+        policy !== 'linearizable' &&
+        group.some(({ kind }) => kind === 'replace');
       return mayBeMissed ? ifLive(touched, state) : ifLive(touched);
     }
     case 'replace':
@@ -164,12 +257,14 @@ function statesAfter(
   }
 }
 
-function expiryOf(
-  { startMs, endMs, clockErrorMs }: MapCall,
-  ttlMs: number,
-  { lateMs }: MapHistory,
-): Pick<Entry, 'earliestMs' | 'latestMs'> {
-  return { earliestMs: startMs + ttlMs - clockErrorMs, latestMs: endMs + ttlMs + clockErrorMs + lateMs };
+function expiryOf(call: MapCall, ttlMs: number, rules: Rules): Pick<Entry, 'earliestMs' | 'latestMs'> {
+  const errorMs = clockErrorOf(call, rules);
+  const lateMs = rules.allowed.has('late-expiry') ? rules.lateMs : 0;
+  return { earliestMs: call.startMs + ttlMs - errorMs, latestMs: call.endMs + ttlMs + errorMs + lateMs };
+}
+
+function clockErrorOf({ clockErrorMs }: MapCall, { allowed }: Rules): number {
+  return roundingMs + (allowed.has('wrong-clock') ? clockErrorMs : 0);
 }
 
 function symptomOf(states: readonly State[], group: readonly MapCall[]): string {
@@ -192,6 +287,7 @@ export function callText(call: MapCall): string {
     'ttlMs' in call && Number.isFinite(call.ttlMs) && `for ${call.ttlMs} ms`,
     call.outcome !== 'done' && `failed (${call.outcome})`,
     (call.kind === 'get' || call.result !== undefined) && `-> ${call.result ?? 'absent'}`,
+    call.isRetried === true && '(retried)',
     call.isLegacy && '(during the upgrade)',
   ];
   return words.filter((word) => word !== false).join(' ');

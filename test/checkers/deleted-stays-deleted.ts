@@ -13,6 +13,7 @@
 
 import { attemptText, violationOf } from './attempt-text.ts';
 import { copiesOf, lossesOfReplicas } from './copies-left.ts';
+import { isExempt } from './exemptions.ts';
 import type { KeyHistory, RunHistory, Violation } from './history.ts';
 import { type DoneWrite, knownVersions } from './known-versions.ts';
 import { reappearances } from './reappearance.ts';
@@ -22,27 +23,29 @@ const name = 'deleted-stays-deleted';
 
 export function deletedStaysDeleted(key: KeyHistory, run: RunHistory): readonly Violation[] {
   const violations = [...reappearances(name, key, run, (write) => write.action === 'delete')];
-  if (key.isThisRelease === true) violations.push(...survivorsOfBlindDeletes(key, run));
+  if (key.isThisRelease !== undefined)
+    violations.push(
+      ...survivorsOfBlindDeletes(key, run).filter(() => !isExempt('member-before-0.6.0', !key.isThisRelease)),
+    );
   const { wallClocks } = run;
   if (wallClocks === undefined) return violations;
   const microsAt = (ms: number): number => wallClocks.microsAtZero + ms * 1_000;
   for (const read of knownVersions(key).doneReads) {
     const errorMicros =
       1_000 * (read.invokedMs >= run.healedMs ? wallClocks.errorMsAfterHeal : wallClocks.errorMsMax);
-    const earliest = microsAt(read.invokedMs) - errorMicros;
-    const latest = microsAt(read.returnedMs) + errorMicros;
     for (const { dot, value, expiresAtMicros } of read.outcome.versions) {
       if (expiresAtMicros === undefined) continue;
-      if (value !== undefined && expiresAtMicros < earliest) {
-        const overMs = Math.floor((earliest - expiresAtMicros) / 1_000);
-        const message = `${dot} expired at least ${overMs} ms ago on every clock, but ${attemptText(read)} shows "${value}"`;
-        violations.push(violationOf(name, key, [read], read.returnedMs, message));
-      }
-      if (value === undefined && expiresAtMicros > latest) {
-        const earlyMs = Math.floor((expiresAtMicros - latest) / 1_000);
-        const message = `${dot} has at least ${earlyMs} ms left on every clock, but ${attemptText(read)} shows it as expired`;
-        violations.push(violationOf(name, key, [read], read.returnedMs, message));
-      }
+      const offMicros =
+        value === undefined
+          ? expiresAtMicros - microsAt(read.returnedMs)
+          : microsAt(read.invokedMs) - expiresAtMicros;
+      if (offMicros <= 0 || isExempt('wrong-clock', offMicros <= errorMicros)) continue;
+      const offMs = Math.floor((offMicros - errorMicros) / 1_000);
+      const message =
+        value === undefined
+          ? `${dot} has at least ${offMs} ms left on every clock, but ${attemptText(read)} shows it as expired`
+          : `${dot} expired at least ${offMs} ms ago on every clock, but ${attemptText(read)} shows "${value}"`;
+      violations.push(violationOf(name, key, [read], read.returnedMs, message));
     }
   }
   return violations;
@@ -58,14 +61,13 @@ function survivorsOfBlindDeletes(key: KeyHistory, run: RunHistory): readonly Vio
   for (const deletion of doneWrites) {
     if (deletion.action !== 'delete' || deletion.causality !== 'overwrite' || deletion.sloppy === true)
       continue;
+    if (!isQuorum(key, deletion)) continue;
     // A retry may return the result of an earlier attempt.
-    if (!isQuorum(key, deletion) || (attemptsOf.get(deletion.write)?.length ?? 0) > 1) continue;
+    const begunMs = attemptsOf.get(deletion.write)?.[0]?.invokedMs ?? deletion.invokedMs;
     const asRead = deletion.level === 'all' ? { ...deletion, level: 'quorum' as const } : deletion;
     const earlier = doneWrites.filter(
       (put) =>
-        put.action === 'put' &&
-        put.returnedMs < deletion.invokedMs &&
-        mustSee(key, losses, storedBy(put), asRead),
+        put.action === 'put' && put.returnedMs < begunMs && mustSee(key, losses, storedBy(put), asRead),
     );
     for (const read of doneReads) {
       if (read.invokedMs <= deletion.returnedMs) continue;

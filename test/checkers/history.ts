@@ -55,6 +55,8 @@ export interface WriteAttempt {
   /** In hexadecimal. */
   readonly requestId: string | undefined;
   readonly ttlMs: number | undefined;
+  /** False for a touch that met only nodes with storage format 14, so that it can't have made a version. Absent if unknown. */
+  mayCopy?: boolean | undefined;
   readonly invokedMs: number;
   /** Infinity if the client never got a response. */
   returnedMs: number;

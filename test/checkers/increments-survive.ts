@@ -8,6 +8,7 @@
  * The clients are in test/simulation/ttl-counters.ts. They don't retry, and every increment adds 1.
  */
 
+import { isExempt } from './exemptions.ts';
 import type { Violation } from './history.ts';
 
 export interface CounterHistory {
@@ -63,9 +64,10 @@ export function incrementsSurvive(
 ): readonly Violation[] {
   const { bucket, key, increments } = history;
   const acknowledged = increments.filter((outcome) => outcome === 'done').length;
-  const least = neverExpired(history, clockErrorMs) ? acknowledged : 0;
+  const least = Number.isFinite(history.touchedMs) ? acknowledged : 0;
   const most = increments.filter((outcome) => outcome !== 'not-applied').length;
-  if (count >= least && count <= most) return [];
+  if (count < least ? isExempt('crdt-expiry', !neverExpired(history, clockErrorMs)) : count <= most)
+    return [];
   const message =
     count < least
       ? `the counter never expired and had ${least} acknowledged increments, but it is ${count}`
@@ -100,7 +102,7 @@ function resetProblem(
   if (count > most) return `the counter is ${count}, but at most ${most} increments could survive its reset`;
   if (least === 0) return undefined;
   const earliestMs = resetMs + (isResetSeen ? newTtlMs : Math.min(oldTtlMs - callMsMax, newTtlMs));
-  if (expiresMs < earliestMs - slackMs)
+  if (expiresMs < resetMs + newTtlMs - slackMs && !isExempt('crdt-expiry', expiresMs >= earliestMs - slackMs))
     return `the counter expires at ${expiresMs} ms, so it loses ${least} increments that must last ${untilText(earliestMs)}`;
   if (isResetSeen && expiresMs > atMs + newTtlMs + slackMs)
     return `the counter has a TTL of ${newTtlMs} ms since its reset, but it lasts ${untilText(expiresMs)}`;

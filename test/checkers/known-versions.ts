@@ -59,7 +59,7 @@ export interface KnownVersions {
   readonly attemptsOf: ReadonlyMap<number, readonly WriteAttempt[]>;
   /**
    * Attempts that may have created a version with an unknown dot. These are touches whose response has no dot, and attempts with an
-   * unknown outcome for which no version is known or the known one may belong to a retry.
+   * unknown outcome for which no version is known or the known one may belong to a retry. A touch in format 14 is never among them.
    */
   readonly unseen: readonly WriteAttempt[];
   /** True if a touch may have changed a version's expiry, or copied its value. */
@@ -169,6 +169,7 @@ function collect(key: KeyHistory): KnownVersions {
     const { dot } = write.outcome;
     if (dot === undefined) continue;
     const isNew = !byDot.has(dot);
+    // Unless a touch has made a copy, its dot advances the record's clock but names no version.
     if (isNew && write.action === 'touch') {
       doneWrites[index] = { ...write, outcome: { ...write.outcome, dot: undefined } };
       continue;
@@ -189,12 +190,13 @@ function collect(key: KeyHistory): KnownVersions {
     ({ action, ttlMs, outcome }) =>
       action === 'touch' && ttlMs !== undefined && outcome.kind !== 'not-applied',
   );
+  const mayHaveCopies = writes.some((write) => write.outcome.kind !== 'not-applied' && mayCopy(write));
   for (const version of byDot.values()) {
-    if (ttlTouches.some(({ context }) => context === undefined || seenCovers(context, version.dot)))
-      version.mayBeHidden = true;
-    if (version.write === undefined && version.value !== undefined && !touched) {
+    if (version.write === undefined && version.value !== undefined && !mayHaveCopies) {
       version.write = writeOfValue.get(version.value);
     }
+    const writtenMs = version.write === undefined ? 0 : (attemptsOf.get(version.write)?.[0]?.invokedMs ?? 0);
+    if (ttlTouches.some((touch) => mayReach(touch, version.dot, writtenMs))) version.mayBeHidden = true;
     if (version.write === undefined) continue;
     push(byWrite, version.write, version);
     for (const attempt of attemptsOf.get(version.write) ?? []) {
@@ -206,12 +208,29 @@ function collect(key: KeyHistory): KnownVersions {
     }
     version.clock = withSentClock(version.clock, attemptsOf.get(version.write) ?? []);
   }
-  const unseen = writes.filter(({ outcome, write, action }) => {
+  const unseen = writes.filter((attempt) => {
+    const { outcome, write, action } = attempt;
+    if (action === 'touch' && !mayCopy(attempt)) return false;
     if (outcome.kind === 'done') return outcome.dot === undefined && action === 'touch';
     if (outcome.kind !== 'unknown') return false;
     return !byWrite.has(write) || (attemptsOf.get(write) as WriteAttempt[]).length > 1;
   });
   return { byDot, byWrite, writes, doneWrites, doneReads, attemptsOf, unseen, touched };
+}
+
+/** Returns true for a touch that may have run before storage format 14. */
+export function mayCopy(write: WriteAttempt): boolean {
+  return write.action === 'touch' && write.mayCopy !== false;
+}
+
+/** Returns when the attempt took effect at the latest. One with an unknown outcome may still be in flight. */
+export function endOf({ outcome, returnedMs }: WriteAttempt): number {
+  return outcome.kind === 'unknown' ? Number.POSITIVE_INFINITY : returnedMs;
+}
+
+/** Returns true if the touch may have changed the expiry of a version whose write started at `writtenMs`. */
+export function mayReach(touch: WriteAttempt, dot: DotName, writtenMs: number): boolean {
+  return touch.context === undefined ? writtenMs <= endOf(touch) : seenCovers(touch.context, dot);
 }
 
 /**

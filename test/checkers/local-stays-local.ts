@@ -3,19 +3,22 @@
  * regions fail, it must finish in less than one round trip between them, and it must not fail for lack of replicas.
  *
  * Exempt are requests through a region that has no copies, requests with a context that the region's replicas didn't hold when the
- * request started, touches through a node that hadn't adopted their storage format, and retried updates. Runs that this checker applies
- * to have no corrupt records or empty stores.
+ * request started, and retried updates. A touch through a node without storage format 14 may be slow, but must not fail. Runs that this
+ * checker applies to have no corrupt records or empty stores.
  */
 
 import { attemptText, violationOf } from './attempt-text.ts';
+import { isExempt } from './exemptions.ts';
 import { type Attempt, type KeyHistory, type ReplicaState, seenCovers, type Violation } from './history.ts';
 import { isLocal, placementsDuring, type Request } from './regional-quorums.ts';
 import type { UpdateAttempt } from './updates-count.ts';
 
 export interface LocalRun {
   readonly deadlineMs: number;
-  /** The IDs of the attempts whose context was missing in their region, or whose node lacked the format for touches. */
-  readonly exempt: ReadonlySet<number>;
+  /** The IDs of the attempts whose context was missing in their region. */
+  readonly lackingContext: ReadonlySet<number>;
+  /** The IDs of the touches whose node lacked storage format 14. */
+  readonly lackingFormat: ReadonlySet<number>;
   readonly updates: readonly UpdateAttempt[];
 }
 
@@ -25,20 +28,25 @@ const unavailableReasons: ReadonlySet<number | undefined> = new Set([1, 3, 4, 13
 
 export function localStaysLocal(
   key: KeyHistory,
-  { deadlineMs, exempt, updates }: LocalRun,
+  { deadlineMs, lackingContext, lackingFormat, updates }: LocalRun,
 ): readonly Violation[] {
   const isServedLocally = ({ level, region = '' }: Request, fromMs: number, untilMs: number): boolean =>
     isLocal(level) && placementsDuring(key, fromMs, untilMs).every((replicas) => region in replicas);
   const ofAttempts = key.attempts.flatMap((attempt) => {
-    if (exempt.has(attempt.id) || !isServedLocally(attempt, attempt.invokedMs, attempt.returnedMs)) return [];
-    const problem = problemOf(attempt, deadlineMs);
-    if (problem === undefined) return [];
+    if (!isServedLocally(attempt, attempt.invokedMs, attempt.returnedMs)) return [];
+    const failure = failureOf(attempt);
+    const isSlow = attempt.returnedMs - attempt.invokedMs > deadlineMs;
+    if (failure === undefined && !isSlow) return [];
+    if (isExempt('local-level', lackingContext.has(attempt.id))) return [];
+    if (isExempt('touch-waits-for-format', failure === undefined && lackingFormat.has(attempt.id))) return [];
+    const problem = failure ?? `took longer than ${deadlineMs} ms`;
     return [violationOf(name, key, [attempt], attempt.returnedMs, `${attemptText(attempt)} ${problem}`)];
   });
   const ofUpdates = updates.flatMap(({ bucket, key: updated, first, hasContext, invokedMs }) => {
-    if (bucket !== key.bucket || updated !== key.key || first === undefined || hasContext) return [];
+    if (bucket !== key.bucket || updated !== key.key || first === undefined) return [];
     if (!isServedLocally(first, invokedMs, first.returnedMs) || first.returnedMs - invokedMs <= deadlineMs)
       return [];
+    if (isExempt('local-level', hasContext)) return [];
     const message = `an update through ${first.region} at ${invokedMs} ms took longer than ${deadlineMs} ms`;
     return [violationOf(name, key, [], first.returnedMs, message)];
   });
@@ -55,8 +63,7 @@ export function lacksContext(attempt: Attempt, replicas: readonly ReplicaState[]
   return [...clock.map((entry) => entry.join('/')), ...dots].some((dot) => !seenCovers(held, dot));
 }
 
-function problemOf({ outcome, invokedMs, returnedMs }: Attempt, deadlineMs: number): string | undefined {
-  if (returnedMs - invokedMs > deadlineMs) return `took longer than ${deadlineMs} ms`;
+function failureOf({ outcome }: Attempt): string | undefined {
   if (outcome.kind === 'done' || !unavailableReasons.has(outcome.reason)) return undefined;
   return `failed although its region is healthy: ${outcome.message}`;
 }

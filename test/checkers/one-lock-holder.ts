@@ -6,6 +6,7 @@
  */
 
 import { roundOf } from '../../src/core/cluster-map/stamp.ts';
+import { isExempt } from './exemptions.ts';
 import type { Violation } from './history.ts';
 
 export interface LockTenure {
@@ -21,6 +22,8 @@ export interface LockTenure {
   readonly askedMs?: number | undefined;
   /** Since when the client had waited in the queue without a failed call. */
   readonly queuedMs?: number | undefined;
+  /** When the client began a wait in which a fault kept the leader from hearing it. */
+  readonly cutOffMs?: number | undefined;
 }
 
 /** An attempt that was sent at `atMs` and found the lock held with this token. */
@@ -36,10 +39,15 @@ export interface LockHistory {
   readonly rejections: LockRejection[];
 }
 
-/** `lateMsMax`: how much later than its TTL a lock may expire. Restarts and failovers can add any amount. */
+/** How long the leader may take to notice an expiry. */
+const lateMsMax = 1_000;
+/** A waiter loses its place 2 seconds after the leader last heard its put, whose response can take 600 ms. */
+const silentMsMin = 1_400;
+
+/** `mayBeLate` is true if a fault may have stopped a replica or delayed its messages. */
 export function oneLockHolder(
   { bucket, key, tenures, rejections }: LockHistory,
-  lateMsMax: number,
+  mayBeLate: boolean,
 ): readonly Violation[] {
   const violations: Violation[] = [];
   const report = (atMs: number, message: string): void => {
@@ -62,7 +70,7 @@ export function oneLockHolder(
   }
   for (const { token, atMs } of rejections) {
     const holder = tenures.find((tenure) => tenure.token === token);
-    if (holder !== undefined && atMs > holder.freeByMs + lateMsMax)
+    if (holder !== undefined && atMs > holder.freeByMs + lateMsMax && !isExempt('late-expiry', mayBeLate))
       report(
         atMs,
         `the lock of ${holder.client} should have expired by ${Math.round(holder.freeByMs)} ms, but is still held`,
@@ -71,26 +79,27 @@ export function oneLockHolder(
   return violations;
 }
 
-/** Returns each pair of tenures in which the first client was queued before the second one asked, within one leader's term. */
+/** Returns each pair of tenures in which the first client was queued before the second one asked. */
 export function orderedPairs({ tenures }: LockHistory): readonly (readonly [LockTenure, LockTenure])[] {
   return tenures.flatMap((first) => {
-    const { queuedMs, token } = first;
-    if (queuedMs === undefined) return [];
-    const isSameTerm = tenures.some(
-      (each) => each.fromMs < queuedMs && roundOf(each.token) === roundOf(token),
-    );
+    const { queuedMs = Number.POSITIVE_INFINITY } = first;
     const later = tenures.filter(({ askedMs = 0 }) => queuedMs < askedMs && askedMs < first.fromMs);
-    return isSameTerm ? later.map((second) => [first, second] as const) : [];
+    return later.map((second) => [first, second] as const);
   });
 }
 
-/** Waiters get the lock in the order in which they asked. This holds only while the nodes and the network are healthy. */
+/** Responsive waiters get the lock in the order in which they asked, unless the leader changes. */
 export function lockOrder(history: LockHistory): readonly Violation[] {
-  const { bucket, key } = history;
-  return orderedPairs(history)
-    .filter(([first, second]) => second.token < first.token)
-    .map(([first, second]) => {
-      const message = `${second.client} got the lock before ${first.client}, which had asked earlier`;
-      return { checker: 'one-lock-holder', message, bucket, key, attempts: [], atMs: second.fromMs };
-    });
+  const { bucket, key, tenures } = history;
+  return orderedPairs(history).flatMap(([first, second]) => {
+    if (first.token < second.token) return [];
+    const { queuedMs = 0, cutOffMs = Number.POSITIVE_INFINITY } = first;
+    const isSameTerm = tenures.some(
+      ({ fromMs, token }) => fromMs < queuedMs && roundOf(token) === roundOf(second.token),
+    );
+    if (isExempt('leader-change', !isSameTerm)) return [];
+    if (isExempt('unresponsive-waiter', cutOffMs + silentMsMin <= second.fromMs)) return [];
+    const message = `${second.client} got the lock before ${first.client}, which had asked earlier`;
+    return { checker: 'one-lock-holder', message, bucket, key, attempts: [], atMs: second.fromMs };
+  });
 }

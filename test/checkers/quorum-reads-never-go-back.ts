@@ -21,8 +21,9 @@ import { attemptText, violationOf } from './attempt-text.ts';
 import { coversParts } from './clock-floor.ts';
 import { withCollected } from './collected.ts';
 import { copiesOf, lossesOfReplicas } from './copies-left.ts';
+import { isExempt } from './exemptions.ts';
 import type { DotName, KeyHistory, RunHistory, Violation } from './history.ts';
-import { type DoneRead, type KnownVersions, knownVersions } from './known-versions.ts';
+import { type DoneRead, type KnownVersions, knownVersions, mayCopy } from './known-versions.ts';
 import { checkLaterReads, type Source } from './later-reads.ts';
 import { isQuorum, mustSee, responsesNeeded } from './regional-quorums.ts';
 
@@ -44,8 +45,10 @@ export function quorumReadsNeverGoBack(key: KeyHistory, run: RunHistory): readon
   for (const write of known.doneWrites) {
     const { dot, acked, context } = write.outcome;
     // A write that exists only in hints is not readable yet.
-    if (acked === 0 || dot === undefined) continue;
-    sources.push({ attempt: write, copies: copiesOf(key, write), clock: context.clock, dots: [dot] });
+    if (acked === 0 || (dot === undefined && mayCopy(write))) continue;
+    // In format 14, a touch has no version, but the clock of its response includes its dot.
+    const dots = dot === undefined ? [] : [dot];
+    sources.push({ attempt: write, copies: copiesOf(key, write), clock: context.clock, dots });
   }
   checkLaterReads(key, run, sources, (read, floor) => {
     const missing = floor.missingIn(withCollected(key, read.outcome.context, read.returnedMs));
@@ -77,9 +80,9 @@ function shownAgain(
   }
   for (const [dot, later] of lastShown) {
     const version = known.byDot.get(dot);
-    // Deletions, expired values and duplicates of a retried write can be hidden without being superseded.
+    // Deletions and expired values can be hidden without being superseded.
     if (version === undefined || version.mayBeHidden) continue;
-    if (version.write !== undefined && (known.attemptsOf.get(version.write)?.length ?? 0) > 1) continue;
+    const isRetried = version.write !== undefined && (known.attemptsOf.get(version.write)?.length ?? 0) > 1;
     for (const read of repairing) {
       if (read.returnedMs > later.invokedMs) continue;
       if (!coversParts(read.outcome.context.clock, version.parts)) continue;
@@ -87,6 +90,8 @@ function shownAgain(
       const acked = responsesNeeded(key, read);
       const copies = { acked, synced: allSynced ? acked : 0 };
       if (!mustSee(key, losses, { attempt: read, copies }, later)) continue;
+      // A read shows only one of the versions of a retried write.
+      if (isExempt('retried-write', isRetried)) break;
       const message = `${attemptText(read)} saw that ${dot} was superseded, but ${attemptText(later)}, which started later, shows it`;
       violations.push(violationOf(name, key, [read, later], later.returnedMs, message));
       break;

@@ -11,14 +11,15 @@
 import { attemptText, violationOf } from './attempt-text.ts';
 import { ClockFloor, partsOf } from './clock-floor.ts';
 import { copiesOf, lossesOfReplicas } from './copies-left.ts';
+import { isExempt } from './exemptions.ts';
 import type {
   Attempt,
   ClockEntries,
-  DotName,
   KeyHistory,
   RunHistory,
   SeenVersion,
   Violation,
+  WitnessedVersion,
 } from './history.ts';
 import { type DoneWrite, knownVersions, supersededBy } from './known-versions.ts';
 import { checkLaterReads, type Source } from './later-reads.ts';
@@ -66,9 +67,13 @@ export function reappearances(
   }
   for (const { nodes: holders, versions } of nodes.values()) {
     for (const version of versions) {
-      for (const dot of [version.dot, ...rememberedDuplicates(version, key, run)]) {
+      const duplicates = duplicatesOf(version, key);
+      for (const dot of [version.dot, ...duplicates.map((duplicate) => duplicate.dot)]) {
         const write = left.sourceOf(dot, partsOf(dot));
         if (write === undefined) continue;
+        const isForgotten = (duplicate: WitnessedVersion): boolean =>
+          duplicate.dot === dot && !isRemembered(duplicate, version, key, run);
+        if (isExempt('retried-write', duplicates.some(isForgotten))) continue;
         const what = dot === version.dot ? 'it' : `its duplicate ${version.dot}`;
         const message = `${attemptText(write)} superseded ${dot}${valueText(version.value)}, but ${holders.join(', ')} hold ${what} at the end`;
         violations.push(violationOf(checker, key, [write], run.endedMs, message));
@@ -79,24 +84,27 @@ export function reappearances(
   return violations;
 }
 
-/** Returns other attempts of the version's request that have the same clock and that a replica still remembers. */
-function rememberedDuplicates(
-  { dot, clock }: SeenVersion,
-  { witnessed, conflictPolicy, currentReplicas: replicas }: KeyHistory,
-  { startedMs }: RunHistory,
-): readonly DotName[] {
+/** Returns the other versions of this version's request. */
+function duplicatesOf({ dot }: SeenVersion, { witnessed }: KeyHistory): readonly WitnessedVersion[] {
   const requestId = witnessed.find((version) => version.dot === dot)?.requestId;
-  if (requestId === undefined || startedMs === undefined || conflictPolicy !== 'siblings') return [];
-  // A replica that doesn't remember attempts keeps one of them and copies it back to its peers.
-  if (!replicas.every((replica) => startedMs.has(replica))) return [];
-  const duplicates = witnessed.filter(
-    (other) =>
-      other.requestId === requestId &&
-      other.dot !== dot &&
-      clockText(other.clock) === clockText(clock) &&
-      (startedMs.get(other.node) ?? Number.POSITIVE_INFINITY) <= other.atMs,
+  if (requestId === undefined) return [];
+  return witnessed.filter((other) => other.requestId === requestId && other.dot !== dot);
+}
+
+/** Returns true if the duplicate has the version's clock, and a replica still remembers it. */
+function isRemembered(
+  duplicate: WitnessedVersion,
+  { clock }: SeenVersion,
+  { conflictPolicy, currentReplicas: replicas }: KeyHistory,
+  { startedMs }: RunHistory,
+): boolean {
+  if (startedMs === undefined || conflictPolicy !== 'siblings') return false;
+  return (
+    // A replica that doesn't remember attempts keeps one of them and copies it back to its peers.
+    replicas.every((replica) => startedMs.has(replica)) &&
+    clockText(duplicate.clock) === clockText(clock) &&
+    (startedMs.get(duplicate.node) ?? Number.POSITIVE_INFINITY) <= duplicate.atMs
   );
-  return duplicates.map((duplicate) => duplicate.dot);
 }
 
 function clockText(clock: ClockEntries): string {

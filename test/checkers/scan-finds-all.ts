@@ -12,8 +12,10 @@
 import { groupOfText } from '../workload/key-text.ts';
 import { attemptText, violationOf } from './attempt-text.ts';
 import { copiesOf, lossesOfReplicas } from './copies-left.ts';
-import type { KeyHistory, RunHistory, Violation, WriteAttempt } from './history.ts';
-import { type DoneWrite, knownVersions } from './known-versions.ts';
+import { withExemptions } from './exemptions.ts';
+import type { KeyHistory, RunHistory, Violation } from './history.ts';
+import { type DoneWrite, endOf, knownVersions } from './known-versions.ts';
+import { despiteLosses } from './lost-data.ts';
 import { mustSee, type Request } from './regional-quorums.ts';
 
 /** A completed scan. */
@@ -40,21 +42,29 @@ export function isScanned(
 const name = 'scan-finds-all';
 
 export function scanFindsAll(run: RunHistory, scans: readonly FinishedScan[]): readonly Violation[] {
-  return run.keys.flatMap((key) =>
-    scans
-      .filter((scan) => isScanned(scan, key) && !scan.found.has(key.key))
-      .flatMap((scan) => {
-        const write = promisedWrite(key, run, scan);
-        if (write === undefined) return [];
-        const { client, startedMs, endedMs } = scan;
-        const message = `${attemptText(write)} is missing from the scan by ${client} from ${startedMs} ms to ${endedMs} ms`;
-        return [violationOf(name, key, [write], endedMs, message)];
-      }),
-  );
+  return run.keys.flatMap((key) => {
+    const missing = scans.filter((scan) => isScanned(scan, key) && !scan.found.has(key.key));
+    return withExemptions(key.conflictPolicy === 'last-write-wins' ? ['wrong-clock'] : [], (allowed) =>
+      despiteLosses(key, run, (_, assumed) =>
+        missing.flatMap((scan) => {
+          const write = promisedWrite(key, assumed, scan, allowed.has('wrong-clock'));
+          if (write === undefined) return [];
+          const { client, startedMs, endedMs } = scan;
+          const message = `${attemptText(write)} is missing from the scan by ${client} from ${startedMs} ms to ${endedMs} ms`;
+          return [violationOf(name, key, [write], endedMs, message)];
+        }),
+      ),
+    );
+  });
 }
 
 /** Returns a write that requires the scan to return the key. */
-function promisedWrite(key: KeyHistory, run: RunHistory, scan: FinishedScan): DoneWrite | undefined {
+function promisedWrite(
+  key: KeyHistory,
+  run: RunHistory,
+  scan: FinishedScan,
+  clocksDecide: boolean,
+): DoneWrite | undefined {
   const { doneWrites, writes, byDot } = knownVersions(key);
   const losses = lossesOfReplicas(key, run);
   const deadly = writes.filter(
@@ -69,17 +79,14 @@ function promisedWrite(key: KeyHistory, run: RunHistory, scan: FinishedScan): Do
     // The response to a retry describes the version that an earlier attempt created.
     const attempts = writes.filter((other) => other.write === write.write);
     const begunMs = Math.min(...attempts.map(({ invokedMs }) => invokedMs));
-    if (byDot.get(dot)?.mayBeHidden === true || deadly.some((other) => mayEnd(key, other, begunMs)))
+    if (
+      byDot.get(dot)?.mayBeHidden === true ||
+      deadly.some((other) => clocksDecide || endOf(other) >= begunMs)
+    )
       return false;
     const read = { level: 'quorum', ...scan.request, returnedMs: scan.endedMs } as const;
     return mustSee(key, losses, { attempt: write, copies: copiesOf(key, write) }, read);
   });
-}
-
-/** Returns true if `other` may have removed a value whose first attempt started at `begunMs`. */
-function mayEnd({ conflictPolicy }: KeyHistory, other: WriteAttempt, begunMs: number): boolean {
-  if (conflictPolicy === 'last-write-wins') return true;
-  return other.outcome.kind !== 'done' || other.returnedMs >= begunMs;
 }
 
 /** Detects duplicate rows in a resumed scan, and rows of a group that are out of order. */

@@ -6,6 +6,7 @@
  * The clients are in test/workload/profiles/updater-profile.ts.
  */
 
+import { isExempt } from './exemptions.ts';
 import type { Violation } from './history.ts';
 import type { Request } from './regional-quorums.ts';
 
@@ -54,7 +55,7 @@ export function updatesCount(
   if (wrong.length > 0) problems.push(`additions reported as not applied were counted: ${wrong.join(', ')}`);
   if (count !== up) problems.push(`counters that were updated together differ: ${count} and ${up}`);
   const repeats = [...members].reduce((sum, member) => sum + (possible.get(member)?.attempts ?? 1) - 1, 0);
-  if (count < members.size || count > members.size + repeats)
+  if (!isWithin(count, members.size, members.size, repeats))
     problems.push(`the counter is ${count} after ${members.size} additions with ${repeats} retries`);
   problems.push(...removalProblems(updates, members, removed));
   return problems.map((message) => ({ checker: 'updates-count', message, bucket, key, attempts: [], atMs }));
@@ -78,12 +79,14 @@ function removalProblems(
   const additions = updates.filter(({ member }) => member !== undefined && members.has(member));
   const least = additions.filter(isAfterAll).length;
   // A removal has seen the acknowledged attempt, but a replica that was down may still hold the other attempts.
-  const most = additions.reduce(
-    (sum, addition) => sum + addition.attempts - (isBeforeOne(addition) ? 1 : 0),
-    0,
-  );
-  if (value >= least && value <= most) return [];
-  return [`the removed counter is ${value}, but must be from ${least} to ${most}`];
+  const most = additions.filter((addition) => !isBeforeOne(addition)).length;
+  const repeats = additions.reduce((sum, { attempts }) => sum + attempts - 1, 0);
+  if (isWithin(value, least, most, repeats)) return [];
+  return [`the removed counter is ${value}, but must be from ${least} to ${most + repeats}`];
+}
+
+function isWithin(value: number, least: number, most: number, repeats: number): boolean {
+  return value >= least && (value <= most || isExempt('retried-update', value <= most + repeats));
 }
 
 /** Returns true if the quorums of two updates must share a replica. A retry may have been resolved to another region's attempt. */

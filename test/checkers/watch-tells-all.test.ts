@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest';
+import { done, seen } from './hand-made-history.ts';
 import type { SeenVersion, WriteAttempt } from './history.ts';
 import { type ToldState, WatchedKeys, wentBack } from './watch-tells-all.ts';
 
@@ -66,22 +67,37 @@ test('detects a lost version and a resurrected version', () => {
 });
 
 test('a value may return only in a newer state, after a touch has removed its TTL', () => {
-  const put = { ...key, action: 'put', value: 'v1', ttlMs: 5, invokedMs: 0 } as WriteAttempt;
-  const touch: WriteAttempt = {
+  const outcome = done(undefined, seen(''));
+  const put = {
+    ...key,
+    action: 'put',
+    value: 'v1',
+    ttlMs: 100,
+    invokedMs: 0,
+    returnedMs: 5,
+    outcome,
+  } as WriteAttempt;
+  const touch = (invokedMs: number, returnedMs = invokedMs + 5): WriteAttempt => ({
     ...put,
     action: 'touch',
     value: undefined,
     ttlMs: undefined,
     context: state(1).context,
-  };
-  const violations = (counter: number, writes: WriteAttempt[]) => {
+    invokedMs,
+    returnedMs,
+  });
+  const violations = (writes: WriteAttempt[], skewMs: number, counter = 3) => {
     const watched = new WatchedKeys('w1');
-    watched.told(key, state(2), 1);
-    watched.told(key, state(counter, version(1)), 7);
-    return watched.proven([], writes).length;
+    watched.told(key, state(2), 110);
+    watched.told(key, state(counter, version(1)), 900);
+    return watched.proven([], writes, skewMs).length;
   };
-  expect(violations(3, [put, touch])).toBe(0);
-  expect(violations(2, [put, touch])).toBe(1);
-  expect(violations(3, [put])).toBe(1);
-  expect(violations(3, [{ ...put, ttlMs: undefined }, touch])).toBe(1);
+  expect(violations([put, touch(500)], 400)).toBe(0);
+  expect(violations([put, touch(500)], 390)).toBe(1);
+  expect(violations([put, touch(20)], 80)).toBe(0);
+  expect(violations([put, touch(20)], 70)).toBe(1);
+  expect(violations([put, touch(90, 120)], 0)).toBe(0);
+  expect(violations([put, touch(500)], 400, 2)).toBe(1);
+  expect(violations([put], 400)).toBe(1);
+  expect(violations([{ ...put, ttlMs: undefined }, touch(500)], 400)).toBe(1);
 });

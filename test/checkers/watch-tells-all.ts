@@ -8,12 +8,15 @@
  * - A watch sends only the keys that it watches, even if it shares a subscription with other watches.
  *
  * Not checked: versions with a TTL, because expiry is not a change and each node uses its own clock. A value that looked expired to
- * one node therefore returns if a touch through another node removes its TTL.
+ * one node therefore returns if a touch removes its TTL while it is still live on another node's clock. That takes clocks that
+ * differ by enough, or a touch that was still in flight when the value expired.
  */
 
 import type { KeyName } from '../simulation/plan/seed-plan.ts';
+import { isExempt } from './exemptions.ts';
 import type { MemoryLoss, SeenContext, SeenVersion, Violation, WriteAttempt } from './history.ts';
 import { seenCovers } from './history.ts';
+import { endOf, mayReach } from './known-versions.ts';
 
 /** A key's state in a read response or a watch event. */
 export interface ToldState {
@@ -134,32 +137,33 @@ export class WatchedKeys {
     this.#violate(key, `the watch missed a change without reporting a gap: ${difference}`, atMs);
   }
 
-  /** Returns the violations that neither corruption nor a touch explains. */
-  proven(losses: readonly MemoryLoss[], writes: readonly WriteAttempt[] = []): readonly Violation[] {
-    const isExcused = ({ bucket, key, atMs }: Violation): boolean =>
+  /** Returns the violations that neither corruption nor a touch explains. `skewMs` is the largest difference between two clocks. */
+  proven(
+    losses: readonly MemoryLoss[],
+    writes: readonly WriteAttempt[] = [],
+    skewMs = 0,
+  ): readonly Violation[] {
+    const isCorrupt = ({ bucket, key, atMs }: Violation): boolean =>
       losses.some(
         (loss) =>
           loss.lost === 'records' && loss.atMs <= atMs && loss.keys?.has(pathOf({ bucket, key })) !== false,
       );
-    const lostItsTtl = (violation: Violation): boolean => {
+    const isExplained = (violation: Violation): boolean => {
       const back = this.#returned.get(violation);
-      if (back === undefined) return false;
       const own = writes.filter(
         (write) =>
           pathOf(write) === pathOf(violation) &&
           write.invokedMs <= violation.atMs &&
-          (write.value === back.value ||
-            (write.action === 'touch' &&
-              (write.context === undefined || seenCovers(write.context, back.dot)))),
+          write.outcome.kind !== 'not-applied',
       );
+      const neededMs = back === undefined ? Number.POSITIVE_INFINITY : skewToReturn(back, own);
       return (
-        own.some(({ ttlMs }) => ttlMs !== undefined) &&
-        own.some(({ action, ttlMs }) => action === 'touch' && ttlMs === undefined)
+        neededMs <= 0 ||
+        isExempt('wrong-clock', neededMs <= skewMs) ||
+        isExempt('corrupt-record', isCorrupt(violation))
       );
     };
-    return this.violations.filter(
-      (violation) => !this.#backwards.has(violation) || !(isExcused(violation) || lostItsTtl(violation)),
-    );
+    return this.violations.filter((violation) => !this.#backwards.has(violation) || !isExplained(violation));
   }
 
   #violate({ bucket, key }: KeyName, message: string, atMs: number): Violation {
@@ -167,6 +171,26 @@ export class WatchedKeys {
     this.violations.push(violation);
     return violation;
   }
+}
+
+/**
+ * Returns how far two clocks must differ for the version to expire on one of them while a touch removes its TTL on the other. It is
+ * infinite if there is no such touch, and not positive if the touch may have been in flight when the version expired.
+ */
+function skewToReturn({ dot, value }: SeenVersion, writes: readonly WriteAttempt[]): number {
+  const puts = writes.filter((write) => write.value === value);
+  const touches = writes.filter(
+    (write) => write.action === 'touch' && mayReach(write, dot, puts[0]?.invokedMs ?? 0),
+  );
+  const removals = touches.filter(({ ttlMs }) => ttlMs === undefined);
+  const gapsMs = [...puts, ...touches].flatMap((write) => {
+    const { invokedMs, ttlMs } = write;
+    if (ttlMs === undefined) return [];
+    return removals.map((removal) =>
+      Math.max(invokedMs + ttlMs - endOf(removal), removal.invokedMs - endOf(write) - ttlMs),
+    );
+  });
+  return Math.min(...gapsMs);
 }
 
 /** Describes how `after` is causally older than `before`, if it is. */

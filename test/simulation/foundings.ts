@@ -4,6 +4,7 @@
  */
 
 import { quorumOf } from '../../src/core/consistency-level.ts';
+import { isExempt } from '../checkers/exemptions.ts';
 import type { SeededRandom } from '../support/fakes/seeded-random.ts';
 import type { SeedPlan } from './plan/seed-plan.ts';
 import { at, keyOf, valuesOf } from './scenarios/harness/requests.ts';
@@ -216,7 +217,7 @@ export class Foundings {
     if (parts === undefined || !cluster.nodes.includes(node)) return;
     const uid = uidOf(node);
     cluster.uid ??= uid;
-    if (uid === undefined ? !cluster.isUpgraded : uid !== cluster.uid)
+    if (uid === undefined ? !isExempt('cluster-without-uid', cluster.isUpgraded) : uid !== cluster.uid)
       this.#violate(
         'one-cluster',
         `${node.id} serves with the UID ${uid}, but its cluster has ${cluster.uid}`,

@@ -27,8 +27,9 @@ const ttlMs = 2_000;
 /** Clients give up their lock this much earlier, because monotonic clocks drift. */
 const driftMs = 5;
 const options = { timeoutMs: 600 };
-const lateMsMax = 1_000;
 const waitMsMax = 12_000;
+/** The time in which two nodes reconnect after a fault. */
+const reconnectMs = 3_000;
 const poller = 'h3';
 const stoppedWithinMs = 20_000;
 const key = { bucket: linearizableBucket.name, key: Buffer.from('lock') };
@@ -38,6 +39,7 @@ interface Waiter {
   readonly id: string;
   readonly askedMs: number;
   queuedMs: number | undefined;
+  cutOffMs?: number | undefined;
 }
 
 export class LockHolders {
@@ -72,9 +74,8 @@ export class LockHolders {
 
   end(): readonly Violation[] {
     const onlyClocksFail = this.#deps.plan.faults.every(({ kind }) => kind.startsWith('clock-'));
-    if (!onlyClocksFail) return oneLockHolder(this.#history, Number.POSITIVE_INFINITY);
     this.counts.orderedPairs = orderedPairs(this.#history).length;
-    return [...oneLockHolder(this.#history, lateMsMax), ...lockOrder(this.#history)];
+    return [...oneLockHolder(this.#history, !onlyClocksFail), ...lockOrder(this.#history)];
   }
 
   async #run(client: string): Promise<void> {
@@ -97,14 +98,18 @@ export class LockHolders {
         if (waiter !== undefined) waiter.queuedMs = undefined;
         continue;
       }
-      const { applied, revision: token = 0, context } = put.response;
+      const { applied, revision: token = 0, context, report } = put.response;
       if (applied !== true) {
         this.#history.rejections.push({ token, atMs: sentMs });
         if (waiter === undefined) continue;
-        waiter.queuedMs ??= time.nowMs;
+        const waitMs = time.nowMs;
+        if (waiter.queuedMs === undefined) waiter = { ...waiter, queuedMs: waitMs, cutOffMs: undefined };
         const givesUp = random.percent(15);
         const timeoutMs = givesUp ? random.between(50, ttlMs) : waitMsMax;
-        if (!(await waitForTurn(random.pick(nodes), waiter.id, timeoutMs))) waiter.queuedMs = undefined;
+        const through = random.pick(nodes);
+        if (!(await waitForTurn(through, waiter.id, timeoutMs))) waiter.queuedMs = undefined;
+        if (cluster.faults.hasSilenced(through.node, report?.coordinator ?? '', waitMs - reconnectMs))
+          waiter.cutOffMs ??= waitMs;
         if (givesUp) {
           this.counts.abandoned++;
           waiter = undefined;

@@ -60,7 +60,8 @@ export class RegionMonitors {
     // A round trip to another region takes twice as long.
     const local = {
       deadlineMs: plan.regions.delayMs,
-      exempt: cluster.mayWaitForRegions,
+      lackingContext: cluster.lackingContext,
+      lackingFormat: cluster.lackingFormat,
       updates: recorder.updates,
     };
     return [

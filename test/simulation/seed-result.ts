@@ -1,3 +1,4 @@
+import type { ExemptionCounts } from '../checkers/exemptions.ts';
 import type { RunHistory, Violation } from '../checkers/history.ts';
 
 /** The result of one run. It contains no real times, so the same plan gives an equal result on every machine. */
@@ -45,6 +46,7 @@ export interface RunCounts {
   readonly keysClosed: number;
   readonly journal?: JournalCounts;
   readonly locks?: LockCounts | undefined;
+  readonly exemptions?: ExemptionCounts;
 }
 
 export interface LockCounts {

@@ -7,6 +7,7 @@ import { root } from '../../tools/command.ts';
 import { checkoutOfRelease, releaseCommits, untaggedReleases } from '../../tools/releases.ts';
 import { checkRun } from '../checkers/all-checkers.ts';
 import { levelOfAnyNumber } from '../checkers/copies-left.ts';
+import { takeUses, withExemptions } from '../checkers/exemptions.ts';
 import type { KeyHistory, RunHistory, Violation } from '../checkers/history.ts';
 import { linearizableKeys } from '../checkers/linearizable-keys.ts';
 import { resourcesAtRest } from '../checkers/resources-at-rest.ts';
@@ -69,6 +70,8 @@ export async function runSeed(plan: SeedPlan, options: SimulationOptions = {}): 
   const libraries = users === undefined ? [] : await clientLibraries(users);
   const withoutUids = plan.profile === 'foundings' && (await releasedProgram(releaseCommits['0.6.0']));
   const simulation = new Simulation(plan, { ...options, ...(programOf !== undefined && { programOf }) });
+  // Discard what earlier tests in this process have counted.
+  takeUses();
   const before = process.getActiveResourcesInfo();
   let crash: string | undefined;
   const onRejection = (error: unknown): void => {
@@ -231,8 +234,11 @@ class Simulation {
     // Earlier releases expire values using the wall clocks of two leaders. This release only ignores small steps when it keeps an
     // expiry.
     const wallErrorMs = 2 * Math.max(this.#clockErrorMs ?? 0, this.#cluster.clockErrorMsMax);
-    const clockErrorMs = this.#plan.profile === 'upgrade' ? wallErrorMs + 250 : 250;
-    this.#violations.push(...linearizableKeys(this.#recorder.keyAttempts, clockErrorMs));
+    this.#violations.push(
+      ...withExemptions(this.#plan.profile === 'upgrade' ? ['wrong-clock'] : [], (allowed) =>
+        linearizableKeys(this.#recorder.keyAttempts, allowed.size > 0 ? wallErrorMs + 250 : 250),
+      ),
+    );
     for (const violation of this.#violations) {
       this.#world.trace?.add({
         atMicros: Math.round(violation.atMs * 1000),
@@ -365,6 +371,7 @@ class Simulation {
         keysClosed: this.#cluster.observer.keysClosed,
         journal: this.#cluster.journal.counts,
         locks: this.#lockCounts,
+        exemptions: takeUses(),
         events: this.#scheduler.executed,
       },
       virtualMs: this.#time.nowMs,

@@ -15,6 +15,7 @@ import { sleep } from '../../src/env/async.ts';
 import { DeleteRequest, TouchRequest, UpdateRequest } from '../../src/gen/kindred/v1/kv.ts';
 import { BlindWrite, Handoff, WriteOutcome } from '../../src/gen/kindred/v1/types.ts';
 import { levelMessage } from '../../src/key-value/request-options.ts';
+import { isExempt } from '../checkers/exemptions.ts';
 import type { Violation } from '../checkers/history.ts';
 import {
   type CounterHistory,
@@ -91,21 +92,22 @@ export class TtlCounters {
 
   end(): readonly Violation[] {
     const { plan, time } = this.#deps;
-    // A store that lost its data can form a quorum with a replica that missed a touch or a deletion.
-    const mayForget = plan.faults.some(({ kind }) => kind === 'wipe' || kind === 'restore');
     const endOf = (name: KeyName) => ({
       ...this.#stored(name),
       clockErrorMs: this.#clockErrorMs,
       atMs: time.nowMs,
     });
+    // A disk that was rolled back can form a quorum with a replica that missed a touch or a deletion.
+    const isRolledBack = plan.faults.some(({ kind }) => kind === 'restore');
+    const isReported = (): boolean => !isExempt('earlier-directory', isRolledBack);
     return [
-      ...this.#histories.flatMap((history) =>
-        incrementsSurvive(
-          mayForget ? { ...history, touchedMs: Number.POSITIVE_INFINITY } : history,
-          endOf(history),
-        ),
-      ),
-      ...(mayForget ? [] : this.#resets).flatMap((history) => resetSurvives(history, endOf(history))),
+      ...this.#histories.flatMap((history) => {
+        const end = endOf(history);
+        // No disk fault excuses a count that is too high.
+        const excess = incrementsSurvive({ ...history, touchedMs: Number.POSITIVE_INFINITY }, end);
+        return excess.length > 0 ? excess : incrementsSurvive(history, end).filter(isReported);
+      }),
+      ...this.#resets.flatMap((history) => resetSurvives(history, endOf(history))).filter(isReported),
     ];
   }
 

@@ -37,8 +37,6 @@ const longMs = 1_800_000;
 export const adoptedWithinMs = 3_000;
 const reclaimedWithinMs = 300_000;
 const finishedWithinMs = 120_000;
-/** Clocks and expiration times have a resolution of a millisecond. */
-const roundingMs = 2;
 /** How late a linearizable value may expire without any downtime. */
 const linearizableLateMs = 500;
 
@@ -107,7 +105,7 @@ export class Users {
       const { bucket, key, calls } = typed;
       const policy = isLinearizableBucket(bucket) ? 'linearizable' : conflictPolicyOf(bucket);
       const lateMs = policy === 'linearizable' ? linearizableLateMs + downMs : 0;
-      const known = isCut && policy !== 'linearizable' ? calls.map(withUncertainRetry) : calls;
+      const known = isCut ? calls.map(withUncertainRetry) : calls;
       this.#violations.push(...behavesLikeAMap({ bucket, key, policy, lateMs, calls: known }));
       const failed = (this.#plan.story === 'lag' ? calls : calls.slice(-1)).find(
         ({ outcome }) => outcome === 'unknown' || outcome === 'not-applied',
@@ -266,7 +264,7 @@ export class Users {
     const upgraded = cluster.serving.filter(({ program }) => program === thisRelease);
     if (this.#plan.story === 'upgrade' && upgraded.length < plan.nodes.length)
       this.#legacyUntilMs = time.nowMs + adoptedWithinMs;
-    const clockErrorMs = roundingMs + (isLinearizableBucket(bucket) ? 0 : this.#wallErrorMs);
+    const clockErrorMs = isLinearizableBucket(bucket) ? 0 : this.#wallErrorMs;
     return { atMs: time.nowMs, clockErrorMs, isLegacy: time.nowMs < this.#legacyUntilMs };
   }
 
@@ -282,11 +280,9 @@ export class Users {
   }
 }
 
-/** An increment or a touch that waited for a cut-off replica was retried elsewhere. Its first attempt may still take effect. */
+/** An increment that waited for a cut-off replica was retried elsewhere, so its first attempt may count too. */
 function withUncertainRetry(call: MapCall): MapCall {
-  return (call.kind === 'add' || call.kind === 'touch') && call.endMs - call.startMs > shortMs
-    ? { ...call, outcome: 'unknown' }
-    : call;
+  return call.kind === 'add' && call.endMs - call.startMs > shortMs ? { ...call, isRetried: true } : call;
 }
 
 /** A program yields each call or pause, so that it can be stopped between them. */

@@ -99,7 +99,8 @@ export class Watchers {
   async end({
     memoryLosses,
     keys,
-  }: Pick<RunHistory, 'memoryLosses' | 'keys'>): Promise<readonly Violation[]> {
+    wallClocks,
+  }: Pick<RunHistory, 'memoryLosses' | 'keys' | 'wallClocks'>): Promise<readonly Violation[]> {
     const { time, cluster } = this.#deps;
     if (this.#watchers.length === 0) return [];
     this.start(true);
@@ -116,7 +117,8 @@ export class Watchers {
       if (difference !== undefined) watched.missed(difference.key, difference.text, time.nowMs);
     await this.stop();
     const writes = keys.flatMap(({ attempts }) => attempts.filter((attempt) => attempt.kind === 'write'));
-    return this.#watchers.flatMap(({ watched }) => watched.proven(memoryLosses, writes));
+    const skewMs = 2 * (wallClocks?.errorMsMax ?? 0);
+    return this.#watchers.flatMap(({ watched }) => watched.proven(memoryLosses, writes, skewMs));
   }
 
   get counts(): { readonly changes: number; readonly gaps: number } {

@@ -95,7 +95,7 @@ export class TypedKey {
   add(ttlMs: number): Promise<void> {
     const { bucket, key } = this;
     const client = this.#deps.client();
-    return this.#record({ kind: 'add', amount: 1, ttlMs }, async () => {
+    return this.#record({ kind: 'add', amount: 1, ttlMs, isMember: this.#type === 'set' }, async () => {
       if (this.#type === 'counter') await client.counter(bucket, key, { ttlMs }).add();
       else await client.set(bucket, key, { ttlMs }).add(JSON.stringify(this.#nextValue()));
     });

@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest';
+import { noUses } from '../../checkers/exemptions.ts';
 import { failedResult } from './failed-run.ts';
 import { addReport, duration, grouped, noTotals, Progress, progressLine, summary } from './progress.ts';
 
@@ -24,6 +25,13 @@ test('shows the progress, rates and remaining time', () => {
 
 test('the summary shows the CPU time per 1,000 operations', () => {
   expect(summary(totals, 1000)).toContain('0.50 s of CPU time per 1,000 operations');
+});
+
+test('the summary adds up the uses of every exemption, including unused ones', () => {
+  const sum = noTotals();
+  const counts = { ...failedResult.counts, exemptions: { ...noUses(), 'wrong-clock': 2 } };
+  for (const cpuMs of [1, 2]) addReport(sum, { ...failedResult, cpuMs, counts });
+  expect(summary(sum, 1000)).toMatch(/^exemptions used: retried-update 0, .*wrong-clock 4, /m);
 });
 
 test('formats numbers and durations', () => {

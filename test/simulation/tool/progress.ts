@@ -1,5 +1,6 @@
 /** Reports a campaign's progress. A terminal gets one line that updates in place, and a pipe gets periodic lines. */
 
+import { type ExemptionCounts, type ExemptionName, noUses, usesText } from '../../checkers/exemptions.ts';
 import type { PlanProfile } from '../plan/seed-plan.ts';
 import type { JournalCounts, LockCounts } from '../seed-result.ts';
 import type { SeedReport } from './seed-process.ts';
@@ -20,6 +21,7 @@ export interface Totals {
   closing: number;
   readonly journal: JournalCounts;
   readonly locks: LockCounts;
+  readonly exemptions: ExemptionCounts;
   events: number;
   virtualMs: number;
   cpuMs: number;
@@ -51,6 +53,7 @@ export function noTotals(): Totals {
     closing: 0,
     journal: { commits: 0, keysOnBothPaths: 0, redone: 0, dropped: 0 },
     locks: { acquired: 0, queued: 0, abandoned: 0, orderedPairs: 0 },
+    exemptions: noUses(),
     events: 0,
     virtualMs: 0,
     cpuMs: 0,
@@ -88,6 +91,8 @@ export function addReport(
     totals.journal[name as keyof JournalCounts] += count;
   for (const [name, count] of Object.entries(counts.locks ?? {}))
     totals.locks[name as keyof LockCounts] += count;
+  for (const [name, count] of Object.entries(counts.exemptions ?? {}))
+    totals.exemptions[name as ExemptionName] += count;
   totals.events += counts.events;
   totals.virtualMs += virtualMs;
   totals.cpuMs += cpuMs;
@@ -125,6 +130,7 @@ export function summary(totals: Totals, elapsedMs: number): string {
       .sort(([, a], [, b]) => b - a)
       .map(([item, seeds]) => `${item} ${grouped(seeds)}`)
       .join(', '),
+    usesText(totals.exemptions),
   ]
     .filter((line) => line !== '')
     .join('\n');

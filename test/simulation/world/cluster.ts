@@ -5,7 +5,14 @@ import { splitRecordKey } from '../../../src/core/layout/record-key.ts';
 import { partitionOf, tokenOf } from '../../../src/core/layout/token.ts';
 import { loadHash64 } from '../../../src/env/xxhash.ts';
 import { mayBeCollected } from '../../checkers/collected.ts';
-import type { Attempt, KeyHistory, MortalRecord, ReplicaState } from '../../checkers/history.ts';
+import type {
+  Attempt,
+  KeyHistory,
+  MortalRecord,
+  ReplicaState,
+  WriteAttempt,
+} from '../../checkers/history.ts';
+import { endOf } from '../../checkers/known-versions.ts';
 import { lacksContext } from '../../checkers/local-stays-local.ts';
 import { recordKeyOfText, textOfKey } from '../../workload/key-text.ts';
 import { conflictPolicyOf } from '../../workload/workload-buckets.ts';
@@ -106,8 +113,11 @@ export class Cluster {
   /** Absent if the disks are large. */
   readonly space: SpaceObserver | undefined;
   readonly disks: readonly SimulatedDisk[];
-  /** See `LocalRun.exempt`. */
-  readonly mayWaitForRegions: Set<number> = new Set();
+  /** See `LocalRun.lackingContext`. */
+  readonly lackingContext: Set<number> = new Set();
+  /** See `LocalRun.lackingFormat`. */
+  readonly lackingFormat: Set<number> = new Set();
+  readonly #touches: WriteAttempt[] = [];
   readonly #graceMs: number | undefined;
   #clockErrorMsEver = 0;
   /** When the current joint phase began. */
@@ -282,7 +292,16 @@ export class Cluster {
     );
   }
 
+  /** A node that has lost its disk or has just joined can lack format 14, and may get a touch that is still in flight. */
+  #watchCopies(process: SimulatedProcess): void {
+    process.disk.onStored((key) => {
+      if (key[0] !== keyPrefix.record || !lacksTouches(process)) return;
+      for (const touch of this.#touches) if (endOf(touch) >= this.#nowMs) touch.mayCopy = true;
+    });
+  }
+
   startAll(): void {
+    for (const process of this.#processes.values()) this.#watchCopies(process);
     for (const process of this.#processes.values()) process.start();
   }
 
@@ -504,15 +523,19 @@ export class Cluster {
     });
   }
 
-  /** Notes whether the attempt may wait for another region. */
+  /** Notes whether the attempt may copy a value or wait for another region. */
   attemptBegun(attempt: Attempt): void {
+    if (attempt.kind === 'write' && attempt.action === 'touch') {
+      attempt.mayCopy = this.serving.some(lacksTouches);
+      this.#touches.push(attempt);
+      if (this.#processes.get(attempt.node)?.parts?.touches.isOpen === false)
+        this.lackingFormat.add(attempt.id);
+    }
     if (this.#regions?.isLocallyCalm !== true) return;
     const { ofNodes } = this.#regions;
     const { replicas } = this.observed(attempt.bucket, attempt.key);
     const inRegion = replicas.filter(({ node }) => ofNodes[node] === attempt.region);
-    const isTouch = attempt.kind === 'write' && attempt.action === 'touch';
-    const lacksFormat = isTouch && this.#processes.get(attempt.node)?.parts?.touches.isOpen === false;
-    if (lacksFormat || lacksContext(attempt, inRegion)) this.mayWaitForRegions.add(attempt.id);
+    if (lacksContext(attempt, inRegion)) this.lackingContext.add(attempt.id);
   }
 
   /** Returns the replicas that the key will have when the current change has finished. */
@@ -613,4 +636,8 @@ export class Cluster {
     for (const { node } of this.#processes.values()) sum += node?.snapshot.gauges[gauge] ?? 0;
     return sum;
   }
+}
+
+function lacksTouches({ parts }: SimulatedProcess): boolean {
+  return parts?.touches.isOpen !== true;
 }

@@ -24,6 +24,8 @@ const slowTurnMicros = 10_000;
 const aimMicros = 600_000;
 const aimStepMicros = 250;
 
+const pauses: ReadonlySet<FaultPlan['kind']> = new Set(['suspend', 'freeze', 'slow-process']);
+
 type CrashFault = Extract<FaultPlan, { readonly kind: 'crash' }>;
 
 export class FaultInjector {
@@ -45,6 +47,7 @@ export class FaultInjector {
   readonly #copies = new Map<number, DiskCopy>();
   /** Faults that begin with the next cluster map. */
   #forNextMap: (() => void)[] = [];
+  readonly #begun: { readonly fault: FaultPlan; readonly atMs: number }[] = [];
   #healed = false;
   /** True if the run lasts long enough for an unrepairable corrupt record to be dropped. */
   #givesUpCorruption = false;
@@ -68,6 +71,7 @@ export class FaultInjector {
         if (this.#healed) return;
         this.#notify(`fault ${fault.id} begins: ${describe(fault)}`);
         this.injected++;
+        this.#begun.push({ fault, atMs: this.#world.scheduler.nowMicros / 1000 });
         this.#begin(fault);
       };
       const { afterMapMs } = fault;
@@ -86,6 +90,19 @@ export class FaultInjector {
 
   clientsReach(node: string, direction: 'requests' | 'answers'): boolean {
     return (this.#clientBlocks.get(node)?.[direction] ?? 0) === 0;
+  }
+
+  /** Returns true if a fault has kept messages from passing between a client and `leader` through `node` since `sinceMs`. */
+  hasSilenced(node: string, leader: string, sinceMs: number): boolean {
+    return this.#begun.some(({ fault, atMs }) => {
+      if (!('forMs' in fault) || atMs + fault.forMs < sinceMs) return false;
+      if (fault.kind === 'client-cut') return fault.node === node;
+      if ('node' in fault) return pauses.has(fault.kind) && [node, leader].includes(fault.node);
+      if (!('from' in fault)) return false;
+      const crosses = (a: string, b: string): boolean =>
+        [fault.from].flat().includes(a) && [fault.to].flat().includes(b);
+      return crosses(node, leader) || crosses(leader, node);
+    });
   }
 
   /** Ends all faults, restoring links, disks, clocks and processes. */

@@ -1,0 +1,136 @@
+/**
+ * Every case in which a checker accepts something that the plain guarantee forbids. Each one quotes its sentence on the guarantees
+ * page, and must be no wider than that sentence. Campaigns print how often each one was used.
+ */
+
+/** The sentences are quoted without their links. */
+export const exemptions = {
+  'retried-update': {
+    link: 'docs/guarantees.md#sibling-and-last-write-wins-buckets',
+    sentence:
+      'A retried update can count twice, or bring back a removed set member, if a node fails or two attempts overlap.',
+  },
+  'crdt-expiry': {
+    link: 'docs/guarantees.md#sibling-and-last-write-wins-buckets',
+    sentence:
+      'A CRDT with a TTL can lose increments after a late touch, or on a replica that missed a delete.',
+  },
+  'retried-write': {
+    link: 'docs/guarantees.md#sibling-and-last-write-wins-buckets',
+    sentence: 'In rare cases, a retried write is stored twice.',
+  },
+  'wrong-clock': {
+    link: 'docs/guarantees.md#sibling-and-last-write-wins-buckets',
+    sentence:
+      "Nodes' clocks decide when values expire, and which of two nearly simultaneous writes a last-write-wins bucket keeps.",
+  },
+  'put-in-0.6.0': {
+    link: 'docs/guarantees.md#sibling-and-last-write-wins-buckets',
+    sentence:
+      'While a member runs 0.6.0 or earlier, a put can lose to the previous value or leave it as a sibling.',
+  },
+  'member-before-0.6.0': {
+    link: 'docs/guarantees.md#sibling-and-last-write-wins-buckets',
+    sentence:
+      'With a member older than 0.6.0, a delete can miss a value, and a quorum can rely on a replaced disk too soon.',
+  },
+  'touch-copies-value': {
+    link: 'docs/guarantees.md#sibling-and-last-write-wins-buckets',
+    sentence:
+      'Until the cluster uses storage format 14, a touch writes the value again, so it can undo an overlapping write.',
+  },
+  'touch-waits-for-format': {
+    link: 'docs/guarantees.md#sibling-and-last-write-wins-buckets',
+    sentence: 'A touch at a local level can wait for other regions to agree on that format.',
+  },
+  'overlapped-touch': {
+    link: 'docs/guarantees.md#sibling-and-last-write-wins-buckets',
+    sentence: 'A write that overlaps a touch can set the expiry instead of it.',
+  },
+  'leader-change': {
+    link: 'docs/guarantees.md#linearizable-buckets',
+    sentence: 'Responsive waiters get it in order, unless the leader changes.',
+  },
+  'unresponsive-waiter': {
+    link: 'docs/guarantees.md#linearizable-buckets',
+    sentence: 'Responsive waiters get it in order, unless the leader changes.',
+  },
+  'late-expiry': {
+    link: 'docs/guarantees.md#linearizable-buckets',
+    sentence: 'A value or a lock can expire late if its replicas were down or received it late.',
+  },
+  'lost-disks': {
+    link: 'docs/guarantees.md#all-buckets',
+    sentence:
+      "If you lose a majority of a key's disks, you can lose acknowledged writes, and a transaction can remain partly applied.",
+  },
+  'corrupt-record': {
+    link: 'docs/guarantees.md#all-buckets',
+    sentence: 'A watch can send an older state of a corrupt record until the replicas repair it.',
+  },
+  'weaker-settings': {
+    link: 'docs/guarantees.md#all-buckets',
+    sentence: 'Weaker levels and durability modes and sloppy quorums can hide or lose writes.',
+  },
+  'local-level': { link: 'docs/guarantees.md#all-buckets', sentence: 'Regions have their own guarantees.' },
+  'earlier-directory': {
+    link: 'docs/guarantees.md#new-foreign-and-copied-disks',
+    sentence:
+      'A node that returns to an earlier data directory can make quorum reads miss writes, until it reaches a node that saw the other directory.',
+  },
+  'cluster-without-uid': {
+    link: 'docs/guarantees.md#new-foreign-and-copied-disks',
+    sentence:
+      "A cluster from 0.6.0 or earlier gets its UID only once every member is upgraded, and still accepts a store without a UID under a member's name.",
+  },
+} as const;
+
+export type ExemptionName = keyof typeof exemptions;
+export type ExemptionCounts = Record<ExemptionName, number>;
+
+/** A process checks one run at a time, so all checkers share these counts. */
+let uses = noUses();
+
+export function noUses(): ExemptionCounts {
+  return Object.fromEntries(Object.keys(exemptions).map((name) => [name, 0])) as ExemptionCounts;
+}
+
+/** Returns the counts since the previous call. */
+export function takeUses(): ExemptionCounts {
+  const taken = uses;
+  uses = noUses();
+  return taken;
+}
+
+export function usesText(counts: ExemptionCounts): string {
+  const entries = Object.entries(counts).map(([name, count]) => `${name} ${count}`);
+  return `exemptions used: ${entries.join(', ')}`;
+}
+
+/** Returns `applies`, and counts a use if it is true. Call it only for something that the checker would otherwise report. */
+export function isExempt(name: ExemptionName, applies = true): boolean {
+  if (applies) uses[name]++;
+  return applies;
+}
+
+/** Returns the violations that remain with all of these exemptions. It counts a use of each one without which there would be more. */
+export function withExemptions<Name extends ExemptionName, Found>(
+  names: readonly Name[],
+  check: (allowed: ReadonlySet<Name>) => readonly Found[],
+): readonly Found[] {
+  const allowed = new Set(names);
+  const violations = check(allowed);
+  for (const name of names) {
+    allowed.delete(name);
+    if (isExempt(name, uncounted(() => check(allowed)).length > violations.length)) allowed.add(name);
+  }
+  return violations;
+}
+
+/** Repeats a check under stricter rules, without counting its other exemptions a second time. */
+export function uncounted<Result>(check: () => Result): Result {
+  const counted = takeUses();
+  const result = check();
+  uses = counted;
+  return result;
+}

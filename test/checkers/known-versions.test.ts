@@ -1,0 +1,50 @@
+import { expect, test } from 'vitest';
+import { checkRun } from './all-checkers.ts';
+import { takeUses } from './exemptions.ts';
+import { done, HandMadeHistory, seen } from './hand-made-history.ts';
+
+const checkersOf = (history: HandMadeHistory) => checkRun(history.run()).map(({ checker }) => checker);
+const final = { final: true, level: 'all' } as const;
+
+test.each([
+  ['ended before the put', 5, done(undefined, seen('')), ['acknowledged-not-lost']],
+  ['overlapped the put', 12, done(undefined, seen('')), []],
+  ['has an unknown outcome', 5, undefined, []],
+])('a value reads as absent after a touch with a TTL that %s', (_, returnedMs, outcome, expected) => {
+  const history = new HandMadeHistory()
+    .touch(0, returnedMs, undefined, { ttlMs: 50, mayCopy: false, ...(outcome && { outcome }) })
+    .put('v1', 10, 15, 'a1')
+    .witness({ dot: 'a1', value: 'v1' }, 12)
+    .read(1_100, 1_105, 'a1', [], final);
+  expect(checkersOf(history)).toEqual(expected);
+});
+
+/** A touch of `v1` gets the dot `a2`. */
+function touched(mayCopy: boolean): HandMadeHistory {
+  return new HandMadeHistory().put('v1', 0, 5, 'a1').touch(10, 15, 'a2', { context: seen('a1'), mayCopy });
+}
+
+test('a touch explains a missing value only before format 14', () => {
+  const lost = (mayCopy: boolean) =>
+    new HandMadeHistory()
+      .put('v1', 0, 5, 'a1')
+      .touch(10, 15, undefined, { mayCopy, outcome: done(undefined, seen('a2')) })
+      .read(1_100, 1_105, 'a2', [], final);
+  expect(checkersOf(lost(true))).toEqual([]);
+  expect(checkersOf(lost(false))).toContain('acknowledged-not-lost');
+});
+
+test('a touch may create a version only before format 14, which is counted', () => {
+  const copied = (mayCopy: boolean) =>
+    touched(mayCopy).read(20, 25, 'a2', [{ dot: 'a2', clock: 'a1', value: 'v1' }]);
+  takeUses();
+  expect(checkersOf(copied(true))).toEqual([]);
+  expect(checkersOf(copied(false))).toEqual(['dot-names-one-value']);
+  expect(takeUses()['touch-copies-value']).toBe(1);
+});
+
+test('a quorum read must reflect an earlier touch in format 14', () => {
+  const read = (context: string) => touched(false).read(20, 25, context, [{ dot: 'a1', value: 'v1' }]);
+  expect(checkersOf(read('a2'))).toEqual([]);
+  expect(checkersOf(read('a1'))).toEqual(['quorum-reads-never-go-back']);
+});

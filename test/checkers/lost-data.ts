@@ -1,0 +1,46 @@
+/** `copies-left.ts` computes what a key's replicas may have lost. Whatever that excuses must also match an exemption. */
+
+import { lossesOfReplicas, quorumOf } from './copies-left.ts';
+import { type ExemptionName, isExempt, uncounted } from './exemptions.ts';
+import type { Attempt, KeyHistory, RunHistory, Violation } from './history.ts';
+import { isLocal, isQuorum } from './regional-quorums.ts';
+
+/** Runs the check with and without the key's losses. Returns what the losses can't explain, or what no exemption covers. */
+export function despiteLosses(
+  key: KeyHistory,
+  run: RunHistory,
+  check: (key: KeyHistory, run: RunHistory) => readonly Violation[],
+): readonly Violation[] {
+  const violations = check(key, run);
+  if (violations.length > 0 || lossesOfReplicas(key, run).length === 0) return violations;
+  // The checkers cache their results by key, so they get a copy.
+  return uncounted(() => check({ ...key }, { ...run, memoryLosses: [] })).filter((violation) => {
+    // No client has seen a version whose dot is reused after a power failure.
+    if (violation.checker === 'dot-names-one-value') return false;
+    const name = exemptionOf(violation, key, run);
+    return name === undefined || !isExempt(name);
+  });
+}
+
+function exemptionOf(violation: Violation, key: KeyHistory, run: RunHistory): ExemptionName | undefined {
+  const losses = lossesOfReplicas(key, run);
+  const attempts = key.attempts.filter(({ id }) => violation.attempts.includes(id));
+  const replicas = key.replicasLeast ?? key.currentReplicas.length;
+  const lostDisks = new Set(losses.filter(({ lost }) => lost !== 'unsynced').map(({ node }) => node));
+  const lostPower = losses.some(({ lost }) => lost === 'unsynced');
+  if (attempts.some((attempt) => isWeak(key, attempt)) || (lostPower && key.attempts.some(isUnsynced)))
+    return 'weaker-settings';
+  if (lostDisks.size >= quorumOf(replicas)) return 'lost-disks';
+  if (key.placements !== undefined && attempts.some(({ level }) => isLocal(level))) return 'local-level';
+  if (losses.some(({ lost }) => lost === 'recent')) return 'earlier-directory';
+  return lostDisks.size > 0 && key.isThisRelease !== true ? 'member-before-0.6.0' : undefined;
+}
+
+function isWeak(key: KeyHistory, attempt: Attempt): boolean {
+  const { outcome } = attempt;
+  return !isQuorum(key, attempt) || ('hinted' in outcome && outcome.hinted > 0);
+}
+
+function isUnsynced(attempt: Attempt): boolean {
+  return attempt.kind === 'write' && attempt.durability !== 'sync-quorum';
+}
