@@ -151,6 +151,45 @@ test('a delete removes what it has seen, and a concurrent increment survives', (
   expect(a.shown).toBe('2');
 });
 
+test.for(['siblings', 'last-write-wins'] as const)(
+  'with %s, a new counter survives a delete, and a changed counter blocks it',
+  (policy) => {
+    const flag: Change = { path: [member('flag')], type: 'flag', change: true };
+    const [monday, tuesday] = [count(7n, 'monday'), count(2n, 'tuesday')];
+    for (const isOtherReplica of [false, true]) {
+      const deleteAfter = (read: readonly Change[], ...later: readonly Change[]): string => {
+        const [a, b] = [new Replica(2, policy), new Replica(1, policy)];
+        a.update(read);
+        const { context } = a;
+        b.take(a);
+        const writer = isOtherReplica ? b : a;
+        for (const change of later) writer.update([change]);
+        return `${writer.write(undefined, seen(context))}: ${writer.shown}`;
+      };
+      expect(deleteAfter([monday], tuesday, tuesday)).toBe('write: 4 deletion');
+      expect(deleteAfter([flag], tuesday)).toBe('write: 2 deletion');
+      expect(deleteAfter([flag], flag)).toBe('write: true deletion');
+      expect(deleteAfter([count(7n)], count(2n))).toBe('conflict: 9');
+      expect(deleteAfter([monday, tuesday], tuesday, tuesday, tuesday)).toBe('conflict: 7 8');
+      // The count that was read is gone, so this counter is a new one.
+      expect(deleteAfter([monday, tuesday], remove('tuesday'), tuesday)).toBe('write: 2 deletion');
+      // This delete would remove nothing.
+      expect(deleteAfter([monday], remove('monday'), monday)).toBe('conflict: 7');
+    }
+  },
+);
+
+test('a counter keeps one dot for each actor, and the latest one', () => {
+  const [a, b] = [new Replica(1), new Replica(2)];
+  for (let round = 0; round < 5; round++) {
+    a.update([count(1n)]);
+    b.take(a);
+    b.update([count(1n)]);
+    a.take(b);
+  }
+  expect(a.record?.state?.fields[0]?.dots.map(({ counter }) => counter)).toEqual([1, 1, 5]);
+});
+
 test('a delete waits until the replica has reached its context', () => {
   const [a, b] = [new Replica(1), new Replica(2)];
   a.update([count(5n)]);

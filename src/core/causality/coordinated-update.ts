@@ -1,6 +1,6 @@
 /** Applies a CRDT update to the coordinating replica's record, as coordinated-write.ts does for plain values. */
 
-import { type Change, hasCounter, liveSizeOf, removesSeen } from '../crdt/fields.ts';
+import { type Change, exists, isCounter, liveSizeOf, removesSeen } from '../crdt/fields.ts';
 import { withoutRemovedCounters } from '../crdt/removed-counters.ts';
 import { isExpiredState, updateState } from '../crdt/typed-state.ts';
 import { matchesSum } from '../request-sum.ts';
@@ -33,7 +33,8 @@ export function decide(
   intent: ClientIntent,
   rules: UpdateRules,
 ): WriteDecision {
-  if ('causality' in intent) return unlessCounterRemains(decideWrite(local, intent, rules), intent, rules);
+  if ('causality' in intent)
+    return unlessCounterRemains(decideWrite(local, intent, rules), local, intent, rules);
   if ('condition' in intent) return decideTouch(local, intent, rules);
   const decision = decideUpdate(local, intent, rules);
   return decision.kind === 'write' && intent.others !== undefined
@@ -43,10 +44,14 @@ export function decide(
 
 /**
  * A counter that has changed since a delete's context was read keeps its whole count. The delete therefore fails, unless its caller has
- * asked to keep later writes.
+ * asked to keep later writes. A counter that was added since the read just survives, like any other concurrent write.
+ *
+ * A delete that leaves a counter and removes nothing also fails. Releases up to 0.7.0 drop a counter's first dots when they change it,
+ * after which it looks like a new one.
  */
 function unlessCounterRemains(
   decision: WriteDecision,
+  local: VersionedRecord | undefined,
   { causality, keepsLater }: WriteIntent,
   { nowMicros }: WriteRules,
 ): WriteDecision {
@@ -54,13 +59,27 @@ function unlessCounterRemains(
     decision.kind !== 'write' ||
     decision.isRemoval !== true ||
     causality.kind !== 'context' ||
-    keepsLater === true
+    keepsLater === true ||
+    local === undefined
   )
     return decision;
   const { record } = decision;
-  return hasLiveState(record, nowMicros) && hasCounter(record.state?.fields ?? [])
+  const counters = record.state?.fields.filter((field) => exists(field) && isCounter(field)) ?? [];
+  if (counters.length === 0 || !hasLiveState(record, nowMicros)) return decision;
+  const seen = withKnownEpochs(causality.context, local.clock);
+  const wasRead = counters.some(({ dots }) => dots.some((dot) => contextCovers(seen, dot)));
+  return wasRead || removesNothing(local, record, nowMicros)
     ? { kind: 'rejected', why: 'conflict' }
     : decision;
+}
+
+/** The fields and versions that a delete doesn't affect keep their identity. */
+function removesNothing(before: VersionedRecord, after: VersionedRecord, nowMicros: number): boolean {
+  const kept = new Set(after.state?.fields);
+  return (
+    (before.state?.fields ?? []).every((field) => !exists(field) || kept.has(field)) &&
+    before.versions.every((version) => !isLive(version, nowMicros) || after.versions.includes(version))
+  );
 }
 
 /**

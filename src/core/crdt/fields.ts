@@ -6,6 +6,7 @@
  */
 
 import { compareBytes, equalBytes } from '../bytes.ts';
+import { compareActors, compareDots, type Dot, sameDot } from '../causality/clocks.ts';
 import type { Clocks, DataType, HasSeen, Write } from './data-type.ts';
 import { type DotStore, mergeDots, noDots, withoutSeen } from './dot-store.ts';
 import { maximum, minimum } from './extremum.ts';
@@ -66,7 +67,7 @@ export interface Field {
   readonly type: TypeName;
   /**
    * The dots of the writes to this field that haven't been removed or superseded. The field exists only if it
-   * has at least one dot.
+   * has at least one dot. A counter also keeps the first dot of each actor (see `dotsAfter`).
    */
   readonly dots: DotStore;
   readonly state: unknown;
@@ -106,8 +107,34 @@ export function changeFields(fields: Fields, change: Change, write: Write): Fiel
   // If another replica removed this counter, its old rows may have survived a merge. Clear those rows before
   // reusing the counter.
   const start = before.dots.length > 0 ? before.state : type.clear(before.state, () => true);
-  const changed = { ...before, dots: [write.dot], state: type.change(start, change.change, write) };
+  const dots = dotsAfter(before, write.dot);
+  const changed = { ...before, dots, state: type.change(start, change.change, write) };
   return fields.toSpliced(at, before === found ? 1 : 0, changed);
+}
+
+/**
+ * A write supersedes a field's earlier dots, except that a counter keeps the first dot of each actor. Any context that has seen the
+ * counter covers one of those dots, so a delete can tell a counter that has changed from one that is new.
+ */
+function dotsAfter(field: Field, dot: Dot): DotStore {
+  if (!isCounter(field)) return [dot];
+  const firsts = field.dots.filter(
+    (each, at) => at === 0 || compareActors(field.dots[at - 1] as Dot, each) !== 0,
+  );
+  return mergeSorted(firsts, [dot], compareDots, (first, latest) => first ?? latest);
+}
+
+/**
+ * Clears the fields of a value that has ended, except for the changes that `isKnown` to the replica that has created the value again.
+ * `recreated` are that replica's fields. An old counter isn't kept just because the replica knows, but no longer has, its first dots.
+ */
+export function clearEndedFields(fields: Fields, recreated: Fields, isKnown: HasSeen): Fields {
+  const trimmed = mergeSorted(fields, recreated, compareFields, (field, other) => {
+    if (field === undefined || !isCounter(field) || field.dots.every(isKnown)) return field;
+    const dots = field.dots.filter((dot) => !isKnown(dot) || other?.dots.some((held) => sameDot(held, dot)));
+    return { ...field, dots };
+  });
+  return clearFields(trimmed, [], (dot) => !isKnown(dot));
 }
 
 /** Returns true if the change offers a number to a maximum or minimum that already has a better one. */
@@ -140,10 +167,6 @@ export function removesSeen(change: Change): boolean {
 export function addsNothing(change: Change): boolean {
   if (change.type !== 'set') return change.type === 'remove';
   return change.change.add.length === 0 && change.change.remove.length > 0;
-}
-
-export function hasCounter(fields: Fields): boolean {
-  return fields.some((field) => exists(field) && isCounter(field));
 }
 
 export function isCounter({ type }: Pick<Change, 'type'>): boolean {

@@ -396,3 +396,12 @@ test('a removal from an expired map leaves the expiry to a concurrent update', (
   const merged = mergeStates(added, removed, { a: [dotAt(2)], b: [dotAt(1), dotAt(1, 2)] });
   expect([shown(merged), merged?.expiry.expiresAt]).toEqual([['y count 1'], 100]);
 });
+
+test('an expired counter is cleared even if the replica that has created it again knows its first dot', () => {
+  const old = updated([[change('', 'count', 5n)], [change('', 'count', 2n)]], { expiresAt: 100 });
+  const update = { expiresAt: undefined, setsExpiry: false, requestId: undefined, fingerprint: 0 };
+  const write = { dot: dotAt(1, 2), writtenAt: 200, hasSeen: () => true };
+  const recreated = updateState(undefined, { ...update, changes: [change('', 'count', 1n)] }, write, 200);
+  const clocks = { a: [dotAt(2)], b: [dotAt(1), dotAt(1, 2)] };
+  expect(shown(mergeStates(old, recreated, clocks))).toEqual([' count 1']);
+});

@@ -15,6 +15,7 @@ import {
   addsNothing,
   type Change,
   changeFields,
+  clearEndedFields,
   clearFields,
   decodeFields,
   encodeFields,
@@ -328,7 +329,7 @@ function endedBefore(state: TypedState, recreated: TypedState, known: VectorCloc
     const later = Math.max(expiresAt, state.expiry.expiresAt ?? 0);
     return { ...state, expiry: { isFirst: false, setAt, expiresAt: later } };
   }
-  const fields = clearFields(state.fields, [], (dot) => !covers(known, dot));
+  const fields = clearEndedFields(state.fields, recreated.fields, (dot) => covers(known, dot));
   return { ...state, fields, expiry: { isFirst: false, setAt, expiresAt } };
 }
 
