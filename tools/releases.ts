@@ -27,6 +27,9 @@ export const levelDbReleases: readonly Release[] = releases.slice(0, releases.in
 /** The releases that can run a machine with shards. */
 export const releasesWithShards: readonly Release[] = releases.slice(releases.indexOf('0.5.0'));
 
+/** The releases whose own tests run against the current server (see released-tests/main.ts). */
+export const releasesWithPortableTests: readonly Release[] = releases.slice(releases.indexOf('0.5.0'));
+
 /** The commits of all earlier releases, oldest first. */
 export const untaggedReleases: readonly string[] = Object.values(releaseCommits);
 

@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { parse } from 'yaml';
 import { root } from '../command.ts';
+import { releases } from '../releases.ts';
 import { gateSteps, installSteps, namedSteps } from './select-steps.ts';
 import { nightlyJobs, releaseJobs, type Step } from './step.ts';
 import { nightlySteps, releaseSteps as steps } from './steps.ts';
@@ -54,6 +55,12 @@ test('the jobs and steps have distinct names, and the paths that they list exist
 
 test('a change to the lock file selects the tests of the storage libraries', () => {
   expect(addedBy(['package-lock.json'])).toEqual(expect.arrayContaining(['engines', 'earlier-releases']));
+});
+
+test('even without a baseline, the gate runs only the short tests of the newest release', () => {
+  expect(names(gateSteps(namedSteps(steps, ['compatibility']), undefined))).toEqual(
+    ['typescript', 'programs'].map((part) => `${releases.at(-1)}-${part}`),
+  );
 });
 
 test('every test file selects itself', () => {

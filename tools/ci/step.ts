@@ -4,6 +4,7 @@ export const releaseJobs = [
   'checks',
   'simulations',
   'clients',
+  'compatibility',
   'server',
   'durability',
   'operations',

@@ -1,5 +1,6 @@
 /** The steps of the release run and of the nightly run. The gate selects its steps from those of the release run. */
 
+import { type Release, releasesWithPortableTests } from '../releases.ts';
 import type { Step } from './step.ts';
 import {
   clients,
@@ -78,6 +79,25 @@ function testSteps(group: TestGroup): Step[] {
   }));
 }
 
+/** The gate has time for only the shortest parts, and only for the newest release. */
+function compatibilitySteps(release: Release): Step[] {
+  const gate = release === releasesWithPortableTests.at(-1) ? 'always' : undefined;
+  const step = (name: string, ...args: readonly string[]): Step => ({
+    name: `${release}-${name}`,
+    job: 'compatibility',
+    phase: 'clusters',
+    command: npm('compatibility', release, ...args),
+  });
+  const otherTestees = [...otherClients, 'python-asyncio'].flatMap((client) => ['--client', client]);
+  return [
+    // This step compiles the release's own clients, which would slow down the cluster of another step.
+    { ...step('other-clients', 'conformance', ...otherTestees), phase: 'alone', minutesMax: 55 },
+    { ...step('acceptance', 'acceptance'), needs: ['system-packages', 'console'] },
+    { ...step('typescript', 'conformance', '--client', 'typescript'), gate },
+    { ...step('programs', 'programs'), gate },
+  ];
+}
+
 export const releaseSteps: readonly Step[] = [
   ...staticChecks.map((step): Step => ({ ...step, job: 'checks', phase: 'compute', gate: 'always' })),
   {
@@ -141,6 +161,7 @@ export const releaseSteps: readonly Step[] = [
     }),
   ),
   ...testGroups.flatMap(testSteps),
+  ...releasesWithPortableTests.flatMap(compatibilitySteps),
   // The seeds are fixed, so a commit always passes or always fails. They produce different histories whenever the code changes.
   ...campaigns.map(
     ({ name, flags, gate }): Step => ({
