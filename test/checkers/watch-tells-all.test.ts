@@ -43,6 +43,13 @@ test('accepts either attempt of a request, and keeps only the newer version afte
   expect(watched.violations).toEqual([]);
 });
 
+test('a read from before a touch does not undo the expiry that an event has reported', () => {
+  const watched = new WatchedKeys('w1');
+  watched.told(key, state(2, { ...version(1), expiresAtMicros: 5 }), 0);
+  watched.read(key, state(1, version(1)));
+  expect(watched.difference(key, [])).toBeUndefined();
+});
+
 test('a gap resets the known state', () => {
   const watched = new WatchedKeys('w1');
   watched.told(key, state(2, version(2)), 0);

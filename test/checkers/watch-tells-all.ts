@@ -226,7 +226,10 @@ function joined(a: ToldState, b: ToldState): ToldState {
     from.versions.filter(
       ({ dot }) => other.versions.some((one) => one.dot === dot) || !seenCovers(other.context, dot),
     );
-  const versions = new Map([...left(a, b), ...left(b, a)].map((version) => [version.dot, version]));
+  // A touch changes a version's expiry but not its dot, so the newer state's copy must come last.
+  const isStale = includes(a.context, b.context) && !includes(b.context, a.context);
+  const kept = isStale ? [...left(b, a), ...left(a, b)] : [...left(a, b), ...left(b, a)];
+  const versions = new Map(kept.map((version) => [version.dot, version]));
   // Both states may cover two attempts of one request, but show different ones.
   for (const version of b.versions) {
     const isSameOne = (one: SeenVersion): boolean => isSame(one, version);
