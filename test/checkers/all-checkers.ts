@@ -37,7 +37,7 @@ export function checkRun(run: RunHistory): Violation[] {
     const mayHaveCopies = key.attempts.some((attempt) => attempt.kind === 'write' && mayCopy(attempt));
     if (!mayHaveCopies) return despiteLosses(key, run, checkKey);
     const inFormat14 = { ...key, attempts: key.attempts.map((attempt) => ({ ...attempt, mayCopy: false })) };
-    return withExemptions(['touch-copies-value'], (allowed) =>
+    return withExemptions(['touch-before-format-14'], (allowed) =>
       allowed.size > 0 ? despiteLosses(key, run, checkKey) : checkKey(inFormat14, run),
     );
   });

@@ -68,7 +68,7 @@ const exemptions = [
   'retried-update',
   'overlapped-touch',
   'put-in-0.6.0',
-  'touch-copies-value',
+  'touch-before-format-14',
   'wrong-clock',
   'late-expiry',
 ] as const;
@@ -125,7 +125,7 @@ function hasLegacyRace({ policy, allowed }: Rules, group: readonly MapCall[]): b
   const writes = group.filter(({ kind }) => kind !== 'get');
   const hasLegacyTouch = writes.some(({ kind, isLegacy }) => kind === 'touch' && isLegacy);
   return (
-    allowed.has('touch-copies-value') && policy !== 'linearizable' && hasLegacyTouch && writes.length > 1
+    allowed.has('touch-before-format-14') && policy !== 'linearizable' && hasLegacyTouch && writes.length > 1
   );
 }
 

@@ -34,7 +34,7 @@ export const exemptions = {
     sentence:
       'With a member older than 0.6.0, a delete can miss a value, and a quorum can rely on a replaced disk too soon.',
   },
-  'touch-copies-value': {
+  'touch-before-format-14': {
     link: 'docs/guarantees.md#sibling-and-last-write-wins-buckets',
     sentence:
       'Until the cluster uses storage format 14, a touch writes the value again, so it can undo an overlapping write.',

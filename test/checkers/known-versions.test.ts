@@ -40,7 +40,7 @@ test('a touch may create a version only before format 14, which is counted', () 
   takeUses();
   expect(checkersOf(copied(true))).toEqual([]);
   expect(checkersOf(copied(false))).toEqual(['dot-names-one-value']);
-  expect(takeUses()['touch-copies-value']).toBe(1);
+  expect(takeUses()['touch-before-format-14']).toBe(1);
 });
 
 test('a quorum read must reflect an earlier touch in format 14', () => {
