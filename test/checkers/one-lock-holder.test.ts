@@ -30,8 +30,9 @@ test.each<[string, Partial<LockTenure>, Partial<LockTenure>, string[]]>([
   ['a poller', { askedMs: undefined }, {}, []],
   ['a later waiter under a new leader', { token: stampOf(2, 1) }, { token: stampOf(2, 2) }, []],
   ['a later waiter before the leader changes', {}, { token: stampOf(2, 1) }, overtaken],
-  ['a later waiter while it is cut off', {}, { cutOffMs: 10 }, []],
-  ['a later waiter just after it is cut off', {}, { cutOffMs: 2_900 }, overtaken],
+  ['a later waiter while it is cut off', {}, { waits: [{ node: 'cut', fromMs: 10 }] }, []],
+  ['a later waiter while another node is cut off', {}, { waits: [{ node: 'n1', fromMs: 10 }] }, overtaken],
+  ['a later waiter just after it is cut off', {}, { waits: [{ node: 'cut', fromMs: 2_900 }] }, overtaken],
 ])('a waiter is passed by %s', (_, passing, passed, expected) => {
   const tenures = [
     first,
@@ -39,6 +40,8 @@ test.each<[string, Partial<LockTenure>, Partial<LockTenure>, string[]]>([
     { ...second, client: 'c', token: 7, fromMs: 4_000, askedMs: 9, queuedMs: 10, ...passed },
   ];
   expect(
-    lockOrder({ bucket: 'locks', key: 'k', tenures, rejections: [] }).map(({ message }) => message),
+    lockOrder({ bucket: 'locks', key: 'k', tenures, rejections: [] }, ({ node }) => node === 'cut').map(
+      ({ message }) => message,
+    ),
   ).toEqual(expected);
 });

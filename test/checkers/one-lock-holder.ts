@@ -22,8 +22,15 @@ export interface LockTenure {
   readonly askedMs?: number | undefined;
   /** Since when the client had waited in the queue without a failed call. */
   readonly queuedMs?: number | undefined;
-  /** When the client began a wait in which a fault kept the leader from hearing it. */
-  readonly cutOffMs?: number | undefined;
+  readonly waits?: readonly LockWait[] | undefined;
+  /** The node that granted the lock. */
+  readonly leader?: string | undefined;
+}
+
+/** A call that waited for the client's turn. */
+export interface LockWait {
+  readonly node: string;
+  readonly fromMs: number;
 }
 
 /** An attempt that was sent at `atMs` and found the lock held with this token. */
@@ -88,17 +95,25 @@ export function orderedPairs({ tenures }: LockHistory): readonly (readonly [Lock
   });
 }
 
-/** Responsive waiters get the lock in the order in which they asked, unless the leader changes. */
-export function lockOrder(history: LockHistory): readonly Violation[] {
+/**
+ * Responsive waiters get the lock in the order in which they asked, unless the leader changes. `wasSilenced` returns true if a fault
+ * kept the leader from hearing a wait before it granted the other tenure.
+ */
+export function lockOrder(
+  history: LockHistory,
+  wasSilenced: (wait: LockWait, passing: LockTenure) => boolean,
+): readonly Violation[] {
   const { bucket, key, tenures } = history;
   return orderedPairs(history).flatMap(([first, second]) => {
     if (first.token < second.token) return [];
-    const { queuedMs = 0, cutOffMs = Number.POSITIVE_INFINITY } = first;
+    const { queuedMs = 0, waits = [] } = first;
     const isSameTerm = tenures.some(
       ({ fromMs, token }) => fromMs < queuedMs && roundOf(token) === roundOf(second.token),
     );
     if (isExempt('leader-change', !isSameTerm)) return [];
-    if (isExempt('unresponsive-waiter', cutOffMs + silentMsMin <= second.fromMs)) return [];
+    const isUnheard = (wait: LockWait): boolean =>
+      wait.fromMs >= queuedMs && wait.fromMs + silentMsMin <= second.fromMs && wasSilenced(wait, second);
+    if (isExempt('unresponsive-waiter', waits.some(isUnheard))) return [];
     const message = `${second.client} got the lock before ${first.client}, which had asked earlier`;
     return { checker: 'one-lock-holder', message, bucket, key, attempts: [], atMs: second.fromMs };
   });

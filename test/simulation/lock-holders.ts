@@ -14,6 +14,7 @@ import type { Violation } from '../checkers/history.ts';
 import {
   type LockHistory,
   type LockTenure,
+  type LockWait,
   lockOrder,
   oneLockHolder,
   orderedPairs,
@@ -39,7 +40,7 @@ interface Waiter {
   readonly id: string;
   readonly askedMs: number;
   queuedMs: number | undefined;
-  cutOffMs?: number | undefined;
+  readonly waits: LockWait[];
 }
 
 export class LockHolders {
@@ -74,8 +75,12 @@ export class LockHolders {
 
   end(): readonly Violation[] {
     const onlyClocksFail = this.#deps.plan.faults.every(({ kind }) => kind.startsWith('clock-'));
+    const wasSilenced = (
+      { node, fromMs }: LockWait,
+      { leader = '', fromMs: passedMs }: LockTenure,
+    ): boolean => this.#deps.cluster.faults.hasSilenced(node, leader, fromMs - reconnectMs, passedMs);
     this.counts.orderedPairs = orderedPairs(this.#history).length;
-    return [...oneLockHolder(this.#history, !onlyClocksFail), ...lockOrder(this.#history)];
+    return [...oneLockHolder(this.#history, !onlyClocksFail), ...lockOrder(this.#history, wasSilenced)];
   }
 
   async #run(client: string): Promise<void> {
@@ -92,7 +97,8 @@ export class LockHolders {
       // A waiter without a pause tries to take the lock back from those that are queued.
       if (waiter?.queuedMs === undefined && random.percent(70)) await pause(400);
       const sentMs = time.nowMs;
-      if (client !== poller) waiter ??= { id: `${client} ${sentMs}`, askedMs: sentMs, queuedMs: undefined };
+      if (client !== poller)
+        waiter ??= { id: `${client} ${sentMs}`, askedMs: sentMs, queuedMs: undefined, waits: [] };
       const put = await random.pick(nodes).put({ ...acquire, waiterId: waiter?.id }, options);
       if (put.kind === 'failed') {
         if (waiter !== undefined) waiter.queuedMs = undefined;
@@ -102,14 +108,12 @@ export class LockHolders {
       if (applied !== true) {
         this.#history.rejections.push({ token, atMs: sentMs });
         if (waiter === undefined) continue;
-        const waitMs = time.nowMs;
-        if (waiter.queuedMs === undefined) waiter = { ...waiter, queuedMs: waitMs, cutOffMs: undefined };
+        waiter.queuedMs ??= time.nowMs;
         const givesUp = random.percent(15);
         const timeoutMs = givesUp ? random.between(50, ttlMs) : waitMsMax;
         const through = random.pick(nodes);
+        waiter.waits.push({ node: through.node, fromMs: time.nowMs });
         if (!(await waitForTurn(through, waiter.id, timeoutMs))) waiter.queuedMs = undefined;
-        if (cluster.faults.hasSilenced(through.node, report?.coordinator ?? '', waitMs - reconnectMs))
-          waiter.cutOffMs ??= waitMs;
         if (givesUp) {
           this.counts.abandoned++;
           waiter = undefined;
@@ -121,6 +125,7 @@ export class LockHolders {
         ...waiter,
         client,
         token,
+        leader: report?.coordinator,
         fromMs: time.nowMs,
         untilMs,
         freeByMs: time.nowMs + ttlMs,

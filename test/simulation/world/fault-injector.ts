@@ -92,10 +92,10 @@ export class FaultInjector {
     return (this.#clientBlocks.get(node)?.[direction] ?? 0) === 0;
   }
 
-  /** Returns true if a fault has kept messages from passing between a client and `leader` through `node` since `sinceMs`. */
-  hasSilenced(node: string, leader: string, sinceMs: number): boolean {
+  /** Returns true if a fault has kept messages from passing between a client and `leader` through `node` in this period. */
+  hasSilenced(node: string, leader: string, fromMs: number, untilMs: number): boolean {
     return this.#begun.some(({ fault, atMs }) => {
-      if (!('forMs' in fault) || atMs + fault.forMs < sinceMs) return false;
+      if (!('forMs' in fault) || atMs + fault.forMs < fromMs || atMs > untilMs) return false;
       if (fault.kind === 'client-cut') return fault.node === node;
       if ('node' in fault) return pauses.has(fault.kind) && [node, leader].includes(fault.node);
       if (!('from' in fault)) return false;
