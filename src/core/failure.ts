@@ -142,7 +142,7 @@ export type Failure =
   | { readonly kind: 'contention' }
   /** There is no record of whether an earlier attempt was applied. This attempt did nothing. */
   | { readonly kind: 'request-forgotten' }
-  /** A retried touch found an expired value, which an earlier attempt may have extended on a replica that didn't respond. */
+  /** A retried touch found no live value, but an earlier attempt may have succeeded on a replica that didn't respond. */
   | { readonly kind: 'may-be-touched' }
   /** The counter doesn't recognize the writer ID. If `outcome` is `unknown`, an earlier attempt may have been counted. */
   | { readonly kind: 'writer-expired'; readonly outcome: 'not-applied' | 'unknown' }

@@ -210,7 +210,7 @@ const statuses: {
     code: status.ABORTED,
     reason: ErrorReason.ERROR_REASON_REPLICA_FAILURE,
     outcome: 'unknown',
-    message: `the value has expired on the replicas that responded, but an earlier attempt of this touch may have extended it on another one. ${advice('unknown', operation)}`,
+    message: `the replicas that responded have no live value, but an earlier attempt of this touch may have succeeded on another one. ${advice('unknown', operation)}`,
   }),
   'writer-expired': ({ outcome }) => ({
     code: outcome === 'unknown' ? status.ABORTED : status.FAILED_PRECONDITION,

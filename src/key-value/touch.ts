@@ -108,7 +108,9 @@ export const touch: ClientOperation<'touch'> = {
       const seen = contextOf(record);
       if (state.kind === 'absent') {
         // This lookup must follow the read, because the first attempt can reach a replica until the value expires.
-        const retried = earlier === undefined && hasExpiry(record) ? run.retriedId : undefined;
+        // A local quorum may not have received the value at all.
+        const mayReturn = hasExpiry(record) || isLocalLevel(read.strength);
+        const retried = earlier === undefined && mayReturn ? run.retriedId : undefined;
         if (retried !== undefined && !(await isUnseenEverywhere(node, write, retried)))
           throw new OperationError({ kind: 'may-be-touched' });
         return { applied: false, context: tokens.encode(seen, recordKey), report: undefined };

@@ -81,8 +81,8 @@ export function* outrankEarlierAttempt(
 ): Asking<boolean> {
   // A revision that has been replaced never matches again.
   if (!isRetry || mark === undefined || change === undefined || condition?.kind === 'revision') return true;
-  // A missing key that meets the condition was rejected for lack of space, so it must not get a record.
-  if (state.stamp === 0 && (condition === undefined || holds(condition, state))) return true;
+  // Only a lack of space rejects an unconditional write of a missing key, so the key must not get a record.
+  if (state.stamp === 0 && condition === undefined) return true;
   const isOutranked = (): boolean => roundOf(key.committed) === lead.round;
   if (isOutranked()) return true;
   const isEnough = (shown: readonly ShownState[]): boolean =>

@@ -6,6 +6,7 @@ import { AskOwner_Step } from '../../../src/gen/kindred/peer/v1/peer.ts';
 import { BlindWrite, ErrorReason, Handoff, WriteOutcome } from '../../../src/gen/kindred/v1/types.ts';
 import { bank, put, withGeneratedId } from '../../support/transaction-parts.ts';
 import { at, collect, ifAbsent, increment, keyOf, ttl } from './harness/requests.ts';
+import { localBucket } from './harness/settings.ts';
 import { SimulatedCluster } from './harness/simulated-cluster.ts';
 
 const buckets = [bank, { name: 'latest', conflict_policy: 'last-write-wins' }];
@@ -73,6 +74,17 @@ describe('a touch', () => {
       expect(await touch('n1', name, retry)).toMatchObject({ applied: false });
     },
   );
+
+  test('has an unknown outcome in a region that has never received the value', async () => {
+    cluster = await SimulatedCluster.start({
+      regions: { eu: 1, us: 1 },
+      buckets: [localBucket('default', { eu: 1, us: 1 })],
+    });
+    await cluster.cut('us');
+    await cluster.put('eu1', 'k', '1', ttl(30));
+    expect(await touch('eu1', 'k', first)).toMatchObject({ applied: true });
+    await expect(touch('us1', 'k', retry)).rejects.toMatchObject(unknown);
+  });
 
   test("needs only a quorum if it isn't a retry, or if the key has no value that could come back", async () => {
     await start();
@@ -174,6 +186,29 @@ describe("a write that the key's state rejects", () => {
     await cluster.kill(third);
     await cluster.heal();
     expect(await cluster.get(second, 'bank:k')).toEqual(['other']);
+  });
+
+  test('a waiter that must wait for its turn does not get the lock from a former leader', async () => {
+    await start();
+    let leader = '';
+    const held = cluster.hold(({ from, call }) => {
+      if (call.$case !== 'askOwner' || call.value.step !== AskOwner_Step.STEP_STORE) return false;
+      leader ||= from;
+      return from === leader;
+    });
+    const lock = (node: string, how: object) =>
+      cluster.put(node, 'bank:k', 'ann', { ...ifAbsent, ...ttl(3_000), waiterId: 'ann', ...how });
+    const failure = expect(lock('n1', first)).rejects.toMatchObject(unknown);
+    await cluster.until(held.hasCaught);
+    await cluster.cut(leader);
+    await failure;
+    const [second, third] = cluster.ids.filter((id) => id !== leader) as [string, string];
+    await collect(via(second).waitForLock({ key: keyOf('bank:k'), waiterId: 'ben' }));
+    expect((await lock(second, retry)).applied).toBe(false);
+
+    await cluster.kill(third);
+    await cluster.heal();
+    expect(await cluster.eventually(() => cluster.get(second, 'bank:k'))).toEqual([]);
   });
 });
 
