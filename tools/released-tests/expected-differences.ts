@@ -4,6 +4,14 @@ import type { Difference } from './outcome.ts';
 export const expectedDifferences: readonly Difference[] = [
   {
     releases: ['0.5.0', '0.6.0'],
+    part: 'conformance',
+    test: 'cancellation: if the replicas are unresponsive, the coordinator reports the outcome before the deadline',
+    failure: /await "put": answer.error.outcome is "NOT_APPLIED", expected "UNKNOWN"$/,
+    kind: 'correction',
+    why: 'Two sequential puts could become siblings. A blind put now reads first, so it has written nothing if that read times out.',
+  },
+  {
+    releases: ['0.5.0', '0.6.0'],
     part: 'programs',
     test: 'delete a map whose only counter has changed',
     failure: /became \[ 'status 409, counts 9', 'status 409, counts 9' \]/,
@@ -57,5 +65,29 @@ export const expectedDifferences: readonly Difference[] = [
     failure: /^(?!.*\n[-+] +"(?!NOT_READY"|REQUEST_FORGOTTEN")).*\n- +"REQUEST_FORGOTTEN"/s,
     kind: 'internals',
     why: 'The test collects the reasons that the other tests of its file have produced, including those listed here.',
+  },
+  {
+    releases: ['0.5.0'],
+    part: 'acceptance',
+    test: 'test/integration/errors.test.ts > errors for replicas that hang, fail or are down',
+    failure: /- +"reason": "NOT_READY",\n\+ +"reason": "NOT_ENOUGH_REPLICAS"/,
+    kind: 'correction',
+    why: 'A new cluster rejected its first grouped key as NOT_READY while any member was down. The write now needs only its replicas.',
+  },
+  {
+    releases: ['0.5.0'],
+    part: 'acceptance',
+    test: 'test/integration/http-limits.test.ts > memory and connections > an unread page of keys counts toward the memory limit',
+    failure: /expected 3\d{6} to be greater than 18874368/,
+    kind: 'cost',
+    why: 'A page of 3 MiB held 18 MiB of JSON in memory. The node now writes the JSON in pieces.',
+  },
+  {
+    releases: ['0.5.0'],
+    part: 'acceptance',
+    test: 'test/integration/tracing.test.ts > a transaction and a consistent read have a span for each key',
+    failure: /n1 TransactGet locks\n +n1 read keys\n/,
+    kind: 'cost',
+    why: 'A consistent read now fetches its keys with one call, so its trace has one span for all of them.',
   },
 ];

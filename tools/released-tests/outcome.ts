@@ -17,11 +17,11 @@ export interface Difference {
   readonly failure: RegExp;
   /**
    * - `correction`: The release gave a wrong result.
-   * - `addition`: The test lists everything that the release had, such as all error reasons, or expects the release's version.
+   * - `cost`: The test checks the memory or the calls between nodes that an operation takes, and the result is the same.
    * - `wording`: The test compares text that may change without notice.
    * - `internals`: The test depends on something that no public interface shows.
    */
-  readonly kind: 'correction' | 'addition' | 'wording' | 'internals';
+  readonly kind: 'correction' | 'cost' | 'wording' | 'internals';
   /** For a correction, this describes the wrong result. */
   readonly why: string;
 }
