@@ -86,7 +86,7 @@ test.each([
     .put('v1', 0, 5, 'a1')
     .delete(10, 15, 'b1', { causality: 'overwrite', level })
     .read(20, 21, 'a1 b1', [v1, { dot: 'b1' }]);
-  expect(deletedStaysDeleted({ ...history.history(), isThisRelease: true }, history.run())).toHaveLength(
+  expect(deletedStaysDeleted({ ...history.history(), hasRecentReleases: true }, history.run())).toHaveLength(
     count,
   );
 });

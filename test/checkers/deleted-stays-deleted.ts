@@ -23,9 +23,11 @@ const name = 'deleted-stays-deleted';
 
 export function deletedStaysDeleted(key: KeyHistory, run: RunHistory): readonly Violation[] {
   const violations = [...reappearances(name, key, run, (write) => write.action === 'delete')];
-  if (key.isThisRelease !== undefined)
+  if (key.hasRecentReleases !== undefined)
     violations.push(
-      ...survivorsOfBlindDeletes(key, run).filter(() => !isExempt('member-before-0.6.0', !key.isThisRelease)),
+      ...survivorsOfBlindDeletes(key, run).filter(
+        () => !isExempt('member-before-0.6.0', !key.hasRecentReleases),
+      ),
     );
   const { wallClocks } = run;
   if (wallClocks === undefined) return violations;

@@ -47,6 +47,10 @@ export const exemptions = {
     link: 'docs/guarantees.md#sibling-and-last-write-wins-buckets',
     sentence: 'A write that overlaps a touch can set the expiry instead of it.',
   },
+  'touch-at-expiry': {
+    link: 'docs/guarantees.md#sibling-and-last-write-wins-buckets',
+    sentence: 'A read that overlaps a touch can miss a value that expires at that moment, but lives on.',
+  },
   'leader-change': {
     link: 'docs/guarantees.md#linearizable-buckets',
     sentence: 'Responsive waiters get it in order, unless the leader changes.',
@@ -63,6 +67,10 @@ export const exemptions = {
     link: 'docs/guarantees.md#all-buckets',
     sentence:
       "If you lose a majority of a key's disks, you can lose acknowledged writes, and a transaction can remain partly applied.",
+  },
+  'attempt-in-network': {
+    link: 'docs/guarantees.md#all-buckets',
+    sentence: "A retry can't rule out an attempt that is still in the network.",
   },
   'corrupt-record': {
     link: 'docs/guarantees.md#all-buckets',

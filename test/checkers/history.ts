@@ -230,8 +230,8 @@ export interface KeyHistory {
   readonly mortal?: readonly MortalRecord[] | undefined;
   /** True if the run updates CRDTs. A deletion must then read a quorum first. */
   readonly mayBeCounter?: boolean | undefined;
-  /** True if no node ran an earlier release, which would trust a replaced disk and delete without reading first. */
-  readonly isThisRelease?: boolean | undefined;
+  /** True if no node ran a release before 0.6.0, which would trust a replaced disk and delete without reading first. */
+  readonly hasRecentReleases?: boolean | undefined;
 }
 
 export interface RunHistory {

@@ -33,7 +33,7 @@ function exemptionOf(violation: Violation, key: KeyHistory, run: RunHistory): Ex
   if (lostDisks.size >= quorumOf(replicas)) return 'lost-disks';
   if (key.placements !== undefined && attempts.some(({ level }) => isLocal(level))) return 'local-level';
   if (losses.some(({ lost }) => lost === 'recent')) return 'earlier-directory';
-  return lostDisks.size > 0 && key.isThisRelease !== true ? 'member-before-0.6.0' : undefined;
+  return lostDisks.size > 0 && key.hasRecentReleases !== true ? 'member-before-0.6.0' : undefined;
 }
 
 function isWeak(key: KeyHistory, attempt: Attempt): boolean {

@@ -121,8 +121,8 @@ test('a quorum read must see a write although one disk was emptied, unless an ea
     .put('v1', 0, 5, 'a1')
     .loss('n1', 10, 'everything')
     .read(20, 21, '', []);
-  const check = (isThisRelease: boolean): unknown =>
-    quorumReadsNeverGoBack({ ...history.history(), isThisRelease }, history.run());
+  const check = (hasRecentReleases: boolean): unknown =>
+    quorumReadsNeverGoBack({ ...history.history(), hasRecentReleases }, history.run());
   expect(check(true)).toHaveLength(1);
   expect(check(false)).toEqual([]);
 });

@@ -82,7 +82,9 @@ function shownAgain(
     const version = known.byDot.get(dot);
     // Deletions and expired values can be hidden without being superseded.
     if (version === undefined || version.mayBeHidden) continue;
-    const isRetried = version.write !== undefined && (known.attemptsOf.get(version.write)?.length ?? 0) > 1;
+    // Without a disk observer, any retry may have left a second version.
+    const possible = run.omniscient ? known.byWrite : known.attemptsOf;
+    const isRetried = version.write !== undefined && (possible.get(version.write)?.length ?? 0) > 1;
     for (const read of repairing) {
       if (read.returnedMs > later.invokedMs) continue;
       if (!coversParts(read.outcome.context.clock, version.parts)) continue;

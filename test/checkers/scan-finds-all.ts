@@ -42,12 +42,13 @@ export function isScanned(
 const name = 'scan-finds-all';
 
 export function scanFindsAll(run: RunHistory, scans: readonly FinishedScan[]): readonly Violation[] {
+  const skewMs = 2 * (run.wallClocks?.errorMsMax ?? Number.POSITIVE_INFINITY);
   return run.keys.flatMap((key) => {
     const missing = scans.filter((scan) => isScanned(scan, key) && !scan.found.has(key.key));
     return withExemptions(key.conflictPolicy === 'last-write-wins' ? ['wrong-clock'] : [], (allowed) =>
       despiteLosses(key, run, (_, assumed) =>
         missing.flatMap((scan) => {
-          const write = promisedWrite(key, assumed, scan, allowed.has('wrong-clock'));
+          const write = promisedWrite(key, assumed, scan, allowed.has('wrong-clock') ? skewMs : 0);
           if (write === undefined) return [];
           const { client, startedMs, endedMs } = scan;
           const message = `${attemptText(write)} is missing from the scan by ${client} from ${startedMs} ms to ${endedMs} ms`;
@@ -63,7 +64,7 @@ function promisedWrite(
   key: KeyHistory,
   run: RunHistory,
   scan: FinishedScan,
-  clocksDecide: boolean,
+  skewMs: number,
 ): DoneWrite | undefined {
   const { doneWrites, writes, byDot } = knownVersions(key);
   const losses = lossesOfReplicas(key, run);
@@ -79,10 +80,7 @@ function promisedWrite(
     // The response to a retry describes the version that an earlier attempt created.
     const attempts = writes.filter((other) => other.write === write.write);
     const begunMs = Math.min(...attempts.map(({ invokedMs }) => invokedMs));
-    if (
-      byDot.get(dot)?.mayBeHidden === true ||
-      deadly.some((other) => clocksDecide || endOf(other) >= begunMs)
-    )
+    if (byDot.get(dot)?.mayBeHidden === true || deadly.some((other) => endOf(other) + skewMs >= begunMs))
       return false;
     const read = { level: 'quorum', ...scan.request, returnedMs: scan.endedMs } as const;
     return mustSee(key, losses, { attempt: write, copies: copiesOf(key, write) }, read);

@@ -158,7 +158,7 @@ export class WatchedKeys {
       );
       const neededMs = back === undefined ? Number.POSITIVE_INFINITY : skewToReturn(back, own);
       return (
-        neededMs <= 0 ||
+        isExempt('touch-at-expiry', neededMs <= 0) ||
         isExempt('wrong-clock', neededMs <= skewMs) ||
         isExempt('corrupt-record', isCorrupt(violation))
       );

@@ -74,13 +74,13 @@ export class LockHolders {
   }
 
   end(): readonly Violation[] {
-    const onlyClocksFail = this.#deps.plan.faults.every(({ kind }) => kind.startsWith('clock-'));
+    const mayBeLate = this.#deps.plan.faults.some(({ kind }) => !/^(clock|client)-/.test(kind));
     const wasSilenced = (
       { node, fromMs }: LockWait,
       { leader = '', fromMs: passedMs }: LockTenure,
     ): boolean => this.#deps.cluster.faults.hasSilenced(node, leader, fromMs - reconnectMs, passedMs);
     this.counts.orderedPairs = orderedPairs(this.#history).length;
-    return [...oneLockHolder(this.#history, !onlyClocksFail), ...lockOrder(this.#history, wasSilenced)];
+    return [...oneLockHolder(this.#history, mayBeLate), ...lockOrder(this.#history, wasSilenced)];
   }
 
   async #run(client: string): Promise<void> {

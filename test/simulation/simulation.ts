@@ -4,7 +4,7 @@
  */
 
 import { root } from '../../tools/command.ts';
-import { checkoutOfRelease, releaseCommits, untaggedReleases } from '../../tools/releases.ts';
+import { checkoutOfRelease, type Release, releaseCommits, untaggedReleases } from '../../tools/releases.ts';
 import { checkRun } from '../checkers/all-checkers.ts';
 import { levelOfAnyNumber } from '../checkers/copies-left.ts';
 import { takeUses, withExemptions } from '../checkers/exemptions.ts';
@@ -35,7 +35,13 @@ import { LivenessFailure, VirtualTime } from './virtual-time.ts';
 import { type ClientLibrary, loadClientLibrary, withSimulatedClients } from './world/client-library.ts';
 import { Cluster } from './world/cluster.ts';
 import { clusterId } from './world/node-config.ts';
-import { type NodeProgram, type ProgramOf, releasedProgram, thisRelease } from './world/node-program.ts';
+import {
+  type NodeProgram,
+  type ProgramOf,
+  predates,
+  releasedProgram,
+  thisRelease,
+} from './world/node-program.ts';
 import { Operator } from './world/operator.ts';
 import { eventKind, type World } from './world/world.ts';
 
@@ -99,6 +105,8 @@ class Simulation {
   readonly #world: World;
   readonly #cluster: Cluster;
   readonly #mixesReleases: boolean;
+  /** The programs that the nodes have run so far, if the run mixes releases. */
+  readonly #programs = new Set<NodeProgram>();
   readonly #recorder: HistoryRecorder;
   readonly #clientOwner = new EventOwner('clients', 63);
   readonly #clientEnv: SimulatedEnv;
@@ -122,7 +130,14 @@ class Simulation {
     };
     const onBug = (node: string, problem: string): void => this.violate('defect', `${node}: ${problem}`);
     this.#mixesReleases = programOf !== undefined;
-    this.#cluster = new Cluster(this.#world, plan, onBug, programOf);
+    const notedProgramOf: ProgramOf | undefined =
+      programOf &&
+      ((node, life) => {
+        const program = programOf(node, life);
+        this.#programs.add(program);
+        return program;
+      });
+    this.#cluster = new Cluster(this.#world, plan, onBug, notedProgramOf);
     this.#clientEnv = new SimulatedEnv(this.#world, {
       owner: this.#clientOwner,
       clock: new SimulatedClock(scheduler, { wallOffsetMicros: 0, driftPpm: 0 }),
@@ -231,11 +246,11 @@ class Simulation {
     ];
     const values = checkValues(this.#recorder, cluster, this.#time.nowMs);
     this.#violations.push(...observed, ...checkRun(this.#history), ...values);
-    // Earlier releases expire values using the wall clocks of two leaders. This release only ignores small steps when it keeps an
-    // expiry.
+    // Releases before 0.7.0 expire values using the wall clocks of two leaders. Later ones only ignore small steps when they keep
+    // an expiry.
     const wallErrorMs = 2 * Math.max(this.#clockErrorMs ?? 0, this.#cluster.clockErrorMsMax);
     this.#violations.push(
-      ...withExemptions(this.#plan.profile === 'upgrade' ? ['wrong-clock'] : [], (allowed) =>
+      ...withExemptions(this.#ranBefore('0.7.0') ? ['wrong-clock'] : [], (allowed) =>
         linearizableKeys(this.#recorder.keyAttempts, allowed.size > 0 ? wallErrorMs + 250 : 250),
       ),
     );
@@ -503,7 +518,7 @@ class Simulation {
         key,
         ...observed,
         mayBeCounter,
-        isThisRelease: !this.#mixesReleases,
+        hasRecentReleases: !this.#ranBefore('0.6.0'),
         // This key's writes aren't in the history, so only its convergence is checked.
         ...(key === expiringKey && { witnessed: [] }),
         attempts: isAnyNumber ? all.map((one) => ({ ...one, level: levelOfAnyNumber(one.level) })) : all,
@@ -524,6 +539,10 @@ class Simulation {
         },
       }),
     };
+  }
+
+  #ranBefore(release: Release): boolean {
+    return [...this.#programs].some((program) => predates(program, release));
   }
 }
 

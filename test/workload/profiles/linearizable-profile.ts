@@ -86,8 +86,9 @@ async function write(calls: ClientCalls, known: KnownKey, kind: 'put' | 'delete'
       return;
     }
     if (result.kind === 'shows') {
-      // A rejection covers only the last attempt. An earlier attempt may still take effect.
+      // Unless its revision is outdated, an earlier attempt that is still in the network may take effect.
       if (attempt > 1 && !isFinal) {
+        log.rejectedMs = sentMs;
         const last = begin(calls, known, asked, sentMs);
         end(calls, last, { kind: 'shows', state: result.state });
       } else end(calls, log, { kind: 'shows', state: result.state });
