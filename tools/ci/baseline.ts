@@ -20,9 +20,7 @@ export function baselineText(baselines: Baselines): string {
 /** Returns `undefined` if the entries aren't those that the runner wrote. */
 export function parseBaselines(text: string): Baselines | undefined {
   const { checksum, ...baselines } = JSON.parse(text);
-  return checksum === undefined || checksum === JSON.parse(baselineText(baselines)).checksum
-    ? baselines
-    : undefined;
+  return checksum === JSON.parse(baselineText(baselines)).checksum ? baselines : undefined;
 }
 
 function readBaselines(): Baselines {
