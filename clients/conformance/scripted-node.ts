@@ -277,7 +277,7 @@ function detailOf(
   return ErrorDetail.fromPartial({
     reason,
     writeOutcome: WriteOutcome[`WRITE_OUTCOME_${outcome}`],
-    field: detail.field,
+    field: detail.field ?? '',
     remedy: detail.remedy,
     safeToRetry: detail.safeToRetry ?? true,
     retryAfter: detail.retryAfterMs === undefined ? undefined : durationOfMs(detail.retryAfterMs),

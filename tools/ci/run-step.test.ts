@@ -20,7 +20,7 @@ const never = new AbortController().signal;
 
 test('a saved result does not count for files that its step has gained', () => {
   const files = [{ name: 'a.test.ts', status: 'passed', startTime: 0, endTime: 0, assertionResults: [] }];
-  saveResult(folder, { name: 'step', commit: 'abc', hasPassed: true, seconds: 0, files });
+  saveResult(folder, { name: 'step', commit: 'abc', isModified: false, hasPassed: true, seconds: 0, files });
   expect(readResult(folder, { name: 'step', files: ['a.test.ts'] })).toMatchObject({ commit: 'abc' });
   expect(readResult(folder, { name: 'step', files: ['a.test.ts', 'b.test.ts'] })).toBeUndefined();
 });
