@@ -29,6 +29,8 @@ const folder = join(root, '.ci/logs', tier);
 const finalCheck = 'nothing-left-out';
 const logLinesMax = 200;
 const interruption = new AbortController();
+/** This is checked only once, because running tests create temporary files in the checkout. */
+const startedModified = await hasUncommittedChanges();
 
 const cores = availableParallelism();
 /** How many steps of each phase run at once. Clusters often wait, so it takes an extra one to keep the cores busy. */
@@ -163,7 +165,7 @@ async function runPhases(steps: readonly Step[], commit: string): Promise<StepRe
   const runOne = async (step: Step): Promise<void> => {
     if (interruption.signal.aborted) return;
     const earlier = readResult(folder, step);
-    const isModified = earlier?.isModified === true || (await hasUncommittedChanges());
+    const isModified = earlier?.isModified === true || startedModified;
     const result = await runStep(step, folder, interruption.signal, earlier && passedFiles(earlier));
     if (interruption.signal.aborted) return;
     saveResult(folder, { ...result, commit: earlier?.commit ?? commit, isModified });
