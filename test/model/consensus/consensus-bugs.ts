@@ -69,5 +69,5 @@ export const scenariosOfBugs: Readonly<Partial<Record<ConsensusBug, Theme>>> = {
   'history-gaps-ignored': 'retries',
   'own-store-read-once': 'repairs',
   'new-acceptors-read-jointly': 'handover',
-  'new-store-reads-jointly': 'races',
+  'new-store-reads-jointly': 'lost-disk',
 };

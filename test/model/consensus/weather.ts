@@ -21,7 +21,9 @@ export type Theme =
   /** Unconditional writes are retried after their IDs have been evicted from the record. */
   | 'retries'
   /** Deletions combined with very late messages. */
-  | 'stragglers';
+  | 'stragglers'
+  /** A disk is lost while partitions keep writes from one acceptor. Only a planted bug selects this scenario. */
+  | 'lost-disk';
 
 /** Rates from 0 to 1 are probabilities per step or per message. */
 export interface Weather {
@@ -128,6 +130,10 @@ const themes: Readonly<Record<Theme, Partial<Weather>>> = {
     repairs: 0.3,
     quorumReads: 0.3,
   },
+  'lost-disk': {
+    ...{ nodes: 3, copies: 3, clients: 4, operations: 14, pace: 0.1, loss: 0.2, cuts: 0.1 },
+    ...{ crashes: 0.01, disksLost: 1, moves: 0, collections: 0, repairs: 0, rot: 0, quorumReads: 0.9 },
+  },
   retries: {
     copies: 3,
     clients: 4,
@@ -145,7 +151,7 @@ const themes: Readonly<Record<Theme, Partial<Weather>>> = {
   },
 };
 const rare: readonly Theme[] = ['returns', 'repairs', 'stragglers'];
-const names = Object.keys(themes) as Theme[];
+const names = (Object.keys(themes) as Theme[]).filter((name) => name !== 'lost-disk');
 const drawn = [...names, ...names.filter((name) => !rare.includes(name))];
 
 export function drawWeather(random: SeededRandom, wanted: Theme | undefined): Weather {
