@@ -90,4 +90,12 @@ export const expectedDifferences: readonly Difference[] = [
     kind: 'cost',
     why: 'A consistent read now fetches its keys with one call, so its trace has one span for all of them.',
   },
+  {
+    releases: ['0.7.0'],
+    part: 'acceptance',
+    test: 'test/integration/http-limits.test.ts > memory and connections > a listing returns a short page if the node fills up halfway',
+    failure: /- +"resume": Any<String>/,
+    kind: 'internals',
+    why: "The test imitates a full node by mocking two of the release's own classes, which the current server doesn't load.",
+  },
 ];
