@@ -113,8 +113,8 @@ export function changeFields(fields: Fields, change: Change, write: Write): Fiel
 }
 
 /**
- * A write supersedes a field's earlier dots, except that a counter keeps the first dot of each actor. Any context that has seen the
- * counter covers one of those dots, so a delete can tell a counter that has changed from one that is new.
+ * A write supersedes a field's earlier dots, except that a counter keeps the first dot of each actor. A delete uses those dots to
+ * tell a changed counter from a new one. That fails if a concurrent removal or an earlier release has dropped them.
  */
 function dotsAfter(field: Field, dot: Dot): DotStore {
   if (!isCounter(field)) return [dot];
