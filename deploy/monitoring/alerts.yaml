@@ -246,6 +246,26 @@ groups:
             Find the node that differs from all others, and correct its clock with NTP. If the clock is ahead, adjust it gradually. Until
             then, the wrong write can win in last-write-wins buckets.
 
+      - alert: KindredMayFoundSecondCluster
+        expr: max by (job, subject) (kindred_warning{kind="may-found-cluster"})
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.subject }} of {{ $labels.job }} could found a second, empty cluster if it loses its disk."
+          description: >-
+            Set initial_cluster_state to existing on that machine, and restart it. See docs/reference/monitoring.md.
+
+      - alert: KindredBucketHasOneReplica
+        expr: max by (job, subject) (kindred_warning{kind="single-replica"})
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The linearizable bucket {{ $labels.subject }} of {{ $labels.job }} has only one replica."
+          description: >-
+            One lost disk loses some of its keys. Move them to a new bucket with more replicas. See docs/reference/monitoring.md.
+
       - alert: KindredCertificateExpires
         expr: min without (shard) (kindred_certificate_days_left) < 7
         for: 10m

@@ -8,12 +8,14 @@ import { softwareVersion } from '../config/software-version.ts';
 import { plainPorts } from '../config/tls-config.ts';
 import { machineEntryOf } from '../core/cluster-map/shards.ts';
 import type { NodeId } from '../core/identity.ts';
+import { warningGauges } from '../core/warning.ts';
 import type { ClientServer } from '../grpc-server/server.ts';
 import { linkProblemOf } from '../membership/member-link.ts';
 import type { Metrics } from '../observe/metrics.ts';
 import { DiskSpace } from '../storage/data-directory/disk-space.ts';
 import { readCluster } from './cluster-readings.ts';
 import { alarmsOf } from './node-alarms.ts';
+import { warningsOf } from './node-warnings.ts';
 import { regionStatusOf } from './region-status.ts';
 import type { NodeParts } from './wiring.ts';
 
@@ -127,6 +129,7 @@ export function snapshotOf(
       partitions_led: parts.leaders.count,
       // Tombstones accumulate while another region is unreachable.
       ...(layout.region !== undefined && { tombstones: parts.collection.counters.indexed }),
+      ...warningGauges(warningsOf(parts)),
     },
     alarms: alarmsOf(parts, unreadyReason, (node) => viewOfNode(parts, node)),
     regionStatus: regionStatusOf(parts, () => unreadyReason === undefined),
@@ -141,6 +144,7 @@ export function readGauges(
 ): void {
   const { store, peers, coordinator, recordCache } = parts;
   readCluster(metrics.cluster, parts);
+  metrics.cluster.warning.readWith(() => warningsOf(parts).map(({ kind, subject }) => [[kind, subject], 1]));
   metrics.linearizable.partitionsLed.readWith(() => parts.leaders.count);
   metrics.recordReads.readWith(() => {
     const { lookups, hits, bypasses } = recordCache.counts;

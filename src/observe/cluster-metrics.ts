@@ -15,6 +15,12 @@ export class ClusterMetrics extends MetricSet {
     'peer_machine',
     'shares_data',
   );
+  readonly warning = this.gauge(
+    'kindred_warning',
+    'Always 1, and present only while the node reports a warning. `subject` is the machine or bucket that the warning concerns.',
+    'kind',
+    'subject',
+  );
   readonly phi = this.gauge(
     'kindred_node_phi',
     'Suspicion level of a peer. By default, a peer becomes suspect at 5 and failed at 8.',

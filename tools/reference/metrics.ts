@@ -7,7 +7,7 @@ import { table } from './markdown.ts';
 
 /** The sections of the page. A metric belongs to the first section whose pattern matches its name. */
 const sections: Readonly<Record<string, RegExp>> = {
-  'Node health': /^kindred_(ready|cluster_healthy|event_loop|memory|queue|shed|log)/,
+  'Node health': /^kindred_(ready|cluster_healthy|warning|event_loop|memory|queue|shed|log)/,
   Requests:
     /^kindred_(request|siblings|many|value|read|hedged|shared|hottest|write|replayed|late|watch|scanned)/,
   Storage: /^kindred_(disk|slow_disk|table|wal|record|digest|damaged)/,

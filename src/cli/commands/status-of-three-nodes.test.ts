@@ -18,8 +18,8 @@ let n3Hangs: PromiseWithResolvers<void>;
 const servers: Server[] = [];
 const addresses: string[] = [];
 const gauges: Record<string, Record<string, number>> = {
-  n1: { comparison_interval_ms: 0 },
-  n2: { comparison_interval_ms: 300 },
+  n1: { comparison_interval_ms: 0, 'warning:single-replica:locks': 1, 'warning:may-found-cluster:n1': 1 },
+  n2: { comparison_interval_ms: 300, 'warning:single-replica:locks': 1, 'warning:of-a-later-release:n2': 1 },
 };
 
 async function listen(id: string): Promise<void> {
@@ -109,6 +109,19 @@ test('prints one line for a failed peer with its observers, and shows which node
   expect(out.match(/n3 is failed/g)).toHaveLength(1);
   expect(out).toContain('! n1: the disk of n1 is slow\n! n2: the disk of n2 is slow\n! n3: request failed');
   expect(err).toBe('\r\u001b[Kwaiting for n3 ...\r\u001b[K');
+});
+
+test('shows each warning once with its remedy, and skips the kinds that it does not know', async () => {
+  waitForEveryNode();
+  n3Hangs.resolve();
+  expect((await run(false, 'status')).out.match(/^! warning: .*/gm)).toEqual([
+    expect.stringMatching(/n1 could found a second.* Set initial_cluster_state to existing on n1/),
+    expect.stringContaining('bucket locks has only one replica'),
+  ]);
+  expect(JSON.parse((await run(false, 'status', '--json')).out).warnings).toMatchObject([
+    { kind: 'may-found-cluster', subject: 'n1' },
+    { kind: 'single-replica', subject: 'locks' },
+  ]);
 });
 
 test('takes the uptime from each node that responds, so that it is the same at every endpoint', async () => {

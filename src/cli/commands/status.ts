@@ -47,7 +47,7 @@ export function addStatusCommand(program: Command, context: CommandContext): voi
       .addHelpText(
         'after',
         "\nThe output includes each node's alarms and its view of its peers. The command exits with code 1 if\n" +
-          'any node is unhealthy.',
+          "any node is unhealthy. Warnings don't affect the exit code.",
       ),
   )
     .option('-w, --watch [interval]', 'refresh at this interval until Ctrl-C (default: 2s)')
@@ -175,6 +175,7 @@ function statusText(report: StatusReport, colors: Colors, columns: number): stri
     ),
     hasShards ? '' : peerMatrix(nodes, colors, columns),
     ...notes.map((note) => `${colors.red('!')} ${note}\n`),
+    ...report.warnings.map(({ problem, remedy }) => `${colors.yellow('!')} warning: ${problem} ${remedy}\n`),
     plainTextNote(nodes, colors),
     migrationNote(nodes, colors),
     sharedHostNotes(nodes, colors),

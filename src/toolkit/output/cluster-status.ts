@@ -1,5 +1,6 @@
 /** Gathers the report for `kindred status`: each node's view of itself and its peers. */
 
+import { type ExplainedWarning, warningsIn } from '../../core/warning.ts';
 import { Semaphore } from '../../env/async.ts';
 import { ClusterServiceDefinition } from '../../gen/kindred/v1/cluster.ts';
 import { DiagnosticServiceDefinition } from '../../gen/kindred/v1/diagnostic.ts';
@@ -18,6 +19,8 @@ export interface StatusReport {
   /** The endpoint that provided the member list. */
   readonly seenFrom: string;
   readonly healthy: boolean;
+  /** Warnings don't affect `healthy`. */
+  readonly warnings: readonly ExplainedWarning[];
   readonly nodes: readonly NodeReport[];
 }
 
@@ -112,6 +115,7 @@ async function gatherStatus(client: ClusterClient, waitingFor: Set<string>): Pro
     layoutVersion: topology.epoch,
     seenFrom: endpoint,
     healthy: nodes.every((node) => node.state === 'up' && node.alarms.length === 0 && node.error === null),
+    warnings: warningsIn(nodes),
     nodes,
   };
 }

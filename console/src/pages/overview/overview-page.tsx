@@ -2,6 +2,7 @@
 
 import type { ReactElement } from 'react';
 import { useSearchParams } from 'wouter';
+import { warningsIn } from '../../../../src/core/warning.ts';
 import { useMachines } from '../../api/cluster-status.ts';
 import { useHealth, useTopology } from '../../api/queries.ts';
 import type { GetClusterHealthResponse, MemberHealth } from '../../gen/kindred/v1/diagnostic_pb.ts';
@@ -108,6 +109,7 @@ function Overview({ topology, machines, health, isStale }: OverviewProps): React
         isStale={isStale}
       />
       {alarms.length > 0 && <Alarms alarms={alarms} />}
+      <Warnings members={health.members} />
       <Numbers machines={machines} members={health.members} points={points} />
       <RegionsCard nodes={machines} members={health.members} />
       <div className="overview-main">
@@ -157,6 +159,23 @@ function Alarms({ alarms }: { readonly alarms: readonly ClusterAlarm[] }): React
             <small className="muted">
               Reported by {reporters.length > 5 ? plural(reporters.length, 'node') : listText(reporters)}
             </small>
+          </li>
+        ))}
+      </ul>
+    </Card>
+  );
+}
+
+function Warnings({ members }: { readonly members: readonly MemberHealth[] }): ReactElement | null {
+  const warnings = warningsIn(members);
+  if (warnings.length === 0) return null;
+  return (
+    <Card title="Warnings">
+      <ul className="overview-alarms">
+        {warnings.map(({ problem, remedy }) => (
+          <li key={problem}>
+            <strong>{problem}</strong>
+            <p>{remedy}</p>
           </li>
         ))}
       </ul>

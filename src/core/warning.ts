@@ -1,0 +1,47 @@
+/**
+ * A warning names a risk in a cluster that works. Unlike an alarm, it affects neither readiness nor the exit code of `kindred status`,
+ * so it never blocks a rolling restart. Nodes report each warning as a gauge, which clients of earlier releases ignore. The CLI and the
+ * console turn those gauges into text.
+ */
+
+import type { Alarm } from './alarm.ts';
+
+export interface Warning {
+  /** Appears in gauges, metrics and JSON output, so it must not change. docs/reference/monitoring.md explains each kind. */
+  readonly kind: 'may-found-cluster' | 'single-replica';
+  /** The machine or bucket that the warning concerns. */
+  readonly subject: string;
+}
+
+export type ExplainedWarning = Warning & Advice;
+
+type Advice = Pick<Alarm, 'problem' | 'remedy'>;
+
+const advice: Record<Warning['kind'], (subject: string) => Advice> = {
+  'may-found-cluster': (machine) => ({
+    problem: `${machine} could found a second, empty cluster if it loses its disk.`,
+    remedy: `Set initial_cluster_state to existing on ${machine}, and restart it.`,
+  }),
+  'single-replica': (bucket) => ({
+    problem: `The linearizable bucket ${bucket} has only one replica, so one lost disk loses some of its keys.`,
+    remedy:
+      'Move its keys to a new bucket with more replicas. In a cluster with regions, you can add copies instead.',
+  }),
+};
+
+export function warningGauges(warnings: readonly Warning[]): Record<string, number> {
+  return Object.fromEntries(warnings.map(({ kind, subject }) => [`warning:${kind}:${subject}`, 1]));
+}
+
+/** Returns each warning in the nodes' gauges once, sorted. Skips the kinds that only a later release knows. */
+export function warningsIn(nodes: readonly { readonly gauges: object }[]): ExplainedWarning[] {
+  const names = new Set(nodes.flatMap(({ gauges }) => Object.keys(gauges)));
+  return [...names].sort().flatMap((name) => {
+    const [, kind = '', subject = ''] = /^warning:([^:]+):(.+)$/.exec(name) ?? [];
+    return isKnown(kind) ? { kind, subject, ...advice[kind](subject) } : [];
+  });
+}
+
+function isKnown(kind: string): kind is Warning['kind'] {
+  return Object.hasOwn(advice, kind);
+}
