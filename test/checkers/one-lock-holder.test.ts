@@ -6,7 +6,9 @@ const first = { client: 'a', token: 5, fromMs: 0, untilMs: 100, freeByMs: 110 };
 const second = { client: 'b', token: 6, fromMs: 100, untilMs: 200, freeByMs: 210 };
 
 const check = (tenures: LockTenure[], rejections: LockRejection[] = [], mayBeLate = false) =>
-  oneLockHolder({ bucket: 'locks', key: 'k', tenures, rejections }, mayBeLate).map(({ message }) => message);
+  oneLockHolder({ bucket: 'locks', key: 'k', tenures, rejections }, () => mayBeLate).map(
+    ({ message }) => message,
+  );
 
 test('holders that follow each other pass, even if one learns of its lock too late to use it', () => {
   const late = { ...first, client: 'c', token: 4, fromMs: 150 };

@@ -51,10 +51,10 @@ const lateMsMax = 1_000;
 /** A waiter loses its place 2 seconds after the leader last heard its put, whose response can take 600 ms. */
 const silentMsMin = 1_400;
 
-/** `mayBeLate` is true if a fault may have stopped a replica or delayed its messages. */
+/** `mayBeLate` returns true if a fault has recently stopped a replica or delayed its messages. */
 export function oneLockHolder(
   { bucket, key, tenures, rejections }: LockHistory,
-  mayBeLate: boolean,
+  mayBeLate: (atMs: number) => boolean,
 ): readonly Violation[] {
   const violations: Violation[] = [];
   const report = (atMs: number, message: string): void => {
@@ -77,7 +77,8 @@ export function oneLockHolder(
   }
   for (const { token, atMs } of rejections) {
     const holder = tenures.find((tenure) => tenure.token === token);
-    if (holder !== undefined && atMs > holder.freeByMs + lateMsMax && !isExempt('late-expiry', mayBeLate))
+    if (holder === undefined || atMs <= holder.freeByMs + lateMsMax) continue;
+    if (!isExempt('late-expiry', mayBeLate(atMs - lateMsMax)))
       report(
         atMs,
         `the lock of ${holder.client} should have expired by ${Math.round(holder.freeByMs)} ms, but is still held`,

@@ -19,6 +19,7 @@ export interface UpdateAttempt {
   readonly hasContext: boolean;
   readonly invokedMs: number;
   returnedMs: number;
+  /** The attempts that may have been applied. */
   attempts: number;
   /** With regions, the level and region of the latest attempt. */
   request?: Request | undefined;

@@ -69,8 +69,10 @@ test('detects a lost version and a resurrected version', () => {
   expect(watched.violations).toMatchObject([{ checker: 'watch-tells-all', key: 'k', atMs: 7 }]);
   const rot = { node: 'n1', atMs: 5, lost: 'records' } as const;
   expect(watched.proven([rot])).toEqual([]);
+  watched.told(key, state(0), 9_000);
+  expect(watched.proven([rot], [], 0, () => 10)).toMatchObject([{ atMs: 9_000 }]);
   expect(watched.proven([{ ...rot, atMs: 8 }])).toHaveLength(1);
-  expect(watched.proven([{ ...rot, keys: new Set(['default/other']) }])).toHaveLength(1);
+  expect(watched.proven([{ ...rot, keys: new Set(['default/other']) }])).toHaveLength(2);
 });
 
 test('a value may return only in a newer state, after a touch has removed its TTL', () => {

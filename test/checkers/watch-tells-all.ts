@@ -25,6 +25,8 @@ export interface ToldState {
 }
 
 const name = 'watch-tells-all';
+/** How long a state that was read before a repair can take to reach the watcher. */
+const deliveryMsMax = 5_000;
 const nothing: ToldState = { versions: [], context: { clock: [], dots: [] } };
 
 /** A snapshot of a watcher's state. */
@@ -142,11 +144,15 @@ export class WatchedKeys {
     losses: readonly MemoryLoss[],
     writes: readonly WriteAttempt[] = [],
     skewMs = 0,
+    repairedMs: (loss: MemoryLoss, path: string) => number = () => Number.POSITIVE_INFINITY,
   ): readonly Violation[] {
-    const isCorrupt = ({ bucket, key, atMs }: Violation): boolean =>
+    const isCorrupt = (violation: Violation): boolean =>
       losses.some(
         (loss) =>
-          loss.lost === 'records' && loss.atMs <= atMs && loss.keys?.has(pathOf({ bucket, key })) !== false,
+          loss.lost === 'records' &&
+          loss.keys?.has(pathOf(violation)) !== false &&
+          loss.atMs <= violation.atMs &&
+          violation.atMs <= repairedMs(loss, pathOf(violation)) + deliveryMsMax,
       );
     const isExplained = (violation: Violation): boolean => {
       const back = this.#returned.get(violation);

@@ -74,7 +74,9 @@ export class LockHolders {
   }
 
   end(): readonly Violation[] {
-    const mayBeLate = this.#deps.plan.faults.some(({ kind }) => !/^(clock|client)-/.test(kind));
+    // A replica that restarts or receives a lock late counts its whole TTL from then.
+    const mayBeLate = (atMs: number): boolean =>
+      this.#deps.cluster.faults.hasDisturbedNodes(atMs - ttlMs - reconnectMs, atMs);
     const wasSilenced = (
       { node, fromMs }: LockWait,
       { leader = '', fromMs: passedMs }: LockTenure,

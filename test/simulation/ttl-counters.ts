@@ -56,6 +56,7 @@ export class TtlCounters {
   readonly #count: number;
   readonly #histories: CounterHistory[] = [];
   readonly #resets: ResetHistory[] = [];
+  readonly #startedMs = new Map<string, number>();
   #clockErrorMs = 0;
   #tasks = 0;
   #isStopped = false;
@@ -91,15 +92,24 @@ export class TtlCounters {
   }
 
   end(): readonly Violation[] {
-    const { plan, time } = this.#deps;
+    const { cluster, time } = this.#deps;
     const endOf = (name: KeyName) => ({
       ...this.#stored(name),
       clockErrorMs: this.#clockErrorMs,
       atMs: time.nowMs,
     });
     // A disk that was rolled back can form a quorum with a replica that missed a touch or a deletion.
-    const isRolledBack = plan.faults.some(({ kind }) => kind === 'restore');
-    const isReported = (): boolean => !isExempt('earlier-directory', isRolledBack);
+    const isRolledBack = (key: string): boolean => {
+      const { currentReplicas, formerReplicas = [] } = cluster.observed(bucket, key);
+      return cluster.faults.memoryLosses.some(
+        ({ node, lost, atMs }) =>
+          lost === 'recent' &&
+          [...currentReplicas, ...formerReplicas].includes(node) &&
+          atMs >= (this.#startedMs.get(key) ?? 0),
+      );
+    };
+    const isReported = ({ key = '' }: Violation): boolean =>
+      !isExempt('earlier-directory', isRolledBack(key));
     return [
       ...this.#histories.flatMap((history) => {
         const end = endOf(history);
@@ -120,6 +130,7 @@ export class TtlCounters {
     const random = randomFor(name);
     const nodes = cluster.connections(name, owner);
     for (const { key } of keys) {
+      this.#startedMs.set(key, this.#deps.time.nowMs);
       void story(key, nodes, random);
       if (!(await this.#pause(random.between(200, 800)))) return;
     }

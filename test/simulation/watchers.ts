@@ -118,7 +118,9 @@ export class Watchers {
     await this.stop();
     const writes = keys.flatMap(({ attempts }) => attempts.filter((attempt) => attempt.kind === 'write'));
     const skewMs = 2 * (wallClocks?.errorMsMax ?? 0);
-    return this.#watchers.flatMap(({ watched }) => watched.proven(memoryLosses, writes, skewMs));
+    const { corruptions } = this.#deps.cluster;
+    const repairedMs = corruptions?.repairedMs.bind(corruptions);
+    return this.#watchers.flatMap(({ watched }) => watched.proven(memoryLosses, writes, skewMs, repairedMs));
   }
 
   get counts(): { readonly changes: number; readonly gaps: number } {

@@ -105,6 +105,14 @@ export class FaultInjector {
     });
   }
 
+  /** Returns true if a fault other than that of a clock or a client's link was active in this period. */
+  hasDisturbedNodes(fromMs: number, untilMs: number): boolean {
+    return this.#begun.some(({ fault, atMs }) => {
+      const durationMs = 'forMs' in fault ? fault.forMs : 'downMs' in fault ? fault.downMs : 0;
+      return !/^(clock|client)-/.test(fault.kind) && atMs <= untilMs && fromMs <= atMs + durationMs;
+    });
+  }
+
   /** Ends all faults, restoring links, disks, clocks and processes. */
   heal(): void {
     this.#healed = true;

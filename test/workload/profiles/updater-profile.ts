@@ -60,7 +60,7 @@ async function update(
   const log = recorder.beginUpdate(known.name, member, context !== undefined);
   let through = first;
   for (let attempt = 1; attempt <= attemptsMax && calls.remaining > 0; attempt++) {
-    log.attempts = attempt;
+    log.attempts++;
     if (through.region !== undefined) log.request = { level, region: through.region };
     const result = await calls.update(request, through, drawTimeoutMs(random));
     log.first ??= log.request && { ...log.request, returnedMs: recorder.nowMs };
@@ -74,6 +74,7 @@ async function update(
       recorder.endUpdate(log, 'not-applied');
       return undefined;
     }
+    if (isCertain) log.attempts--;
     request.options = { ...(request.options as NonNullable<UpdateRequest['options']>), retry: true };
     through = anotherNode(calls, through);
     await calls.pause(random.between(1, 300));
