@@ -327,19 +327,26 @@ const attemptsMax = 20;
 async function applyChange(run: CommandRun, prepare: () => Promise<PreparedChange>): Promise<void> {
   const { client, flags, terminal } = run;
   run.whenUnknown = `check whether the change was applied (${clusterCommand(flags, 'access')}), or run the command again`;
-  for (let attempt = 1; ; attempt++) {
-    const { change, ifMapNumber, done, warnings = [] } = await prepare();
-    const request = { changes: [{ change }], ifMapNumber };
-    try {
-      const { mapNumber } = await client.mutate(AccessServiceDefinition, 'changeAccess', request);
-      run.print({ mapNumber }, `${done}\n`);
-      for (const warning of warnings) terminal.err(`warning: ${warning}\n`);
-      return;
-    } catch (error) {
-      const isRejected = error instanceof CallFailure && error.code === 'FAILED_PRECONDITION';
-      if (!isRejected || ifMapNumber === undefined || attempt === attemptsMax) throw error;
-      if ((await currentAccess(client)).mapNumber === ifMapNumber) throw error;
+  /** The failure of an earlier attempt that may have taken effect. It outweighs any later failure. */
+  let unknown: CallFailure | undefined;
+  try {
+    for (let attempt = 1; ; attempt++) {
+      const { change, ifMapNumber, done, warnings = [] } = await prepare();
+      const request = { changes: [{ change }], ifMapNumber };
+      const response = await client.mutate(AccessServiceDefinition, 'changeAccess', request).catch(asFailure);
+      if (!(response instanceof CallFailure)) {
+        run.print({ mapNumber: response.mapNumber }, `${done}\n`);
+        for (const warning of warnings) terminal.err(`warning: ${warning}\n`);
+        return;
+      }
+      if (response.outcome === 'unknown') unknown = response;
+      const isRace = response.code === 'FAILED_PRECONDITION' || response.code === 'ABORTED';
+      if (!isRace || ifMapNumber === undefined || attempt === attemptsMax) throw response;
+      // Once the map has changed, this attempt can no longer take effect.
+      if ((await currentAccess(client)).mapNumber === ifMapNumber) throw response;
     }
+  } catch (error) {
+    throw error instanceof CallFailure ? (unknown ?? error) : error;
   }
 }
 

@@ -74,7 +74,12 @@ export class NextMap {
       ...(voters && { voters }),
       ...(roundsFrom && { roundsFrom }),
     };
-    const outcome = await proposeMap({ env, ask, voter: keeper.voter }, present, next, electorate);
+    let outcome = await proposeMap({ env, ask, voter: keeper.voter }, present, next, electorate);
+    // If this node has adopted a competing proposal between two ballots, the vote is over, and its result is known.
+    if (outcome.kind === 'undecided' && layout.map.number >= next.number) {
+      const mayIncludeOwn = outcome.mayFollow && layout.map.number > next.number;
+      outcome = { kind: 'decided', map: layout.map, mayIncludeOwn };
+    }
     if (outcome.kind === 'undecided') return outcome;
     // If this node adopted a newer map during the recovery, the voters are alive after all, and the recovery would undo that map.
     // It's safe to abandon the recovery, because no other node can complete it without this node's vote.

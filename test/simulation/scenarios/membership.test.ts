@@ -24,6 +24,23 @@ function newWriter(cluster: SimulatedCluster) {
   };
 }
 
+test('two changes of permissions at once each succeed or are rejected, and never have an unknown outcome', async () => {
+  const cluster = await SimulatedCluster.start();
+  const create = async (via: string, name: string, delayMs: number): Promise<void> => {
+    await cluster.advance(delayMs);
+    const { access } = cluster.node(via);
+    const { mapNumber: ifMapNumber } = await access.getAccess({});
+    const changes = [{ change: { $case: 'identity', value: { name } } }] as const;
+    const outcome = await access
+      .changeAccess({ changes: [...changes], ifMapNumber })
+      .then(() => 'applied', String);
+    const exists = (await access.getAccess({})).identities.some((identity) => identity.name === name);
+    expect(outcome).toMatch(exists ? 'applied' : 'FAILED_PRECONDITION');
+  };
+  for (let round = 0; round < 14; round++)
+    await Promise.all([create('n1', `a${round}`, 0), create(`n${1 + (round % 2)}`, `b${round}`, round % 7)]);
+});
+
 test('one node joins and another leaves while a client writes', { tags: 'slow' }, async () => {
   const cluster = await SimulatedCluster.start();
   const writer = newWriter(cluster);
