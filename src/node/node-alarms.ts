@@ -7,7 +7,7 @@ import { machineOf } from '../core/layout/machines.ts';
 import { stuckMapReason } from '../key-value/stuck-map.ts';
 import { unreadyReason as quorumReason } from './readiness.ts';
 import { regionAlarms } from './region-status.ts';
-import { emptyStoreReason, newStoreAlarms, recoveryAlarms } from './store-health.ts';
+import { emptyStoreReason, newStoreAlarms, recoveryAlarms, unavailableKeyAlarms } from './store-health.ts';
 import type { NodeParts } from './wiring.ts';
 
 /** An alarm is raised when hints use more than this fraction of their limit. */
@@ -37,6 +37,7 @@ export function alarmsOf(
     ...regionAlarms(parts),
     ...parts.peers.alarms,
     ...recoveryAlarms(parts),
+    ...unavailableKeyAlarms(parts),
   ];
 }
 

@@ -1,9 +1,11 @@
-/** Explains why the other nodes can't rely on this store yet, for `kindred status` and the readiness checks. */
+/** Explains which stores the cluster can't rely on yet, for `kindred status` and the readiness checks. */
 
-import type { Alarm } from '../core/alarm.ts';
+import { type Alarm, sentenceOf } from '../core/alarm.ts';
 import { clusterRecoveryAdvice } from '../core/cluster-map/recovery-advice.ts';
 import { electorateOf } from '../core/cluster-map/voters.ts';
 import { hasLinearizableBuckets, isAwaitingVote } from '../core/cluster-map/voting-stores.ts';
+import { quorumOf } from '../core/consistency-level.ts';
+import type { NodeId } from '../core/identity.ts';
 import { machinesNamed } from '../core/layout/machines.ts';
 import { shellWord } from '../core/shell-words.ts';
 import type { NodeParts } from './wiring.ts';
@@ -13,8 +15,66 @@ import type { NodeParts } from './wiring.ts';
  * need the votes that a recovery restores.
  */
 export function unreliableStoreReason(parts: NodeParts): string | undefined {
+  const { layout, peers } = parts;
   const [alarm] = newStoreAlarms(parts);
-  return alarm?.summary ?? (hasLinearizableBuckets(parts.layout.map) ? recoveryAdvice(parts) : undefined);
+  if (alarm !== undefined || !hasLinearizableBuckets(layout.map)) return alarm?.summary;
+  // The first voters may have to wait for a member that is down. That must not hold up a rolling restart, which risks no keys yet.
+  if (layout.map.voters === undefined && layout.others.some(({ id }) => !peers.isUp(id))) return undefined;
+  return recoveryAdvice(parts) ?? unavailableKeyAlarms(parts)[0]?.summary;
+}
+
+/** Reports linearizable keys that lack a majority because replicas that are up can't vote. `recoveryAlarms` takes precedence. */
+export function unavailableKeyAlarms(parts: NodeParts): readonly Alarm[] {
+  const { layout } = parts;
+  if (!hasLinearizableBuckets(layout.map) || recoveryAdvice(parts) !== undefined) return [];
+  if (layout.map.voters === undefined) {
+    const summary = 'linearizable keys are unavailable until the members have chosen their voters';
+    return [
+      {
+        summary,
+        problem: sentenceOf(summary),
+        remedy:
+          'This takes a few seconds once all members are up. Start those that are down, or replace them.',
+      },
+    ];
+  }
+  const names = machinesNamed(layout.members, missedVoters(parts)).join(', ');
+  if (names === '') return [];
+  const summary = `some linearizable keys are unavailable until the new store of ${names} can vote`;
+  return [
+    {
+      summary,
+      problem: sentenceOf(summary),
+      remedy: `Keep all nodes running, and check the alarms of ${names}.`,
+    },
+  ];
+}
+
+/** Returns the members that are up but have no vote, and that are replicas of linearizable keys without a majority. */
+function missedVoters({ self, layout, peers, store }: NodeParts): readonly NodeId[] {
+  const named = new Map(layout.map.voters?.map((voter) => [voter.node, voter]));
+  const hasVote = (node: NodeId): boolean => {
+    const voter = named.get(node);
+    const current = node === self ? store.identity.replicaId : peers.link(node).peer?.replicaId;
+    return voter !== undefined && voter.next === undefined && (current ?? voter.store) === voter.store;
+  };
+  const up = layout.members.map(({ id }) => id).filter((id) => peers.isUp(id));
+  const voting = new Set(up.filter(hasVote));
+  const classes = new Set(
+    [...layout.buckets.values()].flatMap(({ name, conflictPolicy }) =>
+      conflictPolicy === 'linearizable' ? (layout.ownerClassOf(name) ?? []) : [],
+    ),
+  );
+  const lacksMajority = (replicas: readonly NodeId[]): boolean =>
+    replicas.filter((node) => voting.has(node)).length < quorumOf(replicas.length);
+  const placements = [...classes].map(layout.placementFor);
+  return up.filter(
+    (node) =>
+      !voting.has(node) &&
+      placements.some((placement) =>
+        placement.ownedPartitions(node).some((partition) => lacksMajority(placement.replicas(partition))),
+      ),
+  );
 }
 
 /** The alarms that end once this store has caught up. `recoveryAlarms` reports the votes that only an operator can restore. */

@@ -12,7 +12,7 @@ import { releaseCommits } from '../../../tools/releases.ts';
 import { exportedValues } from '../../support/exported-values.ts';
 import { releasedProgram, thisRelease } from '../world/node-program.ts';
 import { OpenWatch, rangeOf, type WatchRequest } from './harness/open-watch.ts';
-import { at, collect, keyOf, textOf, valuesOf } from './harness/requests.ts';
+import { at, collect, keyOf, names, textOf, valuesOf } from './harness/requests.ts';
 import { localBucket, locks } from './harness/settings.ts';
 import { SimulatedCluster } from './harness/simulated-cluster.ts';
 import type { SimulatedNode } from './harness/simulated-node.ts';
@@ -220,6 +220,70 @@ test('no check passes while linearizable keys await a recovery', async () => {
 });
 
 test.each([
+  ['two machines', 2, 2],
+  ['a bucket with two replicas', 3, 2],
+])(
+  "with %s, no check passes while linearizable keys need a peer's new store",
+  async (_, nodes, replication) => {
+    const cluster = await SimulatedCluster.start({ nodes, buckets: [{ ...locks, replication }] });
+    const n1 = cluster.node('n1');
+    await cluster.wipe('n2');
+    const held = cluster.hold(({ call }) => call.$case === 'voteOnMap' || call.$case === 'readChange');
+    await cluster.start('n2');
+    await cluster.advance(1_000);
+    const keys = names(12).map((key) => `locks:${key}`);
+    await expect(Promise.all(keys.map((key) => cluster.get('n1', key)))).rejects.toThrow();
+    expect(passedChecks(n1)).toEqual([]);
+    expect(n1.alarms).toContain('linearizable keys are unavailable until the new store of n2 can vote');
+    held.release();
+    await cluster.until(() => cluster.nodes.every(isStrictlyReady));
+    for (const key of keys) await cluster.put('n1', key, 'v');
+  },
+);
+
+test("a peer's new store doesn't fail the checks while the other replicas are a majority", async () => {
+  const cluster = await SimulatedCluster.start({ buckets: [locks] });
+  await cluster.wipe('n2');
+  cluster.hold(({ call }) => call.$case === 'voteOnMap');
+  await cluster.start('n2');
+  await cluster.advance(1_000);
+  expect(cluster.nodes.map(isStrictlyReady)).toEqual([true, false, true]);
+  await cluster.kill('n3');
+  expect(isStrictlyReady(cluster.node('n1'))).toBe(false);
+});
+
+test('linearizable keys work in a new cluster as soon as any check passes', async () => {
+  const cluster = new SimulatedCluster({ buckets: [locks] });
+  const held = cluster.hold(({ call }) => call.$case === 'voteOnMap');
+  for (const node of cluster.nodes) node.start();
+  await cluster.advance(5_000);
+  for (const node of cluster.nodes)
+    if (passedChecks(node).length > 0) await cluster.put(node.id, `locks:${node.id}`, 'v');
+  held.release();
+  await cluster.until(() => cluster.nodes.every(isStrictlyReady));
+  await cluster.put('n1', 'locks:k', 'v');
+});
+
+test('a cluster that has no voters says so, and can still be upgraded', { tags: 'slow' }, async () => {
+  const program = await releasedProgram(releaseCommits['0.7.0']);
+  const cluster = new SimulatedCluster({ buckets: [locks], program });
+  for (const node of cluster.select('n1', 'n2')) node.start();
+  await cluster.advance(10_000);
+  cluster.program = thisRelease;
+  for (const node of cluster.select('n1', 'n2')) {
+    node.stop();
+    await cluster.until(() => !node.process.isRunning);
+    node.start();
+    await cluster.until(() => isStrictlyReady(node));
+    expect(node.alarms).toContain(
+      'linearizable keys are unavailable until the members have chosen their voters',
+    );
+  }
+  await cluster.start('n3');
+  await cluster.until(() => cluster.nodes.every(({ alarms }) => alarms === ''));
+});
+
+test.each([
   ['ordinary', []],
   ['linearizable', [locks]],
 ])(
@@ -281,6 +345,24 @@ test('a local quorum in a multi-region bucket does not rely on a returned store'
   await cluster.until(() => isStrictlyReady(cluster.node('n1')));
   await cluster.kill('n2');
   expect(await cluster.get('n3', 'get via n3')).toEqual(['v']);
+});
+
+test('a returned store without its mark folder waits for the node that has seen its replacement', async () => {
+  const cluster = await SimulatedCluster.start();
+  const n1 = cluster.node('n1');
+  await cluster.stop('n1', 'n3');
+  const unmounted = n1.disk.copy();
+  n1.disk.wipe();
+  await cluster.start('n1');
+  await cluster.put('n1', 'k', 'v');
+  await cluster.stop('n1', 'n2');
+  n1.disk.restore(unmounted, { keepsMarks: false });
+  for (const node of cluster.select('n1', 'n3')) node.start();
+  await cluster.advance(10_000);
+  await expect(cluster.get('n3', 'k')).rejects.toThrow('replicas');
+  expect(passedChecks(n1)).toEqual([]);
+  await cluster.start('n2');
+  expect(await cluster.get('n3', 'k')).toEqual(['v']);
 });
 
 test('a returned store is trusted until it meets a node that has seen its replacement', {
