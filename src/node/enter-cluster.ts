@@ -1,6 +1,6 @@
 /** Makes sure that a store belongs to a cluster before the node is built on it. */
 
-import { encodeMap } from '../core/cluster-map/cluster-map.ts';
+import { encodeMap, memberIdsOf } from '../core/cluster-map/cluster-map.ts';
 import { areForeign } from '../core/cluster-uid.ts';
 import { isOneMachine } from '../core/layout/machines.ts';
 import { formatOfMap } from '../reconfiguration/core/map-format.ts';
@@ -9,7 +9,7 @@ import { IdentityError } from '../storage/stores/identity-format.ts';
 import type { IdentityStore } from '../storage/stores/identity-store.ts';
 import { type Foundation, peerNetworkOf } from './foundation.ts';
 import type { ClusterWait, NodeOverrides } from './node-overrides.ts';
-import { requireMember } from './stored-map.ts';
+import { unlistedNode } from './stored-map.ts';
 
 /** Rejects with EngineError, IdentityError, NetworkError or the reason of the wait's signal. */
 export async function enterCluster(
@@ -37,9 +37,11 @@ export async function enterCluster(
   const { onWaiting } = wait;
   const search = (): ClusterSearch =>
     new ClusterSearch({ ...foundation, identity, network: peerNetworkOf(foundation, overrides), onWaiting });
-  const { map, record } =
-    joined === undefined ? await search().run(wait.signal) : { map: joined, record: joinedRecord };
-  requireMember(map, config.node, path);
+  const { node, map, record } =
+    joined === undefined
+      ? await search().run(wait.signal)
+      : { node: 'a seed', map: joined, record: joinedRecord };
+  if (!memberIdsOf(map).includes(config.node)) throw unlistedNode(map, config.node, node);
   await identity.enterCluster(
     record,
     map.number === 1 ? undefined : { text: encodeMap(map), format: formatOfMap(map) },

@@ -131,3 +131,12 @@ function removedNode({ clusterId }: ClusterMap, node: NodeId, path: string): Ide
       'empty data directory and --join',
   );
 }
+
+/** The error for an empty store that has found its cluster at `peer`, but isn't a member of it. */
+export function unlistedNode({ clusterId }: ClusterMap, node: NodeId, peer: string): IdentityError {
+  return new IdentityError(
+    'removed',
+    `${node} has no data, and ${peer} belongs to a running cluster named ${clusterId} that doesn't list ${node} as a member. To add ` +
+      `${node} to that cluster, start it with --join. To found a new cluster instead, first stop every node of the old one`,
+  );
+}

@@ -272,7 +272,7 @@ export class ClusterSearch {
     const { members } = this.#deps.layout;
     const absent = shortNames(members, [...problems.keys()].sort()).join(', ');
     if (!this.#mayFound)
-      return `the node has no data, and is waiting for ${absent || 'a member of its cluster'}. Start a member that has data. Only if none exists, set initial_cluster_state to new`;
+      return `the node has no data, and is waiting for ${absent || 'a member of its cluster'}. Start a member that has data, or start this node with --join if the members or their addresses have changed. Only if no member has data, set initial_cluster_state to new`;
     const waiting = `the node has no data, and is waiting for ${absent} to found the cluster or to let it in`;
     const joining = 'If the members have changed, start this node with --join';
     if (mayHaveData) return `${waiting}. ${joining}`;

@@ -125,6 +125,26 @@ test('a survivor keeps its data from a majority that has founded again, and the 
   await cluster.inSync('key');
 });
 
+test('an empty node that finds a survivor of its former cluster says so, and the advice founds a new one', async () => {
+  const cluster = await SimulatedCluster.start();
+  await cluster.kill('n1');
+  await cluster.change('n3', { replace: [{ oldId: 'n1', newId: 'n4' }], lost: ['n1'] });
+  await cluster.wipe('n1', 'n2', 'n4');
+  cluster.nodes.pop();
+  const { process } = cluster.node('n1');
+  cluster.node('n1').start();
+  await cluster.until(() => process.failures.length > 0);
+  expect(String(process.failures[0])).toMatch(
+    /n1 has no data, and n3 belongs to a running cluster .* stop every node/,
+  );
+  await cluster.wipe('n3');
+  // The simulator would restart the rejected process with --join.
+  cluster.nodes.shift();
+  cluster.addMachine('n1');
+  await cluster.start('n1', 'n2', 'n3');
+  expect(identityOf(cluster, 'n1').isFounder).toBe(true);
+});
+
 test('an export does not resume on a rebuilt cluster', async () => {
   const cluster = await SimulatedCluster.start({ nodes: 1 });
   const { exports } = cluster.node('n1');
