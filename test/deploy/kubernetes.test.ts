@@ -245,6 +245,9 @@ test(
     const { sh, kubelet, directory } = shop;
     await sh(`helm install shop deploy/helm ${small} --set minReadySeconds=1 ${untilReady}`);
     await sh('kindred put cart apples');
+    // The second release copies these values, and must still found a cluster.
+    await sh('helm upgrade shop deploy/helm --reuse-values --set config.initial_cluster_state=existing');
+    await sh(awaitRollout);
     const upgrade = (release: string, shards: number): Promise<string> =>
       sh(`helm upgrade ${release} deploy/helm --reuse-values --set shards=${shards} --dry-run=server`);
     await expect(upgrade('shop', 2)).rejects.toThrow(/Keep shards=1\..*Change the number of shards/);

@@ -137,8 +137,16 @@ test('warns about consequences that an operator could overlook', () => {
   };
   expect(planned({ add: [member('n2')] }, single).notes).toEqual([
     'each key will still have 1 copy, regardless of the number of members',
-    'set initial_cluster_state to existing on n1, or it will found a second cluster if it loses its disk',
+    'unless n1 already runs with initial_cluster_state set to existing, restart it with that setting and plan again, or it will found a second cluster if it loses its disk',
   ]);
+  const locks = { ...bucket, name: 'locks', replication: 1, conflictPolicy: 'linearizable' } as const;
+  const withLocks = {
+    ...single,
+    present: { ...single.present, buckets: [...single.present.buckets, locks] },
+  };
+  expect(planned({ add: [member('n2')] }, withLocks).notes).toContainEqual(
+    expect.stringContaining('the linearizable bucket locks will still have one replica'),
+  );
   expect(planned({ remove: [n1], add: [member('n4')], lost: [n1] }).notes).toEqual([
     'writes stored only on n1 will be lost: those at ONE or ANY, and buffered writes',
   ]);

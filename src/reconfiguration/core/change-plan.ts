@@ -132,7 +132,7 @@ function planned(map: ClusterMap, request: ChangeRequest, hash: Hash64): Plan {
   const losses = [
     ...lossNotes(map, request, hash),
     ...shardNotes(map, members, request),
-    ...founderNotes(map, members),
+    ...growthNotes(map, next),
   ];
   if (regional !== undefined) {
     const moves = movesTo(map, members, replicationPairs(present, next), hash);
@@ -321,14 +321,22 @@ function shardNotes(
   return notes;
 }
 
-/** A machine whose configuration lists no other is a quorum for a founding on its own. */
-function founderNotes({ present }: ClusterMap, members: readonly MapMember[]): readonly string[] {
+/** Announces the warnings (core/warning.ts) that a single machine gets by growing. It is a quorum for a founding on its own. */
+function growthNotes({ present }: ClusterMap, { members, buckets }: Arrangement): readonly string[] {
   const [only, ...others] = new Set(present.members.map(machineOf));
   const next = new Set(members.map(machineOf));
-  if (only === undefined || others.length > 0 || next.size === 1 || !next.has(only)) return [];
-  return [
-    `set initial_cluster_state to existing on ${only}, or it will found a second cluster if it loses its disk`,
-  ];
+  if (only === undefined || others.length > 0 || next.size === 1) return [];
+  const notes = buckets
+    .filter(({ conflictPolicy, replication }) => conflictPolicy === 'linearizable' && replication === 1)
+    .map(
+      ({ name }) =>
+        `the linearizable bucket ${name} will still have one replica; move its keys to a new bucket afterward`,
+    );
+  if (next.has(only))
+    notes.push(
+      `unless ${only} already runs with initial_cluster_state set to existing, restart it with that setting and plan again, or it will found a second cluster if it loses its disk`,
+    );
+  return notes;
 }
 
 function lossNotes(map: ClusterMap, { lost = [] }: ChangeRequest, hash: Hash64): readonly string[] {
