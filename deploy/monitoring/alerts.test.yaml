@@ -332,6 +332,17 @@ tests:
           - { labels: '{alertname="KindredMayFoundSecondCluster", subject="n1"}', value: 1 }
           - { labels: '{alertname="KindredBucketHasOneReplica", subject="locks"}', value: 1 }
 
+  - name: one member is upgraded in time, and another stays down
+    interval: 1m
+    input_series:
+      - { series: 'kindred_warning{job="kindred", instance="a", kind="older-release", subject="n2"}', values: '1x30 stale' }
+      - { series: 'kindred_warning{job="kindred", instance="a", kind="upgrade-waits", subject="n3"}', values: '1x80' }
+    promql_expr_test:
+      - expr: count by (alertname, subject) (ALERTS{alertstate="firing"})
+        eval_time: 70m
+        exp_samples:
+          - { labels: '{alertname="KindredUpgradeHeldBack", subject="n3"}', value: 1 }
+
   - name: the scheduler disappears from a job with another name
     interval: 1m
     input_series:

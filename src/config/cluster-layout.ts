@@ -20,6 +20,7 @@ import {
   membersOf,
   type PartitionOwners,
   partitionOwners,
+  type VoterEntry,
 } from '../core/cluster-map/cluster-map.ts';
 import { isSameAddress, type MemberAddress, mapAt } from '../core/cluster-map/member-address.ts';
 import { type NodeId, type PartitionId, partitionId } from '../core/identity.ts';
@@ -60,6 +61,8 @@ export class ClusterLayout implements Layout {
   readonly self: MemberConfig;
   readonly partitions: number;
   readonly hash64: Hash64;
+  /** The stores that founded the cluster, if the founding recorded them. They are set once the store has entered its cluster. */
+  founders: readonly VoterEntry[] = [];
   readonly #buckets = new Map<string, Bucket>();
   /** All buckets by name. This object is updated in place when the cluster map changes. */
   readonly buckets: ReadonlyMap<string, Bucket> = this.#buckets;

@@ -3,11 +3,17 @@
  * rebuilt to replace. This file decides which stores belong together, including the stores of releases before 0.7.0, which have no UID.
  */
 
+import type { VoterEntry } from './cluster-map/cluster-map.ts';
+
 /** What a founding decides. Every store of the cluster keeps it as JSON, so the property names must not change. */
 export interface FoundingRecord {
   readonly clusterUid: string;
   /** The replica IDs of the empty stores that founded the cluster. There are none if the cluster got its UID in an upgrade. */
   readonly founders: readonly number[];
+  /** The same stores with their nodes. They choose map 2 (cluster-map/voters.ts). Release 0.7.0 records neither them nor the format. */
+  readonly voters?: readonly VoterEntry[];
+  /** The storage format that the cluster starts with. */
+  readonly format?: number;
   /** Whether the cluster had only one machine. */
   readonly isLone: boolean;
   /** Whether one of several regions founded the cluster alone. Its stores must still sync the buckets that span regions. */

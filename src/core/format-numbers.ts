@@ -2,7 +2,8 @@
  * Every storage format, in order. Each format adds something that earlier releases would misread, so those releases refuse to open a
  * store that has adopted it. The numbers are written to disk and sent to peers, and must never change.
  *
- * A store adopts a format in one of three ways:
+ * A store adopts a format in one of four ways:
+ * - At a founding: a new cluster starts with the newest format (core/cluster-uid.ts).
  * - With a map: the store saves a cluster map that needs the format (reconfiguration/core/map-format.ts).
  * - Negotiated: the members agree on the format when one of them first needs it (membership/core/storage-format.ts).
  * - Local: the store adopts the format alone, and doesn't report it to peers (`IdentityStore.adoptLocalFormat`).
@@ -34,7 +35,7 @@ export const transactionsFormat = 11;
 export const rocksDbFormat = 12;
 /** With a map. Adds shards. Earlier releases would treat each shard as a machine, and would place keys on other replicas. */
 export const shardsFormat = 13;
-/** Negotiated. Adds touches to versions, expiry options to the checksums of requests, and the journal. A new cluster adopts it at once. */
+/** Negotiated. Adds touches to versions, expiry options to the checksums of requests, and the journal. */
 export const touchesFormat = 14;
 
 /** The newest format that this release accepts in a store's identity, and offers to its peers. */

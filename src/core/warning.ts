@@ -8,7 +8,7 @@ import type { Alarm } from './alarm.ts';
 
 export interface Warning {
   /** Appears in gauges, metrics and JSON output, so it must not change. docs/reference/monitoring.md explains each kind. */
-  readonly kind: 'may-found-cluster' | 'single-replica';
+  readonly kind: 'may-found-cluster' | 'single-replica' | 'older-release' | 'upgrade-waits';
   /** The machine or bucket that the warning concerns. */
   readonly subject: string;
 }
@@ -26,6 +26,14 @@ const advice: Record<Warning['kind'], (subject: string) => Advice> = {
     problem: `The linearizable bucket ${bucket} has only one replica, so one lost disk loses some of its keys.`,
     remedy:
       'Move its keys to a new bucket with more replicas. In a cluster with regions, you can add copies instead.',
+  }),
+  'older-release': (machine) => ({
+    problem: `${machine} runs an older release, which holds the cluster back to weaker guarantees: a touch can undo an overlapping write.`,
+    remedy: `Upgrade ${machine} to the release of the other members.`,
+  }),
+  'upgrade-waits': (machine) => ({
+    problem: `${machine} is down, which holds this upgraded cluster back to weaker guarantees: a touch can undo an overlapping write.`,
+    remedy: `Start ${machine} with the release of the other members, or remove it from the cluster.`,
   }),
 };
 

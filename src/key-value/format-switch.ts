@@ -13,13 +13,14 @@ import { OperationError } from '../core/failure.ts';
 import { replicaId } from '../core/identity.ts';
 import type { Env } from '../env/env.ts';
 import type { KeyOperations } from '../linearizable/key-operation.ts';
+import type { Features } from '../membership/cluster-version.ts';
 import { failureOfWrite } from '../replica/core/write-outcome.ts';
 
 export interface FormatSwitchDependencies {
   readonly env: Env;
   readonly coordination: Coordination;
   readonly keyOperations: KeyOperations;
-  readonly groups: { open(deadlineMs: number): Promise<void> };
+  readonly version: Features;
   readonly storedBytes: { isFull(bucket: string): boolean };
   readonly membersMax: number;
 }
@@ -29,10 +30,10 @@ const anyReplica = { replica: replicaId(1), epochFloor: 0, nextEpoch: () => 1 };
 
 /** Returns dependencies that enable key groups only once the operation has been validated and is about to write. */
 export function enablingGroups<Node extends FormatSwitchDependencies>(node: Node): Node {
-  const { coordination, keyOperations, groups } = node;
+  const { coordination, keyOperations, version } = node;
   const write: Coordination['write'] = async (operation) => {
     await checkFirstWrite(node, operation);
-    await groups.open(operation.deadlineMs);
+    await version.enable('groups', operation.deadlineMs);
     return await coordination.write(operation);
   };
   return {
@@ -45,7 +46,7 @@ export function enablingGroups<Node extends FormatSwitchDependencies>(node: Node
     },
     keyOperations: {
       async execute(operation) {
-        await groups.open(operation.deadlineMs);
+        await version.enable('groups', operation.deadlineMs);
         return await keyOperations.execute(operation);
       },
     },

@@ -95,8 +95,9 @@ test('the audit log includes the group of a key', async () => {
 
 test('only a valid grouped key enables key groups in the cluster', async () => {
   let opened = 0;
-  const groups = { isOpen: false, open: async (): Promise<void> => void opened++ };
-  const node = { ...port.keyValue.node, groups };
+  const enable = async (): Promise<void> => void opened++;
+  const version = { has: (feature: string) => feature !== 'groups', enable, tryEnable: enable };
+  const node = { ...port.keyValue.node, version };
   const group = Buffer.from('g');
   await execute(put, putOf({ key: key.key, group: Buffer.alloc(0) }), how, node);
   for (const rejected of [

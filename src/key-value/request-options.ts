@@ -24,6 +24,7 @@ import {
   ConsistencyLevel as WireLevel,
 } from '../gen/kindred/v1/types.ts';
 import { microsOfDuration, microsOfTimestamp } from '../grpc-server/protobuf-time.ts';
+import type { Features } from '../membership/cluster-version.ts';
 
 // ---- levels --------------------------------------------------------------------------------
 
@@ -184,11 +185,11 @@ export function keepsLaterOf(request: Pick<PutRequest, 'keepsLater' | 'causality
 export function requireUpgrade(
   { keepsLater, expiry }: { readonly keepsLater?: boolean | undefined; readonly expiry: WireExpiry },
   { conflictPolicy, ttlMs }: Bucket,
-  node: { readonly hasOlderMember: () => boolean },
+  { version }: { readonly version: Features },
 ): void {
   const isBackdated = keepsLater === true && conflictPolicy === 'last-write-wins';
   const overridesTtl = expiry?.$case === 'never' && ttlMs !== undefined;
-  if (!(isBackdated || overridesTtl) || !node.hasOlderMember()) return;
+  if (!(isBackdated || overridesTtl) || version.has('currentWriteRules')) return;
   const problem = `a put with \`${isBackdated ? 'keeps_later' : 'never'}\` requires release 0.5.0 or later on every member; upgrade the other members, and start those that are down`;
   throw new OperationError({ kind: 'not-ready', problem });
 }

@@ -78,7 +78,7 @@ export const touch: ClientOperation<'touch'> = {
       startByMicros: options?.startByMicros,
     };
     const write = run.write(key, intent, options);
-    const sum = requestSumOf(0, request.expiry, node.touches);
+    const sum = requestSumOf(0, request.expiry, node.version);
     const earlier = await replayedTouch(write, intent, sum, node);
     if (earlier !== undefined && earlier !== 'known-id') return earlier;
     const update = {
@@ -188,12 +188,12 @@ async function touchValue(
   write: WriteOperation,
   intent: TouchIntent,
   { expiresAt = Number.POSITIVE_INFINITY }: Version,
-  { coordination, touches, env: { clock } }: OperationDependencies,
+  { coordination, version, env: { clock } }: OperationDependencies,
 ): Promise<WriteResult> {
-  if (!touches.isOpen) {
+  if (!version.has('touches')) {
     // Waiting for the format must neither use up the request's time nor let the value expire.
     const leftMs = Math.min(write.deadlineMs - clock.monotonicMs(), (expiresAt - clock.wallMicros()) / 1000);
-    await touches.tryOpen(clock.monotonicMs() + leftMs / 2);
+    await version.tryEnable('touches', clock.monotonicMs() + leftMs / 2);
   }
   return await coordination.write({ ...write, intent });
 }
@@ -224,7 +224,7 @@ async function replayedTouch(
   { bucket, recordKey, strength, deadlineMs, span }: WriteOperation,
   { requestId, condition = emptyContext, expirySum }: TouchIntent,
   sum: RequestSum,
-  { coordination, tokens, env, metrics, mapVersion, touches }: OperationDependencies,
+  { coordination, tokens, env, metrics, mapVersion, version }: OperationDependencies,
 ): Promise<TouchResponse | 'known-id' | undefined> {
   if (requestId === undefined) return undefined;
   const nowMs = env.clock.monotonicMs();
@@ -242,7 +242,7 @@ async function replayedTouch(
   if (found.kind === 'not-seen') return undefined;
   const { fingerprint = sum.body } = found;
   // Without the format, the first attempt looks like a put.
-  if (touches.isOpen && fingerprint !== touchFingerprint(expirySum) && !matchesSum(fingerprint, sum))
+  if (version.has('touches') && fingerprint !== touchFingerprint(expirySum) && !matchesSum(fingerprint, sum))
     return 'known-id';
   // The first attempt may have reached only one replica. This read returns only after read repair has copied it to a quorum.
   const minContext = contextAfterWrite(emptyContext, found.dot, 0);

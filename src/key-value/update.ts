@@ -35,7 +35,7 @@ export const update: ClientOperation<'update'> = {
       const response = await updateLinearizable(request, asked, key, run);
       return run.mayRead ? response : { ...response, value: undefined };
     }
-    const sum = requestId && requestSumOf(fingerprintOf(request), ttl, node.touches);
+    const sum = requestId && requestSumOf(fingerprintOf(request), ttl, node.version);
     const intent: UpdateIntent = {
       changes: changesOf(request.changes, bucket, node.limits),
       context: node.tokens.decode(request.context, recordKey, 'context'),
@@ -47,9 +47,9 @@ export const update: ClientOperation<'update'> = {
       isRetry: isRetry && requestId !== undefined,
     };
     const write = run.write(key, intent, options);
-    if (!node.dataTypes.isOpen) {
+    if (!node.version.has('dataTypes')) {
       await checkFirstWrite(node, write);
-      await node.dataTypes.open(run.how.deadlineMs);
+      await node.version.enable('dataTypes', run.how.deadlineMs);
     }
     const result = await node.coordination.write({
       ...write,

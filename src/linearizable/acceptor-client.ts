@@ -1,10 +1,10 @@
 /** Sends requests from a leader or a reader to an acceptor, which may be this node or a peer. */
 
 import type { NodeContext } from '../context/node-context.ts';
-import { hasCapability } from '../core/capabilities.ts';
 import { keyRecoveryAdvice } from '../core/cluster-map/recovery-advice.ts';
 import type { NodeId } from '../core/identity.ts';
 import { SharedWait } from '../core/shared-wait.ts';
+import type { ClusterVersion } from '../membership/cluster-version.ts';
 import type { Peers } from '../membership/peers.ts';
 import { type Span, traceDiskWrite } from '../observe/tracing/span.ts';
 import type { PeerLink } from '../peer-link/peer-link.ts';
@@ -30,6 +30,7 @@ const heartbeatsMissed = 2.5;
 
 export interface AcceptorClientDependencies extends Pick<NodeContext, 'self' | 'layout'> {
   readonly peers: Peers;
+  readonly version: Pick<ClusterVersion, 'memberHas'>;
   readonly records: OwnRecords;
   /** The replica ID of this node's store. */
   readonly store: number;
@@ -52,6 +53,11 @@ export class AcceptorClient {
   isResponding(node: NodeId): boolean {
     const { peers, heartbeatMs } = this.#deps;
     return peers.isUp(node) && (peers.heartbeatAgoMs(node) ?? 0) < heartbeatsMissed * heartbeatMs;
+  }
+
+  /** Returns true if the node's release accepts batches and handed-back partitions. */
+  hasLanes(node: NodeId): boolean {
+    return this.#deps.version.memberHas(node, 'lanes');
   }
 
   /** Returns the replica ID of a node's current store, or `undefined` if the node is not connected. */
@@ -104,9 +110,7 @@ export class AcceptorClient {
     let link = this.#batches.get(store);
     if (link === undefined) {
       const plain = peers.link(node);
-      link = hasCapability(plain.peer?.softwareVersion, 'lanes')
-        ? new BatchingLink(plain, mapVersion)
-        : plain;
+      link = this.hasLanes(node) ? new BatchingLink(plain, mapVersion) : plain;
       this.#batches.set(store, link);
     }
     return link;

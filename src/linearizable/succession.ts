@@ -3,7 +3,6 @@
  * later hands them back. None of this affects safety, because each partition still has its own election.
  */
 
-import { hasCapability } from '../core/capabilities.ts';
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
 import { type NodeId, partitionId } from '../core/identity.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
@@ -111,7 +110,7 @@ export class Succession {
     if (first === undefined) return true;
     let isTaken = this.#responds(node);
     // An earlier release is elected by the next request instead.
-    if (isTaken && hasCapability(peers.link(node).peer?.softwareVersion, 'lanes')) {
+    if (isTaken && this.#parts.client.hasLanes(node)) {
       const partitions = pauses.map(({ place, round }) => ({ ...place, round }));
       const timeoutMs = handBackMsMax + 2 * regions.allowanceMs(first.place);
       const call = LeadKey.create({ handBack: { partitions } });

@@ -3,25 +3,15 @@
 import type { NodeContext } from '../context/node-context.ts';
 import { HybridClock } from '../core/causality/clocks.ts';
 import { ClusterTime } from '../core/causality/cluster-time.ts';
-import {
-  dataTypesFormat,
-  groupsFormat,
-  newestFormat,
-  touchesFormat,
-  transactionsFormat,
-} from '../core/format-numbers.ts';
+import { newestFormat } from '../core/format-numbers.ts';
 import { type NodeId, nodeId } from '../core/identity.ts';
 import { wanTrafficOf } from '../peer-link/wan-traffic.ts';
-import { MemberReleases } from './core/member-releases.ts';
-import { foundingFormatOf } from './core/storage-format.ts';
+import { ClusterVersion } from './cluster-version.ts';
 import { approversOf } from './core/store-validity.ts';
-import { FormatAgreement, type FormatAgreementDependencies } from './format-agreement.ts';
-import { FormatOnDemand } from './format-on-demand.ts';
 import { roundedFact } from './gossip/node-gossip.ts';
 import { LowDisks } from './low-disks.ts';
 import { followMissedMap, type LearnFrom } from './missed-map.ts';
 import { ownHello } from './own-hello.ts';
-import { PeerReleases } from './peer-releases.ts';
 import { Peers } from './peers.ts';
 import type { PeersDependencies } from './peers-dependencies.ts';
 import { guardStore, type StoreGuardDependencies } from './store-guard.ts';
@@ -30,15 +20,7 @@ import { guardStore, type StoreGuardDependencies } from './store-guard.ts';
 export interface ClusterState {
   readonly clock: HybridClock;
   readonly clusterTime: ClusterTime;
-  readonly releases: MemberReleases;
-  /** The storage format that CRDTs need. */
-  readonly dataTypes: FormatOnDemand;
-  /** The storage format that key groups need. */
-  readonly groups: FormatOnDemand;
-  /** The storage format that transactions and leases need. */
-  readonly intents: FormatOnDemand;
-  /** The storage format that lets a touch change a version. */
-  readonly touches: FormatOnDemand;
+  readonly version: ClusterVersion;
 }
 
 export interface Membership extends Pick<PeersDependencies, 'network'> {
@@ -46,11 +28,10 @@ export interface Membership extends Pick<PeersDependencies, 'network'> {
   readonly startedAtMicros: number;
   readonly peers: Peers;
   readonly disks: LowDisks;
-  readonly peerReleases: PeerReleases;
 }
 
 /** What membership needs from the repair feature. */
-interface Tracking extends Pick<FormatAgreementDependencies, 'closing'> {
+interface Tracking {
   readonly exchanges: StoreGuardDependencies['exchangeLog'] & {
     knownMarks(): PeersDependencies['knownMarks'];
     lastStoreOf(node: NodeId): number | undefined;
@@ -72,17 +53,15 @@ interface MembershipOptions extends Pick<PeersDependencies, 'network' | 'onJoini
   };
 }
 
-export function buildClusterState({ config, env, store: { identity } }: NodeContext): ClusterState {
+export function buildClusterState(
+  { config, env, log, layout, store: { identity } }: NodeContext,
+  forcedFormat: number | undefined,
+): ClusterState {
   const wallMicros = (): number => env.clock.wallMicros();
-  const writable = (): number => identity.writtenFormat;
   return {
     clock: new HybridClock(wallMicros, identity.highWaterMicros, config.clock.aheadMsMax * 1_000),
     clusterTime: new ClusterTime(wallMicros),
-    releases: new MemberReleases(),
-    dataTypes: new FormatOnDemand({ env, format: dataTypesFormat, writable }),
-    groups: new FormatOnDemand({ env, format: groupsFormat, writable }),
-    intents: new FormatOnDemand({ env, format: transactionsFormat, writable }),
-    touches: new FormatOnDemand({ env, format: touchesFormat, writable }),
+    version: new ClusterVersion({ env, log, layout, identity, forcedFormat }),
   };
 }
 
@@ -110,8 +89,7 @@ export function buildMembership(
         exchangeLog: exchanges,
         learnFrom: connections.onNewerMap,
         onValidStore: (peer) => {
-          peerReleases.checkHandshake(peer);
-          formats.checkHandshake(peer);
+          node.version.checkHandshake(peer);
           for (const replicaId of peer.returnedStores?.replicaIds ?? []) node.storeState.returned(replicaId);
         },
       }),
@@ -120,7 +98,7 @@ export function buildMembership(
       wanTrafficOf: wanTrafficOf(layout, node.metrics.wan),
       disk: store.load,
       arrivedMs: () => background.arrivedMs,
-      assumedFormatOf: (peer) => peerReleases.assumedFormatOf(peer),
+      version: node.version,
       storedMark: () => identity.storedMark,
       onMismatch: (caller) => void followMissedMap(node, caller, connections.onNewerMap),
       knownMarks: exchanges.knownMarks(),
@@ -138,28 +116,12 @@ export function buildMembership(
   );
   const { gossip } = peers;
   node.clusterTime.follow(() => peers.liveness.view().map(({ clockOffsetMicros }) => clockOffsetMicros));
-  // A new cluster has no earlier release to roll back to, so its founders ask for the newest format at their first start.
-  if (identity.isFounder && identity.founding === 'undecided') node.touches.taken();
-  const peerReleases: PeerReleases = new PeerReleases({ ...base, peers });
-  node.releases.follow(() => layout.others.map(({ id }) => peerReleases.assumedOf(id)));
+  node.version.follow(peers, generation);
   background.onMeasurement((nowMs) => peers.slow.sample(nowMs));
-  const formats = new FormatAgreement(
-    {
-      ...base,
-      peers,
-      gossip,
-      closing: node.closing,
-      onDemand: [node.dataTypes, node.groups, node.intents, node.touches],
-      foundingFormat: (isLayoutAccepted) => foundingFormatOf(layout.map, isLayoutAccepted),
-    },
-    { generation, forcedFormat },
-  );
-  formats.start();
   return {
     startedAtMicros: generation,
     network: connections.network,
     peers,
-    peerReleases,
     disks: new LowDisks(node.self, node.diskGuard, gossip),
   };
 }

@@ -23,8 +23,8 @@ export interface PeersDependencies
   readonly onNewerMap: (node: NodeId) => void;
   /** Called with the stream of a node that is waiting to be added to the cluster. */
   readonly onJoining: (stream: FrameStream) => void;
-  /** Returns a storage format that a member can read, even if this process has never been connected to it. */
-  readonly assumedFormatOf?: (node: NodeId) => number | undefined;
+  /** Without it, the node offers no start deadlines. */
+  readonly version?: { has(capability: 'startDeadlines'): boolean };
   readonly disk: DiskLoad;
   readonly wanTrafficOf?: WanTrafficOf;
   readonly facts: NonNullable<NodeGossipDependencies['facts']>;

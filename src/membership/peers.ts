@@ -314,8 +314,8 @@ export class Peers {
 
   /** The time that clients may base start deadlines on. See `offeredMicros`. */
   get offeredMicros(): number | undefined {
-    const others = [...this.#links].map(([node, { data }]) => ({
-      newestFormat: data.newestFormat ?? this.#deps.assumedFormatOf?.(node),
+    if (this.#deps.version?.has('startDeadlines') !== true) return undefined;
+    const others = [...this.#links.keys()].map((node) => ({
       isFarAhead: this.#heartbeats.isFarAhead(node),
       offsetMicros: this.#detector.viewOf(node)?.clockOffsetMicros,
     }));

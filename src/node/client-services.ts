@@ -13,7 +13,6 @@ import type { MemberRequests } from '../admin/member-requests.ts';
 import { operationService } from '../admin/operation-service.ts';
 import { probeService } from '../admin/probe-service.ts';
 import { topologyService } from '../admin/topology-service.ts';
-import { lacksCapability } from '../core/capabilities.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Service } from '../grpc-server/service.ts';
 import { linkLimits } from '../peer-link/link-limits.ts';
@@ -102,8 +101,7 @@ export function clientServices(
         revisions,
         wholeExports: parts,
         foundingRecord: () => parts.store.identity.foundingRecord,
-        hasOlderMembers: () =>
-          layout.others.some(({ id }) => lacksCapability(parts.peerReleases.lastKnownOf(id), 'clusterId')),
+        hasOlderMembers: () => !parts.version.has('clusterId'),
         confirmedTime,
         peerMessageBytesMax: () => linkLimits(config, layout.map).messageBytesMax,
       },

@@ -2,6 +2,7 @@
 
 import { encodeMap, memberIdsOf } from '../core/cluster-map/cluster-map.ts';
 import { areForeign } from '../core/cluster-uid.ts';
+import { newestFormat } from '../core/format-numbers.ts';
 import { isOneMachine } from '../core/layout/machines.ts';
 import { formatOfMap } from '../reconfiguration/core/map-format.ts';
 import { ClusterSearch } from '../reconfiguration/founding/cluster-search.ts';
@@ -42,6 +43,13 @@ export async function enterCluster(
       ? await search().run(wait.signal)
       : { node: 'a seed', map: joined, record: joinedRecord };
   if (!memberIdsOf(map).includes(config.node)) throw unlistedNode(map, config.node, node);
+  if ((record?.format ?? 0) > newestFormat) {
+    throw new IdentityError(
+      'newer-format',
+      `${map.clusterId} was founded with storage format ${record?.format}, and this version of Kindred reads up to ${newestFormat}. ` +
+        'Start the node with the release of the other members',
+    );
+  }
   await identity.enterCluster(
     record,
     map.number === 1 ? undefined : { text: encodeMap(map), format: formatOfMap(map) },

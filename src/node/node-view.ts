@@ -22,7 +22,7 @@ import type { NodeParts } from './wiring.ts';
 const stateNumber = { failed: 0, suspect: 1, up: 2 } as const;
 
 export function viewOfNode(parts: NodeParts, node: NodeId): NodeView {
-  const { peers, peerReleases, env, startedAtMicros } = parts;
+  const { peers, version, env, startedAtMicros } = parts;
   if (node === parts.self) {
     return {
       state: 'up',
@@ -52,7 +52,7 @@ export function viewOfNode(parts: NodeParts, node: NodeId): NodeView {
     incarnation: seen?.incarnation ?? 0,
     clockAheadMs: seen?.clockOffsetMicros === undefined ? undefined : seen.clockOffsetMicros / 1000,
     slowCause: peers.slow.causeOf(node),
-    softwareVersion: peers.link(node).peer?.softwareVersion ?? peerReleases.lastKnownOf(node),
+    softwareVersion: version.releaseOf(node),
     upSinceMicros:
       state === 'up' && seen !== undefined ? env.clock.wallMicros() - seen.sinceMs * 1000 : undefined,
   };

@@ -14,9 +14,8 @@ import {
 } from '../core/cluster-map/cluster-map.ts';
 import { membersAt } from '../core/cluster-map/member-address.ts';
 import { shardsProblem } from '../core/cluster-map/shards.ts';
-import { firstFormat } from '../core/format-numbers.ts';
+import { regionsFormat } from '../core/format-numbers.ts';
 import type { NodeId } from '../core/identity.ts';
-import { foundingFormatOf } from '../membership/core/storage-format.ts';
 import { isLost } from '../membership/core/store-validity.ts';
 import { mayStartWithJoinedMap, mustDropBeforeAdopting } from '../reconfiguration/core/change-duties.ts';
 import { formatOfMap } from '../reconfiguration/core/map-format.ts';
@@ -35,6 +34,7 @@ export async function adoptStoredMap(
   config: Config,
   joined: ClusterMap | undefined,
 ): Promise<void> {
+  layout.founders = (identity.foundingRecord?.voters ?? []).filter(({ node }) => layout.isMember(node));
   const text = identity.clusterMap;
   let map = text === undefined ? undefined : decodeMap(text);
   if (text !== undefined && map === undefined) {
@@ -51,12 +51,10 @@ export async function adoptStoredMap(
     map = joined;
   }
   if (map === undefined || map.number === 1) {
-    // Saving a map with regions or shards locks out earlier releases. Map 1 is never saved, so lock them out here. The configuration may have
-    // them by mistake, so the node reports this format only after a peer has accepted the configuration. If the layout has
-    // changed, the node stores no data until its witnesses accept the change. It adopts the format at that point instead
-    // (membership/format-agreement.ts).
-    const format = foundingFormatOf(layout.map, identity.layoutWitnesses.length === 0);
-    if (format > firstFormat) identity.adoptLocalFormat(format);
+    // Saving a map with regions or shards locks out earlier releases. Map 1 is never saved, so lock them out here. The
+    // configuration may have them by mistake, so the node doesn't report this format to its peers.
+    const format = formatOfMap(layout.map);
+    if (format >= regionsFormat) identity.adoptLocalFormat(format);
     return;
   }
   requireMember(map, layout.self.id, config.storage.path);

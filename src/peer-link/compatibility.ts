@@ -4,7 +4,7 @@
  * use the newest version that both support. The storage format covers records, which are sent exactly as they are stored.
  */
 
-import { areForeignPeers } from '../core/cluster-uid.ts';
+import { areForeign, areForeignPeers } from '../core/cluster-uid.ts';
 import { firstFormat } from '../core/format-numbers.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
 
@@ -47,6 +47,13 @@ export function commonProtocol(one: Release, other: Release): number | undefined
 
 /** Returns the reason that the releases or the clusters of two nodes are incompatible, or `undefined` if they are compatible. */
 export function incompatibility(one: Hello, other: Hello): string | undefined {
+  if (commonProtocol(one, other) === undefined)
+    return `peer protocol versions differ: ${protocolsOf(one)}, ${protocolsOf(other)}`;
+  // An older release never gets the UID, so its store would soon look like that of another cluster.
+  return unreadable(one, other) ?? unreadable(other, one) ?? foreignness(one, other);
+}
+
+function foreignness(one: Hello, other: Hello): string | undefined {
   if (one.clusterId === other.clusterId && areForeignPeers(one, other)) {
     const nodes = [one, other].map(
       ({ nodeId, clusterUid }) => `${JSON.stringify(nodeId)} (UID ${clusterUid ?? 'unknown'})`,
@@ -56,23 +63,21 @@ export function incompatibility(one: Hello, other: Hello): string | undefined {
       "Decide which cluster's data to keep, stop all nodes of the other, and start them with empty data directories"
     );
   }
-  if (commonProtocol(one, other) === undefined) {
-    return `peer protocol versions differ: ${protocolsOf(one)}, ${protocolsOf(other)}`;
-  }
-  return unreadable(one, other) ?? unreadable(other, one);
+  return undefined;
 }
 
 /**
  * Returns an error message if `reader` can't read the format of `holder`'s store. A node would treat a record in an unknown format
  * as corrupt, and ask the other replicas to replace it.
  */
-function unreadable(reader: Release, holder: Release): string | undefined {
+function unreadable(reader: Hello, holder: Hello): string | undefined {
   const reads = newestFormatOf(reader);
   const holds = formatOf(holder);
   if (holds <= reads) return undefined;
   return (
     `${nameOf(reader)} reads storage formats up to ${reads}, but the cluster has started writing format ${holds}: ` +
-    `start ${JSON.stringify(reader.nodeId)} with the release of ${nameOf(holder)}, or a newer one`
+    `start ${JSON.stringify(reader.nodeId)} with the release of ${nameOf(holder)}, or a newer one` +
+    (areForeign(reader, holder) ? ', and with an empty data directory' : '')
   );
 }
 

@@ -13,7 +13,7 @@ import type { Env, Timer } from '../env/env.ts';
 import { ExchangeResponse, type Hello, type TraceContext } from '../gen/kindred/peer/v1/peer.ts';
 import { encodeCalls, encodeHandshake } from './call-frames.ts';
 import type { CallOutcome, LostReason, NotSentReason } from './call-outcome.ts';
-import { incompatibility, newestFormatOf } from './compatibility.ts';
+import { incompatibility } from './compatibility.ts';
 import { LatencyWindow } from './core/latency-window.ts';
 import { LinkProgress } from './core/link-progress.ts';
 import { PeerPace } from './core/peer-pace.ts';
@@ -41,8 +41,6 @@ const silenceChecks = 25;
 export class PeerLink {
   readonly counters: LinkCounters = new LinkCounters();
   readonly pace: PeerPace = new PeerPace();
-  /** The newest storage format that the last connected process could read. */
-  newestFormat: number | undefined;
   /** Set if the last connection attempt got no address from DNS. */
   dnsProblem: string | undefined;
   /**
@@ -418,7 +416,6 @@ export class PeerLink {
     this.hasGoneSilent = false;
     this.dnsProblem = undefined;
     this.counters.connects++;
-    this.newestFormat = newestFormatOf(peer);
     this.#wan = this.#deps.wanTrafficOf?.(this.#options.peer);
     if (this.#wan !== undefined) this.#dialer.widen(wanWindowBytes);
     this.#notify({ kind: 'connected', peer });

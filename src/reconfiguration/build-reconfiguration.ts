@@ -2,7 +2,7 @@
 
 import type { NodeContext } from '../context/node-context.ts';
 import type { LinearizableParts } from '../linearizable/build-linearizable.ts';
-import type { Membership } from '../membership/build-membership.ts';
+import type { ClusterState, Membership } from '../membership/build-membership.ts';
 import { type AntiEntropyParts, hintLateMs, type Tracking } from '../repair/build-repair.ts';
 import type { HintReplay } from '../repair/hints/hint-replay.ts';
 import { HintTransfer } from '../repair/hints/hint-transfer.ts';
@@ -32,7 +32,7 @@ type Repaired = Tracking &
   AntiEntropyParts & { readonly replay: HintReplay; readonly lateWrites: LateWrites };
 
 export function buildReconfiguration(
-  node: NodeContext & ReplicaParts & RecordAccess & Membership & Repaired & LinearizableParts,
+  node: NodeContext & ClusterState & ReplicaParts & RecordAccess & Membership & Repaired & LinearizableParts,
 ): ReconfigurationParts {
   const { storage, timeouts, background } = node.config;
   const { store, exchanges } = node;

@@ -6,6 +6,7 @@ import type { NodeId } from '../core/identity.ts';
 import { yieldToEventLoop } from '../env/async.ts';
 import type { BackgroundService } from '../env/background-service.ts';
 import type { ChangeProgress, Hello, ReadChange } from '../gen/kindred/peer/v1/peer.ts';
+import type { ClusterVersion } from '../membership/cluster-version.ts';
 import type { Peers } from '../membership/peers.ts';
 import type { Logger } from '../observe/log.ts';
 import { logFailure } from '../storage/log-failure.ts';
@@ -25,6 +26,7 @@ export interface ReconfigurationDependencies
     Pick<MapFreshnessDependencies, 'config'>,
     Pick<NodeContext, 'env' | 'log' | 'layout' | 'store'> {
   readonly peers: Peers;
+  readonly version: ClusterVersion;
   readonly changePart: Pick<ChangePart, 'progress' | 'dropObsolete'>;
   readonly storeSync: { respond(call: ReadChange, caller: NodeId): Partial<ChangeProgress> };
 }

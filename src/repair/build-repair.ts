@@ -90,7 +90,7 @@ export async function buildTracking(
   const { graceMs } = config.tombstones;
   const { identity, tombstones: index } = store;
   const closing = new EpochClosing(
-    { layout, identity, hints: store.hints },
+    { layout, identity, hints: store.hints, version: node.version },
     closingOptions ?? { graceMs, longClock },
   );
   const runningMs = (): number => identity.running.now();
@@ -160,7 +160,7 @@ export function buildExpiry(
   hooks: Pick<ExpiredValuesDependencies, 'askLeader'> & Pick<ExpirySweepDependencies, 'confirmedMicros'>,
 ): Expiry {
   const deps = { ...node, ...hooks, onError: logFailure(node.log, 'reclaiming expired values') };
-  const expiredValues = new ExpiredValues({ ...deps, format: node.touches });
+  const expiredValues = new ExpiredValues(deps);
   const expirySweep = new ExpirySweep({
     ...deps,
     index: node.store.expiries,

@@ -1,6 +1,5 @@
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import type { VersionedRecord } from '../core/causality/record.ts';
-import { closedEpochsFormat } from '../core/format-numbers.ts';
 import { nodeId, replicaId } from '../core/identity.ts';
 import { EpochClosing, type EpochClosingDependencies } from './epoch-closing.ts';
 
@@ -19,13 +18,14 @@ class Ground {
   readonly identity = {
     epochs: { replica: 1, newest: { epoch: 1 } },
     running: { now: () => this.nowMs },
-    writtenFormat: closedEpochsFormat,
   };
+  readonly version = { has: () => true, want: vi.fn() };
   nowMs = 0;
   readonly closing = new EpochClosing(
     {
       layout: this.layout,
       identity: this.identity,
+      version: this.version,
       hints: { bytes: 0 },
     } as unknown as EpochClosingDependencies,
     { graceMs: 10, longClock: 3 },
@@ -57,11 +57,10 @@ test('compacts old epochs after the exchanges, but not after a new map or a corr
   expect(ground.entriesLeft).toBe(3);
 });
 
-test('a long clock requests the newer storage format once', () => {
+test('a long clock requests the newer storage format', () => {
   const ground = new Ground();
-  ground.identity.writtenFormat = closedEpochsFormat - 1;
-  let asked = 0;
-  ground.closing.onFormatWanted(() => asked++);
+  ground.version.has = () => false;
   ground.compare();
-  expect([ground.entriesLeft, ground.entriesLeft, asked]).toEqual([3, 3, 1]);
+  expect(ground.entriesLeft).toBe(3);
+  expect(ground.version.want).toHaveBeenCalledWith('closedEpochs');
 });

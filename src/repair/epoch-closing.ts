@@ -6,15 +6,16 @@
 import type { ClusterLayout } from '../config/cluster-layout.ts';
 import { closeEpochs } from '../core/causality/closed-epochs.ts';
 import type { VersionedRecord } from '../core/causality/record.ts';
-import { closedEpochsFormat } from '../core/format-numbers.ts';
 import type { NodeId } from '../core/identity.ts';
+import type { ClusterVersion } from '../membership/cluster-version.ts';
 import type { HintStore } from '../storage/stores/hint-store.ts';
 import type { IdentityStore } from '../storage/stores/identity-store.ts';
 import { CompleteHistory, type HistoryRules, type ReportedStore } from './core/complete-history.ts';
 
 export interface EpochClosingDependencies {
   readonly layout: Pick<ClusterLayout, 'self' | 'others' | 'step' | 'map' | 'serving' | 'replicasOf'>;
-  readonly identity: Pick<IdentityStore, 'epochs' | 'running' | 'writtenFormat'>;
+  readonly identity: Pick<IdentityStore, 'epochs' | 'running'>;
+  readonly version: Pick<ClusterVersion, 'has' | 'want'>;
   readonly hints: Pick<HintStore, 'bytes'>;
 }
 
@@ -32,23 +33,11 @@ export class EpochClosing {
   readonly #deps: EpochClosingDependencies;
   readonly #options: EpochClosingOptions;
   #history: CompleteHistory;
-  #isWanted = false;
-  #onWanted: (() => void) | undefined;
 
   constructor(dependencies: EpochClosingDependencies, options: EpochClosingOptions) {
     this.#deps = dependencies;
     this.#options = options;
     this.#history = new CompleteHistory(options);
-  }
-
-  /** True if this node needs the newer storage format in order to compact a long vector clock. */
-  get isFormatWanted(): boolean {
-    return this.#isWanted;
-  }
-
-  /** Sets the listener that is called when `isFormatWanted` becomes true. */
-  onFormatWanted(listener: () => void): void {
-    this.#onWanted = listener;
   }
 
   /** The state of the local store, which this node reports to peers during anti-entropy. */
@@ -101,21 +90,14 @@ export class EpochClosing {
   }
 
   #shorten(record: VersionedRecord): VersionedRecord {
-    const { layout, identity } = this.#deps;
+    const { layout, version } = this.#deps;
     if (layout.step !== undefined) return record;
     // The history is normally updated after each exchange. A node without peers runs no exchanges, so update it here.
     if (layout.others.length === 0) this.#advance();
     const closed = closeEpochs(record, (replica) => this.#history.completeTo(replica));
-    if (closed === record || identity.writtenFormat >= closedEpochsFormat) return closed;
-    this.wantFormat();
+    if (closed === record || version.has('closedEpochs')) return closed;
+    version.want('closedEpochs');
     return record;
-  }
-
-  /** Requests the newer storage format, because this node or a peer has a clock that could be compacted. */
-  wantFormat(): void {
-    if (this.#isWanted) return;
-    this.#isWanted = true;
-    this.#onWanted?.();
   }
 
   #advance(): void {

@@ -145,13 +145,11 @@ test('the pieces of unfinished records count toward admission control until thei
 });
 
 test('an import that a quota rejects does not raise the storage format', async () => {
-  const format = { isOpen: false, open: vi.fn() };
+  const version = { has: () => false, enable: vi.fn() };
   const dependencies = {
     ...ofNothing,
     admission: new Admission(ofNothing, { requestsInFlightMax: 100, bytesInFlightMax: 10_000 }),
-    dataTypes: format,
-    touches: { ...format, tryOpen: async () => {} },
-    groups: format,
+    version,
     storedBytes: { isFull: () => true },
     mapVersion: () => 1,
     peerMessageBytesMax: () => 100_000,
@@ -174,7 +172,7 @@ test('an import that a quota rejects does not raise the storage format', async (
       100,
     );
   });
-  expect(format.open).not.toHaveBeenCalled();
+  expect(version.enable).not.toHaveBeenCalled();
   expect(response).toMatchObject({
     failures: [{ status: { code: 8, message: expect.stringContaining('quota') } }],
   });

@@ -5,6 +5,7 @@
 
 import type { Coordinator } from '../coordinator/coordinator.ts';
 import { type ImportOperation, type ImportResult, importTooLarge } from '../coordinator/record-import.ts';
+import type { StoredFeature } from '../core/capabilities.ts';
 import { hasClosed } from '../core/causality/closed-epochs.ts';
 import { isReclaimed } from '../core/causality/record.ts';
 import { growsRecord } from '../core/causality/record-growth.ts';
@@ -267,7 +268,7 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
       try {
         const checked = this.#check(message, index);
         const isPlain =
-          checked.bucket.conflictPolicy !== 'linearizable' && this.#closedFormats(checked).length === 0;
+          checked.bucket.conflictPolicy !== 'linearizable' && this.#missingFeatures(checked).length === 0;
         (isPlain ? batched : single).push(checked);
       } catch (reason) {
         if (reason instanceof UnknownBucketError) unknown.push([index, reason]);
@@ -355,25 +356,26 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
       return await importLinearizable({ bucket, recordKey, record, deadlineMs, node, nowMicros });
     }
     const operation = this.#operationOf(checked, deadlineMs);
-    const { dataTypes, groups } = this.#deps;
+    const { version } = this.#deps;
     // A rejected import must not raise the storage format. Nothing is stored in a format that isn't open, so the data would be new.
     const needsSwitch =
-      (record.state !== undefined && !dataTypes.isOpen) || (checked.isGrouped && !groups.isOpen);
+      (record.state !== undefined && !version.has('dataTypes')) ||
+      (checked.isGrouped && !version.has('groups'));
     if (needsSwitch && !operation.mayGrow && growsRecord(undefined, record))
       throw new OperationError({ kind: 'bucket-full', bucket: bucket.name });
-    for (const format of this.#closedFormats(checked)) await format.open(deadlineMs);
+    for (const feature of this.#missingFeatures(checked)) await version.enable(feature, deadlineMs);
     return await this.#deps.coordinator.import(operation);
   }
 
-  /** Returns the storage formats that the record needs but that the cluster doesn't use yet. */
-  #closedFormats({ record, isGrouped }: CheckedRecord): readonly ImportDependencies['groups'][] {
-    const { dataTypes, groups } = this.#deps;
+  /** Returns the features that the record needs but that the cluster hasn't enabled yet. */
+  #missingFeatures({ record, isGrouped }: CheckedRecord): readonly StoredFeature[] {
     // Members on an earlier release can't read CRDTs or compacted vector clocks.
-    const needed = record.state !== undefined || hasClosed(record.clock) ? [dataTypes] : [];
-    if (isGrouped) needed.push(groups);
+    const needed: StoredFeature[] =
+      record.state !== undefined || hasClosed(record.clock) ? ['dataTypes'] : [];
+    if (isGrouped) needed.push('groups');
     if (record.versions.some((version) => version.touch !== undefined || isReclaimed(version)))
-      needed.push(this.#deps.touches);
-    return needed.filter(({ isOpen }) => !isOpen);
+      needed.push('touches');
+    return needed.filter((feature) => !this.#deps.version.has(feature));
   }
 
   #operationOf({ bucket, recordKey, record }: CheckedRecord, deadlineMs: number): ImportOperation {

@@ -31,6 +31,7 @@ import { expiryOf, requestIdOf } from '../key-value/request-options.ts';
 import { storedLimits } from '../key-value/stored-limits.ts';
 import { checkValue } from '../key-value/stored-value.ts';
 import { changesOf } from '../key-value/update-changes.ts';
+import type { Features } from '../membership/cluster-version.ts';
 import { recordOfExport } from './exported-record.ts';
 import { rewindLinearizable } from './rewind-linearizable.ts';
 import { changesOfState } from './state-changes.ts';
@@ -71,8 +72,12 @@ function asPut(request: RewindRequest): [ClientOperation<'put'>, PutRequest] {
 /** A dry run must not raise the storage format, or appear in the audit log as a write. */
 function forRequest({ dryRun }: RewindRequest, node: OperationDependencies): OperationDependencies {
   if (!dryRun) return node;
-  const format = { isOpen: true, open: async () => {} };
-  return { ...node, dataTypes: format, groups: format, audit: undefined };
+  const version: Features = {
+    has: (feature) => feature === 'dataTypes' || feature === 'groups' || node.version.has(feature),
+    enable: async () => {},
+    tryEnable: async () => {},
+  };
+  return { ...node, version, audit: undefined };
 }
 
 async function rewind(request: RewindRequest, run: OperationRun<'put'>): Promise<PutResponse> {
@@ -93,9 +98,9 @@ async function rewind(request: RewindRequest, run: OperationRun<'put'>): Promise
     return await rewindLinearizable(request, intent, { key, run, encodeForwarded });
 
   const write = { ...run.write(key, intent, options), handoff: 'strict', encodeForwarded } as const;
-  if (!node.dataTypes.isOpen && intent.changes.length + intent.history.counters.length > 0) {
+  if (!node.version.has('dataTypes') && intent.changes.length + intent.history.counters.length > 0) {
     await checkFirstWrite(node, write);
-    await node.dataTypes.open(how.deadlineMs);
+    await node.version.enable('dataTypes', how.deadlineMs);
   }
   try {
     const result = await node.coordination.write(write);

@@ -11,7 +11,7 @@ import type { Env, Timer } from '../env/env.ts';
 import { nameOf } from '../env/key-name.ts';
 import { type AskWitness, AskWitness_Step, type WitnessReport } from '../gen/kindred/peer/v1/peer.ts';
 import type { ExportProof } from '../gen/kindred/v1/export.ts';
-import type { MemberReleases } from '../membership/core/member-releases.ts';
+import type { Features } from '../membership/cluster-version.ts';
 import type { Peers } from '../membership/peers.ts';
 import { isUnsupported, request } from '../peer-link/peer-request.ts';
 import type { NamedRange } from '../scan/api/named-range.ts';
@@ -23,7 +23,7 @@ export interface WitnessSetDependencies {
   readonly env: Pick<Env, 'random' | 'timers'>;
   readonly layout: Pick<ClusterLayout, 'self' | 'members'>;
   readonly peers: Pick<Peers, 'isUp' | 'link'>;
-  readonly releases: Pick<MemberReleases, 'hasKnownOlderMember'>;
+  readonly version: Features;
   readonly witness: Pick<Witness, 'answer' | 'voters'>;
 }
 
@@ -79,7 +79,8 @@ export class WitnessSet implements ScanWitnesses {
     };
     await Promise.all([...this.#nodes.values()].map(drain));
     // A node that was down at the mark may have come back and served a read since then.
-    if (this.#deps.releases.hasKnownOlderMember()) this.fail('a node runs release 0.4.0 or earlier', false);
+    if (!this.#deps.version.has('currentWriteRules'))
+      this.fail('a node may run release 0.4.0 or earlier', false);
     return locked;
   }
 

@@ -262,7 +262,8 @@ test('errors for replicas that hang, fail or are down', async () => {
   expect(read.detail).toMatchObject({ required: 2, alive: 1 });
   const grouped = { group: Buffer.from('g'), groupKey: Buffer.from('k') };
   // In an upgraded cluster, the node waits for the other members until the deadline.
-  await n1.node.parts.store.identity.saveFounding('upgraded');
+  vi.spyOn(n1.node.parts.store.identity, 'foundingRecord', 'get').mockReturnValue(undefined);
+  vi.spyOn(n1.node.parts.peers.gossip.state, 'get').mockReturnValue(undefined);
   vi.spyOn(n1.node.parts.store.identity, 'writtenFormat', 'get').mockReturnValue(firstFormat);
   const putGrouped = (options: Options) =>
     keyValue.put({ key: grouped, value }, { ...options, ...within(1_000) });

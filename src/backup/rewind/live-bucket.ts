@@ -1,6 +1,6 @@
 /** Checks that the live cluster can be rewound, before anything is written. */
 
-import { hasCapability } from '../../core/capabilities.ts';
+import { lacksCapability } from '../../core/capabilities.ts';
 import {
   type Bucket,
   BucketServiceDefinition,
@@ -40,16 +40,19 @@ export async function liveBucket(
   return { bucket, membersMax: response.maxMembers, cluster: clusterId };
 }
 
-/** Release 0.4.0 ignores `keeps_later` and `never` in a put. It would overwrite racing writes, and let permanent values expire. */
+/**
+ * Release 0.4.0 ignores `keeps_later` and `never` in a put. It would overwrite racing writes, and let permanent values expire. Later
+ * releases reject such a put themselves if a member's release is in doubt.
+ */
 function requireReleases(
   { name, conflictPolicy, defaultTtl }: Pick<Bucket, 'name' | 'conflictPolicy' | 'defaultTtl'>,
   nodes: readonly { readonly id: string; readonly version: string }[],
 ): void {
   const isLastWriteWins = conflictPolicy === ConflictPolicy.CONFLICT_POLICY_LAST_WRITE_WINS;
-  const older = nodes.filter(({ version }) => !hasCapability(version, 'currentWriteRules'));
+  const older = nodes.filter(({ version }) => lacksCapability(version, 'currentWriteRules'));
   if (older.length === 0 || (!isLastWriteWins && defaultTtl === undefined)) return;
-  const list = older.map(({ id, version }) => `${id} (${version || 'release unknown'})`).join(', ');
+  const list = older.map(({ id, version }) => `${id} (${version})`).join(', ');
   throw new UsageError(
-    `bucket ${name} ${isLastWriteWins ? 'is last-write-wins' : 'has a default TTL'}, so a rewind requires release 0.5.0 or later on every node. Upgrade or start ${list}`,
+    `bucket ${name} ${isLastWriteWins ? 'is last-write-wins' : 'has a default TTL'}, so a rewind requires release 0.5.0 or later on every node. Upgrade ${list}`,
   );
 }

@@ -7,7 +7,6 @@
  *   that the attempt was abandoned before it learns of anything that followed from the resend.
  */
 
-import { transactionsFormat } from '../format-numbers.ts';
 import type { HybridClock } from './clocks.ts';
 
 /** See `WriteOptions` in types.proto. */
@@ -29,8 +28,6 @@ export function isLate(clock: HybridClock, { startByMicros }: StartWindow): bool
 }
 
 export interface MemberClock {
-  /** The newest storage format that the member could read when it was last connected, if it ever was. */
-  readonly newestFormat: number | undefined;
   /** How far the member's wall clock is ahead of this node's. */
   readonly offsetMicros: number | undefined;
   /** True if the member's hybrid clock is too far ahead to adopt. It stays ahead after its wall clock is corrected. */
@@ -43,10 +40,7 @@ export function offeredMicros(
   others: readonly MemberClock[],
   skewMicrosMax: number,
 ): number | undefined {
-  // Every node that can read this storage format also enforces start deadlines.
   const honorsDeadlines = (member: MemberClock): boolean =>
-    (member.newestFormat ?? 0) >= transactionsFormat &&
-    !member.isFarAhead &&
-    Math.abs(member.offsetMicros ?? 0) <= skewMicrosMax;
+    !member.isFarAhead && Math.abs(member.offsetMicros ?? 0) <= skewMicrosMax;
   return fence <= now && !isFarAhead && others.every(honorsDeadlines) ? now : undefined;
 }

@@ -2,8 +2,9 @@
  * Determines who votes on the next cluster map. Voters are stores, not nodes. A node with an empty disk has forgotten its votes, so
  * it can't vote until a later map names its new store.
  *
- * Map 1 names no stores, so the vote on map 2 must be unanimous. That keeps a member that forgot its vote from helping to choose a
- * different map 2. Members that the proposal declares lost don't have to vote, but the remaining members must form a majority. This
+ * Map 1 names no stores, so the stores that founded the cluster choose map 2. If the founding recorded none, or too few of them are
+ * left, the vote must be unanimous instead. That keeps a member that forgot its vote from helping to choose a different map 2. Members
+ * that the proposal declares lost don't have to vote, but the remaining members must form a majority and include a founder. This
  * ensures that any two proposals have a voter in common.
  */
 
@@ -38,6 +39,46 @@ export function electorateOf(
     return { voters: voterIds, needed: quorumOf(voterIds.length) };
   const { voters } = survivorsOf(present, lost);
   return { voters, needed: Math.max(voters.length, quorumOf(members.length)) };
+}
+
+/** A cluster's current map, and the stores that its founding recorded. */
+export interface FoundedMap {
+  readonly map: Pick<ClusterMap, 'number' | 'present' | 'change' | 'deciders'>;
+  readonly founders: readonly VoterEntry[];
+}
+
+/** Like `electorateOf`, but lets the founders choose map 2. `storeOf` returns `undefined` for a member that is down. */
+export function nextElectorate(
+  { map, founders }: FoundedMap,
+  storeOf: (node: NodeId) => number | undefined,
+  lost: readonly NodeId[] = [],
+): Electorate {
+  const usual = electorateOf(map, lost);
+  if (map.number > 1 || founders.length === 0) return usual;
+  const remaining = founders.filter(({ node }) => usual.voters.some((voter) => voter.node === node));
+  const voters = remaining.filter(({ node, store }) => (storeOf(node) ?? store) === store);
+  const needed = founderQuorum({ map, founders });
+  if (voters.length >= needed) return { voters, needed };
+  // Founders that are a minority may have chosen map 2 among themselves, so only a recovery can do without all of them.
+  return remaining.length > 0 ? usual : { voters, needed };
+}
+
+/** Returns true if these members could have chosen the next map without the others. */
+export function couldChooseMap(
+  { map, founders }: FoundedMap,
+  isIncluded: (voter: Voter) => boolean,
+): boolean {
+  const { voters } = electorateOf(map);
+  const included = voters.filter(isIncluded);
+  const isMajority = included.length >= quorumOf(voters.length);
+  if (map.number > 1 || founders.length === 0) return isMajority;
+  const founding = included.filter(({ node }) => founders.some((founder) => founder.node === node));
+  return founding.length >= (isMajority ? 1 : founderQuorum({ map, founders }));
+}
+
+/** Any two such quorums overlap, because each is either a majority of the members or all of the founders. */
+function founderQuorum({ map, founders }: FoundedMap): number {
+  return Math.min(founders.length, quorumOf(membersOf(map).length));
 }
 
 /**

@@ -5,7 +5,7 @@
 
 import { expect, test } from 'vitest';
 import { SeededRandom } from '../../../test/support/fakes/seeded-random.ts';
-import { encodeFormatEntry, formatIn, formatToHold, formatToWrite } from './storage-format.ts';
+import { encodeFormatEntry, formatsIn, impliedFormat, nextFormats } from './storage-format.ts';
 
 type Rule = 'held-by-all' | 'refuse-older' | 'adopt' | 'cut-older' | 'refuse-directory';
 
@@ -80,20 +80,20 @@ function run(seed: number, without: Rule | undefined): number | undefined {
     (at, other) => {
       const [a, b] = [members[at] as Member, members[other] as Member];
       if (a.reads === 0 || !links.has(linkOf(at, other))) return false;
-      a.heard[other] = encodeFormatEntry(b.holds, b.generation);
+      a.heard[other] = encodeFormatEntry(b.holds, b.generation, b.writes);
       return false;
     },
     (at) => {
       const member = members[at] as Member;
       if (member.reads === 0) return false;
-      const others = members.flatMap(({ reads, generation }, other) => {
-        if (other === at) return [];
-        const holds = formatIn(member.heard[other], generation);
-        return [links.has(linkOf(at, other)) ? { reads, holds } : undefined];
-      });
-      const format = formatToHold(member, others);
-      if (format > member.holds) raise(at, format);
-      member.writes = without === 'held-by-all' ? member.holds : formatToWrite(member, others, member.writes);
+      const others = members.flatMap((running, other) =>
+        other === at
+          ? []
+          : formatsIn(member.heard[other], links.has(linkOf(at, other)) ? running : undefined),
+      );
+      const { holds, writes } = nextFormats(member, [1, 2, 3], others);
+      if (holds > member.holds) raise(at, holds);
+      member.writes = without === 'held-by-all' ? holds : writes;
       return false;
     },
     // Write a record.
@@ -135,26 +135,35 @@ test.each(['held-by-all', 'refuse-older', 'adopt', 'cut-older', 'refuse-director
   },
 );
 
-test('a store keeps its format while any member is down or could be downgraded to a release that reads only that format', () => {
-  const own = { reads: 2, holds: 1 };
-  expect(
-    formatToHold(own, [
-      { reads: 3, holds: 1 },
-      { reads: 1, holds: 1 },
-    ]),
-  ).toBe(1);
-  expect(formatToHold(own, [{ reads: 3, holds: 1 }, undefined])).toBe(1);
-  expect(
-    formatToHold(own, [
-      { reads: 3, holds: 1 },
-      { reads: 2, holds: 1 },
-    ]),
-  ).toBe(2);
+const formats = (reads: number, holds = 1, writes = 1) => ({ reads, holds, writes });
+
+test.each([
+  ['nothing needs a format', [], [formats(14)], 1, 1],
+  ['every member reads a wanted format', [5], [formats(5), formats(14)], 5, 1],
+  ['a member reads only one of two wanted formats', [5, 14], [formats(13)], 5, 1],
+  ['a member is down', [5], [formats(14), formatsIn('5 1', undefined)], 1, 1],
+  ['one member has a format', [], [formats(14, 8), formats(14)], 8, 1],
+  ['all members have a format', [], [formats(14, 8), formats(14, 11)], 11, 8],
+  ['a member that is down has written a format', [], [formatsIn('8 1 8', undefined)], 8, 8],
+  ['a member writes a format that this release lacks', [], [formats(15, 15, 15)], 1, 1],
+])('the next formats if %s', (_, wanted, others, holds, writes) => {
+  expect(nextFormats(formats(14), wanted, others)).toEqual(formats(14, holds, writes));
 });
 
-test('only the gossip entry of the current process counts', () => {
-  expect(formatIn(encodeFormatEntry(2, 7), 7)).toBe(2);
-  expect(formatIn(encodeFormatEntry(2, 6), 7)).toBe(1);
-  expect(formatIn(undefined, 7)).toBe(1);
-  expect(formatIn('two', 7)).toBe(1);
+test("only the gossip entry of the current process shows a store's format", () => {
+  const holds = (entry: string | undefined) => formatsIn(entry, { reads: 14, generation: 7 }).holds;
+  expect([encodeFormatEntry(2, 7), encodeFormatEntry(2, 6), undefined, 'two'].map(holds)).toEqual([
+    2, 1, 1, 1,
+  ]);
+});
+
+test.each([
+  ['undecided', ['native', undefined], 13],
+  ['native', ['undecided'], 13],
+  ['native', [undefined, undefined], 1],
+  ['native', ['native', 'upgraded'], 1],
+  ['upgraded', ['native', 'native'], 1],
+  ['undecided', ['undecided'], 1],
+])('a store that is %s among %j has format %i from its founding', (own, others, format) => {
+  expect(impliedFormat(own, others)).toBe(format);
 });

@@ -23,11 +23,10 @@ import {
 } from '../../core/cluster-map/cluster-map.ts';
 import { clusterRecoveryAdvice } from '../../core/cluster-map/recovery-advice.ts';
 import { hasShards } from '../../core/cluster-map/shards.ts';
-import { quorumOf } from '../../core/consistency-level.ts';
+import { type Electorate, nextElectorate } from '../../core/cluster-map/voters.ts';
 import type { DiskLevels } from '../../core/disk-reserve.ts';
 import { OperationError } from '../../core/failure.ts';
 import { clusterMapFormat, regionsFormat, shardsFormat } from '../../core/format-numbers.ts';
-import { type Founding, nativeFormat } from '../../core/founding.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { shortNames } from '../../core/layout/machines.ts';
@@ -35,7 +34,6 @@ import { hasSameOwners } from '../../core/layout/same-owners.ts';
 import { revisionFloor } from '../../core/linearizable/revision-floor.ts';
 import { shellWord } from '../../core/shell-words.ts';
 import type { ChangeProgress } from '../../gen/kindred/peer/v1/peer.ts';
-import { newestFormatOf } from '../../peer-link/compatibility.ts';
 import type { PromiseStore } from '../../storage/stores/promise-store.ts';
 import type { MapFreshness } from '../cluster-map/map-freshness.ts';
 import type { WaitingNodes } from '../cluster-map/waiting-nodes.ts';
@@ -80,8 +78,6 @@ import type { PlannedChanges } from './planned-changes.ts';
 export interface AdministrationDependencies
   extends RecoveryDependencies,
     Pick<NodeContext, 'env' | 'layout'> {
-  /** The storage format and the founding of this node's store, which all members share. */
-  readonly identity: { readonly format: number; readonly founding: Founding };
   readonly promises: Pick<PromiseStore, 'highestRound'>;
   readonly ask: AskMember;
   readonly disks: Pick<DiskLevels, 'of'>;
@@ -376,31 +372,36 @@ export class ClusterAdministration {
   /** Checks that all members support the new map. A member on an older release would keep using its configuration file. */
   #membersProblem(draft: MapDraft): Rejection | undefined {
     const { change } = draft;
-    const { layout, handshakeOf, identity } = this.#deps;
+    const { layout, version, storeOf } = this.#deps;
     const { map, self } = layout;
     const members = memberIdsOf(map);
     if (!members.includes(self.id))
       return rejected('state', `${self.id} is no longer a member; send the request to another node`);
-    const needed = members.filter((id) => id !== self.id && !change?.without?.includes(id));
-    const readByAll = Math.max(identity.format, identity.founding === 'native' ? nativeFormat : 0);
-    for (const id of needed) {
-      const handshake = handshakeOf(id);
-      const format = formatOfMap(draft);
-      if (handshake !== undefined && newestFormatOf(handshake) < format) {
-        const what = featureNames.get(format) ?? 'this kind of change';
-        const reason = `${id} runs ${handshake.softwareVersion}, which does not support ${what}; upgrade it first`;
-        return rejected('state', reason);
-      }
-      // A member that is down may be running a release that is too old to rejoin under the new map.
-      if (handshake === undefined && (map.number === 1 || format > readByAll)) {
-        const reason = `${id} is down, and the first change of this kind requires every member; start it, or replace it and declare it lost`;
-        return rejected('state', reason);
-      }
+    const lost = change?.without ?? [];
+    const format = formatOfMap(draft);
+    const [obstacle] = version.obstaclesTo(format).filter(({ node }) => !lost.includes(node));
+    if (obstacle !== undefined) {
+      const { node, release } = obstacle;
+      const what = featureNames.get(format) ?? 'this kind of change';
+      const reason =
+        release === undefined
+          ? `${node} is down, and the first change of this kind requires every member; start it, or replace it and declare it lost`
+          : `${node} runs ${release}, which does not support ${what}; upgrade it first`;
+      return rejected('state', reason);
     }
-    if (map.number > 1 || needed.length + 1 >= quorumOf(members.length)) return undefined;
-    return rejected(
-      'state',
-      `the first change requires a majority of the ${members.length} members; start the members that are down`,
-    );
+    return map.number === 1 ? firstVoteProblem(nextElectorate(layout, storeOf, lost), storeOf) : undefined;
   }
+}
+
+function firstVoteProblem(
+  { voters, needed }: Electorate,
+  storeOf: AdministrationDependencies['storeOf'],
+): Rejection | undefined {
+  const down = voters.filter(({ node }) => storeOf(node) === undefined);
+  if (voters.length - down.length >= needed) return undefined;
+  const reason =
+    voters.length < needed
+      ? 'the first change requires a majority of the members, including one that founded the cluster; start the members that are down, or run "kindred cluster recover"'
+      : `${down[0]?.node} is down, and the first change requires its vote; start it, or replace it and declare it lost`;
+  return rejected('state', reason);
 }

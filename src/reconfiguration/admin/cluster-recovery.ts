@@ -9,14 +9,14 @@ import {
   membersOf,
 } from '../../core/cluster-map/cluster-map.ts';
 import { shardsNamed } from '../../core/cluster-map/shards.ts';
-import { electorateOf } from '../../core/cluster-map/voters.ts';
+import { nextElectorate } from '../../core/cluster-map/voters.ts';
 import { closedEpochsFormat } from '../../core/format-numbers.ts';
 import type { NodeId } from '../../core/identity.ts';
 import { machineOf, machinesNamed, shortNames } from '../../core/layout/machines.ts';
 import { regionsOf } from '../../core/layout/regions.ts';
 import { shellWord } from '../../core/shell-words.ts';
 import type { Hello } from '../../gen/kindred/peer/v1/peer.ts';
-import { newestFormatOf } from '../../peer-link/compatibility.ts';
+import type { ClusterVersion } from '../../membership/cluster-version.ts';
 import type { MapFetcher } from '../cluster-map/map-fetcher.ts';
 import type { NextMap } from '../cluster-map/next-map.ts';
 import type { MapDraft } from '../core/change-steps.ts';
@@ -27,6 +27,7 @@ import { type Rejection, rejected } from '../core/rejection.ts';
 import type { ChangeSpec, RecoveredCluster, RecoveryRequest } from './administration.ts';
 
 export interface RecoveryDependencies {
+  readonly version: Pick<ClusterVersion, 'obstaclesTo'>;
   readonly layout: ClusterLayout;
   readonly next: Pick<NextMap, 'decide' | 'notify'>;
   /** Returns the handshake of another member's current process, or `undefined` if the member is down. */
@@ -210,25 +211,24 @@ function notLost(node: NodeId): Rejection {
 
 /** Returns a rejection if a survivor can't vote. */
 function survivorsProblem(
-  { layout: { self }, handshakeOf }: RecoveryDependencies,
+  { layout: { self }, handshakeOf, version }: RecoveryDependencies,
   map: ClusterMap,
   lost: readonly NodeId[],
 ): Rejection | undefined {
   for (const member of membersOf(map)) {
     const { id } = member;
     if (id === self.id || lost.includes(id)) continue;
-    const handshake = handshakeOf(id);
-    if (handshake === undefined) return rejected('state', unreachableText(member));
-    // Recovery was introduced together with this format, so a release that can't read the format can't vote.
-    if (newestFormatOf(handshake) < closedEpochsFormat) {
-      const { softwareVersion } = handshake;
-      return rejected(
-        'state',
-        `${id} runs ${softwareVersion}, which does not support recovery; upgrade it first`,
-      );
-    }
+    if (handshakeOf(id) === undefined) return rejected('state', unreachableText(member));
   }
-  return undefined;
+  // Recovery was introduced together with this format, so a release that can't read the format can't vote.
+  const older = version.obstaclesTo(closedEpochsFormat).find(({ release }) => release !== undefined);
+  return (
+    older &&
+    rejected(
+      'state',
+      `${older.node} runs ${older.release}, which does not support recovery; upgrade it first`,
+    )
+  );
 }
 
 function unreachableText(member: MapMember): string {
@@ -239,8 +239,12 @@ function unreachableText(member: MapMember): string {
 }
 
 /** Returns true if enough voters are up and still have their original stores. */
-function canDecide({ storeOf }: RecoveryDependencies, map: ClusterMap, lost: readonly NodeId[]): boolean {
-  const { voters, needed } = electorateOf(map, lost);
+function canDecide(
+  { storeOf, layout }: RecoveryDependencies,
+  map: ClusterMap,
+  lost: readonly NodeId[],
+): boolean {
+  const { voters, needed } = nextElectorate({ map, founders: layout.founders }, storeOf, lost);
   const able = voters.filter(({ node, store }) => {
     const present = storeOf(node);
     return present !== undefined && (store ?? present) === present;

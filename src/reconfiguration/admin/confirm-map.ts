@@ -47,7 +47,7 @@ export async function confirmMap(
 
 /** Resolves as soon as the reports are conclusive, so that a frozen member causes no delay. */
 function askMembers(
-  { ask }: ConfirmDependencies,
+  { ask, layout: { founders } }: ConfirmDependencies,
   map: ClusterMap,
   region: string | undefined,
 ): Promise<MapStanding> {
@@ -56,9 +56,9 @@ function askMembers(
     const asking = memberIdsOf(map).map(async (id) => {
       const outcome = await ask(id, 'readChange', {});
       if (outcome.kind !== 'reply') return;
-      const standing = standingOf(map, reports.set(id, outcome.value));
+      const standing = standingOf(map, reports.set(id, outcome.value), undefined, founders);
       if (standing.kind !== 'unconfirmed') resolve(standing);
     });
-    Promise.all(asking).then(() => resolve(standingOf(map, reports, region)), reject);
+    Promise.all(asking).then(() => resolve(standingOf(map, reports, region, founders)), reject);
   });
 }

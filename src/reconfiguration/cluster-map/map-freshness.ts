@@ -4,8 +4,7 @@
  */
 
 import type { NodeContext } from '../../context/node-context.ts';
-import { electorateOf } from '../../core/cluster-map/voters.ts';
-import { quorumOf } from '../../core/consistency-level.ts';
+import { couldChooseMap, electorateOf } from '../../core/cluster-map/voters.ts';
 import type { Failure } from '../../core/failure.ts';
 import type { NodeId } from '../../core/identity.ts';
 import { sleep } from '../../env/async.ts';
@@ -87,10 +86,7 @@ export class MapFreshness {
   /** Returns true if the voters that are away could have chosen a map without the others. */
   #lacksVoters(isAway: (node: NodeId) => boolean): boolean {
     const { layout } = this.#deps;
-    const { voters } = electorateOf(layout.map);
-    return (
-      voters.filter(({ node }) => node !== layout.self.id && isAway(node)).length >= quorumOf(voters.length)
-    );
+    return couldChooseMap(layout, ({ node }) => node !== layout.self.id && isAway(node));
   }
 
   get #newerPeers(): readonly NodeId[] {

@@ -10,7 +10,7 @@ import {
   membersOf,
   type VoterEntry,
 } from '../../core/cluster-map/cluster-map.ts';
-import { chooseVoters, electorateOf, isBetterSpread, survivorsOf } from '../../core/cluster-map/voters.ts';
+import { chooseVoters, isBetterSpread, nextElectorate, survivorsOf } from '../../core/cluster-map/voters.ts';
 import { roundsFromOf, votersOf } from '../../core/cluster-map/voting-stores.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { MapDraft } from '../core/change-steps.ts';
@@ -21,7 +21,7 @@ import { type MapProposalDependencies, type ProposalOutcome, proposeMap } from '
 
 export interface NextMapDependencies {
   readonly env: MapProposalDependencies['env'];
-  readonly layout: Pick<ClusterLayout, 'self' | 'map'>;
+  readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'founders'>;
   readonly ask: AskMember;
   readonly keeper: Pick<MapKeeper, 'voter' | 'take'>;
   /** Returns the replica ID of a member's store, or `undefined` if the member is down. */
@@ -56,14 +56,16 @@ export class NextMap {
     lost?: readonly NodeId[],
     level: readonly number[] = [],
   ): Promise<NextMapOutcome> {
-    const { env, layout, ask, keeper } = this.#deps;
+    const { env, layout, ask, keeper, storeOf } = this.#deps;
     const present = layout.map;
     const { number } = present;
     if (draft.number !== (lost === undefined ? number + 1 : recoveredNumber(number))) {
       return decidedMeanwhile;
     }
     const electorate =
-      lost === undefined ? electorateOf(present, draft.change?.without) : survivorsOf(present, lost);
+      lost === undefined
+        ? nextElectorate(layout, storeOf, draft.change?.without)
+        : survivorsOf(present, lost);
     const before = present.deciders.filter(({ node }) => lost?.includes(node) !== true);
     const voters = this.#votersOf(draft, level);
     const roundsFrom =

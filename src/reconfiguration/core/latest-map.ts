@@ -1,7 +1,7 @@
 /** Decides whether the members' reports show that no newer cluster map has taken effect. */
 
-import { type ClusterMap, membersOf } from '../../core/cluster-map/cluster-map.ts';
-import { electorateOf, type Voter } from '../../core/cluster-map/voters.ts';
+import { type ClusterMap, membersOf, type VoterEntry } from '../../core/cluster-map/cluster-map.ts';
+import { couldChooseMap, electorateOf, type Voter } from '../../core/cluster-map/voters.ts';
 import { quorumOf } from '../../core/consistency-level.ts';
 import type { NodeId } from '../../core/identity.ts';
 
@@ -26,6 +26,7 @@ export function standingOf(
   map: ClusterMap,
   reports: ReadonlyMap<NodeId, MapReport>,
   region?: string,
+  founders: readonly VoterEntry[] = [],
 ): MapStanding {
   for (const [node, { number }] of reports)
     if (number > map.number) return { kind: 'outdated', newerAt: node };
@@ -42,8 +43,8 @@ export function standingOf(
   };
   const { voters } = electorateOf(map);
   const problems = voters.flatMap((voter) => problemOf(voter) ?? []);
-  if (problems.length < quorumOf(voters.length) || members.every(({ id }) => reports.has(id)))
-    return { kind: 'latest' };
+  const isInDoubt = couldChooseMap({ map, founders }, (voter) => problemOf(voter) !== undefined);
+  if (!isInDoubt || members.every(({ id }) => reports.has(id))) return { kind: 'latest' };
   const local = region === undefined ? [] : members.filter((member) => member.region === region);
   const synced = local.filter(({ id }) => reports.has(id) && reports.get(id)?.isRebuilding !== true);
   if (synced.length >= quorumOf(local.length)) return { kind: 'latest' };

@@ -7,6 +7,7 @@ import { softwareVersion } from '../../config/software-version.ts';
 import type { NodeContext } from '../../context/node-context.ts';
 import type { MapMember } from '../../core/cluster-map/cluster-map.ts';
 import { decodeFoundingRecord, type FoundingRecord } from '../../core/cluster-uid.ts';
+import { newestFormat } from '../../core/format-numbers.ts';
 import { nodeId } from '../../core/identity.ts';
 import { isOneMachine } from '../../core/layout/machines.ts';
 import type { Network } from '../../env/network.ts';
@@ -91,6 +92,7 @@ export class FoundingElection {
         voters.map(({ node }) => node),
       ),
       requiresUid: !this.#isUpgrade,
+      ...(!this.#isUpgrade && { voters, format: newestFormat }),
     };
     if (others.length === 0) return own;
     const heard = Math.max(this.#state.promised, ...others.map(({ promised }) => promised));

@@ -3,16 +3,17 @@
  * UIDs would split a running cluster, so every member must vote. Earlier releases ignore the result, so a rollback stays possible.
  */
 
-import { hasCapability } from '../../core/capabilities.ts';
 import { decodeFoundingRecord, type FoundingRecord } from '../../core/cluster-uid.ts';
 import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
 import type { FoundingCall, FoundingVote } from '../../gen/kindred/peer/v1/peer.ts';
+import type { ClusterVersion } from '../../membership/cluster-version.ts';
 import type { Peers } from '../../membership/peers.ts';
 import { logFailure } from '../../storage/log-failure.ts';
 import { type ElectionDependencies, FoundingElection } from './founding-election.ts';
 
 export interface UidUpgradeDependencies extends ElectionDependencies {
   readonly peers: Pick<Peers, 'processOf' | 'recheck'>;
+  readonly version: Pick<ClusterVersion, 'memberHas'>;
 }
 
 const intervalMs = 1_000;
@@ -63,11 +64,9 @@ export class UidUpgrade implements BackgroundService {
 
   /** Asks only connected members, because their handshakes have shown that they belong to this cluster. */
   async #find(signal: AbortSignal): Promise<FoundingRecord | undefined> {
-    const { env, layout, peers } = this.#deps;
+    const { env, layout, peers, version } = this.#deps;
     const { map, others, members, self } = layout;
-    const upgraded = others.filter(({ id }) =>
-      hasCapability(peers.processOf(id)?.softwareVersion, 'clusterId'),
-    );
+    const upgraded = others.filter(({ id }) => peers.processOf(id) && version.memberHas(id, 'clusterId'));
     const isComplete = upgraded.length === others.length;
     const proposes = isComplete && members[0]?.id === self.id;
     // A handshake lacks a UID that its sender got later, so any member may have one.

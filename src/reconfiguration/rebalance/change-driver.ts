@@ -27,6 +27,8 @@ export interface ChangeDriverDependencies extends AddressRecorderDependencies {
 const pollMs = 500;
 /** A voter's polling interval grows by this amount for each available voter with a lower ID. */
 const fallbackMs = 5_000;
+/** How long the first map waits for a founder that isn't needed for the vote. */
+const foundersMs = 3_000;
 
 export class ChangeDriver implements BackgroundService {
   readonly #deps: ChangeDriverDependencies;
@@ -35,6 +37,7 @@ export class ChangeDriver implements BackgroundService {
   readonly #addresses: AddressRecorder;
   /** The members that are known to have adopted map `number`. */
   #taken: { readonly number: number; readonly nodes: Set<NodeId> } = { number: 0, nodes: new Set() };
+  readonly #startedMs: number;
   #lookedMs: number;
 
   constructor(dependencies: ChangeDriverDependencies) {
@@ -43,7 +46,8 @@ export class ChangeDriver implements BackgroundService {
     this.#tasks = new TaskGroup(env.timers, onError);
     this.#reports = new MemberReports(ask, env.clock);
     this.#addresses = new AddressRecorder(dependencies);
-    this.#lookedMs = env.clock.monotonicMs();
+    this.#startedMs = env.clock.monotonicMs();
+    this.#lookedMs = this.#startedMs;
   }
 
   start(): void {
@@ -69,6 +73,10 @@ export class ChangeDriver implements BackgroundService {
     // because the map must record which stores vote on their keys.
     const isFirst = map.deciders.length === 0;
     if (isFirst && !hasLinearizableBuckets(map)) return;
+    // The first map should name the stores of all founders, which are still connecting right after a start.
+    const isStarting = env.clock.monotonicMs() < this.#startedMs + foundersMs;
+    if (isFirst && isStarting && layout.founders.some(({ node }) => node !== self.id && !peers.isUp(node)))
+      return;
     if (!mayVote(electorateOf(map), self.id, identity.replicaId)) return;
     const voters = isFirst ? membersOf(map).map(({ id: node }) => ({ node })) : map.deciders;
     const before = voters.filter(({ node }) => node < self.id && peers.isUp(node)).length;

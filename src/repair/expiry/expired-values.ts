@@ -16,7 +16,7 @@ import {
   isLinearizableRecord,
 } from '../../core/linearizable/linearizable-record-codec.ts';
 import { crc32 } from '../../env/crc32.ts';
-import type { FormatOnDemand } from '../../membership/format-on-demand.ts';
+import type { ClusterVersion } from '../../membership/cluster-version.ts';
 import type { Peers } from '../../membership/peers.ts';
 import type { PlacedRecords } from '../../replica/placed-records.ts';
 import type { PlacedKey, Replica } from '../../replica/replica.ts';
@@ -30,7 +30,7 @@ export interface ExpiredValuesDependencies extends Pick<NodeContext, 'self' | 'e
   readonly tombstones: Pick<TombstonePolicy, 'hasLivedOut' | 'ageMs'>;
   readonly coordinator: Pick<Coordination, 'read'>;
   /** Earlier releases would never converge on a version that has lost its value. */
-  readonly format: Pick<FormatOnDemand, 'isOpen' | 'taken'>;
+  readonly version: Pick<ClusterVersion, 'has' | 'want'>;
   /** Reads a linearizable key through its leader, which deletes an expired value. Also resolves if the key is unavailable. */
   readonly askLeader: (place: PlacedKey, deadlineMs: number) => Promise<unknown>;
   readonly onError: (error: unknown) => void;
@@ -47,14 +47,14 @@ export class ExpiredValues {
 
   /** Resolves with false if the entry may need another visit. Rejects with EngineError. */
   async visit(entry: ExpiryEntry, isRetry: boolean): Promise<boolean> {
-    const { self, layout, records, replica, peers, tombstones, format, askLeader } = this.#deps;
+    const { self, layout, records, replica, peers, tombstones, version, askLeader } = this.#deps;
     if (layout.bucketOf(entry.recordKey) === undefined) return await this.#dismiss(entry);
     const place = records.place(entry.recordKey);
     let held = replica.pending.newest(place, true);
     if (held.kind !== 'found' || reclaimSecondOf(held.bytes) !== entry.second)
       return await this.#dismiss(entry);
     const { bytes } = held;
-    const { version } = layout;
+    const mapVersion = layout.version;
     const replicas = this.#replicasOf(place);
     if (!replicas.includes(self)) return false;
     if (isLinearizableRecord(bytes)) {
@@ -68,8 +68,8 @@ export class ExpiredValues {
     const reclaimed = reclaimedRecord(decodeRecord(bytes));
     if (reclaimed === undefined) return await this.#dismiss(entry);
     if (!tombstones.hasLivedOut(place, bytes)) return false;
-    if (!format.isOpen) {
-      format.taken();
+    if (!version.has('touches')) {
+      version.want('touches');
       return false;
     }
     if (reclaimed.state !== undefined) {
@@ -77,7 +77,7 @@ export class ExpiredValues {
       held = replica.pending.newest(place, true);
       if (held.kind !== 'found' || !equalBytes(held.bytes, bytes)) return false;
     }
-    if (layout.serving !== version) return false;
+    if (layout.serving !== mapVersion) return false;
     await replica.pending.write(place, held, encodeRecord(reclaimed, crc32), { sync: false, unread: true });
     return true;
   }

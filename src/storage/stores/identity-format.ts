@@ -6,7 +6,6 @@
 import { equalBytes } from '../../core/bytes.ts';
 import { decodeFoundingRecord, type FoundingRecord } from '../../core/cluster-uid.ts';
 import { newestFormat, valueFilesFormat } from '../../core/format-numbers.ts';
-import type { Founding } from '../../core/founding.ts';
 import { type NodeId, storeOf } from '../../core/identity.ts';
 import type { LayoutDecision } from '../../core/layout/written-layout.ts';
 import { shellWord } from '../../core/shell-words.ts';
@@ -125,11 +124,12 @@ export interface StoredIdentity {
   readonly mapVotes: string | undefined;
   /** The new addresses of members that have moved (membership/peer-locator.ts). */
   readonly peerAddresses: string | undefined;
-  readonly founding: Founding;
+  /** What release 0.6.0 or 0.7.0 knew about the cluster's founding (`impliedFormat`). */
+  readonly founding: string;
   readonly foundingRecord: FoundingRecord | undefined;
   /** The store's vote on the founding record (reconfiguration/founding/founding-election.ts). */
   readonly foundingVotes: string | undefined;
-  /** The last known release of each member (membership/peer-releases.ts). */
+  /** The last known release of each member (membership/cluster-version.ts). */
   readonly peerReleases: string | undefined;
   /** Where this store and its peers have run (membership/core/address-history.ts). */
   readonly addressHistory: string | undefined;
@@ -228,7 +228,7 @@ export async function readIdentity(
     // A corrupt entry is ignored, because the node can discover the addresses again.
     peerAddresses: values.has('peer-addresses') ? text('peer-addresses') : undefined,
     peerReleases: values.has('peer-releases') ? text('peer-releases') : undefined,
-    founding: present.has('founding') ? (text('founding') as Founding) : 'upgraded',
+    founding: present.has('founding') ? text('founding') : 'upgraded',
     foundingRecord: present.has('founding-record')
       ? (decodeFoundingRecord(text('founding-record')) ?? corrupt('founding-record'))
       : undefined,

@@ -8,7 +8,6 @@
 
 import type { FoundingRecord } from '../../core/cluster-uid.ts';
 import { firstFormat, valueFilesFormat } from '../../core/format-numbers.ts';
-import type { Founding } from '../../core/founding.ts';
 import type { NodeId, ReplicaId } from '../../core/identity.ts';
 import { RunningTime } from '../core/running-time.ts';
 import type { EngineError, StorageEngine } from '../engine.ts';
@@ -47,6 +46,7 @@ export class IdentityStore {
   readonly peerAddresses: string | undefined;
   /** The members' releases that were on disk at startup. */
   readonly peerReleases: string | undefined;
+  readonly founding: StoredIdentity['founding'];
   /** The address history that was on disk at startup. */
   readonly addressHistory: string | undefined;
   /** See `DirectoryMark.location`. */
@@ -72,7 +72,6 @@ export class IdentityStore {
   #writtenFormat: number;
   #clusterMap: string | undefined;
   #mapVotes: string | undefined;
-  #founding: Founding;
   #foundingRecord: FoundingRecord | undefined;
 
   /** Use `openIdentityStore`. */
@@ -96,7 +95,7 @@ export class IdentityStore {
     this.#mapVotes = stored.mapVotes;
     this.peerAddresses = stored.peerAddresses;
     this.peerReleases = stored.peerReleases;
-    this.#founding = stored.founding;
+    this.founding = stored.founding;
     this.addressHistory = stored.addressHistory;
     this.location = deps.engine.mark?.location;
     this.#foundingRecord = stored.foundingRecord;
@@ -294,15 +293,6 @@ export class IdentityStore {
 
   saveFoundingVotes(text: string): Promise<void> {
     return this.#commit.write(putText(this.#crc32, 'founding-votes', text), { sync: true });
-  }
-
-  get founding(): Founding {
-    return this.#founding;
-  }
-
-  saveFounding(founding: Founding): Promise<void> {
-    this.#founding = founding;
-    return this.#commit.write(putText(this.#crc32, 'founding', founding), { sync: true });
   }
 
   /** Earlier releases ignore this entry, so the format is unchanged. */

@@ -33,7 +33,7 @@ import type { UsedKey } from './entry-writer.ts';
 export interface JournaledCommitsDependencies
   extends EntryQueueDependencies,
     Pick<NodeContext & Membership, 'config' | 'metrics' | 'disks'>,
-    Pick<ClusterState, 'clock' | 'touches'>,
+    Pick<ClusterState, 'clock' | 'version'>,
     Pick<ReplicaParts, 'prefetcher'>,
     Pick<LinearizableParts, 'leaders' | 'owners' | 'keyCoordinator'> {
   readonly steps: Pick<KeySteps, 'status'>;
@@ -63,14 +63,14 @@ export class JournaledCommits {
 
   /** Returns `undefined` if the transaction can't use the journal. Rejects with OperationError only if nothing was proposed. */
   commit(transaction: Transaction): Promise<Exclude<JournalResult, 'overloaded'>> | undefined {
-    const { owners, leaders, touches: format } = this.#deps;
+    const { owners, leaders, version } = this.#deps;
     const { mark, requestBytes } = transaction;
     if (mark === undefined || mark.isRetry || requestBytes > journaledBytesMax) return undefined;
     // A receipt could be collected with its key's tombstone while a retry still needs it.
     if (this.#deps.config.tombstones.graceMs < retryWindowMs) return undefined;
-    if (!format.isOpen) format.taken();
+    version.want('touches');
     // An earlier release would ignore both entries and receipts.
-    if (!format.isOpen || !owners.areNamed) return undefined;
+    if (!version.has('touches') || !owners.areNamed) return undefined;
     const keys = this.#placesOf(transaction);
     const groups = owners.groupsOf(keys[0] as AskedKey);
     if (!storesEntries(groups)) return undefined;

@@ -14,8 +14,6 @@ test('old values do not return from hints or from a node that was down', { tags:
     (await n1.admin.getClusterStatus({})).status?.droppedBuckets.includes('sessions');
   await n1.admin.createBucket(sessions);
   for (const key of keys.slice(0, 15)) await cluster.put('n1', key, 'old');
-  // A bucket can be deleted without n3 only once n1 knows that n3 can't return with an older release.
-  await cluster.until(() => n1.server.parts.store.identity.founding === 'native');
   await cluster.stop('n3');
   for (const key of keys.slice(15)) await cluster.put('n1', key, 'old');
   await cluster.until(() => n1.gauge('hints_pending') > 0);

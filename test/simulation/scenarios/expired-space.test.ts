@@ -16,7 +16,7 @@ const expiryPrefix = 0x0a;
 /** Waits until the new cluster has agreed on its storage format. */
 async function start(options?: ClusterOptions): Promise<SimulatedCluster> {
   const cluster = await SimulatedCluster.start(options);
-  await cluster.until(() => cluster.nodes.every(({ server }) => server.parts.touches.isOpen));
+  await cluster.until(() => cluster.nodes.every(({ server }) => server.parts.version.has('touches')));
   return cluster;
 }
 

@@ -114,7 +114,7 @@ test('a put that waits for a storage format is dropped if its caller cancels', a
   await cluster.advance(100);
   call?.cancel();
   cluster.node('n2').disk.release();
-  await cluster.until(() => cluster.node('n1').server.parts.groups.isOpen);
+  await cluster.until(() => cluster.node('n1').server.parts.version.has('groups'));
   await cluster.advance(100);
   expect(valuesOf(await keyValue.get({ key }))).toEqual([]);
 });

@@ -1,6 +1,7 @@
 /** The preferred leaders of a cluster with shards. */
 
 import { expect, test, vi } from 'vitest';
+import { hasCapability, isStoredFeature } from '../../../src/core/capabilities.ts';
 import { stableClassOf } from '../../../src/core/layout/owner-class.ts';
 import { recordKeyOf } from '../../../src/core/layout/record-key.ts';
 import { partitionOf, tokenOf } from '../../../src/core/layout/token.ts';
@@ -54,8 +55,10 @@ test.for([
     );
     expect(evened).not.toEqual(firsts);
 
-    const releases = nodes.map(({ peerReleases }) =>
-      vi.spyOn(peerReleases, 'lastKnownOf').mockReturnValue(version),
+    const releases = nodes.map((node) =>
+      vi
+        .spyOn(node.version, 'has')
+        .mockImplementation((feature) => isStoredFeature(feature) || hasCapability(version, feature)),
     );
     await cluster.advance(1_000);
     for (const { name } of keys) await cluster.eventually(() => cluster.put('a-0', name, name));

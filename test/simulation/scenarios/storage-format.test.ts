@@ -1,9 +1,10 @@
 /** Storage format upgrades in clusters where only some nodes can read the new format. */
 
 import { beforeEach, expect, test } from 'vitest';
-import { linearizableFormat, touchesFormat } from '../../../src/core/format-numbers.ts';
+import { linearizableFormat, newestFormat, touchesFormat } from '../../../src/core/format-numbers.ts';
 import { nodeId } from '../../../src/core/identity.ts';
 import { WriteOutcome } from '../../../src/gen/kindred/v1/types.ts';
+import { warningsOf } from '../../../src/node/node-warnings.ts';
 import { bank, check, put as putting } from '../../support/transaction-parts.ts';
 import { type NodeProgram, thisRelease } from '../world/node-program.ts';
 import { releaseWith, startUpgraded } from './harness/releases.ts';
@@ -61,7 +62,7 @@ test('the compaction format is adopted only after the last member limited to for
   await start(releaseWith(3), 'n3');
   await start(thisRelease, 'n1');
   await start(thisRelease, 'n2');
-  partsOf('n1').closing.wantFormat();
+  partsOf('n1').version.want('closedEpochs');
   await cluster.stop('n3');
   expect(storeFormats()).toEqual([3, 3]);
 
@@ -77,6 +78,7 @@ test('grouped keys are rejected until the last member limited to format 7 is upg
   await start(thisRelease, 'n2');
   await expect(put()).rejects.toThrow('n3 runs an older release');
   expect(Math.max(...storeFormats())).toBeLessThan(8);
+  expect(warningsOf(partsOf('n2'))).toEqual([{ kind: 'older-release', subject: 'n3' }]);
 
   await cluster.stop('n3');
   await start(thisRelease, 'n3');
@@ -84,13 +86,13 @@ test('grouped keys are rejected until the last member limited to format 7 is upg
   expect(storeFormats()).toEqual([8, 8, 8]);
 });
 
-test('two founders of a cluster with regions write format 10 without waiting for the third', async () => {
+test('two founders of a cluster with regions write the newest format without waiting for the third', async () => {
   for (const node of cluster.nodes) node.configure(withRegions);
   await cluster.start('n1', 'n2');
-  await allWrite(10);
+  await allWrite(newestFormat);
 });
 
-test('empty nodes that are restarted with regions adopt format 10 only once all of them have regions', async () => {
+test('empty nodes that are restarted with regions by mistake report no newer format', async () => {
   await prepareStores(1, ...cluster.ids);
   for (const node of cluster.nodes) node.configure(withRegions);
   for (const node of cluster.select('n1', 'n2')) node.start();
@@ -100,10 +102,6 @@ test('empty nodes that are restarted with regions adopt format 10 only once all 
   for (const node of cluster.nodes) node.configure({ members });
   await cluster.start(...cluster.ids);
   expect(storeFormats()).toEqual([1, 1, 1]);
-
-  for (const node of cluster.nodes) node.configure(withRegions);
-  await cluster.restart(...cluster.ids);
-  expect(storeFormats()).toEqual([10, 10, 10]);
 });
 
 test('an empty node that was once started with regions by mistake does not upgrade the cluster', async () => {
@@ -124,7 +122,7 @@ const count = (via: string) =>
 
 /** Expects that a node treats all members as current, including those that are down. */
 function expectNoOlderMember(id: string): void {
-  expect(partsOf(id).releases.hasOlderMember()).toBe(false);
+  expect(partsOf(id).version.has('currentWriteRules')).toBe(true);
   expect(partsOf(id).peers.offeredMicros).toBeDefined();
 }
 
@@ -136,7 +134,7 @@ test('a new cluster accepts counters and groups before its third member has ever
     .keyValue.put({ key: { group: Buffer.from('g'), groupKey: Buffer.from('k') }, value: {} });
   expectNoOlderMember('n1');
 
-  expect(storeFormats()).toEqual([8, 8]);
+  expect(storeFormats()).toEqual([newestFormat, newestFormat]);
   await cluster.start('n3');
   await allWrite(touchesFormat);
   expect(await cluster.get('n3', 'likes', at('all'))).toEqual(['1']);
@@ -166,7 +164,10 @@ test('an upgraded cluster waits for a member that is down, even after all its di
   for (const id of cluster.ids) {
     await cluster.wipe(id);
     await cluster.start(id);
-    await cluster.until(() => partsOf(id).store.identity.founding !== 'undecided');
+    await cluster.until(() =>
+      cluster.ids.every((other) => other === id || partsOf(id).version.releaseOf(other)),
+    );
+    await cluster.advance(1_000);
   }
   await cluster.stop(...cluster.ids);
   await cluster.start('n1', 'n2');
@@ -209,8 +210,10 @@ test('a touch copies while a member is down, and retries are still recognized af
   await cluster.stop('n3');
   const copy = await dotAfterTouch();
   expect(copy).not.toEqual(dot);
+  expect(warningsOf(partsOf('n1'))).toEqual([{ kind: 'upgrade-waits', subject: 'n3' }]);
   await cluster.start('n3');
   await cluster.advance(5_000);
+  expect(warningsOf(partsOf('n1'))).toEqual([]);
   expect(storeFormats()).not.toContain(touchesFormat);
 
   expect(await dotAfterTouch()).toEqual(copy);

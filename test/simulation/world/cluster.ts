@@ -1,6 +1,7 @@
 /** The machines, network and disk observers of one simulated cluster. */
 
 import type { NodeSnapshot } from '../../../src/admin/diagnostic-service.ts';
+import { touchesFormat } from '../../../src/core/format-numbers.ts';
 import { splitRecordKey } from '../../../src/core/layout/record-key.ts';
 import { partitionOf, tokenOf } from '../../../src/core/layout/token.ts';
 import { loadHash64 } from '../../../src/env/xxhash.ts';
@@ -528,8 +529,8 @@ export class Cluster {
     if (attempt.kind === 'write' && attempt.action === 'touch') {
       attempt.mayCopy = this.serving.some(lacksTouches);
       this.#touches.push(attempt);
-      if (this.#processes.get(attempt.node)?.parts?.touches.isOpen === false)
-        this.lackingFormat.add(attempt.id);
+      const coordinator = this.#processes.get(attempt.node);
+      if (coordinator?.parts !== undefined && lacksTouches(coordinator)) this.lackingFormat.add(attempt.id);
     }
     if (this.#regions?.isLocallyCalm !== true) return;
     const { ofNodes } = this.#regions;
@@ -639,5 +640,5 @@ export class Cluster {
 }
 
 function lacksTouches({ parts }: SimulatedProcess): boolean {
-  return parts?.touches.isOpen !== true;
+  return (parts?.store.identity.writtenFormat ?? 0) < touchesFormat;
 }

@@ -8,6 +8,7 @@ import { newestFormat } from '../../../src/core/format-numbers.ts';
 import { type NodeId, nodeId } from '../../../src/core/identity.ts';
 import { loadHash64 } from '../../../src/env/xxhash.ts';
 import { Hello } from '../../../src/gen/kindred/peer/v1/peer.ts';
+import { ClusterVersion } from '../../../src/membership/cluster-version.ts';
 import { silentLogger } from '../../../src/observe/log.ts';
 import type { CallOutcome } from '../../../src/peer-link/call-outcome.ts';
 import type { CallBody, ReplyBody } from '../../../src/peer-link/peer-calls.ts';
@@ -83,7 +84,12 @@ export class ReconfiguringCluster {
         throw error;
       },
     });
+    const version = new ClusterVersion({ env: this.env, log, layout, identity });
+    const gossip = { state: { get: () => undefined, set: () => {} }, onNews: () => {} };
+    const processOf = (node: string) => this.#handshakeOf(node as NodeId);
+    version.follow(partial({ gossip, processOf, onViewChange: () => () => {}, recheck: () => {} }), 1);
     const reconfiguration: Reconfiguration = new Reconfiguration({
+      version,
       env: this.env,
       log,
       layout,

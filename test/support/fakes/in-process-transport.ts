@@ -78,9 +78,6 @@ export class InProcessStore {
         tokens: contextTokens(options.clusterId),
         mapVersion: () => 1,
         clusterMicros: () => Number.POSITIVE_INFINITY,
-        touches: { isOpen: true, open: async () => {}, tryOpen: async () => {} },
-        dataTypes: { isOpen: true, open: async () => {} },
-        groups: { isOpen: true, open: async () => {} },
         storedBytes: { isFull: () => false },
         diskGuard: partial({
           isLow: false,

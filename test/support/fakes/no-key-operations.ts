@@ -6,12 +6,12 @@ const unexpected = (): Promise<never> => Promise.reject(new Error('this test has
 
 export const noKeyOperations: KeyOperations = { execute: unexpected };
 
-export const noTransactions: Pick<TransactionDependencies, 'transactions' | 'intents' | 'hasOlderMember'> = {
-  hasOlderMember: () => false,
+export const noTransactions: Pick<TransactionDependencies, 'transactions' | 'version'> = {
   transactions: { execute: unexpected, check: unexpected, read: unexpected },
-  intents: {
-    isOpen: false,
-    open: () =>
+  version: {
+    has: (feature) => feature !== 'transactions',
+    enable: () =>
       Promise.reject(new OperationError({ kind: 'not-ready', problem: 'this test has no transactions' })),
+    tryEnable: async () => {},
   },
 };

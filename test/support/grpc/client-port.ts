@@ -137,9 +137,6 @@ export async function startClientPort(options: ClientPortOptions = {}): Promise<
       tokens,
       mapVersion: () => 1,
       clusterMicros: () => Number.POSITIVE_INFINITY,
-      touches: { isOpen: true, open: async () => {}, tryOpen: async () => {} },
-      dataTypes: { isOpen: true, open: async () => {} },
-      groups: { isOpen: true, open: async () => {} },
       storedBytes: { isFull: () => false },
       diskGuard: partial({
         isLow: false,
