@@ -99,7 +99,7 @@ test('the first change requires every member to be up and upgraded', async () =>
   cluster.member('n2').isUp = false;
   const [n3, n5] = [nodeId('n3'), nodeId('n5')];
   const tooMany = { replace: [[n2, n4] as const, [n3, n5] as const], lost: [n2, n3] };
-  await expect(change(cluster, tooMany)).rejects.toThrow('a majority of the 3 members');
+  await expect(change(cluster, tooMany)).rejects.toThrow('a majority of the members');
   for (const { identity } of cluster.members.values()) expect(identity.format).toBe(1);
 });
 

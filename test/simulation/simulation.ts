@@ -61,6 +61,8 @@ const clientsWithinMs = 180_000;
 const silenceOfFaultsMs = 10_000;
 /** The time for nodes to connect before the first client call. */
 const settleMs = 1_500;
+/** How much longer a founding takes if it waits for a member. */
+const absenceGraceMs = 3_000;
 /** The time in which a node measures its free space again. */
 const measuredWithinMs = 700;
 
@@ -158,14 +160,16 @@ class Simulation {
   async run(): Promise<void> {
     const scheduler = this.#scheduler;
     const cluster = this.#cluster;
-    cluster.startAll();
-    await this.#time.until(() => this.#time.nowMs >= settleMs, settleMs + 1, 'time passes');
+    await this.#startNodes(settleMs);
     // With regions, a new store serves no reads until it has compared with the other replicas.
     if (this.#plan.regions !== undefined) await this.#untilReady();
     const onlookers = this.#onlookers();
     await onlookers.limits.prepare();
     await this.#shrinkDisks();
-    const isOnTime = this.#plan.regions === undefined && this.#plan.features === undefined;
+    const isOnTime =
+      this.#plan.regions === undefined &&
+      this.#plan.features === undefined &&
+      this.#lateFounder === undefined;
     const startedMs = isOnTime ? settleMs : this.#time.nowMs;
     const { faults } = cluster;
     const stopWatching = this.#plan.profile === 'quiet' ? this.#watchAssessments() : undefined;
@@ -268,10 +272,8 @@ class Simulation {
   /** Checks only what programs see, so it doesn't wait for the replicas to converge. */
   async runUsers(usersPlan: UsersPlan, libraries: readonly ClientLibrary[]): Promise<void> {
     const [plan, cluster, env, time] = [this.#plan, this.#cluster, this.#clientEnv, this.#time];
-    cluster.startAll();
-    const startMs = settleMs + adoptedWithinMs;
-    await time.until(() => time.nowMs >= startMs, startMs + 1, 'time passes');
-    await this.#untilReady();
+    await this.#startNodes(settleMs + adoptedWithinMs);
+    if (this.#lateFounder === undefined) await this.#untilReady();
     await withSimulatedClients(libraries, env, cluster.connections('user', this.#clientOwner), async () => {
       const random = this.#world.randomFor('users');
       const isChanging = (): boolean => this.#operators.some(({ isDone }) => !isDone);
@@ -289,6 +291,16 @@ class Simulation {
 
   runFoundings(earlier: NodeProgram): Promise<void> {
     return new Foundings(this.#world, this.#plan, earlier, (...found) => this.violate(...found)).run();
+  }
+
+  get #lateFounder(): string | undefined {
+    return this.#plan.faults.flatMap((fault) => (fault.kind === 'late-founder' ? fault.node : []))[0];
+  }
+
+  async #startNodes(waitMs: number): Promise<void> {
+    this.#cluster.startAll(this.#lateFounder);
+    const untilMs = waitMs + (this.#lateFounder === undefined ? 0 : absenceGraceMs);
+    await this.#time.until(() => this.#time.nowMs >= untilMs, untilMs + 1, 'time passes');
   }
 
   async #shrinkDisks(): Promise<void> {

@@ -123,7 +123,7 @@ function regionsProblems({ nodes, regions }: SeedPlan): readonly string[] {
 }
 
 /** Returns true if the fault destroys synced data. */
-function isForgetful(
+export function isForgetful(
   fault: FaultPlan,
 ): fault is Extract<FaultPlan, { kind: 'wipe' | 'restore' | 'bit-flip' | 'loss' }> {
   return ['wipe', 'restore', 'bit-flip', 'loss'].includes(fault.kind);

@@ -19,6 +19,7 @@ import {
 } from './draw-reconfiguration.ts';
 import { withAllClients, withLinearizers, withLockHolders, withUpdaters } from './feature-clients.ts';
 import { foundingPlanOf } from './founding-plan.ts';
+import { withLateFounder } from './late-founder.ts';
 import { storyOf, withStory } from './linearizable-stories.ts';
 import { withLowDisks } from './low-disks.ts';
 import { machinesPlanOf } from './machines.ts';
@@ -164,14 +165,14 @@ export function planOf(seed: number, about?: PlanProfile): SeedPlan {
 }
 
 function profilePlanOf(seed: number, about: PlanProfile | undefined): SeedPlan {
-  if (about === 'users') return usersPlanOf(seed);
+  if (about === 'users') return withLateFounder(usersPlanOf(seed));
   if (about === 'foundings') return foundingPlanOf(seed);
   if (about === 'regions') return regionsPlanOf(seed, (base) => planOf(seed, base));
   if (about === 'combinations') return combinationsPlanOf(seed, (base) => planOf(seed, base));
   if (about === 'machines') return machinesPlanOf(profilePlanOf(seed, 'mixed'));
   if (about === 'slow-nodes') return slowNodesPlanOf(seed, (base) => planOf(seed, base));
-  if (about === 'transactions') return transactionsPlanOf(seed, stories, planOf);
-  if (about === 'backups') return backupsPlanOf(seed, stories, planOf);
+  if (about === 'transactions') return withLateFounder(transactionsPlanOf(seed, stories, planOf));
+  if (about === 'backups') return withLateFounder(backupsPlanOf(seed, stories, planOf));
   if (about === 'everything') {
     const random = new SeededRandom(seed + everythingStream);
     const plan = planOf(seed, random.pick(stories.filter((story) => story !== 'deletes')));

@@ -36,6 +36,7 @@ const faults = z.discriminatedUnion('kind', [
   kind('suspend', lasting),
   kind('freeze', lasting),
   kind('restart', { node: name, downMs: count }),
+  kind('late-founder', { node: name, downMs: count }),
   kind('partition', { from: group, to: group, direction: z.enum(['both', 'one-way']), forMs: count }),
   kind('move', { nodes: group, downMs: count, updatesAllFiles: z.boolean() }),
   kind('throttle', { from: group, to: group, bytesPerSecond: count.min(1), forMs: count }),

@@ -376,6 +376,8 @@ export type FaultKind =
   | { readonly kind: 'freeze'; readonly node: string; readonly forMs: number }
   /** The process shuts down gracefully and restarts. */
   | { readonly kind: 'restart'; readonly node: string; readonly downMs: number }
+  /** The other members found the cluster without this one, which starts for the first time `downMs` after the fault begins. */
+  | { readonly kind: 'late-founder'; readonly node: string; readonly downMs: number }
   /**
    * The nodes restart at new addresses. Each configuration has only its node's new address, or all of them with `updatesAllFiles`.
    */

@@ -301,9 +301,10 @@ export class Cluster {
     });
   }
 
-  startAll(): void {
+  /** The fault `late-founder` starts the `absent` node later. */
+  startAll(absent?: string): void {
     for (const process of this.#processes.values()) this.#watchCopies(process);
-    for (const process of this.#processes.values()) process.start();
+    for (const process of this.#processes.values()) if (process.id !== absent) process.start();
   }
 
   /** The members that are serving. */

@@ -164,6 +164,7 @@ export class FaultInjector {
         break;
       }
       case 'restart':
+      case 'late-founder':
         this.#process(fault.node).restart(fault.downMs * 1000);
         break;
       case 'move':

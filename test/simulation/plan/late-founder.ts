@@ -1,0 +1,28 @@
+/** Lets a quarter of the clusters be founded without one of their members, which starts late or never. */
+
+import { SeededRandom } from '../../support/fakes/seeded-random.ts';
+import { isForgetful } from './check-plan.ts';
+import type { SeedPlan } from './seed-plan.ts';
+
+const lateStream = 0x1_0000_0000 * 0x6c66;
+/** The founder then starts only after the clients have finished. If its machine is lost, it never does. */
+const wholeRunMs = 1_000_000;
+
+export function withLateFounder(plan: SeedPlan): SeedPlan {
+  const { seed, nodes, faults, regions, reconfiguration, users } = plan;
+  const random = new SeededRandom(seed + lateStream);
+  // An earlier release founds the cluster in the story `upgrade`.
+  if (!random.percent(25) || regions !== undefined || users?.story === 'upgrade') return plan;
+  const founders = nodes.filter((node) => reconfiguration?.joining.includes(node) !== true);
+  // An empty disk is the one loss that the keys of this node can bear.
+  const victim = faults.find(isForgetful);
+  const isLost = victim?.kind === 'loss';
+  const absent = users?.reclaiming && founders.find((node) => !users.reclaiming?.includes(node));
+  const node = victim?.node ?? absent ?? random.pick(founders);
+  if (!founders.includes(node)) return plan;
+  // Membership changes, and the cleanup of expired values on that node, wait for it.
+  const mayStayAway = reconfiguration === undefined && users?.reclaiming?.includes(node) !== true;
+  const downMs = isLost || (mayStayAway && random.percent(50)) ? wholeRunMs : random.between(0, 5_000);
+  const id = Math.max(0, ...faults.map((fault) => fault.id)) + 1;
+  return { ...plan, faults: [{ id, atMs: 0, kind: 'late-founder', node, downMs }, ...faults] };
+}
