@@ -37,11 +37,7 @@ export const exemptions = {
   'touch-before-format-14': {
     link: 'docs/guarantees.md#sibling-and-last-write-wins-buckets',
     sentence:
-      'Until the cluster uses storage format 14, a touch writes the value again, so it can undo an overlapping write.',
-  },
-  'touch-waits-for-format': {
-    link: 'docs/guarantees.md#sibling-and-last-write-wins-buckets',
-    sentence: 'A touch at a local level can wait for other regions to agree on that format.',
+      'Until an upgraded cluster uses storage format 14, a touch writes the value again, so it can undo an overlapping write.',
   },
   'overlapped-touch': {
     link: 'docs/guarantees.md#sibling-and-last-write-wins-buckets',

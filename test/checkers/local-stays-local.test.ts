@@ -8,7 +8,6 @@ function check(history: HandMadeHistory, run: Partial<LocalRun> = {}): readonly 
   const whole = {
     deadlineMs: 40,
     lackingContext: new Set<number>(),
-    lackingFormat: new Set<number>(),
     updates: [],
     ...run,
   };
@@ -35,16 +34,6 @@ test('other levels, a region without copies and a missing context may wait', () 
   expect(check(inRegions().put('v1', 0, 99, 'a1', through('eu', 'each-quorum', 4)))).toEqual([]);
   expect(check(inRegions().put('v1', 0, 99, 'a1', through('ap', 'local-quorum', 4)))).toEqual([]);
   expect(check(inRegions().read(0, 99, '', [], local), { lackingContext: new Set([1]) })).toEqual([]);
-});
-
-test('a touch may wait for storage format 14, but must not fail', () => {
-  const run = { lackingFormat: new Set([1]) };
-  const slow = inRegions().touch(0, 99, 'a1', local);
-  expect(check(slow, run)).toEqual([]);
-  expect(check(slow)).toHaveLength(1);
-  expect(check(inRegions().touch(0, 99, undefined, { ...local, outcome: notApplied() }), run)).toHaveLength(
-    1,
-  );
 });
 
 test('only the first attempt of an update must be fast', () => {

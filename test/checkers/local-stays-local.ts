@@ -17,8 +17,6 @@ export interface LocalRun {
   readonly deadlineMs: number;
   /** The IDs of the attempts whose context was missing in their region. */
   readonly lackingContext: ReadonlySet<number>;
-  /** The IDs of the touches whose node lacked storage format 14. */
-  readonly lackingFormat: ReadonlySet<number>;
   readonly updates: readonly UpdateAttempt[];
 }
 
@@ -28,7 +26,7 @@ const unavailableReasons: ReadonlySet<number | undefined> = new Set([1, 3, 4, 13
 
 export function localStaysLocal(
   key: KeyHistory,
-  { deadlineMs, lackingContext, lackingFormat, updates }: LocalRun,
+  { deadlineMs, lackingContext, updates }: LocalRun,
 ): readonly Violation[] {
   const isServedLocally = ({ level, region = '' }: Request, fromMs: number, untilMs: number): boolean =>
     isLocal(level) && placementsDuring(key, fromMs, untilMs).every((replicas) => region in replicas);
@@ -38,7 +36,6 @@ export function localStaysLocal(
     const isSlow = attempt.returnedMs - attempt.invokedMs > deadlineMs;
     if (failure === undefined && !isSlow) return [];
     if (isExempt('local-level', lackingContext.has(attempt.id))) return [];
-    if (isExempt('touch-waits-for-format', failure === undefined && lackingFormat.has(attempt.id))) return [];
     const problem = failure ?? `took longer than ${deadlineMs} ms`;
     return [violationOf(name, key, [attempt], attempt.returnedMs, `${attemptText(attempt)} ${problem}`)];
   });

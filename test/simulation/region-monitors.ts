@@ -61,7 +61,6 @@ export class RegionMonitors {
     const local = {
       deadlineMs: plan.regions.delayMs,
       lackingContext: cluster.lackingContext,
-      lackingFormat: cluster.lackingFormat,
       updates: recorder.updates,
     };
     return [

@@ -90,7 +90,7 @@ export interface ClusterMap {
   /** The arrangement that is currently in effect. */
   readonly present: Arrangement;
   readonly change: LayoutChange | undefined;
-  /** The voters for the next map. Empty in map 1, where all members vote and must agree unanimously. */
+  /** The voters for the next map. Empty in map 1 (see `voters.ts`). */
   readonly deciders: readonly VoterEntry[];
   /** The replica IDs of stores that were declared lost and may never rejoin. */
   readonly lost: readonly number[];

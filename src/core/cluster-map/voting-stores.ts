@@ -1,7 +1,8 @@
 /**
  * Determines which stores vote on linearizable keys. Acceptors are stores, not nodes (see `AcceptorGroups`), and only a cluster map
  * can give a member's vote to a store.
- * - The first map with a linearizable bucket names every member's store. At that point, no store has state to lose.
+ * - The first map with a linearizable bucket names the store of every member that is up, and later maps name the others. A store
+ *   that was never named has no state to lose.
  * - A joining member's store is named before it becomes a replica.
  * - A member that lost its store regains its vote in two maps. The first names the new store as `next`. Once that store is in sync
  *   with the other replicas, the second map replaces the lost store with it.

@@ -116,8 +116,6 @@ export class Cluster {
   readonly disks: readonly SimulatedDisk[];
   /** See `LocalRun.lackingContext`. */
   readonly lackingContext: Set<number> = new Set();
-  /** See `LocalRun.lackingFormat`. */
-  readonly lackingFormat: Set<number> = new Set();
   readonly #touches: WriteAttempt[] = [];
   readonly #graceMs: number | undefined;
   #clockErrorMsEver = 0;
@@ -530,8 +528,6 @@ export class Cluster {
     if (attempt.kind === 'write' && attempt.action === 'touch') {
       attempt.mayCopy = this.serving.some(lacksTouches);
       this.#touches.push(attempt);
-      const coordinator = this.#processes.get(attempt.node);
-      if (coordinator?.parts !== undefined && lacksTouches(coordinator)) this.lackingFormat.add(attempt.id);
     }
     if (this.#regions?.isLocallyCalm !== true) return;
     const { ofNodes } = this.#regions;

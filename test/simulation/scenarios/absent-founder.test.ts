@@ -1,0 +1,94 @@
+/** A cluster that a quorum has founded is complete, whether or not its other members ever start. */
+
+import { expect, test } from 'vitest';
+import { backupRequest } from '../../../src/backup/cluster-facts.ts';
+import { releaseCommits } from '../../../tools/releases.ts';
+import { exportedValues } from '../../support/exported-values.ts';
+import { clusterId } from '../world/node-config.ts';
+import { releasedProgram, thisRelease } from '../world/node-program.ts';
+import { at, collect, keyOf, ttl } from './harness/requests.ts';
+import { locks } from './harness/settings.ts';
+import { type ClusterOptions, SimulatedCluster } from './harness/simulated-cluster.ts';
+
+async function founded(founders: string[], options: ClusterOptions = {}): Promise<SimulatedCluster> {
+  const cluster = new SimulatedCluster(options);
+  await cluster.start(...founders);
+  return cluster;
+}
+
+test('touches, linearizable keys, new buckets and backups work without the third founder', async () => {
+  const cluster = await founded(['n1', 'n2'], { buckets: [locks] });
+  const { keyValue, admin, exports } = cluster.node('n1');
+  const { dot } = await cluster.put('n1', 'k', 'v');
+  await keyValue.touch({ key: keyOf('k'), ...ttl(600) });
+  expect((await keyValue.get({ key: keyOf('k') })).versions[0]?.dot).toEqual(dot);
+  await cluster.eventually(() => cluster.put('n2', 'locks:k', 'ann'));
+  await admin.createBucket({ name: 'orders' });
+  for (const bucket of ['default', 'locks']) {
+    const pages = await collect(exports.export(backupRequest(bucket, {}, true)));
+    expect(Object.keys(exportedValues(pages))).toEqual(['k']);
+  }
+
+  await cluster.start('n3');
+  await cluster.until(() => cluster.node('n3').server.parts.layout.map.deciders.length === 3);
+  await cluster.kill('n1');
+  expect(await cluster.eventually(() => cluster.get('n3', 'locks:k'))).toEqual(['ann']);
+  await cluster.node('n3').admin.createBucket({ name: 'more' });
+});
+
+test('absent founders can be removed', { tags: 'slow' }, async () => {
+  const cluster = await founded(['n1', 'n2', 'n3'], { nodes: 5 });
+  await cluster.eventually(() => cluster.put('n1', 'k', 'v', at('one')));
+  await cluster.change('n1', { remove: ['n4', 'n5'], lost: ['n4', 'n5'] });
+  expect(await cluster.get('n2', 'k', at('all'))).toEqual(['v']);
+});
+
+test('an absent founder can be replaced', { tags: 'slow' }, async () => {
+  const cluster = await founded(['n1', 'n2'], { buckets: [locks] });
+  await cluster.eventually(() => cluster.put('n1', 'locks:k', 'v'));
+  await cluster.change('n1', { replace: [{ oldId: 'n3', newId: 'n4' }], lost: ['n3'] });
+  await cluster.kill('n2');
+  expect(await cluster.eventually(() => cluster.get('n4', 'locks:k'))).toEqual(['v']);
+});
+
+test('the first change needs every member again once a founder has lost its store', async () => {
+  const cluster = await founded(['n1', 'n2']);
+  await cluster.wipe('n2');
+  await cluster.start('n2');
+  const create = () => cluster.node('n1').admin.createBucket({ name: 'orders' });
+  await expect(create()).rejects.toThrow('n3 is down, and the first change requires its vote');
+  await cluster.start('n3');
+  await create();
+});
+
+test('a region that has founded the cluster alone changes it alone, and the others cannot', async () => {
+  const buckets = [{ name: 'default', copies: { eu: 2, us: 3 } }];
+  const settings = { anti_entropy: { sync_empty_store: false } };
+  const cluster = await founded(['eu1', 'eu2'], { regions: { eu: 2, us: 3 }, buckets, settings });
+  await cluster.start('us');
+  await cluster.cut('eu');
+  await cluster.node('eu1').admin.createBucket({ name: 'orders' });
+  await expect(cluster.node('us1').admin.createBucket({ name: 'other' })).rejects.toThrow('eu1 is down');
+  // The majority must not deny a bucket that the founders may have created.
+  await expect(cluster.get('us1', 'orders:k')).rejects.toThrow('UNAVAILABLE');
+  const change = { removeRegions: ['eu'], regionsLost: true, confirm: clusterId };
+  await expect(cluster.node('us1').admin.planChange(change)).rejects.toThrow('kindred cluster recover');
+});
+
+test('a late founder of release 0.6.0 is told to upgrade, and one of 0.7.0 joins', {
+  tags: 'slow',
+}, async () => {
+  const cluster = await founded(['n1', 'n2'], { buckets: [locks] });
+  await cluster.eventually(() => cluster.put('n1', 'locks:k', 'v'));
+  const n3 = cluster.node('n3');
+  cluster.program = await releasedProgram(releaseCommits['0.6.0']);
+  n3.start();
+  const advice =
+    /reads storage formats up to 13.*start \\?"n3\\?" with the release of .* and with an empty data directory/;
+  await cluster.until(() => advice.test(n3.errorLog.join()));
+  await cluster.wipe('n3');
+  cluster.program = await releasedProgram(releaseCommits['0.7.0']);
+  await cluster.start('n3');
+  cluster.program = thisRelease;
+  expect(await cluster.eventually(() => cluster.get('n3', 'locks:k'))).toEqual(['v']);
+});
