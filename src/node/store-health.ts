@@ -1,6 +1,7 @@
 /** Explains which stores the cluster can't rely on yet, for `kindred status` and the readiness checks. */
 
 import { type Alarm, sentenceOf } from '../core/alarm.ts';
+import { memberIdsOf } from '../core/cluster-map/cluster-map.ts';
 import { clusterRecoveryAdvice } from '../core/cluster-map/recovery-advice.ts';
 import { electorateOf } from '../core/cluster-map/voters.ts';
 import { hasLinearizableBuckets, isAwaitingVote } from '../core/cluster-map/voting-stores.ts';
@@ -18,8 +19,10 @@ export function unreliableStoreReason(parts: NodeParts): string | undefined {
   const { layout, peers } = parts;
   const [alarm] = newStoreAlarms(parts);
   if (alarm !== undefined || !hasLinearizableBuckets(layout.map)) return alarm?.summary;
-  // The first voters may have to wait for a member that is down. That must not hold up a rolling restart, which risks no keys yet.
-  if (layout.map.voters === undefined && layout.others.some(({ id }) => !peers.isUp(id))) return undefined;
+  // If an earlier release founded the cluster, its first voters wait for every member. That must not hold up a rolling upgrade,
+  // which risks no keys yet.
+  const needsAllMembers = layout.map.voters === undefined && layout.founders.length === 0;
+  if (needsAllMembers && layout.others.some(({ id }) => !peers.isUp(id))) return undefined;
   return recoveryAdvice(parts) ?? unavailableKeyAlarms(parts)[0]?.summary;
 }
 
@@ -33,8 +36,7 @@ export function unavailableKeyAlarms(parts: NodeParts): readonly Alarm[] {
       {
         summary,
         problem: sentenceOf(summary),
-        remedy:
-          'This takes a few seconds once all members are up. Start those that are down, or replace them.',
+        remedy: 'If this takes more than a few seconds, start the members that are down, or replace them.',
       },
     ];
   }
@@ -150,8 +152,10 @@ function keyVoteAlarm(parts: NodeParts): Alarm | undefined {
   const { self, layout, store } = parts;
   const isCatchingUp = isAwaitingVote(layout.map, self);
   // The voters can take several seconds to notice a new store, and it has no vote during that time either.
-  const voting = layout.map.voters?.find(({ node }) => node === self)?.store;
-  if (!isCatchingUp && (voting === undefined || voting === store.identity.replicaId)) return undefined;
+  const { voters } = layout.map;
+  const isNamed = voters?.some((voter) => voter.node === self && voter.store === store.identity.replicaId);
+  const needsVote = voters !== undefined && memberIdsOf(layout.map).includes(self);
+  if (!isCatchingUp && (isNamed || !needsVote)) return undefined;
   const { reason, remedy } = isCatchingUp ? voteAlarmCause(parts) : awaitsMap;
   return {
     summary: `this node's new store cannot vote on linearizable keys yet: ${reason}`,
