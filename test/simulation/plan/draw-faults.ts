@@ -300,6 +300,7 @@ class FaultDraw {
       case 'wipe':
       case 'restore':
       case 'loss':
+      case 'late-founder':
         throw new Error(`${kind} must be placed separately`);
     }
   }

@@ -37,18 +37,18 @@ test('touches, linearizable keys, new buckets and backups work without the third
 });
 
 test('a late founder is not strictly ready until it can vote on linearizable keys', async () => {
-  const cluster = await founded(['n1', 'n2'], { buckets: [locks] });
+  const cluster = await founded(['n1', 'n2', 'n3'], { nodes: 4, buckets: [locks] });
   await cluster.eventually(() => cluster.put('n1', 'locks:k', 'v'));
   const held = cluster.hold(({ call }) => call.$case === 'voteOnMap');
-  const n3 = cluster.node('n3');
-  n3.start();
+  const n4 = cluster.node('n4');
+  n4.start();
   await cluster.advance(20_000);
-  expect(n3.alarms).toContain('cannot vote on linearizable keys yet');
-  expect(n3.server.readiness(true).kind).not.toBe('ready');
+  expect(n4.alarms).toContain('cannot vote on linearizable keys yet');
+  expect(n4.server.readiness(true).kind).not.toBe('ready');
   held.release();
-  await cluster.until(() => n3.server.readiness(true).kind === 'ready');
+  await cluster.until(() => n4.server.readiness(true).kind === 'ready');
   await cluster.kill('n1');
-  expect(await cluster.eventually(() => cluster.get('n3', 'locks:k'))).toEqual(['v']);
+  expect(await cluster.eventually(() => cluster.get('n4', 'locks:k'))).toEqual(['v']);
 });
 
 test('absent founders can be removed', { tags: 'slow' }, async () => {
