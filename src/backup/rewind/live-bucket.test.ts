@@ -19,9 +19,11 @@ function check(bucket: Partial<Bucket>, version: string, savedPolicy?: string): 
 test('an earlier release blocks a rewind only if the bucket needs the options that it ignores', async () => {
   await check(siblings, '0.4.0');
   await check(lastWriteWins, '0.10.0', 'last-write-wins');
-  await expect(check(lastWriteWins, '0.4.0')).rejects.toThrow('Upgrade or start n2 (0.4.0)');
+  await expect(check(lastWriteWins, '0.4.0')).rejects.toThrow('Upgrade n2 (0.4.0)');
   const expiring = { ...siblings, defaultTtl: { seconds: 1, nanos: 0 } };
-  await expect(check(expiring, '')).rejects.toThrow(/has a default TTL.*n2 \(release unknown\)/);
+  await expect(check(expiring, '0.4.0')).rejects.toThrow('has a default TTL');
+  // The coordinator decides about a member whose release is unknown.
+  await check(expiring, '');
 });
 
 test('a bucket that was re-created with another conflict policy is rejected', async () => {

@@ -5,6 +5,7 @@
 import { expect, test } from 'vitest';
 import { PutRequest } from '../../../src/gen/kindred/v1/kv.ts';
 import { ErrorReason, WriteOutcome } from '../../../src/gen/kindred/v1/types.ts';
+import { startUpgraded } from './harness/releases.ts';
 import { at, ifAbsent, names, valuesOf } from './harness/requests.ts';
 import { locks } from './harness/settings.ts';
 import { SimulatedCluster } from './harness/simulated-cluster.ts';
@@ -99,7 +100,7 @@ test('a write without a start deadline is rejected if it may have timed out duri
 });
 
 test('a put that waits for a storage format is dropped if its caller cancels', async () => {
-  const cluster = await SimulatedCluster.start();
+  const cluster = await startUpgraded();
   const { process, keyValue } = cluster.node('n1');
   const key = { group: Buffer.from('g'), groupKey: Buffer.from('k') };
   const body = Buffer.from(PutRequest.encode(PutRequest.fromPartial({ key, value: {} })).finish());
