@@ -1,6 +1,7 @@
 /**
  * Upgrades an earlier release node by node under load, rolls it back and upgrades it again. The simulator's checkers verify the
- * clients' history. From release 0.5.0 on, the load includes transfers, consistent reads and leases.
+ * clients' history. From release 0.5.0 on, the load includes transfers, consistent reads and leases. From 0.6.0 on, one of
+ * five or more members is down during the second upgrade.
  */
 
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -16,6 +17,7 @@ import type { Campaign, CampaignOptions, Figure } from '../campaign/campaign.ts'
 import { startCluster } from '../campaign/campaign-cluster.ts';
 import { ChaosLoad, findingFigures } from '../chaos/chaos-load.ts';
 import type { RealCluster } from '../support/clusters/real-cluster.ts';
+import type { RealNode } from '../support/clusters/real-node.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
 import { Loops } from '../support/loops.ts';
 import { linearizableBucket } from '../workload/workload-buckets.ts';
@@ -69,7 +71,9 @@ async function upgradeFrom(release: Release, options: CampaignOptions): Promise<
   await load.startRound(2);
   await replaceAll(cluster, released, allButOne, options);
   await load.startRound(3);
-  await replaceAll(cluster, root, options.nodes, options);
+  const canSpareMember = options.nodes >= 5 && releases.indexOf(release) >= releases.indexOf('0.6.0');
+  if (canSpareMember) await upgradeWithMemberDown(cluster, options);
+  else await replaceAll(cluster, root, options.nodes, options);
   if (hasMaps) {
     await changeWeight(cluster.node(0), 1);
     options.say('this release has changed the cluster map');
@@ -113,6 +117,31 @@ async function replaceAll(
   }
 }
 
+/** The last member is down while the others are upgraded, and first returns with the earlier release. */
+async function upgradeWithMemberDown(
+  cluster: RealCluster,
+  { nodes, seconds, say }: CampaignOptions,
+): Promise<void> {
+  const absent = cluster.node(nodes - 1);
+  await absent.kill('SIGKILL');
+  for (const node of cluster.nodes.filter((other) => other !== absent)) {
+    await restartFrom(node, root);
+    await node.ready();
+    say(`${node.id} runs this release while ${absent.id} is down`);
+    await sleep((seconds * 1000) / nodes);
+  }
+  absent.start();
+  await cluster.ready();
+  await replaceProgram(cluster, nodes - 1, root, say);
+}
+
+async function restartFrom(node: RealNode, checkout: string): Promise<void> {
+  const code = await node.kill('SIGTERM');
+  if (code !== 0) throw new Error(`${node.id} exited with ${code}:\n${node.log}`);
+  node.runsFrom(checkout);
+  node.start();
+}
+
 /** Stops a node, starts it from a different checkout and waits for it, as an operator would. */
 export async function replaceProgram(
   cluster: RealCluster,
@@ -121,10 +150,7 @@ export async function replaceProgram(
   say: (line: string) => void,
 ): Promise<void> {
   const node = cluster.node(number);
-  const code = await node.kill('SIGTERM');
-  if (code !== 0) throw new Error(`${node.id} exited with ${code}:\n${node.log}`);
-  node.runsFrom(checkout);
-  node.start();
+  await restartFrom(node, checkout);
   await cluster.ready();
   say(`${node.id} runs ${checkout === root ? 'this release' : 'the earlier release'}`);
 }
