@@ -4,8 +4,8 @@
  *
  * Map 1 names no stores, so the stores that founded the cluster choose map 2. If the founding recorded none, or too few of them are
  * left, the vote must be unanimous instead. That keeps a member that forgot its vote from helping to choose a different map 2. Members
- * that the proposal declares lost don't have to vote, but the remaining members must form a majority and include a founder. This
- * ensures that any two proposals have a voter in common.
+ * that the proposal declares lost don't have to vote, but the remaining members must form a majority, and must include a store of every
+ * quorum of founders. This ensures that any two proposals have a voter in common.
  */
 
 import { quorumOf } from '../consistency-level.ts';
@@ -59,8 +59,9 @@ export function nextElectorate(
   const voters = remaining.filter(({ node, store }) => (storeOf(node) ?? store) === store);
   const needed = founderQuorum({ map, founders });
   if (voters.length >= needed) return { voters, needed };
-  // Founders that are a minority may have chosen map 2 among themselves, so only a recovery can do without all of them.
-  return remaining.length > 0 ? usual : { voters, needed };
+  // The missing stores may have chosen a map 2 that only a lost member knows. In that case, only a recovery can do without it.
+  const mayHaveChosen = founders.length - voters.length >= needed;
+  return mayHaveChosen && usual.voters.length < membersOf(map).length ? { voters, needed } : usual;
 }
 
 /** Returns true if these members could have chosen the next map without the others. */

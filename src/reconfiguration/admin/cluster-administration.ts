@@ -401,7 +401,7 @@ function firstVoteProblem(
   if (voters.length - down.length >= needed) return undefined;
   const reason =
     voters.length < needed
-      ? 'the first change requires a majority of the members, including one that founded the cluster; start the members that are down, or run "kindred cluster recover"'
+      ? 'the first change requires a majority of the members, and enough of the stores that founded the cluster; start the members that are down, or run "kindred cluster recover"'
       : `${down[0]?.node} is down, and the first change requires its vote; start it, or replace it and declare it lost`;
   return rejected('state', reason);
 }

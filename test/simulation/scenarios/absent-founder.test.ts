@@ -2,6 +2,7 @@
 
 import { expect, test } from 'vitest';
 import { backupRequest } from '../../../src/backup/cluster-facts.ts';
+import { recoveredNumber } from '../../../src/reconfiguration/core/recovered-map.ts';
 import { releaseCommits } from '../../../tools/releases.ts';
 import { exportedValues } from '../../support/exported-values.ts';
 import { clusterId } from '../world/node-config.ts';
@@ -74,6 +75,24 @@ test('the first change needs every member again once a founder has lost its stor
   await expect(create()).rejects.toThrow('n3 is down, and the first change requires its vote');
   await cluster.start('n3');
   await create();
+});
+
+test('a plan cannot declare a founder lost if only it remembers the maps that the founders chose', async () => {
+  const cluster = await SimulatedCluster.start();
+  await cluster.kill('n3');
+  await cluster.node('n1').admin.createBucket({ name: 'orders' });
+  await cluster.kill('n1');
+  await cluster.wipe('n2');
+  await cluster.start('n3');
+  await cluster.start('n2');
+  const change = { replace: [{ oldId: 'n1', newId: 'n4' }], lost: ['n1'] };
+  await expect(cluster.change('n3', change)).rejects.toThrow('kindred cluster recover');
+
+  const { admin } = cluster.node('n3');
+  await admin.recoverCluster({ lost: ['n1'], confirm: clusterId });
+  await admin.applyChange({ planId: (await admin.planChange(change)).plan?.id ?? '' });
+  await cluster.changeFinished();
+  expect(cluster.node('n4').process.mapVersion).toBeGreaterThan(recoveredNumber(1));
 });
 
 test('a region that has founded the cluster alone changes it alone, and the others cannot', async () => {
