@@ -274,7 +274,7 @@ groups:
         annotations:
           summary: "{{ $labels.subject }} holds {{ $labels.job }} back to the weaker guarantees of an earlier release."
           description: >-
-            Start that machine with the release of the other members, or remove it. See docs/reference/monitoring.md.
+            Start that machine with the release of the other members, or replace or remove it. See docs/reference/monitoring.md.
 
       - alert: KindredCertificateExpires
         expr: min without (shard) (kindred_certificate_days_left) < 7

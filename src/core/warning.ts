@@ -33,7 +33,7 @@ const advice: Record<Warning['kind'], (subject: string) => Advice> = {
   }),
   'upgrade-waits': (machine) => ({
     problem: `${machine} is down, which holds this upgraded cluster back to weaker guarantees: a touch can undo an overlapping write.`,
-    remedy: `Start ${machine} with the release of the other members, or remove it from the cluster.`,
+    remedy: `Start ${machine} with the release of the other members, or replace or remove it.`,
   }),
 };
 

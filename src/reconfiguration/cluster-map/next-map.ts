@@ -13,6 +13,8 @@ import {
 import { chooseVoters, isBetterSpread, nextElectorate, survivorsOf } from '../../core/cluster-map/voters.ts';
 import { roundsFromOf, votersOf } from '../../core/cluster-map/voting-stores.ts';
 import type { NodeId } from '../../core/identity.ts';
+import { sleep } from '../../env/async.ts';
+import type { Peers } from '../../membership/peers.ts';
 import type { MapDraft } from '../core/change-steps.ts';
 import { recoveredNumber } from '../core/recovered-map.ts';
 import type { AskMember } from '../member-calls.ts';
@@ -22,6 +24,7 @@ import { type MapProposalDependencies, type ProposalOutcome, proposeMap } from '
 export interface NextMapDependencies {
   readonly env: MapProposalDependencies['env'];
   readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'founders'>;
+  readonly peers: Pick<Peers, 'liveness'>;
   readonly ask: AskMember;
   readonly keeper: Pick<MapKeeper, 'voter' | 'take'>;
   /** Returns the replica ID of a member's store, or `undefined` if the member is down. */
@@ -38,6 +41,8 @@ const decidedMeanwhile: NextMapOutcome = {
   reason: 'another change was decided first',
   mayFollow: false,
 };
+
+const resend = { times: 20, pauseMs: 50 };
 
 export class NextMap {
   readonly #deps: NextMapDependencies;
@@ -136,12 +141,18 @@ export class NextMap {
 
   /** Sends a map to the given members and returns those that have adopted it or a newer one. */
   async notify(map: ClusterMap, nodes: Iterable<NodeId>): Promise<readonly NodeId[]> {
-    const { layout, ask, keeper } = this.#deps;
+    const { env, layout, ask, keeper, peers } = this.#deps;
     const text = encodeMap(map);
     const taken: NodeId[] = [];
     const notifyOne = async (node: NodeId): Promise<void> => {
       if (node === layout.self.id) return;
-      const response = await ask(node, 'tellMap', { map: text });
+      let response = await ask(node, 'tellMap', { map: text });
+      // A member is up as soon as it responds to heartbeats, but the channel for this request may still be connecting.
+      for (let tries = 0; tries < resend.times; tries++) {
+        if (response.kind !== 'not-sent' || !peers.liveness.isUp(node)) break;
+        await sleep(env.timers, resend.pauseMs);
+        response = await ask(node, 'tellMap', { map: text });
+      }
       const theirs = response.kind === 'reply' ? decodeMap(response.value.map) : undefined;
       if (theirs === undefined || theirs.number < map.number) return;
       taken.push(node);

@@ -22,6 +22,7 @@ export function checkPlan(plan: SeedPlan): readonly string[] {
 }
 
 function membersProblems({
+  profile,
   nodes,
   machines,
   clocks,
@@ -47,7 +48,8 @@ function membersProblems({
       'clock of node',
     ),
   );
-  for (const node of nodes)
+  // The profile `foundings` starts its own machines, whose clocks are right.
+  for (const node of profile === 'foundings' ? [] : nodes)
     if (!clocks.some((clock) => clock.node === node)) problems.push(`node ${node}: has no clock`);
   for (const { node } of clocks)
     if (!nodes.includes(node)) problems.push(`clock of ${node}: is not in the plan`);

@@ -104,6 +104,7 @@ export class ReconfiguringCluster {
           throw new Error('all links are connected');
         },
         isUp: (node) => node === id || this.#handshakeOf(node) !== undefined,
+        liveness: { isUp: (node) => this.#handshakeOf(node as NodeId) !== undefined },
         recheck: () => {},
         onViewChange: () => () => {},
         gossip: {
