@@ -1,6 +1,7 @@
-/** ProbeService: shows a client that this node is responsive, and reports its identity and the clock for start deadlines. */
+/** ProbeService: shows a client that this node is responsive, and reports its identity, its cluster and the clock for start deadlines. */
 
 import { type ProbeRequest, ProbeServiceDefinition } from '../gen/kindred/v1/topology.ts';
+import { clusterHeader } from '../grpc-server/incoming-call.ts';
 import { type Call, type Service, service } from '../grpc-server/service.ts';
 import { unavailable } from './member-requests.ts';
 
@@ -8,6 +9,7 @@ export function probeService(
   offeredMicros: () => number | undefined,
   identity: number,
   isBehindBlackHole: () => boolean = () => false,
+  clusterUid: () => string | undefined = () => undefined,
 ): Service {
   const probed = new ProbedConnections();
   return service(
@@ -17,6 +19,8 @@ export function probeService(
         // Clients treat this status like silence, so they eject the node if another one responds.
         if (isBehindBlackHole())
           throw unavailable('this node cannot replicate to its peers; use another node');
+        const uid = clusterUid();
+        if (uid !== undefined) call.trailer = [clusterHeader, uid];
         return { clockMicros: offeredMicros(), identity, connectionSilent: probed.isSilent(request, call) };
       },
     },

@@ -127,6 +127,8 @@ export type Failure =
   | { readonly kind: 'stale-map'; readonly problem: string }
   /** The call names another node as its destination. */
   | { readonly kind: 'misdirected' }
+  /** The call names another cluster than the node's own, whose UID is `uid`. */
+  | { readonly kind: 'other-cluster'; readonly uid: string }
   /** The client may have abandoned this attempt at a write, so the attempt did nothing. */
   | { readonly kind: 'late' }
   | { readonly kind: 'unauthenticated'; readonly problem: string }

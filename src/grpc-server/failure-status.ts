@@ -158,7 +158,13 @@ const statuses: {
       ErrorReason.ERROR_REASON_NODE_DRAINING,
       'the kindred-identity header names a different node; the request was not executed. Use another node',
     ),
-  // These two have the same reason as `misdirected`, so that clients move to another node.
+  // These three have the same reason as `misdirected`, so that clients move to another node.
+  'other-cluster': ({ uid }) =>
+    notApplied(
+      status.UNAVAILABLE,
+      ErrorReason.ERROR_REASON_NODE_DRAINING,
+      `the node belongs to cluster ${uid}, but the kindred-cluster header names a different cluster; the request was not executed. Use another node`,
+    ),
   'no-cluster': ({ problem }) =>
     notApplied(status.UNAVAILABLE, ErrorReason.ERROR_REASON_NODE_DRAINING, problem),
   'stale-map': ({ problem }) =>

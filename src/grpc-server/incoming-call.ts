@@ -4,6 +4,7 @@
 
 import type { ServerHttp2Stream } from 'node:http2';
 import type { StatusObject, status } from '@grpc/grpc-js';
+import type { Field } from '../http2/hpack-encoder.ts';
 import type { TraceCarrier, Tracer } from '../observe/tracing/span.ts';
 import type { CallerRights } from './core/caller-rights.ts';
 
@@ -49,7 +50,7 @@ export interface IncomingUnaryCall extends IncomingCall {
   readonly stream: CallStream;
   /** Sets the single listener that is called when the call ends, whether or not it succeeded. */
   onceOver(listener: () => void): void;
-  response(message: Buffer): void;
+  response(message: Buffer, trailer?: Field): void;
   fail(status: StatusObject): void;
 }
 
@@ -113,6 +114,9 @@ export const nobody: object = {};
 
 /** The header in which a client names the member or machine that an administrative call is about. */
 export const nodeHeader = 'kindred-node';
+
+/** The header in which a client names the UID of the cluster that a call is meant for, and the trailer in which a probe reports it. */
+export const clusterHeader = 'kindred-cluster';
 
 /** The header in which a gRPC library reports the number of previous attempts. */
 export const previousAttemptsHeader = 'grpc-previous-rpc-attempts';

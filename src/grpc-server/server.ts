@@ -59,6 +59,8 @@ export interface ServerDependencies extends HandlerDependencies {
   readonly gate?: Pick<Gate, 'admit'> | undefined;
   /** The node's `ProbeResponse.identity`. If unset, the port rejects every call that names a node. */
   readonly identity?: number | undefined;
+  /** Returns the cluster's UID. While there is none, the port serves calls that name any cluster. */
+  readonly clusterUid?: (() => string | undefined) | undefined;
   /** If set, the port serves only health checks, and fails all other calls with the result. */
   readonly unavailable?: () => Failure;
   /** Limits the connections. By default, the limit is `connectionsMax`. */
@@ -137,8 +139,8 @@ export async function startServer(
   const endStreamsOf = (connection: object): void => parts.rules.endStreamsOf(connection);
   const own = new OwnConnections({ env, uploads: admission.uploads, endStreamsOf }, options);
   const authenticator = new CallAuthenticator(parts, byPath);
-  const { identity, unavailable } = dependencies;
-  const addressee = { identity: String(identity), unavailable, routes: byPath, failures: parts.failures };
+  const identity = String(dependencies.identity);
+  const addressee = { ...dependencies, identity, routes: byPath, failures: parts.failures };
   const carrier =
     options.http2 === 'own'
       ? ownCarrier(dependencies, grpc, own, { routes, authenticator, addressee }, limits)

@@ -61,6 +61,8 @@ export interface Call {
   readonly rights: CallerRights | undefined;
   /** The call's span, if it is sampled. A bidirectional stream has none. */
   readonly span?: Span | undefined;
+  /** A unary handler can set a trailer for its response. */
+  trailer?: readonly [name: string, value: string] | undefined;
 }
 
 export interface StreamingCall<Response> extends Call {

@@ -58,6 +58,7 @@ const failures: { readonly [K in Failure['kind']]: readonly (Failure & { readonl
   overloaded: [{ kind: 'overloaded', retryAfterMs: 1500, problem }],
   draining: [{ kind: 'draining' }],
   misdirected: [{ kind: 'misdirected' }],
+  'other-cluster': [{ kind: 'other-cluster', uid: '0a1b2c3d4e5f60' }],
   contention: [{ kind: 'contention' }],
   'request-forgotten': [{ kind: 'request-forgotten' }],
   'may-be-touched': [{ kind: 'may-be-touched' }],

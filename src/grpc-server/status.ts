@@ -18,6 +18,7 @@ import {
 import { boundedMessage } from './bounded-message.ts';
 import { detailsTrailer, errorDetailType } from './error-detail.ts';
 import { advice, type FailedOperation, failureStatusOf, remedyOf } from './failure-status.ts';
+import { clusterHeader } from './incoming-call.ts';
 import { durationMsOf, durationOfMs } from './protobuf-time.ts';
 import { afterUnknownAttempt, scopeOf } from './retry-outcome.ts';
 
@@ -122,6 +123,7 @@ const noBytes = new Uint8Array(0);
 
 function fieldOf(failure: Failure): string {
   if (failure.kind === 'permission-denied') return failure.permission;
+  if (failure.kind === 'other-cluster') return clusterHeader;
   return failure.kind === 'invalid' ? failure.field : '';
 }
 

@@ -70,6 +70,7 @@ export function clientServices(
       () => parts.peers.offeredMicros,
       identityOf(config.node),
       () => isBehindBlackHole(parts),
+      () => parts.store.identity.foundingRecord?.clusterUid,
     ),
     bucketService(layout.buckets, config.dataTypes.membersMax),
     clusterService({

@@ -241,6 +241,7 @@ export class Node {
         ...this.#parts,
         services: clientServices(this.#parts, { health: this.#health, members: this.#members }, this),
         identity: identityOfNode(this.#parts, this.config.node),
+        clusterUid: () => this.#parts.store.identity.foundingRecord?.clusterUid,
         descriptors,
         gate: this.#parts.security?.clients,
         slots: this.#parts.slots.client,

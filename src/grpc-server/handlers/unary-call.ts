@@ -8,6 +8,7 @@
 import type { StatusObject, status } from '@grpc/grpc-js';
 import type { Clock } from '../../env/env.ts';
 import { frameMessage } from '../../http2/grpc-framing.ts';
+import { encodeFields, type Field } from '../../http2/hpack-encoder.ts';
 import type { RequestHead } from '../../http2/request-head.ts';
 import type { ServeStream } from '../../http2/server-connection.ts';
 import type { Http2Stream, Session, StreamReceiver } from '../../http2/stream.ts';
@@ -246,15 +247,16 @@ class UnaryCall extends PlainCall implements IncomingUnaryCall, StreamReceiver, 
 
   // ---- response ----
 
-  response(message: Buffer): void {
+  response(message: Buffer, trailer?: Field): void {
     if (this.#responded || this.cancelled) return;
     this.#responded = true;
     const stream = this.#stream;
-    if (stream.response(responseHeading, message, okTrailers)) return;
+    const trailers = trailer === undefined ? okTrailers : encodeFields([...okTrailers.fields, trailer]);
+    if (stream.response(responseHeading, message, trailers)) return;
     // The response is blocked by flow control, or is too large for one frame.
     stream.respond(responseHeading, false);
     stream.write(frameMessage(message));
-    stream.finish(okTrailers);
+    stream.finish(trailers);
   }
 
   fail(status: StatusObject): void {

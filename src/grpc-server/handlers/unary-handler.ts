@@ -44,6 +44,7 @@ class UnaryHandler<Q, A>
   implements Call, QueuedCall, UnreadResponse
 {
   sinceMs = 0;
+  trailer: Call['trailer'];
   readonly isRenewal: boolean;
   readonly #handle: HandleUnary<Q, A>;
 
@@ -167,7 +168,7 @@ class UnaryHandler<Q, A>
       untaken.delete(this);
       admission.release(held, reader);
     });
-    incoming.response(encoded);
+    incoming.response(encoded, this.trailer);
     endCallSpan(this.span, status.OK);
   }
 }

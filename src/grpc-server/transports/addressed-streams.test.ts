@@ -8,10 +8,12 @@ import { ErrorReason, WriteOutcome } from '../../gen/kindred/v1/types.ts';
 const key = { key: Buffer.from('k') };
 const value = { data: Buffer.from('x') };
 const meantFor = (identity: string) => ({ metadata: Metadata({ 'kindred-identity': identity }) });
+const inCluster = (uid: string) => ({ metadata: Metadata({ 'kindred-cluster': uid }) });
 
 describe.each(['own', 'node'] as const)('%s HTTP/2', (http2) => {
-  async function start() {
-    const port = await startClientPort({ http2, identity: 7, services: [probeService(() => undefined, 7)] });
+  async function start(clusterUid: () => string | undefined = () => 'aa') {
+    const services = [probeService(() => undefined, 7, undefined, clusterUid)];
+    const port = await startClientPort({ http2, identity: 7, clusterUid, services });
     const clients = clientsOf(port.address);
     onTestFinished(async () => {
       clients.channel.close();
@@ -35,6 +37,30 @@ describe.each(['own', 'node'] as const)('%s HTTP/2', (http2) => {
     expect((await keyValue.get({ key })).versions).toEqual([]);
     await keyValue.put({ key, value }, meantFor('7'));
     expect((await keyValue.get({ key })).versions).toHaveLength(1);
+  });
+
+  test('a write for another cluster is not applied once the node has a UID', async () => {
+    let uid: string | undefined;
+    const { keyValue } = await start(() => uid);
+    for (let sent = 0; sent < 3; sent++) await keyValue.put({ key, value }, inCluster('bb'));
+    uid = 'aa';
+    expect(
+      await failureOf((options) => keyValue.put({ key, value }, { ...options, ...inCluster('bb') })),
+    ).toMatchObject({
+      code: 14,
+      detail: { field: 'kindred-cluster', writeOutcome: WriteOutcome.WRITE_OUTCOME_NOT_APPLIED },
+    });
+    await keyValue.put({ key, value }, inCluster('aa'));
+  });
+
+  test('a probe for another cluster reports the UID of this one', async () => {
+    const probes = createClientFactory().create(ProbeServiceDefinition, (await start()).channel);
+    let uid: string | undefined;
+    await probes.probe(
+      {},
+      { ...inCluster('bb'), onTrailer: (trailer) => (uid = trailer.get('kindred-cluster')) },
+    );
+    expect(uid).toBe('aa');
   });
 
   test('a probe for another node reports the identity of this one', async () => {

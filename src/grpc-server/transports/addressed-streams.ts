@@ -1,7 +1,7 @@
 /**
- * Rejects calls that are meant for another node. A client names the node in each call to a discovered address, because gRPC can
- * reconnect silently and the address can then lead somewhere else. The check comes before authentication, so that a node of another
- * cluster doesn't fail the call permanently for its token.
+ * Rejects calls that are meant for another node or cluster. A client names its cluster in each call, and also the node in each call to a
+ * discovered address, because gRPC can reconnect silently and the address can then lead somewhere else. The check comes before
+ * authentication, so that a node of another cluster doesn't fail the call permanently for its token.
  */
 
 import type { StatusObject } from '@grpc/grpc-js';
@@ -9,7 +9,7 @@ import type { Failure } from '../../core/failure.ts';
 import type { ServeStream } from '../../http2/server-connection.ts';
 import type { CallFailures } from '../call-failures.ts';
 import { failureBlock, failureHeaders } from '../failure-block.ts';
-import { previousAttemptsHeader } from '../incoming-call.ts';
+import { clusterHeader, previousAttemptsHeader } from '../incoming-call.ts';
 import type { Route } from '../routes.ts';
 import { headerOf, type ServeNodeStream } from './authenticated-streams.ts';
 
@@ -19,6 +19,8 @@ export const identityHeader = 'kindred-identity';
 export interface Addressee {
   /** The node's `ProbeResponse.identity`, in decimal. */
   readonly identity: string;
+  /** See `ServerDependencies.clusterUid`. */
+  readonly clusterUid?: (() => string | undefined) | undefined;
   /** See `ServerDependencies.unavailable`. */
   readonly unavailable?: (() => Failure) | undefined;
   readonly routes: ReadonlyMap<string, Route>;
@@ -27,42 +29,50 @@ export interface Addressee {
 
 export function addressedStreams(node: Addressee, serve: ServeStream): ServeStream {
   return (stream, head, connection) => {
-    head.isForThisNode ??= isFor(node, head.path, headerOf(head, identityHeader));
-    if (head.isForThisNode) serve(stream, head, connection);
-    else
-      stream.respond(failureBlock(rejection(node, head.path, headerOf(head, previousAttemptsHeader))), true);
+    if (head.isForThisNode !== true) {
+      const status = rejection(node, head.path, (name) => headerOf(head, name));
+      if (status !== undefined) {
+        stream.respond(failureBlock(status), true);
+        return;
+      }
+      // The decision can change when the cluster gets its UID.
+      head.isForThisNode = node.clusterUid?.() !== undefined;
+    }
+    serve(stream, head, connection);
   };
 }
 
 export function addressedNodeStreams(node: Addressee, serve: ServeNodeStream): ServeNodeStream {
   return (stream, headers) => {
-    const path = headers[':path'] ?? '';
-    if (isFor(node, path, headers[identityHeader])) {
+    const status = rejection(node, headers[':path'] ?? '', (name) => headers[name]);
+    if (status === undefined) {
       serve(stream, headers);
       return;
     }
     // Ignore stream errors, because the call is already over.
     stream.on('error', () => {});
-    stream.respond(failureHeaders(rejection(node, path, headers[previousAttemptsHeader])), {
-      endStream: true,
-    });
+    stream.respond(failureHeaders(status), { endStream: true });
   };
 }
 
 /** Probes and health checks are always served, so that the client can find out which node it has reached. */
-function isFor({ identity, routes, unavailable }: Addressee, path: string, wanted: unknown): boolean {
-  const isWanted = unavailable === undefined && (wanted === undefined || wanted === identity);
-  return isWanted || routes.get(path)?.method.alwaysOn === true;
+function rejection(
+  node: Addressee,
+  path: string,
+  header: (name: string) => unknown,
+): StatusObject | undefined {
+  const failure = node.unavailable?.() ?? mismatch(node, header);
+  if (failure === undefined) return undefined;
+  const method = node.routes.get(path)?.method;
+  if (method?.alwaysOn === true) return undefined;
+  return node.failures.rejectCaller(method, failure, Number(header(previousAttemptsHeader)) > 0);
 }
 
-function rejection(
-  { routes, failures, unavailable }: Addressee,
-  path: string,
-  previousAttempts: unknown,
-): StatusObject {
-  return failures.rejectCaller(
-    routes.get(path)?.method,
-    unavailable?.() ?? { kind: 'misdirected' },
-    Number(previousAttempts) > 0,
-  );
+function mismatch(
+  { identity, clusterUid }: Addressee,
+  header: (name: string) => unknown,
+): Failure | undefined {
+  const uid = clusterUid?.();
+  if (uid !== undefined && (header(clusterHeader) ?? uid) !== uid) return { kind: 'other-cluster', uid };
+  return (header(identityHeader) ?? identity) === identity ? undefined : { kind: 'misdirected' };
 }

@@ -1,11 +1,12 @@
-import type {
+import {
   Metadata,
-  ServerDuplexStream,
-  ServerUnaryCall,
-  ServerWritableStream,
-  StatusObject,
-  sendUnaryData,
+  type ServerDuplexStream,
+  type ServerUnaryCall,
+  type ServerWritableStream,
+  type StatusObject,
+  type sendUnaryData,
 } from '@grpc/grpc-js';
+import type { Field } from '../../http2/hpack-encoder.ts';
 import { credentialsOf } from '../caller-access.ts';
 import {
   type CallStream,
@@ -116,8 +117,8 @@ export class GrpcJsUnaryCall extends GrpcJsCall implements IncomingUnaryCall {
     return credentialsOf(this.connection, authorization);
   }
 
-  response(message: Buffer): void {
-    this.#callback(null, message);
+  response(message: Buffer, trailer?: Field): void {
+    this.#callback(null, message, trailer && Metadata.fromHttp2Headers(Object.fromEntries([trailer])));
   }
 
   fail(status: StatusObject): void {

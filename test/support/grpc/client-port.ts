@@ -61,6 +61,7 @@ export const testBucket: Bucket = {
 
 export interface ClientPortOptions extends Partial<ServerOptions> {
   readonly identity?: number;
+  readonly clusterUid?: () => string | undefined;
   readonly requestsInFlightMax?: number;
   readonly bytesInFlightMax?: number;
   readonly pipelineOperationsMax?: number;
@@ -184,6 +185,7 @@ export async function startClientPort(options: ClientPortOptions = {}): Promise<
       ],
       descriptors,
       identity: options.identity,
+      clusterUid: options.clusterUid,
       gate: options.gate,
       access: options.access,
       tracer: options.tracer,
