@@ -18,9 +18,10 @@ const timeouts = { timeoutMs: 2_000, keepaliveMs: 10_000 };
 
 /** Throws UsageError if two of the endpoints that respond belong to different clusters. */
 export async function requireOneCluster(client: ClusterClient): Promise<void> {
-  if (client.endpoints.length === 1) return;
-  const quick = client.withTimeouts(timeouts);
-  const responses = await Promise.all(client.endpoints.map((endpoint) => viewAt(quick, endpoint))).finally(
+  // A majority isn't enough here, so this client also calls the endpoints of other clusters.
+  const quick = client.withTimeouts({ ...timeouts, cluster: undefined });
+  if (quick.endpoints.length === 1) return;
+  const responses = await Promise.all(quick.endpoints.map((endpoint) => viewAt(quick, endpoint))).finally(
     () => quick.close(),
   );
   const views = responses.filter((view) => view !== undefined);

@@ -255,7 +255,7 @@ class GrpcTransport<Result> implements Transport<Endpoint, Result, Failure> {
     const { preferred } = this.#operation;
     if (last === undefined && preferred?.health.mayLead === true) {
       const isConnected = preferred.isConnected || (await endpoints.connectedSoon(preferred, budget.signal));
-      if (isConnected && endpoints.isInRegion(preferred)) return { kind: 'endpoint', endpoint: preferred };
+      if (isConnected && endpoints.mayCall(preferred)) return { kind: 'endpoint', endpoint: preferred };
     }
     const found = endpoints.next(last) ?? (await endpoints.connected(budget.signal, last));
     if (endpoints.isDisconnected) return { kind: 'failed', failure: alreadyClosed('the client') };

@@ -6,12 +6,21 @@
 import { isIP } from 'node:net';
 import { checkServerIdentity } from 'node:tls';
 import { ChannelCredentials, connectivityState } from '@grpc/grpc-js';
-import { type Channel, ClientError, createChannel, createClientFactory, Status } from 'nice-grpc';
+import {
+  type Channel,
+  ClientError,
+  createChannel,
+  createClientFactory,
+  type Metadata,
+  Status,
+} from 'nice-grpc';
 import { Batcher } from './batcher.ts';
+import { CLUSTER_HEADER, ClusterChoice, type ClusterProbe } from './cluster-choice.ts';
 import { type ConnectionProblem, connectionProblem } from './connection-problem.ts';
 import { DiscoveryStatus } from './discovery-status.ts';
 import { EndpointHealth } from './ejection-policy.ts';
 import { EndpointPicker } from './failover.ts';
+import { DETAILS_TRAILER, readDetail } from './failure.ts';
 import { type BucketServiceClient, BucketServiceDefinition } from './gen/kindred/v1/bucket.ts';
 import { type KeyValueServiceClient, KeyValueServiceDefinition } from './gen/kindred/v1/kv.ts';
 import { type OperationServiceClient, OperationServiceDefinition } from './gen/kindred/v1/operation.ts';
@@ -21,7 +30,7 @@ import {
   type TopologyServiceClient,
   TopologyServiceDefinition,
 } from './gen/kindred/v1/topology.ts';
-import { Monitor, type ProbeResult } from './monitor.ts';
+import { clusterOf, Monitor, type ProbeResult } from './monitor.ts';
 import { receivedBytes, withAbortedAttempts } from './pending-connections.ts';
 import type { Regions } from './regions.ts';
 import { StreamConnections } from './stream-connections.ts';
@@ -64,7 +73,13 @@ export class Endpoint {
   /** The result of probing the current connection. */
   #reported: { result?: ProbeResult } = {};
 
-  constructor(address: string, credentials: ChannelCredentials, onChange: () => void, options: object = {}) {
+  constructor(
+    address: string,
+    credentials: ChannelCredentials,
+    onChange: () => void,
+    options: object = {},
+    cluster?: ClusterChoice,
+  ) {
     this.address = address;
     this.#onChange = onChange;
     const channelOptions = {
@@ -89,10 +104,11 @@ export class Endpoint {
       ...options,
     };
     const open = (): Channel =>
-      withIdentity(
-        withAbortedAttempts(createChannel(address, credentials, channelOptions)),
-        () => this.#expected,
-      );
+      withDestination(withAbortedAttempts(createChannel(address, credentials, channelOptions)), {
+        identity: () => this.#expected,
+        clusterUid: () => cluster?.uid,
+        onOtherCluster: () => cluster?.rejectedBy(address),
+      });
     this.channel = open();
     this.streams = new StreamConnections(open);
     this.leases = new StreamConnections(open);
@@ -132,7 +148,12 @@ export class Endpoint {
 
   async probe(signal?: AbortSignal): Promise<ProbeResult> {
     try {
-      return { code: 'OK', ...(await this.#probes.probe({}, signal && { signal })) };
+      let clusterUid: string | undefined;
+      const onTrailer = (trailer: Metadata): void => {
+        clusterUid = trailer.get(CLUSTER_HEADER);
+      };
+      const response = await this.#probes.probe({}, { onTrailer, ...(signal && { signal }) });
+      return { code: 'OK', ...response, clusterUid };
     } catch (error) {
       return { code: Status[error instanceof ClientError ? error.code : Status.CANCELLED] };
     }
@@ -200,20 +221,37 @@ export class Endpoint {
   }
 }
 
+interface Destination {
+  identity(): number | undefined;
+  clusterUid(): string | undefined;
+  onOtherCluster(): void;
+}
+
 /**
- * Makes each call name the node that it is meant for, so that any other node rejects it. gRPC can send a call on a new connection
- * before the client has verified that connection.
+ * Makes each call name the node and the cluster that it is meant for, so that any other node rejects it. gRPC can send a call on a new
+ * connection before the client has verified that connection.
  */
-function withIdentity(channel: Channel, identity: () => number | undefined): Channel {
+function withDestination(channel: Channel, destination: Destination): Channel {
   const createCall = channel.createCall.bind(channel);
   channel.createCall = (...parameters) => {
     const call = createCall(...parameters);
-    const expected = identity();
-    if (expected === undefined) return call;
+    const identity = destination.identity();
+    const uid = destination.clusterUid();
+    if (identity === undefined && uid === undefined) return call;
     const start = call.start.bind(call);
     call.start = (metadata, listener) => {
-      metadata.set('kindred-identity', String(expected));
-      start(metadata, listener);
+      if (identity !== undefined) metadata.set('kindred-identity', String(identity));
+      if (uid !== undefined) metadata.set(CLUSTER_HEADER, uid);
+      start(metadata, {
+        onReceiveMetadata: (headers) => listener.onReceiveMetadata(headers),
+        onReceiveMessage: (message) => listener.onReceiveMessage(message),
+        onReceiveStatus: (status) => {
+          const isRejected = Number(status.code) === Status.UNAVAILABLE;
+          if (isRejected && readDetail(status.metadata.get(DETAILS_TRAILER)[0])?.field === CLUSTER_HEADER)
+            destination.onOtherCluster();
+          listener.onReceiveStatus(status);
+        },
+      });
     };
     return call;
   };
@@ -249,6 +287,12 @@ export class Endpoints {
   readonly listed: readonly Endpoint[];
   readonly discovery: DiscoveryStatus = new DiscoveryStatus();
   #rotation: readonly Endpoint[];
+  readonly #cluster: ClusterChoice;
+  readonly #probeCluster: ClusterProbe = async (address, signal) =>
+    clusterOf(await this.at(address).probe(signal));
+  /** The cluster and the region that `#switching` belongs to. */
+  #place: { readonly uid?: string | undefined; readonly region?: string | undefined } = {};
+  #switching = new AbortController();
   /** Undefined unless the client is restricted to a region. */
   #regions: Regions | undefined;
   /** All endpoints by address, including the discovered ones. Round-robin skips the discovered endpoints. */
@@ -273,29 +317,49 @@ export class Endpoints {
       }
       if (!/^[^/]+:\d+$/.test(address))
         throw new TypeError(`endpoint "${address}" must be host:port, such as 127.0.0.1:7400`);
-      if (!this.mayUse(address))
+      if (this.#isLoopbackOnly && !LOOPBACK.test(address))
         throw new TypeError(`cannot send the token to ${address} in plaintext: connect with tls`);
     }
     if (tls?.cert?.includes('PRIVATE KEY') && tls.key?.includes('PRIVATE KEY') === false)
       throw new TypeError('the client certificate and its private key are swapped');
     this.#tls = tls;
-    this.listed = [...new Set(addresses)].map((address) => this.at(address));
+    const distinct = [...new Set(addresses)];
+    const warn = (warning: string): void => process.emitWarning(warning, 'KindredWarning');
+    this.#cluster = new ClusterChoice(distinct, warn, () => this.#restrict());
+    this.listed = distinct.map((address) => this.at(address));
     this.#rotation = this.listed;
   }
 
   /** Uses only the endpoints in the current region. Call this again whenever `regions` has changed. */
   restrictTo(regions: Regions): void {
     this.#regions = regions;
-    this.#rotation = this.listed.filter(({ address }) => regions.isCurrent(address));
+    this.#restrict();
+  }
+
+  #restrict(): void {
+    this.#rotation = this.listed.filter((endpoint) => this.isAllowed(endpoint));
+    const { uid, region } = this.#place;
+    this.#place = { uid: this.#cluster.uid, region: this.#regions?.current };
     this.#wake();
+    const hasLeftCluster = uid !== undefined && uid !== this.#place.uid;
+    if (hasLeftCluster) this.retain(new Set());
+    if (!hasLeftCluster && (region === undefined || region === this.#place.region)) return;
+    const ended = this.#switching;
+    this.#switching = new AbortController();
+    ended.abort();
   }
 
-  /** Aborted at the next switch to another region. Undefined if the client has no region. */
-  get switched(): AbortSignal | undefined {
-    return this.#regions?.switched;
+  /** Aborted at the next switch to another region or cluster. */
+  get switched(): AbortSignal {
+    return this.#switching.signal;
   }
 
-  /** The listed endpoints that calls may use, which are those in the current region if the client has one. */
+  /** True while no call may start, because the client is still choosing its cluster or the endpoints have no majority. */
+  get #isUndecided(): boolean {
+    return this.#cluster.pending(this.#probeCluster) !== undefined || this.#cluster.tie !== undefined;
+  }
+
+  /** The listed endpoints that calls may use, which are those in the client's cluster and current region. */
   get configured(): readonly Endpoint[] {
     return this.#rotation;
   }
@@ -319,14 +383,19 @@ export class Endpoints {
     return this.#closing.signal;
   }
 
-  /** Returns false if the client is using a region that the endpoint isn't in. */
-  isInRegion({ address }: Endpoint): boolean {
-    return this.#regions?.isCurrent(address) !== false;
+  /** Returns false if the client is using a cluster or a region that the endpoint isn't in. */
+  isAllowed({ address }: Pick<Endpoint, 'address'>): boolean {
+    return this.#cluster.allows(address) && this.#regions?.isCurrent(address) !== false;
+  }
+
+  /** Reports whether a call may start on this endpoint now. */
+  mayCall(endpoint: Endpoint): boolean {
+    return !this.#isUndecided && this.isAllowed(endpoint);
   }
 
   /** Reports whether calls are allowed to this address. */
   mayUse(address: string): boolean {
-    return (!this.#isLoopbackOnly || LOOPBACK.test(address)) && this.#regions?.isCurrent(address) !== false;
+    return (!this.#isLoopbackOnly || LOOPBACK.test(address)) && this.isAllowed({ address });
   }
 
   /**
@@ -347,12 +416,19 @@ export class Endpoints {
       if (!this.listed.includes(endpoint)) this.discovery.changed(endpoint);
       this.#wake();
     };
-    const endpoint: Endpoint = new Endpoint(address, credentials, onChange, { ...options, ...tlsOptions });
+    const endpoint: Endpoint = new Endpoint(
+      address,
+      credentials,
+      onChange,
+      { ...options, ...tlsOptions },
+      this.#cluster,
+    );
     this.#byAddress.set(address, endpoint);
     if (this.#isDisconnected) endpoint.close();
+    if (this.#byAddress.size > 1) this.#cluster.discovered();
     if (this.#byAddress.size > 1)
       this.#monitor ??= new Monitor(() =>
-        [...this.#byAddress.values()].filter((one) => one.isVerified && this.isInRegion(one)),
+        [...this.#byAddress.values()].filter((one) => one.isVerified && this.isAllowed(one)),
       );
     return endpoint;
   }
@@ -378,9 +454,10 @@ export class Endpoints {
    * if no endpoint is connected.
    */
   next(last?: Endpoint): Endpoint | undefined {
+    if (this.#isUndecided) return undefined;
     const listed = this.#picker.next(this.#rotation, checkConnected, last);
     if (listed?.health.isEjected === false) return listed;
-    const known = [...this.#byAddress.values()].filter((one) => one.isConnected && this.isInRegion(one));
+    const known = [...this.#byAddress.values()].filter((one) => one.isConnected && this.isAllowed(one));
     return known.find(({ isUsable }) => isUsable) ?? listed ?? known[0];
   }
 
@@ -402,7 +479,9 @@ export class Endpoints {
       if (endpoint !== undefined) return endpoint;
       if (signal.aborted) return 'given-up';
       const isChoosingRegion = this.#regions?.isPending === true && !this.isClosed;
-      if (!this.#rotation.some((one) => one.connect()) && !isChoosingRegion) return 'unreachable';
+      const isChoosingCluster = this.#cluster.pending(this.#probeCluster) !== undefined;
+      const mayConnect = this.#rotation.some((one) => one.connect()) || isChoosingRegion;
+      if (!isChoosingCluster && (!mayConnect || this.#cluster.tie !== undefined)) return 'unreachable';
       await resolvedOrAborted(changed, signal);
     }
   }
@@ -427,7 +506,8 @@ export class Endpoints {
 
   /** Returns why each configured endpoint is unreachable. Concurrent callers share one result. */
   problems(): Promise<readonly ConnectionProblem[] | string> {
-    if (this.regionProblem !== undefined) return Promise.resolve(this.regionProblem);
+    const problem = this.#cluster.tie ?? this.regionProblem;
+    if (problem !== undefined) return Promise.resolve(problem);
     this.#problems ??= Promise.all(this.#rotation.map((endpoint) => endpoint.problem())).finally(() => {
       this.#problems = undefined;
     });
@@ -468,6 +548,7 @@ export class Endpoints {
     if (this.#operations > 0 || !this.isClosed || this.#isDisconnected) return;
     this.#isDisconnected = true;
     this.#monitor?.stop();
+    this.#cluster.stop();
     for (const endpoint of this.#byAddress.values()) endpoint.close();
     this.#wake();
   }

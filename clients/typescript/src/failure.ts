@@ -369,7 +369,7 @@ function isCancelledByOthers({ code, details }: ClientError): boolean {
   return code === Status.CANCELLED && details !== CANCELLED_BY_CALLER;
 }
 
-function readDetail(bytes: Uint8Array | string | undefined): ErrorDetail | undefined {
+export function readDetail(bytes: Uint8Array | string | undefined): ErrorDetail | undefined {
   if (bytes === undefined || typeof bytes === 'string') return undefined;
   try {
     const packed = RpcStatus.decode(bytes).details.find(({ typeUrl }) => typeUrl === ERROR_DETAIL_TYPE);

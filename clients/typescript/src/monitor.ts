@@ -21,6 +21,12 @@ export interface ProbeResult {
   readonly code: string;
   readonly clockMicros?: number | undefined;
   readonly identity?: number | undefined;
+  readonly clusterUid?: string | undefined;
+}
+
+/** Converts a probe's result for a `ClusterProbe`. */
+export function clusterOf({ code, clusterUid = '' }: ProbeResult): string | undefined {
+  return SILENT_CODES.includes(code) ? undefined : clusterUid;
 }
 
 export interface Monitored {

@@ -218,7 +218,7 @@ export class Pipeline {
       const preferred = this.#routing?.preferred(bucket, key) ?? this.#currentEndpoint();
       let first: FailedAttempt | undefined;
       // Most operations never need the retry loop, and starting it for each one would cost a third more CPU time.
-      if (preferred?.isUsable === true && this.#endpoints.isInRegion(preferred) && !budget.isExpired) {
+      if (preferred?.isUsable === true && this.#endpoints.mayCall(preferred) && !budget.isExpired) {
         const outcome = await this.#once(op, preferred, budget, read, !isWrite && budget.attempts > 1);
         if (outcome.kind === 'succeeded') return outcome.value;
         first = { endpoint: preferred, failure: outcome.failure };

@@ -48,7 +48,6 @@ export class Regions {
   readonly #attempts: Attempts;
   readonly #options: RegionOptions;
   readonly #policy: FailoverPolicy | undefined;
-  #switching = new AbortController();
   #isStarted = false;
 
   constructor(endpoints: Endpoints, attempts: Attempts, options: RegionOptions) {
@@ -61,9 +60,8 @@ export class Regions {
     endpoints.restrictTo(this);
   }
 
-  /** Aborted at the next switch to another region. */
-  get switched(): AbortSignal {
-    return this.#switching.signal;
+  get current(): string | undefined {
+    return this.#policy?.region;
   }
 
   /** True if a call that finds no connection should wait, because its region is about to have one. */
@@ -127,9 +125,6 @@ export class Regions {
     endpoints.restrictTo(this);
     setTimeout(() => void this.#probeAll(policy), PROBE_INTERVAL_MS).unref();
     if (policy.region === from) return;
-    const ended = this.#switching;
-    this.#switching = new AbortController();
-    ended.abort();
     this.#options.onRegionChange?.({ from, to: policy.region });
   }
 

@@ -85,13 +85,13 @@ export async function* resumedStream<Message>(
     if (signal.aborted) return stopped(endpoints, signal, notSent);
     if (first === 'given-up') return timedOut(timeoutMs, notSent);
     if (first === 'unreachable') return noConnection(await endpoints.problems());
-    if (switched?.aborted === true) return streamEnded(first.address);
+    if (switched.aborted) return streamEnded(first.address);
     const endpoint = endpoints.leastLoaded(first, tried, isWatch);
     last = endpoint;
     tried.add(endpoint);
     let call: StubCall | undefined;
     const ended = new AbortController();
-    const callSignal = AbortSignal.any([signal, ended.signal, ...(switched ? [switched] : [])]);
+    const callSignal = AbortSignal.any([signal, ended.signal, switched]);
     const flight = monitor?.begin(endpoint, isWatch ? 'watch' : 'stream', () => ended.abort());
     // The `finally` block doesn't run if the caller abandons the iterator.
     callSignal.addEventListener('abort', () => monitor?.end(flight), { once: true });

@@ -136,8 +136,8 @@ export class Routing {
   readonly #attempts: Attempts;
   readonly #buckets = new Map<string, BucketTable>();
   readonly mode: RoutingMode;
-  /** Identifies the period in one region for which the tables were fetched. A table lists only that region's replicas. */
-  #switched: AbortSignal | undefined;
+  /** Identifies the period in one cluster and region for which the tables were fetched. A table lists only that region's replicas. */
+  #switched: AbortSignal;
   #misses = 0;
   #linearizableWrites = 0;
   #cursor = 0;
@@ -148,6 +148,7 @@ export class Routing {
     this.#endpoints = endpoints;
     this.#attempts = attempts;
     this.mode = mode;
+    this.#switched = endpoints.switched;
   }
 
   /**

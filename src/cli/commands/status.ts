@@ -47,7 +47,7 @@ export function addStatusCommand(program: Command, context: CommandContext): voi
       .addHelpText(
         'after',
         "\nThe output includes each node's alarms and its view of its peers. The command exits with code 1 if\n" +
-          "any node is unhealthy. Warnings don't affect the exit code.",
+          "any node is unhealthy, or if the endpoints belong to different clusters.\nWarnings don't affect the exit code.",
       ),
   )
     .option('-w, --watch [interval]', 'refresh at this interval until Ctrl-C (default: 2s)')
@@ -155,6 +155,7 @@ function statusText(report: StatusReport, colors: Colors, columns: number): stri
     ...(hasCertificates ? [certificateText(node)] : []),
   ]);
   const notes = [
+    ...(report.disagreement === undefined ? [] : [report.disagreement]),
     ...peerProblems(members),
     ...byMachine(members).flatMap((shards) => machineProblems(shards)),
   ];

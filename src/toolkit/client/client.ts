@@ -3,20 +3,22 @@
  * too, because their request IDs ensure that they are applied only once.
  */
 
-import { isIPv6 } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { backoffMs } from '../../../clients/typescript/src/backoff.ts';
+import {
+  CLUSTER_HEADER,
+  type ClusterChoice,
+  type ClusterProbe,
+} from '../../../clients/typescript/src/cluster-choice.ts';
 import { EndpointHealth } from '../../../clients/typescript/src/ejection-policy.ts';
 import { EndpointPicker } from '../../../clients/typescript/src/failover.ts';
-import { type Flight, Monitor, type Monitored } from '../../../clients/typescript/src/monitor.ts';
+import { clusterOf, type Flight, Monitor, type Monitored } from '../../../clients/typescript/src/monitor.ts';
 import { type Progress, type ResendRules, retried } from '../../../clients/typescript/src/retry-loop.ts';
-import { type ParsedUrl, parseUrl } from '../../../clients/typescript/src/url.ts';
-import { hostProblem } from '../../config/host.ts';
+import { resolvedOrAborted } from '../../../clients/typescript/src/waiting.ts';
 import { hasPhrase } from '../../core/released-messages.ts';
 import { shellWord } from '../../core/shell-words.ts';
 import type { WriteOptions } from '../../gen/kindred/v1/types.ts';
 import { nodeHeader } from '../../grpc-server/incoming-call.ts';
-import { UsageError } from '../output/terminal.ts';
 import type { StreamOptions } from './call-response.ts';
 import { asFailure, CallFailure, callFailure } from './failure.ts';
 import { CallError, type ConnectionOptions, NodeConnection } from './node-connection.ts';
@@ -61,72 +63,33 @@ interface Endpoint extends Monitored {
 
 interface ClientOptions extends Omit<ConnectionOptions, 'token'> {
   readonly token?: string | TokenSource | undefined;
+  /** Keeps the calls within one cluster. A client that gets its endpoints from a user must have it. */
+  readonly cluster?: ClusterChoice | undefined;
   /** Returns the name of a cluster in the clusters file that has TLS settings for this endpoint. */
   readonly secureClusterAt?: (endpoint: string) => Promise<string | undefined>;
 }
 
-export const DEFAULT_ENDPOINT = '127.0.0.1:7400';
-
-const ENDPOINTS_MAX = 100;
+/** A call waits at most this long for a later survey, which lasts much longer if no endpoint responds. */
+const surveyWaitMs = 1_000;
 const keyWriteMethods: readonly PropertyKey[] = ['put', 'delete', 'touch', 'update', 'rewind'];
 /** The reasons with which a node gives up on a write at its start deadline. */
 const deadlineReasons: readonly string[] = ['LATE_WRITE', 'REPLICA_FAILURE'];
 
-/** Parses URLs and comma-separated lists of `host:port`. Returns the default endpoint if there are none. Throws UsageError. */
-export function parseEndpoints(texts: readonly string[]): ParsedUrl {
-  const lists = texts.map(splitEndpoints);
-  const endpoints = lists.flatMap((list) => list.endpoints);
-  for (const endpoint of endpoints) {
-    const problem = endpointProblem(endpoint);
-    if (problem !== undefined) throw new UsageError(`endpoint "${endpoint}" ${problem}`);
-  }
-  if (endpoints.length > ENDPOINTS_MAX)
-    throw new UsageError(`too many endpoints: got ${endpoints.length}, but the limit is ${ENDPOINTS_MAX}`);
-  const { region, failover } = lists.find((list) => list.region ?? list.failover) ?? {};
-  return {
-    endpoints: endpoints.length > 0 ? [...new Set(endpoints)] : [DEFAULT_ENDPOINT],
-    // If one URL asks for TLS, every endpoint uses it, so that a failover can't fall back to plaintext.
-    isTls: lists.some((list) => list.isTls),
-    ...(region !== undefined && { region }),
-    ...(failover !== undefined && { failover }),
-  };
-}
-
-function splitEndpoints(text: string): ParsedUrl {
-  // The URL parser also handles user information, because it rejects it without printing the secret.
-  if (!/:\/\/|@/.test(text)) return { endpoints: text.split(',').map((part) => part.trim()), isTls: false };
-  try {
-    return parseUrl(text);
-  } catch (cause) {
-    throw new UsageError((cause as Error).message, { cause });
-  }
-}
-
-function endpointProblem(endpoint: string): string | undefined {
-  if (isIPv6(endpoint) || isIPv6(endpoint.replace(/:\d+$/, '')))
-    return 'must have its IPv6 address in brackets, such as [::1]:7400';
-  const [, bracketed, plain, port] = /^(?:\[([^\]]+)\]|([^:]+)):(\d{1,5})$/.exec(endpoint) ?? [];
-  if (port === undefined || Number(port) < 1 || Number(port) > 65_535)
-    return 'must be host:port, such as 127.0.0.1:7400';
-  if (bracketed !== undefined)
-    return isIPv6(bracketed) ? undefined : 'must have an IPv6 address between the brackets';
-  const problem = hostProblem(plain ?? '');
-  return problem === undefined ? undefined : `must be host:port, and its host ${problem}`;
-}
-
 /** A client for a cluster's endpoints. The caller must close it. */
 export class ClusterClient {
-  readonly endpoints: readonly string[];
   /** Undefined for a single endpoint, because its calls have nowhere else to go. */
   readonly monitor: Monitor | undefined;
+  readonly #listed: readonly string[];
   readonly #monitored: readonly Endpoint[];
   readonly #options: ClientOptions & ConnectionOptions;
   readonly #connections = new Map<string, NodeConnection>();
   readonly #picker = new EndpointPicker<Endpoint>('as-listed', ({ health }) => health.isEjected);
+  readonly #probeCluster: ClusterProbe = async (address, signal) =>
+    clusterOf(await this.#connection(address).probe(signal, 'cluster'));
 
   constructor(endpoints: readonly string[], options: ClientOptions) {
     const { token } = options;
-    this.endpoints = endpoints;
+    this.#listed = endpoints;
     this.#monitored = endpoints.map((address) => ({
       address,
       health: new EndpointHealth(),
@@ -135,6 +98,23 @@ export class ClusterClient {
     }));
     this.monitor = endpoints.length > 1 ? new Monitor(() => this.#monitored) : undefined;
     this.#options = { ...options, token: typeof token === 'string' ? () => token : token };
+  }
+
+  /** The endpoints, except those that are known to belong to another cluster than the majority. */
+  get endpoints(): readonly string[] {
+    const allowed = this.#listed.filter((address) => this.#options.cluster?.allows(address) !== false);
+    return allowed.length > 0 ? allowed : this.#listed;
+  }
+
+  /** Waits until the client has chosen its cluster, if it is in doubt. */
+  async chooseCluster(withinMs: number): Promise<void> {
+    const survey = this.#options.cluster?.pending(this.#probeCluster);
+    if (survey !== undefined) await resolvedOrAborted(survey, new AbortController().signal, withinMs);
+  }
+
+  /** Names each cluster with its endpoints, if the endpoints belong to more than one. */
+  async disagreement(): Promise<string | undefined> {
+    return await this.#options.cluster?.fullDisagreement();
   }
 
   /** The current token. It changes when the token file is rotated. */
@@ -147,9 +127,9 @@ export class ClusterClient {
   }
 
   /** Returns a client with the same endpoints and credentials, but with its own connections and timeouts. */
-  withTimeouts(timeouts: Pick<ConnectionOptions, 'timeoutMs' | 'keepaliveMs'>): ClusterClient {
-    const { tls, token } = this.#options;
-    return new ClusterClient(this.endpoints, { tls, token, ...timeouts });
+  withTimeouts(timeouts: Pick<ClientOptions, 'timeoutMs' | 'keepaliveMs' | 'cluster'>): ClusterClient {
+    const { tls, token, cluster } = this.#options;
+    return new ClusterClient(this.#listed, { tls, token, cluster, ...timeouts });
   }
 
   /** Yields each endpoint once, in the order in which a call should try them. */
@@ -248,6 +228,7 @@ export class ClusterClient {
   ): Promise<Response> {
     const { token } = this;
     try {
+      if (this.#options.cluster !== undefined) await this.#requireMajority(writes);
       return await ask(node);
     } catch (error) {
       throw await this.#failureOf(error, { endpoint: node.endpoint, writes }, token);
@@ -268,6 +249,7 @@ export class ClusterClient {
     }
     const { token } = this;
     try {
+      if (this.#options.cluster !== undefined) await this.#requireMajority(requestStream);
       const responses = this.#connection(endpoint).stream(`/${service.fullName}/${name}`, encoded(), options);
       for await (const response of responses) yield responseType.decode(response) as never;
     } catch (error) {
@@ -285,6 +267,17 @@ export class ClusterClient {
     this.monitor?.stop();
     for (const connection of this.#connections.values()) connection.close();
     this.#connections.clear();
+  }
+
+  async #requireMajority(writes: boolean): Promise<void> {
+    await this.chooseCluster(surveyWaitMs);
+    const message = this.#options.cluster?.tie;
+    if (message !== undefined)
+      throw new CallFailure({
+        message,
+        code: 'UNAVAILABLE',
+        outcome: writes ? 'not-applied' : 'not-a-write',
+      });
   }
 
   #connection(endpoint: string): NodeConnection {
@@ -324,13 +317,18 @@ export class ClusterClient {
     if (cluster !== undefined)
       error.message += `. To use the certificates from your clusters file, add --cluster ${shellWord(cluster)}`;
     const failure = callFailure(error, call);
+    if (failure.detail?.field === CLUSTER_HEADER) this.#options.cluster?.rejectedBy(call.endpoint);
     failure.hasNewToken = failure.code === 'UNAUTHENTICATED' && this.token !== sentToken;
     return failure;
   }
 
   /** Returns the best endpoint that isn't in `tried`, and adds it there. */
   #take(tried: Set<Endpoint>): Endpoint | undefined {
-    const endpoint = this.#picker.next(this.#monitored, (one) => !tried.has(one));
+    const { endpoints } = this;
+    const endpoint = this.#picker.next(
+      this.#monitored,
+      (one) => !tried.has(one) && endpoints.includes(one.address),
+    );
     if (endpoint !== undefined) tried.add(endpoint);
     return endpoint;
   }
@@ -350,7 +348,7 @@ export class ClusterClient {
     let missedDeadline = false;
     const postponed = new Map<Endpoint, number>();
     const giveUpMs = performance.now() + this.timeoutMs;
-    const isLast = (): boolean => missedDeadline || tried.size === this.endpoints.length;
+    const isLast = (): boolean => missedDeadline || tried.size >= this.endpoints.length;
     const abandon = (): void => attempt.abort();
     return retried<Endpoint, Response, CallFailure>(
       { ...rules, staysInRegion: mayRetryAt !== undefined },
@@ -358,7 +356,7 @@ export class ClusterClient {
         monitor: this.monitor,
         remainingMs: this.#options.timeoutMs,
         choose: async () => {
-          if (tried.size === this.endpoints.length && postponed.size > 0) {
+          if (tried.size >= this.endpoints.length && postponed.size > 0) {
             const waitMs = backoffMs(1, Math.random(), Math.min(...postponed.values()));
             if (performance.now() + waitMs >= giveUpMs) throw reported;
             await sleep(waitMs);

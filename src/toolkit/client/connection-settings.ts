@@ -11,7 +11,7 @@ import { readTextFile } from '../../config/text-file.ts';
 import { checkPrivateKey, firstCertificateIn, normalizePem } from '../../tls/pem.ts';
 import { expandHome } from '../home-path.ts';
 import { type Terminal, UsageError } from '../output/terminal.ts';
-import { parseEndpoints } from './client.ts';
+import { parseEndpoints } from './endpoint-list.ts';
 import type { ClientTls } from './secure-socket.ts';
 import { type TokenSource, tokenSource } from './token-source.ts';
 

@@ -3,8 +3,14 @@
  * `kindred get`. See https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md.
  */
 
-import { type ClientHttp2Session, type ClientHttp2Stream, connect as connectHttp2 } from 'node:http2';
+import {
+  type ClientHttp2Session,
+  type ClientHttp2Stream,
+  connect as connectHttp2,
+  type IncomingHttpHeaders,
+} from 'node:http2';
 import { connect as connectSocket, isIP, type Socket } from 'node:net';
+import { CLUSTER_HEADER } from '../../../clients/typescript/src/cluster-choice.ts';
 import { type ProbeResult, UNRESPONSIVE } from '../../../clients/typescript/src/monitor.ts';
 import { resolvedOrAborted } from '../../../clients/typescript/src/waiting.ts';
 import { isLoopback } from '../../config/host.ts';
@@ -48,6 +54,8 @@ export interface ConnectionOptions {
   /** Default: plaintext. */
   readonly tls?: ClientTls | undefined;
   readonly token?: TokenSource | undefined;
+  /** Supplies the UID of the cluster that the calls are meant for. */
+  readonly cluster?: { readonly uid: string | undefined } | undefined;
 }
 
 /** Connects on the first call, and reconnects on the next call after the connection ends. */
@@ -77,6 +85,7 @@ export class NodeConnection {
     request: Uint8Array,
     abandon?: AbortSignal,
     headers?: Readonly<Record<string, string>>,
+    onTrailers?: (trailers: IncomingHttpHeaders) => void,
   ): Promise<Uint8Array> {
     const { timeoutMs } = this.#options;
     if (abandon === undefined) this.#session ??= this.#connect();
@@ -85,6 +94,7 @@ export class NodeConnection {
     // The server normally times out first and returns a more detailed error. This signal is a fallback in case it doesn't.
     const giveUp = AbortSignal.timeout(timeoutMs + responseGraceMs);
     const stream = this.#open(session, path, { ...headers, 'grpc-timeout': `${timeoutMs}m` });
+    if (onTrailers !== undefined) stream.once('trailers', onTrailers);
     stream.end(frameMessage(request));
     const response = await receiveResponse(
       stream,
@@ -118,10 +128,20 @@ export class NodeConnection {
     if (end !== undefined && !stop.aborted) throw this.#errorOf(end);
   }
 
-  /** Checks that the node responds, and reads its clock. Never rejects. */
-  async probe(signal: AbortSignal): Promise<ProbeResult> {
+  /** Checks that the node responds, and reads its clock or its cluster's UID. Never rejects. */
+  async probe(signal: AbortSignal, wanted: 'clock' | 'cluster' = 'clock'): Promise<ProbeResult> {
     try {
-      const response = await this.call('/kindred.v1.ProbeService/Probe', new Uint8Array(), signal);
+      let clusterUid: string | undefined;
+      const response = await this.call(
+        '/kindred.v1.ProbeService/Probe',
+        new Uint8Array(),
+        signal,
+        {},
+        (trailers) => {
+          clusterUid = trailers[CLUSTER_HEADER]?.toString();
+        },
+      );
+      if (wanted === 'cluster') return { code: 'OK', clusterUid };
       // Loaded on demand, because most commands don't need it.
       const { ProbeResponse } = await import('../../gen/kindred/v1/topology.ts');
       return { code: 'OK', ...ProbeResponse.decode(response) };
@@ -145,7 +165,7 @@ export class NodeConnection {
     headers: Readonly<Record<string, string>>,
     options?: { readonly signal: AbortSignal },
   ): ClientHttp2Stream {
-    const { token } = this.#options;
+    const { token, cluster } = this.#options;
     const allHeaders = {
       ':method': 'POST',
       ':path': path,
@@ -153,6 +173,7 @@ export class NodeConnection {
       te: 'trailers',
       'user-agent': 'kindred-cli',
       ...headers,
+      ...(cluster?.uid !== undefined && { [CLUSTER_HEADER]: cluster.uid }),
       ...(token !== undefined && { authorization: `Bearer ${token()}` }),
     };
     try {

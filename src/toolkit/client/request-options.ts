@@ -3,6 +3,7 @@
 import { randomBytes } from 'node:crypto';
 import { readFile, stat } from 'node:fs/promises';
 import { type Command, InvalidArgumentError, Option } from 'commander';
+import { ClusterChoice } from '../../../clients/typescript/src/cluster-choice.ts';
 import { consistencyLevels } from '../../core/consistency-level.ts';
 import { grouped } from '../../core/failure.ts';
 import type { Condition } from '../../gen/kindred/v1/kv.ts';
@@ -243,12 +244,14 @@ export async function openClient(flags: ConnectionFlags, terminal: Terminal): Pr
       `--timeout is "${flags.timeout}", but must be at most 1h; nodes also limit each request to their timeouts.request_ms_max`,
     );
   }
-  const client = new ClusterClient(endpoints, { timeoutMs, ...settings });
-  const [ownRegion, ...failover] = regions;
-  if (ownRegion === undefined) return client;
   const notify = (notice: string): void => terminal.err(`${notice}\n`);
+  const cluster = new ClusterChoice(endpoints, (warning) => notify(`warning: ${warning}`));
+  const client = new ClusterClient(endpoints, { timeoutMs, cluster, ...settings });
+  await client.chooseCluster(timeoutMs);
+  const [ownRegion, ...failover] = regions;
+  if (ownRegion === undefined || cluster.tie !== undefined) return client;
   const chosen = await endpointsInRegion(client, ownRegion, failover, notify).finally(() => client.close());
-  return new ClusterClient(chosen, { timeoutMs, ...settings });
+  return new ClusterClient(chosen, { timeoutMs, cluster, ...settings });
 }
 
 export function encodingOf(flags: { readonly base64?: boolean; readonly hex?: boolean }): ByteEncoding {

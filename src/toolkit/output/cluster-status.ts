@@ -19,6 +19,8 @@ export interface StatusReport {
   /** The endpoint that provided the member list. */
   readonly seenFrom: string;
   readonly healthy: boolean;
+  /** Present only if the endpoints belong to more than one cluster. It names each cluster with its endpoints. */
+  readonly disagreement?: string | undefined;
   /** Warnings don't affect `healthy`. */
   readonly warnings: readonly ExplainedWarning[];
   readonly nodes: readonly NodeReport[];
@@ -110,11 +112,15 @@ async function gatherStatus(client: ClusterClient, waitingFor: Set<string>): Pro
     machinesOf(routes, client),
   ]).finally(() => quick.close());
   const nodes = reports.map((node) => ({ ...node, machine: machines.get(node.id) }));
+  const disagreement = await client.disagreement();
   return {
     clusterId,
     layoutVersion: topology.epoch,
     seenFrom: endpoint,
-    healthy: nodes.every((node) => node.state === 'up' && node.alarms.length === 0 && node.error === null),
+    healthy:
+      disagreement === undefined &&
+      nodes.every((node) => node.state === 'up' && node.alarms.length === 0 && node.error === null),
+    disagreement,
     warnings: warningsIn(nodes),
     nodes,
   };

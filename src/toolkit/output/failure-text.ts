@@ -2,7 +2,7 @@
 
 import { hasPhrase, hasRemedy } from '../../core/released-messages.ts';
 import { shellWord } from '../../core/shell-words.ts';
-import { DEFAULT_ENDPOINT } from '../client/client.ts';
+import { DEFAULT_ENDPOINT } from '../client/endpoint-list.ts';
 import { type CallFailure, reasonName } from '../client/failure.ts';
 import { toBase64Url } from './bytes-text.ts';
 import { formatDurationMs } from './duration-text.ts';

@@ -9,7 +9,7 @@ import { Version } from '../../gen/kindred/v1/types.ts';
 import { LatencyHistogram } from '../../load/load-run.ts';
 import { startAdvice } from '../../server/run-node.ts';
 import { busyPorts, planPorts } from '../../supervisor/port-plan.ts';
-import { DEFAULT_ENDPOINT, parseEndpoints } from '../client/client.ts';
+import { DEFAULT_ENDPOINT, parseEndpoints } from '../client/endpoint-list.ts';
 import { exitCodeOf } from '../exit-code.ts';
 import {
   bytesText,
