@@ -190,7 +190,11 @@ func (c *Client) attempt(ctx context.Context, op operation, once func(ctx contex
 // choose counts the next attempt and picks its endpoint.
 func (c *Client) choose(ctx context.Context, a *attempts) {
 	for {
-		c.regions.wait(ctx)
+		if !c.ready(ctx) {
+			a.endpoint = c.endpoints.cluster.blocked
+			a.count++
+			return
+		}
 		a.endpoint = c.routeOperation(a.op, a.endpoint)
 		if !a.op.write || a.op.pipelined || !c.monitor.rejects(ctx, a.endpoint, a.op.start.bytes) {
 			break

@@ -73,13 +73,19 @@ func NewClient(endpoints []string, opts ...Option) (*Client, error) {
 	if slices.ContainsFunc(endpoints, isConnectionString) {
 		return nil, errors.New("kindred: each endpoint must be one host:port; pass a URL or a comma-separated list to Connect")
 	}
+	c := new(Client)
+	c.ctx, c.close = context.WithCancel(context.Background())
+	o.cluster = newClusterChoice(c.ctx)
 	dialed, err := dialAll(endpoints, &o)
 	if err != nil {
+		c.close()
 		return nil, err
 	}
-	c := &Client{options: o, endpoints: dialed}
+	c.options, c.endpoints = o, dialed
+	if err := o.cluster.start(dialed.all); err != nil {
+		return nil, errors.Join(err, c.Close())
+	}
 	c.linearizable.lookup = make(chan struct{}, 1)
-	c.ctx, c.close = context.WithCancel(context.Background())
 	c.hasRegions.Store(c.impliesRegions())
 	if c.regions, err = newRegions(c); err != nil {
 		return nil, errors.Join(err, c.Close())
@@ -123,8 +129,19 @@ func (c *Client) closedError() error {
 //
 // Calls on this connection have no default timeout and are not retried.
 func (c *Client) Conn() grpc.ClientConnInterface {
-	c.regions.wait(c.ctx)
+	if !c.ready(c.ctx) {
+		return c.endpoints.cluster.blocked.conn
+	}
 	return c.route(operation{}, nil).conn
+}
+
+// ready waits until the client knows its cluster and its region. It returns false if calls must not be sent.
+func (c *Client) ready(ctx context.Context) bool {
+	if !c.endpoints.cluster.wait(ctx, c.options.timeout) {
+		return false
+	}
+	c.regions.wait(ctx)
+	return true
 }
 
 // route picks the endpoint for the next attempt. It prefers a replica of the key, if it knows one. Otherwise, it
@@ -194,6 +211,8 @@ type options struct {
 	failover       []string
 	onRegionChange func(from, to string)
 	traceSource    func(context.Context) (traceparent, tracestate string)
+	// cluster is set by NewClient, because every channel needs it.
+	cluster *clusterChoice
 }
 
 // WithTimeout limits the total time of each operation, including retries. If the operation's context has an earlier

@@ -56,7 +56,7 @@ func dial(address string, o *options) (*endpoint, error) {
 }
 
 func newEndpoint(address string, o *options, discovered bool) (*endpoint, error) {
-	e, opts := &endpoint{address: address}, o.dialOptions()
+	e, opts := &endpoint{address: address}, append(o.cluster.dialOptions(address), o.dialOptions()...)
 	if discovered {
 		opts = append(opts, grpc.WithPerRPCCredentials(identityHeader{&e.expected}))
 	}
@@ -151,9 +151,10 @@ func (identityHeader) RequireTransportSecurity() bool { return false }
 
 // endpoints is the set of nodes whose addresses were passed to NewClient.
 type endpoints struct {
-	all    []*endpoint
-	view   atomic.Pointer[regionView] // Nil if the client has no region.
-	cursor atomic.Uint32
+	all     []*endpoint
+	view    atomic.Pointer[regionView] // Nil if the client has no region.
+	cluster *clusterChoice
+	cursor  atomic.Uint32
 	// watchCursor is separate from cursor, so that the calls between two watches don't affect where the watches go.
 	// It starts at a random value, so that clients with one watch each don't all use the same node.
 	watchCursor atomic.Uint32
@@ -162,16 +163,23 @@ type endpoints struct {
 	batches  bool
 }
 
-// active returns the endpoints that calls may use, which are those in the current region if the client has one.
+// active returns the endpoints that calls may use, which are those in the client's cluster and current region.
 func (es *endpoints) active() []*endpoint {
+	active := es.all
 	if view := es.view.Load(); view != nil {
-		return view.endpoints
+		active = view.endpoints
 	}
-	return es.all
+	if cluster := es.cluster.view.Load(); cluster.foreign != nil {
+		// If a region has only endpoints of another cluster, their rejections explain the problem.
+		if own := slices.DeleteFunc(slices.Clone(active), cluster.excludes); len(own) > 0 {
+			return own
+		}
+	}
+	return active
 }
 
 func dialAll(addresses []string, o *options) (*endpoints, error) {
-	es := &endpoints{batches: o.batches()}
+	es := &endpoints{batches: o.batches(), cluster: o.cluster}
 	es.watchCursor.Store(uint32(rand.Int32()))
 	for _, address := range addresses {
 		e, err := dial(address, o)

@@ -183,6 +183,11 @@ func (m *monitor) tick() (again bool) {
 	return m.ticksLeft > 0
 }
 
+// isResponse reports whether a probe's status came from the node. Before 0.4.0, that status is UNIMPLEMENTED.
+func isResponse(err error) bool {
+	return !slices.Contains([]codes.Code{codes.Unavailable, codes.DeadlineExceeded, codes.Canceled, codes.Unknown}, status.Code(err))
+}
+
 // probe starts a probe. The caller must hold m.mu.
 func (m *monitor) probe(e *endpoint) {
 	e.health.probeSent(time.Now())
@@ -191,8 +196,7 @@ func (m *monitor) probe(e *endpoint) {
 		ctx, cancel := context.WithTimeout(m.client.ctx, probeTimeout)
 		defer cancel()
 		response, err := kindredv1.NewProbeServiceClient(e.conn).Probe(ctx, new(kindredv1.ProbeRequest))
-		// Any status from the node is a response. Before 0.4.0, it is UNIMPLEMENTED.
-		responded := !slices.Contains([]codes.Code{codes.Unavailable, codes.DeadlineExceeded, codes.Canceled, codes.Unknown}, status.Code(err))
+		responded := isResponse(err)
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		e.probedAt = time.Now()

@@ -135,10 +135,10 @@ func (r *regions) of(e *endpoint) string {
 	return r.regionOf[e.address]
 }
 
-// allows returns false if the client is using a region that the endpoint isn't in.
+// allows returns false if the client is using a cluster or a region that the endpoint isn't in.
 func (r *regions) allows(e *endpoint) bool {
 	view := r.client.endpoints.view.Load()
-	return view == nil || r.of(e) == view.region
+	return (view == nil || r.of(e) == view.region) && !r.client.endpoints.cluster.view.Load().excludes(e)
 }
 
 // wait blocks while the view is pending. It leaves some time, so that an attempt can still report what is wrong.
@@ -177,7 +177,7 @@ func (r *regions) near(ctx context.Context, origin, wanted *endpoint) *endpoint 
 	}
 	region := r.of(origin)
 	for _, e := range append([]*endpoint{wanted}, r.client.endpoints.all...) {
-		if region != "" && e != origin && r.of(e) == region && e.usable() {
+		if region != "" && e != origin && r.of(e) == region && e.usable() && !r.client.endpoints.cluster.view.Load().excludes(e) {
 			return e
 		}
 	}

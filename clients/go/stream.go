@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -46,12 +47,18 @@ func follow[Message any](
 	a := &attempts{op: op, limit: math.MaxInt}
 	var deadline time.Time
 	for {
-		c.regions.wait(ctx)
-		view := c.endpoints.view.Load()
-		a.endpoint = c.routeOperation(op, a.endpoint)
+		began := time.Now()
+		ready := c.ready(ctx)
+		stays := []context.Context{c.endpoints.cluster.view.Load().stay}
+		if view := c.endpoints.view.Load(); view != nil {
+			stays = append(stays, view.stay)
+		}
+		if a.endpoint = c.routeOperation(op, a.endpoint); !ready {
+			a.endpoint = c.endpoints.cluster.blocked
+		}
 		a.count++
 		delivered := false
-		err := readInRegion(c.options.traced(ctx), c.monitor, view, a.endpoint, kind, open, func(message *Message) bool {
+		err := readUntilSwitch(c.options.traced(ctx), c.monitor, stays, a.endpoint, kind, open, func(message *Message) bool {
 			a.count, a.misconfigured, delivered = 1, "", true
 			return take(message)
 		})
@@ -61,7 +68,9 @@ func follow[Message any](
 		if errors.Is(err, io.EOF) {
 			err = status.Error(codes.Unavailable, "the server ended the stream")
 		}
-		if a.count == 1 {
+		if a.count == 1 && !ready {
+			deadline = began.Add(c.options.timeout)
+		} else if a.count == 1 {
 			deadline = time.Now().Add(c.options.timeout)
 		}
 		ended := cmp.Or(c.closedError(), ctx.Err())
@@ -87,20 +96,20 @@ func follow[Message any](
 // An opener starts a stream on a channel.
 type opener[Message any] func(context.Context, grpc.ClientConnInterface) (grpc.ServerStreamingClient[Message], error)
 
-// readInRegion is like readStream, but interrupts the stream when the client leaves the view's region.
-func readInRegion[Message any](
-	ctx context.Context, m *monitor, view *regionView, e *endpoint, kind streamKind,
+// readUntilSwitch is like readStream, but interrupts the stream when the client leaves its cluster or its region, which
+// cancels one of stays.
+func readUntilSwitch[Message any](
+	ctx context.Context, m *monitor, stays []context.Context, e *endpoint, kind streamKind,
 	open opener[Message], take func(*Message) bool,
 ) error {
-	if view == nil {
-		return readStream(ctx, m, e, kind, open, take)
-	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(view.stay, cancel)()
+	for _, stay := range stays {
+		defer context.AfterFunc(stay, cancel)()
+	}
 	err := readStream(ctx, m, e, kind, open, take)
-	if err != nil && view.stay.Err() != nil {
-		return status.Error(codes.Unavailable, "the client switched to another region")
+	if err != nil && slices.ContainsFunc(stays, func(stay context.Context) bool { return stay.Err() != nil }) {
+		return status.Error(codes.Unavailable, "the client switched to another region or cluster")
 	}
 	return err
 }
