@@ -131,7 +131,6 @@ def delete_prefix(
     request = operation_pb2.StartDeleteRequest(
         range=key_range(bucket, {"prefix": prefix}), whole_bucket=not prefix, local=bool(local) or None
     )
-    yield from operations.endpoints.regions.wait(operations.settings.timeout, Outcome.NOT_APPLIED)
     endpoint, deletion = yield from _start_deletion(operations, request)
     for polls in itertools.count():
         if deletion.state != operation_pb2.LongRunning.STATE_RUNNING:
@@ -163,6 +162,7 @@ def _start_deletion(
     tried: list[int] = []
     waits = 0
     while True:
+        yield from operations.endpoints.regions.wait(settings.timeout, Outcome.NOT_APPLIED)
         endpoint = operations.endpoints.pick((), tried)
         reply = yield Call("StartDelete", request, endpoint, attempts.deadline - operations.clock())
         if not isinstance(reply, Failure):
@@ -200,6 +200,7 @@ def _back_off(
     operations: Operations, attempts: Attempts, failure: Failure, endpoint: int, *, retry: bool
 ) -> Steps[None]:
     """Waits before the next attempt. Raises if `retry` is false or there is no time left."""
+    operations.endpoints.cluster.failed(endpoint, failure)
     if failure.broken:
         operations.endpoints.broke(endpoint)
     address = operations.endpoints.addresses[endpoint]

@@ -20,6 +20,7 @@ from kindred._batch import Batch, BatchItem, R
 from kindred._batching import CALLS_MIN, UNSENT
 from kindred._batching_asyncio import AsyncBatcher
 from kindred._channels import Channel, StreamChannels, Transport, log
+from kindred._cluster_choice import SURVEY_TIMEOUT_S, Vote, vote_of
 from kindred._endpoints import Endpoints
 from kindred._failure import Failure, client_closed, from_rpc_error
 from kindred._monitor import Flight
@@ -29,6 +30,7 @@ from kindred._steps import Apply, Background, Call, Probe, Sleep, Step, Steps, T
 from kindred._streams import ResumedStream
 from kindred._trace import Trace, current_trace, with_trace
 from kindred.errors import ClientClosedError, ForkError, KindredError
+from kindred.v1.topology_pb2 import ProbeRequest
 
 
 class _LoopChannels:
@@ -117,6 +119,7 @@ class Connections:
         """The batch writes that no caller is waiting for."""
         endpoints.on_unreachable = self._watch
         endpoints.verify = self._verify
+        endpoints.cluster.ask = self._ask
 
     def metadata(self, endpoint: int) -> Metadata:
         """Returns the metadata for a new call, with the current access token."""
@@ -215,12 +218,16 @@ class Connections:
                     yield item
             if batch.pending:
                 await asyncio.sleep(delay)
+                for step in batch.wait_for_cluster():
+                    await self._execute(step)
 
     async def _call_batch(self, batch: Batch[R], trace: Trace) -> tuple[list[BatchItem[R]], Failure | None]:
         """Sends the pending items in one RPC. Returns the completed items and the RPC's failure, if any."""
         # Read every item before yielding any, so that a slow consumer can't make the call time out.
         items: list[BatchItem[R]] = []
         request, timeout = batch.request()
+        if failure := self._endpoints.cluster.failure:
+            return items, failure
         flight = Flight(batch.endpoint)
         try:
             make, monitor = self.methods(batch.endpoint)[batch.method], self._current().monitor
@@ -280,7 +287,7 @@ class Connections:
             except (ClientClosedError, aio.UsageError) as error:
                 failure = self._when_closed(error)
             except asyncio.CancelledError as error:
-                if self._endpoints.regions.allows(stream._endpoint) or _task_is_cancelled():
+                if not stream._has_moved() or _task_is_cancelled():
                     failure = self._when_cancelled(error, flight)
             await asyncio.sleep(stream._ended(failure))
 
@@ -397,6 +404,21 @@ class Connections:
 
     def _load(self, address: str) -> int:
         return sum(channels.streams.load(address) for channels in list(self._loops.values()))
+
+    def _ask(self, endpoint: int, vote: Vote) -> None:
+        async def probe() -> str | None:
+            call = make(ProbeRequest(), timeout=SURVEY_TIMEOUT_S)
+            return vote_of(await call.code(), await call.trailing_metadata())
+
+        try:
+            make = self.methods(endpoint)["Probe"]
+        except KindredError:
+            vote(None)  # The client is closed or has forked, which the waiting call reports.
+        else:
+            task = self._current().spawn(probe())
+            task.add_done_callback(
+                lambda _: vote(None if task.cancelled() or task.exception() else task.result())
+            )
 
     def _verify(self, endpoint: int) -> None:
         if not self._closed:

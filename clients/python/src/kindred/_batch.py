@@ -131,6 +131,10 @@ class Batch(Generic[R]):
         steps = self._operations.endpoints.regions.wait(self._settings.timeout, outcome)
         return resending(steps) if self.is_resent else steps
 
+    def wait_for_cluster(self) -> Steps[object]:
+        """Waits before a retry. It never raises, because the items can have different outcomes."""
+        return self._operations.endpoints.cluster.settle(self._whole.deadline - self._operations.clock())
+
     def request(self) -> tuple[Any, float]:
         """Returns the next request, which goes to `endpoint`, and its timeout in seconds."""
         if self._started_at is None:
@@ -180,6 +184,7 @@ class Batch(Generic[R]):
         if failure is None:
             self._operations.endpoints.health[self.endpoint].progress_at = self._operations.clock()
         else:
+            self._operations.endpoints.cluster.failed(self.endpoint, failure)
             if failure.broken:
                 self._operations.endpoints.broke(self.endpoint)
             give_up = self._failed(self._whole, failure) is None

@@ -19,6 +19,7 @@ from kindred._batch import Batch, BatchItem, R
 from kindred._batching import CALLS_MIN, UNSENT
 from kindred._batching_blocking import BlockingBatcher, Wakeups
 from kindred._channels import Channel, StreamChannels, Transport, log
+from kindred._cluster_choice import SURVEY_TIMEOUT_S, Vote, vote_of
 from kindred._endpoints import Endpoints
 from kindred._failure import Failure, client_closed, from_rpc_error
 from kindred._monitor import Flight
@@ -103,6 +104,7 @@ class Connections:
         self._monitor.close_channel = self._close_channel
         endpoints.on_unreachable = self._watch
         endpoints.verify = self._verify
+        endpoints.cluster.ask = self._ask
 
     def metadata(self, endpoint: int) -> Metadata:
         """Returns the metadata for a new call, with the current access token."""
@@ -180,6 +182,13 @@ class Connections:
                 steps.close()  # The traceback would otherwise delay the operation's cleanup.
                 raise
 
+    def wait(self, steps: Steps[object], cancellation: Cancellation | None) -> None:
+        """Runs steps that make no calls, and therefore need no trace context."""
+        reply = None
+        with suppress(StopIteration):
+            while True:
+                reply = self._execute(steps.send(reply), cancellation)
+
     def clean_up(self, steps: Steps[None]) -> None:
         """Runs steps in the background, and waits briefly in case the program closes the client next."""
         done = threading.Event()
@@ -194,8 +203,7 @@ class Connections:
     def run_batch(self, batch: Batch[R], cancellation: Cancellation | None) -> Iterator[BatchItem[R]]:
         """Sends a batch, retrying items as needed, and yields the completed items after each RPC."""
         trace = current_trace(self.trace_source) if self.trace_source else ()
-        for step in batch.wait_for_region():
-            self._execute(step, cancellation)
+        self.wait(batch.wait_for_region(), cancellation)
         while batch.pending:
             items, failure = self._call_batch(batch, trace, cancellation)
             failed, delay = batch.ended(failure)
@@ -204,6 +212,7 @@ class Connections:
                 yield from failed
             if batch.pending:
                 _sleep(delay, cancellation)
+                self.wait(batch.wait_for_cluster(), cancellation)
 
     def _call_batch(
         self, batch: Batch[R], trace: Trace, cancellation: Cancellation | None
@@ -212,6 +221,8 @@ class Connections:
         # Read every item before yielding any, so that a slow consumer can't make the call time out.
         items: list[BatchItem[R]] = []
         request, timeout = batch.request()
+        if failure := self._endpoints.cluster.failure:
+            return items, failure
         flight = Flight(batch.endpoint)
         try:
             make = self.methods(batch.endpoint)[batch.method]
@@ -242,8 +253,7 @@ class Connections:
         while not stream._over:
             failure = None
             trace = current_trace(self.trace_source) if self.trace_source else ()
-            for step in stream._wait_for_region():
-                self._execute(step, cancellation)
+            self.wait(stream._wait_for_region(), cancellation)
             request = stream._begin(self._streams.load)
             flight = Flight(stream._endpoint, is_stream=True, is_watch=stream._method == "Watch")
             flight.expect_message(stream._silence_max)
@@ -288,7 +298,7 @@ class Connections:
             return None
         if isinstance(step, Sleep):
             _sleep(step.seconds, cancellation)
-            return None
+            return cancellation is not None and cancellation.cancelled
         if isinstance(step, Wait):
             with (
                 cancellation._covers(step.waiting) if cancellation else nullcontext(),
@@ -398,6 +408,14 @@ class Connections:
                 return
             self._batchers[endpoint].closed = True
         channel.raw.close()
+
+    def _ask(self, endpoint: int, vote: Vote) -> None:
+        try:
+            call = self.methods(endpoint)["Probe"].future(ProbeRequest(), SURVEY_TIMEOUT_S)
+        except (KindredError, ValueError):
+            vote(None)  # The client is closed or has forked, which the waiting call reports.
+        else:
+            call.add_done_callback(lambda _: vote(vote_of(call.code(), call.trailing_metadata())))
 
     def _verify(self, endpoint: int) -> None:
         try:

@@ -8,6 +8,7 @@ import random
 from collections.abc import Callable, Collection, Iterable, Sequence
 
 from kindred._batching import CALLS_MIN
+from kindred._cluster_choice import ClusterChoice
 from kindred._discovery import Discovery
 from kindred._ejection_policy import EndpointHealth
 from kindred._regions import Regions
@@ -48,8 +49,9 @@ class Endpoints:
         self.monitored = False
         """True if the client probes its endpoints, which is useless if it has only one."""
         self.active = list(range(self.configured))
-        """The configured endpoints that calls may use, which are those in the client's current region."""
+        """The configured endpoints that calls may use, which are those in the client's cluster and region."""
         self.regions = Regions(self)
+        self.cluster = ClusterChoice(tuple(self.addresses), self.regions.cluster_decided)
         self.discovery = Discovery()
         self._cursor = itertools.count()
         self._run = 0
@@ -82,7 +84,9 @@ class Endpoints:
         self.departed = {index: self.departed.get(index, now) for index in discovered if index not in indexes}
 
     def with_identity(self, metadata: Metadata, index: int) -> Metadata:
-        """Names the node that a call is meant for, because gRPC can send it on an unverified connection."""
+        """Names a call's cluster and node, because gRPC can send the call on an unverified connection."""
+        if header := self.cluster.header:
+            metadata = (*metadata, *header) if metadata else header
         identity = self.expected.get(self.addresses[index])
         return metadata if identity is None else (*(metadata or ()), ("kindred-identity", str(identity)))
 
@@ -99,6 +103,7 @@ class Endpoints:
         try:
             return self.addresses.index(address)
         except ValueError:
+            self.cluster.discovered()
             self._states.append(Reachability.CONNECTING)
             self.health.append(EndpointHealth())
             self.addresses.append(address)

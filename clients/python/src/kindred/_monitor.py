@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 import grpc
 
 from kindred._ejection_policy import LATE_MARGIN_S, due_for_probe, judge
-from kindred._failure import Failure
+from kindred._failure import SILENT_CODES, Failure
 from kindred._steps import T
 from kindred.errors import ClientClosedError
 from kindred.v1.topology_pb2 import ProbeRequest, ProbeResponse
@@ -29,8 +29,6 @@ _IDLE_TICKS_MAX = 10
 # A call may have chosen an endpoint just before it departed, so its channel stays open for this long.
 _CLOSE_DEPARTED_AFTER_S = 30.0
 _READY = grpc.ChannelConnectivity.READY.value[0]
-# Any other status comes from the node. Before 0.4.0, it is UNIMPLEMENTED.
-_SILENT_CODES = frozenset({"UNAVAILABLE", "DEADLINE_EXCEEDED", "CANCELLED", "UNKNOWN"})
 
 
 class Flight:
@@ -252,7 +250,7 @@ class Monitor(ABC):
         if second:
             self._probed_again(endpoint, response)
             return
-        health, responded = self.endpoints.health[endpoint], code.name not in _SILENT_CODES
+        health, responded = self.endpoints.health[endpoint], code.name not in SILENT_CODES
         with self._lock:
             now = time.monotonic()
             response = response or ProbeResponse()

@@ -330,8 +330,9 @@ class Operations:
         now = self.clock()
         deadline = pipelined.deadline if pipelined else now + settings.timeout
         regions = self.endpoints.regions
-        if regions.policy is not None and not pipelined:
-            yield from regions.wait(settings.timeout, Outcome.NOT_APPLIED if request_id else Outcome.NONE)
+        if not pipelined and (regions.policy is not None or not self.endpoints.cluster.is_settled):
+            outcome = Outcome.NOT_APPLIED if request_id else Outcome.NONE
+            yield from regions.wait(settings.timeout, outcome, request_id)
             now = self.clock()
         replicas: Sequence[int] = ()
         if self.placements is not None and key is not None:
@@ -402,6 +403,7 @@ class Operations:
             if inherited and self.linearizable.corrects(bucket, request.options, reply):
                 inherited, now = False, self.clock()
                 continue
+            self.endpoints.cluster.failed(endpoint, reply)
             if reply.broken and not pipelined:
                 self.endpoints.broke(endpoint)
             if attempts is None:
@@ -420,7 +422,7 @@ class Operations:
             if origin is None and method == "Update" and attempts.outcome is Outcome.UNKNOWN:
                 origin = endpoint
             yield Sleep(delay)
-            yield from regions.wait(deadline - self.clock())
+            yield from regions.wait(deadline - self.clock(), attempts.outcome, request_id)
             now = self.clock()
 
     def _fetch_listed(self, listed: ListedReplicas, bucket: str) -> Steps[None]:

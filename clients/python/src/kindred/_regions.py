@@ -38,7 +38,8 @@ class Regions:
         self.seen = False
         """True if an update's read has shown that the cluster has regions."""
         self.on_switch: set[Callable[[], object]] = set()
-        """The functions that drop whatever belongs to the previous region."""
+        """The functions that drop whatever belongs to the previous region or cluster."""
+        self.switches = 0
         self.users: weakref.WeakSet[object] = weakref.WeakSet()
         """Probing ends once these are garbage-collected, even if the program never closes the client."""
         self._endpoints = endpoints
@@ -89,14 +90,23 @@ class Regions:
         self._closed.set()
 
     def allows(self, endpoint: int) -> bool:
-        """Returns False if the client is using a region that the endpoint isn't in."""
+        """Returns False if the client is using a cluster or a region that the endpoint isn't in."""
+        if endpoint in self._endpoints.cluster.foreign:
+            return False
         return self.policy is None or self._of(endpoint) == self.policy.region
 
-    def wait(self, timeout: float, outcome: Outcome = Outcome.NONE) -> Steps[None]:
-        """Waits while the client is learning the regions or is about to switch.
+    def cluster_decided(self, has_switched: bool) -> None:
+        with self._lock:
+            self._publish()
+        if has_switched:
+            self._switched()
 
-        Raises an error with `outcome` if the region has no endpoint. After one success, it never raises.
+    def wait(self, timeout: float, outcome: Outcome = Outcome.NONE, request_id: bytes = b"") -> Steps[None]:
+        """Waits while the client is choosing its cluster, is learning the regions or is about to switch.
+
+        Raises an error with `outcome` if the client has no cluster, or if the region has no endpoint.
         """
+        yield from self._endpoints.cluster.wait(timeout, outcome, request_id)
         if self.policy is None:
             return
         with self._lock:
@@ -121,7 +131,7 @@ class Regions:
 
     @contextmanager
     def interrupting(self, endpoint: int, cancel: Callable[[], object]) -> Iterator[None]:
-        """Cancels a stream when the client leaves the endpoint's region."""
+        """Cancels a stream when the client leaves the endpoint's cluster or region."""
         self.on_switch.add(cancel)
         try:
             if not self.allows(endpoint):
@@ -145,10 +155,16 @@ class Regions:
             if health is not None and not health.region:
                 return wanted
         region = self._of(origin)
-        others = [wanted, *filter(endpoints.is_ready, range(endpoints.configured))]
+        listed = (each for each in range(endpoints.configured) if each not in endpoints.cluster.foreign)
+        others = [wanted, *filter(endpoints.is_ready, listed)]
         return next(
             (each for each in others if region and each != origin and self._of(each) == region), origin
         )
+
+    def _switched(self) -> None:
+        self.switches += 1
+        for drop in self.on_switch.copy():
+            drop()
 
     def _of(self, endpoint: int) -> str:
         return self._region_of.get(self._endpoints.addresses[endpoint], "")
@@ -169,8 +185,7 @@ class Regions:
                     policy.observe(time.monotonic(), nodes)
                     self._publish()
                 if policy.region != before and not self._closed.is_set():
-                    for drop in self.on_switch.copy():
-                        drop()
+                    self._switched()
                     if notify is not None:
                         notify(before, policy.region)
             except Exception:

@@ -67,7 +67,7 @@ class Probe:
 
 @dataclass(frozen=True, slots=True)
 class Sleep:
-    """Waits for `seconds`. The generator receives None."""
+    """Waits for `seconds`. The generator receives True if another thread has canceled the operation."""
 
     seconds: float
 

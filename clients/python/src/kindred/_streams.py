@@ -46,6 +46,7 @@ class ResumedStream(ABC, Generic[R]):
         self._attempts: Attempts | None = None
         self._tried: list[int] = []
         self._endpoint = 0
+        self._switches = 0
         self._over = False
         self._delivered = False
 
@@ -67,9 +68,15 @@ class ResumedStream(ABC, Generic[R]):
 
     def _begin(self, load: Callable[[str], int]) -> Any:
         """Returns the next request. `load` returns the number of this client's streams to an address."""
+        self._switches = self._operations.endpoints.regions.switches
         self._endpoint = self._pick(load)
         self._delivered = False
         return self._request
+
+    def _has_moved(self) -> bool:
+        """Returns True if the client has left the call's cluster or region, which cancels the call."""
+        regions = self._operations.endpoints.regions
+        return regions.switches != self._switches or not regions.allows(self._endpoint)
 
     def _pick(self, load: Callable[[str], int]) -> int:
         return self._operations.endpoints.pick((), self._tried)
@@ -88,14 +95,15 @@ class ResumedStream(ABC, Generic[R]):
     def _ended(self, failure: Failure | None) -> float:
         """Returns the delay before resuming. Raises on a permanent failure or when `timeout` elapses."""
         operations = self._operations
-        if failure and not failure.closed and not operations.endpoints.regions.allows(self._endpoint):
-            failure = None  # The client canceled the call when it switched to another region.
+        if failure and not failure.closed and self._has_moved():
+            failure = None
         failure = failure or Failure(grpc.StatusCode.UNAVAILABLE, "the server ended the stream")
         # A node ends a stream when the stream's access token expires. If the stream has delivered a message,
         # its token was valid at first, so reopen the stream with the client's current token. If the token is
         # rejected before the first message, the failure is permanent.
         if self._delivered and failure.code is grpc.StatusCode.UNAUTHENTICATED:
             failure = replace(failure, token_expired=True)
+        operations.endpoints.cluster.failed(self._endpoint, failure)
         if failure.broken:
             operations.endpoints.broke(self._endpoint)
         now = operations.clock()

@@ -145,7 +145,8 @@ class AsyncPipeline:
         if source := self._connections.trace_source:
             for name, value in current_trace(source):
                 setattr(message, name, value)
-        if not self._operations.endpoints.active:
+        endpoints = self._operations.endpoints
+        if not endpoints.active or not endpoints.cluster.is_settled:
             await self._connections.run(self._core.wait_for_region(request))
         await self._room.acquire()
         future: asyncio.Future[Any] = asyncio.get_running_loop().create_future()

@@ -141,8 +141,9 @@ class Pipeline:
         except ForkError as error:
             _pipeline.not_submitted(error, request)
             raise
-        if not self._operations.endpoints.active:
-            self._connections.run(self._core.wait_for_region(request), None)
+        endpoints = self._operations.endpoints
+        if not endpoints.active or not endpoints.cluster.is_settled:
+            self._connections.wait(self._core.wait_for_region(request), None)
         if source := self._connections.trace_source:
             for name, value in current_trace(source):
                 setattr(message, name, value)
