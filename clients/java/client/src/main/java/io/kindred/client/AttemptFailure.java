@@ -158,7 +158,7 @@ record AttemptFailure(
         : text;
   }
 
-  private static Optional<io.kindred.v1.ErrorDetail> detail(Status status, Metadata trailers) {
+  static Optional<io.kindred.v1.ErrorDetail> detail(Status status, Metadata trailers) {
     com.google.rpc.Status packed =
         StatusProto.fromStatusAndTrailers(status, trailers == null ? new Metadata() : trailers);
     for (Any any : packed.getDetailsList()) {

@@ -3,6 +3,7 @@ package io.kindred.client;
 import io.grpc.Status;
 import java.time.Duration;
 import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
 import java.util.function.Predicate;
 
 /**
@@ -19,6 +20,7 @@ final class Attempts {
   private final Optional<RequestId> requestId;
   private long deadlineNanos;
   private int made;
+  private CompletableFuture<Void> survey;
   private boolean maybeApplied;
 
   /** Whether the caller supplied the request ID, so an earlier call may have applied the write. */
@@ -94,6 +96,13 @@ final class Attempts {
 
   Duration remaining() {
     return Duration.ofNanos(Math.max(0, deadlineNanos - System.nanoTime()));
+  }
+
+  /** Sets the survey that the next attempt waits for, and returns the previous one or null. */
+  CompletableFuture<Void> swapSurvey(CompletableFuture<Void> next) {
+    CompletableFuture<Void> previous = survey;
+    survey = next;
+    return previous;
   }
 
   boolean isWrite() {

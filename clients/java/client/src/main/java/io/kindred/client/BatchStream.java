@@ -167,6 +167,7 @@ final class BatchStream extends CallStream {
           ? token.isPresent()
           : name.equals("grpc-accept-encoding")
               || name.equals("grpc-timeout")
+              || name.equals(ClusterChoice.HEADER.name())
               || name.equals(ExpectedIdentity.HEADER.name());
     }
   }

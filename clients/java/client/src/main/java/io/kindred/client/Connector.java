@@ -1,11 +1,13 @@
 package io.kindred.client;
 
 import io.grpc.ChannelCredentials;
+import io.grpc.ClientInterceptor;
 import io.grpc.Grpc;
 import io.grpc.ManagedChannel;
 import io.grpc.ManagedChannelBuilder;
 import io.grpc.netty.shaded.io.grpc.netty.NettyChannelBuilder;
 import io.grpc.netty.shaded.io.netty.channel.ChannelOption;
+import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.Executor;
 import java.util.concurrent.TimeUnit;
@@ -54,7 +56,8 @@ final class Connector {
   }
 
   @SuppressWarnings("deprecation") // Older releases of gRPC lack the option's new name.
-  ManagedChannel forCalls(String address, ExpectedIdentity expected, ReceivedBytes received) {
+  ManagedChannel forCalls(
+      String address, List<ClientInterceptor> destination, ReceivedBytes received) {
     if (!ClusterUrl.isLoopback(address) && warningDue.getAndSet(false)) {
       System.getLogger(KindredClient.class.getName())
           .log(
@@ -64,27 +67,27 @@ final class Connector {
                   + " without TLS, so anyone on the network can read it. Use kindreds:// or"
                   + " tls(...), or call allowPlaintextToken(true) to turn off this warning.");
     }
-    ManagedChannelBuilder<?> channel = configured(address, expected);
+    ManagedChannelBuilder<?> channel = configured(address, destination);
     // gRPC may choose another transport that is on the class path.
     return channel instanceof NettyChannelBuilder netty
         ? netty.withOption(ChannelOption.RCVBUF_ALLOCATOR, received.new Allocator()).build()
         : channel.intercept(received).build();
   }
 
-  ManagedChannel forStreams(String address, ExpectedIdentity expected) {
-    return configured(address, expected)
+  ManagedChannel forStreams(String address, List<ClientInterceptor> destination) {
+    return configured(address, destination)
         .idleTimeout(StreamConnections.IDLE_SECONDS, TimeUnit.SECONDS)
         .build();
   }
 
-  private ManagedChannelBuilder<?> configured(String address, ExpectedIdentity expected) {
+  private ManagedChannelBuilder<?> configured(String address, List<ClientInterceptor> destination) {
     ManagedChannelBuilder<?> channel =
         channels
             .apply(address)
             // The client does its own retries, because gRPC can't tell which failures are safe to
             // retry.
             .disableRetry()
-            .intercept(expected)
+            .intercept(destination)
             .executor(callbacks)
             .maxInboundMessageSize(MESSAGE_BYTES_MAX)
             .keepAliveTime(KEEPALIVE_SECONDS, TimeUnit.SECONDS)

@@ -1,5 +1,6 @@
 package io.kindred.client;
 
+import io.grpc.ClientInterceptor;
 import io.grpc.ConnectivityState;
 import io.grpc.ManagedChannel;
 import io.grpc.Status;
@@ -25,6 +26,7 @@ final class EndpointPool {
   static final int RUN_CALLS = 128;
 
   private final List<Endpoint> listed;
+  private final ClusterChoice cluster;
   private final Regions regions;
   private final Monitor monitor;
 
@@ -39,8 +41,15 @@ final class EndpointPool {
   EndpointPool(List<String> addresses, Connector connector, ScheduledExecutorService timer) {
     this.connector = connector;
     this.timer = timer;
-    this.listed = addresses.stream().distinct().map(this::at).toList();
-    this.regions = new Regions(listed);
+    List<String> distinct = addresses.stream().distinct().toList();
+    this.cluster =
+        new ClusterChoice(
+            distinct,
+            address -> at(address).channel(),
+            () -> regions().publish(),
+            () -> regions().onSwitch().forEach(Runnable::run));
+    this.listed = distinct.stream().map(this::at).toList();
+    this.regions = new Regions(listed, cluster);
     this.monitor = new Monitor(this, timer);
   }
 
@@ -50,6 +59,10 @@ final class EndpointPool {
 
   boolean hasSeveral() {
     return byAddress.size() > 1;
+  }
+
+  ClusterChoice cluster() {
+    return cluster;
   }
 
   Regions regions() {
@@ -72,11 +85,15 @@ final class EndpointPool {
         address,
         name -> {
           ExpectedIdentity expected = new ExpectedIdentity();
+          List<ClientInterceptor> destination = List.of(expected, cluster.interceptor(name));
+          if (!byAddress.isEmpty()) {
+            cluster.enable();
+          }
           return new Endpoint(
               name,
               expected,
-              received -> connector.forCalls(name, expected, received),
-              () -> connector.forStreams(name, expected),
+              received -> connector.forCalls(name, destination, received),
+              () -> connector.forStreams(name, destination),
               timer);
         });
   }
@@ -196,7 +213,7 @@ final class EndpointPool {
         .orElse(next);
   }
 
-  /** Returns the endpoints that the program listed, limited to the client's current region. */
+  /** Returns the endpoints that the program listed, limited to the client's cluster and region. */
   List<Endpoint> seeds() {
     return regions.active();
   }

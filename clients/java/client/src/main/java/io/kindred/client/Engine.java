@@ -268,9 +268,28 @@ final class Engine {
   }
 
   /**
-   * Schedules an attempt for later, and returns true, if it should wait for the client's region.
+   * Schedules an attempt for later, and returns true, if it should wait for the client's cluster or
+   * region. Throws if the attempt must not be sent, because the client hasn't chosen a cluster.
    */
   boolean postpones(Attempts attempts, Context context, Runnable attempt) {
+    CompletableFuture<Void> awaited = attempts.swapSurvey(null);
+    CompletableFuture<Void> survey = awaited == null ? pool.cluster().pending() : null;
+    if (survey != null) {
+      attempts.swapSurvey(survey);
+      CompletableFuture<Void> over =
+          survey
+              .copy()
+              .completeOnTimeout(null, attempts.remaining().toNanos(), TimeUnit.NANOSECONDS);
+      Context.CancellationListener listener = cancelled -> over.complete(null);
+      context.addListener(listener, Runnable::run);
+      over.thenRun(
+          () -> {
+            context.removeListener(listener);
+            execute(context.wrap(attempt));
+          });
+      return true;
+    }
+    pool.cluster().check(awaited);
     return pool.regions().isPending()
         && !context.isCancelled()
         && !regionWait(attempts.remaining()).isNegative()

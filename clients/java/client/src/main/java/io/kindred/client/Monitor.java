@@ -41,7 +41,7 @@ final class Monitor {
   private static final long PROGRESS_BYTES_MIN = 1024;
 
   /** Any other status comes from the node. Before 0.4.0, it is UNIMPLEMENTED. */
-  private static final Set<Status.Code> SILENT_CODES =
+  static final Set<Status.Code> SILENT_CODES =
       Set.of(
           Status.Code.UNAVAILABLE,
           Status.Code.DEADLINE_EXCEEDED,

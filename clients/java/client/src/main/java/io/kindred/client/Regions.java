@@ -31,6 +31,7 @@ final class Regions {
   private static final Duration PROBE_TIMEOUT = Duration.ofSeconds(1);
 
   private final List<Endpoint> listed;
+  private final ClusterChoice cluster;
 
   /** The region of each known address. It is empty for a node of a cluster without regions. */
   private final Map<String, String> regionOf = new ConcurrentHashMap<>();
@@ -51,7 +52,8 @@ final class Regions {
   private volatile boolean seen;
   private FailoverPolicy policy;
 
-  Regions(List<Endpoint> listed) {
+  Regions(List<Endpoint> listed, ClusterChoice cluster) {
+    this.cluster = cluster;
     this.listed = listed;
     this.active = listed;
   }
@@ -75,10 +77,10 @@ final class Regions {
     return active;
   }
 
-  /** Returns false if the client is using a region that the address isn't in. */
+  /** Returns false if the client is using a cluster or a region that the address isn't in. */
   boolean allows(String address) {
     String region = current;
-    return region == null || region.equals(regionOf.get(address));
+    return (region == null || region.equals(regionOf.get(address))) && cluster.allows(address);
   }
 
   /** Returns true if the client is still learning the regions, or is about to switch. */
@@ -97,7 +99,10 @@ final class Regions {
     }
   }
 
-  /** Returns the tasks that drop whatever belongs to the previous region. Callers add to it. */
+  /**
+   * Returns the tasks that drop whatever belongs to the previous region or cluster. Callers add to
+   * it.
+   */
   Set<Runnable> onSwitch() {
     return onSwitch;
   }
@@ -153,7 +158,7 @@ final class Regions {
     String region = of(origin);
     return Stream.concat(Stream.of(wanted), listed.stream())
         .filter(one -> one != origin && !region.isEmpty() && region.equals(of(one)))
-        .filter(one -> one.connect() == ConnectivityState.READY)
+        .filter(one -> cluster.allows(one.address()) && one.connect() == ConnectivityState.READY)
         .findFirst()
         .orElse(origin);
   }
@@ -193,12 +198,13 @@ final class Regions {
     return current;
   }
 
-  private synchronized void publish() {
+  /** Updates the endpoints that calls may use. */
+  synchronized void publish() {
+    current = policy == null ? null : policy.region();
+    active = listed.stream().filter(one -> allows(one.address())).toList();
     if (policy == null) {
       return;
     }
-    current = policy.region();
-    active = listed.stream().filter(one -> allows(one.address())).toList();
     boolean learning = listed.stream().anyMatch(one -> !regionOf.containsKey(one.address()));
     pending = policy.isSwitching() || (active.isEmpty() && learning);
     notifyAll();

@@ -50,6 +50,8 @@ final class ResumedStream<R> {
   /** True if the current call has delivered a message. */
   private boolean delivered;
 
+  private volatile boolean switched;
+
   /** The failed attempts since the last message, or null if there are none. */
   private Attempts attempts;
 
@@ -114,15 +116,17 @@ final class ResumedStream<R> {
     delivered = false;
     Trace trace = engine.trace();
     Regions regions = engine.pool().regions();
-    regions.await(engine.regionWait(attempts == null ? engine.timeoutNow() : attempts.remaining()));
+    Duration limit = attempts == null ? engine.timeoutNow() : attempts.remaining();
     StreamConnections.Lease lease;
     try {
+      engine.pool().cluster().await(limit);
+      regions.await(engine.regionWait(limit));
       synchronized (engine.pool()) {
         endpoint = engine.pool().leastBusy(failedAt, endpoint, watch);
         lease = endpoint.streams().lease();
       }
     } catch (StatusRuntimeException e) {
-      // The client is closed, or its region has no endpoint.
+      // The client is closed, it has no cluster, or its region has no endpoint.
       throw attempted().finallyFailed(AttemptFailure.ofThrown(e, false, ""));
     }
     Context.CancellableContext next = caller.withCancellation();
@@ -132,8 +136,14 @@ final class ResumedStream<R> {
     Monitor.Flight watched = engine.pool().monitor().stream(endpoint, watch, interrupt);
     next.addListener(ended -> watched.end(), Runnable::run);
     flight = watched;
-    regions.onSwitch().add(interrupt);
-    next.addListener(ended -> regions.onSwitch().remove(interrupt), Runnable::run);
+    switched = false;
+    Runnable leave =
+        () -> {
+          switched = true;
+          interrupt.run();
+        };
+    regions.onSwitch().add(leave);
+    next.addListener(ended -> regions.onSwitch().remove(leave), Runnable::run);
     if (closed || !regions.allows(endpoint.address())) {
       next.cancel(null);
     }
@@ -157,8 +167,8 @@ final class ResumedStream<R> {
     if (caller.isCancelled() || Thread.currentThread().isInterrupted()) {
       throw made.cancelled(true, endpoint.address());
     }
-    if (!engine.pool().regions().allows(endpoint.address())) {
-      // The client has switched to another region, where the stream resumes at once.
+    if (switched || !engine.pool().regions().allows(endpoint.address())) {
+      // The client has switched to another region or cluster, where the stream resumes at once.
       return;
     }
     AttemptFailure failure =
