@@ -13,6 +13,7 @@ use tonic::{Request, Status};
 
 use crate::backoff::Backoff;
 use crate::batcher::Batcher;
+use crate::cluster_choice::{CLUSTER_HEADER, ClusterChoice};
 use crate::ejection_policy::Health;
 use crate::proto::ProbeRequest;
 use crate::proto::key_value_service_client::KeyValueServiceClient;
@@ -58,18 +59,24 @@ pub struct Authorization {
     token: Option<TokenSource>,
     /// The identity of the node that the calls are meant for, or 0. Any other node rejects them.
     identity: Arc<AtomicU64>,
+    pub(crate) cluster: Arc<ClusterChoice>,
 }
 
 impl Authorization {
     pub(crate) fn new(token: Option<TokenSource>) -> Self {
-        let identity = Arc::default();
-        Self { token, identity }
+        Self {
+            token,
+            identity: Arc::default(),
+            cluster: Arc::default(),
+        }
     }
 
     /// Returns a copy whose calls name their node, because the connections for streams are not verified.
     pub(crate) fn for_node(&self, identity: Arc<AtomicU64>) -> Self {
-        let token = self.token.clone();
-        Self { token, identity }
+        Self {
+            identity,
+            ..self.clone()
+        }
     }
 
     /// Returns the current value of the `authorization` header.
@@ -104,6 +111,9 @@ impl Interceptor for Authorization {
         if identity != 0 {
             let metadata = request.metadata_mut();
             metadata.insert("kindred-identity", identity.into());
+        }
+        if let Some(uid) = self.cluster.header() {
+            request.metadata_mut().insert(CLUSTER_HEADER, uid);
         }
         Ok(request)
     }
@@ -150,6 +160,7 @@ pub(crate) struct Endpoint {
     pub(crate) expected: Arc<AtomicU64>,
     /// The bytes that have arrived on the connection since the monitor's last tick.
     pub(crate) received: Arc<AtomicUsize>,
+    pub(crate) cluster: Arc<ClusterChoice>,
     health: Mutex<Health>,
     state: Mutex<State>,
     /// Signals that an operation is waiting for this endpoint, which cuts the backoff short.
@@ -177,6 +188,7 @@ impl Endpoint {
         batcher: Batcher,
         changed: Arc<watch::Sender<()>>,
         expected: Arc<AtomicU64>,
+        cluster: Arc<ClusterChoice>,
     ) -> Self {
         Self {
             address,
@@ -185,6 +197,7 @@ impl Endpoint {
             batcher,
             expected,
             received: Arc::default(),
+            cluster,
             health: Mutex::default(),
             state: Mutex::default(),
             wanted: Notify::new(),

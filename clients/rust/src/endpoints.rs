@@ -9,6 +9,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
 
 use crate::batcher::{Batcher, CALLS_MIN};
+use crate::cluster_choice::ClusterChoice;
 use crate::connection::{Authorization, Connection, Endpoint};
 use crate::discovery_status::DiscoveryStatus;
 use crate::monitor::Monitor;
@@ -28,6 +29,7 @@ pub(crate) type Connector =
 pub(crate) struct Endpoints {
     given: Vec<Arc<Endpoint>>,
     pub(crate) regions: Arc<Regions>,
+    pub(crate) cluster: Arc<ClusterChoice>,
     pub(crate) monitor: Arc<Monitor>,
     pub(crate) discovery: Arc<DiscoveryStatus>,
     learned: RwLock<HashMap<String, Maintained>>,
@@ -56,9 +58,16 @@ impl Endpoints {
     ) -> Result<Self, tonic::transport::Error> {
         let first = rand::random_range(0..addresses.len().max(1));
         let changed = Arc::new(watch::Sender::new(()));
+        let cluster = Arc::clone(&authorization.cluster);
         let mut endpoints = Self {
             given: Vec::new(),
-            regions: Regions::new(Vec::new(), Arc::clone(&changed), &options),
+            regions: Regions::new(
+                Vec::new(),
+                Arc::clone(&changed),
+                Arc::clone(&cluster),
+                &options,
+            ),
+            cluster: Arc::clone(&cluster),
             monitor: Arc::new(Monitor::new()),
             discovery: Arc::default(),
             learned: RwLock::default(),
@@ -73,21 +82,23 @@ impl Endpoints {
             .into_iter()
             .map(|address| Ok(endpoints.open(address, 0, None)?.endpoint))
             .collect::<Result<_, _>>()?;
-        endpoints.regions = Regions::new(endpoints.given.clone(), changed, &options);
+        let surveys = Arc::clone(&cluster).start(&endpoints.given, Arc::clone(&changed));
+        endpoints.regions = Regions::new(endpoints.given.clone(), changed, cluster, &options);
         let tasks = endpoints
             .tasks
             .get_mut()
             .unwrap_or_else(PoisonError::into_inner);
         tasks.spawn(Arc::clone(&endpoints.monitor).run(Arc::clone(&endpoints.regions)));
+        tasks.spawn(surveys);
         if endpoints.regions.is_restricted {
             tasks.spawn(Arc::clone(&endpoints.regions).monitor(options));
         }
         Ok(endpoints)
     }
 
-    /// Returns the configured endpoints that calls may use, which are those in the current region if the client has one.
+    /// Returns the configured endpoints that calls may use, which are those in the client's cluster and current region.
     fn active(&self) -> Cow<'_, [Arc<Endpoint>]> {
-        if self.regions.is_restricted {
+        if self.regions.is_restricted || self.cluster.has_foreign() {
             Cow::Owned(self.allowed().cloned().collect())
         } else {
             Cow::Borrowed(&self.given)
@@ -124,6 +135,9 @@ impl Endpoints {
             return Some(Arc::clone(&learned.endpoint));
         }
         self.discovery.connecting(address);
+        if learned.is_empty() {
+            self.cluster.expire();
+        }
         let discovery = Some(Arc::clone(&self.discovery));
         let opened = self
             .open(address.to_owned(), identity.unwrap_or(0), discovery)
@@ -318,6 +332,7 @@ impl Endpoints {
             batcher,
             Arc::clone(&self.changed),
             expected,
+            Arc::clone(&self.cluster),
         ));
         self.monitor.add(&endpoint);
         let maintained = Arc::clone(&endpoint);

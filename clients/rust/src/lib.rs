@@ -65,6 +65,7 @@ mod bucket_streams;
 mod bucket_writes;
 mod builder;
 mod client;
+mod cluster_choice;
 mod codec;
 mod condition;
 mod connection;

@@ -26,7 +26,7 @@ const IDLE_TICKS_MAX: u32 = 10;
 const PROGRESS_BYTES_MIN: usize = 1024;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Any other status comes from the node. Before 0.4.0, it is `Unimplemented`.
-const SILENT_CODES: [Code; 4] = [
+pub(crate) const SILENT_CODES: [Code; 4] = [
     Code::Unavailable,
     Code::DeadlineExceeded,
     Code::Cancelled,

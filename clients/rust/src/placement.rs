@@ -1,6 +1,6 @@
 use std::collections::{HashMap, HashSet};
 use std::fmt;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
@@ -291,7 +291,9 @@ impl Router {
         route: Route,
     ) -> Option<Arc<Endpoint>> {
         let regions = &client.inner.endpoints.regions;
-        if regions.is_restricted && regions.has_switched.swap(false, Ordering::Relaxed) {
+        let take =
+            |flag: &AtomicBool| flag.load(Ordering::Relaxed) && flag.swap(false, Ordering::Relaxed);
+        if take(&regions.has_switched) || take(&client.inner.endpoints.cluster.has_switched) {
             self.tables
                 .lock()
                 .unwrap_or_else(PoisonError::into_inner)

@@ -10,6 +10,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 use tonic::Code;
 
+use crate::cluster_choice::ClusterChoice;
 use crate::connection::{Connection, Endpoint};
 use crate::error::Kind;
 use crate::failover_policy::{FailoverPolicy, NodeHealth};
@@ -90,6 +91,7 @@ pub(crate) struct Regions {
     pub(crate) has_switched: AtomicBool,
     listed: Vec<Arc<Endpoint>>,
     changed: Arc<watch::Sender<()>>,
+    cluster: Arc<ClusterChoice>,
     state: Mutex<State>,
 }
 
@@ -108,6 +110,7 @@ impl Regions {
     pub(crate) fn new(
         listed: Vec<Arc<Endpoint>>,
         changed: Arc<watch::Sender<()>>,
+        cluster: Arc<ClusterChoice>,
         options: &RegionOptions,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -116,6 +119,7 @@ impl Regions {
             has_switched: AtomicBool::new(false),
             listed,
             changed,
+            cluster,
             state: Mutex::new(State {
                 policy: FailoverPolicy::new(options.names()),
                 unreported: options.names(),
@@ -124,8 +128,11 @@ impl Regions {
         })
     }
 
-    /// Returns false if the client is using a region that the address isn't in.
+    /// Returns false if the client is using a cluster or a region that the address isn't in.
     pub(crate) fn allows(&self, address: &str) -> bool {
+        if !self.cluster.allows(address) {
+            return false;
+        }
         !self.is_restricted || {
             let state = self.state();
             state
@@ -164,13 +171,16 @@ impl Regions {
         )
     }
 
-    /// Completes when the client has left the region of this address.
+    /// Completes when the client has left the cluster or the region of this address.
     pub(crate) async fn left(&self, address: &str) {
-        if self.is_restricted {
-            let mut changed = self.changed.subscribe();
-            while self.allows(address) && changed.changed().await.is_ok() {}
-        } else {
-            std::future::pending::<()>().await;
+        let mut decided = self.cluster.decided.subscribe();
+        let mut changed = self.changed.subscribe();
+        while self.allows(address) {
+            // Neither can fail, because `self` owns the senders.
+            tokio::select! {
+                _ = decided.changed() => {}
+                _ = changed.changed(), if self.is_restricted => {}
+            }
         }
     }
 
@@ -195,7 +205,10 @@ impl Regions {
         std::iter::once(&wanted.endpoint)
             .chain(&self.listed)
             .filter(|one| {
-                !region.is_empty() && one.address != origin.address && self.of(one) == region
+                !region.is_empty()
+                    && one.address != origin.address
+                    && self.of(one) == region
+                    && self.cluster.allows(&one.address)
             })
             .chain([origin])
             .find_map(Endpoint::connection)

@@ -312,7 +312,7 @@ async fn unless_moved<T>(
     tokio::select! {
         biased;
         () = regions.left(connection.address()) => {
-            Err(Error::unreachable(Kind::Read, "the client switched to another region"))
+            Err(Error::unreachable(Kind::Read, "the client switched to another region or cluster"))
         }
         result = step => result.map_err(|status| retry::failure(Kind::Read, connection, status)),
         error = flight.abandoned(Kind::Read) => Err(error),

@@ -7,6 +7,7 @@ use tonic::Code;
 
 use crate::attempt::Attempt;
 use crate::backoff::Backoff;
+use crate::cluster_choice::CLUSTER_HEADER;
 use crate::connection::{Connection, Endpoint};
 use crate::ejection_policy::Load;
 use crate::endpoints::Endpoints;
@@ -58,6 +59,9 @@ impl Attempts {
         replica: Option<Arc<Endpoint>>,
     ) -> Result<Connection, Error> {
         self.made += 1;
+        if !endpoints.cluster.is_settled() {
+            Box::pin(self.wait_for_cluster(endpoints)).await?;
+        }
         let monitor = &endpoints.monitor;
         loop {
             let connection = self.choose(endpoints, replica.as_ref()).await?;
@@ -68,6 +72,17 @@ impl Attempts {
             {
                 return Ok(connection);
             }
+        }
+    }
+
+    async fn wait_for_cluster(&self, endpoints: &Endpoints) -> Result<(), Error> {
+        match timeout_at(self.budget.deadline, endpoints.cluster.wait()).await {
+            Ok(result) => result.map_err(|tie| Error::unreachable(self.kind, tie)),
+            Err(_) => Err(Error::local(
+                self.kind,
+                Code::DeadlineExceeded,
+                "the client is still waiting for its endpoints to report their cluster",
+            )),
         }
     }
 
@@ -317,8 +332,15 @@ pub(crate) async fn once<T>(
     }
 }
 
-/// Converts a call's status to an error, and takes the endpoint out of rotation if its connection broke.
+/// Converts a call's status to an error, and takes the endpoint out of rotation if its connection broke. A
+/// rejection by another cluster starts a survey.
 pub(crate) fn failure(kind: Kind, connection: &Connection, status: tonic::Status) -> Error {
+    if crate::status::detail_of(&status).is_some_and(|detail| detail.field == CLUSTER_HEADER) {
+        connection
+            .endpoint
+            .cluster
+            .rejected_by(connection.address());
+    }
     let error = Error::from_status(kind, connection.address(), status);
     if error.is_broken_connection() {
         connection.broke();

@@ -27,8 +27,26 @@ use crate::operations::Testee;
 /// The cancellation signal of each in-flight request, by ID.
 type InFlight = Arc<Mutex<HashMap<u64, Arc<Notify>>>>;
 
+/// Writes the client's warnings to standard error.
+struct Warnings;
+
+impl log::Log for Warnings {
+    fn enabled(&self, _: &log::Metadata<'_>) -> bool {
+        true
+    }
+
+    fn log(&self, record: &log::Record<'_>) {
+        eprintln!("{}", record.args());
+    }
+
+    fn flush(&self) {}
+}
+
 #[tokio::main]
 async fn main() {
+    if log::set_logger(&Warnings).is_ok() {
+        log::set_max_level(log::LevelFilter::Warn);
+    }
     let (lines, mut requests) = tokio::sync::mpsc::unbounded_channel();
     std::thread::spawn(move || {
         for line in std::io::stdin().lock().lines().map_while(Result::ok) {
