@@ -66,7 +66,7 @@ export interface ProxyStep {
     | 'redirect'
     | 'heal';
   /** For `redirect`: the node that new connections lead to. */
-  readonly to?: NodeName | undefined;
+  readonly to?: NodeName | 'scripted' | undefined;
   /** For `stall` and `delay`. Defaults to `answers`. */
   readonly direction?: Direction | undefined;
   /** For `delay`. */
@@ -84,6 +84,8 @@ export interface ScriptStep {
   readonly script: readonly ScriptedReply[];
   /** Makes the node report its own clock or the `cluster`'s. By default, it doesn't serve probes, like a 0.3.0 node. */
   readonly clock?: true | 'cluster' | undefined;
+  /** Makes the node belong to the cluster with this UID. It rejects calls for other clusters without recording them. */
+  readonly cluster?: string | undefined;
   /** Makes the node serve watches, scans and pipelines that go silent. See frozen-streams.ts. */
   readonly freezes?: true | undefined;
   /** Makes the node report that the first of `members` leads. If it was `rolled-back` since, it rejects transactions in a stream. */
@@ -96,6 +98,13 @@ export interface ScriptStep {
 export interface ReceivedStep {
   readonly received: Json;
   /** Waits until the requests match. */
+  readonly until?: true | undefined;
+}
+
+/** Checks the testee's standard error, which includes the output of earlier cases, against a regular expression. */
+export interface LoggedStep {
+  readonly logged: string;
+  /** Waits until the output matches. */
   readonly until?: true | undefined;
 }
 
@@ -127,7 +136,14 @@ export interface EventuallyStep {
 }
 
 /** A step that each client runs for itself. The other steps control the cluster. */
-export type ClientStep = OperationStep | AwaitStep | CancelStep | ReceivedStep | LocateStep | ContendStep;
+export type ClientStep =
+  | OperationStep
+  | AwaitStep
+  | CancelStep
+  | ReceivedStep
+  | LoggedStep
+  | LocateStep
+  | ContendStep;
 
 export type Step = ClientStep | NodeStep | ProxyStep | ScriptStep | ChangeStep | EventuallyStep;
 
@@ -247,7 +263,7 @@ const step: z.ZodType<Step> = z.union([
   z.strictObject({
     proxy: z.union([nodeName, z.enum(['scripted', 'all'])]),
     do: z.enum(['reset', 'refuse', 'stall', 'forget', 'delay', 'throttle', 'measure', 'redirect', 'heal']),
-    to: nodeName.optional(),
+    to: z.union([nodeName, z.literal('scripted')]).optional(),
     direction: z.enum(['requests', 'answers']).optional(),
     ms: z.number().int().positive().optional(),
     afterBytes: z.number().int().positive().optional(),
@@ -258,12 +274,14 @@ const step: z.ZodType<Step> = z.union([
     script: z.array(reply),
     clock: z.union([z.literal(true), z.literal('cluster')]).optional(),
     leads: z.enum(['current', 'rolled-back']).optional(),
+    cluster: z.string().optional(),
     freezes: z.literal(true).optional(),
     members: z
       .array(z.strictObject({ at: z.string(), identity: z.union([nodeName, z.literal('foreign')]) }))
       .optional(),
   }),
   z.strictObject({ received: json, until: z.literal(true).optional() }),
+  z.strictObject({ logged: z.string(), until: z.literal(true).optional() }),
   z.strictObject({ locate: json, save: z.record(z.string(), z.string()) }),
   z.strictObject({
     contend: z.string(),
@@ -339,6 +357,7 @@ const order: readonly string[] = [
   'cancellation',
   'direct routing',
   'discovery',
+  'two clusters',
   'leaders',
   'changing owners',
   'levels',

@@ -91,6 +91,7 @@ class CaseRun {
       return this.#bed.scripted.follow(step.script, {
         hasClock: step.clock !== undefined,
         clockOffsetMicros: step.clock === 'cluster' ? await this.#bed.clockOffsetMicros() : undefined,
+        cluster: step.cluster,
         leads: step.leads,
         freezes: step.freezes,
         members: step.members && (await this.#bed.placed(step.members)),
@@ -158,6 +159,7 @@ function nameOf(step: Step): string {
   if ('proxy' in step) return `${step.do} the connections of ${step.proxy}`;
   if ('script' in step) return 'script';
   if ('received' in step) return 'requests received by the scripted node';
+  if ('logged' in step) return 'log';
   if ('locate' in step) return 'locate';
   if ('contend' in step) return `contend for "${step.contend}"`;
   if ('change' in step) return `change ${JSON.stringify(step.change)}`;

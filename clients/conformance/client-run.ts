@@ -6,6 +6,7 @@ import {
   type ClientStep,
   type ContendStep,
   type LocateStep,
+  type LoggedStep,
   type OperationStep,
   type ReceivedStep,
 } from './case-file.ts';
@@ -47,6 +48,7 @@ export class ClientRun {
   async step(step: ClientStep): Promise<string | undefined> {
     if ('op' in step) return await this.#operations(step);
     if ('received' in step) return await this.#received(step);
+    if ('logged' in step) return await this.#logged(step);
     if ('locate' in step) return await this.#locate(step);
     if ('contend' in step) return await this.#contend(step);
     const begun = this.#begun.get('cancel' in step ? step.cancel : step.await);
@@ -113,6 +115,15 @@ export class ClientRun {
       if (problem === undefined || until === undefined || performance.now() > deadlineMs) return problem;
       await new Promise((resolve) => setTimeout(resolve, askAgainMs));
     }
+  }
+
+  async #logged({ logged: pattern, until }: LoggedStep): Promise<string | undefined> {
+    const deadlineMs = performance.now() + untilMs;
+    while (!new RegExp(pattern).test(this.#testee.log)) {
+      if (until === undefined || performance.now() > deadlineMs) return `the client did not log /${pattern}/`;
+      await new Promise((resolve) => setTimeout(resolve, askAgainMs));
+    }
+    return undefined;
   }
 
   async #locate({ locate, save }: LocateStep): Promise<string | undefined> {

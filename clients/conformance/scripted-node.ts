@@ -32,6 +32,7 @@ import {
   WriteOutcome,
 } from '../../src/gen/kindred/v1/types.ts';
 import { WatchServiceDefinition } from '../../src/gen/kindred/v1/watch.ts';
+import { clusterHeader } from '../../src/grpc-server/incoming-call.ts';
 import { durationOfMs } from '../../src/grpc-server/protobuf-time.ts';
 import { reject, ScriptedServer } from '../../test/support/grpc/scripted-server.ts';
 import { frozenPipeline, frozenScan, frozenWatch } from './frozen-streams.ts';
@@ -69,6 +70,7 @@ export type ScriptedReply =
 interface Features {
   readonly hasClock?: boolean | undefined;
   readonly clockOffsetMicros?: number | undefined;
+  readonly cluster?: string | undefined;
   readonly freezes?: boolean | undefined;
   readonly leads?: 'current' | 'rolled-back' | undefined;
   readonly members?: readonly PlacementNode[] | undefined;
@@ -84,6 +86,8 @@ interface Received {
   readonly hasStartAfter: boolean;
   /** The number of earlier attempts that the gRPC library reports. */
   readonly attemptsBefore: number;
+  /** The UID of the cluster that the call names. */
+  readonly cluster: string;
   /** The time since the previous request. */
   readonly afterMs: number;
 }
@@ -139,10 +143,12 @@ export class ScriptedNode {
     touch: this.#handler('Touch', () => ({ applied: true, context, report })),
     update: this.#handler('Update', () => ({ context, report, value: {} })),
     transact: this.#handler('Transact', () => ({ applied: true })),
-    probe: (_: unknown, call: CallContext): object =>
-      this.#features.hasClock
-        ? { clockMicros: Math.floor(performance.now() * 1000 + (this.#features.clockOffsetMicros ?? 0)) }
-        : reject(call, Code.UNIMPLEMENTED, 'unknown method', undefined),
+    probe: (_: unknown, call: CallContext): object => {
+      const { cluster, hasClock, clockOffsetMicros = 0 } = this.#features;
+      if (cluster !== undefined) call.trailer.set(clusterHeader, cluster);
+      if (hasClock) return { clockMicros: Math.floor(performance.now() * 1000 + clockOffsetMicros) };
+      return cluster === undefined ? reject(call, Code.UNIMPLEMENTED, 'unknown method', undefined) : {};
+    },
     getPlacement: (_: unknown, call: CallContext): object => {
       const nodes = this.#features.members ?? reject(call, Code.UNIMPLEMENTED, 'unknown method', undefined);
       return {
@@ -210,11 +216,19 @@ export class ScriptedNode {
     respond: (request: Request) => object,
   ): (request: Request, call: CallContext) => object {
     return (request, call) => {
+      this.#requireOwnCluster(call);
       this.#record(method, request, call);
       const { paddingBytes, isLinearizable, hasSiblings } = this.#nextReply(call);
       const changes = { ...(isLinearizable && linearizable), ...(hasSiblings && withSiblings) };
       return { ...respond(request), ...changes, paddingBytes };
     };
+  }
+
+  #requireOwnCluster(call: CallContext): void {
+    const { cluster } = this.#features;
+    if (cluster === undefined || (call.metadata.get(clusterHeader) ?? cluster) === cluster) return;
+    const detail = detailOf({ reason: 'NODE_DRAINING', outcome: 'NOT_APPLIED', field: clusterHeader });
+    reject(call, Code.UNAVAILABLE, `the node belongs to cluster ${cluster}`, detail);
   }
 
   /** Rejects the call if the next reply is a failure. */
@@ -226,10 +240,12 @@ export class ScriptedNode {
   }
 
   #stream<Input>(serve: (input: Input, call: CallContext) => AsyncIterable<object>): typeof serve {
-    return (input, call) =>
-      this.#features.freezes
+    return (input, call) => {
+      this.#requireOwnCluster(call);
+      return this.#features.freezes
         ? serve(input, call)
         : reject(call, Code.UNIMPLEMENTED, 'unknown method', undefined);
+    };
   }
 
   async *#transactions(requests: AsyncIterable<PipelineRequest>, call: CallContext): AsyncGenerator<object> {
@@ -256,6 +272,7 @@ export class ScriptedNode {
       hasStartBy: startByMicros !== undefined,
       hasStartAfter: startAfterMicros !== undefined,
       attemptsBefore: Number(metadata.get('grpc-previous-rpc-attempts') ?? 0),
+      cluster: metadata.get(clusterHeader) ?? '',
       afterMs: nowMs - this.#lastMs,
     });
     this.#lastMs = nowMs;
