@@ -130,7 +130,7 @@ func (c *Client) closedError() error {
 // Calls on this connection have no default timeout and are not retried.
 func (c *Client) Conn() grpc.ClientConnInterface {
 	if !c.ready(c.ctx) {
-		return c.endpoints.cluster.blocked.conn
+		return &lateConn{client: c}
 	}
 	return c.route(operation{}, nil).conn
 }

@@ -118,6 +118,8 @@ func (cc *clusterChoice) dialOptions(address string) []grpc.DialOption {
 	return []grpc.DialOption{grpc.WithPerRPCCredentials(cc), grpc.WithDefaultCallOptions(grpc.OnFinish(func(err error) {
 		if status.Code(err) == codes.Unavailable && failureOf(err, true).detail.GetField() == clusterHeader {
 			cc.rejectedBy(address)
+			// Start the survey here, because calls on the result of Client.Conn never do.
+			cc.pending()
 		}
 	}))}
 }
@@ -266,4 +268,29 @@ func (cc *clusterChoice) count() *clusterView {
 		view.foreign = nil
 	}
 	return view
+}
+
+// A lateConn is the result of Client.Conn while the client has no cluster. A program can keep it, so it picks its
+// endpoint at the first call that may be sent.
+type lateConn struct {
+	client *Client
+	picked atomic.Pointer[endpoint]
+}
+
+func (l *lateConn) conn(ctx context.Context) grpc.ClientConnInterface {
+	if l.picked.Load() == nil {
+		if !l.client.ready(ctx) {
+			return l.client.endpoints.cluster.blocked.conn
+		}
+		l.picked.CompareAndSwap(nil, l.client.route(operation{}, nil))
+	}
+	return l.picked.Load().conn
+}
+
+func (l *lateConn) Invoke(ctx context.Context, method string, request, response any, opts ...grpc.CallOption) error {
+	return l.conn(ctx).Invoke(ctx, method, request, response, opts...)
+}
+
+func (l *lateConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+	return l.conn(ctx).NewStream(ctx, desc, method, opts...)
 }
