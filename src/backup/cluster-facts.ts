@@ -135,8 +135,8 @@ async function accessAt(node: Node, mapVersion: number): Promise<unknown> {
 
 /** Returns true if a node responded, but lacks the agreement of its peers. */
 function isUnconfirmed(error: unknown): boolean {
-  const { code, isEndpointSpecific } = asFailure(error);
-  return code === 'UNAVAILABLE' && !isEndpointSpecific;
+  const { code, isEndpointSpecific, failedStep } = asFailure(error);
+  return code === 'UNAVAILABLE' && !isEndpointSpecific && failedStep !== 'cluster-choice';
 }
 
 function rethrowWithAdvice(error: unknown): never {

@@ -25,7 +25,7 @@ const advice: Record<Warning['kind'], (subject: string) => Advice> = {
   'single-replica': (bucket) => ({
     problem: `The linearizable bucket ${bucket} has only one replica, so one lost disk loses some of its keys.`,
     remedy:
-      'Move its keys to a new bucket with more replicas. In a cluster with regions, you can add copies instead.',
+      'Create a bucket with --replication 3, and move the keys and clients to it. In a cluster with regions, you can add copies instead.',
   }),
   'older-release': (machine) => ({
     problem: `${machine} runs an older release, which holds the cluster back to weaker guarantees: a touch can undo an overlapping write.`,

@@ -45,7 +45,10 @@ export function remedyOf(failure: Failure): Remedy | undefined {
       return 'wait';
     case 'conflict': {
       const { versions = [], state } = failure.record ?? {};
-      return versions.length + (state === undefined ? 0 : 1) > 1 ? 'resolve-siblings' : 'read-again';
+      // A deletion is not a sibling of a CRDT, because the merged state already reflects it.
+      const hasSiblings =
+        state === undefined ? versions.length > 1 : versions.some(({ value }) => value !== undefined);
+      return hasSiblings ? 'resolve-siblings' : 'read-again';
     }
     default:
       return undefined;

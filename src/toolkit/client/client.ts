@@ -277,6 +277,7 @@ export class ClusterClient {
         message,
         code: 'UNAVAILABLE',
         outcome: writes ? 'not-applied' : 'not-a-write',
+        failedStep: 'cluster-choice',
       });
   }
 

@@ -45,7 +45,8 @@ export class CallFailure extends Error {
   readonly detail: ErrorDetail | undefined;
   /** The environment variable that configured the call's HTTP proxy. Undefined if a node responded or there was no proxy. */
   readonly proxyVariable: string | undefined;
-  readonly failedStep: CallError['failedStep'];
+  /** `cluster-choice` means that no cluster has a majority of the endpoints. */
+  readonly failedStep: CallError['failedStep'] | 'cluster-choice';
   /** True if the node rejected the token and the token file has been rotated since the call began. */
   hasNewToken = false;
 

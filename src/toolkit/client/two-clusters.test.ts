@@ -16,7 +16,9 @@ test('a command uses the cluster that most endpoints belong to, and fails withou
 
   const tied = await runCommandLine(`${other},${own}`, ['put', 'k', 'v', '--json']);
   expect(JSON.parse(tied.out).error).toMatchObject({ outcome: 'not-applied', message: both });
-  expect(await runCommandLine(`${other},${own}`, ['status'])).toMatchObject({ code: 1, err: both });
+  const status = await runCommandLine(`${other},${own}`, ['status']);
+  expect(status).toMatchObject({ code: 1, err: both });
+  expect(status.err).toContain('what to do: run kindred status with each endpoint alone');
 
   expect((await runCommandLine(`${other},${own},${alias}`, ['put', 'k', 'v'])).code).toBe(0);
   expect((await runCommandLine(own, ['count'])).out).toBe('1\n');

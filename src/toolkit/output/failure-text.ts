@@ -283,6 +283,8 @@ const PERMANENT_CODES =
   /^(FAILED_PRECONDITION|UNAUTHENTICATED|PERMISSION_DENIED|NOT_FOUND|INVALID_ARGUMENT)$/;
 
 function adviceWithoutReason(failure: CallFailure): string | undefined {
+  if (failure.failedStep === 'cluster-choice')
+    return 'run kindred status with each endpoint alone, and then list only the endpoints of the cluster that has your members';
   if (failure.proxyVariable !== undefined) return proxyAdvice(failure.endpoint, failure.proxyVariable);
   if (failure.code === 'INTERNAL' && failure.detail !== undefined)
     return "look for the incident in that node's log";
