@@ -75,7 +75,7 @@ func NewClient(endpoints []string, opts ...Option) (*Client, error) {
 	}
 	c := new(Client)
 	c.ctx, c.close = context.WithCancel(context.Background())
-	o.cluster = newClusterChoice(c.ctx)
+	o.cluster = newClusterChoice(c.ctx, o.timeout)
 	dialed, err := dialAll(endpoints, &o)
 	if err != nil {
 		c.close()

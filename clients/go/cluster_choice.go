@@ -22,7 +22,7 @@ import (
 const clusterHeader = "kindred-cluster"
 
 const (
-	// surveyGrace is how long a survey waits for the other endpoints after the first response.
+	// surveyGrace is the longest that a survey waits for the other endpoints after the first response.
 	surveyGrace   = 500 * time.Millisecond
 	surveyTimeout = 5 * time.Second
 	// A call starts the next survey after one of these intervals, depending on whether the endpoints agree.
@@ -37,6 +37,8 @@ type clusterChoice struct {
 	// ctx is canceled when the client is closed.
 	ctx    context.Context
 	voters []*endpoint
+	// grace is surveyGrace, or half of the client's timeout if that is shorter.
+	grace time.Duration
 	// blocked is a placeholder that fails every call without sending it.
 	blocked *endpoint
 	view    atomic.Pointer[clusterView]
@@ -69,8 +71,8 @@ type clusterView struct {
 	stay context.Context
 }
 
-func newClusterChoice(ctx context.Context) *clusterChoice {
-	cc := &clusterChoice{ctx: ctx, votes: make(map[string]string)}
+func newClusterChoice(ctx context.Context, timeout time.Duration) *clusterChoice {
+	cc := &clusterChoice{ctx: ctx, grace: min(surveyGrace, timeout/2), votes: make(map[string]string)}
 	view := new(clusterView)
 	view.stay, cc.leave = context.WithCancel(context.Background())
 	cc.view.Store(view)
@@ -186,7 +188,7 @@ func (cc *clusterChoice) run() {
 			if responded {
 				cc.votes[e.address] = uid
 				fresh[uid]++
-				time.AfterFunc(surveyGrace, stop)
+				time.AfterFunc(cc.grace, stop)
 				if cc.survey == nil {
 					cc.decide()
 				}

@@ -286,6 +286,7 @@ impl ClientBuilder {
             self.token.is_some() && !self.allow_plaintext_token,
         ));
         let authorization = Authorization::new(self.token);
+        authorization.cluster.limit_to(self.timeout);
         authorization
             .value()
             .map_err(|status| invalid(status.message().to_owned()))?;

@@ -24,7 +24,7 @@ pub(crate) const CLUSTER_HEADER: &str = "kindred-cluster";
 /// How long a survey waits for the other endpoints after the first response.
 const GRACE: Duration = Duration::from_millis(500);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
-/// A call starts the next survey after one of these intervals, depending on whether the endpoints agree.
+/// The next survey starts after one of these intervals, depending on whether the endpoints agree.
 const INTERVAL: Duration = Duration::from_secs(60);
 const DISPUTED_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -51,6 +51,8 @@ struct State {
     foreign: Vec<String>,
     /// Names each cluster with its endpoints, if there is more than one.
     disagreement: Option<String>,
+    /// Half of the client's timeout, which limits the grace period.
+    grace_max: Option<Duration>,
     is_due: bool,
     is_surveying: bool,
     /// True if calls must wait for a survey.
@@ -58,6 +60,11 @@ struct State {
 }
 
 impl ClusterChoice {
+    /// Keeps a survey from waiting for more than half of the client's timeout.
+    pub(crate) fn limit_to(&self, timeout: Duration) {
+        self.state().grace_max = Some(timeout / 2);
+    }
+
     /// Returns the value of the header that names the cluster.
     pub(crate) fn header(&self) -> Option<MetadataValue<Ascii>> {
         let header = self.header.read().unwrap_or_else(PoisonError::into_inner);
@@ -151,7 +158,9 @@ impl ClusterChoice {
                     }
                     () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {
                         due = None;
-                        self.expire();
+                        // A stub on a kept transport doesn't report its rejections, so this survey can't wait for a call.
+                        self.state().is_surveying = true;
+                        self.wanted.notify_one();
                     }
                 }
             }
@@ -161,13 +170,14 @@ impl ClusterChoice {
     /// Collects votes until most endpoints agree, or until the grace period ends.
     async fn survey(&self, probes: &mut JoinSet<Option<(String, String)>>) {
         let count = probes.len();
+        let grace = GRACE.min(self.state().grace_max.unwrap_or(GRACE));
         let mut fresh = Vec::new();
         let mut deadline = Instant::now() + PROBE_TIMEOUT;
         while let Ok(Some(ended)) = timeout_at(deadline, probes.join_next()).await {
             let Ok(Some((address, uid))) = ended else {
                 continue;
             };
-            deadline = deadline.min(Instant::now() + GRACE);
+            deadline = deadline.min(Instant::now() + grace);
             self.state().votes.insert(address, uid.clone());
             fresh.push(uid.clone());
             if 2 * fresh.iter().filter(|one| **one == uid).count() > count {

@@ -161,11 +161,12 @@ export class Client {
     const { region = target.region, failover = target.failover, onRegionChange } = options;
     checkRegions({ region, failover });
     this.#updateLevels = new UpdateLevels(region, [read.consistency, write.consistency]);
-    this.#endpoints = new Endpoints(target.endpoints, tls, token !== undefined);
+    const timeoutMs = options.timeoutMs ?? 5000;
+    this.#endpoints = new Endpoints(target.endpoints, tls, token !== undefined, timeoutMs);
     this.#attempts = new Attempts(
       this.#endpoints,
       {
-        timeoutMs: options.timeoutMs ?? 5000,
+        timeoutMs,
         attempts: options.attempts ?? 4,
         trace: traceContext && (() => traceHeaders(traceContext())),
         metadata: () =>

@@ -9,7 +9,7 @@ import { deferred, resolvedOrAborted } from './waiting.ts';
 /** The name of the request header, of the probe's trailer, and of the `field` in a rejection's error detail. */
 export const CLUSTER_HEADER = 'kindred-cluster';
 
-/** How long a survey waits for the other endpoints after the first response. */
+/** How long a survey waits for the other endpoints after the first response, unless the client's timeout is short. */
 const GRACE_MS = 500;
 const PROBE_TIMEOUT_MS = 5000;
 /** The time until a call starts the next survey, depending on what the endpoints have reported. */
@@ -25,6 +25,8 @@ export class ClusterChoice {
   disagreement: string | undefined;
   /** The error for all calls, if no cluster has a majority. */
   tie: string | undefined;
+  /** The timeout of the client's calls, of which a survey's grace period may use half. */
+  timeoutMs: number = Number.POSITIVE_INFINITY;
   readonly #addresses: readonly string[];
   readonly #warn: (warning: string) => void;
   readonly #onDecided: () => void;
@@ -34,6 +36,7 @@ export class ClusterChoice {
   /** True if calls must wait for a survey. */
   #isInDoubt: boolean;
   #dueMs: number;
+  #hasNewConnection = false;
   #survey: Promise<void> | undefined;
   #responses: Promise<unknown> | undefined;
   readonly #probes = new Set<AbortController>();
@@ -55,6 +58,11 @@ export class ClusterChoice {
     if (this.#dueMs === Number.POSITIVE_INFINITY) this.#dueMs = 0;
   }
 
+  /** Records that an endpoint has connected. If none has voted yet, the next call must not go out before a survey. */
+  connected(): void {
+    this.#hasNewConnection = this.#addresses.length > 1;
+  }
+
   /** Returns false if the endpoint is known to belong to another cluster than the majority. */
   allows(address: string): boolean {
     return !this.#foreign.has(address);
@@ -62,7 +70,9 @@ export class ClusterChoice {
 
   /** Starts a survey if one is due. If calls must wait for it, returns a promise that resolves when it has ended. */
   pending(probe: ClusterProbe): Promise<void> | undefined {
-    if (this.#survey === undefined && performance.now() >= this.#dueMs) {
+    const isDue = (this.#hasNewConnection && this.#votes.size === 0) || performance.now() >= this.#dueMs;
+    if (this.#survey === undefined && isDue) {
+      this.#hasNewConnection = false;
       this.#isInDoubt ||= this.#votes.size === 0 && this.#addresses.length > 1;
       this.#survey = this.#run(probe);
     }
@@ -97,7 +107,7 @@ export class ClusterChoice {
       this.#votes.set(address, uid);
       if (this.#survey === undefined) return this.#decide();
       fresh.push(uid);
-      grace ??= setTimeout(enough.resolve, GRACE_MS).unref();
+      grace ??= setTimeout(enough.resolve, Math.min(GRACE_MS, this.timeoutMs / 2)).unref();
       if (2 * fresh.filter((one) => one === uid).length > this.#addresses.length) enough.resolve();
     });
     this.#responses = Promise.all(probes);

@@ -306,7 +306,12 @@ export class Endpoints {
   readonly #closing = new AbortController();
 
   /** Throws TypeError if an address is invalid, or if the token would be sent to another machine in plaintext. */
-  constructor(addresses: readonly string[], tls: TlsOptions | undefined, hasToken = false) {
+  constructor(
+    addresses: readonly string[],
+    tls: TlsOptions | undefined,
+    hasToken = false,
+    timeoutMs: number = Number.POSITIVE_INFINITY,
+  ) {
     this.#isLoopbackOnly = hasToken && tls === undefined;
     if (addresses.length === 0) throw new TypeError('a client needs at least one endpoint');
     for (const address of addresses) {
@@ -326,6 +331,7 @@ export class Endpoints {
     const distinct = [...new Set(addresses)];
     const warn = (warning: string): void => process.emitWarning(warning, 'KindredWarning');
     this.#cluster = new ClusterChoice(distinct, warn, () => this.#restrict());
+    this.#cluster.timeoutMs = timeoutMs;
     this.listed = distinct.map((address) => this.at(address));
     this.#rotation = this.listed;
   }
@@ -414,6 +420,7 @@ export class Endpoints {
     const { credentials, tlsOptions } = securityOf(address, this.#tls);
     const onChange = (): void => {
       if (!this.listed.includes(endpoint)) this.discovery.changed(endpoint);
+      else if (endpoint.isConnected) this.#cluster.connected();
       this.#wake();
     };
     const endpoint: Endpoint = new Endpoint(

@@ -84,6 +84,8 @@ export class ClusterClient {
   readonly #options: ClientOptions & ConnectionOptions;
   readonly #connections = new Map<string, NodeConnection>();
   readonly #picker = new EndpointPicker<Endpoint>('as-listed', ({ health }) => health.isEjected);
+  /** A survey that has used up one wait doesn't delay any further attempts. */
+  #awaitedSurvey: Promise<void> | undefined;
   readonly #probeCluster: ClusterProbe = async (address, signal) =>
     clusterOf(await this.#connection(address).probe(signal, 'cluster'));
 
@@ -109,7 +111,9 @@ export class ClusterClient {
   /** Waits until the client has chosen its cluster, if it is in doubt. */
   async chooseCluster(withinMs: number): Promise<void> {
     const survey = this.#options.cluster?.pending(this.#probeCluster);
-    if (survey !== undefined) await resolvedOrAborted(survey, new AbortController().signal, withinMs);
+    if (survey === undefined || survey === this.#awaitedSurvey) return;
+    await resolvedOrAborted(survey, new AbortController().signal, withinMs);
+    this.#awaitedSurvey = survey;
   }
 
   /** Names each cluster with its endpoints, if the endpoints belong to more than one. */

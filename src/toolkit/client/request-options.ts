@@ -246,6 +246,7 @@ export async function openClient(flags: ConnectionFlags, terminal: Terminal): Pr
   }
   const notify = (notice: string): void => terminal.err(`${notice}\n`);
   const cluster = new ClusterChoice(endpoints, (warning) => notify(`warning: ${warning}`));
+  cluster.timeoutMs = timeoutMs;
   const client = new ClusterClient(endpoints, { timeoutMs, cluster, ...settings });
   await client.chooseCluster(timeoutMs);
   const [ownRegion, ...failover] = regions;

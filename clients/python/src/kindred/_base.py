@@ -125,6 +125,7 @@ class BaseClient(ABC):
         if secure and (tls is None or tls.ca is None):
             tls = replace(tls or Tls(), ca=_environment.system_cas())
         known = Endpoints(addresses)
+        known.cluster.timeout = timeout
         known.monitored = known.configured > 1 or bool(direct_routing)
         known.routes_directly = bool(direct_routing)
         transport = Transport(tls, token, allow_plaintext_token, batching, trace_context)

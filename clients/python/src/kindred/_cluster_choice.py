@@ -57,6 +57,8 @@ class ClusterChoice:
         """The endpoints that are known to belong to another cluster than the majority."""
         self.ask: Callable[[int, Vote], None] = lambda _index, vote: vote("")
         """Starts a probe of an endpoint."""
+        self.timeout = math.inf
+        """The timeout of the client's calls, of which a survey's grace period may use half."""
         self._addresses = addresses
         self._on_decided = on_decided
         self._lock = threading.RLock()
@@ -139,7 +141,7 @@ class ClusterChoice:
             survey.fresh.append(uid)
             if uid is not None:
                 self._votes[endpoint] = uid
-                survey.ends_at = min(survey.ends_at, time.monotonic() + _GRACE_S)
+                survey.ends_at = min(survey.ends_at, time.monotonic() + min(_GRACE_S, self.timeout / 2))
                 if self._survey is None:
                     self._decide()
             if len(survey.fresh) == count or (uid is not None and 2 * survey.fresh.count(uid) > count):

@@ -64,6 +64,7 @@ final class ClusterChoice {
   /** The error for all calls if no cluster has a majority, or null. */
   private volatile String tie;
 
+  private volatile long graceMillis = GRACE_MILLIS;
   private volatile boolean enabled;
   private volatile long dueNanos = System.nanoTime();
   private String disagreement = "";
@@ -89,6 +90,11 @@ final class ClusterChoice {
     this.channels = channels;
     this.onCounted = onCounted;
     this.onSwitch = onSwitch;
+  }
+
+  /** Keeps a survey from waiting for more than half of the client's timeout. */
+  void limitTo(Duration timeout) {
+    graceMillis = Math.min(GRACE_MILLIS, TimeUnit.MILLISECONDS.convert(timeout) / 2);
   }
 
   /** Turns surveys on. A client with one endpoint needs none until it discovers other members. */
@@ -222,7 +228,7 @@ final class ClusterChoice {
                 } else if (isEnough) {
                   enough.complete(null);
                 } else if (vote.isPresent()) {
-                  enough.completeOnTimeout(null, GRACE_MILLIS, TimeUnit.MILLISECONDS);
+                  enough.completeOnTimeout(null, graceMillis, TimeUnit.MILLISECONDS);
                 }
               });
     }

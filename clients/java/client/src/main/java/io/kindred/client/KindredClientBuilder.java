@@ -412,6 +412,7 @@ public final class KindredClientBuilder {
             warns,
             callbacks);
     EndpointPool pool = new EndpointPool(url.endpoints(), connector, timer);
+    pool.cluster().limitTo(timeout);
     RetryPolicy policy = new RetryPolicy(attempts, () -> ThreadLocalRandom.current().nextDouble());
     // Other credentials may include call credentials, which expect to see exactly the program's
     // calls.
