@@ -268,7 +268,7 @@ groups:
 
       - alert: KindredUpgradeHeldBack
         expr: max by (job, subject) (kindred_warning{kind=~"older-release|upgrade-waits"})
-        for: 1h
+        for: 60m
         labels:
           severity: warning
         annotations:
