@@ -51,12 +51,20 @@ export const expectedDifferences: readonly Difference[] = [
     why: 'Two sequential puts could become siblings. A blind put now reads first, and its trace shows that read.',
   },
   {
-    releases: ['0.6.0'],
+    releases: ['0.6.0', '0.7.0'],
     part: 'acceptance',
     test: 'test/integration/errors.test.ts > errors for replicas that hang, fail or are down',
-    failure: /- +"reason": "NOT_READY",\n\+ +"reason": "NOT_ENOUGH_REPLICAS"/,
+    failure: /identity\.saveFounding is not a function/,
     kind: 'internals',
-    why: "The last step edits a new node's store to imitate an upgraded cluster, but a new cluster now starts with the format that it waits for.",
+    why: "The last step calls an internal method of a node's store to imitate an upgraded cluster, and that method is gone.",
+  },
+  {
+    releases: ['0.7.0'],
+    part: 'acceptance',
+    test: 'test/integration/errors.test.ts > the tests above produced every error reason',
+    failure: /^(?!.*\n[-+] +"(?!NOT_READY")).*\n- +"NOT_READY"/s,
+    kind: 'internals',
+    why: 'The test collects the reasons that the other tests of its file have produced, including the one listed here.',
   },
   {
     releases: ['0.5.0', '0.6.0'],
