@@ -151,6 +151,7 @@ export const brokenRepair: readonly BrokenVersion[] = [
     name: 'grace-by-the-wall-clock',
     bug: 'the age of a tombstone is measured by the wall clock, so a forward jump ends the grace period',
     repeats: 'gc_grace_seconds in Cassandra after a clock change',
+    profile: 'clock-steps',
     patches: [
       {
         file: 'src/repair/build-repair.ts',
