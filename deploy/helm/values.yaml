@@ -50,8 +50,10 @@ extraVolumes: []
 extraVolumeMounts: []
 
 storage:
+  # To raise this later, follow "Enlarge the volumes" in docs/operating/kubernetes.md.
   size: 20Gi
-  # Defaults to the cluster's default class. It should use WaitForFirstConsumer, so that the disk is created in the pod's zone.
+  # Defaults to the cluster's default class, and can't change later. The class should set allowVolumeExpansion, and use
+  # WaitForFirstConsumer, so that the disk is created in the pod's zone.
   storageClass: ''
   # The volume claim of an added node stays after you remove the node from the cluster, and you must delete it before you add the node
   # again. If false, the controller deletes it, even if the node was declared lost and its disk holds writes that no other node has.

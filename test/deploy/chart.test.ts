@@ -4,14 +4,15 @@
  * @module-tag slow
  */
 
-import { cpSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, expect, test } from 'vitest';
+import { afterAll, expect, type TestContext, test, vi } from 'vitest';
 import { parse, parseAllDocuments } from 'yaml';
 import { root, runCommand } from '../../tools/command.ts';
 import { RealCluster } from '../support/clusters/real-cluster.ts';
 import { schedulerMetrics } from './backup-scheduler.ts';
+import { ControlPlane, type Shell } from './control-plane.ts';
 import {
   configurationOf,
   imageSettings,
@@ -397,3 +398,100 @@ test('the scheduler needs a key unless encryption is off, and gets only the CA o
   const plain = await schedulerPod(...values, 'config.tls.clients=off');
   expect(plain?.spec.containers[0].env).toEqual([endpoint]);
 });
+
+// The remaining tests need an API server, because the chart looks up what is deployed. Their pods never run.
+const withPlane = { timeout: 600_000 };
+const upgradeShop = 'helm upgrade shop deploy/helm --reuse-values';
+let plane: ControlPlane | undefined;
+afterAll(() => plane?.stop());
+
+/** Returns a shell for a new namespace. */
+async function namespace(name: string, context: TestContext): Promise<Shell> {
+  for (const program of ['etcd', 'kube-apiserver', 'kube-controller-manager', 'kubectl', 'helm'])
+    needProgram(program, context);
+  if (plane === undefined) {
+    plane = new ControlPlane();
+    await plane.start();
+  }
+  await plane.call('POST', '/api/v1/namespaces', { metadata: { name } });
+  return plane.shell(name, {});
+}
+
+function eventually(check: () => Promise<void>): Promise<void> {
+  return vi.waitFor(check, { timeout: 120_000, interval: 200 });
+}
+
+/** Waits for the pods of the nodes, and reports them as ready and their claims as bound. */
+async function pretendFormed(sh: Shell, count: number): Promise<void> {
+  const pods = 'kubectl get pods -l app.kubernetes.io/name=kindred -o name';
+  await eventually(async () => expect((await sh(pods)).match(/^pod/gm)).toHaveLength(count));
+  await sh(`kubectl patch $(${pods}) --subresource=status -p '{"status":{"conditions":[{"type":"Ready","status":"True"}]}}'
+    kubectl patch $(kubectl get pvc -o name) --subresource=status -p '{"status":{"phase":"Bound"}}'`);
+}
+
+test('a change to an immutable field fails before Helm has changed anything', withPlane, async (context) => {
+  const sh = await namespace('immutable', context);
+  await sh("helm install shop deploy/helm --set 'zones={a,b,c}'");
+  for (const [values, advice] of [
+    ['storage.size=40Gi', "Keep storage.size=20Gi, or follow 'Enlarge the volumes'"],
+    ['storage.size=20G', "volumes can't shrink. Keep storage.size=20Gi."],
+    ['storage.storageClass=fast', 'Keep storage.storageClass="".'],
+    ['zones={A,b,c}', 'Keep the previous value of zones.'],
+  ])
+    await expect(sh(`${upgradeShop} --set '${values}'`), values).rejects.toThrow(advice);
+  expect(JSON.parse(await sh('helm history shop --output json'))).toHaveLength(1);
+  await sh(`${upgradeShop} --set storage.size=20480Mi`);
+});
+
+test(
+  'the guide enlarges all volumes and keeps the pods, and the checks hold throughout',
+  withPlane,
+  async (context) => {
+    const sh = await namespace('enlarged', context);
+    const storageClass = { metadata: { name: 'elastic' }, provisioner: 'example.com/none' };
+    await plane?.call('POST', '/apis/storage.k8s.io/v1/storageclasses', storageClass);
+    await sh(`helm install shop deploy/helm --set 'zones={a,b,c},addedNodes=3,storage.storageClass=elastic'`);
+    await pretendFormed(sh, 6);
+    const column = async (kind: string, path: string): Promise<readonly string[]> =>
+      (
+        await sh(`kubectl get ${kind} -l app.kubernetes.io/name=kindred -o jsonpath='{.items[*]${path}}'`)
+      ).split(' ');
+    const pods = await column('pods', '.metadata.uid');
+    const sets = await column('statefulsets', '.metadata.uid');
+    const guide = readFileSync(join(root, 'docs/operating/kubernetes.md'), 'utf8');
+    // Without a kubelet, the controller never becomes ready.
+    const enlarge = /^### Enlarge the volumes\n.*?```sh\n(.*?)\nkubectl rollout status/ms.exec(
+      guide,
+    )?.[1] as string;
+
+    await expect(sh(enlarge)).rejects.toThrow('must support resize');
+    expect(await column('statefulsets', '.metadata.uid')).toEqual(sets);
+
+    await sh(`kubectl patch storageclass elastic -p '{"allowVolumeExpansion":true}'`);
+    for (const [values, advice] of [
+      ['nodes=6', 'increase addedNodes instead'],
+      ['nodes=4,addedNodes=4,zones={a,b,c,d}', 'increase addedNodes instead'],
+      ['zones={A,b,c}', 'Keep the zone "a" of shop-a-0'],
+      ['addedNodes=0', 'plan --remove shop-added-a-0'],
+      ['shards=2', 'Keep shards=1.'],
+    ])
+      await expect(sh(`${enlarge} --set '${values}'`), values).rejects.toThrow(advice);
+
+    await sh(enlarge);
+    const sizes = Array(6).fill('40Gi');
+    expect(await column('pvc', '.spec.resources.requests.storage')).toEqual(sizes);
+    expect(
+      await column('statefulsets', '.spec.volumeClaimTemplates[0].spec.resources.requests.storage'),
+    ).toEqual(sizes);
+    await eventually(async () => {
+      expect(await column('pods', '.metadata.ownerReferences[0].uid')).toEqual(
+        await column('statefulsets', '.metadata.uid'),
+      );
+      // The controller restarts a pod whose revision differs.
+      expect(await column('pods', '.metadata.labels.controller-revision-hash')).toEqual(
+        await column('statefulsets', '.status.updateRevision'),
+      );
+    });
+    expect(await column('pods', '.metadata.uid')).toEqual(pods);
+  },
+);

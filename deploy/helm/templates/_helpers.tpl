@@ -116,6 +116,17 @@ members:
 {{- $sets | toJson }}
 {{- end }}
 
+{{/* The selector of a StatefulSet, given the root and an element of kindred.sets. */}}
+{{- define "kindred.setSelector" -}}
+{{ include "kindred.selector" (first .) }}
+{{- with (last .).zone }}
+kindred/zone: {{ . | quote }}
+{{- end }}
+{{- if (last .).joins }}
+kindred/added: 'true'
+{{- end }}
+{{- end }}
+
 {{/* The names of all pods that run a node. */}}
 {{- define "kindred.pods" -}}
 {{- $pods := list }}

@@ -1,5 +1,5 @@
-{{- /* Rejects an upgrade that would delete cluster members or keep them from starting.
-`lookup` finds nothing in `helm template` or before the cluster has formed. */}}
+{{- /* Rejects an upgrade that would delete cluster members, keep them from starting, or fail halfway.
+`lookup` finds nothing in `helm template`. */}}
 {{- $published := lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-members" .Release.Name) }}
 {{- $listed := dig "data" "members" "" $published | splitList " " }}
 {{- $pods := include "kindred.pods" . | fromJsonArray }}
@@ -34,11 +34,40 @@
 {{- if ne $shards (include "kindred.shards" . | default 1 | int) }}
 {{- fail (printf "shards can't change after the cluster has formed, because the pods couldn't use their data. Keep shards=%d. To use another number, install a second release and restore a backup into it. See 'Change the number of shards' in docs/operating/kubernetes.md" $shards) }}
 {{- end }}
+{{- /* The StatefulSets can't tell which nodes the cluster began with, because they are missing while the volumes are enlarged. */}}
+{{- $zoneOf := dict }}
+{{- range $deployed.members }}
+{{- $_ := set $zoneOf .id (.zone | default "") }}
 {{- end }}
+{{- range (include "kindred.config" . | fromYaml).members }}
+{{- if not (hasKey $zoneOf .id) }}
+{{- fail "nodes can't increase and zones can't change after the cluster has formed. Keep the previous values, and increase addedNodes instead" }}
+{{- else if ne (get $zoneOf .id) (.zone | default "") }}
+{{- fail (printf "zones can't change after the cluster has formed. Keep the zone %q of %s" (get $zoneOf .id) .id) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- /* Kubernetes would reject these changes too, but only after Helm has replaced the configuration and the controller. */}}
+{{- $reinstall := "If the release has no data yet, uninstall it, delete its volume claims, and install it again" }}
+{{- $move := printf "To move the data to other volumes, copy it to a second release, as in 'Change the number of shards' in docs/operating/kubernetes.md. %s" $reinstall }}
 {{- range $set := include "kindred.sets" . | fromJsonArray }}
-{{- $running := dig "spec" "replicas" 0 (lookup "apps/v1" "StatefulSet" $.Release.Namespace $set.name) }}
-{{- if and (not $set.joins) $running (gt (len $set.pods) (int $running)) }}
-{{- fail "nodes can't increase after the cluster has formed. Keep the previous value, and increase addedNodes instead" }}
+{{- with (lookup "apps/v1" "StatefulSet" $.Release.Namespace $set.name).spec }}
+{{- if not (deepEqual .selector.matchLabels (include "kindred.setSelector" (list $ $set) | fromYaml)) }}
+{{- fail (printf "these values would change the selector of the StatefulSet %s, which Kubernetes forbids. Keep the previous value of zones. %s" $set.name $reinstall) }}
+{{- end }}
+{{- $claim := (first .volumeClaimTemplates).spec }}
+{{- $class := $claim.storageClassName | default "" }}
+{{- if ne $class ($.Values.storage.storageClass | default "") }}
+{{- fail (printf "storage.storageClass can't change. Keep storage.storageClass=%q. %s" $class $move) }}
+{{- end }}
+{{- $size := $claim.resources.requests.storage }}
+{{- $growth := subf (include "kindred.quantity" $.Values.storage.size) (include "kindred.quantity" $size) }}
+{{- if gt $growth 0.0 }}
+{{- fail (printf "an upgrade alone can't enlarge the volumes. Keep storage.size=%s, or follow 'Enlarge the volumes' in docs/operating/kubernetes.md" $size) }}
+{{- else if lt $growth 0.0 }}
+{{- fail (printf "volumes can't shrink. Keep storage.size=%s. %s" $size $move) }}
 {{- end }}
 {{- end }}
 {{- end }}

@@ -26,14 +26,7 @@ spec:
     # Makes a client-side apply remove the field that the API server added to a StatefulSet of release 0.2.0.
     rollingUpdate: null
   selector:
-    matchLabels: &pods
-      {{- include "kindred.selector" $ | nindent 6 }}
-      {{- with $zone }}
-      kindred/zone: {{ . | quote }}
-      {{- end }}
-      {{- if $set.joins }}
-      kindred/added: 'true'
-      {{- end }}
+    matchLabels: &pods {{- include "kindred.setSelector" (list $ $set) | nindent 6 }}
   template:
     metadata:
       labels: *pods
