@@ -50,6 +50,7 @@ export class Peers {
   readonly copies: CopyGuard;
   readonly liveness: Pick<
     AccrualLiveness,
+    | 'isUnavailableTo'
     | 'state'
     | 'isUp'
     | 'onChange'

@@ -16,7 +16,7 @@ import { type ClientServer, startServer } from '../grpc-server/server.ts';
 import { reasonText } from '../grpc-server/status.ts';
 import { codeText } from '../grpc-server/status-code.ts';
 import { stuckMapReason } from '../key-value/stuck-map.ts';
-import { type HttpPort, type Readiness, startHttp } from '../observe/http.ts';
+import { type HttpPort, type Readiness, type ReadinessCheck, startHttp } from '../observe/http.ts';
 import type { Metrics } from '../observe/metrics.ts';
 import type { EngineError } from '../storage/engine.ts';
 import { clientServices, identityOfNode } from './client-services.ts';
@@ -28,6 +28,7 @@ import { readDisk, readGauges, snapshotOf, viewOfNode } from './node-view.ts';
 import { unreadyReason } from './readiness.ts';
 import { ServiceRunner, stopFoundation } from './service-runner.ts';
 import { emptyStoreReason, unreliableStoreReason } from './store-health.ts';
+import { SyncedCheck, unnoticedReason } from './synced-check.ts';
 import { openWaitingPort } from './waiting-port.ts';
 import { type NodeParts, wireNode } from './wiring.ts';
 
@@ -44,6 +45,7 @@ export class Node {
   readonly #failed = Promise.withResolvers<EngineError>();
   readonly #removed = Promise.withResolvers<void>();
   readonly #services: ServiceRunner;
+  readonly #synced: SyncedCheck;
   readonly #health: MemberHealthSource;
   readonly #members: MemberRequests;
   #server: ClientServer | undefined;
@@ -56,6 +58,7 @@ export class Node {
     this.config = parts.config;
     this.#parts = parts;
     this.#services = new ServiceRunner(parts);
+    this.#synced = new SyncedCheck(parts);
     this.#health = new MemberHealthSource(parts, () => this.snapshot);
     this.#members = new MemberRequests({
       ...parts,
@@ -90,11 +93,11 @@ export class Node {
     const endOfTick = (): Promise<void> => yieldToEventLoop(env.timers);
     let node: Node | undefined;
     let startingReason = 'the node is opening its store';
-    const readiness = (isStrict = true): Readiness =>
-      node?.readiness(isStrict) ?? { kind: 'unready', reason: startingReason };
-    metrics.ready.readWith(() => (readiness().kind === 'ready' ? 1 : 0));
+    const readiness = (check?: ReadinessCheck): Readiness =>
+      node?.readiness(check) ?? { kind: 'unready', reason: startingReason };
+    metrics.ready.readWith(() => (readiness('strict').kind === 'ready' ? 1 : 0));
     const api = config.http.api
-      ? await loadHttpApi(config, foundation, readiness, slots.apiConnectionsMax)
+      ? await loadHttpApi(config, foundation, () => readiness('strict'), slots.apiConnectionsMax)
       : undefined;
     // Open this port first, because reading a large store and waiting for peers can be slow, and supervisors restart a node that
     // doesn't respond.
@@ -175,13 +178,11 @@ export class Node {
    * The response of `/readyz`. The strict check also waits until the peers use this process and rely on its store, because a rolling
    * restart then stops the next node, and the others need this one for their quorums.
    */
-  readiness(isStrict: boolean): Readiness {
-    const reason =
-      this.#unreadyReason(isStrict) ?? (isStrict ? unreliableStoreReason(this.#parts) : undefined);
+  readiness(check?: ReadinessCheck): Readiness {
+    let reason = this.#unreadyReason(check === 'strict');
+    if (check === 'strict') reason ??= unreliableStoreReason(this.#parts) ?? unnoticedReason(this.#parts);
     if (reason !== undefined) return { kind: 'unready', reason };
-    const unaware = isStrict ? this.#parts.peers.pollUnnoticed() : [];
-    if (unaware.length === 0) return { kind: 'ready' };
-    return { kind: 'unready', reason: `the node is waiting for ${unaware.join(', ')} to see it as up` };
+    return check === 'synced' ? this.#synced.run() : { kind: 'ready' };
   }
 
   /** The reason that this node can't serve all keys, or `undefined` if it can. */

@@ -19,12 +19,19 @@ import { systemEnv } from '../env/system-env.ts';
 import { metricsContentType } from './metrics.ts';
 import { PipelinedRequests } from './pipelined-requests.ts';
 
-export type Readiness = { readonly kind: 'ready' } | { readonly kind: 'unready'; readonly reason: string };
+export type Readiness =
+  /** `isLastResort` means that this shard's machine should pass the `synced` check even if another of its shards is down. */
+  | { readonly kind: 'ready'; readonly isLastResort?: true }
+  | { readonly kind: 'unready'; readonly reason: string };
+
+/** The parameters of `/readyz` that select a stricter check than the plain one. */
+const readinessChecks = ['strict', 'synced'] as const;
+export type ReadinessCheck = (typeof readinessChecks)[number];
 
 export interface HttpDependencies {
   readonly metrics: { text(): Promise<string> };
-  /** Called for each `/readyz` request. `/readyz?strict` requires a quorum for every partition, instead of for most of them. */
-  readonly readiness: (isStrict: boolean) => Readiness;
+  /** Called for each `/readyz` request. */
+  readonly readiness: (check?: ReadinessCheck) => Readiness;
   /** Authenticates connections. Without it, all endpoints are public and use plaintext. */
   readonly gate?: HttpGate | undefined;
   readonly api?: HttpApplication | undefined;
@@ -36,7 +43,7 @@ export interface HttpDependencies {
 
 interface Monitoring {
   metricsText(): Promise<string>;
-  readiness(isStrict: boolean): Readiness | Promise<Readiness>;
+  readiness(check?: ReadinessCheck): Readiness | Promise<Readiness>;
 }
 
 /** Serves the paths that aren't monitoring endpoints. */
@@ -211,7 +218,8 @@ async function answer(
       reply(response, 200, 'alive\n');
       return;
     case '/readyz': {
-      const state = await readiness(new URLSearchParams(query).has('strict'));
+      const parameters = new URLSearchParams(query);
+      const state = await readiness(readinessChecks.find((check) => parameters.has(check)));
       if (state.kind === 'ready') reply(response, 200, 'ready\n');
       else reply(response, 503, `not ready: ${state.reason}\n`);
       return;

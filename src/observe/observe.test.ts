@@ -13,7 +13,7 @@ afterEach(async () => {
 });
 
 async function http(
-  readiness: (isStrict: boolean) => Readiness,
+  readiness: (check?: string) => Readiness,
   metrics = new Metrics({ processMetrics: false }),
 ): Promise<number> {
   const port = await startHttp({ metrics, readiness }, { host: '127.0.0.1', port: 0 });
@@ -136,9 +136,10 @@ test.each([
   ['/readyz', 200],
   ['/readyz?verbose', 200],
   ['/readyz?strict', 503],
+  ['/readyz?synced', 503],
   ['/readyz?verbose&strict=1', 503],
-])('%s returns %i if only the strict check fails', async (path, status) => {
-  const port = await http((isStrict) => (isStrict ? { kind: 'unready', reason: 'no quorum' } : ready()));
+])('%s returns %i if only the stricter checks fail', async (path, status) => {
+  const port = await http((check) => (check ? { kind: 'unready', reason: 'no quorum' } : ready()));
   expect((await fetch(`http://127.0.0.1:${port}${path}`)).status).toBe(status);
 });
 

@@ -33,6 +33,7 @@ interface Reports {
   readonly metrics: string;
   readonly readiness: Readiness;
   readonly 'strict-readiness': Readiness;
+  readonly 'synced-readiness': Readiness;
 }
 
 export type Topic = keyof Reports;

@@ -2,7 +2,7 @@
 
 import type { Socket } from 'node:net';
 import { startServer } from '../grpc-server/server.ts';
-import { type HttpDependencies, type Readiness, startHttp } from '../observe/http.ts';
+import { type HttpDependencies, type Readiness, type ReadinessCheck, startHttp } from '../observe/http.ts';
 import type { Logger } from '../observe/log.ts';
 import {
   type PortName,
@@ -17,6 +17,11 @@ const supervisorMsMax = 5_000;
 const noSupervisor = "the machine's supervisor is not responding";
 /** Every new connection causes a ping, and while a member is down, the readiness check visits every partition. */
 const readinessAgeMsMax = 100;
+const checkOfTopic = {
+  readiness: undefined,
+  'strict-readiness': 'strict',
+  'synced-readiness': 'synced',
+} as const;
 
 export class ShardPorts {
   readonly #log: Logger;
@@ -70,8 +75,8 @@ export class ShardPorts {
         if (text === undefined) throw new Error(noSupervisor);
         return text;
       },
-      readiness: async (isStrict: boolean): Promise<Readiness> =>
-        (await this.#channel.request(isStrict ? 'strict-readiness' : 'readiness', supervisorMsMax)) ?? {
+      readiness: async (check?: ReadinessCheck): Promise<Readiness> =>
+        (await this.#channel.request(check ? `${check}-readiness` : 'readiness', supervisorMsMax)) ?? {
           kind: 'unready',
           reason: noSupervisor,
         },
@@ -103,8 +108,8 @@ export class ShardPorts {
   #readinessLevel(): ReadinessLevel {
     const nowMs = performance.now();
     if (this.#checked === undefined || nowMs - this.#checked.atMs > readinessAgeMsMax) {
-      const passes = (isStrict: boolean): boolean => this.#own?.readiness(isStrict).kind === 'ready';
-      const level = passes(true) ? 'strictly-ready' : passes(false) ? 'ready' : 'unready';
+      const passes = (check?: ReadinessCheck): boolean => this.#own?.readiness(check).kind === 'ready';
+      const level = passes('strict') ? 'strictly-ready' : passes() ? 'ready' : 'unready';
       this.#checked = { level, atMs: nowMs };
     }
     return this.#checked.level;
@@ -120,7 +125,7 @@ export class ShardPorts {
   }
 
   async #report(topic: Topic): Promise<string | Readiness | undefined> {
-    if (topic !== 'metrics') return this.#own?.readiness(topic === 'strict-readiness');
+    if (topic !== 'metrics') return this.#own?.readiness(checkOfTopic[topic]);
     return await this.#own?.metrics.text().catch((error: unknown) => {
       this.#log.error({ error }, 'failed to collect the metrics');
       return undefined;

@@ -11,11 +11,12 @@ function machine() {
   const ids = ['a-0', 'a-1', 'a-2'];
   const [stalled, unready, exhausted] = [new Set<string>(), new Set<string>(), new Set<string>()];
   const levels = new Map<string, ReadinessLevel>();
+  const states = new Map<string, Readiness>();
   const sockets: Socket[] = [];
   const pong = (id: string): void =>
     ports.receive(id, { kind: 'pong', readiness: levels.get(id) ?? 'strictly-ready' });
   const stateOf = async (id: string): Promise<Readiness> =>
-    unready.has(id) ? { kind: 'unready', reason: 'it is starting' } : { kind: 'ready' };
+    unready.has(id) ? { kind: 'unready', reason: 'it is starting' } : (states.get(id) ?? { kind: 'ready' });
   const hangs: string[] = [];
   const released = new Set<string>();
   const firstIgnored = Promise.withResolvers<void>();
@@ -56,6 +57,7 @@ function machine() {
     unready,
     exhausted,
     levels,
+    states,
     sockets,
     pong,
     hangs,
@@ -199,6 +201,18 @@ test('a machine becomes ready with all its shards, and stays ready with one unle
   });
   unready.add('a-0').add('a-1');
   expect(await first.request('readiness', 60_000)).toMatchObject({ kind: 'unready' });
+});
+
+test('a machine with a shard down fails the synced check, unless it is the last resort', async () => {
+  const { ports, states, first } = machine();
+  expect(await first.request('synced-readiness', 60_000)).toEqual({ kind: 'ready' });
+  ports.exited('a-2');
+  expect(await first.request('synced-readiness', 60_000)).toEqual({
+    kind: 'unready',
+    reason: 'a-2: the shard is not running',
+  });
+  states.set('a-1', { kind: 'ready', isLastResort: true });
+  expect(await first.request('synced-readiness', 60_000)).toEqual({ kind: 'ready' });
 });
 
 test('a machine stays ready after a shard exits, even if its readiness was never requested before', async () => {

@@ -219,17 +219,18 @@ export class MachinePorts {
 
   /**
    * A machine becomes ready when all its shards are, so that a rolling restart waits for them. It then stays ready as long as one
-   * shard is, because that shard can serve the machine's clients. The strict check always requires all shards.
+   * shard is, because that shard can serve the machine's clients. The strict check always requires all shards. So does the
+   * `synced` check, unless the cluster would be left without a machine that passes it.
    */
   async #readiness(topic: Exclude<Topic, 'metrics'>): Promise<Readiness> {
-    const needsAll = topic === 'strict-readiness' || this.#shards.some(({ hasBeenReady }) => !hasBeenReady);
+    const hasBeenReady = this.#shards.every((shard) => shard.hasBeenReady);
     const early = Promise.withResolvers<readonly string[]>();
     const problemsOf = async (shard: Shard): Promise<readonly string[]> => {
       if (!shard.open.has('http')) return [`${shard.id}: the shard is not running`];
       const state = shard.watchdog.isHung ? undefined : await shard.channel.request(topic, reportMsMax);
       if (state?.kind !== 'ready') return [`${shard.id}: ${state?.reason ?? 'the shard is not responding'}`];
       shard.hasBeenReady = true;
-      if (!needsAll) early.resolve([]);
+      if (hasBeenReady && (topic === 'readiness' || state.isLastResort)) early.resolve([]);
       return [];
     };
     const all = Promise.all(this.#shards.map(problemsOf)).then((lists) => lists.flat());

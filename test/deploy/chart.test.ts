@@ -143,6 +143,15 @@ test('with discovery set to auto, the manifests omit the setting, which an old i
   await configurations(manifests);
 });
 
+test('a pod counts toward the budget once it has synced, and an added one once the budget covers it', async (context) => {
+  needProgram('helm', context);
+  const sets = (await render('addedNodes=1')).filter(({ kind }) => kind === 'StatefulSet');
+  const [initial, added] = sets.map((set) => JSON.stringify(set));
+  for (const set of [initial, added]) expect(set).toContain('"path":"/readyz?synced"');
+  expect(initial).not.toContain('readinessGates');
+  expect(added).toContain('"readinessGates":[{"conditionType":"kindred/budgeted"}]');
+});
+
 test('with shards, the controller manages the disruption budget', async (context) => {
   needProgram('helm', context);
   const manifests = await render('shards=2');

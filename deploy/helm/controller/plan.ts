@@ -55,7 +55,7 @@ export function plan(
   const removed = pods.filter(
     ({ name, phase, hasRemovedData }) => hasRemovedData && phase === 'stopped' && !members.has(name),
   );
-  // A pod stays ready while any of its shards is, so the budget doesn't count it as down.
+  // A pod of release 0.7.0 or earlier stays ready while any of its shards is, so the budget doesn't count it as down.
   const degraded = pods
     .filter(
       ({ name, phase }) => hasShards && phase === 'ready' && views.some((view) => view.get(name) === false),

@@ -64,6 +64,10 @@ rules:
     resourceNames: {{ toJson $pods }}
     verbs: [create]
   - apiGroups: ['']
+    resources: [pods/status]
+    resourceNames: {{ toJson $pods }}
+    verbs: [patch]
+  - apiGroups: ['']
     resources: [configmaps]
     resourceNames: [{{ .Release.Name }}-members]
     verbs: [get, patch]

@@ -6,7 +6,7 @@ metadata:
   labels: {{- include "kindred.labels" . | nindent 4 }}
 spec:
   {{- if include "kindred.managesBudget" . }}
-  # maxUnavailable would count pods that aren't members as down, and pods with a failed shard as up. Instead, the controller
+  # maxUnavailable would count pods that aren't members as down, and an earlier release's pods with a failed shard as up. Instead, the controller
   # sets minAvailable. Until it does, the budget allows no evictions. The name differs because a budget can't have both fields.
   {{- else }}
   maxUnavailable: 1

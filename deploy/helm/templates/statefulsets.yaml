@@ -41,6 +41,11 @@ spec:
       # Nodes don't need the service account token or the service environment variables.
       automountServiceAccountToken: false
       enableServiceLinks: false
+      {{- if $set.joins }}
+      # A new member must not count toward the disruption budget until the controller has raised the budget for it.
+      readinessGates:
+        - conditionType: kindred/budgeted
+      {{- end }}
       {{- with $.Values.imagePullSecrets }}
       imagePullSecrets: {{- toYaml . | nindent 8 }}
       {{- end }}
@@ -115,9 +120,11 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+          # The disruption budget counts ready pods, so a pod must have its data and have met its peers first. Release 0.7.0 and earlier
+          # ignore the parameter.
           readinessProbe:
             httpGet:
-              path: /readyz
+              path: /readyz?synced
               port: http
             periodSeconds: 5
             timeoutSeconds: 2

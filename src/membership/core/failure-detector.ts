@@ -240,6 +240,14 @@ export class FailureDetector {
     return this.#take();
   }
 
+  /** Returns true if one of the witnesses reports the node as failed, or if the node rejects handshakes, which no verdict reports. */
+  isUnavailableTo(witnesses: ReadonlySet<string>, node: string): boolean {
+    if (this.#watched.get(node)?.suspicion.rejects === true) return true;
+    return [...this.#hearsay.verdictsOn(node)].some(
+      ({ by, state }) => state === 'failed' && witnesses.has(by),
+    );
+  }
+
   /** Processes new verdicts or incarnations that gossip has delivered for these nodes. */
   heardOf(nodes: Iterable<string>, nowMs: number): readonly DetectorAction[] {
     for (const node of nodes) {

@@ -137,6 +137,11 @@ export class AccrualLiveness {
     return this.#detector.state(node) !== 'failed';
   }
 
+  /** Returns true if the node's outage isn't just a problem of the path from this node. */
+  isUnavailableTo(witnesses: ReadonlySet<string>, node: string): boolean {
+    return this.#detector.isUnavailableTo(witnesses, node);
+  }
+
   onChange(listener: (change: LivenessChange) => void): void {
     this.#listeners.push(listener);
   }

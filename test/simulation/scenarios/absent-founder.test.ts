@@ -45,9 +45,9 @@ test('a late founder is not strictly ready until it can vote on linearizable key
   n4.start();
   await cluster.advance(20_000);
   expect(n4.alarms).toContain('cannot vote on linearizable keys yet');
-  expect(n4.server.readiness(true).kind).not.toBe('ready');
+  expect(n4.server.readiness('strict').kind).not.toBe('ready');
   held.release();
-  await cluster.until(() => n4.server.readiness(true).kind === 'ready');
+  await cluster.until(() => n4.server.readiness('strict').kind === 'ready');
   await cluster.kill('n1');
   expect(await cluster.eventually(() => cluster.get('n4', 'locks:k'))).toEqual(['v']);
 });

@@ -8,8 +8,8 @@ import { SimulatedCluster } from './harness/simulated-cluster.ts';
 
 const large = 'v'.repeat(4_000);
 
-function readiness(cluster: SimulatedCluster, isStrict = false): string[] {
-  return cluster.running.map(({ server }) => server.readiness(isStrict).kind);
+function readiness(cluster: SimulatedCluster, check?: 'strict'): string[] {
+  return cluster.running.map(({ server }) => server.readiness(check).kind);
 }
 
 test('a node behind an MTU black hole rejects requests, names the cause, and recovers', async () => {
@@ -55,7 +55,7 @@ test('a node that no peer can reach is not strictly ready, even if it started fi
     node.start();
     await cluster.advance(5_000);
   }
-  expect(readiness(cluster, true)).toEqual(['unready', 'ready', 'ready']);
+  expect(readiness(cluster, 'strict')).toEqual(['unready', 'ready', 'ready']);
 });
 
 test.for([

@@ -7,24 +7,13 @@ import { MemberState } from '../../../src/gen/kindred/v1/cluster.ts';
 import { LongRunning_State as State } from '../../../src/gen/kindred/v1/operation.ts';
 import { clusterId } from '../world/node-config.ts';
 import { type NodeProgram, thisRelease } from '../world/node-program.ts';
-import { routedToShards } from '../world/shard-routing.ts';
 import { releaseWith } from './harness/releases.ts';
 import { collect } from './harness/requests.ts';
+import { routedCluster } from './harness/routed-cluster.ts';
 import { localBucket } from './harness/settings.ts';
-import { type ClusterOptions, SimulatedCluster } from './harness/simulated-cluster.ts';
+import type { SimulatedCluster } from './harness/simulated-cluster.ts';
 
 type Change = Parameters<SimulatedCluster['change']>[1];
-
-function routedCluster(options: ClusterOptions): SimulatedCluster {
-  const cluster = new SimulatedCluster(options);
-  const intercept = cluster.traffic.intercept.bind(cluster.traffic);
-  cluster.traffic.intercept = (id, network) =>
-    intercept(
-      id,
-      routedToShards(network, (host) => !/\d$/.test(host)),
-    );
-  return cluster;
-}
 
 async function startNodes(program: NodeProgram): Promise<SimulatedCluster> {
   const cluster = routedCluster({ program, settings });
@@ -118,7 +107,7 @@ test('a rolling restart that waits only for the strict readiness check causes no
 }, async () => {
   const cluster = await foundMachines(2);
   const isReady = (machine: string): boolean =>
-    cluster.select(machine).every(({ process }) => process.node?.readiness(true).kind === 'ready');
+    cluster.select(machine).every(({ process }) => process.node?.readiness('strict').kind === 'ready');
   // Peers wait for more heartbeats from a node that has recovered recently.
   for (let restart = 0; restart < 2; restart++) await cluster.restart('a-');
   await cluster.stop('a-');
@@ -133,7 +122,7 @@ test('a machine stays strictly ready while a later one connects to it', { tags: 
   const cluster = await foundMachines(2);
   await cluster.stop('c-');
   await cluster.restart('a-');
-  const readiness = () => cluster.node('a-0').server.readiness(true);
+  const readiness = () => cluster.node('a-0').server.readiness('strict');
   await cluster.until(() => readiness().kind === 'ready');
   await cluster.during(cluster.start('c-'), 1, async () => expect(readiness()).toEqual({ kind: 'ready' }));
 });

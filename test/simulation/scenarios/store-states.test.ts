@@ -105,7 +105,7 @@ const stores: Record<string, (cluster: SimulatedCluster, n1: SimulatedNode) => P
 };
 
 function isStrictlyReady({ process }: SimulatedNode): boolean {
-  return process.node?.readiness(true).kind === 'ready';
+  return process.node?.readiness('strict').kind === 'ready';
 }
 
 async function watch(node: SimulatedNode, key: string, request: WatchRequest): Promise<boolean> {
@@ -210,7 +210,7 @@ test('no check passes while linearizable keys await a recovery', async () => {
   await expect(cluster.get('n1', 'locks:k')).rejects.toThrow('kindred cluster recover');
   for (const node of cluster.nodes) {
     expect(passedChecks(node)).toEqual([]);
-    expect(node.server.readiness(true)).toMatchObject({
+    expect(node.server.readiness('strict')).toMatchObject({
       reason: expect.stringContaining('kindred cluster recover'),
     });
   }

@@ -19,7 +19,7 @@ test('a cluster that has grown from one node warns until the operator follows th
     'kindred_warning{kind="may-found-cluster",subject="n1"} 1',
   );
   await cluster.until(() =>
-    cluster.nodes.every(({ alarms, server }) => alarms === '' && server.readiness(true).kind === 'ready'),
+    cluster.nodes.every(({ alarms, server }) => alarms === '' && server.readiness('strict').kind === 'ready'),
   );
 
   cluster.node('n1').configure({ initial_cluster_state: 'existing' });

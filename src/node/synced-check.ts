@@ -1,0 +1,64 @@
+/**
+ * The check behind `/readyz?synced`, for platforms such as Kubernetes, where one probe decides both where requests go and whether
+ * another node may be stopped. Unlike the strict check, it reports only this node's own shortcomings, so the loss of one member never
+ * fails it on the others.
+ */
+
+import { byMachine, machineOf, machinesNamed } from '../core/layout/machines.ts';
+import type { Readiness } from '../observe/http.ts';
+import { newStoreAlarms } from './store-health.ts';
+import type { NodeParts } from './wiring.ts';
+
+export class SyncedCheck {
+  readonly #parts: NodeParts;
+  /** Once the node has met its peers, a peer that restarts or moves is the one that must wait. */
+  #hasMetPeers = false;
+
+  constructor(parts: NodeParts) {
+    this.#parts = parts;
+  }
+
+  /** The caller must first run the plain check. */
+  run(): Readiness {
+    const reason = newStoreAlarms(this.#parts)[0]?.summary ?? this.#unmetPeersReason();
+    if (reason !== undefined) return { kind: 'unready', reason };
+    return this.#isLastResort() ? { kind: 'ready', isLastResort: true } : { kind: 'ready' };
+  }
+
+  #unmetPeersReason(): string | undefined {
+    if (this.#hasMetPeers) return undefined;
+    const { layout, peers } = this.#parts;
+    const remote = layout.others.filter((member) => machineOf(member) !== machineOf(layout.self));
+    // The shards of this machine share its network and its DNS, so they can't confirm that a member is down.
+    const witnesses = new Set<string>(remote.map(({ id }) => id).filter((id) => peers.isUp(id)));
+    // The only other machine may be down, and no third one can confirm it.
+    if (witnesses.size === 0 && byMachine(remote).length === 1) return undefined;
+    const unreached = remote
+      .map(({ id }) => id)
+      .filter((id) => !peers.isUp(id) && !peers.link(id).hasGoneSilent)
+      .filter((id) => !peers.liveness.isUnavailableTo(witnesses, id));
+    if (unreached.length > 0)
+      return `the node has not reached ${machinesNamed(layout.members, unreached).join(', ')} yet`;
+    const reason = unnoticedReason(this.#parts);
+    this.#hasMetPeers = reason === undefined;
+    return reason;
+  }
+
+  /** Returns true if no other machine has all its shards up, and this is the first of the machines that have any. */
+  #isLastResort(): boolean {
+    const { layout, peers } = this.#parts;
+    const own = machineOf(layout.self);
+    if (layout.self.machine === undefined) return false;
+    return byMachine(layout.members).every((shards) => {
+      const up = shards.filter(({ id }) => peers.isUp(id)).length;
+      const name = machineOf(shards[0]);
+      return name === own || up === 0 || (up < shards.length && name > own);
+    });
+  }
+}
+
+/** Returns a reason if some peers respond to this process, but send it no requests yet. */
+export function unnoticedReason({ peers }: NodeParts): string | undefined {
+  const unaware = peers.pollUnnoticed();
+  return unaware.length === 0 ? undefined : `the node is waiting for ${unaware.join(', ')} to see it as up`;
+}
