@@ -143,25 +143,17 @@ test('with discovery set to auto, the manifests omit the setting, which an old i
   await configurations(manifests);
 });
 
-test('a pod counts toward the budget once it has synced, and an added one once the budget covers it', async (context) => {
-  needProgram('helm', context);
-  const sets = (await render('addedNodes=1')).filter(({ kind }) => kind === 'StatefulSet');
-  const [initial, added] = sets.map((set) => JSON.stringify(set));
-  for (const set of [initial, added]) expect(set).toContain('"path":"/readyz?synced"');
-  expect(initial).not.toContain('readinessGates');
-  expect(added).toContain('"readinessGates":[{"conditionType":"kindred/budgeted"}]');
-});
-
-test('with shards, the controller manages the disruption budget', async (context) => {
-  needProgram('helm', context);
-  const manifests = await render('shards=2');
-  const budget = manifests.find(({ kind }) => kind === 'PodDisruptionBudget');
-  expect(budget?.metadata.name).toBe('shop-members');
-  expect(budget?.spec).not.toHaveProperty('maxUnavailable');
-  const controller = JSON.stringify(manifests.find(({ kind }) => kind === 'Deployment')).replaceAll('\\', '');
-  expect(controller).toContain('"managesBudget":true');
-  expect(controller).toContain('"hasShards":true');
-});
+test.for(['nodes=3', 'addedNodes=1', 'shards=2'])(
+  'with %s, the budget gives up one synced pod without the controller',
+  async (values, context) => {
+    needProgram('helm', context);
+    const manifests = await render(values);
+    const budgets = manifests.filter(({ kind }) => kind === 'PodDisruptionBudget');
+    expect(budgets).toMatchObject([{ spec: { maxUnavailable: 1 } }]);
+    for (const set of manifests.filter(({ kind }) => kind === 'StatefulSet'))
+      expect(JSON.stringify(set)).toContain('"path":"/readyz?synced"');
+  },
+);
 
 test('initial and added pods run the given number of shards, whose ports the network policy opens', async (context) => {
   needProgram('helm', context);

@@ -35,7 +35,7 @@ interface Container {
 }
 
 export interface ScheduledPod extends Pod {
-  readonly spec: Pod['spec'] & {
+  readonly spec: {
     readonly restartPolicy: string;
     readonly serviceAccountName: string;
     readonly containers: readonly [Container];

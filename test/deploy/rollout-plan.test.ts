@@ -1,4 +1,4 @@
-/** Unit tests for the controller's decisions. kubernetes.test.ts runs the whole controller. */
+/** Unit tests for the controller's decisions. test/containers runs the whole controller. */
 
 import { expect, test } from 'vitest';
 import { type PeerView, type PodState, plan, type Step } from '../../deploy/helm/controller/plan.ts';
@@ -63,10 +63,10 @@ test.each<[string, readonly PodState[], readonly PeerView[], Step]>([
     { kind: 'delete', pod: 'b' },
   ],
   [
-    'ignores a pod that is waiting to be added',
+    'does not wait for a pod that is waiting to be added, which has used up the budget',
     [pod('a'), pod('b'), pod('c'), waiting],
     allUp,
-    { kind: 'evict', pod: 'c' },
+    { kind: 'delete', pod: 'c' },
   ],
   [
     'treats every pod as a member if no node reports its view',
@@ -100,22 +100,6 @@ test('deletes a volume only if both the node and the cluster report that the nod
   expect(removed({}, [])).toEqual([]);
 });
 
-test('the budget allows no eviction while a ready pod has a shard that is down', () => {
-  const pods = [pod('a'), pod('b'), pod('c')];
-  const shardDown = [view({ a: false, b: true, c: true })];
-  expect(plan(pods, allUp, { hasShards: true }).minAvailable).toBe(2);
-  expect(plan(pods, shardDown, { hasShards: true }).minAvailable).toBe(3);
-  expect(plan(pods, shardDown).minAvailable).toBe(2);
-  // Kubernetes already counts an unready pod as down, and a higher minimum would keep a drain from moving that pod.
-  const unready = [pod('a', { phase: 'unready' }), pod('b'), pod('c')];
-  expect(plan(unready, shardDown, { hasShards: true }).minAvailable).toBe(2);
-});
-
-test('a rollout deletes the pod whose shard is down, because the budget would reject its eviction', () => {
-  const { step } = plan([pod('a'), pod('b'), pod('c')], [view({ a: false })], { hasShards: true });
-  expect(step).toEqual({ kind: 'delete', pod: 'a' });
-});
-
 test.each<[string, readonly PodState[], Step]>([
   ['no other pod restarts', [pod('a'), pod('b'), pod('c', current)], { kind: 'wait', pods: ['c'] }],
   [
@@ -123,12 +107,12 @@ test.each<[string, readonly PodState[], Step]>([
     ['a', 'b', 'c'].map((name) => pod(name, current)),
     { kind: 'wait', pods: ['c'] },
   ],
-  ['its own pod may restart', [pod('a'), pod('b'), pod('c')], { kind: 'delete', pod: 'c' }],
+  ['its own pod may restart', [pod('a'), pod('b'), pod('c')], { kind: 'evict', pod: 'c' }],
   [
     'a pod that is not serving may restart',
     [pod('a', { phase: 'unready' }), pod('b'), pod('c')],
     { kind: 'delete', pod: 'a' },
   ],
-])('while a store is rebuilding, the budget allows no eviction, and %s', (_, pods, step) => {
-  expect(plan(pods, allUp, { objecting: ['c'] })).toMatchObject({ step, minAvailable: 3 });
+])('while a store is rebuilding, %s', (_, pods, step) => {
+  expect(plan(pods, allUp, { objecting: ['c'] })).toMatchObject({ step });
 });

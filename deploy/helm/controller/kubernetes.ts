@@ -21,7 +21,6 @@ interface ContainerState {
 
 export interface Pod {
   readonly metadata: Metadata;
-  readonly spec: { readonly readinessGates?: readonly { readonly conditionType: string }[] };
   readonly status: {
     readonly podIP?: string;
     readonly conditions?: readonly {
@@ -60,7 +59,7 @@ export async function callApi<Result>(method: string, path: string, body?: objec
       headers: {
         // The kubelet rotates the token, so it is read for every call.
         authorization: `Bearer ${readFileSync(join(SERVICE_ACCOUNT_DIRECTORY, 'token'), 'utf8')}`,
-        'content-type': method === 'PATCH' ? 'application/strategic-merge-patch+json' : 'application/json',
+        'content-type': method === 'PATCH' ? 'application/merge-patch+json' : 'application/json',
         'content-length': Buffer.byteLength(content),
       },
     },

@@ -1,6 +1,6 @@
 /**
- * The controller of one Helm release. It restarts outdated pods one at a time, keeps the disruption budget in line with the
- * cluster's membership, and deletes the volumes of removed nodes. ADR 28 explains why StatefulSets can't do this alone.
+ * The controller of one Helm release. It restarts outdated pods one at a time, publishes the cluster's members, and deletes the
+ * volumes of removed nodes. ADR 28 explains why StatefulSets can't do this alone.
  */
 
 import { writeFileSync } from 'node:fs';
@@ -18,8 +18,6 @@ interface Settings {
   readonly sets: readonly string[];
   /** Pods whose volume claims the controller may delete. */
   readonly resettable: readonly string[];
-  readonly managesBudget: boolean;
-  readonly hasShards: boolean;
   readonly minReadySeconds: number;
   readonly tlsDirectory?: string;
   /** The readiness probe checks for this file, so that `helm upgrade --wait` waits for the rollout. */
@@ -34,8 +32,6 @@ const busyPollMs = 1_000;
 const idlePollMs = 5_000;
 /** Every node knows all members, so a few views are enough in a large cluster. */
 const viewsMax = 5;
-/** The readiness gate of added pods. */
-const gate = 'kindred/budgeted';
 
 /** When this process first saw each pod ready. Timestamps in the pod status come from the clocks of other machines. */
 let readySinceMs: ReadonlyMap<string, number> = new Map();
@@ -54,14 +50,6 @@ function readyPeriod({ metadata, status }: Pod): string | undefined {
   const ready = status.conditions?.find(({ type }) => type === 'Ready');
   if (ready?.status !== 'True' || metadata.deletionTimestamp !== undefined) return undefined;
   return `${metadata.uid} ${ready.lastTransitionTime}`;
-}
-
-/** Returns true if the pod's node is a member that passes its probe, so that only the gate keeps the pod from being ready. */
-function isAtGate({ metadata, spec, status }: Pod): boolean {
-  const holds = (name: string): boolean =>
-    status.conditions?.some(({ type, status: value }) => type === name && value === 'True') === true;
-  const hasGate = spec.readinessGates?.some(({ conditionType }) => conditionType === gate) === true;
-  return hasGate && !holds(gate) && holds('ContainersReady') && metadata.deletionTimestamp === undefined;
 }
 
 function stateOf(name: string, pod: Pod | undefined, set: StatefulSet): PodState {
@@ -171,20 +159,10 @@ async function reconcile(): Promise<boolean> {
     ),
   );
   const ready = pods.filter((pod) => readyPeriod(pod) !== undefined);
-  const gated = pods.filter(isAtGate);
-  const views = await readViews([...ready, ...gated]);
+  const views = await readViews(ready);
   objecting = await readObjecting(ready);
-  const { members, removed, minAvailable, step } = plan(states, views, { ...settings, objecting });
+  const { members, removed, step } = plan(states, views, { objecting });
 
-  if (settings.managesBudget && members.length > 0) {
-    const budget = `/apis/policy/v1/namespaces/${namespace}/poddisruptionbudgets/${release}-members`;
-    await update(budget, 'spec', { minAvailable });
-    for (const { name, uid } of gated.map(({ metadata }) => metadata)) {
-      if (!members.includes(name)) continue;
-      const status = { conditions: [{ type: gate, status: 'True' }] };
-      await callApi('PATCH', `${core}/pods/${name}/status`, { metadata: { uid }, status });
-    }
-  }
   if (views.length > 0) {
     const data = { members: members.join(' '), count: String(members.length) };
     await update(`${core}/configmaps/${release}-members`, 'data', data);

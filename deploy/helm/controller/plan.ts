@@ -22,7 +22,7 @@ export type Step =
   | { readonly kind: 'wait'; readonly pods: readonly string[] }
   /** Restart a ready pod through the Eviction API, which also enforces the disruption budget. */
   | { readonly kind: 'evict'; readonly pod: string }
-  /** Restart a pod that isn't ready, or that has a shard that is down. */
+  /** Restart a pod that isn't ready, or any pod while one that isn't a member uses up the disruption budget. */
   | { readonly kind: 'delete'; readonly pod: string };
 
 export interface Plan {
@@ -30,13 +30,10 @@ export interface Plan {
   readonly members: readonly string[];
   /** Pods whose volumes hold only the data of a removed node. */
   readonly removed: readonly string[];
-  /** The number of ready pods that the disruption budget must keep. */
-  readonly minAvailable: number;
   readonly step: Step;
 }
 
 export interface PlanOptions {
-  readonly hasShards?: boolean;
   /** The ready pods that fail `/readyz?strict`, for example because their store is still rebuilding. */
   readonly objecting?: readonly string[];
 }
@@ -45,7 +42,7 @@ export interface PlanOptions {
 export function plan(
   pods: readonly PodState[],
   views: readonly PeerView[],
-  { hasShards = false, objecting = [] }: PlanOptions = {},
+  { objecting = [] }: PlanOptions = {},
 ): Plan {
   const named = [
     ...pods.filter(({ phase }) => views.length === 0 || phase === 'ready').map(({ name }) => name),
@@ -55,20 +52,13 @@ export function plan(
   const removed = pods.filter(
     ({ name, phase, hasRemovedData }) => hasRemovedData && phase === 'stopped' && !members.has(name),
   );
-  // A pod of release 0.7.0 or earlier stays ready while any of its shards is, so the budget doesn't count it as down.
-  const degraded = pods
-    .filter(
-      ({ name, phase }) => hasShards && phase === 'ready' && views.some((view) => view.get(name) === false),
-    )
-    .map(({ name }) => name);
-  degraded.push(...objecting);
+  // The budget counts such a pod as down, so it rejects every eviction, including those of a concurrent drain.
+  const isBudgetUsed = pods.some(({ name }) => !members.has(name));
   const step = nextStep(pods, members, views, objecting);
   return {
     members: [...members],
     removed: removed.map(({ name }) => name),
-    minAvailable: degraded.length > 0 ? members.size : members.size - 1,
-    // The budget would also reject the eviction of the degraded pod itself.
-    step: step.kind === 'evict' && degraded.includes(step.pod) ? { kind: 'delete', pod: step.pod } : step,
+    step: step.kind === 'evict' && isBudgetUsed ? { kind: 'delete', pod: step.pod } : step,
   };
 }
 

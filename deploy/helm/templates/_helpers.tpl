@@ -77,11 +77,6 @@ members:
 {{- if $value }}{{ int64 (float64 $value) }}{{ end }}
 {{- end }}
 
-{{/* Not empty if the controller sets the disruption budget. */}}
-{{- define "kindred.managesBudget" -}}
-{{- if or (gt (int .Values.addedNodes) 0) (include "kindred.shards" .) }}true{{ end }}
-{{- end }}
-
 {{/* The name of a StatefulSet. Zone names may contain characters that are invalid in Kubernetes object names. */}}
 {{- define "kindred.set" -}}
 {{- $root := first . }}

@@ -13,8 +13,6 @@
   "checksum" (include "kindred.checksum" .)
   "sets" $sets
   "resettable" $resettable
-  "managesBudget" (not (empty (include "kindred.managesBudget" .)))
-  "hasShards" (not (empty (include "kindred.shards" .)))
   "minReadySeconds" (.Values.minReadySeconds | default 10)
   "doneFile" "/run/kindred-controller/done"
 }}
@@ -64,15 +62,7 @@ rules:
     resourceNames: {{ toJson $pods }}
     verbs: [create]
   - apiGroups: ['']
-    resources: [pods/status]
-    resourceNames: {{ toJson $pods }}
-    verbs: [patch]
-  - apiGroups: ['']
     resources: [configmaps]
-    resourceNames: [{{ .Release.Name }}-members]
-    verbs: [get, patch]
-  - apiGroups: [policy]
-    resources: [poddisruptionbudgets]
     resourceNames: [{{ .Release.Name }}-members]
     verbs: [get, patch]
   {{- with $resettable }}

@@ -41,11 +41,6 @@ spec:
       # Nodes don't need the service account token or the service environment variables.
       automountServiceAccountToken: false
       enableServiceLinks: false
-      {{- if $set.joins }}
-      # A new member must not count toward the disruption budget until the controller has raised the budget for it.
-      readinessGates:
-        - conditionType: kindred/budgeted
-      {{- end }}
       {{- with $.Values.imagePullSecrets }}
       imagePullSecrets: {{- toYaml . | nindent 8 }}
       {{- end }}
