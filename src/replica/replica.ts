@@ -72,6 +72,7 @@ export interface ReplicaDependencies {
   readonly clusterMicros: () => number;
   /** Returns true if the cluster allows CRDT values. */
   readonly hasStates: () => boolean;
+  readonly crdtUse: { readonly hasHeldCrdts: boolean; noteCrdt(): void };
   /** Returns true if the cluster writes storage format 14. */
   readonly hasTouches: () => boolean;
   /** See `MemberReleases`. */
@@ -241,6 +242,7 @@ export class Replica {
       begun = replayed;
       // On a retry, write the record again if the caller wants an fsync, because the first attempt may not have been synced.
       const isWritten = !replayed || kept !== held || options.sync || !this.#isStored(key, held);
+      if (record.state !== undefined) this.#deps.crdtUse.noteCrdt();
       const stored = isWritten ? this.#pending.write(key, current, bytes, options) : held?.stored;
       if (isWritten) {
         for (const version of record.versions) {
@@ -372,6 +374,7 @@ export class Replica {
     // If the merged record is identical to the incoming one, reuse the incoming bytes instead of encoding it again.
     const isIncoming = merged === incoming;
     const next = isIncoming ? bytes : changed ? encodeRecord(merged, crc32) : (held?.bytes ?? bytes);
+    if (merged.state !== undefined) this.#deps.crdtUse.noteCrdt();
     // Rewrite an unchanged record if the caller wants an fsync, because the earlier write may have been buffered.
     const stored =
       changed || options.sync || !this.#isStored(key, held)
@@ -436,6 +439,7 @@ export class Replica {
       attempt,
       isSettled: held !== undefined && this.#deps.hidden?.isSettled(key, held) === true,
       hasStates: this.#deps.hasStates(),
+      isPlainStore: !this.#deps.crdtUse.hasHeldCrdts,
       hasTouches: this.#deps.hasTouches(),
       hasOlderMember: this.#deps.hasOlderMember,
       membersMax: this.#options.membersMax,

@@ -87,7 +87,7 @@ function needOfWrite(
   local: VersionedRecord | undefined,
   intent: WriteIntent,
   { reported, seen }: Contexts,
-  { bucket: { conflictPolicy }, nowMicros, hybridMicros = 0, hasStates }: WriteRules,
+  { bucket: { conflictPolicy }, nowMicros, hybridMicros = 0, hasStates, isPlainStore }: WriteRules,
 ): Need {
   const { value, causality, expiry } = intent;
   const known = local?.clock ?? emptyClock;
@@ -107,6 +107,8 @@ function needOfWrite(
   if (value === undefined && hasStates === true) {
     // A delete records a counter's total, so it needs a quorum unless it knows that the key has no counter.
     const deletesAll = causality.kind === 'blind' && causality.mode === 'overwrite';
+    // Every new cluster allows CRDTs, and one that doesn't use them must still accept a delete at ONE during an outage.
+    if (deletesAll && local === undefined && isPlainStore === true) return 'best-effort';
     if (deletesAll ? local === undefined || hasState : isBehind && !hasValue(local)) return 'quorum';
   }
   // The write must not replace a counter that it lacks, and only the replicas know which writes a compacted epoch covers.

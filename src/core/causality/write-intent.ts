@@ -114,6 +114,8 @@ export interface WriteRules {
   readonly hasTouches?: boolean;
   /** True if keys in this cluster may hold CRDTs. */
   readonly hasStates?: boolean;
+  /** True if this replica has never stored a CRDT under any key. */
+  readonly isPlainStore?: boolean;
   /** True if the local record was deleted or expired more than a grace period ago, and every replica has received it. */
   readonly isSettled?: boolean;
   /** See `HybridClock.tick`. Called at most once, and only for a write that is accepted or late. */

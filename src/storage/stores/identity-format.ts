@@ -89,6 +89,7 @@ const names = [
   'address-history',
   'founding-record',
   'founding-votes',
+  'has-crdts',
 ] as const;
 export type IdentityName = (typeof names)[number];
 
@@ -133,6 +134,7 @@ export interface StoredIdentity {
   readonly peerReleases: string | undefined;
   /** Where this store and its peers have run (membership/core/address-history.ts). */
   readonly addressHistory: string | undefined;
+  readonly hasHeldCrdts: boolean;
 }
 
 /** Reads the identity, or returns `undefined` if the store is empty. Throws IdentityError if the store must not be served. */
@@ -228,6 +230,7 @@ export async function readIdentity(
     // A corrupt entry is ignored, because the node can discover the addresses again.
     peerAddresses: values.has('peer-addresses') ? text('peer-addresses') : undefined,
     peerReleases: values.has('peer-releases') ? text('peer-releases') : undefined,
+    hasHeldCrdts: present.has('has-crdts'),
     founding: present.has('founding') ? text('founding') : 'upgraded',
     foundingRecord: present.has('founding-record')
       ? (decodeFoundingRecord(text('founding-record')) ?? corrupt('founding-record'))

@@ -73,6 +73,7 @@ export class IdentityStore {
   #clusterMap: string | undefined;
   #mapVotes: string | undefined;
   #foundingRecord: FoundingRecord | undefined;
+  #hasHeldCrdts: boolean;
 
   /** Use `openIdentityStore`. */
   constructor(
@@ -95,6 +96,7 @@ export class IdentityStore {
     this.#mapVotes = stored.mapVotes;
     this.peerAddresses = stored.peerAddresses;
     this.peerReleases = stored.peerReleases;
+    this.#hasHeldCrdts = stored.hasHeldCrdts;
     this.founding = stored.founding;
     this.addressHistory = stored.addressHistory;
     this.location = deps.engine.mark?.location;
@@ -298,6 +300,17 @@ export class IdentityStore {
   /** Earlier releases ignore this entry, so the format is unchanged. */
   saveAddressHistory(text: string): Promise<void> {
     return this.#commit.write(putText(this.#crc32, 'address-history', text), { sync: true });
+  }
+
+  /** Whether a CRDT has ever been written to this store. Release 0.7.0 and earlier don't record that. */
+  get hasHeldCrdts(): boolean {
+    return this.#hasHeldCrdts;
+  }
+
+  /** Call this before queuing a CRDT, so that the entry reaches the disk first. Earlier releases ignore the entry. */
+  noteCrdt(): void {
+    if (!this.#hasHeldCrdts) this.#write('has-crdts', Uint8Array.of(1));
+    this.#hasHeldCrdts = true;
   }
 
   /** The greatest hybrid timestamp saved so far, or 0 in a new store. */

@@ -58,6 +58,7 @@ export async function openIdentityStore(
     foundingRecord: undefined,
     foundingVotes: undefined,
     peerReleases: undefined,
+    hasHeldCrdts: false,
     addressHistory: undefined,
   };
   const { mark } = deps.engine;

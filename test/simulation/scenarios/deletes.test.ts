@@ -1,9 +1,10 @@
 // @module-tag slow
 
 import { expect, test } from 'vitest';
+import { GetResponse_State as State } from '../../../src/gen/kindred/v1/kv.ts';
 import { LongRunning_State } from '../../../src/gen/kindred/v1/operation.ts';
 import { Handoff, WriteOutcome } from '../../../src/gen/kindred/v1/types.ts';
-import { at, names, ttl } from './harness/requests.ts';
+import { at, increment, keyOf, names, ttl } from './harness/requests.ts';
 import { localBucket, locks, noAntiEntropy } from './harness/settings.ts';
 import { type ClusterOptions, SimulatedCluster } from './harness/simulated-cluster.ts';
 
@@ -144,3 +145,30 @@ test('a new cluster accepts a blind delete before its second region has started'
   await cluster.start('us');
   expect(await cluster.eventually(() => cluster.get('eu3', 'b:k'))).toEqual([]);
 });
+
+test('a cluster without CRDTs accepts a delete at ONE while most replicas are down', async () => {
+  const cluster = await SimulatedCluster.start();
+  await cluster.kill('n2', 'n3');
+  await expect(cluster.delete('n1', 'session', at('one'))).resolves.toBeDefined();
+});
+
+test("a delete at ONE removes the cluster's first counter, although its replica has missed it", async () => {
+  const cluster = await SimulatedCluster.start({ settings: noAntiEntropy });
+  await cluster.stop('n1');
+  await cluster.node('n2').keyValue.update({ key: keyOf('visits'), changes: increment() });
+  await cluster.stop('n2');
+  await cluster.start('n1');
+  await cluster.delete('n1', 'visits', at('one'));
+  expect((await cluster.node('n1').keyValue.get({ key: keyOf('visits') })).state).toBe(State.STATE_ABSENT);
+});
+
+test.for(['n1', 'n2'])(
+  'after %s has stored a CRDT, its deletes need a quorum, even after a restart',
+  async (id) => {
+    const cluster = await SimulatedCluster.start();
+    await cluster.node('n1').keyValue.update({ key: keyOf('first'), changes: increment(), ...at('all') });
+    await cluster.restart(id);
+    await cluster.kill(...cluster.ids.filter((other) => other !== id));
+    await expect(cluster.delete(id, 'second', at('one'))).rejects.toThrow('was not executed');
+  },
+);

@@ -4,11 +4,19 @@ import type { ReplicaDependencies } from '../../../src/replica/replica.ts';
 /** The dependencies of a replica in a cluster without CRDTs, quotas, vector clock compaction or map changes. */
 export const replicaDefaults: Pick<
   ReplicaDependencies,
-  'closeEpochs' | 'hasStates' | 'hasTouches' | 'hasOlderMember' | 'isFull' | 'diskGuard' | 'serving'
+  | 'closeEpochs'
+  | 'crdtUse'
+  | 'hasStates'
+  | 'hasTouches'
+  | 'hasOlderMember'
+  | 'isFull'
+  | 'diskGuard'
+  | 'serving'
 > = {
   closeEpochs: (record) => record,
   hasTouches: () => true,
   hasStates: () => false,
+  crdtUse: { hasHeldCrdts: false, noteCrdt: () => {} },
   hasOlderMember: () => false,
   isFull: () => false,
   diskGuard: { checkWrite: () => {}, checkMerge: () => {} },
