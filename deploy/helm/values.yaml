@@ -69,6 +69,19 @@ resources:
   limits:
     memory: 2Gi
 
+# These values apply to every pod: the nodes, the controller, the backup scheduler and the upgrade hook. See docs/reference/kubernetes.md.
+nodeSelector: {}
+tolerations: []
+# Adds to the rule that keeps the nodes on separate machines. Pods that run no node get only nodeAffinity.
+affinity: {}
+priorityClassName: ''
+podLabels: {}
+podAnnotations: {}
+# These two are merged into defaults that meet the restricted Pod Security Standard, with the user and group 10001. An empty string
+# removes a default. On OpenShift, which assigns the IDs, use { runAsUser: '', runAsGroup: '', fsGroup: '' }.
+podSecurityContext: {}
+securityContext: {}
+
 # The backup scheduler runs if you set repo. See docs/operating/backup.md.
 backup:
   # s3://BUCKET/PATH, or a folder on a volume that you add below.

@@ -10,6 +10,7 @@ import { join } from 'node:path';
 import { afterAll, expect, type TestContext, test, vi } from 'vitest';
 import { parse, parseAllDocuments } from 'yaml';
 import { root, runCommand } from '../../tools/command.ts';
+import { releaseCommits } from '../../tools/releases.ts';
 import { RealCluster } from '../support/clusters/real-cluster.ts';
 import { schedulerMetrics } from './backup-scheduler.ts';
 import { ControlPlane, type Shell } from './control-plane.ts';
@@ -400,6 +401,88 @@ test('the scheduler needs a key unless encryption is off, and gets only the CA o
   expect(plain?.spec.containers[0].env).toEqual([endpoint]);
 });
 
+/** Returns the pod templates of the StatefulSets and Deployments by name, with the backup scheduler. */
+async function podTemplates(...values: readonly string[]): Promise<Readonly<Record<string, object>>> {
+  const manifests = await render('backup.repo=s3://acme/shop,backup.keySecret=shop-key', ...values);
+  const workloads = manifests.filter(({ kind }) => ['StatefulSet', 'Deployment'].includes(kind));
+  return Object.fromEntries(
+    (workloads as StatefulSet[]).map(({ metadata, spec }) => [metadata.name, spec.template]),
+  );
+}
+
+test("every pod gets the operator's placement and metadata, and keeps its own", async (context) => {
+  needProgram('helm', context);
+  const pods = await podTemplates(
+    'zones={a,b,c},addedNodes=3,nodeSelector.pool=db,tolerations[0].key=db,priorityClassName=high',
+    'podLabels.team=carts,podAnnotations.owner=ops',
+  );
+  expect(Object.keys(pods)).toHaveLength(8);
+  for (const pod of Object.values(pods))
+    expect(pod).toMatchObject({
+      metadata: {
+        labels: { team: 'carts', 'app.kubernetes.io/instance': 'shop' },
+        annotations: { owner: 'ops' },
+      },
+      spec: { nodeSelector: { pool: 'db' }, tolerations: [{ key: 'db' }], priorityClassName: 'high' },
+    });
+  expect(pods['shop-added-b']).toMatchObject({
+    metadata: { labels: { 'kindred/zone': 'b' }, annotations: { 'prometheus.io/port': '7600' } },
+    spec: { nodeSelector: { 'topology.kubernetes.io/zone': 'b' } },
+  });
+  expect(pods['shop-controller']).toHaveProperty('spec.nodeSelector', { pool: 'db' });
+});
+
+test('an affinity adds to the rule that keeps the nodes apart, and the other pods get only its rules about machines', async (context) => {
+  needProgram('helm', context);
+  const required = 'requiredDuringSchedulingIgnoredDuringExecution';
+  const values = [
+    `affinity.nodeAffinity.${required}.nodeSelectorTerms[0].matchExpressions[0].key=ssd`,
+    `affinity.podAntiAffinity.${required}[0].topologyKey=rack`,
+  ];
+  const nodeAffinity = { [required]: { nodeSelectorTerms: [{ matchExpressions: [{ key: 'ssd' }] }] } };
+  const pods = await podTemplates(...values, 'addedNodes=1');
+  const rules = [{ topologyKey: 'kubernetes.io/hostname' }, { topologyKey: 'rack' }];
+  for (const name of ['shop', 'shop-added'])
+    expect(pods[name]).toMatchObject({
+      spec: { affinity: { nodeAffinity, podAntiAffinity: { [required]: rules } } },
+    });
+  for (const name of ['shop-controller', 'shop-backup'])
+    expect(pods[name]).toHaveProperty('spec.affinity', { nodeAffinity });
+  const { shop } = await podTemplates(...values, 'shareMachines=true');
+  expect(shop).toHaveProperty('spec.affinity.podAntiAffinity', { [required]: [{ topologyKey: 'rack' }] });
+});
+
+test.for([
+  ['podLabels.app\\.kubernetes\\.io/name=db', 'its own value of app.kubernetes.io/name'],
+  ['podLabels.kindred/added=yes', 'its own value of kindred/added'],
+  ['podAnnotations.prometheus\\.io/port=http', 'its own value of prometheus.io/port'],
+  ['zones={a,b,c},nodeSelector.topology\\.kubernetes\\.io/zone=a', 'nodeSelector contradicts zones'],
+] as const)('the chart rejects %s', async ([values, message], context) => {
+  needProgram('helm', context);
+  await expect(render(values)).rejects.toThrow(message);
+});
+
+test('a security context changes or removes single defaults, and keeps the others', async (context) => {
+  needProgram('helm', context);
+  const pods = await podTemplates(
+    'podSecurityContext.runAsUser=,podSecurityContext.fsGroup=null,podSecurityContext.runAsGroup=0',
+    'securityContext.readOnlyRootFilesystem=false,securityContext.capabilities.add={IPC_LOCK}',
+  );
+  for (const pod of Object.values(pods)) {
+    expect(pod).toHaveProperty('spec.securityContext', {
+      runAsNonRoot: true,
+      runAsGroup: 0,
+      fsGroupChangePolicy: 'OnRootMismatch',
+      seccompProfile: { type: 'RuntimeDefault' },
+    });
+    expect(pod).toHaveProperty('spec.containers.0.securityContext', {
+      allowPrivilegeEscalation: false,
+      readOnlyRootFilesystem: false,
+      capabilities: { add: ['IPC_LOCK'], drop: ['ALL'] },
+    });
+  }
+});
+
 // The remaining tests need an API server, because the chart looks up what is deployed. Their pods never run.
 const withPlane = { timeout: 600_000 };
 const upgradeShop = 'helm upgrade shop deploy/helm --reuse-values';
@@ -494,5 +577,58 @@ test(
       );
     });
     expect(await column('pods', '.metadata.uid')).toEqual(pods);
+  },
+);
+
+// Release 0.1.0 had no chart.
+test.for(Object.entries(releaseCommits).slice(1))(
+  'an upgrade can reuse the values of the %s chart',
+  withPlane,
+  async ([release, commit], context) => {
+    const sh = await namespace(`from-${release.replaceAll('.', '-')}`, context);
+    const old = mkdtempSync(join(directory, 'release-'));
+    await sh(
+      `set -o pipefail; git archive ${commit} deploy/helm | tar -x -C ${old}; helm install shop ${old}/deploy/helm`,
+    );
+    await pretendFormed(sh, 3);
+    // Only 0.2.0 needs the hook, which would never finish here.
+    const dryRun = await sh(`${upgradeShop} --dry-run=server --output json --set nodeSelector.pool=db`);
+    const { hooks = [] } = JSON.parse(dryRun) as { hooks?: readonly { kind: string; manifest: string }[] };
+    const jobs = hooks
+      .filter(({ kind }) => kind === 'Job')
+      .map(({ manifest }) => parse(manifest).spec.template.spec);
+    expect(jobs).toMatchObject(release === '0.2.0' ? [{ nodeSelector: { pool: 'db' } }] : []);
+    await sh(
+      `kubectl patch statefulset shop -p '{"spec":{"updateStrategy":{"type":"OnDelete","rollingUpdate":null}}}'`,
+    );
+    await sh(upgradeShop);
+    const pod = JSON.parse(await sh('kubectl get statefulset shop -o jsonpath={.spec.template.spec}'));
+    expect(pod).toMatchObject({
+      affinity: { podAntiAffinity: {} },
+      securityContext: { runAsUser: 10001, fsGroup: 10001 },
+      containers: [{ securityContext: { readOnlyRootFilesystem: true } }],
+    });
+  },
+);
+
+test(
+  'the commands in the notes work from any namespace, wait for the cluster, and keep the values',
+  withPlane,
+  async (context) => {
+    const sh = await namespace('notes', context);
+    const elsewhere = await namespace('elsewhere', context);
+    const notes = await sh('helm install store deploy/helm --set image.tag=custom');
+    const [wait, setExisting = ''] = notes.match(/^ {2}\S(.*\\\n)*.*/gm) ?? [];
+    expect(setExisting).toContain(`${wait} && `);
+    await elsewhere(setExisting.replace('rollout status', 'rollout status --watch=false'));
+    expect(JSON.parse(await sh('helm get values store --output json'))).toEqual({
+      image: { tag: 'custom' },
+      config: { initial_cluster_state: 'existing' },
+    });
+    expect(await sh('helm get notes store')).not.toContain('initial_cluster_state=new');
+    const published = await sh(
+      'helm install other deploy/helm --dry-run=server --set image.repository=ghcr.io/kindred-db/kindred',
+    );
+    expect(published).toMatch(/upgrade other oci:\S+ --version [\d.]+\S* --reuse-values/);
   },
 );

@@ -178,21 +178,84 @@ kindred/added: 'true'
 {{- dict "clients" (eq (toString $clients) "required") "metrics" (eq (toString $metrics) "required") | toJson }}
 {{- end }}
 
+{{/*
+Merges a value into the chart's defaults, given both. Null or an empty string removes a field. The defaults can't be in values.yaml, because
+`helm upgrade --reuse-values` omits those that an earlier chart didn't have.
+*/}}
+{{- define "kindred.merge" -}}
+{{- $merged := mergeOverwrite (first .) (last . | default dict | deepCopy) }}
+{{- range $name, $value := $merged }}
+{{- if has (toJson $value) (list `""` "null") }}
+{{- $_ := unset $merged $name }}
+{{- end }}
+{{- end }}
+{{- toYaml $merged }}
+{{- end }}
+
 {{- define "kindred.podSecurity" -}}
-runAsNonRoot: true
-runAsUser: 10001
-runAsGroup: 10001
-fsGroup: 10001
-fsGroupChangePolicy: OnRootMismatch
-seccompProfile:
-  type: RuntimeDefault
+{{- $defaults := dict
+  "runAsNonRoot" true
+  "runAsUser" 10001
+  "runAsGroup" 10001
+  "fsGroup" 10001
+  "fsGroupChangePolicy" "OnRootMismatch"
+  "seccompProfile" (dict "type" "RuntimeDefault")
+}}
+{{- include "kindred.merge" (list $defaults .Values.podSecurityContext) }}
 {{- end }}
 
 {{- define "kindred.containerSecurity" -}}
-allowPrivilegeEscalation: false
-readOnlyRootFilesystem: true
-capabilities:
-  drop: [ALL]
+{{- $defaults := dict "allowPrivilegeEscalation" false "readOnlyRootFilesystem" true "capabilities" (dict "drop" (list "ALL")) }}
+{{- include "kindred.merge" (list $defaults .Values.securityContext) }}
+{{- end }}
+
+{{/* The labels and annotations of a pod, given the root and the chart's own labels and annotations. */}}
+{{- define "kindred.podMetadata" -}}
+{{- $values := (first .).Values }}
+{{- range $name := keys ($values.podLabels | default dict) ($values.podAnnotations | default dict) }}
+{{- if regexMatch `^(kindred/.*|app\.kubernetes\.io/(name|instance)|prometheus\.io/port)$` $name }}
+{{- fail (printf "the chart depends on its own value of %s. Remove it from podLabels and podAnnotations" $name) }}
+{{- end }}
+{{- end -}}
+labels: {{- mergeOverwrite (dict) (index . 1) ($values.podLabels | default dict) | toYaml | nindent 2 }}
+{{- with mergeOverwrite (last .) ($values.podAnnotations | default dict) }}
+annotations: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end }}
+
+{{/* The fields that decide where a pod runs, given the root, the pod's zone if any, and its affinity. */}}
+{{- define "kindred.placement" -}}
+{{- $values := (first .).Values }}
+{{- $machines := $values.nodeSelector | default dict | deepCopy }}
+{{- with index . 1 }}
+{{- if ne . (get $machines "topology.kubernetes.io/zone" | default .) }}
+{{- fail "nodeSelector contradicts zones. Remove topology.kubernetes.io/zone from nodeSelector" }}
+{{- end }}
+{{- $_ := set $machines "topology.kubernetes.io/zone" . }}
+{{- end }}
+{{- $fields := dict "nodeSelector" $machines "affinity" (last .) "tolerations" $values.tolerations "priorityClassName" $values.priorityClassName }}
+{{- range $name, $value := $fields }}
+{{- if $value }}
+{{ dict $name $value | toYaml }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* The affinity of the nodes. It keeps them on separate machines, in addition to what the values ask for. */}}
+{{- define "kindred.affinity" -}}
+{{- $affinity := .Values.affinity | default dict | deepCopy }}
+{{- if not .Values.shareMachines }}
+{{- $required := "requiredDuringSchedulingIgnoredDuringExecution" }}
+{{- $apart := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (include "kindred.selector" . | fromYaml)) }}
+{{- $rules := $affinity.podAntiAffinity | default dict }}
+{{- $_ := set $affinity "podAntiAffinity" (set $rules $required (prepend (get $rules $required | default list) $apart)) }}
+{{- end }}
+{{- toYaml $affinity }}
+{{- end }}
+
+{{/* The placement of a pod that runs no node. Rules about other pods are meant for the nodes, and could leave it without a machine. */}}
+{{- define "kindred.auxiliaryPlacement" -}}
+{{- include "kindred.placement" (list . "" (pick (.Values.affinity | default dict) "nodeAffinity")) }}
 {{- end }}
 
 {{- define "kindred.controllerResources" -}}

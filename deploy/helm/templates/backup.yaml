@@ -26,15 +26,10 @@ spec:
   strategy:
     type: Recreate
   selector:
-    matchLabels: &scheduler
-      app.kubernetes.io/name: kindred-backup
-      app.kubernetes.io/instance: {{ .Release.Name }}
+    {{- $selector := dict "app.kubernetes.io/name" "kindred-backup" "app.kubernetes.io/instance" .Release.Name }}
+    matchLabels: {{- toYaml $selector | nindent 6 }}
   template:
-    metadata:
-      labels: *scheduler
-      annotations:
-        prometheus.io/scrape: 'true'
-        prometheus.io/port: '7900'
+    metadata: {{- include "kindred.podMetadata" (list . $selector (dict "prometheus.io/scrape" "true" "prometheus.io/port" "7900")) | nindent 6 }}
     spec:
       {{- with $backup.serviceAccountName }}
       serviceAccountName: {{ . }}
@@ -44,6 +39,7 @@ spec:
       {{- with .Values.imagePullSecrets }}
       imagePullSecrets: {{- toYaml . | nindent 8 }}
       {{- end }}
+      {{- include "kindred.auxiliaryPlacement" . | nindent 6 }}
       securityContext: {{- include "kindred.podSecurity" . | nindent 8 }}
       containers:
         - name: backup

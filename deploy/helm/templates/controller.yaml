@@ -101,18 +101,17 @@ spec:
   # A new pod becomes ready when the rollout is complete, which can take a long time in a large cluster.
   progressDeadlineSeconds: 86400
   selector:
-    matchLabels: &controller
-      app.kubernetes.io/name: kindred-controller
-      app.kubernetes.io/instance: {{ .Release.Name }}
+    {{- $selector := dict "app.kubernetes.io/name" "kindred-controller" "app.kubernetes.io/instance" .Release.Name }}
+    matchLabels: {{- toYaml $selector | nindent 6 }}
   template:
-    metadata:
-      labels: *controller
+    metadata: {{- include "kindred.podMetadata" (list . $selector dict) | nindent 6 }}
     spec:
       serviceAccountName: {{ $name }}
       enableServiceLinks: false
       {{- with .Values.imagePullSecrets }}
       imagePullSecrets: {{- toYaml . | nindent 8 }}
       {{- end }}
+      {{- include "kindred.auxiliaryPlacement" . | nindent 6 }}
       securityContext: {{- include "kindred.podSecurity" . | nindent 8 }}
       containers:
         - name: controller

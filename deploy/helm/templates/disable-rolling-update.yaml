@@ -53,12 +53,14 @@ metadata: {{- include "kindred.hookMetadata" . | nindent 2 }}
     helm.sh/hook-weight: '1'
 spec:
   template:
+    metadata: {{- include "kindred.podMetadata" (list . dict dict) | nindent 6 }}
     spec:
       restartPolicy: OnFailure
       serviceAccountName: {{ $name }}
       {{- with .Values.imagePullSecrets }}
       imagePullSecrets: {{- toYaml . | nindent 8 }}
       {{- end }}
+      {{- include "kindred.auxiliaryPlacement" . | nindent 6 }}
       securityContext: {{- include "kindred.podSecurity" . | nindent 8 }}
       containers:
         - name: migrate

@@ -5,8 +5,13 @@
 {{- $initialPods = concat $initialPods $set.pods }}
 {{- end }}
 {{- end }}
+{{- $annotations := dict "kindred/config" (include "kindred.config" . | sha256sum) "prometheus.io/scrape" "true" "prometheus.io/port" "7600" }}
+{{- if (include "kindred.tlsRequired" . | fromJson).metrics }}
+{{- $_ := set $annotations "prometheus.io/scheme" "https" }}
+{{- end }}
 {{- range $set := $sets }}
 {{- $zone := $set.zone }}
+{{- $selector := include "kindred.setSelector" (list $ $set) | fromYaml }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -26,17 +31,9 @@ spec:
     # Makes a client-side apply remove the field that the API server added to a StatefulSet of release 0.2.0.
     rollingUpdate: null
   selector:
-    matchLabels: &pods {{- include "kindred.setSelector" (list $ $set) | nindent 6 }}
+    matchLabels: &pods {{- toYaml $selector | nindent 6 }}
   template:
-    metadata:
-      labels: *pods
-      annotations:
-        kindred/config: {{ include "kindred.config" $ | sha256sum }}
-        prometheus.io/scrape: 'true'
-        prometheus.io/port: '7600'
-        {{- if (include "kindred.tlsRequired" $ | fromJson).metrics }}
-        prometheus.io/scheme: https
-        {{- end }}
+    metadata: {{- include "kindred.podMetadata" (list $ $selector $annotations) | nindent 6 }}
     spec:
       # Nodes don't need the service account token or the service environment variables.
       automountServiceAccountToken: false
@@ -44,24 +41,14 @@ spec:
       {{- with $.Values.imagePullSecrets }}
       imagePullSecrets: {{- toYaml . | nindent 8 }}
       {{- end }}
-      {{- with $zone }}
-      nodeSelector:
-        topology.kubernetes.io/zone: {{ . | quote }}
-      {{- else }}
+      {{- include "kindred.placement" (list $ $zone (include "kindred.affinity" $ | fromYaml)) | nindent 6 }}
+      {{- if not $zone }}
       topologySpreadConstraints:
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: *pods
-      {{- end }}
-      {{- if not $.Values.shareMachines }}
-      affinity:
-        podAntiAffinity:
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
-              labelSelector:
-                matchLabels: {{- include "kindred.selector" $ | nindent 18 }}
       {{- end }}
       securityContext: {{- include "kindred.podSecurity" $ | nindent 8 }}
       # Besides the time to drain, this allows 5 s for clients to be routed elsewhere, 10 s until a machine kills its stuck shards,
