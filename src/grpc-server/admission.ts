@@ -54,7 +54,7 @@ export class Admission {
   #backlogBytes = 0;
   readonly #headroomBytes: number;
   #expectedResponseBytes = 0;
-  /** The size of the large requests that have been discarded since the last collection for them. */
+  /** The size of the buffers that have been dropped since the last collection for them. */
   #discardedBytes = 0;
   #full: () => void = () => {};
   #waiting: { readonly resume: () => void; readonly connection: object | undefined }[] = [];
@@ -94,13 +94,18 @@ export class Admission {
     if (2 * decodedBytes > this.decodedBytesMax) this.#env.collectGarbage?.();
   }
 
-  /**
-   * Records a request whose buffer is dropped without being counted, so nothing limits how fast a client can send more. A small budget
-   * has no room for the buffers that V8 would keep, so garbage is collected whenever they add up to `queuedBytesMax`.
-   */
+  /** Records a request whose buffer is dropped without being counted, so nothing limits how fast a client can send more. */
   discard(requestBytes: number): void {
-    if (requestBytes < largeRequestBytes || this.queuedBytesMax >= uncollectedBytesMax) return;
-    this.#discardedBytes += requestBytes;
+    if (requestBytes >= largeRequestBytes) this.countGarbage(requestBytes);
+  }
+
+  /**
+   * Records dropped buffers that were in use for so long that only a full collection frees them. A small budget has no room for the
+   * buffers that V8 would keep, so garbage is collected whenever they add up to `queuedBytesMax`.
+   */
+  countGarbage(bytes: number): void {
+    if (this.queuedBytesMax >= uncollectedBytesMax) return;
+    this.#discardedBytes += bytes;
     if (this.#discardedBytes < this.queuedBytesMax) return;
     this.#discardedBytes = 0;
     this.#env.collectGarbage?.();

@@ -1,5 +1,7 @@
-import { beforeEach, expect, test } from 'vitest';
+import { beforeEach, expect, test, vi } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
+import { Admission } from './admission.ts';
+import { handlerParts } from './handlers/handler-parts.ts';
 import { type RequestHolder, RequestMemory } from './request-memory.ts';
 import { Upload } from './upload.ts';
 
@@ -9,7 +11,7 @@ let events: string[];
 
 beforeEach(() => {
   env = new FakeEnv();
-  memory = new RequestMemory(env, 100);
+  memory = new RequestMemory(env, 100, () => {});
   events = [];
 });
 
@@ -37,6 +39,38 @@ test('evicts the buffer that has been silent for the longest time', () => {
   third.holds(40);
   expect(events).toEqual(['second evicted']);
 });
+
+test.for([
+  { limitMib: 16, collections: 15 },
+  { limitMib: 64, collections: 0 },
+])(
+  'with $limitMib MiB in flight, evicting 250 MiB of small buffers forces $collections garbage collections',
+  ({ limitMib, collections }) => {
+    const collectGarbage = vi.fn();
+    const collecting = Object.assign(env, { collectGarbage });
+    const limits = { requestsInFlightMax: 10, bytesInFlightMax: limitMib * 2 ** 20 };
+    const admission = new Admission({ env: collecting }, limits);
+    ({ memory } = handlerParts(
+      { env: collecting, admission, reportIncident: () => 'incident', rejected: () => {} },
+      {
+        connectionsMax: 100,
+        headerBytesMax: 8192,
+        queueMsMax: 40,
+        requestMs: 5_000,
+        requestMsMax: 10_000,
+        deadlineMarginMs: 20,
+      },
+    ));
+    for (let count = 0; count < 4_000; count++) {
+      const finished = uploadOf('finished');
+      finished.holds(65_536);
+      finished.release();
+    }
+    expect(collectGarbage).not.toHaveBeenCalled();
+    while (events.length < 4_000) uploadOf('unfinished').holds(65_536);
+    expect(collectGarbage).toHaveBeenCalledTimes(collections);
+  },
+);
 
 test('connections take turns at reservations, and a canceled one is skipped', () => {
   const busy = {};

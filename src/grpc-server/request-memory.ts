@@ -40,6 +40,7 @@ const progressBytes = 64 * 1024;
 export class RequestMemory {
   readonly #env: Pick<Env, 'timers'>;
   readonly #bytesMax: number;
+  readonly #onEvicted: (bytes: number) => void;
   #uncounted = 0;
   /** The least recently active holder comes first. */
   readonly #buffers = new RenewedMap<RequestHolder, number>();
@@ -52,10 +53,11 @@ export class RequestMemory {
   #isGranting = false;
   #isChecking = false;
 
-  /** `bytesMax` applies once to the buffers and once to the reservations. */
-  constructor(env: Pick<Env, 'timers'>, bytesMax: number) {
+  /** `bytesMax` applies once to the buffers and once to the reservations. `onEvicted` receives the size of each evicted buffer. */
+  constructor(env: Pick<Env, 'timers'>, bytesMax: number, onEvicted: (bytes: number) => void) {
     this.#env = env;
     this.#bytesMax = bytesMax;
+    this.#onEvicted = onEvicted;
   }
 
   /** Returns true if a new call may buffer its first chunk without counting it. If so, call `endExemption` once. */
@@ -76,10 +78,11 @@ export class RequestMemory {
     if (bytes === 0) return;
     this.#buffers.set(holder, bytes);
     while (this.#bufferedBytes > this.#bytesMax) {
-      const [oldest = holder] = this.#buffers.keys();
+      const [[oldest, oldestBytes] = [holder, bytes]] = this.#buffers;
       if (oldest === holder) return;
       this.buffer(oldest, 0);
       oldest.evict();
+      this.#onEvicted(oldestBytes);
     }
   }
 
