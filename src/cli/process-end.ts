@@ -15,6 +15,7 @@ export function watchOutput(): (exitCode: number) => void {
   // This prevents a deadlock in `process.exit`, which joins V8's compiler threads (https://github.com/nodejs/node/issues/54918). If the
   // heap is over its limit, such a thread waits for the main thread to collect garbage, and no timer or signal handler can end that
   // wait. A full collection releases any waiting thread, and sets a new limit that leaves room for the remaining compilations.
+  // Only client commands need this, because server/serving-exit.ts joins no threads.
   process.once('exit', collectGarbage);
   let exitCode: number | undefined;
   process.stdout.on('error', (error: NodeJS.ErrnoException) => {

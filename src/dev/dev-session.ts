@@ -7,6 +7,7 @@ import { membersOf } from '../core/cluster-map/cluster-map.ts';
 import { systemEnv } from '../env/system-env.ts';
 import type { LogOutput } from '../observe/log-output.ts';
 import { serverArguments } from '../server/server-settings.ts';
+import { beforeExit } from '../server/serving-exit.ts';
 import { openServingOutput } from '../server/serving-output.ts';
 import { onStopSignal } from '../server/stop-signals.ts';
 import { surviveBrokenConnections } from '../server/uncaught-errors.ts';
@@ -154,7 +155,7 @@ class DevSession {
       onBug: (error) => this.say(`stopping the cluster after an internal error: ${inspect(error)}`),
     });
     // Make sure that no node keeps running, no matter how this process exits.
-    process.once('exit', () => {
+    beforeExit(() => {
       this.cluster.killAllNow();
       if (this.parts.flags.ephemeral === true) this.removeFolder();
     });

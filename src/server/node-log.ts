@@ -1,4 +1,3 @@
-import { existsSync } from 'node:fs';
 import { format } from 'node:util';
 import type { Config } from '../config/config.ts';
 import { systemEnv } from '../env/system-env.ts';
@@ -11,8 +10,6 @@ export interface NodeLog {
   readonly log: Logger;
   /** Returns the number of lines that this process or its parent failed to write. */
   linesLost(): number;
-  /** Writes the buffered lines, and then ends the process without waiting for the store. */
-  forceExit(code: number): void;
 }
 
 /** An IPC message that tells a node how many of its log lines the parent process failed to write. */
@@ -34,33 +31,13 @@ export function openNodeLog(config: Config): NodeLog {
   });
   // Redirect warnings from Node.js and libraries to the log. If nothing reads standard error, its buffer grows without limit.
   console.warn = console.error = (...words) => log.warn(format(...words));
-  const finishAndExit = (code: number): void => {
-    output.finish();
-    forceExit(code);
-  };
   surviveBrokenConnections({
     onBrokenConnection: (error) => log.warn({ error }, 'unhandled connection error'),
-    onBug: (error) => {
-      log.fatal({ error, exitCode: SERVER_EXIT.failed }, 'exiting after an internal error');
-      finishAndExit(SERVER_EXIT.failed);
-    },
+    onBug: (error) => log.fatal({ error, exitCode: SERVER_EXIT.failed }, 'exiting after an internal error'),
   });
   let lostAbove = 0;
   process.on('message', (message) => {
     lostAbove = (message as Partial<LinesLostMessage>).logLinesLost ?? lostAbove;
   });
-  return { log, linesLost: () => output.linesLost + lostAbove, forceExit: finishAndExit };
-}
-
-/**
- * Ends the process with `code`, without waiting for its other threads or running `exit` listeners. `process.exit` would flush
- * RocksDB's write buffer and join every thread, so a full or hung disk could block it forever. The engines are crash-safe.
- */
-function forceExit(code: number): void {
-  // Node.js has no `_exit`, but `execve` also ends all threads. If `execve` fails, Node.js aborts the process.
-  if (process.platform !== 'win32' && existsSync(process.execPath)) {
-    const argv = [process.execPath, '--eval', `process.exitCode = ${code}`];
-    process.execve?.(process.execPath, argv, { ...process.env, NODE_OPTIONS: '' });
-  }
-  process.kill(process.pid, 'SIGKILL');
+  return { log, linesLost: () => output.linesLost + lostAbove };
 }

@@ -9,11 +9,12 @@ import type { Node as NodeType } from '../node/node.ts';
 import type { NodeOverrides } from '../node/node-overrides.ts';
 import type { Logger } from '../observe/log.ts';
 import { causesOf, exitCodeOf, SERVER_EXIT } from '../toolkit/exit-code.ts';
-import { notifyStarted } from '../toolkit/service-manager.ts';
+import { notifyStarted, StartReport } from '../toolkit/service-manager.ts';
 import { freeMemoryReader } from './available-memory.ts';
 import { compileQuicklyAtFirst } from './compiler-tiers.ts';
 import { tuneGarbageCollection } from './garbage-collection.ts';
 import { limitHeap } from './heap-limits.ts';
+import { withListenAddresses } from './listen-address.ts';
 import type { NodeLog } from './node-log.ts';
 import type { ShardMessage } from './shard-channel.ts';
 import type { ShardPorts } from './shard-ports.ts';
@@ -21,40 +22,38 @@ import { onStopSignal } from './stop-signals.ts';
 
 /** The time allowed for closing the stores after the drain deadline, before the process exits anyway. */
 const CLOSE_GRACE_MS = 5000;
+/** How long a starting node waits before it reports its start anyway. A peer that is up rejects an unusable store much sooner. */
+const START_WAIT_MS = 5000;
 
 export type LinkOverrides = Pick<NodeOverrides, 'wrapNetwork'>;
 
 /** Runs the node until it stops for any reason, and returns the exit code. */
 export async function runNode(
-  { config, budget, hasDefaultCacheSizes }: ParsedConfig,
+  { config: given, budget, hasDefaultCacheSizes }: ParsedConfig,
   nodeLog: NodeLog,
   exitWithParent: boolean,
   links: LinkOverrides,
 ): Promise<number> {
+  const { log } = nodeLog;
+  const startReport = new StartReport(
+    () => (exitWithParent ? tellParent({ kind: 'started' }) : notifyStarted((text) => log.warn(text))),
+    START_WAIT_MS,
+  );
+  const config = await withListenAddresses(given, (level, text) => log[level](text));
   tuneGarbageCollection();
   const finishLimitingHeap = limitHeap(planMemory(config.memory.budgetBytes));
-  const { log } = nodeLog;
   const { Node, StartAbortedError } = await import('../node/node.ts');
   const { startServer } = await import('../grpc-server/server.ts');
-  const ending = nextEnding(nodeLog, exitWithParent);
+  const ending = nextEnding(log, exitWithParent);
   const migration = new AbortController();
   void ending.then(() => migration.abort(new StartAbortedError()));
   const { startTracing } = await import('./node-tracing.ts');
   const tracing = await startTracing(config, log);
   const shard = exitWithParent ? await shardPortsOf(config, log) : undefined;
   const ports = shard && { openClientPort: shard.openClientPort, openHttpPort: shard.openHttpPort };
-  let hasReported = false;
-  const reportStarted = (): void => {
-    if (hasReported) return;
-    hasReported = true;
-    if (exitWithParent) tellParent({ kind: 'started' });
-    else notifyStarted((text) => log.warn(text));
-  };
   let node: NodeType;
   try {
-    // An operator adds a joining node only after the command that starts it has returned.
-    const joining = { ...links, ...ports, log, onWaiting: reportStarted };
-    const { config: joined, ...overrides } = await memberOf(config, joining, ending);
+    const { config: joined, ...overrides } = await memberOf(config, { ...links, ...ports, log }, ending);
     node = await Node.start(
       joined,
       {
@@ -65,12 +64,7 @@ export async function runNode(
           openEngine: (await import('./slow-disk.ts')).openSlowableEngine,
         }),
         log,
-        // The operator may start the other members only afterward, too.
-        openWaitingPort: async (dependencies, options) => {
-          const server = await (shard?.openClientPort ?? startServer)(dependencies, options);
-          reportStarted();
-          return server;
-        },
+        openWaitingPort: shard?.openClientPort ?? startServer,
         tracer: tracing?.tracer,
         migrationSignal: migration.signal,
         processMetrics: true,
@@ -86,7 +80,7 @@ export async function runNode(
     logFatal(log, error as Error, 'the node could not start', code, startAdvice(error as Error, config));
     return code;
   }
-  reportStarted();
+  startReport.send();
   finishLimitingHeap();
   compileQuicklyAtFirst(systemEnv().timers);
   node.metrics.logLinesLost.readWith(nodeLog.linesLost);
@@ -98,7 +92,7 @@ export async function runNode(
   shard?.close('client');
   if (end.kind === 'removed' && exitWithParent) tellParent({ kind: 'removed' });
   const code = logEnding(log, end);
-  const exitCode = await stopNode(node, code, nodeLog, config.timeouts.drainMs);
+  const exitCode = await stopNode(node, code, log, config.timeouts.drainMs);
   await tracing?.close();
   return exitCode;
 }
@@ -138,7 +132,7 @@ type Ending =
   | { readonly kind: 'failed'; readonly error: Error };
 
 /** Resolves on a stop signal, or when the parent process exits. */
-function nextEnding({ log, forceExit }: NodeLog, exitWithParent: boolean): Promise<Ending> {
+function nextEnding(log: Logger, exitWithParent: boolean): Promise<Ending> {
   const { promise, resolve } = Promise.withResolvers<Ending>();
   let signals = 0;
   onStopSignal((signal) => {
@@ -150,7 +144,7 @@ function nextEnding({ log, forceExit }: NodeLog, exitWithParent: boolean): Promi
         { signal },
         'received a second signal: exiting immediately and dropping the requests in flight',
       );
-      forceExit(SERVER_EXIT.killed);
+      process.exit(SERVER_EXIT.killed);
     }
     resolve({ kind: 'asked', signal });
   });
@@ -194,15 +188,10 @@ function logEnding(log: Logger, end: Ending): number {
 /**
  * Drains and closes the node. Returns `code`, unless `code` is 0 and the shutdown fails, in which case it returns an error code.
  */
-async function stopNode(
-  node: NodeType,
-  code: number,
-  { log, forceExit }: NodeLog,
-  deadlineMs: number,
-): Promise<number> {
+async function stopNode(node: NodeType, code: number, log: Logger, deadlineMs: number): Promise<number> {
   const tooLong = setTimeout(() => {
     log.error({ waitedMs: deadlineMs + CLOSE_GRACE_MS }, 'shutdown timed out: exiting anyway');
-    forceExit(code === SERVER_EXIT.ok ? SERVER_EXIT.failed : code);
+    process.exit(code === SERVER_EXIT.ok ? SERVER_EXIT.failed : code);
   }, deadlineMs + CLOSE_GRACE_MS);
   try {
     await node.stop({ deadlineMs });

@@ -1,6 +1,7 @@
 /** Tests the output and error handling of a serving process from the outside, by running small programs. */
 
-import { type ChildProcessByStdio, spawn } from 'node:child_process';
+import { type ChildProcessByStdio, execFileSync, spawn } from 'node:child_process';
+import { constants } from 'node:fs';
 import type { Readable, Writable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { expect, test } from 'vitest';
@@ -43,6 +44,16 @@ test('a slow reader receives the last lines before an exit', async () => {
   expect(out.length).toBe(lines * 100 + 'the reason\n'.length);
   expect(out.endsWith('the reason\n')).toBe(true);
   expect(code).toBe(3);
+});
+
+test.skipIf(process.platform !== 'linux')('an exit makes a shared pipe blocking again', () => {
+  const source = `
+    import { openServingOutput } from '${new URL('serving-output.ts', import.meta.url).href}';
+    openServingOutput(process.stdout, {});`;
+  const script = '"$0" --input-type=module --eval "$1" && cat /proc/self/fdinfo/1';
+  const status = execFileSync('sh', ['-c', script, process.execPath, source], { encoding: 'utf8' });
+  expect(status).toMatch(/^flags:/m);
+  expect(Number.parseInt(status.split('flags:')[1] as string, 8) & constants.O_NONBLOCK).toBe(0);
 });
 
 test('the process survives an unhandled connection error, but exits on a bug', async () => {

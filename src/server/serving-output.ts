@@ -4,6 +4,7 @@
  */
 
 import { LogOutput, type LogOutputDependencies } from '../observe/log-output.ts';
+import { beforeExit, setBlocking } from './serving-exit.ts';
 
 /** Opens a standard stream for logging. When the process exits, it makes one last attempt to write the buffered lines. */
 export function openServingOutput(
@@ -11,9 +12,10 @@ export function openServingOutput(
   dependencies: LogOutputDependencies,
 ): LogOutput {
   ignoreErrors(stream);
-  doNotBlock(stream);
+  // Node.js does this for pipes but not for terminals, so Ctrl-S would freeze the node.
+  setBlocking(stream, false);
   const output = new LogOutput(dependencies, stream.fd);
-  process.once('exit', () => output.finish());
+  beforeExit(() => output.finish());
   return output;
 }
 
@@ -21,13 +23,4 @@ export function openServingOutput(
 function ignoreErrors(stream: NodeJS.WriteStream): void {
   stream.removeAllListeners('error');
   stream.on('error', () => {});
-}
-
-/**
- * Makes a stream nonblocking. Node.js does this for pipes but not for terminals, so Ctrl-S would freeze the node. Files have no
- * handle and never return EAGAIN. There is no public API for this. Node.js restores the descriptor's mode on exit.
- */
-function doNotBlock(stream: NodeJS.WriteStream): void {
-  const { _handle } = stream as { _handle?: { setBlocking?(blocking: boolean): void } };
-  _handle?.setBlocking?.(false);
 }

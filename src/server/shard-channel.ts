@@ -19,7 +19,7 @@ export type ShardMessage =
   /** The shard responds to a ping with a pong, which shows that its event loop is running. */
   | { readonly kind: 'ping' }
   | { readonly kind: 'pong'; readonly readiness: ReadinessLevel }
-  /** The node serves clients, or is waiting to be added to the cluster. */
+  /** The node serves clients, or its start is waiting. See `StartReport`. */
   | { readonly kind: 'started' }
   /** The cluster has removed the node, which is about to exit. */
   | { readonly kind: 'removed' }

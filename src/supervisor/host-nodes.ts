@@ -13,12 +13,13 @@ import { systemEnv } from '../env/system-env.ts';
 import type { LogOutput } from '../observe/log-output.ts';
 import type { LinesLostMessage } from '../server/node-log.ts';
 import { serverArguments } from '../server/server-settings.ts';
+import { beforeExit } from '../server/serving-exit.ts';
 import { openServingOutput } from '../server/serving-output.ts';
 import type { ShardMessage } from '../server/shard-channel.ts';
 import { surviveBrokenConnections } from '../server/uncaught-errors.ts';
 import { SERVER_EXIT } from '../toolkit/exit-code.ts';
 import { mainPath } from '../toolkit/main-path.ts';
-import { notifyStarted } from '../toolkit/service-manager.ts';
+import type { StartReport } from '../toolkit/service-manager.ts';
 import { afterExit } from './exit-policy.ts';
 import type { HostNode } from './host-plan.ts';
 import { type Level, logLine } from './log-line.ts';
@@ -45,6 +46,7 @@ const FAILING_MS_MAX = 10_000;
 /** Supervises the nodes until `stop` is called or all of them have been removed or have failed permanently. */
 export class HostNodes {
   readonly #nodes: readonly HostNode[];
+  readonly #startReport: StartReport;
   readonly #output: LogOutput;
   /** The number of log lines that could not be written, by node. */
   readonly #linesLost = new Map<string, number>();
@@ -70,8 +72,9 @@ export class HostNodes {
   #tellingLinesLost: Timer | undefined;
   #stopping = false;
 
-  constructor(nodes: readonly HostNode[]) {
+  constructor(nodes: readonly HostNode[], startReport: StartReport) {
     this.#nodes = nodes;
+    this.#startReport = startReport;
     this.#output = openServingOutput(process.stdout, {
       timers: this.#timers,
       onRecovered: (linesLost) =>
@@ -116,7 +119,7 @@ export class HostNodes {
   }
 
   async run(): Promise<number> {
-    process.once('exit', () => this.#supervisor.killAllNow());
+    beforeExit(() => this.#supervisor.killAllNow());
     surviveBrokenConnections({
       onBrokenConnection: ({ message }) => this.#say('warn', `connection error: ${message}`),
       onBug: (error) =>
@@ -162,7 +165,7 @@ export class HostNodes {
 
   #hasStarted(id: string): void {
     this.#started.add(id);
-    if (this.#started.size === this.#nodes.length) notifyStarted((text) => this.#say('warn', text));
+    if (this.#started.size === this.#nodes.length) this.#startReport.send();
   }
 
   stop(): void {
@@ -248,6 +251,7 @@ export class HostNodes {
     const msg = `machine ${machine} is stopping, because its shard ${id} could not start: see that shard's last log lines${scope}`;
     this.#say('fatal', msg, { node: id, exitCode });
     this.#failure = exitCode;
+    this.#startReport.cancel();
     this.#ports?.close();
     for (const timer of this.#restartTimers) clearTimeout(timer);
     this.#timers.after(FAILING_MS_MAX, () => this.stop());

@@ -14,11 +14,15 @@ import { onStopSignal } from '../../server/stop-signals.ts';
 import { requireOwnDirectory } from '../../supervisor/host-directory.ts';
 import { HostNodes } from '../../supervisor/host-nodes.ts';
 import { type HostNode, planHostNodes, planShards } from '../../supervisor/host-plan.ts';
-import { logLine } from '../../supervisor/log-line.ts';
+import { type Level, logLine } from '../../supervisor/log-line.ts';
 import { requireStoredShards } from '../../supervisor/shard-count.ts';
 import { exitCodeOf, SERVER_EXIT } from '../../toolkit/exit-code.ts';
 import type { CommandContext } from '../../toolkit/run-command.ts';
+import { notifyStarted, StartReport } from '../../toolkit/service-manager.ts';
 import { withShards } from '../shard-flags.ts';
+
+/** How long a supervisor waits before it reports its start anyway. It is idle while its nodes load, so its limit is longer than theirs. */
+const HOST_START_WAIT_MS = 30_000;
 
 export function addServerCommand(program: Command, context: CommandContext): void {
   const command = addServerOptions(
@@ -108,12 +112,7 @@ export function addServerCommand(program: Command, context: CommandContext): voi
         { budgetBytes, source },
         `the memory budget is ${Math.round(budgetBytes / 2 ** 20)} MiB`,
       );
-      const config = await withListenAddresses(loaded.config, (level, text) => nodeLog.log[level](text));
-      const exitCode = await runNode({ ...loaded, config }, nodeLog, flags.exitWithParent === true, links);
-      // An ordinary exit would wait for the name lookups, which can't be canceled and take minutes if DNS is silent.
-      if (process.platform !== 'win32' && process.getActiveResourcesInfo().includes('GetAddrInfoReqWrap'))
-        nodeLog.forceExit(exitCode);
-      context.exit(exitCode);
+      context.exit(await runNode(loaded, nodeLog, flags.exitWithParent === true, links));
     },
   );
 }
@@ -146,12 +145,13 @@ async function runHost(
   nodes: readonly HostNode[],
   flags: { readonly exitWithParent?: boolean },
 ): Promise<number> {
+  const log = (level: Level, text: string): void =>
+    void process.stdout.write(`${logLine(level, text, {})}\n`);
+  const startReport = new StartReport(() => notifyStarted((text) => log('warn', text)), HOST_START_WAIT_MS);
   // The supervisor listens at the address of its first node.
   const [first, ...others] = nodes as [HostNode, ...HostNode[]];
-  const config = await withListenAddresses(first.config, (level, text) =>
-    process.stdout.write(`${logLine(level, text, {})}\n`),
-  );
-  const host = new HostNodes([{ ...first, config }, ...others]);
+  const config = await withListenAddresses(first.config, log);
+  const host = new HostNodes([{ ...first, config }, ...others], startReport);
   let signals = 0;
   onStopSignal(() => {
     signals++;
