@@ -31,7 +31,8 @@ VOLUME /var/lib/kindred
 EXPOSE 7400 7500 7600
 USER 10001:10001
 
-# The check uses bash because the image has no curl, and starting Node would take 15 times as much CPU time.
+# The check tests liveness, because Swarm restarts an unhealthy container and hides it from DNS, so nodes would never find each other.
+# It uses bash because the image has no curl, and starting Node would take 15 times as much CPU time.
 HEALTHCHECK --interval=10s --timeout=5s --start-period=30s CMD ["bash", "-c", "exec 3<>/dev/tcp/127.0.0.1/7600 && printf 'GET /healthz HTTP/1.0\\r\\n\\r\\n' >&3 && read -r _ status _ <&3 && [[ $status == 200 ]]"]
 ENTRYPOINT ["kindred"]
 CMD ["server"]

@@ -13,6 +13,17 @@ x-node: &node
     # The HTTP API and the console, at http://localhost:7600.
     KINDRED_HTTP_API: 'true'
     KINDRED_HTTP_CONSOLE: 'true'
+  # `up --wait` waits for this check, which passes once the node can serve every key. The image's own check only tests that the
+  # node responds. Don't use this one with Swarm, which hides a container from its peers until the container is healthy.
+  healthcheck:
+    test:
+      - CMD
+      - bash
+      - -c
+      - exec 3<>/dev/tcp/127.0.0.1/7600 && printf 'GET /readyz?strict HTTP/1.0\r\n\r\n' >&3 && read -r _ status _ <&3 && [[ $$status == 200 ]]
+    interval: 2s
+    timeout: 5s
+    start_period: 5m
   restart: unless-stopped
   # The node drains for 10 s (timeouts.drain_ms) and closes its store within 5 s.
   stop_grace_period: 30s

@@ -61,23 +61,10 @@ export async function configurationOf(
   return JSON.parse(printed.out) as PrintedConfig;
 }
 
-/** Returns the environment variables and the health check from the Dockerfile. */
-export function imageSettings(): {
-  readonly environment: Readonly<Record<string, string>>;
-  readonly healthCheck: readonly string[];
-} {
-  const lines = readDeployed('Dockerfile').replaceAll('\\\n', ' ').split('\n');
-  const argumentsOf = (instruction: string): string => {
-    const line = lines.find((text) => text.startsWith(`${instruction} `));
-    expect(line, instruction).toBeDefined();
-    return (line as string).slice(instruction.length).trim();
-  };
-  return {
-    environment: Object.fromEntries(
-      argumentsOf('ENV')
-        .split(/\s+/)
-        .map((setting) => setting.split(/=(.*)/, 2) as [string, string]),
-    ),
-    healthCheck: JSON.parse(argumentsOf('HEALTHCHECK').replace(/^.* CMD /, '')) as string[],
-  };
+/** Returns the environment variables from the Dockerfile. */
+export function imageSettings(): { readonly environment: Readonly<Record<string, string>> } {
+  const lines = readDeployed('Dockerfile').replaceAll('\\\n', ' ');
+  const settings = /^ENV (.+)$/m.exec(lines)?.[1]?.split(/\s+/) ?? [];
+  expect(settings).not.toEqual([]);
+  return { environment: Object.fromEntries(settings.map((setting) => setting.split(/=(.*)/, 2))) };
 }
