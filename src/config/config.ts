@@ -42,8 +42,8 @@ export type Config = Override<
 
 export type MemberConfig = MapMember;
 export type ListenConfig = WithDefaults<Settings['listen'], 'host'> & {
-  /** See `ListenAddress.loopback`. This is found at startup, and is not a setting. */
-  readonly loopback?: string | undefined;
+  /** See `ListenAddress.aliases`. This is found at startup, and is not a setting. */
+  readonly aliases?: readonly string[] | undefined;
 };
 export type TlsConfig = WithDefaults<Settings['tls'], 'clients' | 'metrics' | 'peers'>;
 /** `jwt` is `undefined` if the node accepts no JSON Web Tokens. */

@@ -15,6 +15,10 @@ export function hostProblem(text: string): string | undefined {
   return undefined;
 }
 
+export function isAddress(host: string): boolean {
+  return isIPv4(host) || isIPv6(host);
+}
+
 export function isLoopback(host: string): boolean {
   return host === 'localhost' || host === '::1' || (isIPv4(host) && host.startsWith('127.'));
 }

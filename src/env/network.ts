@@ -34,12 +34,18 @@ export interface LookupProblem {
   readonly text: string;
 }
 
+/** The IP addresses at the two ends of a connection, as this machine sees them. */
+export interface StreamAddresses {
+  readonly local: string;
+  readonly remote: string;
+}
+
 export interface ListenAddress {
   readonly host: string;
   /** Use 0 for any free port. */
   readonly port: number;
-  /** A second address to listen on, because the node's name resolves to it on this machine. */
-  readonly loopback?: string | undefined;
+  /** More addresses that the node's name resolves to on this machine. */
+  readonly aliases?: readonly string[] | undefined;
 }
 
 /** A bidirectional stream between two nodes. Frames arrive intact and in order, or the stream closes. */
@@ -62,6 +68,8 @@ export interface FrameStream {
   isConnected?(): boolean;
   /** Returns why the peer's certificate doesn't match node `id`, or `undefined` if it does. Absent on unauthenticated streams. */
   impostor?(id: string): string | undefined;
+  /** Only for accepted streams. Absent on networks without IP addresses. */
+  readonly addresses?: StreamAddresses | undefined;
   /** Lifts the limits on unknown callers, once the caller's handshake has been accepted. Absent on networks without such limits. */
   trust?(): void;
   /** Enlarges the receive window to `bytes`, for a peer with a long round trip. Absent on streams without flow control. */

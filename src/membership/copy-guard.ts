@@ -56,6 +56,7 @@ export class CopyGuard {
   readonly #own: Omit<AddressHistory, 'abandoned' | 'sightings'>;
   readonly #abandoned = new Map<string, Place>();
   readonly #sightings = new Map<string, readonly Sighting[]>();
+  #learned: AddressHistory['learned'];
   #state: 'starting' | 'joined' | 'closed' = 'starting';
   #save: { readonly timer: Timer; readonly delayMs: number } | undefined;
 
@@ -165,6 +166,20 @@ export class CopyGuard {
     if (seen === undefined || this.#isAbandoned(seen)) return undefined;
     const { host, port } = addressAt(seen.endpoint);
     return { host, peerPort: port };
+  }
+
+  /** Returns the IP address at which the previous process was reaching a member. A copy gets none, because it leads to the original cluster. */
+  learnedAddressOf(node: string): string | undefined {
+    const { learned, clusterId, endpoint } = this.#stored ?? {};
+    if (learned === undefined || clusterId !== this.#own.clusterId || endpoint !== this.#own.endpoint)
+      return undefined;
+    return learned.replicaId === this.#deps.hello().replicaId ? learned.addresses[node] : undefined;
+  }
+
+  saveLearnedAddresses(addresses: Readonly<Record<string, string>>): void {
+    const { replicaId } = this.#deps.hello();
+    this.#learned = Object.keys(addresses).length === 0 ? undefined : { replicaId, addresses };
+    this.#saveAfter(0);
   }
 
   /** Adds advice to a reason why peers are missing, if this node avoids the address at which it last saw one. */
@@ -320,7 +335,7 @@ export class CopyGuard {
 
   #history(): AddressHistory {
     const sightings = [...this.#sightings.values()].flat();
-    return { ...this.#own, abandoned: [...this.#abandoned.values()], sightings };
+    return { ...this.#own, abandoned: [...this.#abandoned.values()], sightings, learned: this.#learned };
   }
 
   #saveAfter(delayMs: number): void {

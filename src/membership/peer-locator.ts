@@ -5,6 +5,8 @@
  * handshake, gossip, the configuration, the cluster map and the `--join` seeds. This node switches to an address only if the member
  * has just responded there, and never switches away from a process that is up. A stale address is therefore harmless, and a second
  * process with the same node ID can't take over from the first. `copy-guard.ts` excludes processes that run on a copy of a member's disk.
+ *
+ * `learned-addresses.ts` finds a member that has kept its host name, but has a new IP address.
  */
 
 import type { Config } from '../config/config.ts';
@@ -19,6 +21,7 @@ import {
 } from '../core/cluster-map/member-address.ts';
 import { areForeignPeers, seemsForeign } from '../core/cluster-uid.ts';
 import { hostPort } from '../core/host-port.ts';
+import type { NodeId } from '../core/identity.ts';
 import { isSameProcess } from '../core/store-process.ts';
 import type { Network } from '../env/network.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
@@ -26,6 +29,8 @@ import type { Rejection } from '../peer-link/hello.ts';
 import { identify } from '../peer-link/identify.ts';
 import type { IdentityStore } from '../storage/stores/identity-store.ts';
 import type { CopyGuard } from './copy-guard.ts';
+import { addressEntry } from './gossip/node-gossip.ts';
+import { LearnedAddresses, type MemberView } from './learned-addresses.ts';
 
 export interface PeerLocatorDependencies extends Pick<NodeContext, 'env' | 'log' | 'layout'> {
   readonly network: Network;
@@ -34,16 +39,17 @@ export interface PeerLocatorDependencies extends Pick<NodeContext, 'env' | 'log'
   readonly onMismatch: (hello: Hello) => void;
   /** Returns the replica ID of the member's last known store. */
   readonly lastStoreOf: (node: string) => number | undefined;
-  readonly copies: Pick<CopyGuard, 'rejectionOf' | 'vouchFor' | 'lastAddressOf'>;
+  readonly copies: Pick<
+    CopyGuard,
+    'rejectionOf' | 'vouchFor' | 'lastAddressOf' | 'learnedAddressOf' | 'saveLearnedAddresses'
+  >;
   /** Persists the new addresses of members that have moved. */
   readonly identity: Pick<IdentityStore, 'peerAddresses' | 'savePeerAddresses'>;
 }
 
-export interface PeerView {
-  /** Returns the handshake of the process at the member's current address, or `undefined` if the member is down. */
-  processOf(node: string): Hello | undefined;
-  /** Returns the address that the member has published through gossip. */
-  gossipedAddressOf(node: string): string | undefined;
+export interface PeerView extends MemberView {
+  /** Returns the reason to reject a store that is outdated or was rolled back. */
+  checkStore(hello: Hello): string | undefined;
 }
 
 type Endpoint = Pick<MemberAddress, 'host' | 'peerPort'>;
@@ -57,6 +63,7 @@ const retryMs = 1_000;
 const duplicateAlarmMs = 10_000;
 
 export class PeerLocator {
+  readonly learned: LearnedAddresses;
   readonly #deps: PeerLocatorDependencies;
   readonly #view: PeerView;
   readonly #configured: ReadonlyMap<string, MemberAddress>;
@@ -77,6 +84,11 @@ export class PeerLocator {
   constructor(dependencies: PeerLocatorDependencies, view: PeerView, config: Config) {
     this.#deps = dependencies;
     this.#view = view;
+    this.learned = new LearnedAddresses(
+      { ...dependencies, accepts: (hello) => this.#isInPlace(hello) },
+      view,
+      config,
+    );
     this.#configured = new Map((config.founding ?? config).members.map((member) => [member.id, member]));
     this.#seeds = config.join;
     const { layout, identity } = dependencies;
@@ -89,11 +101,13 @@ export class PeerLocator {
 
   start(): void {
     this.#isRunning = true;
+    this.learned.start();
     this.membersChanged();
   }
 
   close(): void {
     this.#isRunning = false;
+    this.learned.close();
     for (const cancel of this.#probes.values()) cancel();
   }
 
@@ -111,6 +125,7 @@ export class PeerLocator {
         .savePeerAddresses(text)
         .catch((error) => log.debug({ error }, 'failed to save peer addresses'));
     this.#saved = text;
+    this.learned.membersChanged();
     this.#searchAll();
   }
 
@@ -157,6 +172,7 @@ export class PeerLocator {
   search(node: string): void {
     const { layout } = this.#deps;
     if (!this.#isRunning || !layout.isMember(node) || node === layout.self.id) return;
+    this.learned.search(node as NodeId);
     const process = this.#view.processOf(node);
     // Even a member that is up may have changed its client port or host name.
     const candidates = process === undefined ? this.#candidatesOf(node) : [decodeAddress(process.address)];
@@ -179,7 +195,7 @@ export class PeerLocator {
   #candidatesOf(node: string): readonly (MemberAddress | undefined)[] {
     return [
       this.#announced.get(node),
-      decodeAddress(this.#view.gossipedAddressOf(node)),
+      decodeAddress(this.#view.gossip().get(node, addressEntry)),
       this.#configured.get(node),
       this.#mapped.get(node),
     ];
@@ -241,6 +257,21 @@ export class PeerLocator {
       `${node} has a new address: ${textOf(address)} (was ${textOf(before)})`,
     );
     layout.relocate(node, address);
+  }
+
+  /** Returns true if a probed process belongs to this cluster, and has the address that this node already has for it. */
+  #isInPlace(hello: Hello): boolean {
+    const { layout, copies } = this.#deps;
+    const own = this.#deps.hello();
+    const address = decodeAddress(hello.address);
+    return (
+      hello.clusterId === own.clusterId &&
+      !areForeignPeers(hello, own) &&
+      !seemsForeign(hello, own, this.#deps.lastStoreOf(hello.nodeId)) &&
+      (address === undefined || isSameEndpoint(address, layout.member(hello.nodeId))) &&
+      copies.rejectionOf(hello) === undefined &&
+      this.#view.checkStore(hello) === undefined
+    );
   }
 
   /** Describes the conflict if another process with the same node ID is up at another address. */

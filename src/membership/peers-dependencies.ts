@@ -1,4 +1,4 @@
-/** The dependencies of `Peers` on the rest of the node. */
+/** The dependencies of `Peers` on the rest of the node, and the part of the failure detector that it exposes. */
 
 import type { NodeId } from '../core/identity.ts';
 import type { DiskLoad } from '../core/slowness.ts';
@@ -8,7 +8,24 @@ import type { CopyGuardDependencies } from './copy-guard.ts';
 import type { NodeGossipDependencies } from './gossip/node-gossip.ts';
 import type { JoiningDependencies } from './joining.ts';
 import type { HeartbeatsDependencies } from './liveness/heartbeats.ts';
+import type { AccrualLiveness } from './liveness/liveness.ts';
 import type { PeerLocatorDependencies } from './peer-locator.ts';
+
+export type LivenessView = Pick<
+  AccrualLiveness,
+  | 'state'
+  | 'isUp'
+  | 'isUnavailableTo'
+  | 'onChange'
+  | 'view'
+  | 'viewOf'
+  | 'regions'
+  | 'probes'
+  | 'healthScore'
+  | 'incarnation'
+  | 'watched'
+  | 'wallMicrosOf'
+>;
 
 export interface PeersDependencies
   extends JoiningDependencies,

@@ -21,13 +21,14 @@ import { type PeerCallHandlers, storingCalls } from '../peer-link/served-calls.t
 import { CopyGuard } from './copy-guard.ts';
 import { addressEntry, NodeGossip } from './gossip/node-gossip.ts';
 import { Joining, joinWaitMs } from './joining.ts';
+import { ipEntry } from './learned-addresses.ts';
 import { Heartbeats, hasSameAddress } from './liveness/heartbeats.ts';
 import { AccrualLiveness } from './liveness/liveness.ts';
 import { LivenessLog } from './liveness/liveness-log.ts';
 import { linkProblemOf, memberLink } from './member-link.ts';
 import { memberServer } from './member-server.ts';
 import { PeerLocator } from './peer-locator.ts';
-import type { PeersDependencies } from './peers-dependencies.ts';
+import type { LivenessView, PeersDependencies } from './peers-dependencies.ts';
 import { SlowNodes } from './slow-nodes.ts';
 
 /**
@@ -48,21 +49,7 @@ interface Links {
 
 export class Peers {
   readonly copies: CopyGuard;
-  readonly liveness: Pick<
-    AccrualLiveness,
-    | 'isUnavailableTo'
-    | 'state'
-    | 'isUp'
-    | 'onChange'
-    | 'view'
-    | 'viewOf'
-    | 'regions'
-    | 'probes'
-    | 'healthScore'
-    | 'incarnation'
-    | 'watched'
-    | 'wallMicrosOf'
-  >;
+  readonly liveness: LivenessView;
   readonly gossip: NodeGossip;
   readonly slow: SlowNodes;
   readonly #deps: PeersDependencies;
@@ -87,18 +74,24 @@ export class Peers {
   constructor(given: PeersDependencies, config: Config) {
     const gossipedAddressOf = (node: string): string | undefined => this.gossip.state.get(node, addressEntry);
     const copies = new CopyGuard(given, gossipedAddressOf, config);
-    const dependencies = { ...given, ...copies.guarded(given.onMismatch), copies };
+    const guarded = { ...given, ...copies.guarded(given.onMismatch), copies };
+    // Create the locator first, because it restores the addresses that the other components dial.
+    this.#locator = new PeerLocator(
+      guarded,
+      {
+        processOf: (node) => this.processOf(node),
+        gossip: () => this.gossip.state,
+        checkStore: (hello) => this.#heartbeats.checkStore(hello),
+        connectionsTo: (node) => [...this.#heartbeats.to(node), this.link(node), this.background(node)],
+      },
+      config,
+    );
+    const dependencies = { ...guarded, network: this.#locator.learned.network };
     this.copies = copies;
     this.#deps = dependencies;
     this.#config = config;
     const { env, layout, log } = dependencies;
     this.#limits = linkLimits(config, layout.map);
-    // Create the locator first, because it restores the addresses that the other components dial.
-    this.#locator = new PeerLocator(
-      dependencies,
-      { processOf: (node) => this.processOf(node), gossipedAddressOf },
-      config,
-    );
     this.#joining = new Joining(dependencies);
     this.#livenessLog = new LivenessLog(dependencies);
     this.gossip = new NodeGossip(
@@ -145,7 +138,7 @@ export class Peers {
     this.#detector.onChange(({ node }) => this.#stateChanged(node));
     this.gossip.onNews((news) => {
       for (const { node, entries } of news)
-        if (entries.some(({ key }) => key === addressEntry)) this.#locator.search(node);
+        if (entries.some(({ key }) => key === addressEntry || key === ipEntry)) this.#locator.search(node);
     });
     this.#heartbeats = new Heartbeats(
       {
@@ -438,7 +431,10 @@ export class Peers {
         admit: this.#admit,
         checkStore: this.#heartbeats.checkStore,
         responding: (node) => this.#heartbeats.peer(node),
-        onHandshake: (node, caller) => this.#isThere(node as NodeId, caller),
+        onHandshake: (node, caller, addresses) => {
+          this.#isThere(node as NodeId, caller);
+          if (addresses !== undefined) this.#locator.learned.accepted(caller, addresses);
+        },
       },
       { bytesInFlightMax, replyBytesMax: this.#limits.messageBytesMax },
     );

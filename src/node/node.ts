@@ -234,7 +234,7 @@ export class Node {
   async #open(openClientPort: OpenClientPort): Promise<void> {
     const { store, log } = this.#parts;
     await this.#services.start();
-    const { host, loopback, http2 } = this.config.listen;
+    const { host, aliases, http2 } = this.config.listen;
     const { clientPort } = this.#parts.layout.self;
     const { timeouts, limits } = this.config;
     this.#server = await openClientPort(
@@ -250,7 +250,7 @@ export class Node {
         rejected: (method, code, reason) =>
           this.metrics.requestRejected(method, codeText(code), reasonText(reason)),
       },
-      { ...timeouts, ...limits, host, loopback, http2, port: clientPort },
+      { ...timeouts, ...limits, host, aliases, http2, port: clientPort },
     );
     if (this.#server.inProcess !== undefined) this.#api?.open(this.#server.inProcess);
     readGauges(this.metrics, this.#parts, this.#server);

@@ -15,7 +15,7 @@ export async function openWaitingPort(
   open: OpenClientPort,
   reason: () => string,
 ): Promise<ClientServer> {
-  const { host, loopback, http2 } = config.listen;
+  const { host, aliases, http2 } = config.listen;
   const server = await open(
     {
       env,
@@ -28,7 +28,7 @@ export async function openWaitingPort(
       unavailable: () => ({ kind: 'no-cluster', problem: reason() }),
       rejected: () => {},
     },
-    { ...config.timeouts, ...config.limits, host, loopback, http2, port: layout.self.clientPort },
+    { ...config.timeouts, ...config.limits, host, aliases, http2, port: layout.self.clientPort },
   );
   const address = hostPort({ host, port: server.port });
   log.info(`node ${config.node} serves clients on ${address} as soon as it has entered a cluster`);

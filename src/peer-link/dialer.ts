@@ -2,6 +2,7 @@
 
 import { assert } from '../core/assert.ts';
 import { hostPort } from '../core/host-port.ts';
+import { isSameProcess } from '../core/store-process.ts';
 import type { Backoff } from '../env/backoff.ts';
 import type { Env, Timer } from '../env/env.ts';
 import type { FrameStream, Network, NetworkError, PeerChannel } from '../env/network.ts';
@@ -128,6 +129,19 @@ export class Dialer<Response extends { readonly hello?: HelloReply | undefined }
     backoff?.reset();
     const isWaiting = this.#timer !== undefined && this.#stream === undefined && !this.#isClosed;
     if (isWaiting && backoff !== undefined) this.#dialAfter(backoff.next());
+  }
+
+  /**
+   * Starts over, because the address now leads elsewhere. An attempt in progress is abandoned without being reported as a failure. An
+   * established connection is closed only if `process` is given and is not the process at its other end.
+   */
+  reconnect(process?: Hello): void {
+    if (this.#isClosed || this.#timer === undefined) return;
+    if (this.#peer === undefined) {
+      this.#detach()?.close();
+      this.#dial();
+    } else if (process !== undefined && !isSameProcess(this.#peer, process))
+      this.disconnect({ reason: 'reset', message: `another process responds at ${this.address}` });
   }
 
   send(frame: Uint8Array): void {

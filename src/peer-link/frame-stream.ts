@@ -3,7 +3,7 @@
 import { assert } from '../core/assert.ts';
 import { crc32 } from '../env/crc32.ts';
 import type { Env, Timer } from '../env/env.ts';
-import { type FrameStream, type LookupProblem, NetworkError } from '../env/network.ts';
+import { type FrameStream, type LookupProblem, NetworkError, type StreamAddresses } from '../env/network.ts';
 import { errorCodes } from '../http2/frame.ts';
 import { frameMessage, type MessageFault, MessageReader } from '../http2/grpc-framing.ts';
 import type { HeaderBlock } from '../http2/hpack-encoder.ts';
@@ -53,6 +53,7 @@ export interface StreamEnd {
   /** See `FrameStream.isConnected`. Absent on the accepting side. */
   isConnected?(): boolean;
   lookupProblem?(): LookupProblem | undefined;
+  readonly addresses?: StreamAddresses | undefined;
   /** See `FrameStream.impostor`. */
   impostor?(id: string): string | undefined;
   /** See `FrameStream.trust`. */
@@ -139,6 +140,10 @@ export class GrpcFrameStream implements FrameStream, StreamReceiver {
 
   lookupProblem(): LookupProblem | undefined {
     return this.#end.lookupProblem?.();
+  }
+
+  get addresses(): StreamAddresses | undefined {
+    return this.#end.addresses;
   }
 
   impostor(id: string): string | undefined {

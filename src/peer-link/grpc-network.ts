@@ -25,6 +25,7 @@ import {
   NetworkError,
   type PeerChannel,
   peerChannels,
+  type StreamAddresses,
 } from '../env/network.ts';
 import { ClientConnection } from '../http2/client-connection.ts';
 import type { ConnectionOptions } from '../http2/connection.ts';
@@ -298,6 +299,7 @@ export class GrpcNetwork implements Network {
           goodbye: okTrailers,
           reason,
           finished,
+          addresses: addressesOf(socket),
           impostor: (id) => this.#sockets.impostor?.(socket, id),
           trust: () => slotOf(socket)?.authenticate(),
         },
@@ -309,6 +311,13 @@ export class GrpcNetwork implements Network {
     http2Stream.respond(responseHeading, false);
     return stream;
   }
+}
+
+/** A dual-stack listener reports IPv4 addresses in their IPv6 form. A socket that has closed reports none. */
+function addressesOf({ localAddress, remoteAddress }: Socket): StreamAddresses | undefined {
+  if (localAddress === undefined || remoteAddress === undefined) return undefined;
+  const mapped = /^::ffff:(?=\d+\.)/;
+  return { local: localAddress.replace(mapped, ''), remote: remoteAddress.replace(mapped, '') };
 }
 
 /** Returns the requested channel. If there is no such channel, rejects the call and returns `undefined`. */

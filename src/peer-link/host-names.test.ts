@@ -22,12 +22,13 @@ test('attempts share a slow lookup, and use its result until DNS has a newer one
   const find = (address: string) => () => lookups.at(-1)?.resolve([{ address, family: 4 }]);
   const fail = (code: string) => () => lookups.at(-1)?.reject({ code });
 
+  expect(await attempt(fail('ENOTFOUND'))).toBe('ENOTFOUND');
   expect(await Promise.all([attempt(), attempt(find('10.0.0.2'))])).toEqual(['10.0.0.2', '10.0.0.2']);
-  expect(lookups).toHaveLength(1);
+  expect(lookups).toHaveLength(2);
   expect(await attempt(() => env.advance(250))).toBe('10.0.0.2');
   expect(problems.at(-1)).toBe('the DNS lookup of db2 has not finished');
   expect(await attempt(fail('EAI_AGAIN'))).toBe('10.0.0.2');
   expect(await attempt(find('10.0.0.7'))).toBe('10.0.0.7');
   expect(problems.at(-1)).toBeUndefined();
-  expect(await attempt(fail('ENOTFOUND'))).toBe('ENOTFOUND');
+  expect(await attempt(fail('ENOTFOUND'))).toBe('10.0.0.7');
 });

@@ -1,7 +1,8 @@
 /**
  * Looks up the host names of peers. A lookup can't be canceled and may outlast a connection attempt, so concurrent attempts share one
  * lookup, and its result serves later attempts while DNS is slow or down (RFC 8767). Every attempt still asks DNS first, so a changed
- * record takes effect at once.
+ * record takes effect at once. All failures count as an outage, because some resolvers report an outage as a name that doesn't exist.
+ * If the old address now belongs to another host, the handshake fails.
  */
 
 import type { LookupAddress } from 'node:dns';
@@ -70,15 +71,9 @@ export class HostNames {
   }
 
   async #lookUp(host: string, hints: number): Promise<LookupAddress[]> {
-    try {
-      const addresses = await this.#resolve(host, hints);
-      if (this.#known.size >= namesMax) this.#known.clear();
-      this.#known.set(host, addresses);
-      return addresses;
-    } catch (error) {
-      // The address of a deleted name may now belong to another host.
-      if ((error as NodeJS.ErrnoException).code === 'ENOTFOUND') this.#known.delete(host);
-      throw error;
-    }
+    const addresses = await this.#resolve(host, hints);
+    if (this.#known.size >= namesMax) this.#known.clear();
+    this.#known.set(host, addresses);
+    return addresses;
   }
 }

@@ -132,6 +132,9 @@ export class PeerLink {
     this.#dialer.redial();
   }
 
+  /** See `Dialer.reconnect`. */
+  readonly reconnect = (process?: Hello): void => this.#dialer.reconnect(process);
+
   /**
    * Disconnects if `process` has replaced the connected process. A machine that loses power resets no connections, so this link would
    * otherwise look connected until it loses its next calls.

@@ -105,7 +105,7 @@ export class PeerServer {
       this.counters.superseded++;
       earlier.close();
     }
-    this.#deps.onHandshake?.(node, hello as Hello);
+    this.#deps.onHandshake?.(node, hello as Hello, stream.addresses);
     return reply;
   }
 

@@ -1,6 +1,7 @@
 /** The types for serving peer calls: handlers, call contexts and limits. */
 
 import type { HybridClock } from '../core/causality/clocks.ts';
+import type { StreamAddresses } from '../env/network.ts';
 import type { Hello, TraceContext } from '../gen/kindred/peer/v1/peer.ts';
 import type { Span } from '../observe/tracing/span.ts';
 import type { AcceptorDependencies, AcceptorOptions } from './acceptor.ts';
@@ -85,7 +86,7 @@ export interface PeerServerDependencies extends AcceptorDependencies {
   /** Returns the handshake of the peer process that responds to heartbeats, if known. Its connection may already be broken. */
   readonly responding?: (node: string) => Hello | undefined;
   /** Called for every accepted handshake. */
-  readonly onHandshake?: (node: string, hello: Hello) => void;
+  readonly onHandshake?: (node: string, hello: Hello, addresses: StreamAddresses | undefined) => void;
   /** Called once for each distinct rejection. */
   readonly onRejected?: (rejection: { readonly node: string; readonly reason: string }) => void;
   /** Returns the earliest monotonic time at which the current frame could have arrived. Defaults to the current time. */

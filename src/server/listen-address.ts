@@ -2,19 +2,22 @@
  * Finds the addresses on which a node with a host name listens. Debian and Ubuntu map a machine's own name to 127.0.1.1, where no
  * other machine can reach it. If its peers are on other machines, such a node also listens on the address that faces them. It never
  * chooses a wildcard, which could expose it on a public interface.
+ *
+ * The node waits for a name that it can't resolve, whatever the error. Some resolvers report an outage as a name that doesn't exist.
  */
 
 import { createSocket } from 'node:dgram';
-import { lookup } from 'node:dns/promises';
 import { once } from 'node:events';
 import { isIP, isIPv6 } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Config, ownMember } from '../config/config.ts';
 import { isLoopback } from '../config/host.ts';
+import { addressesOf } from '../env/listen.ts';
 
 /** The first two functions reject with the system error. */
 export interface HostNetwork {
-  addressOf(host: string): Promise<string>;
+  /** Returns one address of each family that the host has, in the resolver's order. */
+  addressesOf(host: string): Promise<readonly [string, ...string[]]>;
   /** Returns the local address that the routing table chooses for a destination. */
   sourceFor(address: string): Promise<string>;
   pause(): Promise<void>;
@@ -22,8 +25,11 @@ export interface HostNetwork {
 
 type Log = (level: 'info' | 'warn', message: string) => void;
 
+/** A node that waits repeats its warning after this many attempts. */
+const attemptsPerWarning = 30;
+
 const systemNetwork: HostNetwork = {
-  addressOf: async (host) => (await lookup(host)).address,
+  addressesOf,
   async sourceFor(address) {
     // Connecting a UDP socket sends no packet, so the port doesn't matter.
     const socket = createSocket(isIPv6(address) ? 'udp6' : 'udp4');
@@ -47,33 +53,32 @@ export async function withListenAddresses(
   const name = config.listen.host;
   if (name !== ownMember(config).host || isIP(name) !== 0 || /\b(localhost|loopback)\d?\b/i.test(name))
     return config;
-  const own = await ownAddress(name, log, network);
-  // Opening the ports reports a name that doesn't exist.
-  if (own === undefined) return config;
-  const atOwn = { ...config, listen: { ...config.listen, host: own } };
+  const [own, ...aliases] = await ownAddresses(name, log, network);
+  const atOwn = { ...config, listen: { ...config.listen, host: own, aliases } };
   if (!isLoopback(own)) return atOwn;
 
   const fact = `${name} resolves to the loopback address ${own} on this machine`;
   let obstacle = 'it knows no peer on another machine';
-  for (let isFirst = true; ; isFirst = false) {
+  for (let attempt = 0; ; attempt++) {
     let isTemporary = false;
     for (const peer of directPeers(config)) {
+      let address: string | undefined;
       try {
-        const address = await network.addressOf(peer);
+        [address] = await network.addressesOf(peer);
         const host = isLoopback(address) ? address : await network.sourceFor(address);
         if (host === address || isLoopback(host)) continue;
         log('info', `${fact}, so the node also listens on ${host}, from which it reaches ${peer}`);
-        return { ...config, listen: { ...config.listen, host, loopback: own } };
+        return { ...config, listen: { ...config.listen, host, aliases: [own, ...aliases] } };
       } catch (error) {
-        isTemporary ||= ['EAI_AGAIN', 'ENETUNREACH'].includes((error as NodeJS.ErrnoException).code ?? '');
+        isTemporary ||= address === undefined || (error as NodeJS.ErrnoException).code === 'ENETUNREACH';
         obstacle = `it found no route to its peers (${(error as Error).message})`;
       }
     }
     if (!isTemporary) break;
-    if (isFirst)
+    if (attempt % attemptsPerWarning === 0)
       log(
         'warn',
-        `${fact}, and the node waits, because ${obstacle}. To start now, set listen.host (--listen)`,
+        `${fact}, and the node waits, because ${obstacle}. Check the names of its peers. To start now, set listen.host (--listen)`,
       );
     await network.pause();
   }
@@ -85,18 +90,22 @@ export async function withListenAddresses(
 }
 
 /** Waits for DNS, which may start later than the node, as after a power failure. */
-async function ownAddress(name: string, log: Log, network: HostNetwork): Promise<string | undefined> {
-  for (let isFirst = true; ; isFirst = false) {
+async function ownAddresses(
+  name: string,
+  log: Log,
+  network: HostNetwork,
+): ReturnType<HostNetwork['addressesOf']> {
+  for (let attempt = 0; ; attempt++) {
     try {
-      return await network.addressOf(name);
+      return await network.addressesOf(name);
     } catch (error) {
-      if ((error as NodeJS.ErrnoException).code !== 'EAI_AGAIN') return undefined;
+      if (attempt % attemptsPerWarning === 0)
+        log(
+          'warn',
+          `waiting for DNS to resolve ${name} (${(error as NodeJS.ErrnoException).code}). Check the spelling of this node's host, its DNS record and the DNS servers. ` +
+            "To start without DNS, set listen.host (--listen) to this machine's address",
+        );
     }
-    if (isFirst)
-      log(
-        'warn',
-        `waiting for DNS to resolve ${name}. To start without it, set listen.host (--listen) to this machine's address`,
-      );
     await network.pause();
   }
 }

@@ -138,10 +138,10 @@ export class HostNodes {
   async #listen(ports: MachinePorts): Promise<boolean> {
     const [{ config }] = this.#nodes as [HostNode];
     const { id, shards, clientPort, httpPort } = machineEntryOf(ownMember(config));
-    const { host, loopback } = config.listen;
+    const { host, aliases } = config.listen;
     try {
-      await ports.listen('client', host, clientPort, loopback);
-      await ports.listen('http', host, httpPort, loopback);
+      await ports.listen('client', host, clientPort, aliases);
+      await ports.listen('http', host, httpPort, aliases);
     } catch (error) {
       const advice = `stop the process that uses the port, or change listen.host (--listen) or the ports of members.${id}`;
       this.#say('fatal', `machine ${id} could not start: ${(error as Error).message}; ${advice}`);

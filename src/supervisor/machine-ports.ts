@@ -89,13 +89,13 @@ export class MachinePorts {
   }
 
   /** Resolves with the bound port. Rejects with the system error if the address can't be bound. */
-  async listen(name: PortName, host: string, port: number, loopback?: string): Promise<number> {
+  async listen(name: PortName, host: string, port: number, aliases?: readonly string[]): Promise<number> {
     const listener = createServer({ pauseOnConnect: true }, (socket) => {
       socket.on('error', () => socket.destroy());
       void this.#pass({ port: name, socket, lostBy: [] });
     });
     this.#listeners.push(listener);
-    return await listen(listener, { host, port, loopback });
+    return await listen(listener, { host, port, aliases });
   }
 
   /** From now on, no shard stops until all have drained, because a request in flight on one shard may need another. */

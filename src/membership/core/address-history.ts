@@ -45,6 +45,10 @@ export interface AddressHistory {
   readonly sightings: readonly Sighting[];
   /** The `DirectoryMark.location` at the last start. Release 0.6.0 omits it. */
   readonly location?: string | undefined;
+  /** The IP addresses, by node ID, that the store with this ID was dialing instead of names. Absent if there were none. */
+  readonly learned?:
+    | { readonly replicaId: number; readonly addresses: Readonly<Record<string, string>> }
+    | undefined;
 }
 
 /** A member gets a new lineage with each empty disk. Copies of its last few disks are still recognized. */

@@ -214,6 +214,11 @@ export class Heartbeat {
     this.#dialer.redial();
   }
 
+  /** See `Dialer.reconnect`. */
+  reconnect(process?: Hello): void {
+    this.#dialer.reconnect(process);
+  }
+
   #send(request: Request): void {
     const frame = this.#nextRequest(request);
     // Drop heartbeats under backpressure, because they would only queue up behind each other.

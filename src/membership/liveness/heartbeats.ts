@@ -147,6 +147,12 @@ export class Heartbeats {
     this.#listening.get(node)?.heartbeat.redial();
   }
 
+  /** Returns the heartbeat connection to a peer, or none if the peer is unmonitored. */
+  to(node: NodeId): readonly Heartbeat[] {
+    const listening = this.#listening.get(node);
+    return listening === undefined ? [] : [listening.heartbeat];
+  }
+
   /** Returns the peers that haven't failed, but have yet to treat this process as up. See `Heartbeat.pollUnnoticed`. */
   pollUnnoticed(): string[] {
     const own = machineOf(this.#deps.layout.self);

@@ -180,7 +180,11 @@ function profilePlanOf(seed: number, about: PlanProfile | undefined): SeedPlan {
   }
   if (about === 'addresses') {
     const story = new SeededRandom(seed + addressesStream).pick(stories);
-    return { ...withMoves(planOf(seed, story), 100), profile: 'addresses' };
+    return {
+      ...withMoves(planOf(seed, story), 100),
+      profile: 'addresses',
+      ...(seed % 2 === 0 && { staleDnsMs: 8_000 }),
+    };
   }
   if (about === 'clock-steps') {
     const random = new SeededRandom(seed + clockStepsStream);

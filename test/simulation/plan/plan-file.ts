@@ -138,6 +138,7 @@ const acts = z.discriminatedUnion('kind', [
 const plan = z.strictObject({
   seed: z.number().int().min(0),
   nodes: group,
+  staleDnsMs: count.optional(),
   machines: z.record(name, z.strictObject({ shards: count.min(1).max(9), zone: name })).optional(),
   partitions: count,
   network: z.strictObject({

@@ -9,6 +9,8 @@ export interface SeedPlan {
   readonly nodes: readonly string[];
   /** If absent, each node is a machine and a zone of its own. */
   readonly machines?: MachinesPlan | undefined;
+  /** If set, each restart gives a node a new IP address, and its name keeps an old one for this long. */
+  readonly staleDnsMs?: number | undefined;
   readonly partitions: number;
   readonly network: NetworkWeather;
   readonly disk: DiskWeather;

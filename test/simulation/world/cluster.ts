@@ -49,6 +49,7 @@ import { type ProgramOf, thisRelease } from './node-program.ts';
 import { RegionObserver } from './region-observer.ts';
 import { routedToShards } from './shard-routing.ts';
 import { keyPrefix, SimulatedDisk } from './simulated-disk.ts';
+import { SimulatedDns } from './simulated-dns.ts';
 import { SimulatedNetwork } from './simulated-network.ts';
 import { SimulatedProcess } from './simulated-process.ts';
 import { SpaceObserver } from './space-observer.ts';
@@ -159,6 +160,7 @@ export class Cluster {
       machines: plan.machines,
     };
     this.copier = new MachineCopier({ world, network: this.#network, planned, onBug }, plan.disk);
+    const dns = new SimulatedDns();
     const hasShards = (host: string): boolean => (plan.machines?.[host]?.shards ?? 1) > 1;
     for (const id of plan.nodes) {
       const disk = new SimulatedDisk(world, { node: id, weather: plan.disk });
@@ -177,7 +179,12 @@ export class Cluster {
             network: this.#network,
             disk,
             clock,
-            observe: (network) => {
+            observe: (direct) => {
+              const { staleDnsMs } = plan;
+              const network =
+                staleDnsMs === undefined
+                  ? direct
+                  : dns.restart(id, direct, () => world.scheduler.nowMicros / 1_000, staleDnsMs);
               const watched = this.exchanges.watch(id, disk, this.regions?.watch(id, network) ?? network);
               return routedToShards(watched, hasShards);
             },
