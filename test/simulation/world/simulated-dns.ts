@@ -1,7 +1,8 @@
 /** Gives simulated machines IP addresses, and host names that can lead to the wrong one. */
 
 import { isAddress } from '../../../src/config/host.ts';
-import type { FrameStream, Network } from '../../../src/env/network.ts';
+import type { Network } from '../../../src/env/network.ts';
+import { silentHost } from './simulated-network.ts';
 import type { StreamEnd } from './simulated-stream.ts';
 
 export class SimulatedDns {
@@ -57,13 +58,9 @@ export class SimulatedDns {
         const ip = isAddress(name) ? name : this.staleRecords.get(name);
         const machine = [...this.#addresses].find(([, each]) => each === ip)?.[0];
         if (machine !== undefined) return network.dial({ ...address, host: machine }, channel);
-        // No listener has port 0, so this attempt fails quickly, as a lookup would.
-        return ip === undefined ? network.dial({ host, port: 0 }, channel) : silentStream();
+        // No listener has port 0, so a missing name fails quickly, as a lookup would.
+        return network.dial({ host: ip === undefined ? host : silentHost, port: 0 }, channel);
       },
     };
   }
-}
-
-function silentStream(): FrameStream {
-  return { send: () => true, onFrame: () => {}, onDrain: () => {}, onClose: () => {}, close: () => {} };
 }

@@ -23,6 +23,8 @@ type Accept = (channel: PeerChannel, stream: FrameStream) => void;
 type Distances = Pick<RegionsPlan, 'ofNodes' | 'delayMs'>;
 type Address = { readonly host: string; readonly port: number };
 
+/** A host that never responds. */
+export const silentHost = 'nowhere';
 /** The owner number of network events in the hash. No process uses it. */
 const wireNumber = 4_095;
 /** TCP retransmits a SYN after 1 s, and then backs off exponentially. */
@@ -46,7 +48,7 @@ export class SimulatedNetwork {
   readonly #listeners = new Map<string, ListeningSocket>();
   readonly #connections = new Set<SimulatedConnection>();
   /** Machines without power. */
-  readonly #down = new Set<string>();
+  readonly #down = new Set<string>([silentHost]);
   readonly #hostOf = new Map<EventOwner, string>();
   readonly #context: ConnectionContext;
   #messages = 0;
