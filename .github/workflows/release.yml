@@ -91,7 +91,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        job: [checks, simulations, clients, compatibility, server, durability, operations, hosts, benchmarks]
+        job: [checks, simulations, clients, compatibility, server, durability, operations, hosts, containers, benchmarks]
     steps:
       - uses: actions/checkout@v4
         with:

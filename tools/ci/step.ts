@@ -9,6 +9,7 @@ export const releaseJobs = [
   'durability',
   'operations',
   'hosts',
+  'containers',
   'benchmarks',
 ] as const;
 export const nightlyJobs = [

@@ -45,11 +45,11 @@ function seeds(first: number, count: number, flags: readonly string[]): string[]
   return npm('simulate', '--first', `${first}`, '--seeds', `${count}`, '--jobs', '1', ...flags);
 }
 
-/** The test hosts need root. The home directory isn't preserved, so that npm doesn't leave root's files in the user's cache. */
-function onHosts(...suites: readonly string[]): string[] {
+/** The tests that create namespaces need root. The home directory isn't preserved, so that npm doesn't leave root's files in the user's cache. */
+function asRoot(script: string, ...args: readonly string[]): string[] {
   const variables = '--preserve-env=CI_CACHE,CARGO_TARGET_DIR,CONFORMANCE_RUST_BUILD';
   const sudo = ['sudo', '--non-interactive', variables, 'env', `PATH=${process.env['PATH']}`];
-  return [...(process.getuid?.() === 0 ? [] : sudo), ...npm('hosts', ...suites)];
+  return [...(process.getuid?.() === 0 ? [] : sudo), ...npm(script, ...args)];
 }
 
 const staticChecks: readonly Omit<Step, 'job' | 'phase'>[] = [
@@ -147,7 +147,7 @@ export const releaseSteps: readonly Step[] = [
     name: 'guides',
     job: 'operations',
     phase: 'clusters',
-    command: onHosts('guides'),
+    command: asRoot('hosts', 'guides'),
     needs: packages,
     gate: 'always',
   },
@@ -156,10 +156,25 @@ export const releaseSteps: readonly Step[] = [
       name: `network-${name}`,
       job: 'hosts',
       phase: 'clusters',
-      command: onHosts(...suites),
+      command: asRoot('hosts', ...suites),
       needs: ['system-packages', 'guest', ...otherClients],
     }),
   ),
+  {
+    name: 'compose',
+    job: 'containers',
+    phase: 'alone',
+    command: asRoot('containers', 'compose'),
+    needs: ['container-tools'],
+  },
+  {
+    name: 'kubernetes',
+    job: 'containers',
+    phase: 'alone',
+    command: asRoot('containers', 'kubernetes'),
+    needs: ['container-tools', 'conda-packages', 'pod-runtime'],
+    minutesMax: 50,
+  },
   ...testGroups.flatMap(testSteps),
   ...releasesWithPortableTests.flatMap(compatibilitySteps),
   // The seeds are fixed, so a commit always passes or always fails. They produce different histories whenever the code changes.
@@ -255,7 +270,7 @@ export function nightlySteps(seed: number): Step[] {
       name: 'guest',
       job: 'systemd',
       phase: 'alone',
-      command: onHosts('systemd'),
+      command: asRoot('hosts', 'systemd'),
       needs: ['system-packages', 'guest'],
       minutesMax: 60,
     },

@@ -5,13 +5,13 @@ import { forEachConcurrently } from '../../../src/env/async.ts';
 import { Loops } from '../loops.ts';
 import { until } from './until.ts';
 
-/** Leaves CPU time for the node that is restarting. */
-const pauseMs = 100;
 const scanEvery = 4;
 
 interface LoadOptions extends Pick<ClientOptions, 'tls'> {
   /** A linearizable bucket to use in addition to `default`. Every second write to it is a transaction. */
   readonly linearizable?: string;
+  /** The pause after each key, which leaves CPU time for the node that is restarting. */
+  readonly pauseMs?: number;
 }
 
 /**
@@ -23,7 +23,7 @@ export class StrictLoad {
   readonly #loops: Loops;
   #client: Client;
 
-  constructor(endpoints: readonly string[], { linearizable, tls }: LoadOptions = {}) {
+  constructor(endpoints: readonly string[], { linearizable, tls, pauseMs = 100 }: LoadOptions = {}) {
     const buckets = linearizable === undefined ? ['default'] : ['default', linearizable];
     this.#client = clientOf(endpoints, { tls });
     this.#written = new Map(buckets.map((bucket) => [bucket, []]));
@@ -39,6 +39,10 @@ export class StrictLoad {
       this.#written.get(bucket)?.push(key);
       await sleep(pauseMs);
     });
+  }
+
+  get keyCount(): number {
+    return [...this.#written.values()].flat().length;
   }
 
   /** Gives the application new endpoints or a new token. */
