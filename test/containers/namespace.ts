@@ -195,7 +195,7 @@ export class Namespace {
   }
 
   /** Does to one pod what `kubectl drain` does. Rejects if the disruption budget doesn't allow it. */
-  async evict(name: string, { isDryRun = false } = {}): Promise<void> {
+  async evict(name: string, { isDryRun }: { readonly isDryRun?: boolean } = {}): Promise<void> {
     const path = `/api/v1/namespaces/${this.name}/pods/${name}/eviction${isDryRun ? '?dryRun=All' : ''}`;
     await callApi('POST', path, { apiVersion: 'policy/v1', kind: 'Eviction', metadata: { name } });
   }

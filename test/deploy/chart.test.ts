@@ -498,7 +498,7 @@ async function namespace(name: string, context: TestContext): Promise<Shell> {
     await plane.start();
   }
   await plane.call('POST', '/api/v1/namespaces', { metadata: { name } });
-  return plane.shell(name, {});
+  return plane.shell(name);
 }
 
 function eventually(check: () => Promise<void>): Promise<void> {

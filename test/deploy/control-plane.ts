@@ -10,7 +10,6 @@ import { vi } from 'vitest';
 import { request } from '../../deploy/helm/controller/request.ts';
 import { root } from '../../tools/command.ts';
 import { freePorts } from '../../tools/free-ports.ts';
-import { program } from '../support/clusters/program.ts';
 import { Conversation } from '../support/docs/conversation.ts';
 
 /** Runs a Bash command in the root of the repository and returns its standard output. Rejects if the command fails. */
@@ -77,13 +76,10 @@ export class ControlPlane {
   }
 
   /** A shell in which `helm` and `kubectl` can reach only this control plane. */
-  shell(namespace: string, variables: Readonly<Record<string, string>>): Shell {
-    const KUBECONFIG = this.#kubeconfig(namespace);
-    const { PATH, NODE_COMPILE_CACHE } = process.env;
-    const env = { PATH, NODE_COMPILE_CACHE, HOME: this.directory, KUBECONFIG, ...variables };
-    const prelude = `kindred() { '${process.execPath}' '${program}' "$@" --timeout 1m; }`;
+  shell(namespace: string): Shell {
+    const env = { PATH: process.env['PATH'], HOME: this.directory, KUBECONFIG: this.#kubeconfig(namespace) };
     return async (command) => {
-      const args = ['-ec', `${prelude}\n${command}`];
+      const args = ['-ec', command];
       return (await promisify(execFile)('bash', args, { cwd: root, env, timeout: 600_000 })).stdout;
     };
   }
@@ -97,7 +93,7 @@ export class ControlPlane {
     const content = body === undefined ? '' : JSON.stringify(body);
     const headers = {
       authorization: `Bearer ${this.#token}`,
-      'content-type': method === 'PATCH' ? 'application/merge-patch+json' : 'application/json',
+      'content-type': 'application/json',
       'content-length': Buffer.byteLength(content),
     };
     const server = { protocol: 'https:', host: '127.0.0.1', port: this.port, ca: readFileSync(this.caFile) };

@@ -7,7 +7,7 @@
  * - Failovers and a lost region: `regions-page.test.ts`
  * - Full disks: `disk-recovery.test.ts`
  * - The upgrades from older releases: `survival.test.ts`
- * - The Helm chart: `test/deploy/kubernetes.test.ts`
+ * - The Helm chart: `test/containers/scenarios`
  *
  * @module-tag slow
  */
