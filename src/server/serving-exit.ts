@@ -16,7 +16,8 @@ export function beforeExit(step: () => void): void {
   if (steps.push(step) > 1) return;
   process.prependOnceListener('exit', (code) => {
     for (const each of steps) each();
-    restoreStreams();
+    // An ordinary exit does this too, because the next program may use the same pipes.
+    for (const stream of [process.stdin, process.stdout, process.stderr]) setBlocking(stream, true);
     endAllThreads(code);
   });
 }
@@ -25,14 +26,6 @@ export function beforeExit(step: () => void): void {
 export function setBlocking(stream: NodeJS.ReadStream | NodeJS.WriteStream, isBlocking: boolean): void {
   const { _handle } = stream as { _handle?: { setBlocking?(isBlocking: boolean): void } };
   _handle?.setBlocking?.(isBlocking);
-}
-
-/** An ordinary exit does this too, because the next program may use the same terminal or pipes. */
-function restoreStreams(): void {
-  const { stdin, stdout, stderr } = process;
-  // This fails if the terminal has closed.
-  if (stdin.isRaw) stdin.on('error', () => {}).setRawMode(false);
-  for (const stream of [stdin, stdout, stderr]) setBlocking(stream, true);
 }
 
 /**
