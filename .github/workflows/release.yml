@@ -11,8 +11,28 @@ defaults:
     # Naming the shell enables pipefail.
     shell: bash
 jobs:
+  # The archive has the Node.js and the native modules of the machine that builds it, so the Dockerfile's first stage builds it here.
+  build-arm64:
+    runs-on: ubuntu-24.04-arm
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - name: Build the image
+        run: |
+          version=$(jq --raw-output .version package.json)
+          docker build --pull --file deploy/Dockerfile --tag "kindred:$version" .
+          docker save "kindred:$version" | gzip >"kindred-image-$version-arm64.tar.gz"
+      - uses: actions/upload-artifact@v4
+        with:
+          name: image-arm64
+          path: kindred-image-*.tar.gz
+          if-no-files-found: error
+
   # Everything is built once, on its own runner without caches, so that no test or earlier run can affect it.
   build:
+    needs: build-arm64
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
@@ -30,13 +50,17 @@ jobs:
       - uses: ./.github/actions/toolchains
       - run: npm ci
       - run: npm run release
-      - name: Build the image from the archive
+      - uses: actions/download-artifact@v4
+        with:
+          name: image-arm64
+          path: release
+      - name: Build the amd64 image from the archive
         run: |
           version=$(jq --raw-output .version package.json)
           docker build --pull --file deploy/Dockerfile --build-context archive=release --tag "kindred:$version" .
           cd release
-          docker save "kindred:$version" | gzip >"kindred-image-$version.tar.gz"
-          sha256sum "kindred-image-$version.tar.gz" >>SHA256SUMS
+          docker save "kindred:$version" | gzip >"kindred-image-$version-amd64.tar.gz"
+          sha256sum "kindred-image-$version"-{amd64,arm64}.tar.gz >>SHA256SUMS
       - uses: actions/upload-artifact@v4
         with:
           name: release
@@ -66,20 +90,28 @@ jobs:
           .ci/install system-packages
           .ci/install guest
           sudo --preserve-env=CI_CACHE env "PATH=$PATH" npm run hosts -- archive --archive release/kindred-*-linux-x64.tar.gz
-      - name: Try the image with the Compose file
-        env:
-          COMPOSE_FILE: deploy/compose.yaml
-        run: |
-          docker load --input release/kindred-image-*.tar.gz
-          trap 'docker compose logs --tail 30' ERR
-          docker compose up --no-build --detach --wait
-          for port in 7600 7601 7602; do
-            curl --silent --fail --retry 60 --retry-delay 1 --retry-all-errors "127.0.0.1:$port/readyz?strict"
-          done
-          docker compose exec -T n1 kindred put greeting hello
-          [[ $(docker compose exec -T n2 kindred get greeting) == hello ]]
-          docker compose exec -T n3 test -d /var/lib/kindred/data/rocksdb
       - run: tools/packaging/publish --dry-run image chart npm typescript python go rust java
+
+  try-image:
+    needs: build
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { arch: amd64, runner: ubuntu-24.04 }
+          - { arch: arm64, runner: ubuntu-24.04-arm }
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v4
+        with:
+          name: release
+          path: release
+      - run: docker load --input release/kindred-image-*-${{ matrix.arch }}.tar.gz
+      - run: test/containers/compose-checks
 
   advisories:
     uses: ./.github/workflows/advisories.yml
@@ -137,7 +169,7 @@ jobs:
 
   # Only this job and the next one can sign and publish. They run neither Kindred nor its dependencies.
   publish:
-    needs: [try, advisories, verify]
+    needs: [try, try-image, advisories, verify]
     if: github.event_name == 'push'
     runs-on: ubuntu-24.04
     timeout-minutes: 15

@@ -1,7 +1,7 @@
 /**
  * `npm run release` builds the server's package and archive, the chart and the five client packages of the current commit into
  * `release/`, with an SBOM and checksums. With `--check`, it builds them again in another directory, and fails unless the files are
- * identical. The release workflow adds the image, and then runs `try` and `publish` in this folder.
+ * identical. The release workflow adds the images, and then runs `try` and `publish` in this folder.
  *
  * The same commit and the same toolchain versions always produce the same bytes. Run `npm ci` first.
  */
