@@ -1,3 +1,5 @@
+// @module-tag slow
+
 /** Nodes keep their host names, but restart at new IP addresses, while DNS still has the old ones. */
 
 import { expect, test } from 'vitest';
