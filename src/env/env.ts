@@ -48,4 +48,6 @@ export interface Env {
   readonly rarePath: (path: RarePath) => boolean;
   /** Runs a full garbage collection. The simulator omits this, because its nodes share one heap. */
   readonly collectGarbage?: () => void;
+  /** Keeps V8's young generation within its limit while `burstBytes` of objects are built. The simulator omits this too. */
+  readonly checkYoungGeneration?: (burstBytes: number) => void;
 }

@@ -3,6 +3,7 @@
 import { randomInt } from 'node:crypto';
 import { collectGarbage } from './collect-garbage.ts';
 import type { Env } from './env.ts';
+import { checkYoungGeneration } from './young-generation.ts';
 
 /** Node fires a timer immediately if its delay is longer than this. */
 const delayMsMax = 2 ** 31 - 1;
@@ -51,6 +52,7 @@ export function systemEnv(): Env {
     },
     rarePath: never,
     collectGarbage,
+    checkYoungGeneration,
   };
 }
 

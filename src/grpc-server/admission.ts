@@ -22,7 +22,7 @@ const unauthenticatedBytesMin = 4 * 1024 * 1024;
 const unadmittedBytesMin = 8 * 1024 * 1024;
 /** The minimum of `decodedBytesMax`, which fits a full batch unless its lists have hundreds of thousands of tiny items. */
 const decodedBytesMin = 32 * 1024 * 1024;
-/** Only discarded requests that are at least this large count toward a forced garbage collection. */
+/** A smaller request has too little effect on the heap to check its size or to count toward a forced garbage collection. */
 const largeRequestBytes = 1024 * 1024;
 /** V8 starts a collection on its own once buffers have grown by this much. */
 const uncollectedBytesMax = 64 * 1024 * 1024;
@@ -91,6 +91,7 @@ export class Admission {
    * busy machine it could otherwise keep several such messages after their calls have ended.
    */
   prepareToDecode(decodedBytes: number): void {
+    if (decodedBytes >= largeRequestBytes) this.#env.checkYoungGeneration?.(decodedBytes);
     if (2 * decodedBytes > this.decodedBytesMax) this.#env.collectGarbage?.();
   }
 

@@ -4,8 +4,9 @@
  */
 
 import { constants, type NodeGCPerformanceDetail, PerformanceObserver } from 'node:perf_hooks';
-import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
+import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { heapGrowthPercent, type MemoryPlan, nextGarbageBytes } from '../config/memory-budget.ts';
+import { limitYoungGeneration } from '../env/young-generation.ts';
 
 /** The newest Node version whose V8 is known to have these flags. V8 prints a warning for an unknown flag. */
 const nodeMajorMax = 24;
@@ -30,15 +31,9 @@ export function limitHeap(plan: MemoryPlan): () => void {
   // collection.
   if (nodeMajor === 24)
     setFlagsFromString(`--scavenger-max-new-space-capacity-mb=${Math.floor(plan.garbageBytesMin / 2 ** 23)}`);
-  let factor = 1;
-  setFlagsFromString('--semi-space-growth-factor=1');
-  return () =>
-    afterCollections(() => {
-      // V8 shrinks the young generation of an idle process, so growth must be able to resume.
-      const next = semiSpaceCapacity() * 1.5 < plan.semiSpaceBytes ? 2 : 1;
-      if (next !== factor) setFlagsFromString(`--semi-space-growth-factor=${next}`);
-      factor = next;
-    });
+  limitYoungGeneration(0);
+  // V8 shrinks the young generation of an idle process, so growth must be able to resume.
+  return () => afterCollections(() => limitYoungGeneration(plan.semiSpaceBytes));
 }
 
 function limitOldGeneration(plan: MemoryPlan): void {
@@ -62,11 +57,6 @@ function limitOldGeneration(plan: MemoryPlan): void {
 
 function afterCollections(listener: (entries: readonly object[]) => void): void {
   new PerformanceObserver((list) => listener(list.getEntries())).observe({ type: 'gc' });
-}
-
-function semiSpaceCapacity(): number {
-  const young = getHeapSpaceStatistics().find((space) => space.space_name === 'new_space');
-  return young === undefined ? 0 : young.space_used_size + young.space_available_size;
 }
 
 function isFullCollection(entry: object): boolean {

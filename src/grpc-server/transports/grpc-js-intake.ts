@@ -27,7 +27,9 @@ export function intakeInterceptor(
   dependencies: IntakeDependencies,
   rejectUnread: RejectUnread,
 ): ServerInterceptor {
-  return ({ path, requestStream: isStream }, intercepted) => {
+  return ({ path, requestStream: isStream, responseStream }, intercepted) => {
+    // Thousands of streams can open in one iteration of the event loop.
+    if (isStream || responseStream) dependencies.env.checkYoungGeneration?.(0);
     const call = intercepted as unknown as CallInternals;
     const { stream, metadata } = call;
     const header = (name: string): string | undefined => metadata.get(name).join(',') || undefined;

@@ -14,7 +14,7 @@ import { evictionProblem, type RequestMemory } from '../request-memory.ts';
 import { needsReservation, Upload, type UploadingCall } from '../upload.ts';
 
 export interface IntakeDependencies {
-  readonly env: Pick<Env, 'timers'>;
+  readonly env: Pick<Env, 'timers' | 'checkYoungGeneration'>;
   readonly memory: RequestMemory;
   readonly messageBytesMax: number;
 }
