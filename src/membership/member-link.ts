@@ -53,5 +53,5 @@ export function isBlackHole(link: PeerLink, seen: PeerLiveness | undefined): boo
 export function linkProblemOf(link: PeerLink, seen: PeerLiveness | undefined): string | undefined {
   return isBlackHole(link, seen)
     ? 'the network may be dropping large packets, so check its MTU'
-    : link.dnsProblem;
+    : link.problem?.dns;
 }

@@ -180,7 +180,8 @@ export class Node {
    */
   readiness(check?: ReadinessCheck): Readiness {
     let reason = this.#unreadyReason(check === 'strict');
-    if (check === 'strict') reason ??= unreliableStoreReason(this.#parts) ?? unnoticedReason(this.#parts);
+    if (check === 'strict')
+      reason ??= unreliableStoreReason(this.#parts) ?? unnoticedReason(this.#parts.peers.pollUnnoticed());
     if (reason !== undefined) return { kind: 'unready', reason };
     return check === 'synced' ? this.#synced.run() : { kind: 'ready' };
   }

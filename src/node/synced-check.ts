@@ -33,15 +33,27 @@ export class SyncedCheck {
     const witnesses = new Set<string>(remote.map(({ id }) => id).filter((id) => peers.isUp(id)));
     // The only other machine may be down, and no third one can confirm it.
     if (witnesses.size === 0 && byMachine(remote).length === 1) return undefined;
+    // No verdict reports a peer that rejects handshakes, or whose path drops only large packets.
     const unreached = remote
       .map(({ id }) => id)
-      .filter((id) => !peers.isUp(id) && !peers.link(id).hasGoneSilent)
+      .filter(
+        (id) => !peers.isUp(id) && !peers.link(id).hasGoneSilent && peers.link(id).problem?.rejectedAs !== id,
+      )
       .filter((id) => !peers.liveness.isUnavailableTo(witnesses, id));
     if (unreached.length > 0)
       return `the node has not reached ${machinesNamed(layout.members, unreached).join(', ')} yet`;
-    const reason = unnoticedReason(this.#parts);
-    this.#hasMetPeers = reason === undefined;
-    return reason;
+    const unaware = peers.pollUnnoticed();
+    // A peer that is excused below may start to serve later, and must then reach this node too.
+    this.#hasMetPeers = unaware.length === 0;
+    return unnoticedReason(unaware.filter((id) => !this.#reachesNone(id, witnesses)));
+  }
+
+  /** Returns true if a peer reports all witnesses on third machines as failed. It probably can't dial out, and would fail every node. */
+  #reachesNone(peer: string, witnesses: ReadonlySet<string>): boolean {
+    const { layout, peers } = this.#parts;
+    const machine = machineOf(layout.member(peer));
+    const others = [...witnesses].filter((id) => machineOf(layout.member(id)) !== machine);
+    return others.length > 0 && others.every((id) => peers.liveness.isUnavailableTo(new Set([peer]), id));
   }
 
   /** Returns true if no other machine has all its shards up, and this is the first of the machines that have any. */
@@ -58,7 +70,6 @@ export class SyncedCheck {
 }
 
 /** Returns a reason if some peers respond to this process, but send it no requests yet. */
-export function unnoticedReason({ peers }: NodeParts): string | undefined {
-  const unaware = peers.pollUnnoticed();
+export function unnoticedReason(unaware: readonly string[]): string | undefined {
   return unaware.length === 0 ? undefined : `the node is waiting for ${unaware.join(', ')} to see it as up`;
 }

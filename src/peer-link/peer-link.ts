@@ -41,8 +41,8 @@ const silenceChecks = 25;
 export class PeerLink {
   readonly counters: LinkCounters = new LinkCounters();
   readonly pace: PeerPace = new PeerPace();
-  /** Set if the last connection attempt got no address from DNS. */
-  dnsProblem: string | undefined;
+  /** Why the link is down. `rejectedAs` is the node that responded to a rejected handshake, which may not be the peer. */
+  problem: { readonly dns: string | undefined; readonly rejectedAs: string | undefined } | undefined;
   /**
    * True from the time that a connection goes silent until the next one opens. The handshakes in between are padded. Otherwise, a path
    * that drops only large packets would connect again at once, and attract more calls that it can't carry.
@@ -417,7 +417,7 @@ export class PeerLink {
   #connected(peer: Hello): void {
     this.#handshakeMs = this.#env.clock.monotonicMs() - this.#dialedMs;
     this.hasGoneSilent = false;
-    this.dnsProblem = undefined;
+    this.problem = undefined;
     this.counters.connects++;
     this.#wan = this.#deps.wanTrafficOf?.(this.#options.peer);
     if (this.#wan !== undefined) this.#dialer.widen(wanWindowBytes);
@@ -426,7 +426,8 @@ export class PeerLink {
   }
 
   #disconnected({ reason, message, reply, dnsProblem }: Disconnect): void {
-    this.dnsProblem = dnsProblem;
+    const peer = reply?.self?.clusterId === this.#deps.hello().clusterId ? reply.self : undefined;
+    this.problem = { dns: dnsProblem, rejectedAs: peer?.nodeId };
     this.counters.disconnects++;
     if (reason === 'malformed') this.counters.malformedFrames++;
     if (reason === 'rejected') {
@@ -439,9 +440,7 @@ export class PeerLink {
     this.#notify({ kind: 'disconnected', reason, message });
     this.#endAll('not-connected', reason === 'malformed' ? 'malformed' : 'reset');
     // The peer may have rejected the handshake because it has a newer cluster map that doesn't list this node.
-    const peer = reply?.self;
-    if (peer !== undefined && peer.clusterId === this.#deps.hello().clusterId)
-      this.#noteMapVersion(peer.mapNumber);
+    if (peer !== undefined) this.#noteMapVersion(peer.mapNumber);
   }
 
   #noteMapVersion(version: number): void {

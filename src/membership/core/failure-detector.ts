@@ -240,9 +240,8 @@ export class FailureDetector {
     return this.#take();
   }
 
-  /** Returns true if one of the witnesses reports the node as failed, or if the node rejects handshakes, which no verdict reports. */
+  /** Returns true if one of the witnesses reports the node as failed. */
   isUnavailableTo(witnesses: ReadonlySet<string>, node: string): boolean {
-    if (this.#watched.get(node)?.suspicion.rejects === true) return true;
     return [...this.#hearsay.verdictsOn(node)].some(
       ({ by, state }) => state === 'failed' && witnesses.has(by),
     );

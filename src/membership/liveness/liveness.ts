@@ -137,7 +137,7 @@ export class AccrualLiveness {
     return this.#detector.state(node) !== 'failed';
   }
 
-  /** Returns true if the node's outage isn't just a problem of the path from this node. */
+  /** Returns true if one of the witnesses reports the node as failed. */
   isUnavailableTo(witnesses: ReadonlySet<string>, node: string): boolean {
     return this.#detector.isUnavailableTo(witnesses, node);
   }

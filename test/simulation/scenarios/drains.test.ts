@@ -111,6 +111,44 @@ test('a restarted node does not count until its peers can reach it', async () =>
   expect(cluster.nodes.map(counts)).toEqual([false, true, true]);
 });
 
+test('the nodes count after they have all restarted, although one cannot dial out', async () => {
+  const cluster = await SimulatedCluster.start();
+  await cluster.stop(...cluster.ids);
+  cluster.traffic.blockedCallers.add('n3');
+  cluster.node('n3').start();
+  await cluster.advance(5_000);
+  const others = cluster.select('n1', 'n2');
+  for (const node of others) node.start();
+  await cluster.until(() => others.every(counts));
+  expect(counts(cluster.node('n3'))).toBe(false);
+
+  // Now n3 counts too, so a drain could stop n2, without which n3 has no quorum.
+  cluster.traffic.blockedHosts.add('n1');
+  cluster.traffic.blockedCallers.clear();
+  await cluster.until(() => !counts(cluster.node('n1')));
+});
+
+test('the nodes count although one rejects them, even if they do not monitor it', {
+  tags: 'slow',
+}, async () => {
+  const cluster = await SimulatedCluster.start({
+    nodes: 9,
+    settings: { failure_detector: { watched_max: 4 } },
+  });
+  const others = cluster.nodes.slice(0, -1);
+  await cluster.stop(...cluster.ids);
+  const stranger = cluster.addMachine('stranger', { node: 'n9', members: [{ id: 'n9', host: 'stranger' }] });
+  cluster.traffic.intercept = (_, network) => ({
+    listen: (address, accept) => network.listen(address, accept),
+    dial: (address, channel) =>
+      network.dial(address.host === 'n9' ? { ...address, host: 'stranger' } : address, channel),
+  });
+  stranger.start();
+  await cluster.until(() => counts(stranger));
+  for (const node of others) node.start();
+  await cluster.until(() => others.every(counts));
+});
+
 test('exactly one machine is the last resort while every machine has a shard down', {
   tags: 'slow',
 }, async () => {

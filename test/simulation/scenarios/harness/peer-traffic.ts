@@ -31,6 +31,8 @@ export class PeerTraffic {
   readonly blockedChannels: Set<PeerChannel> = new Set();
   /** New connections to these hosts close immediately. */
   readonly blockedHosts: Set<string> = new Set();
+  /** New connections from these nodes close immediately. */
+  readonly blockedCallers: Set<string> = new Set();
   /** Nodes behind an MTU black hole. A data stream to or from one of them stalls at its first large frame. */
   readonly blackHoles: Set<string> = new Set();
   readonly #holds = new Set<{
@@ -64,7 +66,8 @@ export class PeerTraffic {
           return isStalled || deliver(frame);
         };
         stream.onClose(() => this.closed.push(`${from}>${address.host} ${channel}`));
-        if (this.blockedChannels.has(channel) || this.blockedHosts.has(address.host)) stream.close();
+        const isBlocked = this.blockedHosts.has(address.host) || this.blockedCallers.has(from);
+        if (isBlocked || this.blockedChannels.has(channel)) stream.close();
         if (channel === 'data' || channel === 'background')
           stream.send = (frame) => this.#send(frame, { from, to: address.host, channel }, send);
         return stream;
