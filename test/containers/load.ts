@@ -8,7 +8,7 @@ import type { Namespace } from './namespace.ts';
 /** An application that uses a release's client service, and that fails the current step at its first failed call. */
 export class Load extends StrictLoad {
   constructor(namespace: Namespace, release: string) {
-    super([namespace.service(release)], { tls: namespace.tls, pauseMs: 300 });
+    super([namespace.service(release)], { tls: namespace.tls, pauseMs: 500 });
   }
 
   step(name: string, body: () => Promise<unknown>): Promise<void> {

@@ -117,6 +117,13 @@ export class Namespace {
       --set-string resources.requests.cpu=10m --set resources.requests.memory=100Mi,config.cluster.partitions=16 ${flags}`);
   }
 
+  /** Sets what the production checklist asks for after the first start. Restarting the pods together is faster than a rollout. */
+  async followChecklist(chart: string): Promise<void> {
+    await this.sh(`helm upgrade shop ${chart} --reuse-values --set config.initial_cluster_state=existing
+      kubectl delete pods -l app.kubernetes.io/name=kindred
+      kubectl rollout status deployment/shop-controller`);
+  }
+
   /** Returns the path of an earlier commit's chart. */
   async chartOf(commit: string): Promise<string> {
     await this.sh(`git -c safe.directory="$PWD" archive ${commit} deploy/helm | tar -x -C ${this.directory}`);

@@ -17,14 +17,11 @@ export async function run(shop: Namespace): Promise<void> {
     shop.sh(`kubectl get pods ${three.join(' ')} -o jsonpath='{.items[*].spec.containers[0].image}'`);
   await step('the chart and the image of 0.7.0 install with TLS, and follow the checklist', async () => {
     const chart = await shop.chartOf(releaseCommits['0.7.0']);
-    const wait = '--wait --timeout=10m';
     await shop.install(
       chart,
-      `${await shop.createCertificate()} ${slowCopy} --set minReadySeconds=1 ${wait}`,
+      `${await shop.createCertificate()} ${slowCopy} --set minReadySeconds=1 --wait --timeout=10m`,
     );
-    await shop.sh(
-      `helm upgrade shop ${chart} --reuse-values --set config.initial_cluster_state=existing ${wait}`,
-    );
+    await shop.followChecklist(chart);
     await shop.awaitMembers(...three);
     assert.equal(await images(), three.map(() => 'kindred:0.7.0').join(' '));
     await coldKeys.write('shop');

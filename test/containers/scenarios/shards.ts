@@ -25,7 +25,7 @@ export async function run(shop: Namespace): Promise<void> {
         `${await shop.createCertificate()} --set minReadySeconds=1 ${untilReady}`,
       );
       // The second release copies these values, and must still found a cluster.
-      await upgrade('shop', `--set config.initial_cluster_state=existing ${untilReady}`);
+      await shop.followChecklist('deploy/helm');
       await coldKeys.write('shop');
       await assert.rejects(tryShards('shop', 2), /Keep shards=1\..*Change the number of shards/);
     },
