@@ -107,7 +107,16 @@ export class Namespace {
     let output = '';
     for (const command of commands) {
       for (const [, id] of command.matchAll(/--add (\S+)/g)) await this.awaitWaiting(id as string);
-      output = await this.sh(command.replace('PLAN', /^plan (\w+)/m.exec(output)?.[1] ?? 'PLAN'));
+      const complete = command.replace('PLAN', /^plan (\w+)/m.exec(output)?.[1] ?? 'PLAN');
+      // The service may choose a node that the plan hasn't reached yet. The error then says to try again.
+      const outcome = await eventually(() =>
+        this.sh(complete).catch((error: Error) => {
+          if (/does not know plan/.test(error.message)) throw error;
+          return error;
+        }),
+      );
+      if (outcome instanceof Error) throw outcome;
+      output = outcome;
     }
   }
 
