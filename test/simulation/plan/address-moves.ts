@@ -22,6 +22,9 @@ export function withMoves(plan: SeedPlan, percent: number): SeedPlan {
     atMs: random.between(1_500, spanMs),
     downMs: random.between(100, 2_000),
   });
+  // The same goes for two, if the only other initial member is lost.
+  const initial = plan.nodes.length - (plan.reconfiguration?.joining.length ?? 0);
+  if (initial <= 3 && plan.faults.some(({ kind }) => kind === 'loss')) singles.splice(1);
   const moves = singles.map(
     (node): FaultPlan => ({ ...timing(), kind: 'move', nodes: [node], updatesAllFiles: false }),
   );
