@@ -123,6 +123,11 @@ export class LearnedAddresses {
     if (this.#isCandidate(node, remote)) this.#probe(node, remote, headStartMs);
   }
 
+  /** Returns the source address of the member's last accepted handshake, if it could stand for the name `host`. */
+  sourceFor(node: NodeId, host: string): string | undefined {
+    return isName(host) ? this.#sources.get(node) : undefined;
+  }
+
   /** Probes the candidate addresses of a member that is down. Must be called when its state or its gossip changes. */
   search(node: NodeId): void {
     for (const address of this.#candidatesOf(node))

@@ -23,10 +23,11 @@ import { areForeignPeers, seemsForeign } from '../core/cluster-uid.ts';
 import { hostPort } from '../core/host-port.ts';
 import type { NodeId } from '../core/identity.ts';
 import { isSameProcess } from '../core/store-process.ts';
-import type { Network } from '../env/network.ts';
+import type { Network, StreamAddresses } from '../env/network.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
 import type { Rejection } from '../peer-link/hello.ts';
 import { identify } from '../peer-link/identify.ts';
+import type { PeerAddress } from '../peer-link/peer-sockets.ts';
 import type { IdentityStore } from '../storage/stores/identity-store.ts';
 import type { CopyGuard } from './copy-guard.ts';
 import { addressEntry } from './gossip/node-gossip.ts';
@@ -153,6 +154,12 @@ export class PeerLocator {
     return { refusal: duplicate };
   }
 
+  /** Records the addresses of an incoming connection whose handshake has passed every check. */
+  accepted(hello: Hello, addresses: StreamAddresses): void {
+    this.learned.accepted(hello, addresses);
+    if (this.isClaimedElsewhere(hello.nodeId)) this.search(hello.nodeId);
+  }
+
   /** Returns true if a process has claimed the member's ID from an address other than the current one. */
   isClaimedElsewhere(node: string): boolean {
     const { layout } = this.#deps;
@@ -181,6 +188,11 @@ export class PeerLocator {
       if (address !== undefined && !isSameAddress(address, current)) this.#probe(address);
     }
     if (process !== undefined) return;
+    // DNS may not lead to the announced address yet, so also try its port at the IP address that the member has connected from.
+    const announced = this.#announced.get(node);
+    const source = announced && this.learned.sourceFor(node as NodeId, announced.host);
+    if (announced && source && !isSameEndpoint(announced, current))
+      this.#probe(announced, { host: source, port: announced.peerPort, node });
     const last = this.#deps.copies.lastAddressOf(node);
     if (last !== undefined && !isSameEndpoint(last, current)) this.#probe(last);
     for (const seed of this.#seeds) {
@@ -201,23 +213,19 @@ export class PeerLocator {
     ];
   }
 
-  #probe(endpoint: Endpoint): void {
-    const name = textOf(endpoint);
+  #probe(endpoint: Endpoint, dialed: PeerAddress = { host: endpoint.host, port: endpoint.peerPort }): void {
+    const name = hostPort(dialed);
     if (this.#probes.has(name)) return;
     const { network, env } = this.#deps;
     const { timers } = env;
-    const cancel = identify(
-      { network, timers },
-      { host: endpoint.host, port: endpoint.peerPort },
-      (hello) => {
-        const pause = timers.after(retryMs, () => {
-          this.#probes.delete(name);
-          this.#searchAll();
-        });
-        this.#probes.set(name, () => pause.cancel());
-        if (hello !== undefined) this.#found(hello, endpoint);
-      },
-    );
+    const cancel = identify({ network, timers }, dialed, (hello) => {
+      const pause = timers.after(retryMs, () => {
+        this.#probes.delete(name);
+        this.#searchAll();
+      });
+      this.#probes.set(name, () => pause.cancel());
+      if (hello !== undefined) this.#found(hello, endpoint);
+    });
     this.#probes.set(name, cancel);
   }
 

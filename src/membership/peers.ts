@@ -433,7 +433,7 @@ export class Peers {
         responding: (node) => this.#heartbeats.peer(node),
         onHandshake: (node, caller, addresses) => {
           this.#isThere(node as NodeId, caller);
-          if (addresses !== undefined) this.#locator.learned.accepted(caller, addresses);
+          if (addresses !== undefined) this.#locator.accepted(caller, addresses);
         },
       },
       { bytesInFlightMax, replyBytesMax: this.#limits.messageBytesMax },

@@ -57,6 +57,16 @@ test.each(['drops packets', 'is missing', 'belongs to another member'])(
   },
 );
 
+test('a node that also has a new peer port is reached before DNS has its address', async () => {
+  const { cluster, dns } = await started();
+  await cluster.stop('n1');
+  dns.move('n1');
+  const members = cluster.ids.map((id) => ({ id, host: id, peer_port: id === 'n1' ? 7501 : 7500 }));
+  cluster.node('n1').configure({ members });
+  expect(await startMs(cluster, 'n1')).toBeLessThan(5_000);
+  await cluster.put('n2', 'key', 'v', at('all'));
+});
+
 test('two nodes that have both moved find each other through a third, even with an empty disk', async () => {
   const { cluster, dns } = await started();
   await cluster.stop('n1', 'n2');
