@@ -557,6 +557,8 @@ test(
       ['nodes=4,addedNodes=4,zones={a,b,c,d}', 'increase addedNodes instead'],
       ['zones={A,b,c}', 'Keep the zone "a" of shop-a-0'],
       ['addedNodes=0', 'plan --remove shop-added-a-0'],
+      ['zones={x,y,z}', 'To use other zones, copy the data'],
+      ['storage.size=80GB', 'does not match pattern'],
       ['shards=2', 'Keep shards=1.'],
     ])
       await expect(sh(`${enlarge} --set '${values}'`), values).rejects.toThrow(advice);

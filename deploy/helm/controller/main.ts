@@ -179,6 +179,9 @@ async function reconcile(): Promise<boolean> {
     return false;
   }
 
+  for (const { name } of states)
+    if (!members.includes(name))
+      log(`drains wait for ${name}, which is not a member. Add it, or lower addedNodes`);
   const reset = removed.find((name) => settings.resettable.includes(name));
   if (reset === undefined) await execute(step, podOf);
   else {

@@ -5,6 +5,7 @@
 {{- $pods := include "kindred.pods" . | fromJsonArray }}
 {{- $hasFormed := first $listed }}
 {{- $lost := list }}
+{{- $keepsMember := false }}
 {{- $readyConfigs := list }}
 {{- range $pod := (lookup "v1" "Pod" .Release.Namespace "").items }}
 {{- $labels := $pod.metadata.labels | default dict }}
@@ -18,10 +19,14 @@
 {{- end }}
 {{- end }}
 {{- $hasFormed = or $hasFormed $isMember }}
+{{- $keepsMember = or $keepsMember (and $isMember (has $pod.metadata.name $pods)) }}
 {{- if and $isMember (not (has $pod.metadata.name $pods)) }}
 {{- $lost = append $lost $pod.metadata.name }}
 {{- end }}
 {{- end }}
+{{- end }}
+{{- if and $lost (not $keepsMember) }}
+{{- fail "these values would delete the pods of all cluster members. Keep the previous value of zones (--reuse-values does). To use other zones, copy the data to a second release, as in 'Change the number of shards' in docs/operating/kubernetes.md" }}
 {{- end }}
 {{- with $lost }}
 {{- fail (printf "these values would delete the pods of cluster members: %s. Keep the previous values of nodes, addedNodes and zones (--reuse-values does), or first remove the members with: kindred cluster plan --remove %s" (join ", " .) (join " --remove " .)) }}
