@@ -146,8 +146,8 @@ export const brokenReconfiguration: readonly BrokenVersion[] = [
     patches: [
       {
         file: 'src/peer-link/peer-link.ts',
-        was: 'const peer = reply?.self;',
-        becomes: 'const peer = undefined;',
+        was: 'if (peer !== undefined) this.#noteMapVersion(peer.mapNumber);',
+        becomes: '',
       },
     ],
   },
