@@ -58,7 +58,7 @@ const checks: Record<string, (node: SimulatedNode) => boolean> = {
   status: ({ process }) => process.node?.snapshot.alarms.every(({ peer }) => peer !== undefined) === true,
   helm(node) {
     const pod = { phase: 'ready', isStable: true, hasRemovedData: false } as const;
-    const pods = ['n1', 'n2'].map((name) => ({ ...pod, name, isOutdated: name === 'n2' }));
+    const pods = [node.id, 'other'].map((name) => ({ ...pod, name, isOutdated: name === 'other' }));
     return plan(pods, [], { objecting: isStrictlyReady(node) ? [] : [node.id] }).step.kind === 'evict';
   },
 };
