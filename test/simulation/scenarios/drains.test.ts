@@ -161,3 +161,16 @@ test('exactly one machine is the last resort while every machine has a shard dow
   await cluster.kill('c-2');
   expect(lastResorts()).toEqual(['a-0', 'a-1']);
 });
+
+test('a new store has the linearizable keys once it counts, even if only a recovery can restore its vote', async () => {
+  const cluster = await SimulatedCluster.start({ nodes: 2, buckets: [locks], settings: slowCopies });
+  const keys = names(40).map((key) => `locks:${key}`);
+  for (const key of keys) await cluster.put('n1', key, 'v');
+  for (const node of cluster.nodes) {
+    await cluster.wipe(node.id);
+    node.start();
+    await cluster.until(() => cluster.nodes.every(counts));
+  }
+  await cluster.anyNode.admin.recoverCluster({ confirm: clusterId });
+  for (const key of keys) expect(await cluster.eventually(() => cluster.get('n1', key))).toEqual(['v']);
+});
