@@ -108,10 +108,10 @@ export class Namespace {
     for (const command of commands) {
       for (const [, id] of command.matchAll(/--add (\S+)/g)) await this.awaitWaiting(id as string);
       const complete = command.replace('PLAN', /^plan (\w+)/m.exec(output)?.[1] ?? 'PLAN');
-      // The service may choose a node that the plan hasn't reached yet. The error then says to try again.
+      // The service may choose a node that hasn't heard of the plan yet, or of a waiting node whose seeds have just moved.
       const outcome = await eventually(() =>
         this.sh(complete).catch((error: Error) => {
-          if (/does not know plan/.test(error.message)) throw error;
+          if (/does not know plan|is not waiting to be added/.test(error.message)) throw error;
           return error;
         }),
       );
