@@ -47,6 +47,7 @@ export function bucketScan(deps: BucketScanDependencies): ScanBucket {
     node === self.id ? peers.slow.penaltyMs(node) - 1 : peers.latencyMs(node);
   const nearest = (nodes: readonly NodeId[]): NodeId[] =>
     nodes.filter((node) => peers.isUp(node)).sort((a, b) => costMs(a) - costMs(b));
+  const pending = { count: 0 };
   return (bucket, strength, options) => {
     const { range } = options;
     const partition = isWithinKeyGroup(range)
@@ -63,6 +64,7 @@ export function bucketScan(deps: BucketScanDependencies): ScanBucket {
       { env, layout, throttle, clientOf, nearest },
       { ...options, partition, ownersOf },
       partitions,
+      pending,
     );
   };
 }

@@ -65,7 +65,10 @@ function respond({ list, isBusy }: Scenario, node: NodeId, request: PagesRequest
 }
 
 /** Returns the keys that were found, and the number of batches that the scan needed. */
-async function scan(scenario: Scenario): Promise<{ keys: number[]; batches: number }> {
+async function scan(
+  scenario: Scenario,
+  pending = { count: 0 },
+): Promise<{ keys: number[]; batches: number }> {
   const { responses = 2, partitions = 1, limit, reverse = false } = scenario;
   const clients = nodes.map(
     (node) => new GatheredPages({ read: async (request) => respond(scenario, node, request) }),
@@ -89,6 +92,7 @@ async function scan(scenario: Scenario): Promise<{ keys: number[]; batches: numb
       limit,
     },
     partitions,
+    pending,
   );
   const result = { keys: [] as number[], batches: 0 };
   for await (const { found } of batches) {
@@ -155,3 +159,22 @@ test.for([1, 2, 3])(
     expect((await scan({ list, responses })).keys).toEqual([1, 2]);
   },
 );
+
+test('a scan reads only two partitions ahead while other scans read thousands', async () => {
+  const widthWith = async (others: number): Promise<number> => {
+    const counts = [others];
+    const pending = {
+      get count() {
+        return counts.at(-1) as number;
+      },
+      set count(count) {
+        counts.push(count);
+      },
+    };
+    await scan({ list: () => [], partitions: 64 }, pending);
+    expect(pending.count).toBe(others);
+    return Math.max(...counts) - others;
+  };
+  expect(await widthWith(0)).toBeGreaterThan(8);
+  expect(await widthWith(2_048)).toBe(2);
+});

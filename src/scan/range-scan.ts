@@ -43,6 +43,8 @@ const aheadMin = 2;
 const aheadMax = 128;
 /** The maximum for a scan without a limit. On a busy cluster, round trips dominate the time that a small bucket takes. */
 const unlimitedAheadMax = 512;
+/** While a node's scans are reading this many partitions, each scan reads only `aheadMin` ahead, because every read takes memory. */
+const pendingMax = 2_048;
 /** A scan with a limit doubles its read-ahead only after a partition with at most this many keys, because it may stop soon. */
 const fewKeys = 128;
 
@@ -79,6 +81,11 @@ class Reading<Read> {
     this.#first.catch(() => undefined);
   }
 
+  /** Calls `done` once the read-ahead has succeeded or failed. */
+  onRead(done: () => void): void {
+    this.#first.then(done, done);
+  }
+
   /** Returns the first part. Call it when the scan reaches this partition. */
   async first(): Promise<ScannedPart<Read>> {
     this.#isItsTurn = true;
@@ -103,6 +110,11 @@ interface HeldBytes {
   bytes: number;
 }
 
+/** The number of partitions that all scans of a node are reading ahead. */
+export interface PendingReads {
+  count: number;
+}
+
 /**
  * Scans a range. Rejects with OperationError, or with an error from `read`. After a failure, the batches already yielded remain
  * valid, and any node can resume the scan from the `next` position of the last batch.
@@ -111,6 +123,7 @@ export async function* scanRange<Read>(
   dependencies: PartitionScanDependencies,
   options: RangeScanOptions<Read>,
   partitions: number,
+  pending: PendingReads = { count: 0 },
 ): AsyncGenerator<FoundKeys<Read>, void, undefined> {
   const { range, partition: only, limit = pageRecordsMax } = options;
   const last = only ?? partitionId(partitions - 1);
@@ -133,11 +146,16 @@ export async function* scanRange<Read>(
     const scan = new PartitionScan(dependencies, content, partition);
     const isFirst = partition === from.partition && from.after !== undefined;
     const rest = isFirst ? rangeAfter(range, from.after as Uint8Array) : range;
-    ahead.push(new Reading(scan, partition, rest, held));
+    const reading = new Reading(scan, partition, rest, held);
+    ahead.push(reading);
+    pending.count++;
+    reading.onRead(() => pending.count--);
   };
+  const hasRoom = (): boolean =>
+    ahead.length < width && (ahead.length < aheadMin || pending.count < pendingMax);
   for (;;) {
     // Start reads in batches, so that several requests or responses can share one socket write.
-    if (ahead.length <= width >> 1) while (ahead.length < width && following <= last) begin();
+    if (ahead.length <= width >> 1) while (hasRoom() && following <= last) begin();
     const reading = ahead.shift();
     // The scan resumed at the very end of the range.
     if (reading === undefined) return yield { partition: last, found: [], next: undefined };

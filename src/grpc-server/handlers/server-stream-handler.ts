@@ -25,6 +25,8 @@ import { type MessageSender, responseSender, unbufferedSender } from './message-
 const streamBytesMax = 4 * 1024 * 1024;
 /** A response of up to this size is sent even if the node is flooded with unread responses. */
 const smallResponseBytes = 4096;
+/** A dropped response also leaves behind the records that it was built from, and those that were read ahead. */
+const responseCopies = 4;
 
 export class ServerStreamHandler<Q, A>
   extends RequestHandler<IncomingStreamCall>
@@ -129,6 +131,7 @@ export class ServerStreamHandler<Q, A>
     const { writes, watches, alwaysOn } = this.definition;
     if (!writes && !watches && !alwaysOn) this.parts.admission.answered(encoded.length);
     if (encoded.length > smallResponseBytes && this.#isFlooded()) {
+      this.parts.admission.countGarbage(responseCopies * encoded.length);
       this.#stop(this.parts.failures.full());
       return undefined;
     }
