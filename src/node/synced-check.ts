@@ -1,7 +1,7 @@
 /**
  * The check behind `/readyz?synced`, for platforms such as Kubernetes, where one probe decides both where requests go and whether
- * another node may be stopped. Unlike the strict check, it reports only this node's own shortcomings, so the loss of one member never
- * fails it on the others.
+ * another node may be stopped. Unlike the strict check, it considers only this node's own store and connections, so the other nodes
+ * still pass it when a member is lost.
  */
 
 import { byMachine, machineOf, machinesNamed } from '../core/layout/machines.ts';
@@ -11,7 +11,7 @@ import type { NodeParts } from './wiring.ts';
 
 export class SyncedCheck {
   readonly #parts: NodeParts;
-  /** Once the node has met its peers, a peer that restarts or moves is the one that must wait. */
+  /** After this node has met its peers, it keeps passing the check when a peer restarts or moves. That peer fails the check instead. */
   #hasMetPeers = false;
 
   constructor(parts: NodeParts) {
@@ -43,12 +43,15 @@ export class SyncedCheck {
     if (unreached.length > 0)
       return `the node has not reached ${machinesNamed(layout.members, unreached).join(', ')} yet`;
     const unaware = peers.pollUnnoticed();
-    // A peer that is excused below may start to serve later, and must then reach this node too.
+    // Keep checking while a peer is ignored below, because that peer must reach this node once it recovers.
     this.#hasMetPeers = unaware.length === 0;
     return unnoticedReason(unaware.filter((id) => !this.#reachesNone(id, witnesses)));
   }
 
-  /** Returns true if a peer reports all witnesses on third machines as failed. It probably can't dial out, and would fail every node. */
+  /**
+   * Returns true if the peer reports every witness on another machine as failed. Such a peer probably can't open connections, and
+   * waiting for it would make every node unready.
+   */
   #reachesNone(peer: string, witnesses: ReadonlySet<string>): boolean {
     const { layout, peers } = this.#parts;
     const machine = machineOf(layout.member(peer));

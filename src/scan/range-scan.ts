@@ -43,7 +43,7 @@ const aheadMin = 2;
 const aheadMax = 128;
 /** The maximum for a scan without a limit. On a busy cluster, round trips dominate the time that a small bucket takes. */
 const unlimitedAheadMax = 512;
-/** While a node's scans are reading this many partitions, each scan reads only `aheadMin` ahead, because every read takes memory. */
+/** Limits the memory of concurrent scans. Once a node has this many pending reads, each scan reads only `aheadMin` partitions ahead. */
 const pendingMax = 2_048;
 /** A scan with a limit doubles its read-ahead only after a partition with at most this many keys, because it may stop soon. */
 const fewKeys = 128;
