@@ -1,7 +1,6 @@
 /** What all watches on a node share: their subscriptions, their calls to the replicas, their plans and one timer. */
 
 import type { NodeId } from '../core/identity.ts';
-import { isWithinKeyGroup } from '../core/layout/key-range.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
 import type { Timer } from '../env/env.ts';
 import { nameOf } from '../env/key-name.ts';
@@ -26,7 +25,7 @@ const callsMax: Readonly<Record<CallKind, number>> = {
   backlog: 16,
   listing: 8,
   'key-sync': 64,
-  /** These calls only wait for a sync that the replica runs once for all of them. */
+  /** The replica combines the syncs that these calls wait for. A limit would let large ranges delay small ones. */
   start: Number.POSITIVE_INFINITY,
 };
 
@@ -132,7 +131,5 @@ function callNameOf(query: FollowChanges): string {
   const keys = `${from.length} ${to.length} ${nameOf(from)}${nameOf(to)}`;
   if (step === FollowChanges_Step.STEP_LIST) return `${common} ${partition} ${keys}${nameOf(after)}`;
   if (step === FollowChanges_Step.STEP_READ) return `${common} ${position} ${keys}`;
-  // A replica syncs whole partitions for a range.
-  const isEverywhere = to.length > 0 && !isWithinKeyGroup(query);
-  return `${common} ${position} ${region} ${quorum} ${isEverywhere ? `/${bucketNameOf(from)}` : keys}`;
+  return `${common} ${position} ${region} ${quorum} ${keys}`;
 }

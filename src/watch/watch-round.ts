@@ -243,7 +243,11 @@ export class WatchRound implements FollowingRound, PolledWatch {
     const { node, log, position } = replica;
     // Each key needs a sync of its own. Only a few run at once, so a key that can't be synced must not wait in its call.
     const isKey = this.keys.kind === 'key';
-    const details = { ...quorumMessage(this.#request.strength), waitMs: isKey ? 0 : waitMs };
+    const details = {
+      ...quorumMessage(this.#request.strength),
+      waitMs: isKey ? 0 : waitMs,
+      onlyWatched: true,
+    };
     for (let retryMs = retryMsMin; !this.#isOver; retryMs = Math.min(retryMsMax, 2 * retryMs)) {
       const kind = isKey ? 'key-sync' : 'start';
       const response = await this.#ask(
