@@ -3,6 +3,7 @@
  * throws OperationError or StatusError. Handlers are independent of HTTP/2.
  */
 
+import type { Failure } from '../core/failure.ts';
 import type { Permission } from '../core/permission.ts';
 import type { ItemStatus } from '../gen/kindred/v1/types.ts';
 import type { Span } from '../observe/tracing/span.ts';
@@ -76,6 +77,8 @@ export interface StreamingCall<Response> extends Call {
   readonly movedMs: number;
   /** Ends the call at once and discards its unread responses. gRPC libraries report UNAVAILABLE. */
   reset(): void;
+  /** Ends the call with a failure after its queued responses. The handler sees it as canceled. */
+  stop(failure: Failure): void;
 }
 
 /** A bidirectional streaming call. No messages are read until `listen` is called. */

@@ -15,6 +15,7 @@ import { ownHello } from './own-hello.ts';
 import { Peers } from './peers.ts';
 import type { PeersDependencies } from './peers-dependencies.ts';
 import { guardStore, type StoreGuardDependencies } from './store-guard.ts';
+import { StreamGuard } from './stream-guard.ts';
 
 /** What the replica needs to know about the cluster. It is built before the peer connections, which then keep it current. */
 export interface ClusterState {
@@ -28,6 +29,7 @@ export interface Membership extends Pick<PeersDependencies, 'network'> {
   readonly startedAtMicros: number;
   readonly peers: Peers;
   readonly disks: LowDisks;
+  readonly streamGuard: StreamGuard;
 }
 
 /** What membership needs from the repair feature. */
@@ -123,5 +125,6 @@ export function buildMembership(
     network: connections.network,
     peers,
     disks: new LowDisks(node.self, node.diskGuard, gossip),
+    streamGuard: new StreamGuard({ env, layout, peers }),
   };
 }

@@ -31,7 +31,7 @@ export function clientServices(
   { health, members }: { readonly health: HealthSource; readonly members: MemberRequests },
   status: { readonly snapshot: NodeSnapshot; readonly unreadyReason: string | undefined },
 ): readonly Service[] {
-  const { env, coordinator, layout, keyValue } = parts;
+  const { env, coordinator, layout, keyValue, streamGuard } = parts;
   const { config, antiEntropy, background } = parts;
   const { administration, confirmMap, plans } = parts.reconfiguration;
   const isReady = (): boolean => status.unreadyReason === undefined;
@@ -51,7 +51,13 @@ export function clientServices(
     keyValue.service,
     parts.watches,
     topologyService(
-      { ...topology, discovery, confirmedTime, regionStatus: () => regionStatusOf(parts, isReady) },
+      {
+        ...topology,
+        discovery,
+        confirmedTime,
+        streamGuard,
+        regionStatus: () => regionStatusOf(parts, isReady),
+      },
       config.limits,
     ),
     diagnosticService(

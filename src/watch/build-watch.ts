@@ -113,7 +113,7 @@ export function buildWatches(
   const watch: WatchDependencies = {
     ...shared,
     ask: (peer, query) => askReplica(follow, peer, query),
-    isHung: (peer) => peers.slow.isHung(peer),
+    isHung: (peer) => peers.slow.isHung(peer) || node.streamGuard.isStranded(peer),
     onGap: () => node.metrics.watchGaps.add(),
   };
   const clusterId = new TextEncoder().encode(config.cluster.id);

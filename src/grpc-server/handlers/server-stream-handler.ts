@@ -68,7 +68,7 @@ export class ServerStreamHandler<Q, A>
 
   /** Ends a watch. The client can resume it on another connection or node. */
   shutdown(): void {
-    this.#stop({ kind: 'draining' });
+    this.stop({ kind: 'draining' });
   }
 
   get movedMs(): number {
@@ -83,7 +83,7 @@ export class ServerStreamHandler<Q, A>
     this.#over();
   }
 
-  #stop(failure: Failure): void {
+  stop(failure: Failure): void {
     this.#stopped = true;
     this.#end(this.parts.failures.reject(this.definition, failure, this.incoming, this.incoming.request));
     this.#over();
@@ -124,7 +124,7 @@ export class ServerStreamHandler<Q, A>
     if (this.#stopped) return undefined;
     const rejection = this.#permitted?.();
     if (rejection !== undefined) {
-      this.#stop(rejection);
+      this.stop(rejection);
       return undefined;
     }
     const encoded = encodeResponse(this.definition, response);
@@ -132,7 +132,7 @@ export class ServerStreamHandler<Q, A>
     if (!writes && !watches && !alwaysOn) this.parts.admission.answered(encoded.length);
     if (encoded.length > smallResponseBytes && this.#isFlooded()) {
       this.parts.admission.countGarbage(responseCopies * encoded.length);
-      this.#stop(this.parts.failures.full());
+      this.stop(this.parts.failures.full());
       return undefined;
     }
     if (this.#sender.send(encoded)) return undefined;

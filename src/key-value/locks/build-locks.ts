@@ -5,6 +5,7 @@ import type { NodeContext } from '../../context/node-context.ts';
 import type { AskedKey } from '../../core/cluster-map/voting-stores.ts';
 import type { NodeId } from '../../core/identity.ts';
 import { stableClassOf } from '../../core/layout/owner-class.ts';
+import { partitionOf, tokenOf } from '../../core/layout/token.ts';
 import type { LinearizableParts } from '../../linearizable/build-linearizable.ts';
 import type { KeyOperations } from '../../linearizable/key-operation.ts';
 import type { Membership } from '../../membership/build-membership.ts';
@@ -54,6 +55,8 @@ export function buildLocks(
     {
       ...shared,
       keyOf,
+      streamGuard: node.streamGuard,
+      partitionOf: (recordKey) => partitionOf(tokenOf(layout.hash64, recordKey), layout.partitions),
       likelyLeader: (key) => keyCoordinator.relayTargetOf(placeOf(key)),
       async send(leader, waiters) {
         if (leader === self) return lockQueues.update(self, waiters);

@@ -1,11 +1,12 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
 import { partial } from '../../../test/support/fakes/partial.ts';
+import { partitionId } from '../../core/identity.ts';
 import type { NamedKey } from '../named-key.ts';
 import { LockQueues, type LockQueuesDependencies } from './lock-queues.ts';
 import { WaitingStreams, type WaitingStreamsDependencies } from './waiting-streams.ts';
 
-const key = partial<NamedKey>({ recordKey: Buffer.from('locks\0job') });
+const key = partial<NamedKey>({ bucket: partial({ name: 'locks' }), recordKey: Buffer.from('locks\0job') });
 
 test('a full leader rejects further waiters, until the silent ones are forgotten', () => {
   const env = new FakeEnv();
@@ -22,8 +23,10 @@ test('a full leader rejects further waiters, until the silent ones are forgotten
 test('a full node rejects further streams, until one ends', async () => {
   const send = async () => ({ leads: true, next: '', rejected: [] });
   const dependencies = { env: new FakeEnv(), likelyLeader: () => 'n1', send, reportIncident: String };
-  const streams = new WaitingStreams(partial<WaitingStreamsDependencies>(dependencies), 1);
-  const wait = (id: string) => streams.wait(key, id, { send: () => undefined, onCancel: () => {} });
+  const guard = { streamGuard: { add: () => {}, delete: () => {} }, partitionOf: () => partitionId(0) };
+  const streams = new WaitingStreams(partial<WaitingStreamsDependencies>({ ...dependencies, ...guard }), 1);
+  const wait = (id: string) =>
+    streams.wait(key, id, { send: () => undefined, onCancel: () => {}, stop: () => {} });
   const first = wait('a');
   expect(() => wait('b')).toThrow(
     expect.objectContaining({ failure: expect.objectContaining({ kind: 'overloaded' }) }),

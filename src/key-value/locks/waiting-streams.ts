@@ -6,12 +6,14 @@
 
 import type { NodeContext } from '../../context/node-context.ts';
 import { grouped, OperationError } from '../../core/failure.ts';
+import type { PartitionId } from '../../core/identity.ts';
 import type { Timer } from '../../env/env.ts';
 import { nameOf } from '../../env/key-name.ts';
 import type { LockWaiters, LockWaitersQueued } from '../../gen/kindred/peer/v1/peer.ts';
 import type { WaitForLockResponse } from '../../gen/kindred/v1/kv.ts';
 import type { StreamingCall } from '../../grpc-server/service.ts';
 import type { KeyOperations } from '../../linearizable/key-operation.ts';
+import type { GuardedStreams } from '../../membership/stream-guard.ts';
 import type { NamedKey } from '../named-key.ts';
 import { decodeResult } from '../operation-messages.ts';
 import { isLeaderFailure, keepaliveMs, leaderRead } from './lock-leader.ts';
@@ -20,12 +22,14 @@ export interface WaitingStreamsDependencies extends Pick<NodeContext, 'env' | 'r
   readonly keyOperations: KeyOperations;
   /** Returns `undefined` if the key's bucket has been deleted. */
   readonly keyOf: (recordKey: Uint8Array) => NamedKey | undefined;
+  readonly streamGuard: GuardedStreams;
+  readonly partitionOf: (recordKey: Uint8Array) => PartitionId;
   readonly likelyLeader: (key: NamedKey) => string | undefined;
   /** Resolves with `undefined` if the node is unreachable or runs a release without queues. */
   readonly send: (leader: string, waiters: LockWaiters) => Promise<LockWaitersQueued | undefined>;
 }
 
-type Call = Pick<StreamingCall<WaitForLockResponse>, 'send' | 'onCancel'>;
+type Call = Pick<StreamingCall<WaitForLockResponse>, 'send' | 'onCancel' | 'stop'>;
 
 interface LockRoute {
   readonly recordKey: Uint8Array;
@@ -55,9 +59,15 @@ export class WaitingStreams {
     this.#streamsMax = streamsMax;
   }
 
-  /** Resolves when the waiter should send its put, or when the call is canceled. Throws OperationError if the node is full. */
+  /** Resolves when the waiter should send its put, or the call is canceled. Throws OperationError if the node can't serve the call. */
   wait(key: NamedKey, id: string, call: Call): Promise<void> {
+    const { streamGuard, partitionOf } = this.#deps;
     this.#checkRoom();
+    streamGuard.add(call, {
+      bucket: key.bucket.name,
+      partition: partitionOf(key.recordKey),
+      level: 'quorum',
+    });
     // A waiter that reconnects replaces its earlier stream.
     this.wake(key.recordKey, id);
     const lock = this.#open(key);
@@ -75,6 +85,7 @@ export class WaitingStreams {
       lock.waiters.delete(id);
       this.#streams--;
       heartbeat.cancel();
+      streamGuard.delete(call);
       resolve();
       if (lock.waiters.size > 0) return;
       lock.keepalive.cancel();

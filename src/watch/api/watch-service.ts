@@ -2,7 +2,7 @@
 
 import type { NodeContext } from '../../context/node-context.ts';
 import { compareBytes } from '../../core/bytes.ts';
-import { quorumLevelOf, responsesNeeded, type Strength } from '../../core/consistency-level.ts';
+import { type ConsistencyLevel, quorumLevelOf, responsesNeeded } from '../../core/consistency-level.ts';
 import { grouped, invalid, OperationError } from '../../core/failure.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { keyTarget, rangeTarget, type Target } from '../../core/permission.ts';
@@ -10,9 +10,11 @@ import { type WatchRequest, WatchServiceDefinition } from '../../gen/kindred/v1/
 import { type Service, service } from '../../grpc-server/service.ts';
 import { type KeyLimits, namedKey } from '../../key-value/named-key.ts';
 import { levelOf } from '../../key-value/request-options.ts';
+import type { GuardedStreams } from '../../membership/stream-guard.ts';
 import { namedRange } from '../../scan/api/named-range.ts';
 import type { WatchTokens } from '../core/resume-point.ts';
 import type { WatchedKeys } from '../core/watched-keys.ts';
+import { onlyPartitionOf } from '../followed-share.ts';
 import type { WatchHub } from '../watch-hub.ts';
 import { WatchMemory } from '../watch-memory.ts';
 import { ClientWatch } from './client-watch.ts';
@@ -23,6 +25,7 @@ export interface WatchServiceDependencies
   extends Pick<NodeContext, 'env' | 'tokens'>,
     SharedReadsDependencies {
   readonly hub: WatchHub;
+  readonly streamGuard: GuardedStreams;
   readonly watchTokens: WatchTokens;
   /** The number of open watches. The service updates it. */
   readonly open: { count: number };
@@ -39,7 +42,7 @@ export interface WatchServiceOptions extends KeyLimits {
 }
 
 export function watchService(dependencies: WatchServiceDependencies, options: WatchServiceOptions): Service {
-  const { env, hub, buckets, watchTokens, open } = dependencies;
+  const { env, hub, buckets, watchTokens, open, streamGuard } = dependencies;
   const shared = {
     ...dependencies,
     reads: new SharedReads(dependencies, options),
@@ -54,7 +57,8 @@ export function watchService(dependencies: WatchServiceDependencies, options: Wa
     {
       async watch(request, call) {
         const { bucket, keys, scope: target } = watchTarget(request.target, buckets, options);
-        const strength = syncedLevelOf(request, bucket, layout.regionOf?.(self));
+        const level = readLevelOf(request, bucket);
+        const strength = quorumLevelOf({ kind: 'level', level, region: layout.regionOf?.(self) });
         const { resumeToken, includeCurrent, omitData, reportExpiry } = request;
         const scope = new Uint8Array(watchTokens.scopeOf(target));
         const resume =
@@ -65,11 +69,13 @@ export function watchService(dependencies: WatchServiceDependencies, options: Wa
           const problem = `this node has reached its limit of ${grouped(options.watchesMax)} watches; use another node, or raise memory.budget_bytes`;
           throw new OperationError({ kind: 'overloaded', retryAfterMs: 1_000, problem });
         }
+        streamGuard.add(call, { bucket: bucket.name, partition: onlyPartitionOf(keys, layout), level });
         open.count++;
         const watch = new ClientWatch(shared, { bucket, scope, omitData, reportExpiry }, call);
         // Return without `await`, so that this function's variables don't stay in memory for the life of the watch.
         return watch.run({ keys, isCurrentWanted: includeCurrent, strength, resume }).finally(() => {
           open.count--;
+          streamGuard.delete(call);
         });
       },
     },
@@ -116,24 +122,19 @@ export function watchTarget(
   return { bucket, keys: { kind: 'range', range: { from, to } }, scope: scopeOf(from, to) };
 }
 
-/** Returns the quorum level that `synced` refers to. Throws OperationError if the bucket can't be read at the requested level. */
-function syncedLevelOf(
-  { consistency = 0 }: WatchRequest,
-  bucket: Bucket,
-  region: string | undefined,
-): Strength {
+/** Returns the level that the client asked for. Throws OperationError if the bucket can't be read at that level. */
+function readLevelOf({ consistency = 0 }: WatchRequest, bucket: Bucket): ConsistencyLevel {
   const level = levelOf(consistency, 'consistency') ?? bucket.readLevel;
   if (isLinearizable(bucket)) {
-    if (level === 'quorum' || level === 'linearizable') return { kind: 'level', level: 'quorum', region };
+    if (level === 'quorum' || level === 'linearizable') return 'quorum';
     throw invalid(
       'consistency',
       'must be LINEARIZABLE, QUORUM or unspecified, because the bucket is linearizable',
     );
   }
-  const strength: Strength = { kind: 'level', level, region };
-  const needed = responsesNeeded(strength, bucket.replication, 'read');
+  const needed = responsesNeeded({ kind: 'level', level }, bucket.replication, 'read');
   if (needed.kind === 'invalid') throw invalid('consistency', needed.problem);
-  return quorumLevelOf(strength);
+  return level;
 }
 
 const nothing = new Uint8Array(0);

@@ -71,13 +71,14 @@ test.each(['shop', 'last', 'bank'])(
   },
 );
 
-test('a watch that is cut off misses no expiry, and reports none for a key that was renewed', async () => {
+test('a watch that is briefly cut off misses no expiry, and reports none for a key that was renewed', async () => {
   for (const name of ['renewed', 'gone']) await cluster.put('n1', `shop:${name}`, 'x', ttl(20));
   await via().update({ key: keyOf('shop:counter'), changes: increment(), ttl: { seconds: 20 } });
   const watching = await watch('shop');
-  await cluster.cut('n2');
+  await cluster.advance(18_000);
+  cluster.separate(['n2'], ['n1', 'n3']);
   await via().touch({ key: keyOf('shop:renewed'), ...ttl(600) });
-  await cluster.advance(25_000);
+  await cluster.advance(4_000);
   await cluster.heal();
   await cluster.advance(1_000);
   await catchUp(watching, 'shop');

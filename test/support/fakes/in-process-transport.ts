@@ -222,6 +222,7 @@ export class InProcessTransport implements ClientTransport {
         onCancel: () => {},
         movedMs: 0,
         reset: () => {},
+        stop: () => {},
       };
       await this.#store.handlers[method](this.#passed(method, 'requestType', request), call);
       return undefined;
