@@ -11,7 +11,7 @@ import { elementHash, leafOf, PartitionTree } from '../../src/core/merkle-tree.t
 import { crc32 } from '../../src/env/crc32.ts';
 import { systemEnv } from '../../src/env/system-env.ts';
 import { loadHash64 } from '../../src/env/xxhash.ts';
-import { BucketTrees } from '../../src/repair/anti-entropy/bucket-trees.ts';
+import { RecordCounts } from '../../src/repair/anti-entropy/record-counts.ts';
 import type { EngineKind } from '../../src/storage/engine.ts';
 import { GroupCommit } from '../../src/storage/engines/group-commit.ts';
 import { openEngine } from '../../src/storage/engines/open-engine.ts';
@@ -46,6 +46,7 @@ export async function bulkLoad(path: string, load: BulkLoad): Promise<void> {
     const records = new RecordStore(dependencies);
     // Without stored Merkle trees, the node would read every record again during the measurement.
     const trees = Array.from({ length: partitions }, () => new PartitionTree());
+    const counts = new RecordCounts(partitions);
     for (const bucket of load.filled) {
       const placeOf = (number: number) => {
         const recordKey = recordKeyOf(bucket, Buffer.from(keyName(storedValueBytes, number)));
@@ -65,6 +66,7 @@ export async function bulkLoad(path: string, load: BulkLoad): Promise<void> {
           const { recordKey, token, partition } = placeOf(number);
           const { record, digest } = samples[number % sampleKeys] as (typeof samples)[number];
           trees[partition]?.toggle(leafOf(token, partitions), elementHash(token, digest));
+          counts.add(bucket, partition, 1);
           writes.add(records.write(partition, recordKey, record, { sync: false }));
         }
         await Promise.all(writes);
@@ -72,9 +74,16 @@ export async function bulkLoad(path: string, load: BulkLoad): Promise<void> {
       }
     }
     const store = new TreeStore(dependencies);
-    const { rules } = new BucketTrees(load.classes, hash64);
+    const bucketsIn = (partition: number) =>
+      [...counts.in(partitionId(partition))].map(([name, records]) => ({
+        name,
+        ownerClass: load.classes.get(name),
+        records,
+      }));
     await store.flush();
-    await Promise.all(trees.map((tree, partition) => store.put(partitionId(partition), [tree], rules)));
+    await Promise.all(
+      trees.map((tree, partition) => store.put(partitionId(partition), [tree], bucketsIn(partition))),
+    );
   } finally {
     await engine.close();
   }

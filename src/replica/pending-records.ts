@@ -294,6 +294,12 @@ export class PendingRecords {
     return { kind: 'removed', stored: this.#remove(place, current.bytes, false) };
   }
 
+  /** Removes any kind of record, for a bucket that was deleted. The removal is not fsynced. Throws EngineError. */
+  discard(place: RecordPlace): void {
+    const newest = this.newest(place, true);
+    if (newest.kind !== 'absent') void this.#remove(place, bytesOf(newest), false);
+  }
+
   /** Durably removes the record that `newest()` returned in the same synchronous step. */
   take(place: RecordPlace, newest: NewestRecord): Promise<void> {
     return this.#remove(place, bytesOf(newest), true);

@@ -144,6 +144,11 @@ export class Replica {
     return this.#pending.remove(key, mayRemove);
   }
 
+  /** See `PendingRecords.discard`. */
+  discard(key: RecordPlace): void {
+    this.#pending.discard(key);
+  }
+
   corruptionOf(recordKey: Uint8Array): number {
     return this.#pending.corruptionOf(recordKey);
   }

@@ -24,6 +24,9 @@ function nodeWith(held: number) {
   const node = { held, flushes: 0, dropped: [] as string[] };
   const store = {
     records: {
+      async *blocksWithin() {
+        if (node.held > 0) yield [];
+      },
       async *bucketEntries(_: number, name: string) {
         node.dropped = [name];
         while (node.held > 0) yield [Buffer.from(name)];
@@ -35,18 +38,13 @@ function nodeWith(held: number) {
     flush: async () => void node.flushes++,
   };
   const buckets = new DroppedBuckets({
-    reclaimer: { freed: () => {}, keepUp: async () => {} },
+    reclaimer: { keepUp: async () => {} },
     env,
     log: silentLogger(),
     layout: partial(layout),
     store: store as unknown as DataStore,
-    replica: partial({
-      remove: () => {
-        node.held--;
-        return { kind: 'removed' };
-      },
-      removeCorrupt: () => false,
-    }),
+    replica: { discard: () => void node.held-- },
+    trees: { mayHave: () => true },
     throttle: unthrottled,
     writesEndMs: 15_000,
   });

@@ -6,18 +6,20 @@
 import type { NodeContext } from '../../context/node-context.ts';
 import type { ClusterMap, DeletedBucket } from '../../core/cluster-map/cluster-map.ts';
 import { bucketsToForget } from '../../core/cluster-map/released-buckets.ts';
-import { partitionId } from '../../core/identity.ts';
-import { bucketNameOf } from '../../core/layout/record-key.ts';
+import { type PartitionId, partitionId } from '../../core/identity.ts';
+import { bucketNameOf, recordKeysOf } from '../../core/layout/record-key.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
 import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
+import type { ReplicaTrees } from '../../repair/anti-entropy/replica-trees.ts';
 import type { Replica } from '../../replica/replica.ts';
 import { logFailure } from '../../storage/log-failure.ts';
 import type { SpaceReclaimer } from '../../storage/space-reclaimer.ts';
 import { hasNamesInUse } from '../core/deleted-buckets.ts';
 
 export interface DroppedBucketsDependencies extends Pick<NodeContext, 'env' | 'log' | 'layout' | 'store'> {
-  readonly replica: Replica;
-  readonly reclaimer: Pick<SpaceReclaimer, 'freed' | 'keepUp'>;
+  readonly replica: Pick<Replica, 'discard'>;
+  readonly trees: Pick<ReplicaTrees, 'mayHave'>;
+  readonly reclaimer: Pick<SpaceReclaimer, 'keepUp'>;
   readonly throttle: Throttle;
   /** How long in-flight writes can keep creating hints for a bucket after it has been deleted. */
   readonly writesEndMs: number;
@@ -25,6 +27,7 @@ export interface DroppedBucketsDependencies extends Pick<NodeContext, 'env' | 'l
 
 const retryMs = 500;
 const keysPerSlice = 256;
+const partitionsPerSearch = 256;
 
 export class DroppedBuckets implements BackgroundService {
   readonly #deps: DroppedBucketsDependencies;
@@ -115,30 +118,41 @@ export class DroppedBuckets implements BackgroundService {
     return dropped;
   }
 
-  /**
-   * Deletes records one by one so that the Merkle trees are updated. If the bucket has been recreated, its trees may include these
-   * old records.
-   */
+  /** Deletes records one by one, so that each removal updates the Merkle trees and no partition has to be reread. */
   async #dropRecords(names: readonly string[], signal: AbortSignal | undefined): Promise<number> {
-    const { layout, store, replica, throttle, reclaimer } = this.#deps;
+    const { store, replica, throttle, reclaimer } = this.#deps;
     let dropped = 0;
-    for (let id = 0; id < layout.partitions; id++) {
-      const partition = partitionId(id);
-      // Without a signal, requests are paused, so this must not wait for room.
-      if (signal !== undefined) await reclaimer.keepUp(signal);
-      for (const name of names) {
-        for await (const [recordKey, read] of store.records.bucketEntries(partition, name)) {
+    for (const name of names) {
+      for await (const partition of this.#partitionsWith(name)) {
+        // Without a signal, requests are paused, so this must not wait for room.
+        if (signal !== undefined) await reclaimer.keepUp(signal);
+        for await (const [recordKey] of store.records.bucketEntries(partition, name)) {
           if (signal?.aborted) return dropped;
-          const place = { recordKey: recordKey.slice(), partition };
-          const isKept = replica.remove(place, () => true).kind === 'kept';
-          // The replica can't decode a linearizable record, so it removes it like a corrupt one, without reporting its size.
-          if (isKept && replica.removeCorrupt(place) && read.kind === 'found')
-            reclaimer.freed(partition, recordKey.length + read.record.length);
+          replica.discard({ recordKey: recordKey.slice(), partition });
           if (++dropped % keysPerSlice === 0) await throttle.take(keysPerSlice, 0);
         }
       }
     }
     return dropped;
+  }
+
+  /**
+   * Yields the partitions that may have records of the bucket. The trees can't tell for a partition that this node doesn't hold. Those
+   * are nearly always empty, so they are searched in batches.
+   */
+  async *#partitionsWith(name: string): AsyncIterable<PartitionId> {
+    const { layout, store, trees } = this.#deps;
+    const all = Array.from({ length: layout.partitions }, (_, id) => partitionId(id));
+    const candidates = all.filter((partition) => trees.mayHave(partition, name));
+    while (candidates.length > 0) {
+      const batch = candidates.splice(0, partitionsPerSearch);
+      let isEmpty = true;
+      for await (const _ of store.records.blocksWithin(batch, recordKeysOf(name), 1)) {
+        isEmpty = false;
+        break;
+      }
+      if (!isEmpty) yield* batch;
+    }
   }
 
   async #dropHints(names: readonly string[]): Promise<number> {

@@ -135,7 +135,7 @@ test('a new bucket has trees immediately, and only partitions with old records o
   // This record was left by an earlier bucket with the same name.
   const recordKey = recordKeyOf('old', new TextEncoder().encode('key'));
   const partition = partitionOf(hash64(recordKey), partitions);
-  await node.records.write(partition, recordKey, new TextEncoder().encode('left'), synced);
+  await node.put({ recordKey, partition }, 'left', synced);
   layout.buckets.set('old', stableOwnerClass(2));
   node.trees.layoutChanged();
   await expectTrue(node);

@@ -9,7 +9,9 @@ import type { NodeId, PartitionId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { inBoth } from '../../core/layout/partition-lists.ts';
 import { PartitionTree, type PartitionTrees, TreeTable } from '../../core/merkle-tree.ts';
+import type { CountedBucket, StoredTrees } from '../../storage/stores/tree-store.ts';
 import { BucketTrees } from './bucket-trees.ts';
+import { type PartitionCounts, RecordCounts } from './record-counts.ts';
 import type { TreeRebuild } from './tree-rebuild.ts';
 
 /**
@@ -35,8 +37,8 @@ export interface HeldPartition {
   slot: number;
   /** True if the trees were built from all of the partition's records, and have been updated with every change since. */
   built: boolean;
-  /** Buckets that have moved to another tree. Their records in this partition, if any, are still hashed into the old tree. */
-  doubted: readonly string[];
+  /** True if the partition's record counts are known. Releases up to 0.7 saved the trees without them. */
+  counted: boolean;
   /** True if the trees have been saved to disk, or are queued to be saved. */
   stored: boolean;
   /** The number of periodic idle checks that had run when the partition last changed. */
@@ -58,15 +60,9 @@ export function cancelRebuild(held: HeldPartition): void {
 
 export type HeldPartitionsDependencies = Pick<NodeContext, 'self' | 'layout'>;
 
-/** The effect of a new map on the stored trees. */
-export interface HeldChange {
-  /** The partitions that this node no longer holds. */
-  readonly gone: readonly HeldPartition[];
-  /** True if the stored trees were built with a different mapping from buckets to trees. */
-  readonly areRulesNew: boolean;
-}
-
 export class HeldPartitions {
+  /** Valid for the partitions that are both `built` and `counted`. */
+  readonly counts: RecordCounts;
   readonly #deps: HeldPartitionsDependencies;
   #buckets: BucketTrees;
   /** For each tree, the partition list from which `#byId` was built. */
@@ -81,7 +77,8 @@ export class HeldPartitions {
   #incomplete: number[] = [];
   readonly #shared = new Map<string, readonly PartitionId[]>();
 
-  constructor(dependencies: HeldPartitionsDependencies) {
+  constructor(dependencies: HeldPartitionsDependencies, partitions: number) {
+    this.counts = new RecordCounts(partitions);
     this.#deps = dependencies;
     this.#buckets = new BucketTrees(new Map(), dependencies.layout.hash64);
     this.follow();
@@ -111,7 +108,7 @@ export class HeldPartitions {
       hashOfAll: (partitions) => this.table(tree).hashOfAll(partitions, this.#slotOf),
       isUnbuilt: (partition) => {
         const held = this.#byId[partition];
-        return held !== undefined && !isComplete(held);
+        return held !== undefined && !held.built;
       },
     };
   }
@@ -121,29 +118,67 @@ export class HeldPartitions {
     return this.#incomplete[tree] === 0;
   }
 
-  /** Marks a partition's trees as complete, first overwriting them with `trees` if given. */
-  complete(held: HeldPartition, trees: readonly PartitionTree[] = held.trees): void {
-    const wasComplete = isComplete(held);
-    if (trees !== held.trees) assignAll(held.trees, trees);
+  /** Returns false only if the partition is known to have no stored or pending record in the bucket. */
+  mayHave(partition: PartitionId, bucket: string): boolean {
+    const held = this.#byId[partition];
+    return held === undefined || !held.built || !held.counted || this.counts.of(bucket, partition) !== 0;
+  }
+
+  /** Marks a partition's trees as complete, first overwriting them with `trees` if given. `counts` is `undefined` if unknown. */
+  complete(
+    held: HeldPartition,
+    counts: PartitionCounts | undefined,
+    trees: readonly PartitionTree[] = held.trees,
+  ): void {
+    if (trees !== held.trees) for (const [at, tree] of trees.entries()) held.trees[at]?.assign(tree);
+    this.counts.assign(held.id, counts ?? new Map());
+    held.counted = counts !== undefined;
+    if (!held.built)
+      for (const tree of held.replicaIn) this.#incomplete[tree] = (this.#incomplete[tree] as number) - 1;
     held.built = true;
-    held.doubted = [];
-    if (wasComplete) return;
-    for (const tree of held.replicaIn) this.#incomplete[tree] = (this.#incomplete[tree] as number) - 1;
   }
 
   /** Marks a partition's trees as incomplete until they are rebuilt. */
   invalidate(held: HeldPartition): void {
-    if (isComplete(held))
+    if (held.built)
       for (const tree of held.replicaIn) this.#incomplete[tree] = (this.#incomplete[tree] as number) + 1;
     held.built = false;
   }
 
-  /** Clears the partition's trees for these owner classes. */
-  empty({ trees }: HeldPartition, ownerClasses: readonly number[]): void {
+  /** Clears the partition's trees and counts for these owner classes. */
+  empty({ id, trees }: HeldPartition, ownerClasses: readonly number[]): void {
     for (const ownerClass of ownerClasses) {
       const tree = this.#buckets.ofClass(ownerClass);
       if (tree !== undefined) trees[tree]?.assign(new PartitionTree());
     }
+    for (const [name, records] of this.counts.in(id))
+      if (ownerClasses.some((each) => each === this.#buckets.classOf(name)))
+        this.counts.add(name, id, -records);
+  }
+
+  /** Returns the buckets that have records in the partition, and the trees that include them, for `TreeStore.put`. */
+  toSave({ id, trees }: HeldPartition): { buckets: CountedBucket[]; trees: PartitionTree[] } {
+    const buckets = [...this.counts.in(id)].map(([name, records]) => ({
+      name,
+      ownerClass: this.#buckets.classOf(name),
+      records,
+    }));
+    return { buckets, trees: this.#treesWith(buckets).map((tree) => trees[tree] as PartitionTree) };
+  }
+
+  /** Completes a partition with its saved trees. Returns false if they assign any record to a different tree than this map does. */
+  load(held: HeldPartition, { trees, buckets }: StoredTrees): boolean {
+    if (buckets?.some(({ name, ownerClass }) => ownerClass !== this.#buckets.classOf(name))) return false;
+    const indexes = buckets === undefined ? [...held.trees.keys()] : this.#treesWith(buckets);
+    if (trees?.length !== indexes.length) return false;
+    for (const [at, tree] of trees.entries()) held.trees[indexes[at] as number]?.assign(tree);
+    this.complete(held, buckets && new Map(buckets.map(({ name, records }) => [name, records])));
+    return true;
+  }
+
+  #treesWith(buckets: readonly CountedBucket[]): readonly number[] {
+    const used = new Set(buckets.map(({ ownerClass }) => ownerClass));
+    return this.#buckets.ownerClasses.flatMap((ownerClass, tree) => (used.has(ownerClass) ? [tree] : []));
   }
 
   /** Returns the partitions shared with a peer, in ascending order. The array is cached until the map changes. */
@@ -167,30 +202,47 @@ export class HeldPartitions {
     return shared;
   }
 
-  /** Applies the current cluster map. */
-  follow(): HeldChange {
-    const [buckets, byId, all, lists] = [this.#buckets, this.#byId, this.#all, this.#lists];
+  /** Applies the current cluster map. Returns the partitions whose trees it has dropped or made incomplete. */
+  follow(): readonly HeldPartition[] {
+    const [buckets, lists] = [this.#buckets, this.#lists];
     const { self, layout } = this.#deps;
-    this.#buckets = new BucketTrees(layout.classes, layout.hash64);
+    const deleted = new Map<string, OwnerClass>();
+    for (const { name, isGone } of layout.map.deleted ?? []) {
+      const ownerClass = buckets.classOf(name);
+      if (!isGone && ownerClass !== undefined) deleted.set(name, ownerClass);
+    }
+    this.#buckets = new BucketTrees(layout.classes, layout.hash64, deleted);
     this.#lists = this.#buckets.ownerClasses.map((ownerClass) => layout.heldPartitions(ownerClass, self));
     this.#shared.clear();
-    const doubted = this.#buckets.differingFrom(buckets);
-    // Fast path: most new maps only advance the phase of a membership change, and client requests are blocked while this runs.
-    if (doubted.length === 0 && isDeepStrictEqual(this.#lists, lists))
-      return { gone: [], areRulesNew: false };
+    const areTreesSame = isDeepStrictEqual(this.#buckets.ownerClasses, buckets.ownerClasses);
+    // Fast path: most new maps move no partitions, and client requests are blocked while this runs.
+    const outdated = areTreesSame && isDeepStrictEqual(this.#lists, lists) ? [] : this.#rearrange(buckets);
+    const moved = this.#buckets.movedSince(buckets);
+    for (const held of areTreesSame && moved.length === 0 ? [] : this.#all) {
+      if (!areTreesSame || moved.some((name) => held.rebuild?.counts.has(name))) cancelRebuild(held);
+      if (!held.built || !moved.some((name) => this.mayHave(held.id, name))) continue;
+      this.invalidate(held);
+      outdated.push(held);
+    }
+    this.counts.prune(layout.classes);
+    return outdated;
+  }
+
+  /** Applies the new partition lists and owner classes. Returns the partitions that this node no longer holds. */
+  #rearrange(bucketsBefore: BucketTrees): HeldPartition[] {
+    const [byId, all] = [this.#byId, this.#all];
     this.#byId = this.#heldNow(byId);
     this.#all = this.#byId.filter((held) => held !== undefined);
     const gone = all.filter(({ id }) => this.#byId[id] === undefined);
-    for (const held of gone) cancelRebuild(held);
-    this.#migrateTrees(buckets, byId);
-    for (const held of doubted.length === 0 ? [] : this.#all) {
-      held.doubted = [...new Set([...held.doubted, ...doubted])];
+    for (const held of gone) {
       cancelRebuild(held);
+      this.counts.assign(held.id, new Map());
     }
+    this.#migrateTrees(bucketsBefore, byId);
     this.#incomplete = this.#buckets.ownerClasses.map(
-      (_, tree) => this.#all.filter((held) => held.replicaIn.includes(tree) && !isComplete(held)).length,
+      (_, tree) => this.#all.filter((held) => held.replicaIn.includes(tree) && !held.built).length,
     );
-    return { gone, areRulesNew: doubted.length > 0 };
+    return gone;
   }
 
   #heldNow(before: readonly (HeldPartition | undefined)[]): readonly (HeldPartition | undefined)[] {
@@ -256,7 +308,7 @@ function emptyPartition(id: PartitionId): HeldPartition {
     trees: [],
     slot: 0,
     built: false,
-    doubted: [],
+    counted: false,
     stored: false,
     // The check counter starts at 0, so -1 makes a partition that is never written count as idle from the start.
     changedAt: -1,
@@ -266,13 +318,4 @@ function emptyPartition(id: PartitionId): HeldPartition {
     rebuild: undefined,
     emptying: undefined,
   };
-}
-
-/** Whether every record in the partition is included in the correct tree. */
-export function isComplete({ built, doubted }: HeldPartition): boolean {
-  return built && doubted.length === 0;
-}
-
-export function assignAll(trees: readonly PartitionTree[], others: readonly PartitionTree[]): void {
-  for (const [at, tree] of trees.entries()) tree.assign(others[at] as PartitionTree);
 }

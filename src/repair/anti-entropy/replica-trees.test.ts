@@ -2,7 +2,6 @@ import { expect, test } from 'vitest';
 import { ControlledEngine } from '../../../test/support/fakes/controlled-engine.ts';
 import {
   type BucketPlace,
-  buckets,
   isReplicaOf,
   partitions,
   peers,
@@ -16,7 +15,6 @@ import { stableOwnerClass } from '../../core/layout/owner-class.ts';
 import { leafOf, leavesPerPartition, type TreeLevel } from '../../core/merkle-tree.ts';
 import { digest64, loadHash64 } from '../../env/xxhash.ts';
 import type { ListedKey } from '../core/listing-difference.ts';
-import { BucketTrees } from './bucket-trees.ts';
 
 const hash64 = await loadHash64();
 const synced = { sync: true };
@@ -108,7 +106,7 @@ test('saves the trees of a partition once it is idle', async () => {
   expect(node.trees.progress.stored).toBe(partitions);
 });
 
-test('ignores and removes stored trees that are corrupt or have other rules or another format', async () => {
+test('ignores and removes stored trees that are corrupt', async () => {
   const engine = new ControlledEngine();
   const node = await TreeNode.open(engine);
   await fill(node, places(100));
@@ -120,17 +118,6 @@ test('ignores and removes stored trees that are corrupt or have other rules or a
   expect(await count(engine, allTrees)).toBe(0);
   next.trees.start();
   await expectTrue(next);
-
-  const rules = new BucketTrees(buckets, hash64).rules;
-  const others = new BucketTrees(new Map([...buckets, ['more', stableOwnerClass(3)]]), hash64).rules;
-  await next.trees.stop();
-  const read = async (under: Uint8Array): Promise<(readonly unknown[] | undefined)[]> => {
-    const all = [];
-    for await (const { trees } of next.store.entries(under)) all.push(trees);
-    return all;
-  };
-  expect((await read(rules)).map((trees) => trees?.length)).toEqual(new Array(partitions).fill(2));
-  expect(await read(others)).toEqual(new Array(partitions).fill(undefined));
 });
 
 test('keeps the tree correct when a key with undetected corruption is written during a rebuild', async () => {
@@ -345,8 +332,9 @@ test('leaves no trace in the trees of a record removed between a replication cha
   const poll = Promise.withResolvers<void>();
   const entries = engine.entries.bind(engine);
   engine.entries = async function* (range) {
+    const snapshot = await Array.fromAsync(entries(range));
     await poll.promise;
-    yield* entries(range);
+    yield* snapshot;
   };
   layout.buckets.set('two', stableOwnerClass(3));
   layout.buckets.set('new', stableOwnerClass(2));

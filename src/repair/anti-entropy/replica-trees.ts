@@ -4,10 +4,12 @@
  * held-partitions.ts tracks the partitions.
  */
 
+import { isDeepStrictEqual } from 'node:util';
 import type { NodeContext } from '../../context/node-context.ts';
 import { mapKeyOf } from '../../core/bytes.ts';
 import type { NodeId, PartitionId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
+import { bucketNameOf } from '../../core/layout/record-key.ts';
 import { partitionOf, tokenOf } from '../../core/layout/token.ts';
 import {
   corruptDigest,
@@ -24,24 +26,16 @@ import { digest64 } from '../../env/xxhash.ts';
 import type { TreeStore } from '../../storage/stores/tree-store.ts';
 import type { ListedKey, ListingPage } from '../core/listing-difference.ts';
 import {
-  assignAll,
   type ComparedScope,
   cancelRebuild,
   type HeldPartition,
   HeldPartitions,
   type HeldPartitionsDependencies,
-  isComplete,
 } from './held-partitions.ts';
 import { type LeafSource, leafRecords } from './leaf-records.ts';
 import { storeQuiet } from './store-quiet.ts';
 import type { TreeProgress } from './tree-progress.ts';
-import {
-  corruptMax,
-  hasRecordsOf,
-  isOfBuckets,
-  TreeRebuild,
-  type TreeRebuildDependencies,
-} from './tree-rebuild.ts';
+import { corruptMax, TreeRebuild, type TreeRebuildDependencies } from './tree-rebuild.ts';
 
 export interface ReplicaTreesDependencies
   extends HeldPartitionsDependencies,
@@ -82,6 +76,8 @@ export class ReplicaTrees implements BackgroundService {
   readonly #held: HeldPartitions;
   readonly #rebuildDeps: TreeRebuildDependencies;
   readonly #queue = new Map<PartitionId, PromiseWithResolvers<void>>();
+  /** The partitions whose saved trees had no record counts. They are reread whenever the queue is empty. */
+  readonly #uncounted: PartitionId[] = [];
   #turnTimer: Timer | undefined;
   #storeTimer: Timer | undefined;
   #working: Promise<void> | undefined;
@@ -96,7 +92,7 @@ export class ReplicaTrees implements BackgroundService {
   constructor(dependencies: ReplicaTreesDependencies, options: ReplicaTreesOptions) {
     this.#deps = dependencies;
     this.#options = { storeEveryMs, ...options };
-    this.#held = new HeldPartitions(dependencies);
+    this.#held = new HeldPartitions(dependencies, options.partitions);
     this.#rebuildDeps = { ...dependencies, treeOf: (recordKey) => this.#held.buckets.ofRecord(recordKey) };
   }
 
@@ -109,8 +105,8 @@ export class ReplicaTrees implements BackgroundService {
     const { all } = this.#held;
     return {
       partitions: all.length,
-      unbuilt: all.filter((held) => !isComplete(held)).length,
-      waiting: this.#queue.size + (this.#reading ? 1 : 0),
+      unbuilt: all.filter(({ built }) => !built).length,
+      waiting: this.#queue.size + this.#uncounted.length + (this.#reading ? 1 : 0),
       stored: all.filter(({ stored }) => stored).length,
       ...this.#totals,
     };
@@ -120,17 +116,18 @@ export class ReplicaTrees implements BackgroundService {
   async open(): Promise<void> {
     const useless: PartitionId[] = [];
     const partitions = this.#held;
-    for await (const { partition, trees } of this.#deps.store.entries(partitions.buckets.rules)) {
-      const held = partitions.of(partition);
-      if (held === undefined || trees === undefined || trees.length !== this.ownerClasses.length) {
-        useless.push(partition);
+    for await (const saved of this.#deps.store.entries(partitions.buckets.rules)) {
+      const held = partitions.of(saved.partition);
+      if (held === undefined || !partitions.load(held, saved)) {
+        useless.push(saved.partition);
         continue;
       }
-      partitions.complete(held, trees);
+      if (!held.counted) this.#uncounted.push(held.id);
       held.stored = true;
       held.unsynced = false;
     }
-    if (await this.#deps.records.isEmpty()) for (const held of partitions.all) partitions.complete(held);
+    if (await this.#deps.records.isEmpty())
+      for (const held of partitions.all) partitions.complete(held, new Map());
     // Remove unusable trees now. Otherwise they would stay on disk even after later writes made them stale.
     await Promise.all(useless.map((partition) => this.#deps.store.remove(partition)));
   }
@@ -142,6 +139,7 @@ export class ReplicaTrees implements BackgroundService {
     // Start at a random partition, so that even a node that restarts daily eventually covers all of them.
     this.#nextRound = Math.floor(env.random.fraction() * this.#held.all.length);
     this.#readIncomplete();
+    if (this.#uncounted.length > 0) this.#working ??= this.#work();
     this.#storeTimer = env.timers.every(this.#options.storeEveryMs, () => {
       this.#polls++;
       // Fault injection. This is safe because any partition may be reread at any time.
@@ -161,18 +159,14 @@ export class ReplicaTrees implements BackgroundService {
    * drops the rest. Builds the trees of newly gained partitions from disk, because old records may remain there.
    */
   layoutChanged(): void {
-    const { gone, areRulesNew } = this.#held.follow();
-    for (const held of areRulesNew ? [...gone, ...this.#held.all] : gone) {
-      // Remove the saved trees before the next write makes them stale. Otherwise, a later map could make the
-      // stale trees look valid.
-      if (held.stored) this.#forget(held);
-    }
+    // Remove the saved trees before the next write makes them stale. Otherwise, a later map could make the stale trees look valid.
+    for (const held of this.#held.follow()) if (held.stored) this.#forget(held);
     if (this.#started && !this.#stopping.signal.aborted) this.#readIncomplete();
   }
 
   #readIncomplete(): void {
     const { all } = this.#held;
-    for (const held of all) if (!isComplete(held) && held.rebuild === undefined) this.#enqueue(held.id);
+    for (const held of all) if (!held.built && held.rebuild === undefined) this.#enqueue(held.id);
     this.#turnTimer?.cancel();
     this.#turnTimer = undefined;
     if (all.length === 0) return;
@@ -211,12 +205,14 @@ export class ReplicaTrees implements BackgroundService {
     if (held.stored) this.#forget(held);
     held.changedAt = this.#polls;
     if (!sync) held.unsynced = true;
-    const { rebuild, doubted } = held;
-    // The old record is in the wrong tree. Force a rebuild, because `hasRecordsOf` may not find that record after this write.
-    if (doubted.length > 0 && before !== undefined && isOfBuckets(place.recordKey, doubted))
-      held.built = false;
+    const { rebuild } = held;
     // An unbuilt partition has no trees to update until its rebuild starts.
     if (!held.built && rebuild === undefined) return;
+    if (before === undefined || after === undefined) {
+      const [bucket, records] = [bucketNameOf(place.recordKey), before === undefined ? 1 : -1];
+      this.#held.counts.add(bucket, held.id, records);
+      rebuild?.count(bucket, records);
+    }
     // Look up the bucket by name, because `place` may come from an earlier map that assigned the key to another tree.
     const tree = this.#held.buckets.ofRecord(place.recordKey);
     if (tree === undefined) return;
@@ -252,17 +248,25 @@ export class ReplicaTrees implements BackgroundService {
     const held = this.#held.of(partition);
     if (held === undefined) return await remove();
     if (held.stored) this.#forget(held);
-    // The hashes of the deleted records may still be included in another tree.
-    if (isPartial || held.doubted.length > 0) this.#held.invalidate(held);
-    const isRead = held.rebuild !== undefined;
+    if (isPartial) this.#held.invalidate(held);
     cancelRebuild(held);
     const removed = remove();
     held.emptying = removed.catch(() => undefined);
     await removed;
     held.emptying = undefined;
     held.unsynced = true;
-    if (isRead) this.#enqueue(partition);
-    if (this.#held.of(partition) === held) this.#held.empty(held, ownerClasses);
+    if (this.#held.of(partition) !== held) return;
+    // `remove` may or may not have deleted the records of a bucket that is being dropped.
+    if (this.#held.buckets.dropping.some((name) => this.#held.mayHave(partition, name))) {
+      this.#held.invalidate(held);
+      this.#enqueue(partition);
+    }
+    this.#held.empty(held, ownerClasses);
+  }
+
+  /** See `HeldPartitions.mayHave`. */
+  mayHave(partition: PartitionId, bucket: string): boolean {
+    return this.#held.mayHave(partition, bucket);
   }
 
   /** Whether the partition is being rebuilt. See `RecordChanges`. */
@@ -347,9 +351,7 @@ export class ReplicaTrees implements BackgroundService {
 
   /** Whether the record belongs to the owner class. Looks up the bucket each time, because the map may change during a listing. */
   #isOf(ownerClass: OwnerClass, recordKey: Uint8Array): boolean {
-    const { buckets } = this.#held;
-    const tree = buckets.ofRecord(recordKey);
-    return tree !== undefined && tree === buckets.ofClass(ownerClass);
+    return this.#deps.layout.classes.get(bucketNameOf(recordKey)) === ownerClass;
   }
 
   /**
@@ -357,7 +359,7 @@ export class ReplicaTrees implements BackgroundService {
    */
   treesOf(partition: PartitionId): readonly PartitionTree[] | undefined {
     const held = this.#held.of(partition);
-    return held !== undefined && isComplete(held) && held.rebuild === undefined ? held.trees : undefined;
+    return held?.built === true && held.rebuild === undefined ? held.trees : undefined;
   }
 
   /** Rereads a partition and corrects its trees without blocking writes. Rejects with EngineError. */
@@ -385,6 +387,8 @@ export class ReplicaTrees implements BackgroundService {
         keysRead = this.#totals.keysRead;
         await yieldToEventLoop(env.timers);
       }
+      const uncounted = this.#queue.size === 0 ? this.#uncounted.pop() : undefined;
+      if (uncounted !== undefined) this.#enqueue(uncounted);
       const [next] = this.#queue;
       if (next === undefined) {
         this.#working = undefined;
@@ -407,8 +411,8 @@ export class ReplicaTrees implements BackgroundService {
   }
 
   async #rebuild(held: HeldPartition): Promise<void> {
-    if (await this.#canSkipRebuild(held)) return;
     await held.emptying;
+    if (this.#held.of(held.id) !== held) return;
     const rebuild = new TreeRebuild(held.id, this.#rebuildDeps, {
       treeCount: this.ownerClasses.length,
       partitions: this.#options.partitions,
@@ -417,8 +421,7 @@ export class ReplicaTrees implements BackgroundService {
     if (this.#stopping.signal.aborted) rebuild.cancel();
     try {
       await rebuild.run();
-      // A map change that cancels this rebuild also requeues the partition, if this node still holds it.
-      if (rebuild.signal.aborted) return;
+      if (rebuild.signal.aborted) return this.#enqueue(held.id);
     } finally {
       held.rebuild = undefined;
     }
@@ -426,28 +429,17 @@ export class ReplicaTrees implements BackgroundService {
     this.#totals.keysRead += rebuild.keys;
     held.corrupt = rebuild.corrupt;
     const { trees } = rebuild;
-    if (!held.built) {
-      this.#held.complete(held, trees);
-      return;
-    }
-    if (held.trees.every((tree, at) => tree.equals(trees[at] as PartitionTree))) return;
-    if (held.stored) this.#forget(held);
-    assignAll(held.trees, trees);
+    const counts = new Map([...rebuild.counts].filter(([, records]) => records !== 0));
+    const isWrong = held.built && held.trees.some((tree, at) => !tree.equals(trees[at] as PartitionTree));
+    if (
+      held.stored &&
+      (isWrong || !held.counted || !isDeepStrictEqual(counts, this.#held.counts.in(held.id)))
+    )
+      this.#forget(held);
+    this.#held.complete(held, counts, trees);
+    if (!isWrong) return;
     this.#totals.repaired++;
     this.#deps.onRepaired(held.id);
-  }
-
-  /** Whether the rebuild can be skipped, because the partition has no records in the buckets that moved to another tree. */
-  async #canSkipRebuild(held: HeldPartition): Promise<boolean> {
-    const { doubted } = held;
-    if (!held.built || doubted.length === 0) return false;
-    const isWrong = await hasRecordsOf(this.#deps, held.id, doubted);
-    // The map changed during the search. That change has already requeued the partition if necessary.
-    if (this.#held.of(held.id) !== held || held.doubted !== doubted) return true;
-    // A concurrent write may also have cleared `built`.
-    if (isWrong) held.built = false;
-    if (held.built) this.#held.complete(held);
-    return held.built;
   }
 
   #rebuildNext(): void {

@@ -3,7 +3,7 @@
 import { yieldToEventLoop } from '../../env/async.ts';
 import type { Env } from '../../env/env.ts';
 import type { TreeStore } from '../../storage/stores/tree-store.ts';
-import { type HeldPartition, type HeldPartitions, isComplete } from './held-partitions.ts';
+import type { HeldPartition, HeldPartitions } from './held-partitions.ts';
 
 /** The maximum number of partitions whose trees are saved in one pass. Together, these trees take 512 KiB. */
 const storedAtOnce = 1_024;
@@ -29,7 +29,8 @@ export async function storeQuiet(
     // The partition or the map may have changed during an await.
     if (held.unsynced || !isQuiet(held, before) || partitions.of(held.id) !== held) continue;
     held.stored = true;
-    const put = store.put(held.id, held.trees, partitions.buckets.rules);
+    const { trees, buckets } = partitions.toSave(held);
+    const put = store.put(held.id, trees, buckets);
     put.catch(() => undefined);
     stored.push(put);
   }
@@ -41,5 +42,5 @@ export async function storeQuiet(
  * must also be idle, which means that `changedAt` is at most `poll`.
  */
 function isQuiet(held: HeldPartition, poll: number): boolean {
-  return isComplete(held) && !held.stored && held.changedAt <= poll && held.emptying === undefined;
+  return held.built && held.counted && !held.stored && held.changedAt <= poll && held.emptying === undefined;
 }

@@ -18,7 +18,7 @@ export interface TreeRebuildDependencies {
   readonly changesIn: (partition: PartitionId) => Iterable<PendingChange>;
   readonly throttle: Throttle;
   readonly hash64: Hash64;
-  /** Returns the tree of a record, or `undefined` if its bucket doesn't exist. */
+  /** Returns the tree of a record, or `undefined` if no tree includes its bucket. */
   readonly treeOf: (recordKey: Uint8Array) => number | undefined;
   /** Called for every record that is read. */
   readonly onRead?: ((recordKey: Uint8Array, record: Uint8Array) => void) | undefined;
@@ -32,6 +32,8 @@ export const corruptMax = 100;
 export class TreeRebuild {
   readonly partition: PartitionId;
   readonly trees: readonly PartitionTree[];
+  /** The number of records in each bucket that the rebuild has seen so far, even if that number is zero. */
+  readonly counts: Map<string, number> = new Map();
   readonly #deps: TreeRebuildDependencies;
   readonly #partitions: number;
   readonly #controller = new AbortController();
@@ -63,13 +65,17 @@ export class TreeRebuild {
     return this.#controller.signal;
   }
 
+  count(bucket: string, records: number): void {
+    this.counts.set(bucket, (this.counts.get(bucket) ?? 0) + records);
+  }
+
   cancel(): void {
     this.#controller.abort();
   }
 
   /**
-   * Reads the partition. From this call on, the caller must also apply every write in the partition to `trees`. Resolves early
-   * if the rebuild is canceled. Rejects with EngineError.
+   * Reads the partition. From this call on, the caller must also apply every write in the partition to `trees` and `counts`.
+   * Resolves early if the rebuild is canceled. Rejects with EngineError.
    */
   async run(): Promise<void> {
     const { records, throttle } = this.#deps;
@@ -123,31 +129,10 @@ export class TreeRebuild {
   }
 
   #add(recordKey: Uint8Array, digest: TreeHash): void {
+    this.count(bucketNameOf(recordKey), 1);
     const tree = this.#deps.treeOf(recordKey);
     if (tree === undefined) return;
     const token = this.#deps.hash64(recordKey);
     this.trees[tree]?.toggle(leafOf(token, this.#partitions), elementHash(token, digest));
   }
-}
-
-/** Whether a partition has any stored or pending record in these buckets. Takes one seek per bucket. Rejects with EngineError. */
-export async function hasRecordsOf(
-  { records, changesIn }: Pick<TreeRebuildDependencies, 'records' | 'changesIn'>,
-  partition: PartitionId,
-  buckets: readonly string[],
-): Promise<boolean> {
-  const isOfThese = (recordKey: Uint8Array): boolean => isOfBuckets(recordKey, buckets);
-  for (const { place } of changesIn(partition)) if (isOfThese(place.recordKey)) return true;
-  for (const bucket of buckets) {
-    // Record keys start with the bucket name, so seeking to just after that prefix finds the bucket's first key.
-    for await (const [recordKey] of records.entries(partition, new TextEncoder().encode(bucket))) {
-      if (isOfThese(recordKey)) return true;
-      break;
-    }
-  }
-  return false;
-}
-
-export function isOfBuckets(recordKey: Uint8Array, buckets: readonly string[]): boolean {
-  return buckets.includes(bucketNameOf(recordKey));
 }

@@ -1,32 +1,44 @@
 /**
  * Persists the Merkle trees of idle partitions, so that startup doesn't have to read every record. The engine key is 0x04 and the
- * partition (2 bytes, big-endian). The value is a format byte, an 8-byte digest of the rules that assign records to trees, and the
- * number of trees. The trees follow, each encoded as a bitmap of its nonempty leaves and then the hashes of those leaves.
+ * partition (2 bytes, big-endian). The value is a format byte, a list of the buckets that have records in the partition, and the
+ * number of trees. The trees follow, each encoded as a bitmap of its nonempty leaves and then the hashes of those leaves. Releases up
+ * to 0.7 wrote format 1, which has every tree, and an 8-byte digest of all buckets' owner classes instead of the list.
  *
  * A stored tree is never stale, even after a crash or power loss, provided that the caller follows two rules. First, before calling
  * `put`, make sure that every write included in the trees is either durable or already queued with `sync`. Second, call `remove`
  * before queuing the next write to the partition. The removal is synced, so it is durable before any later write is.
  */
 
+import { ByteReader, MalformedError, ScratchWriter } from '../../core/binary.ts';
 import { type PartitionId, partitionId } from '../../core/identity.ts';
 import { leavesPerPartition, PartitionTree, treeHashBytes } from '../../core/merkle-tree.ts';
 import { removeRange } from '../remove-range.ts';
 import { openValue, sealValue } from '../value-envelope.ts';
 import type { SharedStorage } from './store-dependencies.ts';
 
+/** A bucket that has records in a partition. */
+export interface CountedBucket {
+  readonly name: string;
+  /** The owner class of the tree that includes the records, or `undefined` if no tree does. */
+  readonly ownerClass: number | undefined;
+  readonly records: number;
+}
+
 /** The stored trees of one partition, in ascending order of owner class. */
 export interface StoredTrees {
   readonly partition: PartitionId;
-  /** `undefined` if the entry is corrupt, is in another format, or used different rules to assign records to trees. */
-  readonly trees: readonly PartitionTree[] | undefined;
+  /** `undefined` if the entry is corrupt, is in an unknown format, or is in format 1 and has a different digest. */
+  readonly trees?: readonly PartitionTree[] | undefined;
+  /** Only the owner classes of these buckets have a stored tree. `undefined` in format 1. */
+  readonly buckets?: readonly CountedBucket[];
 }
 
 const prefix = 0x04;
 /** Increment this when the layout of the value or the way that hashes are computed changes. */
-const format = 1;
+const format = 2;
+const uncountedFormat = 1;
 const bitmapBytes = leavesPerPartition / 8;
-const rulesBytes = 8;
-const headerBytes = 1 + rulesBytes + 2;
+const scratch = new ScratchWriter();
 const allTrees = { from: Uint8Array.of(prefix), to: Uint8Array.of(prefix + 1) };
 
 export class TreeStore {
@@ -36,12 +48,12 @@ export class TreeStore {
     this.#deps = deps;
   }
 
-  /** Yields all stored entries. Trees are omitted if their stored 8-byte digest doesn't match `rules`. Throws EngineError. */
+  /** Yields all stored entries. `rules` is the digest that an entry in format 1 must have. Throws EngineError. */
   async *entries(rules: Uint8Array): AsyncIterable<StoredTrees> {
     for await (const [key, value] of this.#deps.engine.entries(allTrees)) {
       const partition = partitionId(((key[1] as number) << 8) | (key[2] as number));
       const payload = openValue(this.#deps.crc32, key, value);
-      yield { partition, trees: payload === undefined ? undefined : decodeTrees(payload, rules) };
+      yield { partition, ...(payload && decodeEntry(payload, rules)) };
     }
   }
 
@@ -49,9 +61,17 @@ export class TreeStore {
    * Durably stores a partition's trees. The write is synced, because sharing an fsync now is cheaper than flushing an unsynced
    * write later. Rejects with EngineError.
    */
-  put(partition: PartitionId, trees: readonly PartitionTree[], rules: Uint8Array): Promise<void> {
+  put(
+    partition: PartitionId,
+    trees: readonly PartitionTree[],
+    buckets: readonly CountedBucket[],
+  ): Promise<void> {
     const key = engineKeyOf(partition);
-    const value = sealValue(this.#deps.crc32, key, encodeTrees(trees, rules));
+    const value = sealValue(
+      this.#deps.crc32,
+      key,
+      Buffer.concat([encodeBuckets(buckets), encodeTrees(trees)]),
+    );
     return this.#deps.commit.write({ kind: 'put', key, value }, { sync: true });
   }
 
@@ -76,15 +96,25 @@ function engineKeyOf(partition: PartitionId): Uint8Array {
   return Uint8Array.of(prefix, partition >> 8, partition & 0xff);
 }
 
-function encodeTrees(trees: readonly PartitionTree[], rules: Uint8Array): Uint8Array {
-  const bytes = new Uint8Array(
-    headerBytes + trees.length * (bitmapBytes + leavesPerPartition * treeHashBytes),
-  );
+/** The result is valid until the next call. */
+function encodeBuckets(buckets: readonly CountedBucket[]): Uint8Array {
+  scratch.clear();
+  scratch.u8(format);
+  scratch.varint(buckets.length);
+  for (const { name, ownerClass = 0, records } of buckets) {
+    scratch.u8(name.length);
+    scratch.raw(Buffer.from(name, 'latin1'));
+    scratch.varint(ownerClass);
+    scratch.varint(records);
+  }
+  return scratch.written;
+}
+
+function encodeTrees(trees: readonly PartitionTree[]): Uint8Array {
+  const bytes = new Uint8Array(2 + trees.length * (bitmapBytes + leavesPerPartition * treeHashBytes));
   const view = new DataView(bytes.buffer);
-  bytes[0] = format;
-  bytes.set(rules, 1);
-  view.setUint16(1 + rulesBytes, trees.length);
-  let at = headerBytes;
+  view.setUint16(0, trees.length);
+  let at = 2;
   for (const tree of trees) {
     const bitmapAt = at;
     at += bitmapBytes;
@@ -101,14 +131,31 @@ function encodeTrees(trees: readonly PartitionTree[], rules: Uint8Array): Uint8A
   return bytes.subarray(0, at);
 }
 
-/** Returns `undefined` unless the trees are encoded in the current format and were built under `rules`. */
-function decodeTrees(bytes: Uint8Array, rules: Uint8Array): PartitionTree[] | undefined {
-  if (bytes.length < headerBytes || bytes[0] !== format) return undefined;
-  for (let i = 0; i < rulesBytes; i++) if (bytes[1 + i] !== rules[i]) return undefined;
+function decodeEntry(bytes: Uint8Array, rules: Uint8Array): Omit<StoredTrees, 'partition'> {
+  const reader = new ByteReader(bytes);
+  try {
+    const found = reader.u8();
+    if (found === uncountedFormat && rules.every((byte) => byte === reader.u8()))
+      return { trees: decodeTrees(reader.view(reader.remaining)) };
+    if (found !== format) return {};
+    const buckets: CountedBucket[] = [];
+    for (let left = reader.varint(); left > 0; left--) {
+      const name = String.fromCharCode(...reader.view(reader.u8()));
+      buckets.push({ name, ownerClass: reader.varint() || undefined, records: reader.varint() });
+    }
+    return { buckets, trees: decodeTrees(reader.view(reader.remaining)) };
+  } catch (error) {
+    if (error instanceof MalformedError) return {};
+    throw error;
+  }
+}
+
+function decodeTrees(bytes: Uint8Array): PartitionTree[] | undefined {
+  if (bytes.length < 2) return undefined;
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
   const trees: PartitionTree[] = [];
-  let at = headerBytes;
-  for (let left = view.getUint16(1 + rulesBytes); left > 0; left--) {
+  let at = 2;
+  for (let left = view.getUint16(0); left > 0; left--) {
     const bitmapAt = at;
     at += bitmapBytes;
     if (at > bytes.length) return undefined;

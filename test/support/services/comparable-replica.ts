@@ -134,6 +134,7 @@ export class ComparableReplica {
         keyHash64: hash64,
         layout: partial({
           hash64,
+          map: {},
           classes: new Map(
             options.buckets.map(({ name, replication }) => [name, stableOwnerClass(replication)]),
           ),

@@ -3,6 +3,7 @@
 import { crc32 } from 'node:zlib';
 import type { VersionedRecord } from '../../../src/core/causality/record.ts';
 import { encodeRecord } from '../../../src/core/causality/record-codec.ts';
+import type { DeletedBucket } from '../../../src/core/cluster-map/cluster-map.ts';
 import { type NodeId, nodeId, type PartitionId, replicaId } from '../../../src/core/identity.ts';
 import type { Layout } from '../../../src/core/layout/layout.ts';
 import { type OwnerClass, stableOwnerClass } from '../../../src/core/layout/owner-class.ts';
@@ -46,6 +47,7 @@ const placementFor = (replication: number): Placement => placements.get(replicat
 
 export interface TreeLayout {
   readonly buckets: Map<string, OwnerClass>;
+  readonly deleted: DeletedBucket[];
   heldPartitions: (replication: number, node: NodeId) => readonly PartitionId[];
   ownedPartitions: (replication: number, node: NodeId) => readonly PartitionId[];
 }
@@ -54,6 +56,7 @@ export interface TreeLayout {
 export function settledLayout(): TreeLayout {
   return {
     buckets: new Map(buckets),
+    deleted: [],
     heldPartitions: (replication, node) => placementFor(replication).ownedPartitions(node),
     ownedPartitions: (replication, node) => placementFor(replication).ownedPartitions(node),
   };
@@ -111,6 +114,7 @@ export class TreeNode {
         layout: partial({
           hash64,
           classes: layout.buckets,
+          map: { deleted: layout.deleted },
           heldPartitions: (replication, node) => layout.heldPartitions(replication, node),
           placementFor: (replication) => ({
             ownedPartitions: (node) => layout.ownedPartitions(replication, node),

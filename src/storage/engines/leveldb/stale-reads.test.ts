@@ -143,7 +143,7 @@ test('a store discards its trees and leaves its epochs once after each run of an
     for await (const _ of store.trees.entries(rules)) trees++;
     const found = { trees, continuesEpoch: usedEpoch >= epochs.epochFloor };
     usedEpoch = epochs.nextEpoch();
-    await store.trees.put(partitionId(1), [new PartitionTree()], rules);
+    await store.trees.put(partitionId(1), [new PartitionTree()], []);
     await store.close();
     return found;
   };
