@@ -73,12 +73,24 @@ export interface StreamingCall<Response> extends Call {
   hasRoomFor(pending: number): boolean;
   /** Calls back once when the client disconnects, its deadline passes, or the node ends a watch. */
   onCancel(cancelled: () => void): void;
+  /**
+   * Keeps a watch open after its handler has returned, until it is canceled or `abort` is called. A pending handler and its wrappers
+   * take a kilobyte, which matters for a method that a node serves thousands of at once.
+   */
+  keepOpen(stream: OpenStream): void;
+  /** Ends a call that was kept open, as if its handler had thrown the error. */
+  abort(error: unknown): void;
   /** The monotonic time at which the client last read part of a response, or 0 if that is unknown. */
   readonly movedMs: number;
   /** Ends the call at once and discards its unread responses. gRPC libraries report UNAVAILABLE. */
   reset(): void;
   /** Ends the call with a failure after its queued responses. The handler sees it as canceled. */
   stop(failure: Failure): void;
+}
+
+export interface OpenStream {
+  /** Called once, when the call ends for any reason. */
+  close(): void;
 }
 
 /** A bidirectional streaming call. No messages are read until `listen` is called. */

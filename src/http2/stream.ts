@@ -158,7 +158,8 @@ export class Http2Stream implements SendingStream {
         this.movedMs = this.#host.monotonicMs();
       }
       if (length === left) {
-        this.#pieces?.shift();
+        if (this.#pieces?.length === 1) this.#pieces = undefined;
+        else this.#pieces?.shift();
         if (output.isCongested && piece.taken !== undefined) output.onceFlushed(piece.taken);
         else piece.taken?.();
       }

@@ -35,13 +35,22 @@ type FollowedPlansDependencies = Pick<WatchDependencies, 'self' | 'layout'>;
 
 /** The maximum number of cached results. Resume tokens can name any list of replicas. */
 const keptMax = 1_000;
+const followedMax = 10_000;
 
 /** Lets watches share the results that take a pass over all partitions. It is valid for one cluster map at a time. */
 export class PlanCache {
   readonly plans: Map<string, FollowedPlan | undefined> = new Map();
   readonly renewals: Map<FollowedPlan, Map<FollowedPlan, boolean>> = new Map();
   readonly distinct: Map<OwnerClass | undefined, readonly PartitionId[]> = new Map();
+  readonly #followed = new Map<string, FollowedPlans>();
   #version = 0;
+
+  /** Returns the same object for watches of the same partitions. */
+  plansOf(dependencies: FollowedPlansDependencies, keys: WatchedKeys): FollowedPlans {
+    if (this.#followed.size >= followedMax) this.#followed.clear();
+    const name = `${bucketNameOf(firstKeyOf(keys))} ${onlyPartitionOf(keys, dependencies.layout)}`;
+    return cached(this.#followed, name, () => new FollowedPlans(dependencies, keys, this));
+  }
 
   under(version: number): PlanCache {
     if (version !== this.#version || this.plans.size >= keptMax)
@@ -90,9 +99,10 @@ export class FollowedPlans {
     const { layout } = this.#deps;
     const ownerClass = layout.ownerClassOf(this.bucket);
     if (ownerClass === undefined) return undefined;
-    if (this.#only !== undefined) return this.#planOf(list);
     const { plans } = this.#cache.under(layout.version);
-    return cached(plans, `${ownerClass} ${list.join()}`, () => this.#planOf(list));
+    // Single partitions with the same replicas have the same plan.
+    const watched = this.#only === undefined ? ownerClass : `[${this.#replicasOf(this.#only).join()}]`;
+    return cached(plans, `${watched} ${list.join()}`, () => this.#planOf(list));
   }
 
   /** Returns the replica from which the plan reads a watched key. */

@@ -1,15 +1,17 @@
 import type { NodeId } from '../core/identity.ts';
-import type { FollowedPlace, LogPlace } from './core/resume-point.ts';
+import type { NameRange } from './core/range-index.ts';
+import { type FollowedPlace, type LogPlace, noPlaces } from './core/resume-point.ts';
 import type { WatchedKeys } from './core/watched-keys.ts';
 import type { RoundEnd } from './replica-queries.ts';
 import type { Member, Progress, Subscriber } from './subscription.ts';
 
 /** The part of a `WatchRound` that its replicas use. */
 export interface FollowingRound {
-  readonly keys: WatchedKeys;
+  readonly watch: NameRange & { readonly keys: WatchedKeys };
   /** The map version of the plan, or `undefined` if a newer map has arrived. */
   readonly version: number | undefined;
   replicaOf(recordKey: Uint8Array): NodeId | undefined;
+  wake(replica: FollowedReplica): void;
   end(why: RoundEnd): void;
   fail(error: unknown): void;
 }
@@ -22,7 +24,7 @@ export class FollowedReplica implements FollowedPlace, Subscriber {
   readTo: number;
   /** See `FollowedChanges`. */
   knownUntil = 0;
-  others: readonly LogPlace[] = [];
+  others: readonly LogPlace[] = noPlaces;
   isSettled: boolean;
   /** The end of the log in the last response to a read. */
   logEnd: number = Number.POSITIVE_INFINITY;
@@ -39,7 +41,11 @@ export class FollowedReplica implements FollowedPlace, Subscriber {
   }
 
   get keys(): WatchedKeys {
-    return this.#round.keys;
+    return this.#round.watch.keys;
+  }
+
+  get range(): NameRange {
+    return this.#round.watch;
   }
 
   follows(recordKey: Uint8Array): boolean {
@@ -55,6 +61,10 @@ export class FollowedReplica implements FollowedPlace, Subscriber {
     // A subscription covers more partitions than a watch of one key does, so its time can be earlier.
     this.knownUntil = Math.max(this.knownUntil, knownUntil);
     this.others = others;
+  }
+
+  wake(): void {
+    this.#round.wake(this);
   }
 
   end(why: RoundEnd): void {

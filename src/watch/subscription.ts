@@ -13,7 +13,7 @@ import { nameOf } from '../env/key-name.ts';
 import { FollowChanges_Step, type FollowedChanges } from '../gen/kindred/peer/v1/peer.ts';
 import { type NameRange, RangeIndex } from './core/range-index.ts';
 import type { LogPlace } from './core/resume-point.ts';
-import { nameRangeOf, type WatchedKeys, widened } from './core/watched-keys.ts';
+import { type WatchedKeys, widened } from './core/watched-keys.ts';
 import { askUntilAnswered, followQuery, type RoundEnd, waitMs } from './replica-queries.ts';
 import type { WatchDependencies } from './watcher.ts';
 
@@ -35,11 +35,15 @@ export function progressOf({ position, knownUntil, others }: FollowedChanges, ve
 /** A watch's reader of one replica. */
 export interface Subscriber {
   readonly keys: WatchedKeys;
+  /** The same keys as strings. */
+  readonly range: NameRange;
   readonly position: number;
   /** Returns true if the watch reads this key from this replica. */
   follows(recordKey: Uint8Array): boolean;
   /** Advances past changes that don't concern the watch. */
   skipTo(progress: Progress): void;
+  /** Called when a synced member has changes to read, or has been dismissed. */
+  wake(): void;
   /** Called if the replica can no longer be followed. */
   end(why: RoundEnd): void;
   fail(error: unknown): void;
@@ -154,44 +158,43 @@ export class Subscription {
 
 export class Member {
   readonly subscriber: Subscriber;
-  readonly range: NameRange;
   readonly #subscription: Subscription;
   /** None of the member's keys has changed between this position and the subscription's. */
   #unchangedFrom: number;
-  /** Set while the member is synced. */
-  #wake: (() => void) | undefined;
+  #isSynced = false;
 
   constructor(subscription: Subscription, subscriber: Subscriber) {
     this.#subscription = subscription;
     this.subscriber = subscriber;
-    this.range = nameRangeOf(subscriber.keys, nameOf);
     this.#unchangedFrom = subscription.progress.position;
+  }
+
+  get range(): NameRange {
+    return this.subscriber.range;
   }
 
   get hasLeft(): boolean {
     return this.#unchangedFrom === Number.POSITIVE_INFINITY;
   }
 
-  /** Resolves when the member has changes to read. Returns `undefined` if it may already have some. */
-  nextChange(): Promise<void> | undefined {
-    if (this.subscriber.position < this.#unchangedFrom) return undefined;
-    return new Promise((resolve) => {
-      this.#wake = resolve;
-    });
+  /** Marks the member as synced until its next change. Returns false if it may already have changes to read. */
+  rest(): boolean {
+    this.#isSynced = this.subscriber.position >= this.#unchangedFrom;
+    return this.#isSynced;
   }
 
   /** Moves a synced member to the subscription's position. */
   advance(): void {
-    if (this.#wake !== undefined) this.subscriber.skipTo(this.#subscription.progress);
+    if (this.#isSynced) this.subscriber.skipTo(this.#subscription.progress);
   }
 
   /** Reports a change between the subscription's position and `through`. */
   changed(through: number): void {
     this.#unchangedFrom = through;
-    if (this.subscriber.position >= through) return;
+    if (!this.#isSynced || this.subscriber.position >= through) return;
     this.advance();
-    this.#wake?.();
-    this.#wake = undefined;
+    this.#isSynced = false;
+    this.subscriber.wake();
   }
 
   /** Takes the member out of the subscription, and wakes it. */

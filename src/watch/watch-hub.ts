@@ -6,9 +6,11 @@ import type { Timer } from '../env/env.ts';
 import { nameOf } from '../env/key-name.ts';
 import { type FollowChanges, FollowChanges_Step } from '../gen/kindred/peer/v1/peer.ts';
 import type { LogPlace } from './core/resume-point.ts';
-import { firstKeyOf } from './core/watched-keys.ts';
-import { PlanCache } from './followed-plan.ts';
+import { firstKeyOf, type WatchedKeys } from './core/watched-keys.ts';
+import { type FollowedPlans, PlanCache } from './followed-plan.ts';
+import { followQuery } from './replica-queries.ts';
 import { SharedCalls } from './shared-calls.ts';
+import { StartQueue } from './start-queue.ts';
 import { type Member, type Subscriber, Subscription } from './subscription.ts';
 import { Turnstile } from './turnstile.ts';
 import type { ReplicaResponse, WatchDependencies } from './watcher.ts';
@@ -29,35 +31,45 @@ const callsMax: Readonly<Record<CallKind, number>> = {
   start: Number.POSITIVE_INFINITY,
 };
 
-/** A node starts or fails over at most 2,000 watches per second. */
-const startsPerInterval = 20;
-const startIntervalMs = 10;
 const deliveriesPerTick = 64;
 const pollMs = 1_000;
+/** How often to ask the other replicas to keep their change logs. A replica drops its log if no watch is using it. */
+const keepEveryMs = 60_000;
 /** The bounds of a subscription's pause. A node with more subscriptions pauses longer, which limits their total cost. */
 const pauseMsMin = 10;
 const pauseMsMax = 100;
 
 export interface PolledWatch {
-  poll(nowMs: number): void;
+  readonly connection: object | undefined;
+  /** Checks that the watch still follows the right replicas. With `isKeepDue`, it also calls `keepLog` for the other replicas. */
+  poll(isKeepDue: boolean): void;
+  /** Returns true if a heartbeat is due. */
+  isSilent(nowMs: number): boolean;
+  sendHeartbeat(): void;
 }
 
 export class WatchHub {
   readonly dependencies: WatchDependencies;
-  readonly plans: PlanCache = new PlanCache();
-  readonly starts: Turnstile;
+  readonly starts: StartQueue;
   readonly deliveries: Turnstile;
+  readonly #plans = new PlanCache();
   readonly #subscriptions = new Map<string, Subscription>();
   readonly #calls = new Map<string, SharedCalls<FollowChanges, ReplicaResponse>>();
   readonly #polled = new Set<PolledWatch>();
   readonly #keptAtMs = new Map<NodeId, number>();
   #timer: Timer | undefined;
+  #allKeptAtMs = 0;
+  #isSendingHeartbeats = false;
 
   constructor(dependencies: WatchDependencies) {
     const { timers } = dependencies.env;
     this.dependencies = dependencies;
-    this.starts = new Turnstile(startsPerInterval, (task) => timers.after(startIntervalMs, task));
+    this.starts = new StartQueue(timers);
     this.deliveries = new Turnstile(deliveriesPerTick, (task) => timers.endOfTick(task));
+  }
+
+  plansOf(keys: WatchedKeys): FollowedPlans {
+    return this.#plans.plansOf(this.dependencies, keys);
   }
 
   /** Joins the subscription to a replica's log. If there is none, it starts at `end`. */
@@ -96,12 +108,12 @@ export class WatchHub {
   }
 
   /** Asks a replica to keep its change log, unless another watch has just done so. */
-  keepLog(node: NodeId, query: FollowChanges): void {
+  keepLog(node: NodeId, watch: { readonly keys: WatchedKeys }, replicas: readonly NodeId[]): void {
     const { env, ask } = this.dependencies;
     const nowMs = env.clock.monotonicMs();
     if (nowMs - (this.#keptAtMs.get(node) ?? Number.NEGATIVE_INFINITY) < pollMs) return;
     this.#keptAtMs.set(node, nowMs);
-    void ask(node, query);
+    void ask(node, followQuery(FollowChanges_Step.STEP_BEGIN, watch.keys, replicas, { log: 0, position: 0 }));
   }
 
   startPolling(watch: PolledWatch): void {
@@ -119,7 +131,26 @@ export class WatchHub {
   /** Runs once per second. Also call it when the cluster map changes. */
   poll(): void {
     const nowMs = this.dependencies.env.clock.monotonicMs();
-    for (const watch of this.#polled) watch.poll(nowMs);
+    const isKeepDue = nowMs - this.#allKeptAtMs >= keepEveryMs;
+    if (isKeepDue) this.#allKeptAtMs = nowMs;
+    const silent: PolledWatch[] = [];
+    for (const watch of this.#polled) {
+      watch.poll(isKeepDue);
+      if (watch.isSilent(nowMs)) silent.push(watch);
+    }
+    if (silent.length > 0 && !this.#isSendingHeartbeats) void this.#sendHeartbeats(silent, nowMs);
+  }
+
+  /** Sends a connection's heartbeats together, so that they share a write. Events never queue behind more than one heartbeat. */
+  async #sendHeartbeats(silent: readonly PolledWatch[], nowMs: number): Promise<void> {
+    this.#isSendingHeartbeats = true;
+    for (const watches of Map.groupBy(silent, ({ connection }) => connection).values())
+      for (const watch of watches) {
+        const wait = this.deliveries.enter();
+        if (wait !== undefined) await wait;
+        if (watch.isSilent(nowMs)) watch.sendHeartbeat();
+      }
+    this.#isSendingHeartbeats = false;
   }
 }
 

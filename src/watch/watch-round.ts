@@ -8,12 +8,14 @@
  * A watch that has read all of its changes waits in the node's subscription to that replica (subscription.ts).
  */
 
+import type { Strength } from '../core/consistency-level.ts';
 import type { NodeId } from '../core/identity.ts';
-import { Semaphore, sleep } from '../env/async.ts';
+import { sleep } from '../env/async.ts';
 import { type FollowChanges, FollowChanges_Step, type FollowedChanges } from '../gen/kindred/peer/v1/peer.ts';
 import { batchBytesOf } from './change-feed.ts';
 import { laterPlaces, placesOfOthers, stillAhead } from './core/moved-watch.ts';
-import type { LogPlace, ResumePoint } from './core/resume-point.ts';
+import type { NameRange } from './core/range-index.ts';
+import { type LogPlace, noPlaces, type ResumePoint } from './core/resume-point.ts';
 import type { WatchedKeys } from './core/watched-keys.ts';
 import { quorumMessage } from './follow-calls.ts';
 import type { FollowedPlan, FollowedPlans } from './followed-plan.ts';
@@ -21,26 +23,25 @@ import { FollowedReplica, type FollowingRound } from './followed-replica.ts';
 import { askUntilAnswered, followQuery, type RoundEnd, waitMs } from './replica-queries.ts';
 import { progressOf } from './subscription.ts';
 import type { CallKind, PolledWatch, WatchHub } from './watch-hub.ts';
-import type { Watcher, WatchMessage, WatchRequest } from './watcher.ts';
+import type { Watcher, WatchMessage } from './watcher.ts';
 
-export interface WatchRoundDependencies {
+/** The part of a watch that outlasts a `WatchRound`. */
+export interface RunningWatch extends NameRange {
   readonly hub: WatchHub;
+  readonly watcher: Watcher;
   readonly plans: FollowedPlans;
+  readonly keys: WatchedKeys;
+  readonly isKey: boolean;
+  readonly isCurrentWanted: boolean;
+  readonly strength: Strength | undefined;
   /** Returns true if the watch should move away from this replica. */
-  readonly isAvoided: (node: NodeId) => boolean;
-}
-
-export interface RoundStart {
-  readonly plan: FollowedPlan;
-  /** The point to resume from, or `undefined` to start at the end of the logs. */
-  readonly point: ResumePoint | undefined;
-  readonly isGap: boolean;
+  isAvoided(node: NodeId): boolean;
+  /** Called once, when a replica has to be replaced or the watcher has closed. */
+  roundEnded(round: WatchRound, why: RoundEnd): void;
 }
 
 /** The client gets a heartbeat if nothing has been sent for this long. */
 export const silentMsMax = 10_000;
-/** How often to ask the other replicas to keep their change logs. A replica drops its log if no watch is using it. */
-const keepEveryMs = 60_000;
 /** The bounds of the delay between attempts to sync a single key. */
 const retryMsMin = 250;
 const retryMsMax = 2_000;
@@ -52,15 +53,10 @@ const backlogChangesMin = 1_000;
  */
 const changesBehindMax = 100;
 const nothing = new Uint8Array(0);
-const noPlace = { log: 0, position: 0 };
 
 export class WatchRound implements FollowingRound, PolledWatch {
-  readonly #deps: WatchRoundDependencies;
-  readonly #request: WatchRequest;
-  readonly #watcher: Watcher;
-  readonly #start: RoundStart;
+  readonly watch: RunningWatch;
   readonly #replicas: readonly FollowedReplica[];
-  readonly #over = Promise.withResolvers<RoundEnd>();
   #plan: FollowedPlan;
   #others: readonly LogPlace[];
   #ahead: readonly LogPlace[];
@@ -68,55 +64,47 @@ export class WatchRound implements FollowingRound, PolledWatch {
   #hasBegun = false;
   /** True once the client has been notified that all replicas are synced. */
   #isSynced: boolean;
-  /** Ensures that only one message is sent at a time. */
-  readonly #sending = new Semaphore(1);
-  #telling: Promise<void> = Promise.resolve();
-  #waiting = 0;
+  /** The last queued message, until it has been delivered. Only one message is sent at a time. */
+  #telling: Promise<void> | undefined;
   #reportedAtMs: number;
-  #keptAtMs = Number.NEGATIVE_INFINITY;
 
-  constructor(
-    dependencies: WatchRoundDependencies,
-    request: WatchRequest,
-    watcher: Watcher,
-    start: RoundStart,
-  ) {
-    this.#deps = dependencies;
-    this.#request = request;
-    this.#watcher = watcher;
-    this.#start = start;
-    const { plan, point } = start;
+  constructor(watch: RunningWatch, plan: FollowedPlan, point: ResumePoint | undefined) {
+    this.watch = watch;
     this.#plan = plan;
-    this.#others = point?.others ?? [];
-    this.#ahead = point?.ahead ?? [];
+    this.#others = point?.others ?? noPlaces;
+    this.#ahead = point?.ahead ?? noPlaces;
     this.#isSynced = point?.isSynced === true;
-    this.#reportedAtMs = dependencies.hub.dependencies.env.clock.monotonicMs();
+    this.#reportedAtMs = watch.hub.dependencies.env.clock.monotonicMs();
     this.#replicas = plan.list.map(
       (node, at) =>
-        new FollowedReplica(this, point?.places[at] ?? { node, ...noPlace, readTo: 0 }, this.#isSynced),
+        new FollowedReplica(
+          this,
+          point?.places[at] ?? { node, log: 0, position: 0, readTo: 0 },
+          this.#isSynced,
+        ),
     );
   }
 
-  get keys(): WatchedKeys {
-    return this.#request.keys;
+  get connection(): object | undefined {
+    return this.watch.watcher.connection;
   }
 
   get version(): number | undefined {
     const { version } = this.#plan;
-    return version === this.#deps.hub.dependencies.layout.version ? version : undefined;
+    return version === this.watch.hub.dependencies.layout.version ? version : undefined;
   }
 
   replicaOf(recordKey: Uint8Array): NodeId | undefined {
-    return this.#deps.plans.replicaOf(this.#plan, recordKey);
+    return this.watch.plans.replicaOf(this.#plan, recordKey);
   }
 
-  /** True once the client has received its starting position. */
+  /** True once the starting position has been sent. */
   get hasBegun(): boolean {
     return this.#hasBegun;
   }
 
   /** Resolves when the most recent message has been delivered, so that the watch can continue. Rejects if delivery fails. */
-  get told(): Promise<void> {
+  get told(): Promise<void> | undefined {
     return this.#telling;
   }
 
@@ -135,54 +123,60 @@ export class WatchRound implements FollowingRound, PolledWatch {
     };
   }
 
-  /** Resolves when a replica has to be replaced. Rejects when nothing more can be sent to the client. */
-  async run(): Promise<RoundEnd> {
-    const { point, isGap } = this.#start;
-    if (point === undefined) await Promise.all(this.#replicas.map((replica) => this.#begin(replica)));
-    if (this.#isOver) return await this.#over.promise;
-    await this.#notify(() => this.#message({ isGap }));
-    this.#hasBegun = true;
-    // The client may have disconnected while the first message was being sent.
-    if (this.#isOver) return await this.#over.promise;
-    const { hub } = this.#deps;
-    hub.startPolling(this);
-    this.poll(hub.dependencies.env.clock.monotonicMs());
-    for (const replica of this.#replicas) this.#follow(replica).catch((error: unknown) => this.fail(error));
-    return await this.#over.promise;
+  /** Resolves when the watch has caught up, or this `WatchRound` has ended. A new watch starts at the end of the logs. */
+  async run(isNew: boolean, isGap: boolean): Promise<void> {
+    try {
+      if (isNew) await Promise.all(this.#replicas.map((replica) => this.#begin(replica)));
+      await this.#notify(() => {
+        this.#hasBegun = true;
+        return this.#message({ isGap });
+      });
+      // The client may have disconnected while the first message was being sent.
+      if (this.#isOver) return;
+      this.watch.hub.startPolling(this);
+      this.poll(true);
+      await Promise.all(this.#replicas.flatMap((replica) => this.#catchUpWith(replica)));
+    } catch (error) {
+      this.fail(error);
+    }
   }
 
   end(why: RoundEnd): void {
+    if (this.#isOver) return;
     this.#isOver = true;
-    this.#deps.hub.stopPolling(this);
+    this.watch.hub.stopPolling(this);
     for (const { member } of this.#replicas) member?.dismiss();
-    this.#over.resolve(why);
+    this.watch.roundEnded(this, why);
   }
 
   fail(error: unknown): void {
-    this.#over.reject(error);
+    if (!this.#isOver) this.watch.watcher.fail(error);
   }
 
-  poll(nowMs: number): void {
-    const { hub, isAvoided } = this.#deps;
+  wake(replica: FollowedReplica): void {
+    // The subscription is still updating its members.
+    Promise.resolve()
+      .then(() => this.#follow(replica))
+      .catch((error: unknown) => this.fail(error));
+  }
+
+  poll(isKeepDue: boolean): void {
     this.#renewPlan();
-    if (this.#plan.list.some(isAvoided)) this.end({});
-    if (this.#isOver) return;
-    if (nowMs - this.#keptAtMs >= keepEveryMs) {
-      this.#keptAtMs = nowMs;
-      const { list, sharing } = this.#plan;
-      const query = followQuery(FollowChanges_Step.STEP_BEGIN, this.keys, list, noPlace);
-      // A failed request is retried at the next interval. Until then, the watch can't fail over to that node.
-      for (const node of sharing.keys()) if (!list.includes(node)) hub.keepLog(node, query);
-    }
-    // A client that still has messages queued needs no heartbeat.
-    if (nowMs - this.#reportedAtMs < silentMsMax || this.#waiting > 0) return;
-    this.#reportedAtMs = nowMs;
-    this.#sendHeartbeat().catch((error: unknown) => this.fail(error));
+    const { list, sharing } = this.#plan;
+    for (const node of list) if (this.watch.isAvoided(node)) this.end({});
+    if (this.#isOver || !isKeepDue) return;
+    // A failed request is retried at the next interval. Until then, the watch can't fail over to that node.
+    for (const node of sharing.keys())
+      if (!list.includes(node)) this.watch.hub.keepLog(node, this.watch, list);
   }
 
-  async #sendHeartbeat(): Promise<void> {
-    await this.#deps.hub.deliveries.enter();
-    await this.#notify(() => this.#message({}));
+  isSilent(nowMs: number): boolean {
+    // A client that still has messages queued needs no heartbeat.
+    return nowMs - this.#reportedAtMs >= silentMsMax && this.#telling === undefined;
+  }
+
+  sendHeartbeat(): void {
+    this.#notify(() => this.#message({})).catch((error: unknown) => this.fail(error));
   }
 
   async #begin(replica: FollowedReplica): Promise<void> {
@@ -192,20 +186,27 @@ export class WatchRound implements FollowingRound, PolledWatch {
     Object.assign(replica, { log, position, readTo: position });
   }
 
+  /** Starts to follow a replica, and returns the tasks that bring the client up to date. */
+  #catchUpWith(replica: FollowedReplica): Promise<void>[] {
+    if (replica.isSettled) return [this.#follow(replica)];
+    if (this.watch.isCurrentWanted) return [this.#listAndFollow(replica)];
+    return [this.#settle(replica, false).then(() => this.#settled(replica)), this.#follow(replica)];
+  }
+
+  async #listAndFollow(replica: FollowedReplica): Promise<void> {
+    await this.#settle(replica, true);
+    await this.#list(replica);
+    await this.#settled(replica);
+    await this.#follow(replica);
+  }
+
+  /** Sends changes until there are no more. The subscription then calls `wake` for the next one. */
   async #follow(replica: FollowedReplica): Promise<void> {
-    if (!replica.isSettled && this.#request.isCurrentWanted) {
-      await this.#settle(replica, true);
-      await this.#list(replica);
-      await this.#settled(replica);
-    } else if (!replica.isSettled) {
-      const settled = this.#settle(replica, false).then(() => this.#settled(replica));
-      settled.catch((error: unknown) => this.fail(error));
-    }
-    while ((await this.#readOn(replica)) && !this.#isOver) {
+    while (!this.#isOver && (await this.#readOn(replica)) && !this.#isOver) {
       const { node, log, logEnd, member } = replica;
       if (member === undefined || member.hasLeft)
-        replica.member = this.#deps.hub.subscribe({ node, log, position: logEnd }, replica);
-      await replica.member?.nextChange();
+        replica.member = this.watch.hub.subscribe({ node, log, position: logEnd }, replica);
+      if (replica.member?.rest() === true) return;
     }
   }
 
@@ -213,7 +214,7 @@ export class WatchRound implements FollowingRound, PolledWatch {
   async #readOn(replica: FollowedReplica): Promise<boolean> {
     const kind = replica.logEnd - replica.position < backlogChangesMin ? 'changes' : 'backlog';
     const version = this.#plan.version;
-    await this.#watcher.transfer({
+    await this.watch.watcher.transfer({
       read: () => this.#ask(replica, kind, FollowChanges_Step.STEP_READ),
       bytesOf: batchBytesOf,
       send: async (response) => {
@@ -242,12 +243,9 @@ export class WatchRound implements FollowingRound, PolledWatch {
   async #settle(replica: FollowedReplica, isAlone: boolean): Promise<void> {
     const { node, log, position } = replica;
     // Each key needs a sync of its own. Only a few run at once, so a key that can't be synced must not wait in its call.
-    const isKey = this.keys.kind === 'key';
-    const details = {
-      ...quorumMessage(this.#request.strength),
-      waitMs: isKey ? 0 : waitMs,
-      onlyWatched: true,
-    };
+    const { isKey, strength, hub, watcher } = this.watch;
+    const { region, quorum } = quorumMessage(strength);
+    const details = { region, quorum, waitMs: isKey ? 0 : waitMs, onlyWatched: true };
     for (let retryMs = retryMsMin; !this.#isOver; retryMs = Math.min(retryMsMax, 2 * retryMs)) {
       const kind = isKey ? 'key-sync' : 'start';
       const response = await this.#ask(
@@ -259,16 +257,16 @@ export class WatchRound implements FollowingRound, PolledWatch {
       if (response === undefined) return;
       if (isAlone) await this.#catchUp(replica, response.end, changesBehindMax);
       if (response.done) return;
-      if (isKey) await sleep(this.#deps.hub.dependencies.env.timers, retryMs, this.#watcher.signal);
+      if (isKey) await sleep(hub.dependencies.env.timers, retryMs, watcher.signal);
     }
   }
 
   async #list(replica: FollowedReplica): Promise<void> {
-    const kind = this.keys.kind === 'key' ? 'backlog' : 'listing';
+    const kind = this.watch.isKey ? 'backlog' : 'listing';
     let page = { partition: 0, after: nothing as Uint8Array, done: false, end: 0 };
     while (!this.#isOver && !page.done) {
       const details = { partition: page.partition, after: page.after, omitsDeleted: true };
-      await this.#watcher.transfer({
+      await this.watch.watcher.transfer({
         read: () => this.#ask(replica, kind, FollowChanges_Step.STEP_LIST, details),
         bytesOf: batchBytesOf,
         send: async ({ entries, done, partition, after, end }) => {
@@ -298,15 +296,15 @@ export class WatchRound implements FollowingRound, PolledWatch {
     { node, log, position }: LogPlace,
     kind: CallKind,
     step: FollowChanges_Step,
-    details: Partial<FollowChanges> = {},
+    details?: Partial<FollowChanges>,
   ): Promise<FollowedChanges | undefined> {
-    const { hub } = this.#deps;
+    const { hub, keys } = this.watch;
     const place = { node, log, position };
     const isOver = (): boolean => {
       this.#renewPlan();
       return this.#isOver;
     };
-    const query = { ...followQuery(step, this.keys, this.#plan.list, place), ...details };
+    const query = Object.assign(followQuery(step, keys, this.#plan.list, place), details);
     const outcome = await askUntilAnswered(hub.dependencies, place, isOver, () =>
       hub.ask(node, kind, query, () => !isOver()),
     );
@@ -317,23 +315,22 @@ export class WatchRound implements FollowingRound, PolledWatch {
   /** Adopts a new cluster map, or ends this `WatchRound` if that map moves a partition. */
   #renewPlan(): void {
     if (this.#isOver) return;
-    const plan = this.#deps.plans.renewed(this.#plan);
+    const plan = this.watch.plans.renewed(this.#plan);
     if (plan === undefined) this.end({});
     else if (plan !== this.#plan) {
       this.#plan = plan;
-      this.#others = [];
-      for (const replica of this.#replicas) replica.others = [];
+      this.#others = noPlaces;
+      for (const replica of this.#replicas) replica.others = noPlaces;
     }
   }
 
   #message(what: Partial<Pick<WatchMessage, 'entries' | 'isListed' | 'isGap' | 'isSynced'>>): WatchMessage {
     const { point } = this;
     return {
-      entries: [],
-      isListed: false,
-      isGap: false,
-      isSynced: false,
-      ...what,
+      entries: what.entries ?? [],
+      isListed: what.isListed === true,
+      isGap: what.isGap === true,
+      isSynced: what.isSynced === true,
       isReplayed: point.ahead.length > 0,
       knownUntil: point.isSynced ? Math.min(...this.#replicas.map(({ knownUntil }) => knownUntil)) : 0,
       point,
@@ -341,15 +338,17 @@ export class WatchRound implements FollowingRound, PolledWatch {
   }
 
   /** Queues a message. `make` runs just before sending, so that the message has the latest positions. */
-  #notify(make: () => WatchMessage): Promise<void> {
-    this.#waiting++;
-    const send = async (): Promise<void> => {
-      if (this.#isOver || this.#watcher.signal.aborted) return;
-      const message = make();
-      this.#reportedAtMs = this.#deps.hub.dependencies.env.clock.monotonicMs();
-      this.#telling = this.#watcher.notify(message);
-      await this.#telling;
-    };
-    return this.#sending.run(send).finally(() => this.#waiting--);
+  async #notify(make: () => WatchMessage): Promise<void> {
+    const telling = this.#telling?.then(() => this.#send(make)) ?? this.#send(make);
+    this.#telling = telling;
+    await telling;
+    if (this.#telling === telling) this.#telling = undefined;
+  }
+
+  async #send(make: () => WatchMessage): Promise<void> {
+    const { hub, watcher } = this.watch;
+    if (this.#isOver || !watcher.isOpen()) return;
+    this.#reportedAtMs = hub.dependencies.env.clock.monotonicMs();
+    await watcher.notify(make());
   }
 }

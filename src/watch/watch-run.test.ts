@@ -10,7 +10,7 @@ import { FollowChanges_Step as Step } from '../gen/kindred/peer/v1/peer.ts';
 import type { ResumePoint } from './core/resume-point.ts';
 import { WatchHub } from './watch-hub.ts';
 import { type Transfer, WatchMemory } from './watch-memory.ts';
-import { runWatch } from './watch-run.ts';
+import { WatchRun } from './watch-run.ts';
 import type { WatchMessage } from './watcher.ts';
 
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
@@ -27,8 +27,20 @@ function watching(
   const reported: WatchMessage[] = [];
   const memory = new WatchMemory(env, 2 ** 20);
   const client = new AbortController();
+  const { promise: run, resolve, reject } = Promise.withResolvers<void>();
+  const leave = (): Promise<void> => {
+    client.abort();
+    watch.stop();
+    resolve();
+    return run;
+  };
   const watcher = {
     signal: client.signal,
+    isOpen: () => !client.signal.aborted,
+    fail: (error: unknown) => {
+      reject(error);
+      void leave();
+    },
     notify: (message: WatchMessage) => {
       reported.push(message);
       return take(message);
@@ -37,15 +49,9 @@ function watching(
       memory.transfer({ blockedSinceMs: undefined, disconnect: () => undefined }, transfer),
   };
   const keys = { kind: 'range', range: recordRangeOf('b', allKeys) } as const;
-  const run = runWatch(
-    new WatchHub(scriptedReplicas(env, script)),
-    { keys, isCurrentWanted, resume },
-    watcher,
-  );
-  const leave = async (): Promise<void> => {
-    client.abort();
-    await run;
-  };
+  const hub = new WatchHub(scriptedReplicas(env, script));
+  const watch: WatchRun = new WatchRun(hub, { keys, isCurrentWanted, resume }, watcher);
+  watch.start();
   return { env, told: reported, run, leave };
 }
 

@@ -23,8 +23,13 @@ export interface WatchMessage {
 }
 
 export interface Watcher {
-  /** Aborted when the client disconnects. */
+  /** Aborted when the watch ends. A watcher may create it on first use, so don't read it on the usual paths. */
   readonly signal: AbortSignal;
+  /** The same object for all watchers on one connection. */
+  readonly connection?: object | undefined;
+  isOpen(): boolean;
+  /** Ends the watch with an error. The watcher must close and stop its `WatchRun`. */
+  fail(error: unknown): void;
   /** Resolves when there is room for the next message. Rejects when nothing more can be sent. */
   notify(message: WatchMessage): Promise<void>;
   /** Reads and sends a batch within the node's memory for watches. See `WatchMemory`. */

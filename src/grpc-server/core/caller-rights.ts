@@ -35,7 +35,7 @@ export interface CallerRights {
   begin(bucket: string, keys?: number, lease?: number | 'release'): Failure | undefined;
   /** Returns how long to wait until the byte quotas allow more bytes, or 0 if they do now. */
   byteWaitMs(bucket: string): number;
-  /** True if this caller's bytes must be counted for quota enforcement. */
+  /** True if the cluster has an access policy. Otherwise, nothing is rejected, and no bytes must be counted for quotas. */
   readonly isCounted: boolean;
   /** Charges the bytes of an operation's keys and values to the quotas. */
   moved(bucket: string, bytes: number): void;

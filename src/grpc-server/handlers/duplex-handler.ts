@@ -43,7 +43,7 @@ export class DuplexHandler
     this.#handle = handle;
     this.#call = call;
     this.#intake = intakes.get(streamOf(call));
-    this.#sender = responseSender(parts, new GrpcJsSink(call), () => this.#listener?.drained());
+    this.#sender = responseSender(parts, new GrpcJsSink(call), { drained: () => this.#listener?.drained() });
   }
 
   get cancelled(): boolean {

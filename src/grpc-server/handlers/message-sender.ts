@@ -10,14 +10,15 @@ import type { StatusObject } from '@grpc/grpc-js';
 import type { CallStream, IncomingCall, MessageSink } from '../incoming-call.ts';
 import type { HandlerParts } from './handler-parts.ts';
 
-export interface MessageSenderDependencies {
-  /** Returns true once grpc-js has ended the call on its own. */
-  readonly hasEnded: () => boolean;
+export interface MessageSource {
   /** Called when the queue empties after `send` returned false. */
-  readonly drained: () => void;
-  /** Counts bytes that the client has not read yet toward the admission control limit. */
-  readonly hold: (bytes: number) => void;
-  readonly release: (bytes: number) => void;
+  drained(): void;
+}
+
+/** Counts bytes that the client has not read yet toward the admission control limit. */
+export interface UnreadBytes {
+  hold(bytes: number): void;
+  release(bytes: number): void;
 }
 
 /** The number of queued messages that triggers backpressure. */
@@ -27,7 +28,8 @@ const heldBytesMaxDefault = 1024 * 1024;
 
 export class MessageSender {
   readonly #sink: MessageSink;
-  readonly #dependencies: MessageSenderDependencies;
+  readonly #source: MessageSource;
+  readonly #unread: UnreadBytes | undefined;
   readonly #heldBytesMax: number;
   #waiting: Uint8Array[] = [];
   #heldBytes = 0;
@@ -39,12 +41,14 @@ export class MessageSender {
 
   constructor(
     sink: MessageSink,
-    dependencies: MessageSenderDependencies,
+    source: MessageSource,
+    unread: UnreadBytes | undefined,
     heldBytesMax: number = heldBytesMaxDefault,
   ) {
     this.#heldBytesMax = heldBytesMax;
     this.#sink = sink;
-    this.#dependencies = dependencies;
+    this.#source = source;
+    this.#unread = unread;
   }
 
   /** Sends a message, or drops it if the call has ended. If this returns false, stop sending until `drained`. */
@@ -52,7 +56,7 @@ export class MessageSender {
     if (this.#ending !== undefined || this.#isOver()) return true;
     this.#waiting.push(message);
     this.#heldBytes += message.length;
-    this.#dependencies.hold(message.length);
+    this.#unread?.hold(message.length);
     this.#flush();
     if (this.#waiting.length >= waitingMax || this.#heldBytes >= this.#heldBytesMax) this.#full = true;
     return !this.#full;
@@ -79,7 +83,7 @@ export class MessageSender {
     const bytes = this.#heldBytes;
     this.#heldBytes = 0;
     this.#writingBytes = 0;
-    if (bytes > 0) this.#dependencies.release(bytes);
+    if (bytes > 0) this.#unread?.release(bytes);
   }
 
   #isOver(): boolean {
@@ -88,7 +92,8 @@ export class MessageSender {
 
   #flush(): void {
     while (!this.#writing && this.#waiting.length > 0) {
-      if (this.#isOver() || this.#dependencies.hasEnded()) {
+      // grpc-js may have ended the call on its own.
+      if (this.#isOver() || this.#sink.stream.writableEnded) {
         this.#drop();
         break;
       }
@@ -101,7 +106,7 @@ export class MessageSender {
         const bytes = this.#writingBytes;
         this.#writingBytes = 0;
         this.#heldBytes -= bytes;
-        if (bytes > 0) this.#dependencies.release(bytes);
+        if (bytes > 0) this.#unread?.release(bytes);
         this.#flush();
       });
     }
@@ -114,31 +119,21 @@ export class MessageSender {
       else this.#sink.fail(status);
     } else if (this.#full) {
       this.#full = false;
-      this.#dependencies.drained();
+      this.#source.drained();
     }
   }
-}
-
-const ignore = (): void => {};
-
-/** Creates a sender that holds one message at a time, for a handler that accounts for that memory itself. */
-export function unbufferedSender(call: MessageSink, drained: () => void): MessageSender {
-  const hasEnded = (): boolean => call.stream.writableEnded;
-  return new MessageSender(call, { hasEnded, drained, hold: ignore, release: ignore }, 1);
 }
 
 /** Creates the sender for a call, and charges its unread responses to admission control. */
 export function responseSender(
   { clock, admission, untaken }: HandlerParts,
   call: MessageSink & Pick<IncomingCall, 'connection'>,
-  drained: () => void,
+  source: MessageSource,
 ): MessageSender {
   const { stream, connection } = call;
   const response: { sinceMs: number; readonly stream: CallStream } = { sinceMs: 0, stream };
   let held = 0;
-  return new MessageSender(call, {
-    hasEnded: () => stream.writableEnded,
-    drained,
+  return new MessageSender(call, source, {
     hold: (bytes) => {
       admission.hold(bytes, connection);
       if (held === 0) {

@@ -3,6 +3,7 @@
 import { constants } from 'node:http2';
 import { type StatusObject, status } from '@grpc/grpc-js';
 import type { Failure } from '../../core/failure.ts';
+import { bytesOfName, nameOf } from '../../env/key-name.ts';
 import type { QueuedCall } from '../call-queue.ts';
 import type { LongStream } from '../call-rules.ts';
 import { endCallSpan, failCallSpan, traceQueue } from '../call-span.ts';
@@ -16,10 +17,10 @@ import {
   measureRequest,
   smallRequestBytes,
 } from '../method.ts';
-import type { StreamingCall } from '../service.ts';
+import type { OpenStream, StreamingCall } from '../service.ts';
 import { noRequest, RequestHandler } from './call-handler.ts';
 import type { HandlerParts } from './handler-parts.ts';
-import { type MessageSender, responseSender, unbufferedSender } from './message-sender.ts';
+import { MessageSender, responseSender } from './message-sender.ts';
 
 /** The limit on one batch's buffered and pending response bytes. */
 const streamBytesMax = 4 * 1024 * 1024;
@@ -35,13 +36,15 @@ export class ServerStreamHandler<Q, A>
   readonly #handle: (request: Q, call: StreamingCall<A>) => Promise<void>;
   readonly #sender: MessageSender;
   /** Resolves when backpressure ends. All senders on the call share this promise. */
-  #room: Promise<void> | undefined;
-  #resume: () => void = () => {};
+  #room: PromiseWithResolvers<void> | undefined;
   /** True once the node has ended this watch with a status. */
   #stopped = false;
-  readonly #onCancel: (() => void)[] = [];
-  /** Rechecks a watch's permission before each message, because it may be revoked while the watch is open. */
-  #permitted: (() => Failure | undefined) | undefined;
+  #onCancel: (() => void)[] | undefined;
+  #kept: OpenStream | 'closed' | undefined;
+  /** A watch's request. It is a string, which takes a fraction of the memory of a buffer or of the decoded message. */
+  #watched: string | undefined;
+  /** See `CallerRights.rejection`. */
+  #reported: Set<string> | undefined;
 
   constructor(
     parts: HandlerParts,
@@ -51,15 +54,19 @@ export class ServerStreamHandler<Q, A>
   ) {
     super(parts, method, call);
     this.#handle = handle;
-    const drained = (): void => this.#makeRoom();
+    // A self-limited handler accounts for its memory itself, and sends one message at a time.
     this.#sender =
-      method.selfLimited === true ? unbufferedSender(call, drained) : responseSender(parts, call, drained);
-    call.onceOver(() => {
-      // The span has already ended, unless the client left before the call finished.
-      endCallSpan(this.span, status.CANCELLED);
-      this.#sender.close();
-      this.#over();
-    });
+      method.selfLimited === true
+        ? new MessageSender(call, this, undefined, 1)
+        : responseSender(parts, call, this);
+    call.onceOver(this.#left.bind(this));
+  }
+
+  #left(): void {
+    // The span has already ended, unless the client left before the call finished.
+    endCallSpan(this.span, status.CANCELLED);
+    this.#sender.close();
+    this.#over();
   }
 
   get cancelled(): boolean {
@@ -111,18 +118,47 @@ export class ServerStreamHandler<Q, A>
   }
 
   #over(): void {
-    this.#makeRoom();
-    for (const cancelled of this.#onCancel.splice(0)) cancelled();
+    this.drained();
+    for (const cancelled of this.#onCancel?.splice(0) ?? []) cancelled();
+    const kept = this.#kept;
+    if (typeof kept !== 'object') return;
+    this.#kept = 'closed';
+    this.#stopped = true;
+    this.parts.rules.closeWatch(this);
+    kept.close();
   }
 
-  #makeRoom(): void {
+  drained(): void {
+    this.#room?.resolve();
     this.#room = undefined;
-    this.#resume();
+  }
+
+  keepOpen(stream: OpenStream): void {
+    this.#kept = stream;
+    if (this.cancelled) this.#over();
+  }
+
+  abort(error: unknown): void {
+    if (this.#kept === 'closed') return;
+    this.#end(this.parts.failures.failed(this.definition, error, this.incoming, this.incoming.request));
+    this.#over();
+  }
+
+  #rejectionOf(request: Q): Failure | undefined {
+    const { rights, definition } = this;
+    if (definition.watches && rights?.isCounted === true) this.#reported ??= new Set();
+    return rejectionOf(definition.permission, request, rights, this.#reported);
+  }
+
+  /** Rechecks a watch's permission before each message, because it may be revoked while the watch is open. */
+  #revoked(): Failure | undefined {
+    if (this.#watched === undefined || this.rights?.isCounted !== true) return undefined;
+    return this.#rejectionOf(this.definition.requestType.decode(bytesOfName(this.#watched)));
   }
 
   send(response: A): Promise<void> | undefined {
     if (this.#stopped) return undefined;
-    const rejection = this.#permitted?.();
+    const rejection = this.#revoked();
     if (rejection !== undefined) {
       this.stop(rejection);
       return undefined;
@@ -136,10 +172,8 @@ export class ServerStreamHandler<Q, A>
       return undefined;
     }
     if (this.#sender.send(encoded)) return undefined;
-    this.#room ??= new Promise((resolve) => {
-      this.#resume = resolve;
-    });
-    return this.#room;
+    this.#room ??= Promise.withResolvers();
+    return this.#room.promise;
   }
 
   /** The outcome of a write is always sent. */
@@ -160,6 +194,7 @@ export class ServerStreamHandler<Q, A>
   }
 
   onCancel(cancelled: () => void): void {
+    this.#onCancel ??= [];
     this.#onCancel.push(cancelled);
   }
 
@@ -206,17 +241,19 @@ export class ServerStreamHandler<Q, A>
     this.deadlineMs = rules.giveUpMs(this.incoming, this.arrivedMs, !isCounted);
     this.isRetry = this.incoming.isRetry();
     const request = this.#decode();
-    const reported = method.watches ? new Set<string>() : undefined;
-    const permitted = (): Failure | undefined => rejectionOf(method.permission, request, rights, reported);
-    const problem = isFailure(request) ? request : permitted();
+    const problem = isFailure(request) ? request : this.#rejectionOf(request);
     if (problem !== undefined) {
       leave();
       this.reject(problem);
       return;
     }
-    if (method.watches) this.#permitted = permitted;
+    if (method.watches) {
+      this.#watched = nameOf(call.request);
+      call.request = noRequest;
+    }
     this.#handle(request as Q, this).then(
       () => {
+        if (this.#kept !== undefined) return;
         leave();
         this.#end(undefined);
       },

@@ -30,8 +30,6 @@ export interface PlainHeaders {
 export class StreamCall extends PlainCall implements IncomingStreamCall, StreamReceiver {
   readonly stream: Http2Stream;
   readonly connection: Session;
-  /** Unlike a unary call, a stream keeps the credentials that it started with. */
-  readonly shown: PresentedCredentials;
   readonly #headers: PlainHeaders;
   readonly #take: TakeStreamCall;
   #state: 'new' | 'responding' | 'ended' = 'new';
@@ -44,7 +42,6 @@ export class StreamCall extends PlainCall implements IncomingStreamCall, StreamR
     super(limits);
     this.stream = stream;
     this.connection = session;
-    this.shown = { authorization: headers.shown.authorization };
     this.#headers = headers;
     this.#take = take;
   }
@@ -62,6 +59,10 @@ export class StreamCall extends PlainCall implements IncomingStreamCall, StreamR
     // The copy keeps the call from holding on to everything that the socket read with its request.
     if (this.request.length < initialWindow) this.request = Buffer.from(new Uint8Array(this.request).buffer);
     this.#take(this);
+  }
+
+  get shown(): PresentedCredentials {
+    return this.#headers.shown;
   }
 
   get traceparent(): string | undefined {

@@ -1,4 +1,4 @@
-/** One client's watch. It turns the records that `runWatch` delivers into messages. */
+/** One client's watch. It turns the records that `WatchRun` delivers into messages. */
 
 import type { NodeContext } from '../../context/node-context.ts';
 import { decodeRecord } from '../../core/causality/record-codec.ts';
@@ -7,23 +7,23 @@ import type { Bucket } from '../../core/layout/bucket.ts';
 import { splitRecordKey } from '../../core/layout/record-key.ts';
 import { Semaphore } from '../../env/async.ts';
 import { crc32 } from '../../env/crc32.ts';
-import { bytesOfName } from '../../env/key-name.ts';
+import { bytesOfName, nameOf } from '../../env/key-name.ts';
 import type { FollowedChanges, RangeEntry } from '../../gen/kindred/peer/v1/peer.ts';
 import { GetResponse, GetResponse_State } from '../../gen/kindred/v1/kv.ts';
 import type { KeyChange, WatchResponse } from '../../gen/kindred/v1/watch.ts';
 import { encodeMessage } from '../../grpc-server/encode-message.ts';
 import { timestampOf } from '../../grpc-server/protobuf-time.ts';
-import type { StreamingCall } from '../../grpc-server/service.ts';
+import type { OpenStream, StreamingCall } from '../../grpc-server/service.ts';
 import { getResponseOf } from '../../key-value/read-response.ts';
-import type { ResumePoint, WatchTokens } from '../core/resume-point.ts';
+import type { WatchTokens } from '../core/resume-point.ts';
 import type { WatchHub } from '../watch-hub.ts';
 import type { MemoryHolder, Transfer, WatchMemory } from '../watch-memory.ts';
 import { silentMsMax } from '../watch-round.ts';
-import { runWatch } from '../watch-run.ts';
+import { WatchRun } from '../watch-run.ts';
 import type { Watcher, WatchMessage, WatchRequest } from '../watcher.ts';
 import type { ExpiringState } from './expiring-keys.ts';
 import { ExpiryEvents } from './expiry-events.ts';
-import { isLinearizable, type KeyReader, type SharedReads } from './shared-reads.ts';
+import { isLinearizable, type SharedReads } from './shared-reads.ts';
 import type { PacedTransfer, WatchQuotas } from './watch-quota.ts';
 
 export interface ClientWatchDependencies extends Pick<NodeContext, 'env' | 'tokens'> {
@@ -36,9 +36,11 @@ export interface ClientWatchDependencies extends Pick<NodeContext, 'env' | 'toke
   readonly values: WatchMemory;
   readonly quotas: WatchQuotas;
   readonly onStalled: () => void;
+  readonly onClosed: (call: StreamingCall<WatchResponse>) => void;
 }
 
-export interface ClientWatchOptions {
+export interface ClientWatchOptions extends WatchRequest {
+  readonly strength: Strength;
   readonly bucket: Bucket;
   /** The scope of the resume tokens. */
   readonly scope: Uint8Array;
@@ -57,22 +59,25 @@ const readsFirst = 4;
 const readsMax = 32;
 /** The target size of a message. A larger change is sent on its own. */
 const partBytes = 256 * 1024;
-const noToken = new Uint8Array(0);
 
-export class ClientWatch implements Watcher, KeyReader, MemoryHolder {
-  readonly bucket: Bucket;
-  readonly omitData: boolean;
+export class ClientWatch implements Watcher, MemoryHolder, OpenStream {
   readonly #deps: ClientWatchDependencies;
-  readonly #options: ClientWatchOptions;
   readonly #call: StreamingCall<WatchResponse>;
-  readonly #client = new AbortController();
-  /** The watch's position as of the last message sent. */
-  #point: ResumePoint | undefined;
+  readonly #run: WatchRun;
+  readonly #bucket: Bucket;
+  readonly #omitData: boolean;
+  readonly #reportExpiry: boolean | undefined;
+  /** The scope and the token are strings, which take much less memory than byte arrays. See `nameOf`. */
+  readonly #scope: string;
+  /** The watch's position as of the last message sent. The first message has no changes, so it sets this before any other needs it. */
+  #token = '';
   #knownUntil = 0;
+  /** The monotonic time at which the last message was sent. */
+  #reportedAtMs = 0;
   /** The monotonic time at which the message that is waiting for the client was sent. */
   #sentAtMs: number | undefined;
-  #reportedAtMs = 0;
-  #expiry: { readonly events: ExpiryEvents; readonly sending: Semaphore } | undefined;
+  #closing: AbortController | undefined;
+  readonly #expiry: { readonly events: ExpiryEvents; readonly sending: Semaphore } | undefined;
 
   constructor(
     dependencies: ClientWatchDependencies,
@@ -80,17 +85,49 @@ export class ClientWatch implements Watcher, KeyReader, MemoryHolder {
     call: StreamingCall<WatchResponse>,
   ) {
     this.#deps = dependencies;
-    this.#options = options;
     this.#call = call;
-    this.bucket = options.bucket;
-    this.omitData = options.omitData;
+    this.#bucket = options.bucket;
+    this.#omitData = options.omitData;
+    this.#reportExpiry = options.reportExpiry;
+    this.#scope = nameOf(options.scope);
+    let { resume } = options;
+    if (options.reportExpiry === true) {
+      this.#expiry = { events: this.#expiryEvents(options.strength), sending: new Semaphore(1) };
+      // The timers of the previous stream are gone, so a resumed watch must list the keys again.
+      resume &&= { ...resume, isSynced: false };
+    }
+    this.#run = new WatchRun(dependencies.hub, { ...options, resume }, this);
+  }
+
+  start(): void {
+    this.#run.start();
+    this.#call.keepOpen(this);
+  }
+
+  close(): void {
+    this.#run.stop();
+    this.#expiry?.events.stop();
+    this.#closing?.abort();
+    this.#deps.onClosed(this.#call);
+  }
+
+  fail(error: unknown): void {
+    this.#call.abort(error);
+  }
+
+  isOpen(): boolean {
+    return !this.#call.cancelled;
   }
 
   get signal(): AbortSignal {
-    return this.#client.signal;
+    this.#closing ??= new AbortController();
+    if (!this.isOpen()) this.#closing.abort();
+    return this.#closing.signal;
   }
 
-  readonly isOpen = (): boolean => !this.#call.cancelled && !this.signal.aborted;
+  get connection(): object | undefined {
+    return this.#call.connection;
+  }
 
   get blockedSinceMs(): number | undefined {
     return this.#sentAtMs === undefined ? undefined : Math.max(this.#sentAtMs, this.#call.movedMs);
@@ -102,37 +139,25 @@ export class ClientWatch implements Watcher, KeyReader, MemoryHolder {
     this.#call.reset();
   }
 
-  run(request: WatchRequest & { readonly strength: Strength }): Promise<void> {
-    const { hub, reads } = this.#deps;
-    if (this.#call.cancelled) this.#client.abort();
-    this.#call.onCancel(() => this.#client.abort());
-    if (this.#options.reportExpiry !== true) return runWatch(hub, request, this);
-    const failed = Promise.withResolvers<never>();
-    const sending = new Semaphore(1);
-    const events = new ExpiryEvents({
-      keys: reads.expiringKeys(this.bucket, request.strength),
+  #expiryEvents(strength: Strength): ExpiryEvents {
+    return new ExpiryEvents({
+      keys: this.#deps.reads.expiringKeys(this.#bucket, strength),
       send: async (take) => {
-        await hub.deliveries.enter();
-        await sending.run(() => this.#sendExpired(take()));
+        await this.#deps.hub.deliveries.enter();
+        await this.#expiry?.sending.run(() => this.#sendExpired(take()));
       },
-      onError: failed.reject,
-    });
-    this.#expiry = { events, sending };
-    // The timers of the previous stream are gone, so a resumed watch must list the keys again.
-    const resume = request.resume && { ...request.resume, isSynced: false };
-    return Promise.race([runWatch(hub, { ...request, resume }, this), failed.promise]).finally(() => {
-      events.stop();
-      this.#client.abort();
+      onError: (error) => this.fail(error),
     });
   }
 
   transfer(transfer: Transfer<FollowedChanges>): Promise<void> {
     const { batches, reads } = this.#deps;
+    if (this.#call.rights?.isCounted !== true) return batches.transfer(this, transfer);
     const costOf = ({ entries, skippedBytes = 0 }: FollowedChanges): number => {
       // A linearizable key is charged when it is read from its leader.
-      if (entries.length === 0 || isLinearizable(reads.current(this.bucket))) return skippedBytes;
+      if (entries.length === 0 || isLinearizable(reads.current(this.#bucket))) return skippedBytes;
       return entries.reduce(
-        (sum, { key, record }) => sum + key.length + (this.omitData ? 0 : record.length),
+        (sum, { key, record }) => sum + key.length + (this.#omitData ? 0 : record.length),
         skippedBytes,
       );
     };
@@ -142,7 +167,14 @@ export class ClientWatch implements Watcher, KeyReader, MemoryHolder {
   #transfer<Batch>(memory: WatchMemory, transfer: PacedTransfer<Batch>): Promise<void> {
     const { rights } = this.#call;
     if (rights?.isCounted !== true) return memory.transfer(this, transfer);
-    const watch = { rights, bucket: this.bucket.name, signal: this.signal };
+    const signalOf = (): AbortSignal => this.signal;
+    const watch = {
+      rights,
+      bucket: this.#bucket.name,
+      get signal() {
+        return signalOf();
+      },
+    };
     return this.#deps.quotas.transfer(watch, transfer, (paced) => memory.transfer(this, paced));
   }
 
@@ -153,7 +185,7 @@ export class ClientWatch implements Watcher, KeyReader, MemoryHolder {
   async #notify(message: WatchMessage): Promise<void> {
     const { entries, isGap } = message;
     if (isGap) this.#expiry?.events.clear();
-    if (isLinearizable(this.#deps.reads.current(this.bucket)) && entries.length > 0)
+    if (isLinearizable(this.#deps.reads.current(this.#bucket)) && entries.length > 0)
       return await this.#sendFromLeaders(message);
     const states = entries.map((entry) => this.#stateOf(entry));
     await this.#sendStates(states, message, true);
@@ -163,13 +195,14 @@ export class ClientWatch implements Watcher, KeyReader, MemoryHolder {
   async #sendFromLeaders(message: WatchMessage): Promise<void> {
     const { reads, values } = this.#deps;
     const { entries, isListed } = message;
+    const reader = { bucket: this.#bucket, omitData: this.#omitData, isOpen: () => this.isOpen() };
     let width = readsFirst;
     for (let from = 0; from < entries.length && this.isOpen(); ) {
       const keys = entries.slice(from, from + width).map(({ key }) => key);
       from += keys.length;
       await this.#transfer<readonly KeyState[]>(values, {
         read: async () => {
-          const states = await Promise.all(keys.map((key) => reads.fromLeader(this, key, isListed)));
+          const states = await Promise.all(keys.map((key) => reads.fromLeader(reader, key, isListed)));
           // A state is missing only if the watch has ended.
           if (!states.every((state) => state !== undefined)) return undefined;
           return states.map((state, at) => {
@@ -206,7 +239,7 @@ export class ClientWatch implements Watcher, KeyReader, MemoryHolder {
       length += bytes;
     }
     if (isLast) {
-      this.#point = message.point;
+      this.#token = nameOf(this.#deps.watchTokens.encode(message.point, bytesOfName(this.#scope)));
       this.#knownUntil = message.knownUntil;
       await this.#send(changes, message.isGap, message.isSynced);
     } else if (changes.length > 0) await this.#send(changes);
@@ -238,22 +271,18 @@ export class ClientWatch implements Watcher, KeyReader, MemoryHolder {
   }
 
   #responseOf(changes: KeyChange[], gap: boolean, synced: boolean): WatchResponse {
-    const { watchTokens } = this.#deps;
-    const { scope, reportExpiry } = this.#options;
     const completeUntil = this.#knownUntil === 0 ? undefined : timestampOf(this.#knownUntil);
-    // A watch's first message has no changes, so it sets the point before any other message needs it.
-    const resumeToken = this.#point === undefined ? noToken : watchTokens.encode(this.#point, scope);
-    return { changes, gap, synced, reportExpiry, completeUntil, resumeToken };
+    const resumeToken = bytesOfName(this.#token);
+    return { changes, gap, synced, reportExpiry: this.#reportExpiry, completeUntil, resumeToken };
   }
 
   #stateOf({ key, record }: RangeEntry): KeyState {
     const { env, tokens } = this.#deps;
-    const { omitData } = this;
     const view = {
       recordKey: key,
       nowMicros: env.clock.wallMicros(),
       onConflict: 'return-all',
-      omitData,
+      omitData: this.#omitData,
     } as const;
     const decoded = record.length === 0 ? undefined : decodeRecord(record, crc32);
     return { key, state: getResponseOf(decoded, undefined, view, tokens), bytes: key.length + record.length };

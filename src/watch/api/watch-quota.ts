@@ -39,7 +39,7 @@ export class WatchQuotas {
     transfer: PacedTransfer<Batch>,
     run: (transfer: Transfer<Batch>) => Promise<void>,
   ): Promise<void> {
-    const { rights, bucket, signal } = watch;
+    const { rights, bucket } = watch;
     let paidBytes = 0;
     const send = async (batch: Batch): Promise<void> => {
       const bytes = transfer.costOf(batch);
@@ -53,7 +53,7 @@ export class WatchQuotas {
     await run({ ...transfer, send });
     if (paidBytes === 0) return;
     await this.#pay(watch, paidBytes, transfer.waiting);
-    if (!signal.aborted) await run({ ...transfer, send });
+    if (!watch.signal.aborted) await run({ ...transfer, send });
   }
 
   #mustWait(watch: PacedWatch): boolean {

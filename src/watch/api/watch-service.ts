@@ -10,7 +10,7 @@ import { type WatchRequest, WatchServiceDefinition } from '../../gen/kindred/v1/
 import { type Service, service } from '../../grpc-server/service.ts';
 import { type KeyLimits, namedKey } from '../../key-value/named-key.ts';
 import { levelOf } from '../../key-value/request-options.ts';
-import type { GuardedStreams } from '../../membership/stream-guard.ts';
+import type { GuardedStream, GuardedStreams } from '../../membership/stream-guard.ts';
 import { namedRange } from '../../scan/api/named-range.ts';
 import type { WatchTokens } from '../core/resume-point.ts';
 import type { WatchedKeys } from '../core/watched-keys.ts';
@@ -50,6 +50,10 @@ export function watchService(dependencies: WatchServiceDependencies, options: Wa
     batches: new WatchMemory(env, options.batchBytesMax),
     // A watch reads linearizable values while it holds their batch of keys. With one limit for both, watches could deadlock.
     values: new WatchMemory(env, options.batchBytesMax),
+    onClosed(call: GuardedStream): void {
+      open.count--;
+      streamGuard.delete(call);
+    },
   };
   const { layout, self } = hub.dependencies;
   return service(
@@ -71,12 +75,17 @@ export function watchService(dependencies: WatchServiceDependencies, options: Wa
         }
         streamGuard.add(call, { bucket: bucket.name, partition: onlyPartitionOf(keys, layout), level });
         open.count++;
-        const watch = new ClientWatch(shared, { bucket, scope, omitData, reportExpiry }, call);
-        // Return without `await`, so that this function's variables don't stay in memory for the life of the watch.
-        return watch.run({ keys, isCurrentWanted: includeCurrent, strength, resume }).finally(() => {
-          open.count--;
-          streamGuard.delete(call);
-        });
+        const watched = {
+          bucket,
+          keys,
+          scope,
+          resume,
+          strength,
+          omitData,
+          reportExpiry,
+          isCurrentWanted: includeCurrent,
+        };
+        new ClientWatch(shared, watched, call).start();
       },
     },
     { watch: { verb: 'read', on: ({ target }) => permissionTarget(target) } },
@@ -105,12 +114,7 @@ export function watchTarget(
   if (target === undefined) throw invalid('target', 'is required; set key or range');
   if (target.$case === 'key') {
     const { bucket, recordKey } = namedKey(target.value, buckets, limits);
-    // The copies keep a watch from holding on to a whole slab.
-    return {
-      bucket,
-      keys: { kind: 'key', recordKey: new Uint8Array(recordKey) },
-      scope: scopeOf(recordKey, nothing),
-    };
+    return { bucket, keys: { kind: 'key', recordKey }, scope: scopeOf(recordKey, nothing) };
   }
   const { bucket, range } = namedRange(target.value, buckets, limits);
   if (compareBytes(range.from, range.to) >= 0)
@@ -118,8 +122,7 @@ export function watchTarget(
       'range',
       'cannot match any key; end must be greater than start, and the range must overlap the prefix',
     );
-  const [from, to] = [new Uint8Array(range.from), new Uint8Array(range.to)];
-  return { bucket, keys: { kind: 'range', range: { from, to } }, scope: scopeOf(from, to) };
+  return { bucket, keys: { kind: 'range', range }, scope: scopeOf(range.from, range.to) };
 }
 
 /** Returns the level that the client asked for. Throws OperationError if the bucket can't be read at that level. */

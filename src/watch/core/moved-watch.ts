@@ -114,16 +114,18 @@ export function placesOfOthers(
  * reported it since the watch resumed, because the client has already seen the changes up to that position.
  */
 export function laterPlaces(known: readonly LogPlace[], reported: readonly LogPlace[]): readonly LogPlace[] {
-  const later = new Map(known.map((place) => [place.node, place]));
+  let later = known;
   for (const place of reported) {
-    const before = later.get(place.node);
-    if (before === undefined || isLater(place, before)) later.set(place.node, place);
+    const at = later.findIndex(({ node }) => node === place.node);
+    if (at < 0) later = later.concat(place);
+    else if (isLater(place, later[at] as LogPlace)) later = later.with(at, place);
   }
-  return [...later.values()];
+  return later;
 }
 
 /** Returns the previously followed replicas that may have changes that the current ones still lack. */
 export function stillAhead(ahead: readonly LogPlace[], others: readonly LogPlace[]): readonly LogPlace[] {
+  if (ahead.length === 0) return ahead;
   return ahead.filter((left) => {
     const held = others.find(({ node }) => node === left.node);
     return held === undefined || isLater(left, held);

@@ -13,7 +13,9 @@ export interface NameRange {
 
 /** Holds all items with the same range. */
 interface TreeNode<Item> extends NameRange {
-  readonly items: Set<Item>;
+  /** Most ranges have one item, and a Set takes 200 bytes. */
+  item: Item | undefined;
+  more: Set<Item> | undefined;
   readonly priority: number;
   /** The greatest `to` in this subtree. */
   reach: string;
@@ -32,25 +34,29 @@ export class RangeIndex<Item> {
     return this.#root === undefined;
   }
 
+  /** The item must not be in the index yet. */
   add(range: NameRange, item: Item): void {
     const known = find(this.#root, range);
     if (known !== undefined) {
-      known.items.add(item);
+      known.more ??= new Set();
+      known.more.add(item);
       return;
     }
     this.#priority ^= this.#priority << 13;
     this.#priority ^= this.#priority >>> 17;
     this.#priority ^= this.#priority << 5;
     const { from, to } = range;
-    const items = new Set([item]);
-    const node = { from, to, items, priority: this.#priority, reach: to, left: undefined, right: undefined };
-    const [before, after] = split(this.#root, range);
-    this.#root = join(join(before, node), after);
+    const priority = this.#priority;
+    const node = { from, to, item, more: undefined, priority, reach: to, left: undefined, right: undefined };
+    this.#root = inserted(this.#root, node);
   }
 
   delete(range: NameRange, item: Item): void {
     const node = find(this.#root, range);
-    if (node?.items.delete(item) === true && node.items.size === 0) this.#root = without(this.#root, node);
+    if (node === undefined) return;
+    if (node.item === item) node.item = undefined;
+    else node.more?.delete(item);
+    if (node.item === undefined && (node.more?.size ?? 0) === 0) this.#root = without(this.#root, node);
   }
 
   /** Returns the items whose range contains the key. */
@@ -76,8 +82,17 @@ function collect<Item>(tree: Tree<Item>, name: string, found: Item[]): void {
   for (let node = tree; node !== undefined && name < node.reach; node = node.right) {
     collect(node.left, name, found);
     if (name < node.from) return;
-    if (name < node.to) for (const item of node.items) found.push(item);
+    if (name >= node.to) continue;
+    if (node.item !== undefined) found.push(node.item);
+    if (node.more !== undefined) for (const item of node.more) found.push(item);
   }
+}
+
+function inserted<Item>(node: Tree<Item>, added: TreeNode<Item>): TreeNode<Item> {
+  if (node === undefined || added.priority > node.priority) return linked(added, ...split(node, added));
+  return isBefore(added, node)
+    ? linked(node, inserted(node.left, added), node.right)
+    : linked(node, node.left, inserted(node.right, added));
 }
 
 /** Returns the nodes that sort before the range, and the rest. */

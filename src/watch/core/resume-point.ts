@@ -50,6 +50,9 @@ export interface ResumePoint {
   readonly ahead: readonly LogPlace[];
 }
 
+/** Watches share this array, because each empty array takes 32 bytes. */
+export const noPlaces: readonly LogPlace[] = [];
+
 /** Both positions must belong to the same node. */
 export function isLater(a: LogPlace, b: LogPlace): boolean {
   return a.log > b.log || (a.log === b.log && a.position > b.position);

@@ -43,7 +43,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     name: 'gap-not-told',
     bug: 'a watch moves to another replica without reporting a gap',
     repeats: 'silent resubscriptions',
-    patches: [{ file: 'src/watch/watch-run.ts', was: 'isGap = true;', becomes: '' }],
+    patches: [{ file: 'src/watch/watch-run.ts', was: 'this.#isGap = true;', becomes: '' }],
   },
   {
     name: 'watch-moves-too-early',
@@ -65,8 +65,8 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     patches: [
       {
         file: 'src/watch/watch-round.ts',
-        was: 'if (point === undefined) await',
-        becomes: 'if (point === undefined || point.ahead.length > 0) await',
+        was: 'if (isNew) await',
+        becomes: 'if (isNew || this.#ahead.length > 0) await',
       },
     ],
   },
@@ -88,7 +88,9 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     name: 'events-queued-for-each-watcher',
     bug: 'changes are queued for a client that does not consume them',
     repeats: 'etcd and others: a slow watcher fills the memory of the server',
-    patches: [{ file: 'src/watch/watch-round.ts', was: 'await this.#telling;', becomes: '' }],
+    patches: [
+      { file: 'src/watch/watch-round.ts', was: 'await watcher.notify(', becomes: 'void watcher.notify(' },
+    ],
   },
   {
     name: 'shared-event-dropped-for-one-watch',

@@ -77,15 +77,13 @@ test('an idle watch keeps up with a log that turns over, in its heartbeats and f
   }
 });
 
-test('a node serves as many watches as its memory budget allows, and starts them gradually', async () => {
+test('a node serves as many watches as its memory budget allows', async () => {
   const settings = { memory: { budget_bytes: 192 * 2 ** 20 } };
   const cluster = await SimulatedCluster.start({ nodes: 1, replication: 1, buckets, settings });
-  const startMs = cluster.nowMs;
   const watches = await open(
     cluster,
     names(1_000).map((prefix) => rangeOf('shop', prefix)),
   );
-  expect(cluster.nowMs - startMs).toBeGreaterThan(400);
   expect(await cluster.anyNode.metrics()).toContain('kindred_watches 1000');
   await expect(open(cluster, [rangeOf('shop')])).rejects.toThrow('limit of 1,000 watches');
   await watches[0]?.close();

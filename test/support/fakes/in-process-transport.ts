@@ -223,6 +223,8 @@ export class InProcessTransport implements ClientTransport {
         movedMs: 0,
         reset: () => {},
         stop: () => {},
+        keepOpen: () => {},
+        abort: () => {},
       };
       await this.#store.handlers[method](this.#passed(method, 'requestType', request), call);
       return undefined;
