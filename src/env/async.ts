@@ -21,6 +21,18 @@ export function sleep(timers: Pick<Timers, 'after'>, delayMs: number, signal?: A
   });
 }
 
+/** Resolves with true when `promise` does, or with false after `timeoutMs`. Rejects if `promise` rejects in time. */
+export function within(
+  timers: Pick<Timers, 'after'>,
+  timeoutMs: number,
+  promise: Promise<unknown>,
+): Promise<boolean> {
+  return new Promise((resolve, reject) => {
+    const timer = timers.after(Math.max(0, timeoutMs), () => resolve(false));
+    promise.then(() => resolve(true), reject).finally(() => timer.cancel());
+  });
+}
+
 /** Resolves after the event loop has run everything that is ready now. Long loops call it so that they don't delay requests. */
 export function yieldToEventLoop(timers: Pick<Timers, 'endOfTick'>): Promise<void> {
   return new Promise((resolve) => timers.endOfTick(resolve));

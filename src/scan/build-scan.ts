@@ -17,6 +17,7 @@ import { PartitionPages, storedTreeHash } from './partition-pages.ts';
 export interface ScanParts {
   readonly scans: ScanDependencies;
   readonly scanCalls: PageCalls;
+  readonly partitionPages: PartitionPages;
 }
 
 export function buildScans(
@@ -45,5 +46,6 @@ export function buildScans(
   });
   const clusterId = new TextEncoder().encode(node.config.cluster.id);
   const resumeTokens = new StreamTokens(scanTokenForm(partitions), clusterId, digest64, crc32);
-  return { scans: { scanBucket, resumeTokens, partitions }, scanCalls: pageCalls(pages, layout) };
+  const scans = { scanBucket, resumeTokens, partitions };
+  return { scans, scanCalls: pageCalls(pages, layout), partitionPages: pages };
 }

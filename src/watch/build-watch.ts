@@ -11,7 +11,9 @@ import type { LinearizableParts } from '../linearizable/build-linearizable.ts';
 import type { ClusterState, Membership } from '../membership/build-membership.ts';
 import type { AntiEntropyParts, LocalRepair } from '../repair/build-repair.ts';
 import type { RecordAccess, ReplicaParts } from '../replica/build-replica.ts';
+import type { ScanParts } from '../scan/build-scan.ts';
 import { StreamTokens } from '../scan/core/stream-tokens.ts';
+import { OwnPages, PeerPages } from '../scan/page-calls.ts';
 import { watchService } from './api/watch-service.ts';
 import { readFromLeader, unlessFailed } from './api/watched-reads.ts';
 import { ChangeFeed, showRecords } from './change-feed.ts';
@@ -75,7 +77,13 @@ export function buildChangeFeed(
 }
 
 export function buildWatches(
-  node: Watched & LocalRepair & Membership & CoordinatorFeature & AntiEntropyParts & ChangeFeedParts,
+  node: Watched &
+    LocalRepair &
+    Membership &
+    CoordinatorFeature &
+    AntiEntropyParts &
+    ChangeFeedParts &
+    ScanParts,
 ): WatchParts {
   const { self, config, env, layout, store, peers, antiEntropy, changeFeed: feed, stagedNames } = node;
   const isUp = (peer: NodeId): boolean => peers.isUp(peer);
@@ -84,10 +92,19 @@ export function buildWatches(
     ...shared,
     log: node.log,
     penaltyMs: (peer) => peers.slow.penaltyMs(peer),
+    processOf: (peer) => peers.background(peer).peer,
+    pagesOf: (replica) => {
+      const { version } = layout;
+      const pages =
+        replica === self
+          ? new OwnPages(node.partitionPages, layout)
+          : new PeerPages(peers.background(replica));
+      return (request) => pages.read(request, version);
+    },
     flush: () => store.flush(),
-    compare: (peer, replication, keys) =>
+    repair: (peer, replication, keys) =>
       keys === undefined
-        ? antiEntropy.compare({ peer, replication, mayLeaveKeys: true })
+        ? antiEntropy.compare({ peer, replication })
         : antiEntropy.compareKeys(peer, replication, keys),
   });
   const shares = new FollowedShares(self, shared.layout);

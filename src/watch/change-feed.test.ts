@@ -3,14 +3,13 @@ import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { passUntil } from '../../test/support/fakes/scripted-replicas.ts';
 import { nodeId, partitionId } from '../core/identity.ts';
 import { stableOwnerClass } from '../core/layout/owner-class.ts';
-import { silentLogger } from '../observe/log.ts';
 import { ChangeFeed, type ChangesQuery, type FoundChanges } from './change-feed.ts';
 import type { FollowedShare, WatchedLayout } from './followed-share.ts';
-import { SettledChanges } from './settled-changes.ts';
 
 const other = nodeId('n2');
 const partition = partitionId(0);
 const share: FollowedShare = {
+  name: 'share',
   ownerClass: stableOwnerClass(0),
   partitions: [partition],
   has: (id) => id === partition,
@@ -175,24 +174,4 @@ test('reports no position to anti-entropy until all changes from before the log 
   env.advance(1_000);
   await new Promise(setImmediate);
   expect(feed.writtenPlace).toEqual({ log: 1, position: 1 });
-});
-
-test('responds to a pending sync when the node stops', async () => {
-  const { env, feed, query } = node();
-  const settled = new SettledChanges({
-    storeState: { worstOf: () => 'complete' },
-    env,
-    self: nodeId('n1'),
-    feed,
-    layout,
-    isUp: () => true,
-    flush: () => Promise.resolve(),
-    compare: () => Promise.resolve({ kind: 'failed', why: 'away', message: 'unreachable' }),
-    log: silentLogger(),
-  });
-  const asked = settled.settle(query(), env.clock.monotonicMs() + 5_000);
-  await new Promise(setImmediate);
-  feed.stop();
-  env.advance(250);
-  expect(await asked).toBe(false);
 });

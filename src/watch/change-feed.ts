@@ -137,7 +137,7 @@ export class ChangeFeed implements BackgroundService {
     return this.#log;
   }
 
-  /** Marks the start of a watch in the log. The watch relies only on anti-entropy exchanges that begin after this marker. */
+  /** Marks the start of a watch in the log. The watch relies only on syncs that begin after this marker. */
   mark(): LogPlaceHere | undefined {
     const log = this.begin();
     return log && { log: log.name, position: log.append(noPartition, noKey) };
@@ -171,7 +171,9 @@ export class ChangeFeed implements BackgroundService {
     const log = this.#log;
     if (log === undefined) return;
     const begunAtMicros = Math.round(this.#deps.env.clock.wallMicros() - begunAgoMs * 1_000);
-    this.compared(ownerClass).add({ node, begunAtMicros, heldTo: undefined, endedAt: log.end, place });
+    const compared = this.#compared.get(ownerClass) ?? new ComparedReplicas();
+    this.#compared.set(ownerClass, compared);
+    compared.add({ node, begunAtMicros, endedAt: log.end, place });
   }
 
   /** The position that is reported to a peer at the start of an anti-entropy exchange. See `TreeHashes`. */
@@ -183,15 +185,6 @@ export class ChangeFeed implements BackgroundService {
   /** Returns the positions in other replicas' logs that a reader at `position` could fail over to. */
   others({ ownerClass, others }: FollowedShare, position: number): readonly LogPlace[] {
     return this.#compared.get(ownerClass)?.placesAt(others, position) ?? [];
-  }
-
-  compared(ownerClass: OwnerClass): ComparedReplicas {
-    let compared = this.#compared.get(ownerClass);
-    if (compared === undefined) {
-      compared = new ComparedReplicas();
-      this.#compared.set(ownerClass, compared);
-    }
-    return compared;
   }
 
   /**

@@ -5,6 +5,7 @@ import { MalformedError } from '../core/binary.ts';
 import type { ConsistencyLevel, Strength } from '../core/consistency-level.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
 import { isWithinKeyGroup, type RecordRange, rangeAfter } from '../core/layout/key-range.ts';
+import { bucketNameOf, recordKeysOf } from '../core/layout/record-key.ts';
 import { isStatusKey } from '../core/linearizable/status-key.ts';
 import type { PartitionStates } from '../core/partition-state.ts';
 import {
@@ -29,7 +30,7 @@ import {
   type ShowRecord,
 } from './change-feed.ts';
 import { isTombstone } from './core/visible-change.ts';
-import type { WatchedKeys } from './core/watched-keys.ts';
+import { rangeOf, type WatchedKeys } from './core/watched-keys.ts';
 import type { FollowedShares } from './followed-share.ts';
 import type { KeyDirectories } from './key-directories.ts';
 import type { SettledChanges } from './settled-changes.ts';
@@ -121,13 +122,11 @@ async function serveFollower(deps: FollowCallsDependencies, call: FollowChanges)
       return { ...response, ...read, log, entries: [...entries], knownUntil, others };
     }
     case FollowChanges_Step.STEP_SETTLE: {
-      const waiting = deps.unfinished.beforePage({
-        ...share,
-        range: keys.kind === 'range' ? keys.range : undefined,
-      });
+      const synced = call.onlyWatched === true ? keys : bucketOf(keys);
+      const waiting = deps.unfinished.beforePage({ ...share, range: rangeOf(synced) });
       const done =
         (waiting === undefined || (await waiting)) &&
-        (await settled.settle(query, untilMs, strengthOf(call)));
+        (await settled.settle({ ...query, keys: synced }, untilMs, strengthOf(call)));
       const kept = feed.logNamed(log);
       return kept === undefined ? lost : { ...response, log, done, end: kept.end };
     }
@@ -162,6 +161,12 @@ function keysOf({ from, to }: FollowChanges): WatchedKeys {
   if (to.length === 0) return { kind: 'key', recordKey: from.slice() };
   const range: RecordRange = { from: from.slice(), to: to.slice() };
   return { kind: 'range', range };
+}
+
+/** Returns the keys of all watches that may be waiting for an earlier release's STEP_SETTLE. */
+function bucketOf(keys: WatchedKeys): WatchedKeys {
+  if (keys.kind === 'key' || isWithinKeyGroup(keys.range)) return keys;
+  return { kind: 'range', range: recordKeysOf(bucketNameOf(keys.range.from)) };
 }
 
 interface ListPosition {

@@ -50,6 +50,8 @@ export function onlyPartitionOf(keys: WatchedKeys, layout: WatchedLayout): Parti
 }
 
 export interface FollowedShare {
+  /** Under one cluster map, shares with the same name have the same sets of replicas. */
+  readonly name: string;
   readonly ownerClass: OwnerClass;
   /** The partitions in the share, in ascending order. */
   readonly partitions: readonly PartitionId[];
@@ -104,10 +106,12 @@ export class FollowedShares {
       for (const node of placement.replicas(partition)) if (node !== this.#self) others.add(node);
     if (partitions.length <= 1) {
       const [only] = partitions;
-      return { ownerClass, partitions, has: (partition) => partition === only, others };
+      const name = `${ownerClass} /${[...others].sort().join()}`;
+      return { name, ownerClass, partitions, has: (partition) => partition === only, others };
     }
     const has = new Uint8Array(this.#layout.partitions);
     for (const partition of partitions) has[partition] = 1;
-    return { ownerClass, partitions, has: (partition) => has[partition] === 1, others };
+    const name = `${ownerClass} ${list.join()}`;
+    return { name, ownerClass, partitions, has: (partition) => has[partition] === 1, others };
   }
 }

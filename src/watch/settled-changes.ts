@@ -1,244 +1,187 @@
 /**
- * Syncs this replica with its peers before a watching client reads or receives the existing keys. A write from before the watch
- * started may have reached only this replica. A QUORUM read could miss that write, and the watch would never report it.
+ * Makes a watch wait until this replica has synced the watched keys with its peers (range-sync.ts). A write from before the watch started
+ * may have reached only this replica. A QUORUM read could miss that write, and the watch would never report it.
  *
- * To prevent this, the node runs anti-entropy with enough peers that every QUORUM read includes a replica with all of this node's
- * data. The same exchanges also give this replica every previously acknowledged write, provided that they include enough reliable
- * partitions. In a cluster with regions, the watch's level takes the place of QUORUM, so a watch at LOCAL_QUORUM never waits for
- * another region.
+ * Watches that start together share one sync, as long as it is cheap. Otherwise, they are split until each range has its own. A watch
+ * therefore never waits long for keys that it doesn't watch.
  *
- * An unrepairable key delays a watch only briefly. The key's partition is then skipped, and the node logs that the watch may miss
- * earlier writes to that partition.
+ * An unrepairable key delays the watch of a range only briefly. The key is then skipped, and the node logs that the watch may miss earlier
+ * writes to it.
  */
 
-import type { NodeContext } from '../context/node-context.ts';
-import { countIn, type ResponseGroup, type Strength } from '../core/consistency-level.ts';
-import { requireLevel } from '../core/failure.ts';
-import type { NodeId } from '../core/identity.ts';
-import type { OwnerClass } from '../core/layout/owner-class.ts';
-import { coversQuorumWrites, isReliable, type PartitionStates } from '../core/partition-state.ts';
-import { sleep } from '../env/async.ts';
-import type { ExchangeOutcome } from '../repair/anti-entropy/exchange-run.ts';
+import { compareBytes } from '../core/bytes.ts';
+import type { Strength } from '../core/consistency-level.ts';
+import type { RecordRange } from '../core/layout/key-range.ts';
+import { bucketNameOf } from '../core/layout/record-key.ts';
+import { sleep, within, yieldToEventLoop } from '../env/async.ts';
+import { nameOf } from '../env/key-name.ts';
 import type { ChangeFeed, ChangesQuery } from './change-feed.ts';
-import type { ComparedReplica } from './core/compared-replicas.ts';
-import { holdersNeeded } from './core/followed-replicas.ts';
-import type { FollowedShare, WatchedLayout } from './followed-share.ts';
+import { rangeOf } from './core/watched-keys.ts';
+import type { FollowedShare } from './followed-share.ts';
+import { type RangeSyncDependencies, syncRanges } from './range-sync.ts';
 
-export interface SettledChangesDependencies extends Pick<NodeContext, 'self' | 'env' | 'log'> {
-  readonly feed: ChangeFeed;
-  readonly layout: WatchedLayout;
-  readonly storeState: Pick<PartitionStates, 'worstOf'>;
-  readonly isUp: (node: NodeId) => boolean;
-  /** See `SlowNodes.penaltyMs`. */
-  readonly penaltyMs?: (node: NodeId) => number;
-  /** Flushes all queued writes to the disk. Rejects with EngineError. */
-  readonly flush: () => Promise<void>;
-  /** Runs anti-entropy with a peer, for the given keys or for all shared partitions. Rejects with EngineError. */
-  readonly compare: (
-    node: NodeId,
-    ownerClass: OwnerClass,
-    keys: readonly Uint8Array[] | undefined,
-  ) => Promise<ExchangeOutcome>;
+export interface SettledChangesDependencies extends RangeSyncDependencies {
+  readonly feed: Pick<ChangeFeed, 'logNamed'>;
 }
 
-/** A successful anti-entropy exchange. */
-export type EqualReplicas = Extract<ExchangeOutcome, { readonly kind: 'equal' }>;
+/** One attempt to sync one range, for all of its watches. */
+interface Attempt {
+  readonly name: string;
+  readonly range: RecordRange;
+  readonly share: FollowedShare;
+  readonly isKey: boolean;
+  readonly ended: PromiseWithResolvers<void>;
+  /** The attempt serves the watches that began at or before this log position. It is infinite until the attempt starts. */
+  heldTo: number;
+  isSynced: boolean | undefined;
+  /** The monotonic time at which the last watch stopped waiting, or will stop. */
+  awaitedUntilMs: number;
+  /** True if a watch has timed out, and will ask for the result again. */
+  isExpected: boolean;
+  /** The monotonic time at which an attempt first found keys in this range that it couldn't repair. */
+  unrepairableSinceMs: number | undefined;
+}
 
-/** Returns the exchange that has synced a peer, if there is one. */
-type SyncedPeers = (node: NodeId) => Pick<ComparedReplica, 'isReliable'> | undefined;
+/** Attempts that can share a sync. */
+interface Line {
+  readonly log: number;
+  readonly version: number;
+  readonly strength: Strength;
+  readonly waiting: Attempt[];
+}
 
 const quorum: Strength = { kind: 'level', level: 'quorum' };
 const retryMs = 250;
+/** A caller that doesn't want to wait for retries still waits this long for its first attempt. */
+const attemptMsMin = 1_000;
+/** New attempts gather for the next sync while the previous one runs, but for at most this long. */
+const gatherMs = 100;
+/** How long an attempt keeps running, and its result is kept, while no watch is waiting for it. */
+const keepMs = 30_000;
 /** How long to wait for an unrepairable key. A corrupt record is usually restored from other replicas within this time. */
 const repairMs = 10_000;
 
-/** The result of an incomplete exchange. A watch can't use it to fail over to the peer or to advance `knownUntil`. */
-const incompleteExchange = { begunAtMicros: undefined, place: undefined };
-
 export class SettledChanges {
   readonly #deps: SettledChangesDependencies;
-  /** The sync in progress for each owner class and level. Concurrent callers wait for it, and then start another if necessary. */
-  readonly #runs = new Map<string, Promise<void>>();
-  /** The time at which this node first found keys that it couldn't repair, for each owner class and peer. */
-  readonly #leftSinceMs = new Map<string, number>();
-  /** The distinct replica sets of each share. Thousands of watches can start with the same share. */
-  readonly #owners = new WeakMap<FollowedShare, (readonly NodeId[])[]>();
+  /** The latest attempt for each range. */
+  readonly #attempts = new Map<string, Attempt>();
+  readonly #lines = new Map<string, Line>();
 
   constructor(dependencies: SettledChangesDependencies) {
     this.#deps = dependencies;
   }
 
   /**
-   * Returns true once enough peers hold this replica's data. Retries until `untilMs` (monotonic), but gives up early if the change
-   * log has been discarded. It also gives up if the cluster map changes, because the bucket may then have different replicas.
-   * Rejects with EngineError.
+   * Returns true once enough peers hold this replica's data of the watched keys. Retries until `untilMs` (monotonic), but gives up early
+   * if the change log has been discarded. It also gives up if the cluster map changes, because the bucket may then have different
+   * replicas. Rejects with EngineError.
    */
   async settle(query: ChangesQuery, untilMs: number, strength: Strength = quorum): Promise<boolean> {
-    const { env, feed, layout } = this.#deps;
-    const { clock } = env;
-    const { version } = layout;
-    const { keys, share, position } = query;
-    const groups = this.#groupsOf(share, strength);
-    for (;;) {
-      // Check only that the log still exists. The watch may have read past `position`, so that entry may have been evicted.
-      if (feed.logNamed(query.log) === undefined || layout.version !== version) return false;
-      if (keys.kind === 'key') {
-        if (await this.#settleKey(keys.recordKey, share, groups)) return true;
-        if (clock.monotonicMs() >= untilMs) return false;
-        await sleep(env.timers, retryMs);
-        continue;
+    const { clock, timers } = this.#deps.env;
+    const start = { log: query.log, version: this.#deps.layout.version, strength };
+    const endMs = Math.max(untilMs, clock.monotonicMs() + attemptMsMin);
+    while (this.#isCurrent(start)) {
+      if (query.share.partitions.length === 0) return true;
+      const attempt = this.#attemptFor(query, start);
+      attempt.awaitedUntilMs = Math.max(attempt.awaitedUntilMs, endMs);
+      if (!(await within(timers, endMs - clock.monotonicMs(), attempt.ended.promise))) {
+        attempt.isExpected = true;
+        return false;
       }
-      if (this.#isSettled(share, groups, position)) return true;
+      if (attempt.heldTo < query.position) continue;
+      if (attempt.isSynced === true) return true;
       if (clock.monotonicMs() >= untilMs) return false;
-      await Promise.race([
-        this.#run(share, groups, strength),
-        sleep(env.timers, Math.max(0, untilMs - clock.monotonicMs())),
-      ]);
+      await sleep(timers, retryMs);
+    }
+    return false;
+  }
+
+  /** The log needn't reach back to the watch's position, because the watch may have read past it. */
+  #isCurrent({ log, version }: Pick<Line, 'log' | 'version'>): boolean {
+    return this.#deps.feed.logNamed(log) !== undefined && this.#deps.layout.version === version;
+  }
+
+  /** A running attempt is returned even if it began before the watch, so that each range has only one at a time. */
+  #attemptFor({ keys, share, position }: ChangesQuery, start: Omit<Line, 'waiting'>): Attempt {
+    const isKey = keys.kind === 'key';
+    const range = rangeOf(keys);
+    const { from, to } = range;
+    const lineName = `${start.log} ${start.version} ${JSON.stringify(start.strength)} ${share.name} ${bucketNameOf(from)}`;
+    const name = `${lineName} ${isKey} ${from.length} ${nameOf(from)}${nameOf(to)}`;
+    const last = this.#attempts.get(name);
+    if (last !== undefined && (last.isSynced === undefined || (last.isSynced && last.heldTo >= position)))
+      return last;
+    const attempt: Attempt = {
+      name,
+      range,
+      share,
+      isKey,
+      ended: Promise.withResolvers(),
+      heldTo: Number.POSITIVE_INFINITY,
+      isSynced: undefined,
+      awaitedUntilMs: 0,
+      isExpected: false,
+      unrepairableSinceMs: last?.isSynced === false ? last.unrepairableSinceMs : undefined,
+    };
+    this.#attempts.set(name, attempt);
+    const line = this.#lines.get(lineName);
+    if (line === undefined) void this.#serve(lineName, { ...start, waiting: [attempt] });
+    else line.waiting.push(attempt);
+    return attempt;
+  }
+
+  async #serve(name: string, line: Line): Promise<void> {
+    const { env, feed } = this.#deps;
+    this.#lines.set(name, line);
+    await yieldToEventLoop(env.timers);
+    while (line.waiting.length > 0) {
+      const attempts = line.waiting.splice(0).sort((a, b) => compareBytes(a.range.from, b.range.from));
+      const heldTo = feed.logNamed(line.log)?.end ?? 0;
+      for (const attempt of attempts) attempt.heldTo = heldTo;
+      await within(env.timers, gatherMs, this.#sync(attempts, line));
+    }
+    this.#lines.delete(name);
+  }
+
+  /** Ends the attempts, which must be sorted. Never rejects. */
+  async #sync(attempts: readonly Attempt[], line: Line): Promise<void> {
+    const { clock } = this.#deps.env;
+    const [first] = attempts as [Attempt];
+    const isOver = (): boolean =>
+      !this.#isCurrent(line) ||
+      attempts.every(({ awaitedUntilMs }) => clock.monotonicMs() > awaitedUntilMs + keepMs);
+    const waitedMs = clock.monotonicMs() - (first.unrepairableSinceMs ?? Number.POSITIVE_INFINITY);
+    const mayLeaveKeys = attempts.length === 1 && !first.isKey && waitedMs >= repairMs;
+    try {
+      const request = { ranges: attempts, strength: line.strength, mayLeaveKeys, isOver };
+      const outcome = isOver() ? 'failed' : await syncRanges(this.#deps, request);
+      if (attempts.length > 1 && (outcome === 'costly' || outcome === 'unrepairable')) {
+        const half = attempts.length >> 1;
+        await Promise.all(
+          [attempts.slice(0, half), attempts.slice(half)].map((part) => this.#sync(part, line)),
+        );
+        return;
+      }
+      if (outcome === 'unrepairable') first.unrepairableSinceMs ??= clock.monotonicMs();
+      // The partitions or log positions may no longer apply if the map or the log was replaced.
+      const isSynced = outcome === 'synced' && this.#isCurrent(line);
+      for (const attempt of attempts) this.#end(attempt, isSynced);
+    } catch (error) {
+      for (const attempt of attempts) {
+        attempt.ended.reject(error);
+        this.#end(attempt, false);
+      }
     }
   }
 
-  /**
-   * Returns the quorum requirements for each distinct replica set in the share. They say how many replicas
-   * must hold this node's data.
-   */
-  #groupsOf(share: FollowedShare, strength: Strength): readonly ResponseGroup[] {
-    const { layout } = this.#deps;
-    const placement = layout.placementFor(share.ownerClass);
-    const owners = this.#owners.get(share) ?? [
-      ...new Set(share.partitions.map((partition) => placement.replicas(partition))),
-    ];
-    this.#owners.set(share, owners);
-    const { region } = strength;
-    const regionOf = region === undefined ? undefined : layout.regionOf;
-    return requireLevel(strength, { owners, regionOf, region }, 'read').groups.map(holdersNeeded);
-  }
-
-  #isSettled(share: FollowedShare, groups: readonly ResponseGroup[], position: number): boolean {
-    const compared = this.#deps.feed.compared(share.ownerClass);
-    return this.#unsettled(share, groups, (node) => compared.holding(node, position)).length === 0;
-  }
-
-  /** Returns the groups in which too few replicas hold this node's data, or in which this node may still lack a write. */
-  #unsettled(
-    { ownerClass, partitions }: FollowedShare,
-    groups: readonly ResponseGroup[],
-    synced: SyncedPeers,
-  ): readonly ResponseGroup[] {
-    const { self, storeState } = this.#deps;
-    const own = { isReliable: isReliable(storeState.worstOf(ownerClass, partitions)) };
-    return groups.filter((group) => {
-      const holders = countIn(group, (node) => node === self || synced(node) !== undefined);
-      const reliable = countIn(group, (node) => (node === self ? own : synced(node))?.isReliable === true);
-      return holders < group.responses || !coversQuorumWrites(group.nodes.length, holders, reliable);
-    });
-  }
-
-  /**
-   * Yields the available peers to sync with, starting with those in this node's region. In a cluster with
-   * regions, a peer is skipped if enough replicas in each of its groups already hold the data.
-   */
-  *#neededPeers(
-    share: FollowedShare,
-    groups: readonly ResponseGroup[],
-    synced: SyncedPeers,
-  ): Generator<NodeId> {
-    const { layout, self, isUp, penaltyMs = () => 0 } = this.#deps;
-    const region = layout.regionOf?.(self);
-    const distance = (node: NodeId): number => Number(layout.regionOf?.(node) !== region);
-    const isNeeded = (node: NodeId): boolean =>
-      region === undefined ||
-      this.#unsettled(share, groups, synced).some(({ nodes }) => nodes.includes(node));
-    for (const node of [...share.others].sort(
-      (a, b) => distance(a) - distance(b) || penaltyMs(a) - penaltyMs(b),
-    ))
-      if (isUp(node) && isNeeded(node)) yield node;
-  }
-
-  /** Syncs a single key, which avoids a full exchange. */
-  async #settleKey(
-    recordKey: Uint8Array,
-    share: FollowedShare,
-    groups: readonly ResponseGroup[],
-  ): Promise<boolean> {
-    const { flush } = this.#deps;
-    const holders = new Map<NodeId, { readonly isReliable: boolean }>();
-    const synced: SyncedPeers = (node) => holders.get(node);
-    const isHeld = (): boolean => this.#unsettled(share, groups, synced).length === 0;
-    if (isHeld()) return true;
-    await flush();
-    for (const node of this.#neededPeers(share, groups, synced)) {
-      const equal = await this.#compare(node, share.ownerClass, [recordKey]);
-      if (equal !== undefined) holders.set(node, { isReliable: equal.isPeerReliable });
-      if (isHeld()) break;
-    }
-    if (isHeld()) await flush();
-    return isHeld();
-  }
-
-  #run(share: FollowedShare, groups: readonly ResponseGroup[], strength: Strength): Promise<void> {
-    // Each level has its own sync, so that a local watch never waits behind an exchange with an unreachable region.
-    const name = `${share.ownerClass} ${JSON.stringify(strength)}`;
-    let run = this.#runs.get(name);
-    if (run === undefined) {
-      run = this.#compareAll(share, groups).finally(() => this.#runs.delete(name));
-      // Avoid an unhandled rejection if all waiting callers have timed out. Callers that are still waiting receive the error.
-      run.catch(() => undefined);
-      this.#runs.set(name, run);
-    }
-    return run;
-  }
-
-  async #compareAll(share: FollowedShare, groups: readonly ResponseGroup[]): Promise<void> {
-    const { env, feed, layout, flush } = this.#deps;
-    const { ownerClass } = share;
-    const log = feed.begin();
-    if (log === undefined) return;
-    const { version } = layout;
-    const heldTo = log.end;
-    const synced: SyncedPeers = (node) => feed.compared(ownerClass).holding(node, heldTo);
-    await flush();
-    for (const node of this.#neededPeers(share, groups, synced)) {
-      if (layout.version !== version || this.#isSettled(share, groups, heldTo)) return;
-      const begunAtMicros = env.clock.wallMicros();
-      const equal = await this.#compare(node, ownerClass, undefined);
-      // Merkle trees include queued writes, but clients see only what is on the disk.
-      if (equal !== undefined) await flush();
-      // Discard the result if the map or the log was replaced, because the partitions or log positions may no longer apply.
-      if (layout.version !== version || feed.begin() !== log) return;
-      if (equal === undefined || !this.#isEnough(ownerClass, node, equal)) continue;
-      const reported = equal.left === undefined ? { begunAtMicros, place: equal.place } : incompleteExchange;
-      feed
-        .compared(ownerClass)
-        .add({ node, heldTo, endedAt: log.end, isReliable: equal.isPeerReliable, ...reported });
-    }
-    if (layout.version === version && !this.#isSettled(share, groups, heldTo))
-      await sleep(env.timers, retryMs);
-  }
-
-  /** Runs an exchange. Ignores the result if the cluster map has changed, because the nodes may now share different partitions. */
-  async #compare(
-    node: NodeId,
-    ownerClass: OwnerClass,
-    keys: readonly Uint8Array[] | undefined,
-  ): Promise<EqualReplicas | undefined> {
-    const outcome = await this.#deps.compare(node, ownerClass, keys);
-    return outcome.kind === 'equal' && outcome.mapVersion === this.#deps.layout.version ? outcome : undefined;
-  }
-
-  #isEnough(ownerClass: OwnerClass, node: NodeId, { left }: EqualReplicas): boolean {
-    const nowMs = this.#deps.env.clock.monotonicMs();
-    const name = `${ownerClass} ${node}`;
-    if (left === undefined) {
-      this.#leftSinceMs.delete(name);
-      return true;
-    }
-    const sinceMs = this.#leftSinceMs.get(name) ?? nowMs;
-    this.#leftSinceMs.set(name, sinceMs);
-    if (nowMs - sinceMs < repairMs) return false;
-    this.#deps.log.warn(
-      { peer: node, partitions: [...left] },
-      'some keys in these partitions cannot be repaired: a watch that starts now may miss earlier writes to these partitions',
-    );
-    return true;
+  #end(attempt: Attempt, isSynced: boolean): void {
+    attempt.isSynced = isSynced;
+    attempt.ended.resolve();
+    const forget = (): void => {
+      if (this.#attempts.get(attempt.name) === attempt) this.#attempts.delete(attempt.name);
+    };
+    if (isSynced ? attempt.isExpected : attempt.unrepairableSinceMs !== undefined)
+      this.#deps.env.timers.after(keepMs, forget);
+    else forget();
   }
 }

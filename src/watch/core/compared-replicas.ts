@@ -1,23 +1,17 @@
 /**
- * Remembers the results of anti-entropy exchanges for use by watches. A successful exchange establishes two facts:
- *
- * - This node has all the data that the peer held when the exchange began. The local log records that data at or before `endedAt`.
- * - The peer has every change that was in the local log when the exchange began.
+ * Remembers the results of anti-entropy exchanges for use by watches. After a successful exchange, this node has all the data that the
+ * peer held when the exchange began. The local log records that data at or before `endedAt`.
  */
 
 import type { NodeId } from '../../core/identity.ts';
 import type { LogPlace } from './resume-point.ts';
 
-/** A successful exchange under one cluster map. `heldTo` and `endedAt` are positions in the local log. */
+/** A successful exchange under one cluster map. */
 export interface ComparedReplica {
   readonly node: NodeId;
-  /** The wall clock time at which the exchange began. Undefined if this node did not receive everything that the peer held. */
-  readonly begunAtMicros: number | undefined;
-  /** All changes up to this position were on the local disk when the exchange began. Undefined if unknown. */
-  readonly heldTo: number | undefined;
-  /** Whether reads could rely on the peer's partitions (core/partition-state.ts). Undefined if unknown. */
-  readonly isReliable?: boolean;
-  /** The log's end position when the exchange finished. */
+  /** The wall clock time at which the exchange began. */
+  readonly begunAtMicros: number;
+  /** The local log's end position when the exchange finished. */
   readonly endedAt: number;
   /**
    * A position in the peer's log. All changes up to this position were on the peer's disk before the exchange read its first hash.
@@ -38,11 +32,6 @@ export class ComparedReplicas {
     kept.push(ended);
     if (kept.length > keptMax) kept.shift();
     this.#ended.set(ended.node, kept);
-  }
-
-  /** Returns the latest exchange after which the node holds all changes up to this position. */
-  holding(node: NodeId, position: number): ComparedReplica | undefined {
-    return this.#ended.get(node)?.findLast(({ heldTo = -1 }) => heldTo >= position);
   }
 
   /**
@@ -69,7 +58,7 @@ export class ComparedReplicas {
     for (const node of nodes) {
       const begunAtMicros = this.#ended
         .get(node)
-        ?.findLast((ended) => ended.endedAt <= position && ended.begunAtMicros !== undefined)?.begunAtMicros;
+        ?.findLast(({ endedAt }) => endedAt <= position)?.begunAtMicros;
       if (begunAtMicros === undefined) return undefined;
       if (until === undefined || begunAtMicros < until) until = begunAtMicros;
     }

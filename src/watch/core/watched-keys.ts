@@ -1,4 +1,4 @@
-import { compareBytes, equalBytes } from '../../core/bytes.ts';
+import { compareBytes, equalBytes, successorOf } from '../../core/bytes.ts';
 import type { PartitionId } from '../../core/identity.ts';
 import { allKeys, isInRange, type RecordRange, recordRangeOf } from '../../core/layout/key-range.ts';
 import { bucketNameOf, placingPart, recordKeysOf } from '../../core/layout/record-key.ts';
@@ -17,6 +17,10 @@ export function isWatched(keys: WatchedKeys, recordKey: Uint8Array): boolean {
 
 export function firstKeyOf(keys: WatchedKeys): Uint8Array {
   return keys.kind === 'key' ? keys.recordKey : keys.range.from;
+}
+
+export function rangeOf(keys: WatchedKeys): RecordRange {
+  return keys.kind === 'key' ? { from: keys.recordKey, to: successorOf(keys.recordKey) } : keys.range;
 }
 
 export function nameRangeOf(keys: WatchedKeys, nameOf: NameOf): NameRange {

@@ -1,6 +1,5 @@
 /** Step-by-step anti-entropy between two replicas: compare hashes, list the differences, then repair in both directions. */
 
-import type { ChangeLog } from '../../../src/watch/core/change-log.ts';
 import type { LogPlace } from '../../../src/watch/core/resume-point.ts';
 import { keyCount, type Replica, type World } from './world.ts';
 
@@ -8,9 +7,6 @@ interface Exchange {
   readonly own: Replica;
   readonly peer: Replica;
   readonly begunAt: number;
-  /** See `ComparedReplica`. */
-  readonly heldTo: number | undefined;
-  readonly log: ChangeLog;
   /** The keys that both nodes replicate. */
   readonly keys: readonly number[];
   place: LogPlace | undefined;
@@ -28,22 +24,14 @@ export class Exchanges {
     this.#world = world;
   }
 
-  /**
-   * Starts an exchange between two replicas. Pass `settles` if a watch needs proof that `peer` has all the
-   * changes in the log of `own`. The exchange then flushes `own` first, and records the end of its log as
-   * `heldTo`.
-   */
-  begin(own: Replica, peer: Replica, settles = false): void {
-    const { bug, now } = this.#world;
+  begin(own: Replica, peer: Replica): void {
+    const { now } = this.#world;
     if (own === peer || !own.isUp || !peer.isUp || this.#all.some((other) => other.own === own)) return;
     const keys = Array.from({ length: keyCount }, (_, key) => key).filter((key) => {
       const replicas = this.#world.replicasOfKey(key);
       return replicas.includes(own) && replicas.includes(peer);
     });
-    const { log } = own;
-    if (settles && bug !== 'flush-left-out') this.#world.flush(own);
-    const heldTo = settles ? log.end : undefined;
-    const start = { own, peer, keys, heldTo, log, begunAt: now, place: undefined };
+    const start = { own, peer, keys, begunAt: now, place: undefined };
     this.#all.push({ ...start, step: 'first', at: 0, theirs: 0 });
   }
 
@@ -95,7 +83,6 @@ export class Exchanges {
         return;
       case 'end':
         if (world.bug !== 'end-in-memory') world.flush(peer);
-        if (exchange.heldTo !== undefined && world.bug !== 'listed-too-early') world.flush(own);
         if (world.bug === 'place-read-late') exchange.place = world.writtenPlace(peer);
         this.#ended(exchange);
         this.#remove(exchange);
@@ -107,11 +94,9 @@ export class Exchanges {
     exchange.step = exchange.at < exchange.keys.length ? 'hash' : 'end';
   }
 
-  #ended({ own, peer, begunAt, heldTo, log, place }: Exchange): void {
+  #ended({ own, peer, begunAt, place }: Exchange): void {
     this.#world.log(() => `${own.id} at ${own.log.end} has synced with ${peer.id} at ${place?.position}`);
-    // Positions in a different log are meaningless.
-    const held = log === own.log ? heldTo : undefined;
-    own.compared.add({ node: peer.id, begunAtMicros: begunAt, heldTo: held, endedAt: own.log.end, place });
+    own.compared.add({ node: peer.id, begunAtMicros: begunAt, endedAt: own.log.end, place });
   }
 
   #remove(exchange: Exchange): void {

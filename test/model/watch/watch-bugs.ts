@@ -9,7 +9,11 @@ export const watchBugs = {
   'begins-unsettled':
     'a client reads or receives existing keys before the followed replica has synced with its peers',
   'old-comparisons-count':
-    'an exchange from before the watch counts as a sync, although the replica has missed writes since',
+    'a sync from before the watch counts, although the replica has missed writes since',
+  'other-range-counts': 'the sync of another range counts for the watched range',
+  'unknown-roots-match': 'a partition is skipped if neither replica can report its Merkle root',
+  'only-pulled': 'a sync copies the data of the peer, but sends it nothing',
+  'restart-unnoticed': 'a sync continues after the peer has restarted and lost its queued writes',
   'flush-left-out': 'a sync does not wait for queued disk writes',
   'listed-too-early': 'existing keys are listed while some are still queued for the disk',
   'end-in-memory': 'an exchange finishes before the peer has persisted what it received',

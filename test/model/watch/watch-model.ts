@@ -1,6 +1,7 @@
 /** A randomized model of watches on a few partitions. `README.md` describes the faults, the checks and the assumptions. */
 
 import { Exchanges } from './comparisons.ts';
+import { RangeSyncs } from './range-syncs.ts';
 import type { WatchBug } from './watch-bugs.ts';
 import { Watcher } from './watcher.ts';
 import { type Trace, World } from './world.ts';
@@ -19,7 +20,8 @@ export function runWatchModel(seed: number, bug?: WatchBug, trace?: Trace): Watc
   const world = new World(seed, bug, trace);
   const { random, replicas } = world;
   const exchanges = new Exchanges(world);
-  const watchers = [1, 2].map((at) => new Watcher(world, exchanges, `w${at}`, at === 1));
+  const syncs = new RangeSyncs(world);
+  const watchers = [1, 2].map((at) => new Watcher(world, syncs, `w${at}`, at === 1));
   const stopsPerMille = random.pick([0, 2, 10]);
   const watcherPercents = watchers.map(() => random.pick([5, 40, 90]));
   for (; world.now <= steps && world.violation === undefined; world.now++) {
@@ -31,21 +33,23 @@ export function runWatchModel(seed: number, bug?: WatchBug, trace?: Trace): Watc
       if (!replica.isUp && random.percent(4)) world.start(replica);
       else if (replica.isUp && random.below(1_000) < stopsPerMille) {
         exchanges.stopped(replica);
+        syncs.stopped(replica);
         world.stop(replica);
       }
     }
     if (random.below(1_000) < 2) world.beginLog(random.pick(replicas));
     if (random.percent(10)) exchanges.begin(random.pick(replicas), random.pick(replicas));
     exchanges.advance(50);
+    syncs.advance(80);
     for (const [at, watcher] of watchers.entries())
       if (random.percent(watcherPercents[at] as number)) watcher.advance();
   }
-  if (world.violation === undefined) quiesce(world, exchanges, watchers);
+  if (world.violation === undefined) quiesce(world, exchanges, syncs, watchers);
   return { violation: world.violation, gaps: world.gaps, moves: world.moves };
 }
 
 /** Delivers everything in flight and syncs all replicas. Every watcher must then be up to date. */
-function quiesce(world: World, exchanges: Exchanges, watchers: readonly Watcher[]): void {
+function quiesce(world: World, exchanges: Exchanges, syncs: RangeSyncs, watchers: readonly Watcher[]): void {
   const { replicas, random } = world;
   world.isCalm = true;
   for (const replica of replicas) if (!replica.isUp) world.start(replica);
@@ -55,6 +59,7 @@ function quiesce(world: World, exchanges: Exchanges, watchers: readonly Watcher[
     world.acknowledge();
     if (random.percent(20)) exchanges.begin(random.pick(replicas), random.pick(replicas));
     exchanges.advance(100);
+    syncs.advance(100);
     for (const watcher of watchers) watcher.advance();
   }
   for (const watcher of watchers) watcher.check();

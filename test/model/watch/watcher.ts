@@ -1,4 +1,4 @@
-/** A client that watches all keys, and the node that serves it. Mirrors `src/watch/watch-run.ts` and `watch-round.ts`. */
+/** A client that watches a range of keys, and the node that serves it. Mirrors `src/watch/watch-run.ts` and `watch-round.ts`. */
 
 import { quorumOf } from '../../../src/core/consistency-level.ts';
 import type { NodeId } from '../../../src/core/identity.ts';
@@ -10,7 +10,7 @@ import { laterPlaces, placesOfOthers, stillAhead } from '../../../src/watch/core
 import type { FollowedPlace, LogPlace, ResumePoint } from '../../../src/watch/core/resume-point.ts';
 import { type FollowedPlan, FollowedPlans } from '../../../src/watch/followed-plan.ts';
 import { type FollowedShare, FollowedShares } from '../../../src/watch/followed-share.ts';
-import type { Exchanges } from './comparisons.ts';
+import type { RangeSyncs } from './range-syncs.ts';
 import { bucket, keyCount, lacks, type Replica, type World } from './world.ts';
 
 interface Followed extends FollowedPlace {
@@ -20,7 +20,7 @@ interface Followed extends FollowedPlace {
   knownUntil: number;
   others: readonly LogPlace[];
   isSettled: boolean;
-  /** Existing keys before this one have been reported. */
+  /** The number of watched keys that have been listed. */
   listed: number;
   /** The log position up to which the replica must sync. `undefined` until the first request. */
   settlesAt: number | undefined;
@@ -43,7 +43,9 @@ const allKeys = { kind: 'range', range: recordKeysOf(bucket) } as const;
 export class Watcher {
   readonly name: string;
   readonly #world: World;
-  readonly #exchanges: Exchanges;
+  readonly #syncs: RangeSyncs;
+  /** The watched keys. */
+  readonly #range: readonly number[];
   readonly #isCurrentWanted: boolean;
   readonly #plans: FollowedPlans;
   readonly #shares = new Map<NodeId, FollowedShares>();
@@ -58,13 +60,15 @@ export class Watcher {
   #mustRead = false;
   #isSynced = false;
 
-  constructor(world: World, exchanges: Exchanges, name: string, isCurrentWanted: boolean) {
+  constructor(world: World, syncs: RangeSyncs, name: string, isCurrentWanted: boolean) {
     this.#world = world;
-    this.#exchanges = exchanges;
+    this.#syncs = syncs;
     this.name = name;
     this.#isCurrentWanted = isCurrentWanted;
     const { layout, random, replicas } = world;
     const self = random.pick(replicas).id;
+    const from = random.pick([0, 0, 1, 3]);
+    this.#range = Array.from({ length: random.pick([3, keyCount - from]) }, (_, at) => from + at);
     this.#plans = new FollowedPlans({ self, layout }, allKeys);
   }
 
@@ -79,8 +83,13 @@ export class Watcher {
   /** Checks that the client has received every acknowledged write. */
   check(): void {
     if (!this.#isSynced || this.#mustRead) this.#world.fail('stuck', this.name);
-    for (const [key, state] of this.#world.acknowledged.entries())
-      if (lacks(this.#known[key] as number, state)) this.#fail('a change was never told', key, state);
+    this.#checkKnown(this.#world.acknowledged, 'a change was never told');
+  }
+
+  #checkKnown(states: Int32Array, kind: string): void {
+    for (const key of this.#range)
+      if (lacks(this.#known[key] as number, states[key] as number))
+        this.#fail(kind, key, states[key] as number);
   }
 
   #fail(kind: string, key: number, state: number): void {
@@ -194,11 +203,11 @@ export class Watcher {
     followed.settlesAt ??= followed.position;
     if (!this.#isHeldElsewhere(replica, share, followed.settlesAt)) {
       const others = [...share.others].map((node) => world.replica(node)).filter(({ isUp }) => isUp);
-      if (others.length > 0) this.#exchanges.begin(replica, world.random.pick(others), true);
+      if (others.length > 0) this.#syncs.begin(replica, world.random.pick(others), this.#range);
       return;
     }
-    const key = followed.listed;
-    if (this.#isCurrentWanted && key < keyCount) {
+    const key = this.#range[followed.listed];
+    if (this.#isCurrentWanted && key !== undefined) {
       followed.listed++;
       if (!share.has(world.layout.partitionOf(world.recordKeys[key] as Uint8Array))) return;
       followed.readTo = replica.log.end;
@@ -210,17 +219,17 @@ export class Watcher {
     if (!this.#token.isSynced) return;
     this.#isSynced = true;
     this.#mustRead = !this.#isCurrentWanted;
-    if (!this.#isCurrentWanted) return;
-    for (const [at, state] of round.owed.entries())
-      if (lacks(this.#known[at] as number, state)) this.#fail('what existed was not told', at, state);
+    if (this.#isCurrentWanted) this.#checkKnown(round.owed, 'what existed was not told');
   }
 
   /** Mirrors `SettledChanges`. */
-  #isHeldElsewhere({ compared }: Replica, { partitions }: FollowedShare, position: number): boolean {
+  #isHeldElsewhere(replica: Replica, { partitions }: FollowedShare, position: number): boolean {
     if (this.#world.bug === 'begins-unsettled') return true;
     return partitions.every((partition) => {
       const replicas = this.#world.layout.placementFor(stableOwnerClass(0)).replicas(partition);
-      const holding = replicas.filter((node) => compared.holding(node, position) !== undefined).length;
+      const holding = replicas.filter((node) =>
+        this.#syncs.isHeld(replica, this.#world.replica(node), this.#range, position),
+      ).length;
       return holding >= othersNeeded(replicas.length, quorumOf(replicas.length));
     });
   }
@@ -235,7 +244,8 @@ export class Watcher {
       Math.min(from, log.end),
       random.between(1, changesMax),
       (partition, recordKey) => {
-        if (share.has(partition) && recordKey.length > 0) keys.add(recordKey.at(-1) as number);
+        const key = recordKey.at(-1) ?? -1;
+        if (share.has(partition) && this.#range.includes(key)) keys.add(key);
       },
     );
     if (bug !== 'told-before-stored' && queue.some(({ key }) => keys.has(key))) return;
@@ -289,7 +299,7 @@ export class Watcher {
 
   /** Checks `complete_until`. */
   #checkUntil(until: number): void {
-    for (let key = 0; key < keyCount; key++)
+    for (const key of this.#range)
       for (const { storedAt, disk } of this.#world.replicasOfKey(key))
         for (const [bit, at] of storedAt) {
           const state = (disk[key] as number) & (1 << bit);
@@ -298,9 +308,9 @@ export class Watcher {
         }
   }
 
-  /** Reads all keys, as a client does when the watch instructs it to. */
+  /** Reads the watched keys, as a client does when the watch instructs it to. */
   #read(): void {
-    for (let key = 0; key < keyCount; key++) {
+    for (const key of this.#range) {
       const state = this.#world.read(key);
       if (state === undefined) return;
       (this.#known[key] as number) |= state;

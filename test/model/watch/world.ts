@@ -128,6 +128,13 @@ export class World {
     return this.#replicasOf[key % partitionCount] as readonly Replica[];
   }
 
+  /** Returns the Merkle root of the key's partition, or `undefined` while a write to that partition is queued. */
+  rootOf({ queue, taken }: Replica, key: number): string | undefined {
+    const isInPartition = (other: number): boolean => other % partitionCount === key % partitionCount;
+    if (queue.some((change) => isInPartition(change.key))) return undefined;
+    return taken.filter((_, other) => isInPartition(other)).join();
+  }
+
   /** Atomically queues a change and assigns its log position. */
   take(replica: Replica, key: number, state: number, isRepair = false): void {
     if (!lacks(replica.taken[key] as number, state)) return;

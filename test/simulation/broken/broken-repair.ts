@@ -320,7 +320,7 @@ export const brokenRepair: readonly BrokenVersion[] = [
     repeats: 'replicas that rejoin a quorum with amnesia',
     caughtBy: storeStates,
     patches: [
-      { file: 'src/watch/settled-changes.ts', was: 'holders, reliable)', becomes: 'holders, holders)' },
+      { file: 'src/watch/core/synced-peers.ts', was: 'holders, reliable)', becomes: 'holders, holders)' },
     ],
   },
   {

@@ -129,8 +129,8 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     patches: [
       {
         file: 'src/watch/settled-changes.ts',
-        was: 'if (this.#isSettled(share, groups, position)) return true;',
-        becomes: 'if (position >= 0) return true;',
+        was: 'if (query.share.partitions.length === 0) return true;',
+        becomes: 'if (query.share.partitions.length >= 0) return true;',
       },
     ],
   },

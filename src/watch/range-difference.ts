@@ -1,0 +1,109 @@
+/**
+ * Finds the keys of a range that differ between this replica and a peer. It reads the same pages as a quorum scan, so it needs neither
+ * complete Merkle trees nor a turn in the queue of anti-entropy.
+ *
+ * A partition is skipped if both replicas report the same Merkle root. The two roots needn't be from the same moment, because a replica
+ * never loses a write. Each replica then has everything that the other had when the comparison began.
+ */
+
+import type { PartitionId } from '../core/identity.ts';
+import { type RecordRange, rangeAfter } from '../core/layout/key-range.ts';
+import type { OwnerClass } from '../core/layout/owner-class.ts';
+import { isReliable } from '../core/partition-state.ts';
+import { joinPages } from '../scan/core/joined-pages.ts';
+import {
+  type FailedPage,
+  type PagesRequest,
+  type PagesResponse,
+  type PartitionPage,
+  pageRecordsMax,
+} from '../scan/partition-pages.ts';
+
+export type ReadPages = (request: PagesRequest) => Promise<PagesResponse>;
+
+export interface ComparedRange {
+  readonly ownerClass: OwnerClass;
+  readonly partitions: readonly PartitionId[];
+  readonly range: RecordRange;
+}
+
+/** The result of one round trip. */
+export interface DifferingKeys {
+  readonly kind: 'keys';
+  readonly keys: readonly Uint8Array[];
+  /** The number of keys that were compared. */
+  readonly compared: number;
+  /** Whether reads could rely on the peer's partitions (core/partition-state.ts). */
+  readonly isReliable: boolean;
+}
+
+type PagePair = readonly [own: PartitionPage, theirs: PartitionPage];
+
+const pageOptions = {
+  content: 'digests',
+  withDeleted: true,
+  recordsMax: pageRecordsMax,
+  // Watches have their own queue, so that they don't wait behind a client's scan.
+  caller: 'watches',
+} as const;
+/** After a full page, the next request names at least this many partitions. */
+const partitionsMin = 16;
+
+/** Yields the differing keys, page by page. A failure ends the comparison. Rejects with EngineError. */
+export async function* differingKeys(
+  own: ReadPages,
+  peer: ReadPages,
+  { ownerClass, partitions: all, range }: ComparedRange,
+): AsyncGenerator<DifferingKeys | FailedPage> {
+  let isPeerReliable = true;
+  const readPairs = async (
+    partitions: readonly PartitionId[],
+    within: RecordRange | undefined,
+  ): Promise<readonly PagePair[] | FailedPage> => {
+    const request = { ...pageOptions, ownerClass, partitions, range: within };
+    const [mine, theirs] = await Promise.all([own(request), peer(request)]);
+    if (mine.kind === 'failed') return mine;
+    if (theirs.kind === 'failed') return theirs;
+    isPeerReliable &&= theirs.pages.every(({ state }) => isReliable(state));
+    return mine.pages
+      .slice(0, theirs.pages.length)
+      .map((page, at) => [page, theirs.pages[at] as PartitionPage]);
+  };
+
+  // Under load, most roots that differ do so only because a write is in flight. Compare them again for as long as that helps.
+  let partitions = all;
+  for (let before = Number.POSITIVE_INFINITY; partitions.length > 0 && 2 * partitions.length <= before; ) {
+    before = partitions.length;
+    const unequal: PartitionId[] = [];
+    for (let next = 0; next < partitions.length; ) {
+      const pairs = await readPairs(partitions.slice(next), undefined);
+      if ('kind' in pairs) return yield pairs;
+      for (const [{ hash }, theirs] of pairs) {
+        if (hash === undefined || hash !== theirs.hash) unequal.push(partitions[next] as PartitionId);
+        next++;
+      }
+    }
+    partitions = unequal;
+  }
+  yield { kind: 'keys', keys: [], compared: 0, isReliable: isPeerReliable };
+
+  let after: Uint8Array | undefined;
+  for (let next = 0, width = partitions.length; next < partitions.length; ) {
+    const pairs = await (after === undefined
+      ? readPairs(partitions.slice(next, next + width), range)
+      : readPairs(partitions.slice(next, next + 1), rangeAfter(range, after)));
+    if ('kind' in pairs) return yield pairs;
+    if (after === undefined) width = Math.max(partitionsMin, 2 * pairs.length);
+    const keys: Uint8Array[] = [];
+    let compared = 0;
+    for (const [page, theirs] of pairs) {
+      const { records, through } = joinPages(page, [theirs]);
+      compared += records.length;
+      // The copies keep the keys from holding on to a whole page.
+      for (const record of records) if (record.kind === 'differ') keys.push(new Uint8Array(record.key));
+      after = through;
+      if (through === undefined) next++;
+    }
+    yield { kind: 'keys', keys, compared, isReliable: isPeerReliable };
+  }
+}
