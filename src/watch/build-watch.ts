@@ -130,7 +130,8 @@ export function buildWatches(
   const watch: WatchDependencies = {
     ...shared,
     ask: (peer, query) => askReplica(follow, peer, query),
-    isHung: (peer) => peers.slow.isHung(peer) || node.streamGuard.isStranded(peer),
+    isHung: (peer) =>
+      peers.slow.isHung(peer) || node.streamGuard.isStranded(peer) || node.disks.of(peer) === 'full',
     onGap: () => node.metrics.watchGaps.add(),
   };
   const clusterId = new TextEncoder().encode(config.cluster.id);

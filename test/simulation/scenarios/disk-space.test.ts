@@ -3,6 +3,7 @@
 import { expect, test } from 'vitest';
 import type { DiskLevel } from '../../../src/core/disk-reserve.ts';
 import { Handoff } from '../../../src/gen/kindred/v1/types.ts';
+import { OpenWatch, rangeOf } from './harness/open-watch.ts';
 import { at, increment, keyOf, names } from './harness/requests.ts';
 import { locks, noAntiEntropy } from './harness/settings.ts';
 import { SimulatedCluster } from './harness/simulated-cluster.ts';
@@ -142,4 +143,13 @@ test('a full disk stores no tombstone for a key that has no record', async () =>
   await fill(cluster, 'full', 'n');
   await expect(cluster.delete('n1', 'never-written')).rejects.toThrow(rejected);
   expect(cluster.holders('never-written')).toEqual([]);
+});
+
+test('a watch leaves a replica whose disk is full', async () => {
+  const cluster = await SimulatedCluster.start();
+  const watch = await OpenWatch.synced(cluster.node('n1'), rangeOf('default'));
+  await cluster.advance(15_000);
+  await fill(cluster, 'full', 'n1');
+  await cluster.put('n2', 'k', 'v');
+  await watch.reports({ k: 'v' });
 });
