@@ -13,6 +13,7 @@ import { compareBytes } from '../core/bytes.ts';
 import type { Strength } from '../core/consistency-level.ts';
 import type { RecordRange } from '../core/layout/key-range.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
+import { RenewedMap } from '../core/renewed-map.ts';
 import { sleep, within, yieldToEventLoop } from '../env/async.ts';
 import { nameOf } from '../env/key-name.ts';
 import type { ChangeFeed, ChangesQuery } from './change-feed.ts';
@@ -64,8 +65,8 @@ const repairMs = 10_000;
 export class SettledChanges {
   readonly #deps: SettledChangesDependencies;
   /** The latest attempt for each range. */
-  readonly #attempts = new Map<string, Attempt>();
-  readonly #lines = new Map<string, Line>();
+  readonly #attempts = new RenewedMap<string, Attempt>();
+  readonly #lines = new RenewedMap<string, Line>();
 
   constructor(dependencies: SettledChangesDependencies) {
     this.#deps = dependencies;
