@@ -18,8 +18,9 @@ import { defaultTimingFlags, startEtcd } from '../targets/cluster-etcd.ts';
 import { otherBucketTypes, startKindred } from '../targets/cluster-kindred.ts';
 import { fill } from './load.ts';
 import { compareServices, registry } from './services.ts';
+import { measureWatchStart } from './watch-start.ts';
 
-export const watchRowNames = ['memory', 'puts', 'services', 'kill', 'stalled'] as const;
+export const watchRowNames = ['memory', 'puts', 'services', 'kill', 'stalled', 'start'] as const;
 type RowName = (typeof watchRowNames)[number];
 
 export interface WatchesOptions {
@@ -28,6 +29,8 @@ export interface WatchesOptions {
   readonly seconds: number;
   /** The `services` row also compares with this commit. */
   readonly commit?: string;
+  /** The `start` row then uses fewer keys. */
+  readonly quick?: boolean;
 }
 
 interface Context extends WatchesOptions {
@@ -83,6 +86,7 @@ export async function runWatches(session: Session, options: WatchesOptions): Pro
   };
   for (const row of options.rows)
     await card.measure(row, async () => {
+      if (row === 'start') return await measureWatchStart(session, card, options.quick === true);
       if (row === 'services')
         return card.add(
           ...(await compareServices(session, { ...options, command, settings: settingsOf(row) })),

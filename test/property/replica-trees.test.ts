@@ -7,7 +7,7 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { partitionId } from '../../src/core/identity.ts';
 import { stableOwnerClass } from '../../src/core/layout/owner-class.ts';
-import { recordKeyOf } from '../../src/core/layout/record-key.ts';
+import { bucketNameOf, recordKeyOf } from '../../src/core/layout/record-key.ts';
 import { partitionOf } from '../../src/core/layout/token.ts';
 import { loadHash64 } from '../../src/env/xxhash.ts';
 import { LossyEngine } from '../support/fakes/lossy-engine.ts';
@@ -26,6 +26,7 @@ const hash64 = await loadHash64();
 type Step =
   | { readonly kind: 'put'; readonly key: number; readonly sync: boolean; readonly wait: boolean }
   | { readonly kind: 'remove'; readonly key: number }
+  | { readonly kind: 'drop'; readonly key: number }
   | { readonly kind: 'ticks'; readonly count: number }
   | { readonly kind: 'look' }
   | { readonly kind: 'read-again'; readonly partition: number }
@@ -42,6 +43,7 @@ const bucketSets = [
   { two: 3, three: 3 },
   { three: 3 },
 ] as const;
+const everyBucket = { buckets: new Map(['two', 'three', 'new'].map((name) => [name, stableOwnerClass(3)])) };
 const everything = Array.from({ length: partitions }, (_, id) => partitionId(id));
 
 const key = fc.nat({ max: 40 });
@@ -51,6 +53,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
     arbitrary: fc.record({ kind: fc.constant('put'), key, sync: fc.boolean(), wait: fc.boolean() }),
   },
   { weight: 3, arbitrary: fc.record({ kind: fc.constant('remove'), key }) },
+  { weight: 3, arbitrary: fc.record({ kind: fc.constant('drop'), key }) },
   { weight: 6, arbitrary: fc.record({ kind: fc.constant('ticks'), count: fc.integer({ min: 1, max: 12 }) }) },
   { weight: 4, arbitrary: fc.record({ kind: fc.constant('look') }) },
   {
@@ -78,7 +81,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
 );
 
 /** Returns the current place of the numbered key, or `undefined` if its bucket doesn't exist. */
-function placeIn({ buckets }: TreeLayout, key: number): BucketPlace | undefined {
+function placeIn({ buckets }: Pick<TreeLayout, 'buckets'>, key: number): BucketPlace | undefined {
   const names = ['two', 'three', 'new'];
   const name = names[key % names.length] as string;
   const replication = buckets.get(name);
@@ -118,8 +121,15 @@ test('the trees match a full disk scan', { tags: 'gate' }, async () => {
       const settle = async (): Promise<void> => {
         await Promise.all(writes);
         writes = [];
+        // A deleted bucket stays in its tree until its name is released.
+        layout.deleted.length = 0;
+        node.trees.layoutChanged();
         await node.rest();
         expect(node.leaves()).toEqual(await node.leavesOnDisk());
+        for (const partition of everything) {
+          for await (const [recordKey] of node.records.entries(partition))
+            expect(node.trees.mayHave(partition, bucketNameOf(recordKey))).toBe(true);
+        }
         expect(node.errors).toEqual([]);
         // A rebuild during concurrent writes matches the incrementally maintained tree.
         expect(node.repaired).toEqual([]);
@@ -140,6 +150,11 @@ test('the trees match a full disk scan', { tags: 'gate' }, async () => {
             if (removed?.kind === 'removed') writes.push(removed.stored);
             break;
           }
+          case 'drop':
+            // This also removes the records of deleted buckets.
+            node.pending.discard(placeIn(everyBucket, now.key) as BucketPlace);
+            writes.push(node.commit.flush());
+            break;
           case 'empty':
             // The partition must have no concurrent writes.
             await Promise.all(writes);
@@ -160,6 +175,9 @@ test('the trees match a full disk scan', { tags: 'gate' }, async () => {
               // A node holds fewer partitions with two replicas than with three.
               member === self ? now.held.slice(replication === 2 ? 1 : 0).map(partitionId) : everything;
             layout.ownedPartitions = () => everything;
+            layout.deleted.length = 0;
+            for (const name of everyBucket.buckets.keys())
+              if (!(name in now.buckets)) layout.deleted.push({ name, by: 2, isGone: false });
             layout.buckets.clear();
             for (const [name, replication] of Object.entries(now.buckets)) {
               layout.buckets.set(name, stableOwnerClass(replication));
