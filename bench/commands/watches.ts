@@ -51,6 +51,7 @@ const idleWatches = {
   prefixes: 10_000,
   count: 10_000,
 } as const;
+const opening = 'seconds to open 10,000 watches';
 /** The change log must be gone before a round without watches. */
 const keepMs = 6_000;
 
@@ -93,9 +94,15 @@ export async function runWatches(session: Session, options: WatchesOptions): Pro
         );
       const etcd = session.versions.etcd === undefined ? [] : await measure(row, 'etcd');
       for (const [at, result] of (await measure(row, 'kindred')).entries())
-        card.add(withEtcd(result, etcd[at]));
+        card.add(withEtcd(withTarget(result, etcd[at]), etcd[at]));
     });
   return await card.conclude(session, 'watches', options);
+}
+
+/** Opening may take twice as long as in etcd. Without etcd, the target is twice the second that it takes on two cores. */
+function withTarget(result: Result, etcd: Result | undefined): Result {
+  if (result.what !== opening || etcd === undefined) return result;
+  return { ...result, target: Number((2 * etcd.value).toFixed(2)) };
 }
 
 function noErrors(what: string, runs: readonly Pick<WatchResult, 'failures' | 'firstError'>[]): Result {
@@ -121,9 +128,10 @@ async function memory({ directory, store, cluster, command, seconds }: Context):
       'prefix watches on one node',
       idleWatches.count - opened.failures,
       idleWatches.count,
-      opened.firstError || `opened in ${opened.seconds.toFixed(1)} s`,
+      opened.firstError,
     ),
-    atMost('KiB of resident memory per watch', each, 20, idle),
+    atMost(opening, opened.seconds, 2),
+    atMost('KiB of resident memory per watch', each, 4, idle),
   ];
 }
 
@@ -150,7 +158,7 @@ async function puts({ directory, store, cluster, command, rounds, seconds }: Con
     atLeast(
       "put rate with 10,000 watches that don't match / without",
       rate.value,
-      0.9,
+      0.95,
       `${rate.detail}; CPU per put x${cpu}`,
     ),
     noErrors('puts beside idle watches: errors', [...opened, ...(watched ?? []), ...(alone ?? [])]),

@@ -116,7 +116,7 @@ test('a storm of watches does not delay requests', () => {
     queue.addWatch({ connection: {}, requestBytes: 0, arrivedMs: 0, begin: () => watches++ });
   call('get', {});
   tick(10);
-  expect([begun, watches]).toEqual([['get'], 8]);
+  expect([begun, watches]).toEqual([['get'], 32]);
   while (ends.length > 0) tick(10);
   expect(watches).toBe(1_000);
 });

@@ -40,7 +40,8 @@ const burstMs = 100;
 /** Limits the expected total response size of the calls started in one tick. The first `callsPerTickMin` calls start regardless. */
 const bytesPerTick = 32 * 1024 * 1024;
 const callsPerTickMin = 4;
-const watchesPerTick = 8;
+/** These calls only check their request and join the queue of the watch service, which paces the rest of the work. */
+const watchesPerTick = 32;
 /**
  * Renewals arrive at a fixed rate, however long the ticks of a busy node take, so many more of them may start. The limit keeps a flood of
  * renewals from starving other calls.

@@ -60,7 +60,8 @@ export class HpackEncoder {
     const encoded = Buffer.concat(parts);
     // New entries shift all indexes, which invalidates the cached blocks and makes this block unsafe to cache.
     if (this.#indexed.length > before) this.#encoded.clear();
-    else this.#encoded.set(block, encoded);
+    // The copy keeps the connection from holding on to a slab of the buffer pool.
+    else this.#encoded.set(block, Buffer.from(new Uint8Array(encoded).buffer));
     return encoded;
   }
 

@@ -92,6 +92,16 @@ export class Output {
 
   /** Schedules a stream that has new data or a larger window, and sends as much as possible immediately. */
   send(stream: SendingStream): void {
+    if (this.#sending.size === 0) {
+      // A stream that has the connection to itself usually finishes at once, and needn't be scheduled.
+      while (!this.isCongested) {
+        const sent = stream.step();
+        if (sent === 'nothing' || (sent === 'blocked' && stream.sendWindow <= 0)) return;
+        if (sent === 'blocked') break;
+      }
+      this.#sending.add(stream);
+      return;
+    }
     this.#sending.add(stream);
     if (this.#sending.size === 1) this.resume();
     // The other streams are waiting for the connection window. Headers aren't flow-controlled, so this stream may still be able to

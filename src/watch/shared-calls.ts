@@ -4,6 +4,7 @@
  * A watch never joins a call that has already started. That call's result could be older than a state that the watch has sent.
  */
 
+import { RenewedMap } from '../core/renewed-map.ts';
 import type { Timers } from '../env/env.ts';
 import type { Turnstile } from './turnstile.ts';
 
@@ -22,7 +23,7 @@ interface Caller<Request, Result> {
 
 export class SharedCalls<Request, Result> {
   readonly #deps: SharedCallsDependencies<Request, Result>;
-  readonly #waiting = new Map<string, Caller<Request, Result>[]>();
+  readonly #waiting = new RenewedMap<string, Caller<Request, Result>[]>();
   #free: number;
   #isScheduled = false;
 
@@ -56,15 +57,14 @@ export class SharedCalls<Request, Result> {
   }
 
   async #call(all: readonly Caller<Request, Result>[]): Promise<void> {
-    const callers: Caller<Request, Result>[] = [];
-    for (const caller of all) {
-      if (caller.isWanted()) callers.push(caller);
-      else caller.resolve(undefined);
-    }
-    const [first, ...others] = callers;
-    if (first === undefined) return;
+    const callers = all.filter(({ isWanted, resolve }) => {
+      if (isWanted()) return true;
+      resolve(undefined);
+      return false;
+    });
+    if (callers.length === 0) return;
     this.#free--;
-    const result = this.#deps.execute([first.request, ...others.map(({ request }) => request)]);
+    const result = this.#deps.execute(callers.map(({ request }) => request) as [Request, ...Request[]]);
     // Each caller receives the error.
     await result.catch(() => undefined);
     for (const { resolve } of callers) {

@@ -2,13 +2,18 @@ import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { StartQueue } from './start-queue.ts';
 
-function storm(count: number) {
+function storm(count: number, connections = [{}]) {
   const env = new FakeEnv();
   const ticks: (() => void)[] = [];
   const queue = new StartQueue({ after: env.timers.after, endOfTick: (task) => void ticks.push(task) });
   const running: (() => void)[] = [];
-  const starts = Array.from({ length: count }, () => ({
-    begin: () => new Promise<void>((resolve) => running.push(resolve)),
+  const begun: number[] = [];
+  const starts = Array.from({ length: count }, (_, at) => ({
+    connection: connections[at % connections.length],
+    begin: () => {
+      begun.push(at % connections.length);
+      return new Promise<void>((resolve) => running.push(resolve));
+    },
   }));
   for (const start of starts) queue.add(start);
   const tick = async (times: number): Promise<void> => {
@@ -17,7 +22,7 @@ function storm(count: number) {
       for (const task of ticks.splice(0)) task();
     }
   };
-  return { env, queue, starts, running, tick };
+  return { env, queue, starts, running, begun, tick };
 }
 
 test('begins a few watches per tick, and more only as others catch up', async () => {
@@ -38,6 +43,12 @@ test('watches that never catch up delay the others only briefly', async () => {
   await tick(20);
   expect(running).toHaveLength(200);
   expect(env.timersPending).toBe(0);
+});
+
+test('connections take turns, a tick at a time', async () => {
+  const { begun, tick } = storm(100, [{}, {}]);
+  await tick(3);
+  expect(begun.join('')).toBe(['0', '1', '0'].map((connection) => connection.repeat(16)).join(''));
 });
 
 test('forgets a watch that ends while it waits', async () => {

@@ -8,6 +8,7 @@
 import type { Timer, Timers } from '../env/env.ts';
 
 export interface QueuedStart {
+  readonly connection: object | undefined;
   /** Resolves when the watch has caught up or has ended. Never rejects. */
   begin(): Promise<void>;
 }
@@ -19,7 +20,8 @@ const blockedMsMax = 50;
 
 export class StartQueue {
   readonly #timers: Pick<Timers, 'after' | 'endOfTick'>;
-  readonly #waiting = new Set<QueuedStart>();
+  /** Connections take turns. A connection's watches begin together, so that their messages share a write. */
+  readonly #waiting = new Map<object | undefined, Set<QueuedStart>>();
   #running = { count: 0 };
   #blocked: Timer | undefined;
   #isScheduled = false;
@@ -29,12 +31,14 @@ export class StartQueue {
   }
 
   add(start: QueuedStart): void {
-    this.#waiting.add(start);
+    const starts = this.#waiting.get(start.connection) ?? new Set();
+    this.#waiting.set(start.connection, starts.add(start));
     this.#schedule();
   }
 
   delete(start: QueuedStart): void {
-    this.#waiting.delete(start);
+    const starts = this.#waiting.get(start.connection);
+    if (starts?.delete(start) === true && starts.size === 0) this.#waiting.delete(start.connection);
   }
 
   #schedule(): void {
@@ -58,11 +62,16 @@ export class StartQueue {
       running.count--;
       this.#schedule();
     };
-    for (const start of this.#waiting) {
+    for (const [connection, starts] of this.#waiting) {
       if (running.count >= countMax) break;
-      this.#waiting.delete(start);
-      running.count++;
-      void start.begin().then(ended);
+      for (const start of starts) {
+        if (running.count >= countMax) break;
+        starts.delete(start);
+        running.count++;
+        void start.begin().then(ended);
+      }
+      this.#waiting.delete(connection);
+      if (starts.size > 0) this.#waiting.set(connection, starts);
     }
     this.#isScheduled = false;
     this.#schedule();

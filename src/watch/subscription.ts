@@ -7,7 +7,7 @@
  * reads from the replica on its own until it has passed that change.
  */
 
-import { type NodeId, nodeId } from '../core/identity.ts';
+import type { NodeId } from '../core/identity.ts';
 import { sleep } from '../env/async.ts';
 import { nameOf } from '../env/key-name.ts';
 import { FollowChanges_Step, type FollowedChanges } from '../gen/kindred/peer/v1/peer.ts';
@@ -28,8 +28,7 @@ export interface Progress {
 
 /** `version` is the map version at the time of the request. */
 export function progressOf({ position, knownUntil, others }: FollowedChanges, version: number): Progress {
-  const places = others.map((place) => ({ ...place, node: nodeId(place.node) }));
-  return { position, knownUntil, others: places, version };
+  return { position, knownUntil, others: others as LogPlace[], version };
 }
 
 /** A watch's reader of one replica. */

@@ -41,6 +41,7 @@ const pauseMsMax = 100;
 
 export interface PolledWatch {
   readonly connection: object | undefined;
+  readonly followed: readonly NodeId[];
   /** Checks that the watch still follows the right replicas. With `isKeepDue`, it also calls `keepLog` for the other replicas. */
   poll(isKeepDue: boolean): void;
   /** Returns true if a heartbeat is due. */
@@ -57,7 +58,10 @@ export class WatchHub {
   readonly #calls = new Map<string, SharedCalls<FollowChanges, ReplicaResponse>>();
   readonly #polled = new Set<PolledWatch>();
   readonly #keptAtMs = new Map<NodeId, number>();
+  /** Includes every replica that a polled watch follows. */
+  readonly #followed = new Set<NodeId>();
   #timer: Timer | undefined;
+  #polledVersion = 0;
   #allKeptAtMs = 0;
   #isSendingHeartbeats = false;
 
@@ -118,6 +122,7 @@ export class WatchHub {
 
   startPolling(watch: PolledWatch): void {
     this.#polled.add(watch);
+    for (const node of watch.followed) this.#followed.add(node);
     this.#timer ??= this.dependencies.env.timers.every(pollMs, () => this.poll());
   }
 
@@ -130,14 +135,18 @@ export class WatchHub {
 
   /** Runs once per second. Also call it when the cluster map changes. */
   poll(): void {
-    const nowMs = this.dependencies.env.clock.monotonicMs();
+    const { env, layout, isHung = () => false } = this.dependencies;
+    const nowMs = env.clock.monotonicMs();
     const isKeepDue = nowMs - this.#allKeptAtMs >= keepEveryMs;
     if (isKeepDue) this.#allKeptAtMs = nowMs;
-    const silent: PolledWatch[] = [];
-    for (const watch of this.#polled) {
-      watch.poll(isKeepDue);
-      if (watch.isSilent(nowMs)) silent.push(watch);
+    if (isKeepDue || layout.version !== this.#polledVersion || [...this.#followed].some(isHung)) {
+      this.#polledVersion = layout.version;
+      for (const watch of this.#polled) watch.poll(isKeepDue);
+      this.#followed.clear();
+      for (const { followed } of this.#polled) for (const node of followed) this.#followed.add(node);
     }
+    const silent: PolledWatch[] = [];
+    for (const watch of this.#polled) if (watch.isSilent(nowMs)) silent.push(watch);
     if (silent.length > 0 && !this.#isSendingHeartbeats) void this.#sendHeartbeats(silent, nowMs);
   }
 

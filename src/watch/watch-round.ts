@@ -89,6 +89,10 @@ export class WatchRound implements FollowingRound, PolledWatch {
     return this.watch.watcher.connection;
   }
 
+  get followed(): readonly NodeId[] {
+    return this.#plan.list;
+  }
+
   get version(): number | undefined {
     const { version } = this.#plan;
     return version === this.watch.hub.dependencies.layout.version ? version : undefined;

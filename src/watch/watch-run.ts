@@ -61,6 +61,10 @@ export class WatchRun implements RunningWatch, QueuedStart, NameRange {
     this.#point = resume;
   }
 
+  get connection(): object | undefined {
+    return this.watcher.connection;
+  }
+
   get keys(): WatchedKeys {
     const from = bytesOfName(this.from);
     if (this.isKey) return { kind: 'key', recordKey: from };
